@@ -113,6 +113,12 @@ pub enum Error {
     /// Rows of ordinary tables were changed after the transaction read them. Nothing was applied.
     #[error("could not serialize access due to concurrent update")]
     ConditionFailed,
+    /// A reader of the change log was dropped, or has missed changes.
+    #[error("{0}")]
+    ReaderLost(String),
+    /// The cluster is a standby, or was demoted. Nothing was stored.
+    #[error("cluster is read-only: write to the primary")]
+    ReadOnly,
     /// A fault of ours.
     #[error("internal error: {0}")]
     Internal(String),
@@ -147,7 +153,7 @@ impl Error {
             | Self::Ended { .. }
             | Self::Unanswered(_) => ErrorKind::Unavailable,
             Self::Downsampled { .. } => ErrorKind::InvalidInput,
-            Self::ConditionFailed => ErrorKind::Conflict,
+            Self::ReaderLost(_) | Self::ReadOnly | Self::ConditionFailed => ErrorKind::Conflict,
             Self::Internal(_) => ErrorKind::Internal,
         }
     }

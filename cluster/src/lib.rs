@@ -9,11 +9,13 @@
 //! | `maintenance`  | flushes, compactions, expiry, disk space                     |
 //! | `rpc`          | requests between nodes about rows                            |
 //! | `coordination` | advisory locks, and messages between sessions                |
+//! | `change_log`   | cuts of what was applied, and their readers                  |
 //! | `backup`       | files pinned for a backup, and staged for a restore          |
 //!
 //! Invariant: it knows no SQL, and nothing above it knows where a row lies.
 
 mod backup;
+mod change_log;
 mod coordination;
 mod error;
 mod maintenance;
@@ -44,6 +46,11 @@ pub use backup::moment::Moment;
 pub use backup::pins::{PinnedImage, PinnedSet};
 use backup::staging::Staged;
 pub use backup::staging::{StagedTable, Staging};
+use change_log::host::RecordGauges;
+pub use change_log::replay::{Spool, SpooledBytes, StandbyCommit};
+pub use change_log::snapshot::CutSnapshot;
+pub use change_log::stream::{Cut, CutStream, SetRecords};
+pub use change_log::{ChangeLog, changes_of};
 use coordination::Coordination;
 pub use coordination::lock_table::{
     ADVISORY_LOCKS_MAX, Claim, LockKey, LockMode, LockOutcome, LockOwner,
@@ -66,11 +73,13 @@ pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use replicas::balance::stranded_replicas;
 pub use replicas::copies::CopyLimits;
 use replicas::lost_entries;
+pub use replicas::lost_entries::note_cut_catalog;
 pub use replicas::members::{ReplicaChecksum, lacks_majority};
 pub use replicas::replica_set::{VnodeLogStore, VnodeMachine};
 use replicas::vnodes::Vnodes;
 pub use rowstore::{
-    Condition, Digest, Direction, KeyRange, Page, RowChanges, Segment, fence_key, fence_value,
+    Condition, Digest, Direction, KeyChange, KeyRange, Page, RowChanges, Segment, fence_key,
+    fence_value,
 };
 pub use rpc::client::{GroupReport, PinnedScan};
 pub use rpc::client::{HandedOff, VnodeFiles};
@@ -80,10 +89,12 @@ pub use transaction::change_locks::ChangeLock;
 pub use transaction::commit::Transaction;
 pub use transaction::spill::{SpillFile, SpilledRows};
 pub use transaction::write_set::{RowChange, UncommittedChange};
+pub use tskv::records::Record;
 pub use tskv::wal::WalTotals;
 pub use tskv::{
-    Comparison, ExactCounts, FieldStatistics, Fill, Lookup, Number, RowGroupStatistics, ScanColumn,
-    ScanRequest, SeriesFilter, StatePart, StateRequest, TagTest, ValueHash, ValueTest,
+    Comparison, ExactCounts, FieldStatistics, Fill, Lookup, Number, RecordedChange,
+    RowGroupStatistics, ScanColumn, ScanRequest, SeriesFilter, StatePart, StateRequest, TagTest,
+    ValueHash, ValueTest,
 };
 pub use write::Consistency;
 use write::hand_off::HandOff;
@@ -113,6 +124,8 @@ pub struct ClusterConfig {
     pub reserve_bytes_max: u64,
     /// Bytes of disk that writes handed off may take.
     pub hand_off_bytes_max: u64,
+    /// Bytes of disk that unread records may take; 0: a tenth of the disk.
+    pub records_bytes_max: u64,
     /// A write that was handed off is given up after so long.
     pub hand_off_max: Duration,
     /// Settings of the log.
@@ -172,6 +185,7 @@ pub struct Cluster {
     pub(crate) known_time: KnownTime,
     pub(crate) space: DiskSpace,
     pub(crate) staged: Arc<Staged>,
+    pub(crate) records: RecordGauges,
     /// Vnodes that others rebuild, as they lost entries of their log.
     pub(crate) lost_entries: BTreeSet<VnodeId>,
 }
@@ -189,6 +203,11 @@ impl Cluster {
     /// Returns this node.
     pub fn node(&self) -> NodeId {
         self.config.node
+    }
+
+    /// Returns what the clock of this node shows.
+    pub fn now_ns(&self) -> i64 {
+        self.clock.now_ns()
     }
 
     /// Returns the catalog as this node knows it.
@@ -218,11 +237,7 @@ impl ClusterNode {
             let Reply::Session(session) = meta.submit(&Command::NewSession).await? else {
                 return Err(Error::internal("a session was asked for"));
             };
-            let (catalog, data) = (meta.catalog(), config.data_dir.clone());
-            let files = Arc::clone(&disk);
-            let lost = move || lost_entries::closed(&*files, &data, (&catalog, config.node));
-            let lost = tokio::task::spawn_blocking(lost).await.map_err(Error::internal)?;
-            let lost_entries = lost.map_err(Error::internal)?;
+            let lost_entries = lost_entries::at_start(&disk, &config, &meta).await?;
             let gauge = Arc::new(MemcacheGauge::default());
             let way = network
                 .as_ref()
@@ -256,6 +271,7 @@ impl ClusterNode {
                 known_time,
                 space,
                 staged: Arc::new(staged),
+                records: RecordGauges::default(),
                 lost_entries,
                 signals: maintenance::upkeep::Signals::default(),
                 compactions: maintenance::compaction::Compactions::default(),

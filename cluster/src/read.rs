@@ -371,7 +371,8 @@ impl Cluster {
             let is_new = seen.two_phase.is_some_and(|age| age <= shared.began.elapsed());
             is_new && (has_several_sets || seen.catalog_version > shared.catalog.version())
         };
-        let is_late = shared.has_late_moments.load(Ordering::Acquire);
+        let is_late = shared.has_late_moments.load(Ordering::Acquire)
+            && shared.fixed(wanted.database).is_none();
         Ok(Some(scans).filter(|scans| !is_late || !scans.parts.iter().any(may_be_torn)))
     }
 

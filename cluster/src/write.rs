@@ -24,6 +24,7 @@ use tskv::wal::WAL_ENTRY_BYTES_MAX;
 use tskv::{Outcome, encode_write};
 
 use crate::Cluster;
+use crate::change_log::check_writable;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::HostedVnode;
 use crate::rpc::client::{Request, Response, done, not_answered};
@@ -101,6 +102,7 @@ impl Cluster {
         consistency: Consistency,
     ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
+            check_writable(&self.meta.catalog())?;
             check_rows(&self.meta.catalog(), &made_for, &batches)?;
             let replaceable =
                 batches.iter().filter(|rows| self.is_replaceable(rows.table, rows.keyless));
@@ -450,6 +452,7 @@ pub(crate) fn applied(bucket: BucketId, response: Response) -> Result<u64> {
     match Outcome::from_code(outcome) {
         Some(Outcome::Applied | Outcome::AppliedBefore) => Ok(index),
         Some(Outcome::Ended) => Err(Error::Ended { bucket }),
+        Some(Outcome::ReadOnly) => Err(Error::ReadOnly),
         Some(Outcome::Busy) => Err(Error::Busy),
         Some(Outcome::ConditionFailed) => Err(Error::ConditionFailed),
         Some(Outcome::Closed) => Err(Error::Downsampled { bucket }),

@@ -14,7 +14,9 @@ mod restore;
 mod roles;
 mod routines;
 mod schedules;
+pub(crate) mod standby;
 mod tables;
+mod temporary;
 mod tenants;
 mod transactions;
 mod users;
@@ -42,6 +44,7 @@ pub use nodes::{cluster_number, is_removal};
 use policies::define_policy;
 use restore::reserve;
 use tables::{alter_table, create_table, drop_table};
+pub use temporary::{TEMPORARY_SCHEMA, TemporaryObjects};
 use tenants::{define_tenant, new_tenant};
 use transactions::{create_with_id, expect_buckets, expect_table, reserve_table};
 use users::{alter_user, create_user, drop_user};
@@ -108,9 +111,12 @@ fn nested() -> Error {
     Error::refused(ErrorKind::InvalidInput, "this command cannot be part of another")
 }
 
+#[allow(clippy::too_many_lines, reason = "one exhaustive match, with a line for each command")]
 fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Result<Reply> {
     match command {
         Command::All(_) | Command::Commit(_) | Command::Settle(_) => return Err(nested()),
+        Command::Journal(_) => return Err(nested()),
+        Command::Role(command) => standby::apply(catalog, command, changes)?,
         Command::EnableTransactions => changes.counters.transactions = true,
         Command::EnableFormats(version) => changes.counters.enable_formats(version),
         Command::SetDefaultReplicas(count) => changes.counters.default_replicas = count,
@@ -141,6 +147,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::ReserveIds { count } => return relations::reserve_ids(count, changes),
         Command::ReserveForRestore { tables, vnodes } => return reserve(tables, vnodes, changes),
         Command::DefineEnum { .. }
+        | Command::RenameEnum(..)
         | Command::DefineRoutine { .. }
         | Command::CreateTable { .. }
         | Command::CreateRelation { .. }
@@ -205,6 +212,7 @@ fn define_relation(catalog: &Catalog, command: Command, changes: &mut Changes) -
         Command::DefineRoutine { database, old, new } => {
             routines::define_routine(catalog, database, old.as_deref(), new, changes)?;
         }
+        Command::RenameEnum(id, from, to) => enums::rename(catalog, id, (&from, &to), changes)?,
         Command::DefineEnum { database, name, old, new } => {
             enums::define_enum(catalog, (database, name), (old, new), changes)?;
         }
@@ -328,6 +336,7 @@ fn bootstrap(catalog: &Catalog, verifier: Option<String>, changes: &mut Changes)
             admin: true,
             comment,
             must_change_password: false,
+            replication: false,
             rsa_public_key: None,
             login: LoginMethod::Password,
         },
@@ -439,6 +448,7 @@ mod tests {
             admin: false,
             comment: name(),
             must_change_password: false,
+            replication: false,
             rsa_public_key: None,
             login: LoginMethod::Password,
         };

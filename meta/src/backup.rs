@@ -64,6 +64,7 @@ pub fn dump(folder: &Path, out: &mut impl Write) -> Result<u64> {
 fn beyond(row: &Bytes) -> io::Result<Bytes> {
     let entity = match decode_row(row)? {
         Entity::Counters(counters) => Entity::Counters(counters.raised(IDS_SKIPPED)),
+        Entity::Journal(row) => Entity::Journal(row.restored()),
         Entity::Table(mut table) => {
             table.next_column = table.next_column.saturating_add(COLUMNS_SKIPPED);
             Entity::Table(table)

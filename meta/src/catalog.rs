@@ -6,7 +6,10 @@ mod counters;
 mod credentials;
 mod dialect;
 mod downsampling;
+mod log_state;
+mod logged_rows;
 mod nodes;
+mod publications;
 mod retention;
 mod rows;
 mod schedules;
@@ -31,7 +34,11 @@ pub(crate) use counters::Counters;
 pub use credentials::{ApiToken, LoginMethod};
 pub use dialect::Dialect;
 pub use downsampling::{Downsample, Expiry, Retained, States, Tier};
+pub(crate) use log_state::LogState;
+pub use log_state::{ClusterRole, LogScope, Standby};
+pub use logged_rows::CatalogRow;
 pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms};
+pub use publications::{Operation, Publication, PublicationChange};
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
 pub(crate) use rows::{Change, Entity, Key};
 pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};
@@ -73,6 +80,12 @@ pub struct Tenant {
     /// The other extensions that were created.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<String>,
+    /// Its publications, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub publications: BTreeMap<String, Publication>,
+    /// The last tables that were rewritten, each with the table that took its place.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replacements: Vec<(TableId, TableId)>,
 }
 
 /// What a member of a tenant may do.
@@ -193,6 +206,9 @@ pub struct User {
     /// Its API tokens, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tokens: Vec<ApiToken>,
+    /// Whether it may use replication slots.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replication: bool,
 }
 
 /// The unit that integer times of INSERT are in.
@@ -406,6 +422,7 @@ impl VnodeState {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Catalog {
     pub(crate) counters: Counters,
+    pub(crate) log: Arc<LogState>,
     tenants: OrdMap<TenantId, Arc<Tenant>>,
     users: OrdMap<UserId, Arc<User>>,
     databases: OrdMap<DatabaseId, Arc<Database>>,
@@ -513,7 +530,7 @@ impl Catalog {
 
     /// Returns the databases of all tenants.
     pub fn all_databases(&self) -> impl Iterator<Item = &Arc<Database>> {
-        self.databases.values()
+        self.databases.values().filter(|one| one.id != DatabaseId::TEMPORARY)
     }
 
     /// Returns a series table of a database by name.
@@ -682,7 +699,8 @@ impl Catalog {
         self.delete(entity.key());
         match entity {
             Entity::Counters(counters) => self.counters = counters,
-            Entity::Commits(_) => {}
+            Entity::Log(state) => self.log = Arc::new(state),
+            Entity::Commits(_) | Entity::Journal(_) => {}
             Entity::Tenant(tenant) => {
                 self.tenants.insert(tenant.id, Arc::new(tenant));
             }
@@ -693,7 +711,10 @@ impl Catalog {
                 self.users.insert(user.id, Arc::new(user));
             }
             Entity::Database(database) => {
-                self.database_names.insert((database.tenant, database.name.clone()), database.id);
+                if database.id != DatabaseId::TEMPORARY {
+                    self.database_names
+                        .insert((database.tenant, database.name.clone()), database.id);
+                }
                 self.databases.insert(database.id, Arc::new(database));
             }
             Entity::Table(table) => {
@@ -720,7 +741,7 @@ impl Catalog {
 
     fn delete(&mut self, key: Key) {
         match key {
-            Key::Counters | Key::Commits(_) => {}
+            Key::Counters | Key::Commits(_) | Key::Log | Key::Journal(_) => {}
             Key::Tenant(id) => drop(self.tenants.remove(&id)),
             Key::User(id) => {
                 if let Some(old) = self.users.remove(&id) {

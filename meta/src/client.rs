@@ -265,6 +265,11 @@ impl MetaClient {
         Err(failed)
     }
 
+    /// Waits until the cache has a version that is known to exist.
+    pub async fn wait_for_version(&self, version: u64) -> Result<()> {
+        self.wait_for(version, Instant::now() + COMMAND_TIMEOUT).await
+    }
+
     pub(crate) async fn wait_for(&self, version: u64, deadline: Instant) -> Result<()> {
         let mut catalog = self.catalog.clone();
         let seen = catalog.wait_for(|catalog| catalog.version() >= version);

@@ -284,6 +284,8 @@ pub enum Command {
         /// What it becomes; `None` drops it.
         new: Option<Box<model::routine::Routine>>,
     },
+    /// Gives an enum of a database another name: the old one, then the new one.
+    RenameEnum(DatabaseId, String, String),
     /// Creates, extends or drops an enum.
     DefineEnum {
         /// Its database.
@@ -383,6 +385,10 @@ pub enum Command {
     },
     /// Changes cold storage. Needs [`Formats::LAKE`].
     Cold(ColdCommand),
+    /// Changes cuts or readers. Needs [`Formats::CHANGES`].
+    Journal(crate::JournalCommand),
+    /// Changes the role of the cluster, or advances a standby. Needs [`Formats::CHANGES`].
+    Role(crate::RoleCommand),
     /// Makes a placement policy.
     CreatePolicy {
         /// Its name.
@@ -502,6 +508,7 @@ impl Command {
                 | Self::DropBucket { .. }
                 | Self::ExpireBucket { .. }
                 | Self::Cold(_)
+                | Self::Journal(_)
                 | Self::RemoveVnode { .. }
         )
     }
@@ -540,6 +547,8 @@ pub enum TenantChange {
     Dialect(Option<Dialect>),
     /// Whether it has the extension `timescaledb`.
     Timescale(bool),
+    /// Another state of a publication.
+    Publication(Box<crate::PublicationChange>),
     /// Lists another extension, or no longer does.
     Extension(String, bool),
 }
@@ -672,6 +681,12 @@ pub enum Reply {
     Reserved(TableId, VnodeId),
     /// The transaction is committed.
     Committed,
+    /// It is committed, under this number in the change log.
+    CommittedAs(u64),
+    /// The number of a cut.
+    Cut(u64),
+    /// The id of a reader.
+    Reader(u64),
     /// The transaction is aborted, or finished and forgotten.
     Aborted,
 }
@@ -695,6 +710,7 @@ impl Command {
                 | Self::DropBucket { .. }
                 | Self::ExpireBucket { .. }
                 | Self::Cold(_)
+                | Self::Journal(_)
                 | Self::BeginEnd { .. }
                 | Self::EndBucket { .. }
                 | Self::RegisterNode(_)

@@ -6,13 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use model::TransactionId;
+use model::{ReplicaSetId, TransactionId};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::apply;
 use crate::catalog::{Catalog, Change, Entity};
 use crate::command::{Command, Reply};
 use crate::error::Result;
+use crate::journal::Journal;
 
 /// A request to commit a transaction that all its replica sets have prepared.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +26,9 @@ pub struct Commit {
     pub next: u64,
     /// The lower numbers that are neither aborted nor resolved everywhere, ascending.
     pub unfinished: Vec<u64>,
+    /// The replica sets that have prepared it. Older nodes ignore them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sets: Vec<ReplicaSetId>,
 }
 
 /// The records of one session.
@@ -41,6 +45,7 @@ pub(crate) struct SessionCommits {
 enum Record {
     Undecided,
     Committed,
+    CommittedAs(u64),
     Aborted,
 }
 
@@ -59,6 +64,7 @@ impl Commits {
     pub(crate) fn apply(
         &self,
         catalog: &Catalog,
+        journal: &mut Journal,
         command: Command,
     ) -> Result<(Vec<Change>, Reply)> {
         let (id, commit) = match command {
@@ -71,6 +77,7 @@ impl Commits {
         let mut changes = Vec::new();
         let (record, reply) = match (session.record(id.number), commit) {
             (Record::Committed, _) => return Ok((changes, Reply::Committed)),
+            (Record::CommittedAs(number), _) => return Ok((changes, Reply::CommittedAs(number))),
             (Record::Aborted, _) => return Ok((changes, Reply::Aborted)),
             (Record::Undecided, None) => (Record::Aborted, Reply::Aborted),
             (Record::Undecided, Some(commit)) => {
@@ -78,7 +85,10 @@ impl Commits {
                 if !commit.catalog.is_empty() {
                     changes = apply(catalog, Command::All(commit.catalog))?.0;
                 }
-                (Record::Committed, Reply::Committed)
+                match journal.number_commit(catalog, &commit.sets, &changes) {
+                    Some(number) => (Record::CommittedAs(number), Reply::CommittedAs(number)),
+                    None => (Record::Committed, Reply::Committed),
+                }
             }
         };
         session.records.insert(id.number, record);

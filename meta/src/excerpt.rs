@@ -153,6 +153,14 @@ impl Excerpt {
         for kept in self.buckets.iter_mut().filter_map(|bucket| bucket.thin.as_mut()) {
             kept.sets.retain_mut(|(table, _)| renumber(table).is_ok());
         }
+        for tenant in &mut self.tenants {
+            tenant.replacements.clear();
+            for publication in tenant.publications.values_mut() {
+                let tables = publication.tables.iter().copied();
+                publication.tables =
+                    tables.filter_map(|mut id| renumber(&mut id).ok().map(|()| id)).collect();
+            }
+        }
         for role in self.tenants.iter_mut().flat_map(|tenant| tenant.roles.values_mut()) {
             role.grants.retain_mut(|grant| match &mut grant.object {
                 GrantObject::Table(id) => renumber(id).is_ok(),

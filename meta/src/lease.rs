@@ -189,6 +189,7 @@ impl Command {
     pub(crate) fn is_published(&self) -> bool {
         match self {
             Self::Commit(commit) => !commit.catalog.is_empty(),
+            Self::Journal(command) => matches!(command, crate::JournalCommand::CreateReader { .. }),
             Self::Bootstrap { .. }
             | Self::RegisterNode(_)
             | Self::NewSession

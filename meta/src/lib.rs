@@ -6,6 +6,7 @@
 //! | `command` | what may be asked to change, as versioned bytes                         |
 //! | `apply`   | the pure state machine: (catalog, command) → changes and a reply        |
 //! | `commits` | the outcomes of two-phase commits                                       |
+//! | `journal` | the cuts and readers of the change log                                  |
 //! | `store`   | RocksDB: column families, log, state                                    |
 //! | `rocks_log` | finds damage that RocksDB would pass over                            |
 //! | `verify`  | checks and reads the catalog of a stopped node                          |
@@ -36,6 +37,7 @@ mod commits;
 mod discovery;
 mod error;
 mod excerpt;
+mod journal;
 mod lease;
 mod limits;
 mod machine;
@@ -50,10 +52,12 @@ mod timetable;
 mod verify;
 mod votes;
 
+pub use apply::standby::RoleCommand;
 pub use apply::{
     FIRST_DATABASE, FIRST_TENANT, FIRST_USER, SHARDS_MAX, cluster_number, is_removal,
     pause_before_bucket,
 };
+pub use apply::{TEMPORARY_SCHEMA, TemporaryObjects};
 pub use backup::{dump, restore};
 pub use catalog::{ApiToken, Base, BaseContents, BaseState, ColdOptions, LoginMethod};
 pub use catalog::{
@@ -62,8 +66,10 @@ pub use catalog::{
     ReplicaSet, Role, Schedule, ScheduleDefinition, ScheduleKind, SystemRole, Table, Tenant, User,
     View, VnodePlace, VnodeState,
 };
+pub use catalog::{CatalogRow, ClusterRole, LogScope, Standby};
 pub use catalog::{Dialect, Downsample, Expiry, Materialized, Renamed, Retained, States, Tier};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
+pub use catalog::{Operation, Publication, PublicationChange};
 pub use client::MetaClient;
 pub use command::{
     AlterTable, COMMANDS_MAX, ColdCommand, Command, DatabaseChange, Formats, GrantChange,
@@ -73,6 +79,10 @@ pub use commits::Commit;
 pub use discovery::{Discovery, Newcomer, Start};
 pub use error::{Error, Result};
 pub use excerpt::Excerpt;
+pub use journal::{
+    CutEntry, CutPart, JournalCommand, JournalHead, NewCut, NewReader, Reader, ReaderKind,
+    ReaderName, ReaderReport, ReaderState, ReaderUpdate, Readers, SetBounds,
+};
 pub use limits::{ObjectLimits, Rate, RateGroup, Rates};
 pub use machine::MetaMachine;
 pub use node::{MetaNode, fetch_catalog, register};

@@ -1,6 +1,7 @@
 //! The catalog's state machine over its store: applies commands, keeps the cache, makes images.
 
-use std::collections::BTreeMap;
+mod entry;
+
 use std::io;
 use std::sync::Arc;
 
@@ -11,11 +12,12 @@ use replication::{Image, Machine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{broadcast, watch};
 
-use crate::catalog::{Catalog, Change, Counters, Entity, Key};
+use crate::catalog::{Catalog, Change, Entity, Key};
 use crate::command::{self, Reply};
-use crate::commits::Commits;
 use crate::error::{Error, Result};
+use crate::journal::{JournalAnswer, JournalQuery};
 use crate::store::MetaStore;
+use entry::{Entry, SideState};
 
 /// Changes that who follows the catalog may lag behind.
 const CHANGES_KEPT: usize = 1_024;
@@ -38,7 +40,7 @@ pub struct MetaMachine {
     catalog: watch::Sender<Arc<Catalog>>,
     changes: broadcast::Sender<CatalogChange>,
     /// Held while rows change, so that an image is of one moment.
-    applying: Mutex<Commits>,
+    applying: Mutex<SideState>,
 }
 
 fn damaged(error: impl std::fmt::Display) -> io::Error {
@@ -52,17 +54,17 @@ impl MetaMachine {
     /// Rows that cannot be read.
     pub fn open(store: MetaStore) -> Result<Self> {
         let damaged = |error: io::Error| Error::Corrupt(error.to_string());
-        let (catalog, commits) = state_of(&store.rows().map_err(damaged)?).map_err(damaged)?;
+        let (catalog, side) = state_of(&store.rows().map_err(damaged)?).map_err(damaged)?;
         let (catalog, _) = watch::channel(Arc::new(catalog));
         let (changes, _) = broadcast::channel(CHANGES_KEPT);
-        Ok(Self { store, catalog, changes, applying: Mutex::new(commits) })
+        Ok(Self { store, catalog, changes, applying: Mutex::new(side) })
     }
 
     /// Returns all rows, and what changes from then on.
     pub(crate) fn follow(&self) -> io::Result<(Vec<Bytes>, broadcast::Receiver<CatalogChange>)> {
         let _guard = self.applying.lock();
         let changes = self.changes.subscribe();
-        Ok((self.store.rows()?, changes))
+        Ok((self.store.cached_rows()?, changes))
     }
 
     /// Returns the catalog as it changes.
@@ -85,37 +87,24 @@ impl MetaMachine {
         self.store.memory_bytes()
     }
 
+    pub(crate) fn read_journal(&self, query: &JournalQuery) -> Result<JournalAnswer> {
+        let side = self.applying.lock();
+        let catalog = Arc::clone(&self.catalog.borrow());
+        side.journal.answer(&catalog, query)
+    }
+
     fn apply_all(&self, raft_state: &[u8], commands: &[Bytes]) -> io::Result<Vec<Bytes>> {
-        let mut commits = self.applying.lock();
-        let mut catalog = Arc::clone(&self.catalog.borrow());
-        let (mut rows, mut records) = (Vec::new(), BTreeMap::new());
+        let mut side = self.applying.lock();
+        let mut entry = Entry::new(Arc::clone(&self.catalog.borrow()), &mut side);
         let mut outcomes = Vec::with_capacity(commands.len());
         for command in commands {
-            let command = command::decode(command).map_err(damaged)?;
-            outcomes.push(commits.apply(&catalog, command).map(|(changes, reply)| {
-                for change in changes {
-                    if let (Key::Commits(session), Change::Put(entity)) = (change.key(), &change) {
-                        commits.put(entity);
-                        records.insert(session, change);
-                    } else {
-                        Arc::make_mut(&mut catalog).absorb(&change);
-                        rows.push(row_of(&change));
-                    }
-                }
-                reply
-            }));
+            outcomes.push(entry.apply(command::decode(command).map_err(damaged)?));
         }
-        if !rows.is_empty() {
-            let version = catalog.counters.version + 1;
-            let counters = Counters { version, ..catalog.counters };
-            let change = Change::Put(Box::new(Entity::Counters(counters)));
-            Arc::make_mut(&mut catalog).absorb(&change);
-            rows.push(row_of(&change));
-        }
-        let rows = rows.into_iter().chain(records.values().map(row_of));
-        let mut rows = rows.collect::<io::Result<Vec<_>>>()?;
+        let beside = entry.finish();
+        let Entry { catalog, changes, .. } = entry;
+        let mut rows = changes.iter().chain(&beside).map(row_of).collect::<io::Result<Vec<_>>>()?;
         self.store.apply(&rows, raft_state)?;
-        rows.truncate(rows.len() - records.len());
+        rows.truncate(changes.len());
         let version = catalog.version();
         if !rows.is_empty() {
             self.catalog.send_replace(catalog);
@@ -134,14 +123,17 @@ pub(crate) fn catalog_of(rows: &[Bytes]) -> io::Result<Catalog> {
     Ok(state_of(rows)?.0)
 }
 
-fn state_of(rows: &[Bytes]) -> io::Result<(Catalog, Commits)> {
-    let (mut catalog, mut commits) = (Catalog::default(), Commits::default());
+fn state_of(rows: &[Bytes]) -> io::Result<(Catalog, SideState)> {
+    let (mut catalog, mut side) = (Catalog::default(), SideState::default());
     for row in rows {
         let entity = decode_row(row)?;
-        commits.put(&entity);
-        catalog.put(entity);
+        side.commits.put(&entity);
+        match entity {
+            Entity::Journal(row) => side.journal.load(row),
+            entity => catalog.put(entity),
+        }
     }
-    Ok((catalog, commits))
+    Ok((catalog, side))
 }
 
 /// Returns a catalog with some rows changed.
@@ -235,13 +227,13 @@ impl Machine for MetaMachine {
     }
 
     async fn install(&self, image: Image) -> io::Result<()> {
-        let mut commits = self.applying.lock();
+        let mut side = self.applying.lock();
         let (_, rows) = decode_image(&image.data).map_err(damaged)?;
         let (catalog, installed) = state_of(&rows)?;
         let raft_state = image.raft_state.unwrap_or_default();
         let data = encode_image(Some(&raft_state), &rows);
         self.store.replace(&keyed(rows)?, (&raft_state, &data))?;
-        *commits = installed;
+        *side = installed;
         self.catalog.send_replace(Arc::new(catalog));
         // Who follows by changes has missed some: an empty change tells them to begin anew.
         let changes: Vec<Row> = Vec::new();

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::catalog::{Catalog, Node};
 use crate::command::{self, Command, Formats, Reply};
 use crate::error::{Error, Result};
+use crate::journal::{JournalAnswer, JournalQuery};
 use crate::lease::grants::Grants;
 use crate::limits::RateGroup;
 use crate::machine::{Answer, CatalogChange, MetaMachine, Row, decode_answer};
@@ -55,6 +56,8 @@ pub(crate) enum Request {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         lease: Option<LeaseRequest>,
     },
+    /// Read the journal.
+    Journal { query: JournalQuery, passed_on: bool },
     /// All rows, as the member asked knows them.
     Rows,
     /// Which members vote? Only the leader answers, and it is not passed on.
@@ -75,6 +78,7 @@ pub(crate) enum LeaseRequest {
 pub(crate) enum Response {
     Answer(Answer),
     Done,
+    Journal(Result<JournalAnswer>),
     Nodes {
         leader: NodeId,
         nodes: Vec<NodeReport>,
@@ -192,6 +196,9 @@ impl MetaService {
             Request::Version { passed_on, lease } => {
                 (passed_on, Request::Version { passed_on: true, lease })
             }
+            Request::Journal { query, passed_on } => {
+                (passed_on, Request::Journal { query, passed_on: true })
+            }
             request @ (Request::Rows | Request::Voters) => (true, request),
         };
         let leader = self.group.status().leader.map(|(_, node)| node);
@@ -297,6 +304,7 @@ impl MetaService {
                 let rates = catalog.tenant_by_id(tenant).map(|tenant| &tenant.rates);
                 Response::Drawn(self.buckets.draw(rates, (tenant, group), wanted))
             }
+            Request::Journal { query, .. } => self.read_journal(&query).await,
             Request::Version { lease, .. } => self.version(lease).await,
             Request::Voters => match self.group.status() {
                 status if status.settled => Response::Voters(voters_of(&status)),
@@ -307,6 +315,20 @@ impl MetaService {
                 Err(error) => Response::Unknown(error.to_string()),
             },
         }
+    }
+
+    async fn read_journal(&self, query: &JournalQuery) -> Response {
+        let read = || self.machine.upgrade().map(|machine| machine.read_journal(query));
+        // Readers poll for cuts, and those within their window never change.
+        if matches!(query, JournalQuery::Cuts { .. })
+            && let Some(cuts @ Ok(_)) = read()
+        {
+            return Response::Journal(cuts);
+        }
+        if self.group.read_barrier().await.is_err() {
+            return Response::NoLeader;
+        }
+        read().map_or(Response::NoLeader, Response::Journal)
     }
 
     async fn version(&self, lease: Option<LeaseRequest>) -> Response {

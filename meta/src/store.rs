@@ -18,6 +18,7 @@ use rocksdb::{
 };
 
 use crate::error::{Error, Result};
+use crate::journal::JournalKey;
 use crate::rocks_log;
 
 const LOG: &str = "log";
@@ -158,6 +159,15 @@ impl MetaStore {
     /// Returns all rows of the catalog.
     pub(crate) fn rows(&self) -> io::Result<Vec<Bytes>> {
         let rows = self.db.iterator_cf(self.family(ROWS), IteratorMode::Start);
+        rows.map(|row| row.map(|(_, value)| Bytes::from(value)).map_err(io)).collect()
+    }
+
+    /// Returns the rows without those of the journal, which may be many.
+    pub(crate) fn cached_rows(&self) -> io::Result<Vec<Bytes>> {
+        let rows = self.db.iterator_cf(self.family(ROWS), IteratorMode::Start);
+        let rows = rows.filter(|row| {
+            !row.as_ref().is_ok_and(|(key, _)| key.first() == Some(&JournalKey::KIND))
+        });
         rows.map(|row| row.map(|(_, value)| Bytes::from(value)).map_err(io)).collect()
     }
 

@@ -78,9 +78,7 @@ impl Timetable {
     /// Takes over the schedules of a catalog. Returns those that were running and are gone: their runs must be cancelled.
     pub fn follow(&mut self, catalog: &Catalog) -> Vec<ScheduleId> {
         let mut before = std::mem::take(&mut self.entries);
-        for schedule in
-            catalog.active_schedules().filter(|one| one.definition.kind != ScheduleKind::Source)
-        {
+        for schedule in catalog.active_schedules().filter(|one| one.definition.kind.is_timed()) {
             let mut entry = before.remove(&schedule.id).unwrap_or_else(|| Entry {
                 schedule: Arc::clone(schedule),
                 progress: schedule.progress.clone(),
@@ -233,7 +231,10 @@ impl Entry {
         let (own, recorded) = (&self.progress, &self.schedule.progress);
         let lag_max = match self.schedule.definition.kind {
             // Repeating one is expensive.
-            ScheduleKind::Backup | ScheduleKind::Iceberg | ScheduleKind::Source => 1,
+            ScheduleKind::Backup
+            | ScheduleKind::Iceberg
+            | ScheduleKind::Source
+            | ScheduleKind::Subscription => 1,
             ScheduleKind::Rule
             | ScheduleKind::ContinuousQuery
             | ScheduleKind::Retention

@@ -94,6 +94,7 @@ pub(crate) struct Config {
     pub(crate) files: Files,
     pub(crate) stores: stores::Stores,
     pub(crate) cold: cold::ColdConfig,
+    pub(crate) changes: Changes,
     pub(crate) receivers: BTreeMap<String, ReceiverConfig>,
     pub(crate) connections: BTreeMap<String, query::ConnectionConfig>,
     pub(crate) log: Log,
@@ -186,6 +187,12 @@ pub(crate) struct Storage {
     pub(crate) hand_off_bytes: u64,
     pub(crate) hand_off_seconds: u64,
     pub(crate) shard_series_max: usize,
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Changes {
+    pub(crate) bytes_max: u64,
 }
 
 /// This node among others.

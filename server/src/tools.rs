@@ -43,6 +43,8 @@ enum Inspected {
     Index { file: PathBuf },
     /// The deletes of a file of tombstones.
     Tombstone { file: PathBuf },
+    /// The records of a file of changes that a reader has not read yet.
+    Changes { file: PathBuf },
     /// The vnodes below a folder: files, bytes, rows, series; and rows that are only in the log, if the folder is a data
     /// directory.
     Report { folder: PathBuf },
@@ -88,6 +90,7 @@ pub(crate) fn inspect(arguments: &Inspect) -> Result<(), String> {
         Inspected::Summary { file } => inspect::summary(&*disk, file),
         Inspected::Index { file } => inspect::index(&*disk, file),
         Inspected::Tombstone { file } => inspect::tombstones(&*disk, file),
+        Inspected::Changes { file } => inspect::changes(&*disk, file),
         Inspected::Report { folder } => return report(&disk, folder, arguments.format),
         Inspected::Verify { folder } => return verify(&disk, folder, arguments.format),
     };
@@ -141,6 +144,10 @@ pub(crate) fn mend(arguments: &Repair) -> Result<(), String> {
             vec![log.display().to_string(), String::new(), reason, "cut".to_owned()]
         };
         rows.extend(cut.iter().map(row));
+        if !cut.is_empty() {
+            cluster::note_cut_catalog(&*disk, &arguments.folder)
+                .map_err(|error| error.to_string())?;
+        }
     }
     // The option that lets the server start.
     let mut option = None;

@@ -1,6 +1,7 @@
 //! The commands of a replica set's log: versioned bytes, encoded once by the writer.
 #![deny(clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
+mod recorded;
 mod rows;
 mod transaction;
 
@@ -15,7 +16,10 @@ use rowstore::Batch;
 use crate::fill::Fill;
 use crate::index::SeriesFilter;
 use crate::sessions::WriteId;
+pub(crate) use recorded::recorded_form;
+pub use recorded::{RecordedChange, encode_log_switch, recorded_changes};
 pub use rows::{RowCommit, encode_rows, row_commit};
+pub(crate) use transaction::changes_of;
 pub use transaction::{Prepare, Resolve, encode_prepare, encode_resolve, encode_transaction};
 
 const VERSION: u8 = 1;
@@ -34,6 +38,7 @@ const WRITE_KEYLESS: u8 = 14;
 const MOVE_KEYLESS: u8 = 15;
 const ROWS: u8 = 16;
 const FILL: u8 = 17;
+const SWITCH_LOG: u8 = 18;
 /// Version, kind, session, sequence and time.
 const HEAD_BYTES: usize = 26;
 
@@ -72,6 +77,8 @@ pub(crate) enum Change {
     Prepare { part: Prepare, changes: Vec<Self> },
     /// Prepared changes take effect or are dropped.
     Resolve(Resolve),
+    /// Recording is turned on or off.
+    SwitchLog(records::LogSwitch),
 }
 
 /// The role of a command in a commit.
@@ -121,6 +128,8 @@ pub enum Outcome {
     ConditionFailed,
     /// The vnode is closed, and it is no delete of whole window states; nothing of it was applied.
     Closed,
+    /// The cluster was demoted; nothing of it was applied.
+    ReadOnly,
 }
 
 /// Encodes a write of rows; `time_ns` is the writer's clock.
@@ -226,7 +235,7 @@ pub fn adds_rows(command: &[u8]) -> bool {
         Some(WRITE | MOVE | WRITE_KEYLESS | MOVE_KEYLESS) => true,
         Some(ROWS) => rows::adds_rows(command),
         Some(TRANSACTION | PREPARE) => {
-            transaction::changes_of(command).is_ok_and(|changes| changes.into_iter().any(adds_rows))
+            changes_of(command).is_ok_and(|changes| changes.into_iter().any(adds_rows))
         }
         _ => false,
     }
@@ -290,6 +299,7 @@ impl Command {
             }
             ROWS => rows::take_rows(&mut reader)?,
             CHECKSUM => Change::Checksum,
+            SWITCH_LOG => Change::SwitchLog(records::LogSwitch::decode(&mut reader)?),
             END => Change::End { until: reader.i64()? },
             CLOSE => Change::Close(KeptStates::decode(&mut reader)?),
             TRANSACTION => transaction::take_transaction(&mut reader)?,
@@ -337,6 +347,7 @@ impl Change {
             | Self::DeleteMatching { .. }
             | Self::Fill { .. }
             | Self::Checksum
+            | Self::SwitchLog(_)
             | Self::Close(_)
             | Self::End { .. } => Vec::new(),
         }
@@ -371,6 +382,7 @@ impl Change {
             | Self::Fill { .. }
             | Self::Rows(_)
             | Self::Checksum
+            | Self::SwitchLog(_)
             | Self::Resolve(_)
             | Self::Close(_)
             | Self::End { .. } => Vec::new(),
@@ -389,12 +401,13 @@ impl Outcome {
             Self::Busy => 4,
             Self::ConditionFailed => 5,
             Self::Closed => 6,
+            Self::ReadOnly => 7,
         }
     }
 
     /// Returns whether the command was not applied, and not noted either: a repetition may be applied.
     pub fn is_refusal(self) -> bool {
-        matches!(self, Self::Ended | Self::Busy | Self::ConditionFailed | Self::Closed)
+        !matches!(self, Self::Applied | Self::AppliedBefore | Self::Unknown)
     }
 
     /// Returns the outcome a byte stands for.
@@ -407,6 +420,7 @@ impl Outcome {
             Self::Busy,
             Self::ConditionFailed,
             Self::Closed,
+            Self::ReadOnly,
         ];
         all.into_iter().find(|outcome| outcome.code() == code)
     }

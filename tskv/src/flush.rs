@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use model::windows::KeptStates;
+use records::{FlushedLog, Record, RecordFile};
 use runs::{Columns, Run, merge};
 
 use crate::changed_times::ChangedTimes;
@@ -40,6 +41,7 @@ struct Frozen {
     closed: Option<Arc<KeptStates>>,
     prepared: Vec<Unflushed>,
     changed: Option<ChangedTimes>,
+    records: Option<(FlushedLog, Vec<Record>)>,
     /// The id of the first series that no segment holds, and the keys from there on.
     series: (u32, Vec<Arc<[u8]>>),
 }
@@ -97,6 +99,7 @@ impl Vnode {
         let mut replaced = summary.whole().prepared.clone();
         replaced.retain(|number| !edit.prepared.contains(number));
         summary.append(edit)?;
+        self.follow_summary(summary.whole(), 0);
         self.remove_merged(replaced.iter().map(|number| prepared_path(&self.folder, *number)));
         let mut state = self.state.lock();
         let mut version = state.version.as_ref().clone();
@@ -146,6 +149,7 @@ impl Vnode {
             prepared,
             changed,
             series,
+            records: state.recorder.log.unflushed(),
         }))
     }
 
@@ -186,6 +190,13 @@ impl Vnode {
                 edit.prepared.push(number);
             }
             added.prepared.push(stored);
+        }
+        if let Some((log, records)) = &frozen.records {
+            let files = &mut edit.records.insert(log.clone()).files;
+            if !records.is_empty() {
+                let number = self.file_number();
+                files.push(RecordFile::write(&*self.disk, &self.folder, number, records)?);
+            }
         }
         Ok(added)
     }

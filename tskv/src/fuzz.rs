@@ -287,6 +287,7 @@ fn version_edits_under_mutation() {
     }
     let edit = VersionEdit {
         changed: Some(crate::changed_times::ChangedTimes::all_until(7)),
+        records: Some(records::FlushedLog::default()),
         removed: vec![1, 2],
         files: vec![FileEntry { number: 3, seen: 9, level: 1 }],
         tombstones: vec![4],

@@ -46,6 +46,7 @@ enum Kind {
     Series,
     Prepared,
     Ordinary,
+    Records,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +92,7 @@ impl Kind {
             Self::Series => segment_path(folder, number),
             Self::Prepared => prepared_path(folder, number),
             Self::Ordinary => row_file_path(folder, number),
+            Self::Records => records::file_path(folder, number),
         }
     }
 }
@@ -114,6 +116,7 @@ fn encode(manifest: &Manifest) -> Bytes {
             Kind::Series => 2,
             Kind::Prepared => 3,
             Kind::Ordinary => 4,
+            Kind::Records => 5,
         });
         out.put_u64(file.number);
         out.put_u64(file.bytes);
@@ -138,6 +141,7 @@ fn decode(bytes: &[u8]) -> Decoded<Manifest> {
             2 => Kind::Series,
             3 => Kind::Prepared,
             4 => Kind::Ordinary,
+            5 => Kind::Records,
             other => return malformed(format!("file kind {other}")),
         };
         files.push(ImageFile { kind, number: reader.u64()?, bytes: reader.u64()? });
@@ -316,6 +320,7 @@ impl Vnode {
             closed: manifest.whole.closed.clone(),
             catalog_version: manifest.whole.catalog_version,
             changed: manifest.whole.changed.clone(),
+            records: manifest.whole.records.clone(),
             ..VersionEdit::default()
         };
         for entry in &manifest.whole.files {
@@ -333,13 +338,16 @@ impl Vnode {
         for number in &manifest.whole.row_files {
             edit.row_files.push(number_of(Kind::Ordinary, *number)?);
         }
+        for file in edit.records.iter_mut().flat_map(|log| &mut log.files) {
+            file.number = number_of(Kind::Records, file.number)?;
+        }
         let prepared = Prepared::load(&*self.disk, &self.folder, &edit)?;
         let (version, series) = load(&*self.disk, &self.folder, &edit, &self.cache, &self.bases)?;
         version.files.iter().try_for_each(|one| one.file.content.admit())?;
         edit.removed = old.files.iter().map(|entry| entry.number).collect();
         edit.removed.extend(old.tombstones.iter().chain(&old.segments));
         summary.append(edit)?;
-        self.replace_state(&manifest, raft_state, (version, series), prepared);
+        self.replace_state(summary.whole(), raft_state, (version, series), prepared);
         drop(summary);
         self.remove_replaced(&old);
         Ok(())
@@ -360,6 +368,7 @@ impl Vnode {
                 Kind::Tombstones => tombstone::read(&*self.disk, &path).map(|_| ()),
                 Kind::Prepared => prepared::file::verify(&*self.disk, &path),
                 Kind::Ordinary => rows::files::verify(&*self.disk, &path),
+                Kind::Records => records::read_all(&*self.disk, &path, drop).map_err(Error::from),
                 Kind::Series => Segment::open(&*self.disk, &path, file.number)
                     .and_then(|segment| segment.verify()),
             };
@@ -396,7 +405,7 @@ impl Vnode {
 
     fn replace_state(
         &self,
-        manifest: &Manifest,
+        whole: &VersionEdit,
         raft_state: Bytes,
         (version, series): (Version, SeriesIndex),
         prepared: Prepared,
@@ -408,14 +417,16 @@ impl Vnode {
         state.mutable = Memcache::default();
         state.frozen = None;
         state.version = Arc::new(version);
-        state.sessions = manifest.whole.sessions.clone();
-        state.until = manifest.whole.until;
-        state.closed = manifest.whole.closed.clone();
+        state.sessions = whole.sessions.clone();
+        state.until = whole.until;
+        state.closed = whole.closed.clone();
         state.prepared = prepared;
-        state.commits = CommitTimes::new(&manifest.whole);
-        self.schemas.note_commit(manifest.whole.catalog_version);
+        state.recorder.log.load(whole.records.as_ref());
+        state.recorder.new_rows = None;
+        state.commits = CommitTimes::new(whole);
+        self.schemas.note_commit(whole.catalog_version);
         self.resolved.notify_waiters();
-        state.progress = Some(Progress { applied: manifest.whole.applied, raft_state });
+        state.progress = Some(Progress { applied: whole.applied, raft_state });
         self.gauge.0.fetch_sub(held, Ordering::AcqRel);
     }
 
@@ -436,7 +447,9 @@ fn files_of(whole: &VersionEdit) -> impl Iterator<Item = (Kind, u64)> {
     let series = whole.segments.iter().map(|number| (Kind::Series, *number));
     let prepared = whole.prepared.iter().map(|number| (Kind::Prepared, *number));
     let ordinary = whole.row_files.iter().map(|number| (Kind::Ordinary, *number));
-    rows.chain(tombstones).chain(series).chain(prepared).chain(ordinary)
+    let records = whole.records.iter().flat_map(|log| &log.files);
+    let records = records.map(|file| (Kind::Records, file.number));
+    rows.chain(tombstones).chain(series).chain(prepared).chain(ordinary).chain(records)
 }
 
 /// Returns the paths of the files that a summary names.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use model::{VnodeId, series_key};
 use rowstore::{RowFile, SpaceSize};
 
+use crate::RecordedChange as Recorded;
 use crate::disk::{Disk, read_file};
 use crate::error::{Context, Error, Result};
 use crate::index::{Segment, segment_path};
@@ -386,6 +387,10 @@ pub(crate) fn damages_of(disk: &dyn Disk, vnode: &Path) -> Result<Vec<Damage>> {
         let path = row_file_path(vnode, *number);
         check(&path, files::verify(disk, &path))?;
     }
+    for file in whole.records.iter().flat_map(|log| &log.files) {
+        let path = records::file_path(vnode, file.number);
+        check(&path, records::read_all(disk, &path, drop).map_err(Error::from))?;
+    }
     for number in &whole.prepared {
         let path = prepared_path(vnode, *number);
         check(&path, prepared::file::verify(disk, &path))?;
@@ -419,6 +424,31 @@ pub fn flushed(disk: &dyn Disk, folder: &Path) -> Result<Vec<(VnodeId, PathBuf, 
         (!progress.raft_state.is_empty()).then_some((VnodeId(number), vnode, progress))
     });
     Ok(flushed.collect())
+}
+
+/// Lists what the records of a file did.
+pub fn changes(disk: &dyn Disk, path: &Path) -> Result<Table> {
+    let (mut all, mut rows) = (Vec::new(), Vec::new());
+    records::read_all(disk, path, |record| all.push(record))?;
+    for record in all {
+        for change in crate::recorded_changes(&record).map_err(Error::Command)? {
+            let text = match change {
+                Recorded::Write { points, .. } => {
+                    format!("write {} rows of table {}", points.rows(), points.table)
+                }
+                Recorded::DeleteRows(points) => {
+                    format!("delete {} rows of table {}", points.rows(), points.table)
+                }
+                Recorded::DeleteMatching { table, .. } => {
+                    format!("delete a range of table {table}")
+                }
+                Recorded::Fill { table, .. } => format!("fill a field of table {table}"),
+                Recorded::Keys(keys) => format!("write {} keys of ordinary tables", keys.len()),
+            };
+            rows.push(vec![record.number.to_string(), record.commit.to_string(), text]);
+        }
+    }
+    Ok(Table { columns: vec!["record", "commit", "change"], rows })
 }
 
 /// Finds the folders of vnodes: those that hold a summary, or files of rows.

@@ -12,6 +12,7 @@
 //! | `index`      | series key to id and back, tag values to ids: its own segments            |
 //! | `sessions`   | which writes were applied already                                         |
 //! | `prepared`   | transactions that wait for their outcome                                  |
+//! | `recording`  | what took effect, for readers, in a log of the crate `records`            |
 //! | `held`       | uncommitted changes, shown to the scans of their transaction              |
 //! | `commit_times` | when transactions last changed each table                               |
 //! | `rows`       | the rows of ordinary tables, in a map of the crate `rowstore`             |
@@ -62,6 +63,7 @@ mod memcache;
 mod ordered;
 mod prepared;
 mod reader;
+mod recording;
 pub mod repair;
 mod rows;
 mod scan;
@@ -78,10 +80,10 @@ mod windows;
 
 pub use checksum::VnodeChecksum;
 pub use command::{
-    CommitStep, Move, Outcome, Prepare, Resolve, RowCommit, adds_rows, commit_step,
+    CommitStep, Move, Outcome, Prepare, RecordedChange, Resolve, RowCommit, adds_rows, commit_step,
     encode_checksum, encode_close, encode_delete_matching, encode_delete_rows, encode_end,
-    encode_fill, encode_move, encode_prepare, encode_resolve, encode_rows, encode_transaction,
-    encode_write, renumber, row_commit, rows_written,
+    encode_fill, encode_log_switch, encode_move, encode_prepare, encode_resolve, encode_rows,
+    encode_transaction, encode_write, recorded_changes, renumber, row_commit, rows_written,
 };
 pub use commit_times::SeenCommits;
 pub use compaction::{CompactionReport, CompactionRequest, CompactionTotals};
@@ -89,11 +91,14 @@ pub use decoded::DecodedCache;
 pub use disk;
 pub use error::{Error, Result};
 pub use fill::Fill;
-pub use image::backup::{PinnedFiles, StagedImage, TableIds, first_tsm_file, image_files};
+pub use image::backup::{
+    PinnedFiles, StagedImage, TableIds, first_tsm_file, image_files, reopened,
+};
 pub use image::{MissingPiece, PIECE_BYTES_MAX};
 pub use index::{SeriesCache, SeriesCacheTotals, SeriesFilter, TagTest};
 pub use reader::known::{FieldStatistics, NumberStatistics, RowGroupStatistics};
 pub use reader::{ExactCounts, ScanCounts};
+pub use records;
 pub use rows::RowSnapshot;
 pub use runs::{Comparison, Number, ValueTest};
 pub use scan::{ScanColumn, ScanRequest, VnodeScan};

@@ -100,6 +100,11 @@ impl Vnode {
         state.prepared.ids(|parts| parts.newest.is_last && parts.footprint.tables.contains(&table))
     }
 
+    /// Returns the prepared transactions of any table that may have committed already.
+    pub fn all_in_doubt(&self) -> Vec<TransactionId> {
+        self.state.lock().prepared.ids(|parts| parts.newest.is_last)
+    }
+
     /// Returns the newest version of the catalog that a committed transaction names.
     pub fn catalog_version(&self) -> u64 {
         self.schemas.committed_version()
@@ -126,15 +131,15 @@ impl Vnode {
         parts.is_some_and(|parts| parts.unapplied_bytes() > SMALL_BYTES_MAX)
     }
 
-    /// Returns the changes of a `prepare`; none for a `resolve`.
-    pub(crate) fn changes_of_part(&self, logged: &Logged) -> Result<Vec<Change>> {
+    /// Returns a command with its changes, of which a `resolve` has none.
+    pub(crate) fn changes_of_part(&self, logged: &Logged) -> Result<(Bytes, Vec<Change>)> {
         let command = match &logged.place {
             Place::Memory(command) => command.clone(),
             Place::File(stored) => stored.read(&*self.disk, &self.folder)?,
         };
         match Command::decode(&command).map_err(Error::Command)?.change {
-            Change::Prepare { changes, .. } => Ok(changes),
-            _ => Ok(Vec::new()),
+            Change::Prepare { changes, .. } => Ok((command, changes)),
+            _ => Ok((command, Vec::new())),
         }
     }
 
@@ -174,6 +179,7 @@ impl Prepared {
     pub(crate) fn blocks(&self, change: &Change) -> bool {
         let part = match change {
             Change::Checksum | Change::End { .. } | Change::Resolve(_) => return false,
+            Change::SwitchLog(_) => return false,
             Change::Close(_) => return !self.0.is_empty(),
             Change::Prepare { part, .. } => Some(part),
             _ => None,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::windows::KeptStates;
 use model::wire::{Decoded, Reader, Write, malformed};
+use records::FlushedLog;
 
 use crate::changed_times::ChangedTimes;
 use crate::disk::{Disk, DiskFile, read_file, replace_file};
@@ -26,6 +27,8 @@ const REWRITE_BYTES: u64 = 4 << 20;
 const CLOSED_MARK: [u8; 8] = [0xff; 8];
 /// The same for an edit with changed times. It comes first if both are there.
 const CHANGED_MARK: [u8; 8] = [0xfe; 8];
+/// The same for an edit with records. It comes before both.
+const RECORDS_MARK: [u8; 8] = [0xfd; 8];
 
 /// A TSM file, as the summary names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +70,8 @@ pub(crate) struct VersionEdit {
     pub(crate) row_files: Vec<u64>,
     /// Which times were changed when, up to `applied`. Kept once all nodes read it.
     pub(crate) changed: Option<ChangedTimes>,
+    /// The records up to `applied`. An edit without them leaves them as they are.
+    pub(crate) records: Option<FlushedLog>,
 }
 
 /// The open summary.
@@ -209,6 +214,7 @@ impl VersionEdit {
         self.prepared = later.prepared;
         self.row_files = later.row_files;
         self.changed = later.changed;
+        self.records = later.records.or(self.records.take());
     }
 }
 
@@ -252,6 +258,10 @@ fn frame_at(bytes: &[u8], at: usize) -> Option<(u64, &[u8], usize)> {
 
 pub(crate) fn encode(edit: &VersionEdit) -> Vec<u8> {
     let mut out = Vec::new();
+    if let Some(records) = &edit.records {
+        out.extend_from_slice(&RECORDS_MARK);
+        records.encode(&mut out);
+    }
     if let Some(changed) = &edit.changed {
         out.extend_from_slice(&CHANGED_MARK);
         changed.encode(&mut out);
@@ -296,6 +306,10 @@ pub(crate) fn encode(edit: &VersionEdit) -> Vec<u8> {
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Decoded<VersionEdit> {
+    let marked = bytes.strip_prefix(&RECORDS_MARK);
+    let mut reader = Reader::new(marked.unwrap_or(bytes));
+    let records = marked.map(|_| FlushedLog::decode(&mut reader)).transpose()?;
+    let bytes = reader.take(reader.remaining())?;
     let marked = bytes.strip_prefix(&CHANGED_MARK);
     let mut reader = Reader::new(marked.unwrap_or(bytes));
     let changed = marked.map(|_| ChangedTimes::decode(&mut reader)).transpose()?;
@@ -349,5 +363,6 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded<VersionEdit> {
         prepared,
         row_files,
         changed,
+        records,
     })
 }

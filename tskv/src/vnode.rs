@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 
 use crate::checksum::PinnedRows;
 use crate::cold::{Bases, Cut};
-use crate::command::{Change, Command, CommitStep, Outcome, Resolve};
+use crate::command::{Change, Command, CommitStep, Outcome, Resolve, changes_of};
 use crate::commit_times::CommitTimes;
 use crate::compaction::CompactionTotals;
 use crate::damage::Damage;
@@ -32,6 +32,7 @@ use crate::index::{SeriesCache, SeriesIndex};
 use crate::memcache::Memcache;
 use crate::prepared::{Logged, Prepared};
 use crate::reader::survivors;
+use crate::recording::Recorder;
 use crate::rows;
 use crate::scan::{ScanRequest, VnodeScan};
 use crate::schemas::Schemas;
@@ -118,6 +119,7 @@ pub(crate) struct State {
     pub(crate) sessions: Sessions,
     pub(crate) prepared: Prepared,
     pub(crate) commits: CommitTimes,
+    pub(crate) recorder: Recorder,
     /// No row is later, where the vnode was ended.
     pub(crate) until: Option<i64>,
     /// What stays, if the vnode was closed.
@@ -127,6 +129,13 @@ pub(crate) struct State {
     pub(crate) is_halfway: bool,
     /// Numbers what arrives in memory, from 1 on.
     arrivals: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Commit {
+    step: CommitStep,
+    catalog_version: u64,
+    number: u64,
 }
 
 /// How far the log was applied.
@@ -173,6 +182,8 @@ impl Vnode {
         let (version, series) = image::load(&*disk, &folder, &whole, &cache, &bases)?;
         let prepared = Prepared::load(&*disk, &folder, &whole)?;
         let commits = CommitTimes::new(&whole);
+        let mut recorder = Recorder::default();
+        recorder.log.load(whole.records.as_ref());
         schemas.note_commit(whole.catalog_version);
         let progress = (!whole.raft_state.is_empty())
             .then_some(Progress { applied: whole.applied, raft_state: whole.raft_state });
@@ -182,6 +193,7 @@ impl Vnode {
             version: Arc::new(version),
             sessions: whole.sessions,
             prepared,
+            recorder,
             commits,
             until: whole.until,
             closed: whole.closed,
@@ -302,6 +314,9 @@ impl Vnode {
             if state.closed.as_ref().is_some_and(|kept| !change.suits(kept)) {
                 return Ok(Outcome::Closed);
             }
+            if state.recorder.log.switch().is_read_only && change.is_recorded() {
+                return Ok(Outcome::ReadOnly);
+            }
             if state.until.is_some_and(|until| change.is_later_than(until)) {
                 return Ok(Outcome::Ended);
             }
@@ -327,18 +342,24 @@ impl Vnode {
             state.prepared.add(*part, changes, bytes);
             state.mutable.hold(bytes.len());
         }
-        self.apply_change(state, index, change)?;
+        if let Change::Transaction { catalog_version, changes } = change {
+            let commit = Commit { step: CommitStep::Whole, catalog_version, number: 0 };
+            self.commit(state, index, commit, changes, bytes)?;
+        } else {
+            self.apply_recorded(state, index, 0, change, bytes)?;
+        }
+        state.recorder.rows_before = None;
         rows::merge_runs(state);
         Ok(Outcome::Applied)
     }
 
     /// Does what a command says.
-    fn apply_change(&self, state: &mut State, index: u64, change: Change) -> Result<()> {
+    pub(crate) fn apply_change(&self, state: &mut State, index: u64, change: Change) -> Result<()> {
         match change {
             Change::Write(batches) => {
                 for points in batches {
                     let times = points.time_range();
-                    let (table, run, of_series) = self.run_of(points)?;
+                    let (table, run, of_series) = self.run_of(points, &mut state.recorder)?;
                     let order = state.arrive(table, index, times);
                     state.mutable.push(table, order, run);
                     state.mutable.hold(of_series);
@@ -361,8 +382,10 @@ impl Vnode {
                 let bytes = state.mutable.rows.push(&batch);
                 state.mutable.hold(bytes);
             }
-            Change::Transaction { catalog_version, changes } => {
-                self.commit(state, index, changes, (CommitStep::Whole, catalog_version))?;
+            Change::Transaction { .. } => unreachable!("transactions are not nested"),
+            Change::SwitchLog(switch) => {
+                state.recorder.log.set_switch(switch);
+                state.recorder.new_rows = None;
             }
             // `apply` has kept its bytes.
             Change::Prepare { part, changes } => {
@@ -401,13 +424,15 @@ impl Vnode {
         &self,
         state: &mut State,
         index: u64,
+        Commit { step, catalog_version, number }: Commit,
         changes: Vec<Change>,
-        (step, catalog_version): (CommitStep, u64),
+        command: &[u8],
     ) -> Result<()> {
         self.schemas.note_commit(catalog_version);
-        for change in changes {
+        let encoded = if changes.is_empty() { Ok(Vec::new()) } else { changes_of(command) };
+        for (change, encoded) in changes.into_iter().zip(encoded.map_err(Error::Command)?) {
             state.commits.note(&change, step, catalog_version);
-            self.apply_change(state, index, change)?;
+            self.apply_recorded(state, index, number, change, encoded)?;
         }
         Ok(())
     }
@@ -428,9 +453,11 @@ impl Vnode {
         parts: &[Logged],
         resolve: &Resolve,
     ) -> Result<()> {
+        let Resolve { catalog_version, commit: number, .. } = *resolve;
+        let commit = Commit { step: CommitStep::Resolve, catalog_version, number };
         for part in parts {
-            let changes = self.damage.note(self.changes_of_part(part))?;
-            self.commit(state, index, changes, (CommitStep::Resolve, resolve.catalog_version))?;
+            let (command, changes) = self.damage.note(self.changes_of_part(part))?;
+            self.commit(state, index, commit, changes, &command)?;
         }
         Ok(())
     }
@@ -449,9 +476,12 @@ impl Vnode {
     }
 
     /// Returns the table and the rows of a batch, and the bytes its new series take.
-    fn run_of(&self, points: Points) -> Result<(TableId, Run, usize)> {
+    fn run_of(&self, points: Points, recorder: &mut Recorder) -> Result<(TableId, Run, usize)> {
         let (ids, bytes) = self.series.give_ids(&points.series)?;
-        let series = points.row_series.iter().map(|number| ids[*number as usize]).collect();
+        let series: Vec<_> = points.row_series.iter().map(|number| ids[*number as usize]).collect();
+        if let Some(new_rows) = recorder.new_rows.as_mut().filter(|_| !points.keyless) {
+            new_rows.mark(&series, &points.times, &mut recorder.marks);
+        }
         let run = Run::arrived(series, points.times, &points.fields, points.keyless);
         Ok((points.table, run, bytes))
     }
@@ -470,7 +500,8 @@ impl Vnode {
     /// Returns the bytes of rows not yet in a file.
     pub fn memcache_bytes(&self) -> usize {
         let state = self.state.lock();
-        state.mutable.bytes() + state.frozen.as_ref().map_or(0, |frozen| frozen.bytes())
+        let frozen = state.frozen.as_ref().map_or(0, |frozen| frozen.bytes());
+        state.mutable.bytes() + frozen + state.recorder.log.memory_bytes()
     }
 
     /// Returns a time that no row is later than, of those it holds and, where it was ended, of those it takes;

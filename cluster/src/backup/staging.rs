@@ -296,23 +296,28 @@ impl Staging {
         self.ask_each(set, finish, manifest, FINISH_TIMEOUT).await
     }
 
-    /// Returns a replica set that is staged on this node only to be read by [`Self::open_scratch`].
+    /// Returns a replica set that is staged on this node only, for [`Self::open_scratch`].
     pub fn scratch(&self) -> ReplicaSet {
-        let (id, node) = (VnodeId(0), self.cluster.config.node);
-        let place = VnodePlace { id, node, state: meta::VnodeState::Founder, replaces: None };
-        ReplicaSet { id: model::ReplicaSetId(0), vnodes: vec![place] }
+        // No catalog reaches these ids, so the files are never taken over.
+        let id = VnodeId(u64::MAX - self.cluster.held.number());
+        let (node, state) = (self.cluster.config.node, meta::VnodeState::Founder);
+        self.nodes.lock().insert(node);
+        ReplicaSet {
+            id: model::ReplicaSetId(0),
+            vnodes: vec![VnodePlace { id, node, state, replaces: None }],
+        }
     }
 
-    /// Opens the finished scratch vnode and removes its files, which stay readable. The next one can then be staged.
+    /// Opens a scratch vnode that is finished, or an empty one if nothing was staged.
     ///
     /// # Errors
     /// What the disk says.
-    pub async fn open_scratch(&self) -> Result<Vnode> {
-        let StagedImage { disk, folder } = self.cluster.staged_image(self.session, VnodeId(0))?;
+    pub async fn open_scratch(&self, id: VnodeId) -> Result<Vnode> {
+        let StagedImage { disk, folder } = self.cluster.staged_image(self.session, id)?;
         let config = VnodeConfig {
             bases: None,
-            disk: Arc::clone(&disk),
-            folder: folder.clone(),
+            disk,
+            folder,
             gauge: Arc::default(),
             cache: Arc::clone(&self.cluster.series_cache),
             decoded: Arc::new(DecodedCache::new(0)),
@@ -320,12 +325,16 @@ impl Staging {
             partitions: 1,
             readers_max: None,
         };
-        blocking(move || {
-            let vnode = Vnode::open(config, VnodeId(0))?;
-            disk.remove_folder(&folder).map_err(io_error(&folder))?;
-            Ok(vnode)
-        })
-        .await
+        blocking(move || Vnode::open(config, id)).await
+    }
+
+    /// Removes the files of a scratch vnode. Those that are open stay readable.
+    ///
+    /// # Errors
+    /// What the disk says.
+    pub async fn remove_scratch(&self, id: VnodeId) -> Result<()> {
+        let StagedImage { disk, folder } = self.cluster.staged_image(self.session, id)?;
+        blocking(move || disk.remove_folder(&folder).map_err(io_error(&folder))).await
     }
 
     /// Notes durably which table is to be removed unless the restore commits. Call it before the table is written.
@@ -352,7 +361,8 @@ impl Staging {
     /// After `CommitUnknown` it may have committed; after any other error it has not.
     pub async fn commit(&self, catalog: Vec<Command>) -> Result<()> {
         let transaction = self.cluster.restore_id(self.session);
-        let commit = Commit { transaction, catalog, next: 1, unfinished: vec![0] };
+        let commit =
+            Commit { transaction, catalog, next: 1, unfinished: vec![0], sets: Vec::new() };
         let meta = &self.cluster.meta;
         let (outcome, reason) = match meta.submit(&Command::Commit(commit)).await {
             // The request may have been sent twice, and the other copy may fare better.

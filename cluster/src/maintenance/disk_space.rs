@@ -86,6 +86,11 @@ impl DiskSpace {
         self.is_full.load(Ordering::Acquire) || space(&self.folder).is_some_and(is_short)
     }
 
+    /// Returns whether the last rows were refused.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Acquire)
+    }
+
     fn reserve(&self, size: u64) -> u64 {
         self.reserve_max.min(size / SHARE)
     }

@@ -13,7 +13,8 @@ use model::{DatabaseId, TimeRange, VnodeId};
 use parking_lot::Mutex;
 
 use crate::Cluster;
-use crate::error::Result;
+use crate::change_log::check_writable;
+use crate::error::{Error, Result};
 use crate::rpc::server::APPLY_TIMEOUT;
 
 /// The name of these messages in `log.filter`.
@@ -63,6 +64,9 @@ impl Cluster {
     /// The caller asks for space, so no grace period protects a bucket.
     pub(crate) async fn close_expired(&self, database: DatabaseId) -> Result<()> {
         let catalog = self.meta.catalog();
+        if catalog.is_read_only() {
+            return Ok(());
+        }
         let is_downsampled =
             !catalog.retained(database).is_empty() || catalog.has_thin_buckets(database);
         let is_in_grace = catalog
@@ -92,6 +96,7 @@ impl Cluster {
                 continue;
             }
             match Box::pin(self.thin_vnode((bucket, set), kept)).await {
+                Err(Error::ReadOnly) => {}
                 Ok(()) => drop(self.thin.0.lock().insert(place.id, kept.clone())),
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, vnode = %place.id, %error, "downsampling is put off")
@@ -107,6 +112,8 @@ impl Cluster {
     ) -> Result<()> {
         let hosted = self.vnode(bucket, set).await?;
         if hosted.replica.vnode.kept_states().as_deref() != Some(kept) {
+            // A standby closes where the log of its primary does.
+            check_writable(&self.meta.catalog())?;
             let index = self.close((bucket, set), kept).await?;
             hosted.group.wait_for_applied(index, APPLY_TIMEOUT).await?;
         }

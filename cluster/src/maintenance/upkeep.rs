@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::Cluster;
+use crate::change_log::{self, retention};
 use crate::error::{Error, Result};
 use crate::maintenance::auto_shards::FullBuckets;
 use crate::maintenance::quarantine::put_folder_aside;
@@ -82,12 +83,18 @@ impl Chores {
         self.begin_one("restore", cluster, |node| async move {
             node.end_abandoned_restores().await;
         });
+        if cluster.catalog().has_readers() {
+            self.begin_one("cuts", cluster, change_log::rounds::run);
+        }
+        if cluster.catalog().log_epoch() > 0 {
+            self.begin_one("records", cluster, retention::run);
+        }
         if rounds.is_multiple_of(BALANCE_ROUNDS) {
             self.begin_one("balance", cluster, |node| async move { node.balance_leaders().await });
         }
         if rounds >= EXPIRY_ROUNDS {
             self.begin_one("expire", cluster, |node| async move {
-                if node.look_at_clock().await {
+                if node.look_at_clock().await && !node.catalog().is_read_only() {
                     node.drop_expired().await;
                 }
                 node.make_buckets_ahead().await;
@@ -104,7 +111,9 @@ impl Chores {
         });
         let full = Arc::clone(&self.full_buckets);
         self.begin_one("shards", cluster, |node| async move {
-            full.lock().await.grow_shards(&node).await;
+            if !node.catalog().is_read_only() {
+                full.lock().await.grow_shards(&node).await;
+            }
         });
         self.begin_one("compare", cluster, |node| async move { node.compare_due().await });
     }
@@ -337,6 +346,7 @@ impl Cluster {
             // A statement or compaction that began before the drop still holds it.
             tokio::time::sleep(CLOSE_PAUSE).await;
         }
+        self.records.forget(vnode);
         self.wal.forget(vnode).await?;
         let disk = Arc::clone(&self.disk);
         let removed = tokio::task::spawn_blocking(move || disk.remove_folder(&folder)).await;

@@ -56,6 +56,12 @@ impl Cluster {
 }
 
 impl ReadMark {
+    /// Returns the same positions as the earlier mark of another table of the database.
+    #[must_use]
+    pub fn of_table(&self, table: TableId) -> Self {
+        Self { table, ..self.clone() }
+    }
+
     /// Returns whether rows within some times may have changed until a later mark. Both marks must cover these times.
     pub fn is_outdated_by(&self, now: &Self, times: TimeRange) -> bool {
         let within = |set: &&MarkedSet| set.times.overlaps(&times);

@@ -7,7 +7,7 @@
 //! Within one attempt, and after the last, each replica set is read at one moment (`read::moments`).
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -55,6 +55,8 @@ pub(crate) struct Shared {
     pub(crate) began: Instant,
     /// Whether a table was first read in some replica set after the confirmation.
     pub(crate) has_late_moments: AtomicBool,
+    /// The databases that were pinned as a whole, each with its ordinary tables.
+    fixed: OnceLock<Vec<(DatabaseId, TableSnapshot)>>,
     /// Keeps the moments of other nodes while the statement runs. It ends with the view.
     renewal: Mutex<JoinSet<()>>,
 }
@@ -66,8 +68,13 @@ impl Shared {
             moments: Moments::default(),
             began: Instant::now(),
             has_late_moments: AtomicBool::new(false),
+            fixed: OnceLock::new(),
             renewal: Mutex::default(),
         })
+    }
+
+    pub(crate) fn fixed(&self, database: DatabaseId) -> Option<&TableSnapshot> {
+        self.fixed.get()?.iter().find(|(id, _)| *id == database).map(|(_, tables)| tables)
     }
 
     fn start_renewal(self: &Arc<Self>) {
@@ -149,6 +156,21 @@ impl Cluster {
 }
 
 impl ReadView {
+    /// Pins all replica sets of some databases. The caller makes sure that they agree, and that no
+    /// transaction is in doubt there.
+    pub(crate) async fn fixed(cluster: &Cluster, databases: &[DatabaseId]) -> Result<Self> {
+        let (view, mut fixed) = (cluster.read_view(), Vec::new());
+        for database in databases.iter().copied() {
+            let (table, times, from) = (CONTROL_TABLE, TimeRange::ALL, ReadFrom::Leader);
+            view.pin(vec![ExpectedScan { database, table, times, from }]).await?;
+            fixed.push((database, cluster.table_snapshot(database, None).await?));
+        }
+        *view.attempt.lock() = None;
+        view.shared().fixed.get_or_init(|| fixed);
+        view.shared().start_renewal();
+        Ok(view)
+    }
+
     /// Returns whether the scans opened so far see the same transactions. If not, all must be opened again.
     /// A later scan reads at the same moments, unless it might then see a part of a transaction.
     ///
@@ -219,7 +241,8 @@ impl ReadView {
     }
 
     pub(crate) fn table_snapshot(&self, database: DatabaseId) -> Option<TableSnapshot> {
-        self.attempt.lock().as_ref()?.snapshot_of(database)
+        let fixed = self.shared().fixed(database).cloned();
+        fixed.or_else(|| self.attempt.lock().as_ref()?.snapshot_of(database))
     }
 
     /// Notes a snapshot that was just pinned. Returns the one to use: another may have been pinned meanwhile.

@@ -211,12 +211,15 @@ impl Cluster {
         let open = |config| {
             let opening = self.opening(bucket, replica_set, id);
             let lost = self.lost_entries.contains(&id);
+            let (gauges, set) = (self.records.clone(), replica_set.id);
             async move {
                 if lost {
                     let message = format!("vnode {id} lost entries of its log: others rebuild it");
                     return Err(replication::Error::Damaged(message));
                 }
-                opening.map_err(|error| stopped(&error))?.open(config).await
+                let hosted = opening.map_err(|error| stopped(&error))?.open(config).await?;
+                gauges.watch(set, &hosted.replica.vnode);
+                Ok(hosted)
             }
         };
         Ok(self.vnodes.host.get(id.0, open).await?)

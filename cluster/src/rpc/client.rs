@@ -19,6 +19,7 @@ use tskv::{
 };
 
 use crate::backup::BackupRequest;
+use crate::change_log::host::{LogRequest, Probe};
 use crate::error::{Error, Result};
 use crate::read::states::StateReport;
 
@@ -121,6 +122,8 @@ pub(crate) enum Request {
     Tables(TablesRequest),
     /// Take part in a backup or a restore.
     Backup(BackupRequest),
+    /// Serve the change log.
+    Log(LogRequest),
     /// Flush and compact a vnode to one run.
     Compact { vnode: VnodeId },
     /// What vnodes are open, and how large are they?
@@ -209,6 +212,8 @@ pub(crate) enum Response {
     Groups(Vec<GroupReport>),
     Checksum(VnodeChecksum),
     LastTime(Option<i64>),
+    LastRecords(Vec<(ReplicaSetId, u64)>),
+    Probed(Probe),
     /// Nothing was done: another member leads, on this node where one is known.
     NotLeader {
         leader: Option<NodeId>,

@@ -22,6 +22,7 @@ use tskv::{CommitStep, Outcome, RowCommit, ScanColumn, ScanRequest, VnodeScan, c
 
 use crate::Cluster;
 use crate::backup::pins::HeldPins;
+use crate::change_log::host as log_host;
 use crate::error::{Error, Result};
 use crate::maintenance::end_bucket::last_time;
 use crate::read::moments::scan_snapshot;
@@ -165,6 +166,7 @@ impl Cluster {
             };
             return self.propose_bounded(hosted, (bucket, false), Bounds::default(), command).await;
         }
+        log_host::follow_catalog(self, hosted).await?;
         self.wait_for_memory().await?;
         // On the heap: few tenants have this limit, and its state would make every write's future large.
         let series = Box::pin(self.reserve_series(hosted, &command)).await?;
@@ -212,8 +214,18 @@ impl Cluster {
             // Its coordinator repeats it under a new id: other commits may have pushed this one out of the session's window.
             return Ok(proposed);
         }
+        Box::pin(self.propose_alone(hosted, bucket, checked, command)).await
+    }
+
+    /// Proposes under the change lock, so that a stream of transactions cannot starve a write.
+    async fn propose_alone(
+        &self,
+        hosted: &Arc<HostedVnode>,
+        bucket: BucketId,
+        checked: Option<u64>,
+        command: Bytes,
+    ) -> Result<(u8, u64)> {
         let series = Box::pin(self.reserve_series(hosted, &command)).await?;
-        // Alone this time, so that a stream of transactions cannot starve it.
         let (guard, term) = Box::pin(exclude_writers(hosted)).await?;
         if self.is_outdated(hosted, checked) {
             return Ok((OUTDATED, 0));
@@ -259,7 +271,9 @@ impl Cluster {
         // Where its bucket is ending nobody knows yet whether it will be taken.
         let is_ending =
             || self.meta.catalog().bucket(bucket).is_some_and(|bucket| bucket.ending.is_some());
-        let may_be_busy = || !hosted.replica.vnode.prepared(Duration::ZERO).is_empty();
+        let vnode = &hosted.replica.vnode;
+        let may_be_busy =
+            || !vnode.prepared(Duration::ZERO).is_empty() || vnode.log_switch().is_read_only;
         let patience = PROPOSAL_TIMEOUT + transfer_time(command.len());
         let proposed = if only_durable && !is_ending() && !may_be_busy() {
             let (told_durable, durable) = oneshot::channel();
@@ -310,7 +324,7 @@ impl Cluster {
             // Who waits for it is told; whoever was told before hears no more.
             let Err(Ok((reply, _))) = tell.send(outcome) else { return };
             let outcome = reply.first().copied().and_then(Outcome::from_code);
-            if !matches!(outcome, Some(Outcome::Ended | Outcome::Busy)) {
+            if !matches!(outcome, Some(Outcome::Ended | Outcome::Busy | Outcome::ReadOnly)) {
                 return;
             }
             let vnode = hosted.replica.vnode.id();
@@ -493,6 +507,7 @@ impl Cluster {
         let done = |result: Result<()>| result.map(|()| Response::Done);
         let response = match request {
             Request::Tables(request) => return self.answer_tables(request, &payload).await,
+            Request::Log(request) => return log_host::answer(self, request).await,
             Request::Backup(request) => return self.answer_backup(request, payload).await,
             Request::Propose { vnode, bucket, lock, only_durable, checked } => {
                 let hosted = self.vnode_by_id(vnode).await?;
@@ -546,10 +561,7 @@ impl Cluster {
             Request::HandedOff => Response::HandedOff(self.handed_off_here()),
             Request::Groups => Response::Groups(self.groups_here().await),
             Request::Checksum { vnode, index } => self.checksum_for_others(vnode, index).await?,
-            Request::Leader { vnode } => {
-                let status = self.vnode_by_id(vnode).await?.group.status();
-                Response::NotLeader { leader: status.leader.map(|(_, node)| node) }
-            }
+            Request::Leader { vnode } => known_leader(&*self.vnode_by_id(vnode).await?),
             Request::Sleep { vnode, term, index } => {
                 done(self.sleep_apart(vnode, (term, index)).await)?
             }
@@ -605,6 +617,10 @@ impl Cluster {
 async fn read_index(hosted: &HostedVnode) -> Result<u64> {
     hosted.group.read_barrier().await?;
     Ok(hosted.group.status().applied.unwrap_or(0))
+}
+
+fn known_leader(hosted: &HostedVnode) -> Response {
+    Response::NotLeader { leader: hosted.group.status().leader.map(|(_, node)| node) }
 }
 
 /// Waits for the transactions that may have committed before a scan arrived.

@@ -16,6 +16,7 @@ use rowstore::{CONTROL_TABLE, RowChanges};
 use tskv::{adds_rows, encode_transaction, renumber};
 
 use crate::Cluster;
+use crate::change_log::check_writable;
 use crate::error::{Error, Result};
 use crate::transaction::change_locks::ChangeLock;
 use crate::transaction::table_set::encode_rows;
@@ -104,6 +105,9 @@ impl Cluster {
     async fn run_commit(self: Arc<Self>, transaction: Transaction) -> Result<()> {
         let Transaction { changes, rows, mut lock, catalog, made_for, consistency } = transaction;
         let (mut ddl, has_read) = (flatten(catalog), lock.is_some());
+        if !changes.is_empty() || rows.iter().any(|(_, rows)| !rows.writes.is_empty()) {
+            check_writable(&self.meta.catalog())?;
+        }
         let rows = encode_rows(rows).await?;
         if changes.is_empty() && rows.is_empty() && ddl.is_empty() {
             return Ok(());
@@ -167,7 +171,7 @@ impl Cluster {
         Err(Error::LockLost)
     }
 
-    async fn attempt(
+    pub(crate) async fn attempt(
         &self,
         tables: &BTreeSet<TableId>,
         placed: &Placed,

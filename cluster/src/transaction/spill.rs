@@ -49,6 +49,29 @@ pub(crate) struct SpilledPart {
     hash: u64,
 }
 
+impl SpillFile {
+    pub(crate) async fn append(
+        self: &Arc<Self>,
+        cluster: &Cluster,
+        set: ReplicaSetId,
+        times: TimeRange,
+        command: Bytes,
+    ) -> Result<SpilledPart> {
+        let (len, hash) = (command.len(), hash_bytes(&command));
+        let offset = self.end.fetch_add(len as u64, Ordering::Relaxed);
+        if offset > (SPILLED_MIB_MAX as u64) << 20 {
+            let message = format!(
+                "a transaction holds {} GiB of rows at most: commit more often",
+                SPILLED_MIB_MAX >> 10
+            );
+            return Err(Error::Remote { kind: ErrorKind::LimitReached, message });
+        }
+        let (_arriving, target) = (cluster.admit_rows(len)?, Arc::clone(&self.file));
+        blocking(move || target.write_at(offset, &command)).await?;
+        Ok(SpilledPart { set, times, len, file: Arc::clone(self), offset, hash })
+    }
+}
+
 impl SpilledRows {
     /// Returns the number of rows.
     pub fn rows(&self) -> usize {
@@ -114,18 +137,7 @@ impl Cluster {
         for part in split(&catalog, database, points)? {
             let (set, times) = (part.replica_set.id, part.points.time_range());
             let command = encode_write(NO_ID, 0, &[part.points]);
-            let (len, hash) = (command.len(), hash_bytes(&command));
-            let offset = file.end.fetch_add(len as u64, Ordering::Relaxed);
-            if offset > (SPILLED_MIB_MAX as u64) << 20 {
-                let message = format!(
-                    "a transaction holds {} GiB of rows at most: commit more often",
-                    SPILLED_MIB_MAX >> 10
-                );
-                return Err(Error::Remote { kind: ErrorKind::LimitReached, message });
-            }
-            let (_arriving, target) = (self.admit_rows(len)?, Arc::clone(&file.file));
-            blocking(move || target.write_at(offset, &command)).await?;
-            parts.push(SpilledPart { set, times, len, file: Arc::clone(file), offset, hash });
+            parts.push(file.append(self, set, times, command).await?);
         }
         Ok(SpilledRows { table, keyless, parts, rows })
     }

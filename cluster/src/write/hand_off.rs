@@ -251,6 +251,9 @@ impl Cluster {
     /// Delivers what waits for replica sets that have a majority again; gives up what waited too long.
     pub(crate) async fn deliver(self: &Arc<Self>) {
         let catalog = self.meta.catalog();
+        if catalog.is_read_only() {
+            return;
+        }
         let age = i64::try_from(self.config.hand_off_max.as_nanos()).unwrap_or(i64::MAX);
         let mut away = BTreeSet::new();
         for (number, waiting) in self.hand_off.waiting() {
@@ -268,6 +271,7 @@ impl Cluster {
                 };
                 match delivered {
                     Ok(()) => {}
+                    Err(Error::ReadOnly) => return,
                     Err(error) if error.kind() == ErrorKind::Unavailable => {
                         tracing::debug!(target: LOG_TARGET, replica_set = %id, %error, "writes wait on");
                         away.insert(id);

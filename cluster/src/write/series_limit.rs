@@ -75,7 +75,10 @@ impl Cluster {
         let (bucket, database) = (bucket.id, catalog.database_by_id(bucket.database));
         let tenant = database.and_then(|database| catalog.tenant_by_id(database.tenant));
         let Some(tenant) = tenant else { return Ok(None) };
-        let Some(max) = tenant.limits.series else { return Ok(None) };
+        // A standby may have fewer nodes than the primary that admitted these rows.
+        let Some(max) = tenant.limits.series.filter(|_| catalog.standby().is_none()) else {
+            return Ok(None);
+        };
         let (storage, command) = (Arc::clone(&hosted.replica.vnode), command.clone());
         let counted = tokio::task::spawn_blocking(move || storage.new_series(&command));
         let fresh = counted.await.map_err(Error::internal)??;

@@ -64,6 +64,7 @@ impl TestNode {
             compare_after: None,
             reserve_bytes_max: 0,
             bases: None,
+            records_bytes_max: 0,
             hand_off_bytes_max: 1 << 20,
             hand_off_max: Duration::from_secs(60),
             idle_after: Duration::from_secs(300),

@@ -193,6 +193,7 @@ async fn an_outcome_stays_the_same_under_late_and_repeated_commands_and_restarts
     let commit = |number, next, unfinished: &[u64]| {
         let catalog = vec![create(&node, &format!("t{number}"))];
         Command::Commit(Commit {
+            sets: Vec::new(),
             transaction: id(number),
             catalog,
             next,

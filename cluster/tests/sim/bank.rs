@@ -4,6 +4,7 @@
 //! one fault and the workload around it. Nearly all time goes to unoptimized Raft, so a cluster is founded once for
 //! several seeds, and every core runs clusters. The catalog's store uses real threads, so a run does not repeat exactly.
 
+mod cuts;
 mod nodes;
 mod ordinary;
 mod table_sets;
@@ -101,6 +102,20 @@ fn audit(rows: &Rows) -> BTreeSet<i64> {
 }
 
 impl Bank {
+    async fn open(seed: u64) -> Self {
+        let nodes = Nodes::found(seed, Arc::new(Trace::new())).await;
+        let options = [DatabaseChange::Shards(3), DatabaseChange::Replicas(3)];
+        let options = options.map(|change| Command::AlterDatabase { database: DATABASE, change });
+        let tables = (1..=rows::TABLE.0).map(|id| create(format!("first{id}")));
+        nodes.meta().submit(&Command::All(tables.chain(options).collect())).await.unwrap();
+        let (cluster, _) = nodes.get(ALL[0]).unwrap();
+        cluster
+            .commit(Transaction { changes: vec![write(&MIRRORS, 0)], ..Transaction::default() })
+            .await
+            .unwrap();
+        Self { nodes, next: 1.into(), reads: 0.into(), known: Mutex::default(), seed: seed.into() }
+    }
+
     async fn read(
         &self,
         cluster: &Cluster,
@@ -280,23 +295,7 @@ fn random_of(seed: u64, stream: u64) -> StdRng {
 
 /// Returns the numbers of commits and of reads.
 async fn run(seeds: Range<u64>) -> (usize, i64) {
-    let nodes = Nodes::found(seeds.start, Arc::new(Trace::new())).await;
-    let options = [DatabaseChange::Shards(3), DatabaseChange::Replicas(3)];
-    let options = options.map(|change| Command::AlterDatabase { database: DATABASE, change });
-    let tables = (1..=rows::TABLE.0).map(|id| create(format!("first{id}")));
-    nodes.meta().submit(&Command::All(tables.chain(options).collect())).await.unwrap();
-    let (cluster, _) = nodes.get(ALL[0]).unwrap();
-    cluster
-        .commit(Transaction { changes: vec![write(&MIRRORS, 0)], ..Transaction::default() })
-        .await
-        .unwrap();
-    let bank = Bank {
-        nodes,
-        next: 1.into(),
-        reads: 0.into(),
-        known: Mutex::default(),
-        seed: seeds.start.into(),
-    };
+    let bank = Bank::open(seeds.start).await;
     tokio::join!(Box::pin(bank.faults(seeds)), join_all((1..6).map(|client| bank.client(client))));
     // Granted only once nothing is prepared. While it is held, nothing more commits.
     let (first, _) = bank.nodes.get(ALL[0]).unwrap();
@@ -337,17 +336,23 @@ fn simulate<T>(seed: u64, work: impl Future<Output = T>) -> T {
 
 #[test]
 fn no_fault_splits_a_transaction_or_loses_an_update() {
+    on_all_cores(crate::number("CNOSDB_BANK_SEEDS", 60), |seeds| {
+        let (commits, reads) = simulate(seeds.start, run(seeds.clone()));
+        println!("seeds {seeds:?}: {commits} commits, {reads} reads");
+        commits
+    });
+}
+
+/// Gives each cluster some seeds. `run` returns how much was done with them.
+fn on_all_cores(count: u64, run: impl Fn(Range<u64>) -> usize + Sync) {
     let first = crate::number("CNOSDB_SIM_FIRST", 1).max(1);
-    let (next, end) = (AtomicU64::new(first), first + crate::number("CNOSDB_BANK_SEEDS", 60));
+    let (next, end) = (AtomicU64::new(first), first + count);
     let clusters = || {
         let mut all = 0;
         while let start = next.fetch_add(SEEDS_OF_CLUSTER, Ordering::Relaxed)
             && start < end
         {
-            let seeds = start..end.min(start + SEEDS_OF_CLUSTER);
-            let (commits, reads) = simulate(start, run(seeds.clone()));
-            println!("seeds {seeds:?}: {commits} commits, {reads} reads");
-            all += commits;
+            all += run(start..end.min(start + SEEDS_OF_CLUSTER));
         }
         all
     };

@@ -95,7 +95,7 @@ pub(super) fn create_table_set(
     Ok(())
 }
 
-fn new_set(
+pub(super) fn new_set(
     catalog: &Catalog,
     policy: Option<&PlacementPolicy>,
     nodes: &[NodeId],

@@ -58,6 +58,37 @@ pub(super) fn define_enum(
     Ok(())
 }
 
+pub(super) fn rename(
+    catalog: &Catalog,
+    database: DatabaseId,
+    (from, to): (&str, &str),
+    changes: &mut Changes,
+) -> Result<()> {
+    check_name("type", to)?;
+    let mut database = database_of(catalog, database)?.clone();
+    if database.enums.iter().any(|one| one.name == to) {
+        return Err(Error::exists("type", to));
+    }
+    let Some(found) = database.enums.iter_mut().find(|one| one.name == from) else {
+        let message = format!("type \"{from}\" was changed meanwhile");
+        return Err(Error::refused(ErrorKind::Conflict, message));
+    };
+    to.clone_into(&mut found.name);
+    for table in catalog.relations_and_copies(database.id) {
+        if table.definition().is_some_and(|table| table.column_of_enum(from).is_some()) {
+            let mut table = TableSchema { version: table.version + 1, ..TableSchema::clone(table) };
+            if let Some(defined) = table.relation.as_deref_mut().and_then(Relation::definition_mut)
+            {
+                defined.rename_enum(from, to);
+            }
+            resolve(&mut table, &database.enums)?;
+            changes.put(Entity::Table(table));
+        }
+    }
+    changes.put(Entity::Database(database));
+    Ok(())
+}
+
 /// Gives a table the present definitions of its enums.
 pub(super) fn resolve(table: &mut TableSchema, types: &[EnumType]) -> Result<()> {
     let defined = table.relation.as_deref_mut().and_then(Relation::definition_mut);

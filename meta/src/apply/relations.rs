@@ -158,6 +158,7 @@ fn ordinary_column(id: ColumnId, column: &NewColumn) -> Option<OrdinaryColumn> {
         not_null,
         default,
         missing: None,
+        is_lenient: false,
         second_digits: None,
     })
 }
@@ -226,6 +227,7 @@ mod tests {
             kind: IndexKind::Plain,
             keys: vec![IndexKey::Column(ColumnId(1), false)],
             predicate: None,
+            orders: Vec::new(),
         };
         let indexes = names.iter().map(index).collect();
         Box::new(Relation::Table(OrdinaryTable { indexes, ..OrdinaryTable::default() }))

@@ -149,7 +149,7 @@ fn restore_databases(
     Ok(ids)
 }
 
-fn check_cluster_is_empty(catalog: &Catalog) -> Result<()> {
+pub(super) fn check_cluster_is_empty(catalog: &Catalog) -> Result<()> {
     let is_used =
         |one: &&std::sync::Arc<Database>| one.name != FIRST_DATABASE || !is_empty(catalog, one);
     let roles = catalog.tenants().flat_map(|tenant| tenant.roles.keys());
@@ -233,6 +233,11 @@ fn restore_cluster(
                 GrantObject::Database(id) => ids.get(id).map(|new| *id = *new).is_some(),
                 GrantObject::Table(_) => true,
             });
+        }
+        for publication in tenant.publications.values_mut() {
+            publication.owner = user_id(publication.owner);
+            publication.databases =
+                publication.databases.iter().filter_map(|id| ids.get(id).copied()).collect();
         }
         changes.counters.tenant = changes.counters.tenant.max(tenant.id.0);
         changes.put(Entity::Tenant(tenant));

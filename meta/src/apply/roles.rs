@@ -27,6 +27,7 @@ pub(super) fn change_roles(tenant: &mut Tenant, change: TenantChange) -> Result<
         | TenantChange::Options { .. }
         | TenantChange::Dialect(_)
         | TenantChange::Timescale(_)
+        | TenantChange::Publication(_)
         | TenantChange::Extension(..)
         | TenantChange::AddMember(..)
         | TenantChange::RemoveMember(_) => Ok(()),
@@ -85,14 +86,22 @@ pub(super) fn copy_grants(
     (from, to): (TableId, TableId),
     changes: &mut Changes,
 ) {
+    let replaced = catalog.table_by_id(from).filter(|table| {
+        table.sequence().is_none() && catalog.uses_formats(crate::Formats::CHANGES)
+    });
+    let owner = replaced.and_then(|table| Some(catalog.database_by_id(table.database)?.tenant));
+    let (old, new) = (from, to);
     let (from, to) = (GrantObject::Table(from), GrantObject::Table(to));
     let level = |role: &CustomRole| {
         role.grants.iter().find(|grant| grant.object == from).map(|grant| grant.level)
     };
-    for tenant in
-        catalog.tenants().filter(|tenant| tenant.roles.values().any(|role| level(role).is_some()))
-    {
+    for tenant in catalog.tenants().filter(|tenant| {
+        Some(tenant.id) == owner || tenant.roles.values().any(|role| level(role).is_some())
+    }) {
         let mut tenant = Tenant::clone(tenant);
+        if Some(tenant.id) == owner {
+            tenant.replace_table(old, new);
+        }
         for role in tenant.roles.values_mut() {
             let copied = level(role).map(|level| Grant { object: to, level });
             role.grants.retain(|grant| grant.object != to);

@@ -72,6 +72,8 @@ pub(super) fn new_tenant(
         drop_at: None,
         dialect: None,
         has_timescale: false,
+        publications: Default::default(),
+        replacements: Vec::new(),
         extensions: Vec::new(),
     }));
     id
@@ -80,6 +82,22 @@ pub(super) fn new_tenant(
 pub(super) fn tenant_of(catalog: &Catalog, id: TenantId) -> Result<&Tenant> {
     let tenant = catalog.tenant_by_id(id);
     tenant.map(AsRef::as_ref).ok_or_else(|| Error::not_found("tenant", &id.to_string()))
+}
+
+fn change_publication(tenant: &mut Tenant, change: crate::PublicationChange) -> Result<()> {
+    const PUBLICATIONS_MAX: usize = 256;
+    let crate::PublicationChange { name, old, new } = change;
+    check_name("publication", &name)?;
+    if tenant.publications.remove(&name) != old {
+        let message = format!("publication \"{name}\" was changed meanwhile");
+        return Err(Error::refused(ErrorKind::Conflict, message));
+    }
+    tenant.publications.extend(new.map(|new| (name, new)));
+    if tenant.publications.len() > PUBLICATIONS_MAX {
+        let message = format!("a tenant has at most {PUBLICATIONS_MAX} publications");
+        return Err(Error::refused(ErrorKind::LimitReached, message));
+    }
+    Ok(())
 }
 
 fn alter_tenant(
@@ -95,6 +113,7 @@ fn alter_tenant(
             tenant.extensions.retain(|other| *other != name);
             tenant.extensions.extend(is_created.then_some(name));
         }
+        TenantChange::Publication(change) => change_publication(&mut tenant, *change)?,
         TenantChange::Timescale(is_created) => tenant.has_timescale = is_created,
         TenantChange::Dialect(dialect) => tenant.dialect = dialect,
         TenantChange::Options { comment, drop_after_ns, unset_drop_after, limits, rates } => {

@@ -19,8 +19,16 @@ pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Change
     }
     changes.counters.user += 1;
     let id = UserId(changes.counters.user);
-    let NewUser { name, verifier, admin, comment, must_change_password, rsa_public_key, login } =
-        user;
+    let NewUser {
+        name,
+        verifier,
+        admin,
+        comment,
+        must_change_password,
+        rsa_public_key,
+        login,
+        replication,
+    } = user;
     let user = User {
         id,
         name,
@@ -32,6 +40,7 @@ pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Change
         dialect: None,
         login,
         tokens: Vec::new(),
+        replication,
     };
     changes.put(Entity::User(user));
     Ok(())
@@ -64,6 +73,7 @@ pub(super) fn alter_user(
         UserChange::Verifier(verifier) => user.verifier = verifier,
         UserChange::Admin(_) if is_first => return Err(protected()),
         UserChange::Admin(admin) => user.admin = admin,
+        UserChange::Replication(may) => user.replication = may,
         UserChange::Comment(comment) => user.comment = comment,
         UserChange::MustChangePassword(must) => user.must_change_password = must,
         UserChange::RsaPublicKey(key) => user.rsa_public_key = key,

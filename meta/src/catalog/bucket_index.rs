@@ -45,9 +45,10 @@ impl Catalog {
 
     pub(super) fn delete_bucket(&mut self, id: BucketId) {
         let Some(old) = self.buckets.remove(&id) else { return };
-        if old.holds_tables() {
+        // Changes made together come in order of id: another bucket may have its place already.
+        if self.table_buckets.get(&old.database) == Some(&id) {
             self.table_buckets.remove(&old.database);
-        } else {
+        } else if self.bucket_ends.get(&(old.database, old.times.max)) == Some(&id) {
             self.bucket_ends.remove(&(old.database, old.times.max));
         }
         for set in &old.replica_sets {

@@ -53,6 +53,19 @@ impl Counters {
         self.formats = self.formats.max(version);
     }
 
+    /// Makes a standby count the ids that its primary has handed out.
+    pub(crate) fn raise_to(&mut self, primary: &Self) {
+        self.tenant = self.tenant.max(primary.tenant);
+        self.user = self.user.max(primary.user);
+        self.database = self.database.max(primary.database);
+        self.table = self.table.max(primary.table);
+        self.bucket = self.bucket.max(primary.bucket);
+        self.policy = self.policy.max(primary.policy);
+        self.schedule = self.schedule.max(primary.schedule);
+        let row_session = primary.row_sessions_skipped.saturating_add(primary.session);
+        self.row_sessions_skipped = self.row_sessions_skipped.max(row_session);
+    }
+
     /// Returns the counters with so many ids of each kind left out, but for the cluster, which stays itself.
     pub(crate) fn raised(self, by: u32) -> Self {
         let (one, other) =

@@ -6,9 +6,11 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Base, Bucket, Counters, Database, Node, PlacementPolicy, Schedule, Table, Tenant, User, View,
+    Base, Bucket, Counters, Database, LogState, Node, PlacementPolicy, Schedule, Table, Tenant,
+    User, View,
 };
 use crate::commits::SessionCommits;
+use crate::journal::{JournalKey, JournalRow};
 
 /// One stored row of the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,12 +27,15 @@ pub(crate) enum Entity {
     Policy(PlacementPolicy),
     Schedule(Schedule),
     Base(Base),
+    Log(LogState),
     /// Stored with the catalog, but not part of `Catalog`.
     Commits(SessionCommits),
+    /// The same.
+    Journal(JournalRow),
 }
 
 /// The key of a row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Key {
     Counters,
     Tenant(TenantId),
@@ -44,10 +49,12 @@ pub(crate) enum Key {
     Commits(u64),
     Schedule(ScheduleId),
     Base(BaseId),
+    Log,
+    Journal(JournalKey),
 }
 
 /// A change of the catalog.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Change {
     Put(Box<Entity>),
     Delete(Key),
@@ -77,6 +84,8 @@ impl Entity {
             Self::Policy(policy) => Key::Policy(policy.id),
             Self::Schedule(schedule) => Key::Schedule(schedule.id),
             Self::Base(base) => Key::Base(base.id),
+            Self::Log(_) => Key::Log,
+            Self::Journal(row) => Key::Journal(row.key()),
             Self::Commits(commits) => Key::Commits(commits.session),
         }
     }
@@ -99,6 +108,8 @@ impl Key {
             Self::Commits(session) => return [&[9][..], &session.to_be_bytes()].concat(),
             Self::Schedule(id) => (10, id.0),
             Self::Base(id) => (11, id.0),
+            Self::Log => (12, 0),
+            Self::Journal(key) => return key.bytes(),
         };
         let mut bytes = vec![kind];
         bytes.extend_from_slice(&u32::to_be_bytes(id));

@@ -59,6 +59,8 @@ pub enum ScheduleKind {
     Alert,
     /// A source. It runs all the time, outside of the timetable. Its text is JSON: see docs/formats/sources.md.
     Source,
+    /// A subscription with destinations. It runs as a source does. Its text is JSON: see docs/formats/feeds.md.
+    Subscription,
 }
 
 /// How far a schedule has run. Times are those at which runs were due, in nanoseconds.
@@ -85,7 +87,13 @@ impl ScheduleKind {
             Self::Retention => "retention",
             Self::Alert => "alert",
             Self::Source => "source",
+            Self::Subscription => "subscription",
         }
+    }
+
+    /// Returns whether it has runs, instead of running all the time.
+    pub fn is_timed(self) -> bool {
+        !matches!(self, Self::Source | Self::Subscription)
     }
 
     /// Returns whether a run may take hours.
@@ -98,7 +106,12 @@ impl ScheduleKind {
         match self {
             Self::Rule | Self::ContinuousQuery => 60,
             // These work on the present, whenever they were due.
-            Self::Backup | Self::Iceberg | Self::Retention | Self::Alert | Self::Source => 1,
+            Self::Backup
+            | Self::Iceberg
+            | Self::Retention
+            | Self::Alert
+            | Self::Source
+            | Self::Subscription => 1,
         }
     }
 }
@@ -119,18 +132,25 @@ impl Catalog {
     }
 
     /// Returns the schedules that run: those whose tenant and database do not wait to be dropped.
+    /// A read-only cluster runs none.
     pub fn active_schedules(&self) -> impl Iterator<Item = &Arc<Schedule>> {
         self.schedules().filter(|schedule| {
             let ScheduleDefinition { tenant, database, .. } = schedule.definition;
             let is_there = |id| self.database_by_id(id).is_some_and(|one| one.drop_at.is_none());
             self.tenant_by_id(tenant).is_some_and(|tenant| tenant.drop_at.is_none())
                 && database.is_none_or(is_there)
+                && !self.is_read_only()
         })
     }
 
     /// Returns the sources among the active schedules.
     pub fn sources(&self) -> impl Iterator<Item = &Arc<Schedule>> {
         self.active_schedules().filter(|one| one.definition.kind == ScheduleKind::Source)
+    }
+
+    /// Returns the subscriptions with destinations among the active schedules.
+    pub fn subscriptions(&self) -> impl Iterator<Item = &Arc<Schedule>> {
+        self.active_schedules().filter(|one| one.definition.kind == ScheduleKind::Subscription)
     }
 
     /// Returns a schedule by id.

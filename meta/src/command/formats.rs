@@ -66,4 +66,6 @@ impl Formats {
     pub const SOURCES: u32 = 5;
     /// The first version with Iceberg schedules, changed times in summaries, and cold storage.
     pub const LAKE: u32 = 5;
+    /// The first version with the change log and its readers.
+    pub const CHANGES: u32 = 5;
 }

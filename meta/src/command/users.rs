@@ -24,6 +24,9 @@ pub struct NewUser {
     /// How it logs in. All but the default need [`crate::Formats::TOKENS`].
     #[serde(default, skip_serializing_if = "LoginMethod::is_password")]
     pub login: LoginMethod,
+    /// Whether it may use replication slots.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replication: bool,
 }
 
 /// A change of a user.
@@ -49,4 +52,6 @@ pub enum UserChange {
     AddToken(ApiToken),
     /// One API token less, by its name.
     DropToken(String),
+    /// Whether it may use replication slots.
+    Replication(bool),
 }

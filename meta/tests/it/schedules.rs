@@ -295,6 +295,7 @@ fn bad_schedules_older_nodes_and_dropping_an_owner_are_refused() {
         admin: false,
         comment: String::new(),
         must_change_password: false,
+        replication: false,
         rsa_public_key: None,
         login: meta::LoginMethod::Password,
     }));

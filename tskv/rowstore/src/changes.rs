@@ -12,7 +12,7 @@ use crate::condition::{Condition, Digest};
 use crate::entries::{Entries, put_entry};
 use crate::layout::{CONTROL_TABLE, KeySpace, fence_key};
 use crate::range::KeyRange;
-use crate::wire::{put_section, take_section};
+use crate::wire::{decode_list, put_section, take_section};
 
 /// Flags of a condition.
 const ONE_KEY: u8 = 1;
@@ -36,6 +36,17 @@ pub struct Batch {
     /// For each condition, the position of the one that ends last among it and those before it.
     reach: Vec<usize>,
     pub(crate) writes: Arc<Entries>,
+}
+
+/// A written key. `None` stands for its absence.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyChange {
+    /// The key.
+    pub key: Bytes,
+    /// Its value before.
+    pub former: Option<Bytes>,
+    /// Its value afterwards.
+    pub value: Option<Bytes>,
 }
 
 impl RowChanges {
@@ -152,6 +163,33 @@ impl Batch {
         });
         let reach = reach.collect();
         Ok(Self { conditions, reach, writes })
+    }
+
+    /// Copies encoded changes without their conditions.
+    pub fn copy_writes(reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Decoded<()> {
+        reader.varint()?;
+        reader.bytes()?;
+        put_section(out, &[]);
+        out.extend_from_slice(reader.take(reader.remaining())?);
+        Ok(())
+    }
+
+    /// Returns the written keys in order, each with its value; `None` deletes.
+    pub fn writes(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
+        (0..self.writes.len()).map(|at| match self.writes.shared(at) {
+            Some((key, value)) => (key, Some(value)),
+            None => (Bytes::copy_from_slice(self.writes.key(at)), None),
+        })
+    }
+
+    /// Joins the writes with an encoded list of the values that they replaced.
+    pub fn with_former(&self, former: &Bytes) -> Decoded<Vec<KeyChange>> {
+        let former = decode_list(former)?;
+        if former.len() != self.writes.len() {
+            return malformed("not one former value for each key");
+        }
+        let joined = self.writes().zip(former);
+        Ok(joined.map(|((key, value), former)| KeyChange { key, former, value }).collect())
     }
 
     /// Returns whether it puts or deletes anything.

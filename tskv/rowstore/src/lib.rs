@@ -33,7 +33,7 @@ mod segment;
 mod snapshot;
 pub mod wire;
 
-pub use changes::{Batch, RowChanges};
+pub use changes::{Batch, KeyChange, RowChanges};
 pub use condition::{Condition, Digest};
 pub use disk::error::{Error, Result};
 pub use file::{RowFile, SpaceSize};

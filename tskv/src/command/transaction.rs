@@ -6,8 +6,8 @@ use model::wire::{Decoded, Reader, Write, malformed};
 use model::{NodeId, TransactionId};
 
 use super::{
-    Change, Command, DELETE_MATCHING, DELETE_ROWS, FILL, HEAD_BYTES, MOVE, MOVE_KEYLESS, PREPARE,
-    RESOLVE, ROWS, TRANSACTION, WRITE, WRITE_KEYLESS, begin,
+    CLOSE, Change, Command, DELETE_MATCHING, DELETE_ROWS, FILL, HEAD_BYTES, MOVE, MOVE_KEYLESS,
+    PREPARE, RESOLVE, ROWS, TRANSACTION, WRITE, WRITE_KEYLESS, begin,
 };
 use crate::sessions::WriteId;
 
@@ -31,6 +31,8 @@ pub struct Resolve {
     pub is_committed: bool,
     /// A version of the catalog that has its tables and buckets.
     pub catalog_version: u64,
+    /// The number of its commit in the change log; 0 if none of its replica sets records.
+    pub commit: u64,
 }
 
 /// Encodes writes and deletes that take effect together. The catalog of that version has their tables and bucket.
@@ -62,6 +64,9 @@ pub fn encode_resolve(id: WriteId, time_ns: i64, resolve: Resolve) -> Bytes {
     put_id(&mut out, resolve.transaction);
     out.put_u8(resolve.is_committed.into());
     out.put_u64(resolve.catalog_version);
+    if resolve.commit > 0 {
+        out.put_u64(resolve.commit);
+    }
     out.into()
 }
 
@@ -77,11 +82,13 @@ pub(super) fn take_prepare(reader: &mut Reader<'_>) -> Decoded<Change> {
 
 pub(super) fn take_resolve(reader: &mut Reader<'_>) -> Decoded<Change> {
     let (transaction, is_committed) = (take_id(reader)?, reader.u8()? != 0);
-    Ok(Change::Resolve(Resolve { transaction, is_committed, catalog_version: reader.u64()? }))
+    let catalog_version = reader.u64()?;
+    let commit = if reader.remaining() > 0 { reader.u64()? } else { 0 };
+    Ok(Change::Resolve(Resolve { transaction, is_committed, catalog_version, commit }))
 }
 
 /// Returns the encoded changes of a `transaction` or a `prepare`.
-pub(super) fn changes_of(command: &[u8]) -> Decoded<Vec<&[u8]>> {
+pub(crate) fn changes_of(command: &[u8]) -> Decoded<Vec<&[u8]>> {
     take_commands(&mut Reader::new(command.get(HEAD_BYTES..).unwrap_or_default()))
 }
 
@@ -96,7 +103,7 @@ fn take_commands<'a>(reader: &mut Reader<'a>) -> Decoded<Vec<&'a [u8]>> {
         match command.get(1).copied() {
             Some(
                 WRITE | WRITE_KEYLESS | MOVE | MOVE_KEYLESS | DELETE_ROWS | DELETE_MATCHING | ROWS
-                | FILL,
+                | FILL | CLOSE,
             ) => Ok(command),
             _ => malformed("a transaction contains only writes and deletes"),
         }

@@ -64,6 +64,13 @@ pub fn first_tsm_file(manifest: &[u8]) -> Option<u64> {
     whole.files.first().filter(|_| whole.closed.is_none()).map(|entry| entry.number)
 }
 
+/// Returns the manifest of the same files, for a vnode that takes rows of any time.
+pub fn reopened(manifest: &[u8]) -> Result<Bytes> {
+    let mut manifest = decode(manifest).map_err(Error::Command)?;
+    manifest.whole.until = None;
+    Ok(encode(&manifest))
+}
+
 impl Vnode {
     /// Flushes and pins all files. Nothing that is applied after `frozen` was called is in them. Blocks on the disk.
     ///
@@ -77,6 +84,7 @@ impl Vnode {
         // They mean nothing in another replica set.
         (whole.raft_state, whole.sessions, whole.catalog_version, whole.changed) =
             Default::default();
+        whole.records = None;
         let has_prepared = !std::mem::take(&mut whole.prepared).is_empty();
         let (mut named, mut files) = (Vec::new(), Vec::new());
         for (kind, number) in files_of(&whole) {

@@ -64,7 +64,8 @@ fn prepare(sequence: u64, conditions: Vec<Condition>, writes: Writes) -> Bytes {
 }
 
 fn resolve(sequence: u64, prepared: u64, is_committed: bool) -> Bytes {
-    let resolve = Resolve { transaction: transaction(prepared), is_committed, catalog_version: 1 };
+    let resolve =
+        Resolve { transaction: transaction(prepared), is_committed, catalog_version: 1, commit: 0 };
     encode_resolve(id(sequence), 0, resolve)
 }
 

@@ -258,7 +258,7 @@ fn closing_waits_for_prepared_transactions() {
     let id = replica.next_id();
     replica.store.propose(encode_prepare(id, 0, part, &[write.command(id, false)])).unwrap();
     assert_eq!(replica.close(&kept(&[5], &[])), Outcome::Busy);
-    let resolve = Resolve { transaction, is_committed: true, catalog_version: 1 };
+    let resolve = Resolve { transaction, is_committed: true, catalog_version: 1, commit: 0 };
     let id = replica.next_id();
     replica.store.propose(encode_resolve(id, 0, resolve)).unwrap();
     replica.model.apply(&write);

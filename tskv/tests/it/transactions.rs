@@ -37,7 +37,7 @@ fn resolve(sequence: u64, number: u64, is_committed: bool) -> Bytes {
     encode_resolve(
         id(sequence),
         0,
-        Resolve { transaction, is_committed, catalog_version: CATALOG_VERSION },
+        Resolve { transaction, is_committed, catalog_version: CATALOG_VERSION, commit: 0 },
     )
 }
 

@@ -93,10 +93,21 @@ impl Coordinator {
         abandoned.map(|(number, one)| (*number, one.sets.clone())).collect()
     }
 
-    fn request(&self, transaction: TransactionId, ddl: &[Command]) -> Command {
+    fn request(
+        &self,
+        transaction: TransactionId,
+        sets: &[ReplicaSetId],
+        ddl: &[Command],
+    ) -> Command {
         let state = self.0.lock();
         let unfinished = state.unfinished.keys().copied().collect();
-        Command::Commit(Commit { transaction, catalog: ddl.to_vec(), next: state.next, unfinished })
+        Command::Commit(Commit {
+            transaction,
+            catalog: ddl.to_vec(),
+            next: state.next,
+            unfinished,
+            sets: sets.to_vec(),
+        })
     }
 }
 
@@ -127,13 +138,13 @@ impl Cluster {
         let running = self.coordinator.begin(sets.clone())?;
         let transaction = self.transaction_id(running.number);
         let decided = match self.prepare(transaction, placed, lock).await {
-            Ok(()) => self.decide(transaction, ddl).await,
+            Ok(()) => self.decide(transaction, &sets, ddl).await,
             Err(error) => Err(error),
         };
         match decided {
-            Ok(()) => {
+            Ok(outcome) => {
                 // A replica set that misses this makes readers wait, so the client may be told of success.
-                let applied = self.resolve(transaction, Reply::Committed, &sets).await;
+                let applied = self.resolve(transaction, outcome, &sets).await;
                 self.coordinator.note_resolved(running.number, &applied);
                 Ok(applied)
             }
@@ -197,8 +208,13 @@ impl Cluster {
     }
 
     /// Writes the commit record. After any error but `CommitUnknown`, the transaction is aborted.
-    async fn decide(&self, transaction: TransactionId, ddl: &[Command]) -> Result<()> {
-        let request = self.coordinator.request(transaction, ddl);
+    async fn decide(
+        &self,
+        transaction: TransactionId,
+        sets: &[ReplicaSetId],
+        ddl: &[Command],
+    ) -> Result<Reply> {
+        let request = self.coordinator.request(transaction, sets, ddl);
         let (outcome, reason) = match self.meta.submit(&request).await {
             // The request may have been sent twice, and the other copy may fare better.
             Err(refusal @ meta::Error::Refused { .. }) => {
@@ -208,7 +224,7 @@ impl Cluster {
         };
         let outcome = outcome.map_err(|error| Error::CommitUnknown(error.to_string()))?;
         self.coordinator.0.lock().last_decision = Some(Instant::now());
-        if outcome == Reply::Committed { Ok(()) } else { Err(reason) }
+        if commit_of(outcome).is_some() { Ok(outcome) } else { Err(reason) }
     }
 
     /// Tells replica sets the outcome. Returns those that have applied it or no longer exist.
@@ -219,8 +235,9 @@ impl Cluster {
         sets: &[ReplicaSetId],
     ) -> Applied {
         let catalog = &self.meta.catalog();
-        let is_committed = outcome == Reply::Committed;
-        let resolve = Resolve { transaction, is_committed, catalog_version: catalog.version() };
+        let (is_committed, commit) = commit_of(outcome).map_or((false, 0), |number| (true, number));
+        let resolve =
+            Resolve { transaction, is_committed, catalog_version: catalog.version(), commit };
         let told = sets.iter().copied().map(|id| async move {
             let Some((bucket, set)) = catalog.replica_set(id) else { return Some((id, 0)) };
             loop {
@@ -262,4 +279,13 @@ fn pack(mut commands: &[Encoded]) -> Vec<&[Encoded]> {
         commands = rest;
     }
     parts
+}
+
+/// Returns the number of a commit, which is 0 outside of the change log; `None` for an abort.
+fn commit_of(outcome: Reply) -> Option<u64> {
+    match outcome {
+        Reply::Committed => Some(0),
+        Reply::CommittedAs(number) => Some(number),
+        _ => None,
+    }
 }

@@ -144,6 +144,7 @@ impl Nodes {
             compare_after: None,
             reserve_bytes_max: 0,
             bases: bases.flatten(),
+            records_bytes_max: 0,
             hand_off_bytes_max: 1 << 20,
             hand_off_max: never,
             idle_after: Duration::from_secs(2),

@@ -52,26 +52,33 @@ pub(super) async fn transfer(
 pub(super) async fn audit(
     snapshot: &TableSnapshot,
 ) -> cluster::Result<(BTreeSet<i64>, BTreeSet<i64>)> {
-    let (mut range, mut left) = (KeyRange::ALL, BTreeMap::new());
-    let (mut all, mut mixed) = (BTreeSet::new(), BTreeSet::new());
+    let (mut range, mut keys) = (KeyRange::ALL, BTreeMap::new());
     loop {
         let page = snapshot.scan(&range, 30).await?;
-        for (key, value) in &page.entries {
-            let number = i64::from(u32::from_be_bytes(key[8..].try_into().unwrap()));
-            let (first, second) = numbers(value);
-            if u32::from(key[7]) == BALANCES {
-                left.insert(number, first);
-            } else {
-                *left.entry(first / ACCOUNTS).or_default() += 1;
-                *left.entry(first % ACCOUNTS).or_default() -= 1;
-                all.insert(number);
-                mixed.extend((second == 1).then_some(number));
-            }
-            range = range.after(key);
+        for (key, value) in page.entries {
+            range = range.after(&key);
+            keys.insert(key, value);
         }
         if page.is_last {
-            assert!(left.values().all(|left| *left == 0), "balances without ledger: {left:?}");
-            return Ok((all, mixed));
+            return Ok(audit_keys(&keys));
         }
     }
+}
+
+pub(super) fn audit_keys(keys: &BTreeMap<Bytes, Bytes>) -> (BTreeSet<i64>, BTreeSet<i64>) {
+    let (mut left, mut all, mut mixed) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+    for (key, value) in keys {
+        let number = i64::from(u32::from_be_bytes(key[8..].try_into().unwrap()));
+        let (first, second) = numbers(value);
+        if u32::from(key[7]) == BALANCES {
+            left.insert(number, first);
+        } else {
+            *left.entry(first / ACCOUNTS).or_default() += 1;
+            *left.entry(first % ACCOUNTS).or_default() -= 1;
+            all.insert(number);
+            mixed.extend((second == 1).then_some(number));
+        }
+    }
+    assert!(left.values().all(|left| *left == 0), "balances without ledger: {left:?}");
+    (all, mixed)
 }

@@ -1,0 +1,127 @@
+//! Applies the commands of one log entry to the catalog, the commit records and the journal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::apply::standby::{RoleCommand, check_allowed};
+use crate::catalog::{Catalog, Change, ClusterRole, Counters, Entity, Key, LogState};
+use crate::command::{Command, Reply};
+use crate::commits::Commits;
+use crate::error::Result;
+use crate::journal::{Journal, JournalCommand};
+
+/// The state that is stored with the catalog, but that nodes do not cache.
+#[derive(Debug, Default)]
+pub(super) struct SideState {
+    pub(super) commits: Commits,
+    pub(super) journal: Journal,
+}
+
+/// An entry that is being applied.
+pub(super) struct Entry<'a> {
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) changes: Vec<Change>,
+    side: &'a mut SideState,
+    records: BTreeMap<u64, Change>,
+}
+
+/// What a command means for readers, beyond the rows that it changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    /// It may drop a bucket, and can wait until that is read.
+    Expiry,
+    /// Rows come or go without records, for this reason.
+    Gap(&'static str),
+    /// What follows does not continue the log.
+    NewHistory,
+}
+
+impl<'a> Entry<'a> {
+    pub(super) fn new(catalog: Arc<Catalog>, side: &'a mut SideState) -> Self {
+        Self { catalog, changes: Vec::new(), side, records: BTreeMap::new() }
+    }
+
+    pub(super) fn apply(&mut self, command: Command) -> Result<Reply> {
+        check_allowed(&self.catalog, &command)?;
+        let (known, is_of_journal) = (self.changes.len(), matches!(command, Command::Journal(_)));
+        let reply = match command {
+            // A cut ends at a version of the catalog, and this entry's is not complete.
+            Command::Journal(JournalCommand::Cut(_)) if known > 0 => Reply::Aborted,
+            Command::Journal(command) => self.side.journal.apply(&self.catalog, command)?,
+            command => self.change_catalog(command)?,
+        };
+        if is_of_journal || self.changes.len() > known {
+            let recorded = self.side.journal.settle(&self.catalog);
+            if recorded != self.catalog.log.recorded {
+                let (epoch, role) = (self.catalog.version() + 1, self.catalog.role().clone());
+                self.absorb(Change::Put(Box::new(Entity::Log(LogState { epoch, recorded, role }))));
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Raises the version if the catalog has changed. Returns the changes beside the catalog.
+    pub(super) fn finish(&mut self) -> Vec<Change> {
+        if !self.changes.is_empty() {
+            let counters =
+                Counters { version: self.catalog.version() + 1, ..self.catalog.counters };
+            self.absorb(Change::Put(Box::new(Entity::Counters(counters))));
+        }
+        let records = std::mem::take(&mut self.records).into_values();
+        records.chain(self.side.journal.take_unsaved()).collect()
+    }
+
+    fn change_catalog(&mut self, command: Command) -> Result<Reply> {
+        let (effect, SideState { commits, journal }) =
+            (effect_of(&self.catalog, &command), &mut *self.side);
+        let (changes, reply) = commits.apply(&self.catalog, journal, command)?;
+        let is_unread = |change: &Change| matches!(change, Change::Delete(Key::Bucket(id)) if journal.needs_bucket(&self.catalog, *id));
+        if changes.is_empty() || (effect == Some(Effect::Expiry) && changes.iter().any(is_unread)) {
+            return Ok(reply);
+        }
+        let known = self.changes.len();
+        changes.into_iter().for_each(|change| self.absorb(change));
+        match effect {
+            Some(Effect::Gap(reason)) => {
+                let keys = self.changes[known..].iter().map(Change::key);
+                let databases: BTreeSet<_> =
+                    keys.filter_map(|key| self.catalog.database_of_row(key)).collect();
+                self.side.journal.lose_readers_of(&self.catalog, &databases, reason);
+            }
+            Some(Effect::NewHistory) => self.side.journal.end_history(),
+            Some(Effect::Expiry) | None => {}
+        }
+        Ok(reply)
+    }
+
+    fn absorb(&mut self, change: Change) {
+        if let (Key::Commits(session), Change::Put(entity)) = (change.key(), &change) {
+            self.side.commits.put(entity);
+            self.records.insert(session, change);
+            return;
+        }
+        self.side.journal.before_change(&self.catalog, change.key());
+        Arc::make_mut(&mut self.catalog).absorb(&change);
+        self.changes.push(change);
+    }
+}
+
+fn effect_of(catalog: &Catalog, command: &Command) -> Option<Effect> {
+    let first_of = |commands: &[Command]| {
+        commands.iter().filter_map(|one| effect_of(catalog, one)).find(|one| *one != Effect::Expiry)
+    };
+    match command {
+        Command::All(commands) => first_of(commands),
+        Command::Commit(commit) => first_of(&commit.catalog),
+        Command::DropBucket { .. } | Command::ExpireBucket { .. } => Some(Effect::Expiry),
+        Command::ResetReplicaSet { .. } => Some(Effect::Gap("a replica set was destroyed")),
+        Command::Restore { excerpt, .. } if !excerpt.buckets.is_empty() => {
+            Some(Effect::Gap("a database was restored"))
+        }
+        Command::Role(RoleCommand::Load { .. }) => Some(Effect::NewHistory),
+        Command::Role(RoleCommand::ForcePromote) if *catalog.role() == ClusterRole::Fenced => {
+            Some(Effect::NewHistory)
+        }
+        _ => None,
+    }
+}
