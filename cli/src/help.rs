@@ -1,7 +1,7 @@
 //! `\h`: statements and how they are written.
 
 /// Statements by their first words, sorted, and their syntax.
-pub(crate) const STATEMENTS: [(&str, &str); 62] = [
+pub(crate) const STATEMENTS: [(&str, &str); 65] = [
     (
         "ALTER DATABASE",
         "ALTER DATABASE name SET TTL | SHARD | VNODE_DURATION | REPLICA | STRICT_WRITE | MAX_MEMCACHE_SIZE | WAL_MAX_FILE_SIZE | COLD_AFTER | COLD_STORE | PLACEMENT_POLICY value",
@@ -15,7 +15,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 62] = [
         "ALTER SOURCE",
         "ALTER SOURCE name ENABLE | DISABLE | SET (option = 'v', …) | RESET (option, …)",
     ),
-    ("ALTER SYSTEM", "ALTER SYSTEM CONFIRM CLOCK"),
+    ("ALTER SYSTEM", "ALTER SYSTEM CONFIRM CLOCK | DEMOTE | PROMOTE [FORCE]"),
     (
         "ALTER TABLE",
         "ALTER TABLE t ADD [TAG | FIELD] c type [CODEC(x)] | DROP c | RENAME COLUMN a TO b | RENAME TO u | ALTER c SET CODEC(x)",
@@ -25,7 +25,10 @@ pub(crate) const STATEMENTS: [(&str, &str); 62] = [
         "ALTER TENANT t SET option = value, … | UNSET option | ADD USER u AS role | REMOVE USER u",
     ),
     ("ALTER USER", "ALTER USER u SET option = value | RENAME TO v | PASSWORD '…'"),
-    ("BACKUP", "BACKUP ALL | DATABASE d TO 'store' [CONNECTION = (…)] [EVERY '1d' [KEEP '30d']]"),
+    (
+        "BACKUP",
+        "BACKUP ALL | DATABASE d TO 'store' [CONNECTION = (…)] [EVERY '1d' [KEEP '30d'] [LOG '10s']]",
+    ),
     ("BEGIN", "BEGIN; …; COMMIT | ROLLBACK [TO SAVEPOINT s]"),
     ("CHECKSUM GROUP", "CHECKSUM GROUP replica_set"),
     ("CLOSE", "CLOSE cursor | ALL"),
@@ -60,6 +63,10 @@ pub(crate) const STATEMENTS: [(&str, &str); 62] = [
         "CREATE PLACEMENT POLICY",
         "CREATE PLACEMENT POLICY [IF NOT EXISTS] name WITH rule simple | rack_aware | dc_aware [dc 'name,…'] [rack 'name,…'] [leader 'name']",
     ),
+    (
+        "CREATE PUBLICATION",
+        "CREATE PUBLICATION name FOR ALL TABLES | FOR TABLE t, … | FOR TABLES IN SCHEMA d [WITH (publish = 'insert, …')]",
+    ),
     ("CREATE ROLE", "CREATE ROLE [IF NOT EXISTS] r [INHERIT owner | member]"),
     (
         "CREATE RULE",
@@ -69,6 +76,10 @@ pub(crate) const STATEMENTS: [(&str, &str); 62] = [
     (
         "CREATE SOURCE",
         "CREATE SOURCE [IF NOT EXISTS] name FROM 'connection' INTO table | DATABASE name WITH (topic = 't', format = 'json', …)",
+    ),
+    (
+        "CREATE SUBSCRIPTION",
+        "CREATE SUBSCRIPTION [IF NOT EXISTS] name ON database DESTINATIONS ALL | ANY 'connection', … [ON t [(c, …)] [FILTER_BY condition]] [WITH (tags = 'site=a', …)]",
     ),
     (
         "CREATE TABLE",
@@ -102,6 +113,10 @@ pub(crate) const STATEMENTS: [(&str, &str); 62] = [
     ("GRANT", "GRANT READ | WRITE | ALL ON DATABASE d | TABLE d.t TO role"),
     ("INSERT", "INSERT INTO t [(c, …)] VALUES (…), … | query"),
     ("KILL", "KILL [QUERY] id | JOB 'name'"),
+    (
+        "MERGE",
+        "MERGE INTO t USING source ON condition WHEN MATCHED [AND …] THEN UPDATE SET … | DELETE WHEN NOT MATCHED THEN INSERT VALUES (…)",
+    ),
     ("MOVE VNODE", "MOVE VNODE v TO NODE n"),
     (
         "PREPARE",
@@ -113,17 +128,20 @@ pub(crate) const STATEMENTS: [(&str, &str); 62] = [
         "REPLICA",
         "REPLICA ADD | REMOVE | PROMOTE REPLICA_ID r NODE_ID n | REPAIR | DESTROY REPLICA_ID r",
     ),
-    ("RESTORE", "RESTORE ALL | DATABASE d [AS e] | TABLE t [AS u] FROM 'store' [BACKUP 'name']"),
+    (
+        "RESTORE",
+        "RESTORE ALL | DATABASE d [AS e] | TABLE t [AS u] FROM 'store' [BACKUP 'name'] [TO TIME '…' | TO CUT n | TO LATEST | FOLLOW]",
+    ),
     ("REVOKE", "REVOKE READ | WRITE | ALL ON DATABASE d | TABLE d.t FROM role"),
     ("SAVEPOINT", "SAVEPOINT s; RELEASE SAVEPOINT s; ROLLBACK TO SAVEPOINT s"),
     (
         "SELECT",
         "[WITH …] SELECT … FROM t [JOIN | ASOF JOIN …] [WHERE …] [GROUP BY …] [HAVING …] [ORDER BY …] [LIMIT n] [LATEST ON time PARTITION BY tag]",
     ),
-    ("SET", "SET name = value; SHOW name; RESET name"),
+    ("SET", "SET name = value; SHOW name; RESET name; SET ROLE name"),
     (
         "SHOW",
-        "SHOW DATABASES | TABLES | TENANTS | USERS | QUERIES | NODES | REPLICAS | VNODES | COMPACTIONS | COLD STORAGE | JOBS | SCHEDULES | ALERTS | SOURCES | BACKUPS FROM 'store' | PLACEMENT POLICIES | SERIES … | TAG VALUES … | TAG KEYS | FIELD KEYS | DDL | name",
+        "SHOW DATABASES | TABLES | TENANTS | USERS | QUERIES | NODES | REPLICAS | VNODES | COMPACTIONS | COLD STORAGE | JOBS | SCHEDULES | ALERTS | SOURCES | READERS | BACKUPS FROM 'store' | RESTORE POINTS FROM 'store' | PLACEMENT POLICIES | SERIES … | TAG VALUES … | TAG KEYS | FIELD KEYS | DDL | name",
     ),
     ("TRUNCATE", "TRUNCATE t"),
     ("TRUNCATE SHARDS", "TRUNCATE SHARDS [OF DATABASE name]"),

@@ -108,7 +108,11 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        let status = status_of(error.sqlstate);
+        // Agents drop rows that get a 4xx. During a switch they must keep them for the next primary.
+        let is_no_primary = error.sqlstate == sqlstate::READ_ONLY_SQL_TRANSACTION
+            && error.message.contains("cluster");
+        let status =
+            if is_no_primary { StatusCode::SERVICE_UNAVAILABLE } else { status_of(error.sqlstate) };
         let message = match error.hint {
             Some(hint) => format!("{} ({hint})", error.message),
             None => error.message,

@@ -33,7 +33,7 @@ impl Scheduler {
     /// Starts the task.
     pub fn start(database: Arc<QueryRuntime>) -> Self {
         let stop = CancellationToken::new();
-        Self { task: tokio::spawn(watch(database, stop.clone())), stop }
+        Self { task: tokio::spawn(run(database, stop.clone())), stop }
     }
 
     /// Cancels what runs, and records how far the schedules have come.
@@ -43,6 +43,15 @@ impl Scheduler {
             tracing::error!(%error, "the task that runs schedules failed");
         }
     }
+}
+
+/// Archives and the follower of a standby run all the time, beside the timetable.
+async fn run(database: Arc<QueryRuntime>, stop: CancellationToken) {
+    let mut tasks = JoinSet::new();
+    let log = stop
+        .run_until_cancelled(Box::pin(statements::backups::log_tasks::run(&database, &mut tasks)));
+    tokio::join!(log, Box::pin(watch(Arc::clone(&database), stop.clone())));
+    tasks.shutdown().await;
 }
 
 async fn watch(database: Arc<QueryRuntime>, stop: CancellationToken) {

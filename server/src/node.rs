@@ -508,6 +508,7 @@ fn cluster_config(
         idle_after: Duration::from_secs(config.storage.idle_seconds),
         reserve_bytes_max: config.storage.reserve_bytes,
         bases: Some(bases),
+        records_bytes_max: config.changes.bytes_max,
         hand_off_bytes_max: config.storage.hand_off_bytes,
         hand_off_max: Duration::from_secs(config.storage.hand_off_seconds),
         memcache_bytes_max: shares.memcache,

@@ -1,18 +1,21 @@
 //! The contents of a backup: rows of the catalog, and the files of each replica set as chunks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{Database, Excerpt, Table};
+use meta::{CatalogRow, Database, Excerpt, Table};
 use model::{ReplicaSetId, VnodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::chunks::{CHUNKS_AT_ONCE, Checksum, Chunk};
 use crate::error::{Error, Result};
 use crate::list::{List, Scope, list_names, not_found, read_list};
+use crate::log::ranges::RestorePoint;
+use crate::log::recovery::{self, ReplayBlock};
 use crate::progress::Progress;
 use crate::store::Store;
 
@@ -24,16 +27,22 @@ pub(crate) const CONTENTS_BYTES_MAX: u64 = 256 << 20;
 pub(crate) struct Contents {
     pub(crate) catalog: Excerpt,
     pub(crate) sets: BTreeMap<ReplicaSetId, SetImage>,
+    /// The rows that the cuts of a log change. Unlike the excerpt, they have the unfinished tables.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) log_rows: Vec<CatalogRow>,
 }
 
 /// The files of a replica set.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SetImage {
     /// The vnode that they came from.
     pub(crate) vnode: VnodeId,
-    /// In Base64.
+    /// In Base64. Empty for a set that the log has created.
     pub(crate) manifest: String,
     pub(crate) files: Vec<StoredFile>,
+    /// What a recovery applies to them.
+    #[serde(skip)]
+    pub(crate) replay: Arc<Vec<ReplayBlock>>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -49,6 +58,8 @@ pub(crate) struct StoredFile {
 pub struct Backup {
     /// Its list.
     pub list: List,
+    /// How far the log has brought it forward.
+    pub point: Option<RestorePoint>,
     pub(crate) store: Store,
     pub(crate) contents: Contents,
 }
@@ -112,7 +123,7 @@ impl Backup {
             contents.check().map(|()| contents)
         });
         let contents = parsed.await?.map_err(|reason| Error::damaged(&list.name, reason))?;
-        Ok(Self { list, store: store.clone(), contents })
+        Ok(Self { list, point: None, store: store.clone(), contents })
     }
 
     /// Opens the backup of a name, or else the newest that `holds` what is wanted. Backups whose scope is not
@@ -163,17 +174,23 @@ impl Backup {
         self.contents.catalog.tables.iter().find(is_it).filter(|one| one.sequence().is_none())
     }
 
+    /// Returns the time that it shows.
+    pub fn time_ns(&self) -> i64 {
+        self.point.map_or(self.list.time_ns, |point| point.time_ns)
+    }
+
     /// Returns its rows of the catalog.
     pub fn catalog(&self) -> &Excerpt {
         &self.contents.catalog
     }
 
-    /// Reads every chunk and compares its checksum.
+    /// Reads every chunk, and the log that follows, and compares their checksums.
     ///
     /// # Errors
     /// `Damaged`, naming the first chunk that is; what the store says.
     pub async fn verify(&self, progress: &Progress) -> Result<()> {
-        self.verify_chunks(self.contents.chunks().copied().collect(), progress).await
+        self.verify_chunks(self.contents.chunks().copied().collect(), progress).await?;
+        Box::pin(recovery::verify(self, progress)).await
     }
 
     pub(crate) async fn verify_chunks(

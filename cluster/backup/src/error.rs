@@ -22,6 +22,12 @@ pub enum Error {
         /// What is wrong with which object.
         reason: String,
     },
+    /// An object of the log is missing, or is not what was written.
+    #[error("{0}")]
+    LogDamaged(String),
+    /// The log does not have what is asked for.
+    #[error("{0}")]
+    OutsideLog(String),
     /// A later version wrote the backup.
     #[error("backup \"{0}\" has format {1}; this program reads formats 1 and 2")]
     Newer(String, u32),
@@ -49,8 +55,8 @@ impl Error {
             Self::Store(error) => error.kind(),
             Self::StoreFull(_) => ErrorKind::LimitReached,
             Self::Cluster(error) => error.kind(),
-            Self::Damaged { .. } => ErrorKind::Corrupt,
-            Self::NotFound(_) => ErrorKind::NotFound,
+            Self::LogDamaged(_) | Self::Damaged { .. } => ErrorKind::Corrupt,
+            Self::OutsideLog(_) | Self::NotFound(_) => ErrorKind::NotFound,
             Self::Busy(_) | Self::Newer(..) | Self::WrongKey(_) | Self::NotUpgraded => {
                 ErrorKind::Conflict
             }

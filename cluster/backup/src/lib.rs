@@ -11,6 +11,7 @@
 //! | `take`     | a backup of a running cluster                                    |
 //! | `remove`   | lists first, then the chunks that none names                     |
 //! | `restore`  | files taken over; `restore/table` copies rows                    |
+//! | `log`      | the archived change log: recovery to a time, and the standby     |
 //! | `progress` | how far a statement is                                           |
 //!
 //! Invariants: a list is written after all that it names, and removed before. A restore changes the catalog once, at its
@@ -23,6 +24,7 @@ mod encryption;
 mod error;
 mod lease;
 mod list;
+mod log;
 mod progress;
 mod remove;
 mod restore;
@@ -34,6 +36,10 @@ use std::sync::Arc;
 pub use contents::Backup;
 pub use error::{Error, Result};
 pub use list::{List, Scope, list_names, read_list};
+pub use log::archive::Archive;
+pub use log::ranges::{RangeEnd, RestorePoint, RestoreRange, restore_ranges};
+pub use log::recovery::{Recovery, Target};
+pub use log::standby::{end_log, follow, note_standby_error, stage_standby};
 pub use progress::Progress;
 pub use remove::{Removed, remove, remove_old};
 pub use restore::Restore;

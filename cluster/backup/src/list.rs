@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::chunks::{Checksum, Chunk};
 use crate::encryption::{KeyId, OpenError};
 use crate::error::{Error, Result};
+use crate::log::LogStart;
 use crate::store::{Folder, Store};
 
 const PLAIN_VERSION: u32 = 1;
@@ -54,6 +55,8 @@ pub struct List {
     /// The bytes that it added to the store.
     pub sent_bytes: u64,
     pub(crate) contents: Vec<Chunk>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) log: Option<LogStart>,
     /// The key that sealed it and all its chunks.
     #[serde(skip)]
     pub(crate) key: Option<KeyId>,

@@ -1,6 +1,7 @@
-//! Removes backups: their lists first, then the chunks that no list names.
+//! Removes backups: their lists first, then the chunks that no list names and the log that continues none.
 //! Invariant: no chunk is removed unless every backup that stays could be read.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
@@ -10,6 +11,7 @@ use crate::contents::Backup;
 use crate::error::{Error, Result};
 use crate::lease::Lease;
 use crate::list::{List, list_names, read_list, remove_list};
+use crate::log::{Log, LogStart};
 use crate::progress::Progress;
 use crate::store::{Folder, Store};
 
@@ -32,11 +34,13 @@ pub struct Removed {
 pub async fn remove(store: &Store, name: &str, progress: &Progress) -> Result<Removed> {
     let lease = Lease::take(store, Duration::ZERO, progress).await?;
     let removed = async {
-        match read_list(store, name).await {
-            Ok(_) | Err(Error::Damaged { .. }) => remove_list(store, name).await?,
+        let start = match read_list(store, name).await {
+            Ok(list) => list.log,
+            Err(Error::Damaged { .. }) => None,
             Err(error) => return Err(error),
-        }
-        sweep(&lease, store, progress).await
+        };
+        remove_list(store, name).await?;
+        sweep(&lease, store, start.as_slice(), progress).await
     };
     let removed = removed.await;
     lease.release(removed).await
@@ -60,23 +64,34 @@ pub async fn remove_old(
             && list.name < newest.name
     };
     let removed = async {
+        let mut starts = Vec::new();
         for name in list_names(store).await? {
             match read_list(store, &name).await {
-                Ok(list) if is_old(&list) => remove_list(store, &name).await?,
+                Ok(list) if is_old(&list) => {
+                    remove_list(store, &name).await?;
+                    starts.extend(list.log);
+                }
                 Err(error @ Error::Store(_)) => return Err(error),
                 // The sweep reports a list that cannot be read.
                 Ok(_) | Err(_) => {}
             }
         }
-        sweep(&lease, store, progress).await
+        sweep(&lease, store, &starts, progress).await
     };
     let removed = removed.await;
     lease.release(removed).await
 }
 
-async fn sweep(lease: &Lease, store: &Store, progress: &Progress) -> Result<Removed> {
+async fn sweep(
+    lease: &Lease,
+    store: &Store,
+    removed: &[LogStart],
+    progress: &Progress,
+) -> Result<Removed> {
     progress.begin("looking for unused chunks", 0);
     let mut unused = stored(store).await?;
+    let mut needed_from: BTreeMap<_, _> =
+        removed.iter().map(|start| (start.history, u64::MAX)).collect();
     for name in list_names(store).await? {
         let opened = async { Backup::open(store, read_list(store, &name).await?).await };
         let backup = match opened.await {
@@ -84,11 +99,15 @@ async fn sweep(lease: &Lease, store: &Store, progress: &Progress) -> Result<Remo
             Err(error @ Error::Store(_)) => return Err(error),
             Err(error) => return Ok(Removed { freed_bytes: 0, kept_for: Some(error) }),
         };
+        if let Some(start) = backup.list.log {
+            let first = needed_from.entry(start.history).or_insert(u64::MAX);
+            *first = start.object.min(*first);
+        }
         for chunk in backup.contents.chunks().chain(&backup.list.contents) {
             unused.remove(&chunk.sha256);
         }
     }
-    let freed_bytes = unused.values().sum();
+    let mut freed_bytes: u64 = unused.values().sum();
     progress.begin("removing chunks", freed_bytes);
     let remove = |(sha256, bytes): (Checksum, u64)| async move {
         store.remove(Folder::Chunks, &sha256.to_string()).await.map(|()| progress.add(bytes))
@@ -98,6 +117,10 @@ async fn sweep(lease: &Lease, store: &Store, progress: &Progress) -> Result<Remo
         lease.confirm().await?;
         let removed = stream::iter(batch).map(remove).buffer_unordered(REMOVED_AT_ONCE);
         removed.try_collect::<()>().await?;
+    }
+    for (history, first) in needed_from {
+        lease.confirm().await?;
+        freed_bytes += Log::new(store, history).remove_before(first).await?;
     }
     let is_draft = |name: &str| name.len() == 32 && u128::from_str_radix(name, 16).is_ok();
     let drafts = store.list(Folder::Incoming, |name| is_draft(name).then(|| name.to_owned()));

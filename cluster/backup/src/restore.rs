@@ -4,12 +4,15 @@
 //! new ids unless the cluster never had a table. One command then adds everything to the catalog.
 
 mod bases;
+mod replay;
 pub(crate) mod table;
+
+use std::collections::BTreeMap;
 
 use cluster::Staging;
 use cold::SentBase;
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{Command, Database, Excerpt, Formats, ReplicaSet, Reply};
+use meta::{CatalogRow, Command, Database, Excerpt, Formats, ReplicaSet, Reply, RoleCommand};
 use model::{ErrorKind, TableId, TenantId, VnodeId};
 use tokio::sync::Semaphore;
 use tskv::TableIds;
@@ -80,21 +83,61 @@ impl Restore {
         let (tables, views, buckets) = Default::default();
         let bare = Box::new(Excerpt { tables, views, buckets, ..excerpt.clone() });
         catalog.with(&Command::Restore { into, excerpt: bare })?;
-        if serde_json::to_vec(&excerpt).map_err(Error::internal)?.len() > CATALOG_BYTES_MAX {
-            let message = "the definitions exceed 32 MiB: restore each database";
-            return Err(Error::of_cluster(ErrorKind::LimitReached, message));
-        }
+        check_size(&excerpt)?;
         let keeps_ids = into.is_none() && catalog.excerpt().last_table == 0;
         let ids = reserve(job, &mut excerpt, keeps_ids).await?;
         if let Some(ids) = &ids {
             excerpt.renumber(ids).map_err(|error| Error::damaged(&backup.list.name, error))?;
         }
+        let command = Command::Restore { into, excerpt: Box::new(excerpt.clone()) };
+        Self::stage_files(job, backup, &excerpt, ids.as_ref(), command, notices).await
+    }
+
+    /// Stages everything under the ids of the backup, for the command that `load` makes of the placed rows.
+    pub(crate) async fn stage_rows(
+        job: &Job,
+        backup: &Backup,
+        mut rows: Vec<CatalogRow>,
+        load: impl FnOnce(Vec<CatalogRow>) -> RoleCommand,
+    ) -> Result<Self> {
+        job.check_upgraded().await?;
+        if !job.cluster.enable_formats(Formats::CHANGES).await {
+            return Err(Error::NotUpgraded);
+        }
+        let (nodes, mut excerpt) = (job.cluster.ready_nodes().await?, backup.catalog().clone());
+        let mut notices = excerpt.place(&job.meta.catalog(), &nodes)?;
+        notices.extend(bases::check_stores(job, &mut excerpt).await?);
+        check_size(&excerpt)?;
+        // The ids of tables are the primary's, so only vnodes are reserved.
+        excerpt.last_table = 0;
+        reserve(job, &mut excerpt, true).await?;
+        let databases: BTreeMap<_, _> = excerpt.databases.iter().map(|one| (one.id, one)).collect();
+        for database in rows.iter_mut().filter_map(CatalogRow::database_mut) {
+            *database = databases[&database.id].clone();
+        }
+        let buckets: BTreeMap<_, _> = excerpt.buckets.iter().map(|one| (one.id, one)).collect();
+        for bucket in rows.iter_mut().filter_map(CatalogRow::bucket_mut) {
+            let placed = buckets.get(&bucket.id).copied().cloned();
+            *bucket = placed
+                .ok_or_else(|| Error::damaged(&backup.list.name, "a bucket has no database"))?;
+        }
+        Self::stage_files(job, backup, &excerpt, None, Command::Role(load(rows)), notices).await
+    }
+
+    async fn stage_files(
+        job: &Job,
+        backup: &Backup,
+        excerpt: &Excerpt,
+        ids: Option<&TableIds>,
+        command: Command,
+        notices: Vec<String>,
+    ) -> Result<Self> {
         let staging = job.cluster.begin_staging().await?;
-        let fetched = Fetching::new(job, backup, &staging).fetch_all(&excerpt, ids.as_ref()).await;
+        let fetched = Fetching::new(job, backup, &staging).fetch_all(excerpt, ids).await;
         let mut bases = Vec::new();
         let commands = fetched.map(|sent| {
             bases = sent;
-            vec![Command::Restore { into, excerpt: Box::new(excerpt) }]
+            vec![command]
         });
         Ok(Self { bases, ..Self::of(staging, commands, notices).await? })
     }
@@ -134,12 +177,25 @@ impl Restore {
     }
 }
 
+fn check_size(excerpt: &Excerpt) -> Result<()> {
+    if serde_json::to_vec(excerpt).map_err(Error::internal)?.len() > CATALOG_BYTES_MAX {
+        let message = "the definitions exceed 32 MiB: restore each database";
+        return Err(Error::of_cluster(ErrorKind::LimitReached, message));
+    }
+    Ok(())
+}
+
 /// Returns the version of the formats that the rows need, if older nodes would drop a field of them.
 fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
     let Excerpt { users, tenants, databases, views, .. } = excerpt;
     let mut kinds = excerpt.schedules.iter().map(|schedule| schedule.definition.kind);
     let needs = [
-        (Formats::SOURCES, kinds.clone().any(|kind| kind == meta::ScheduleKind::Source)),
+        (Formats::SOURCES, kinds.clone().any(|kind| !kind.is_timed())),
+        (
+            Formats::SOURCES, /*CHANGES*/
+            excerpt.tenants.iter().any(|one| !one.publications.is_empty()),
+        ),
+        (Formats::CHANGES, excerpt.users.iter().any(|user| user.replication)),
         (Formats::ALERTS, kinds.any(|kind| kind == meta::ScheduleKind::Alert)),
         (Formats::VIEW_CHANGES, views.iter().any(|view| view.owner.is_some())),
         (Formats::VIEW_CHANGES, views.iter().any(|view| !view.renamed.is_empty())),
@@ -209,6 +265,22 @@ impl<'a> Fetching<'a> {
         set: &ReplicaSet,
         ids: Option<&TableIds>,
     ) -> Result<()> {
+        if image.replay.is_empty() {
+            self.fetch_files(image, set, ids).await
+        } else {
+            Box::pin(self.fetch_replayed(image, set, ids)).await
+        }
+    }
+
+    async fn fetch_files(
+        &self,
+        image: &SetImage,
+        set: &ReplicaSet,
+        ids: Option<&TableIds>,
+    ) -> Result<()> {
+        if image.manifest.is_empty() {
+            return Ok(());
+        }
         let mut pieces = Vec::new();
         for file in &image.files {
             let mut offset = 0_u64;

@@ -1,4 +1,4 @@
-//! The objects of a store, in three folders below its location.
+//! The objects of a store, in a few folders below its location.
 //! Invariant: an object is seen whole or not at all. On a disk, all earlier ones are durable before a list is seen.
 
 use std::collections::BTreeMap;
@@ -17,6 +17,7 @@ use tskv::disk::{Disk, OsDisk, parent};
 use crate::blocking;
 use crate::encryption::{Keys, SEAL_BYTES};
 use crate::error::{Error, Result};
+use crate::log::History;
 
 /// The most objects of a folder: 64 TiB in whole chunks.
 const OBJECTS_MAX: usize = 8 << 20;
@@ -36,6 +37,7 @@ pub(crate) enum Folder {
     Lists,
     Chunks,
     Leases,
+    Log(History),
     /// On a disk: files that are not whole yet.
     Incoming,
 }
@@ -46,6 +48,7 @@ impl Folder {
             Self::Lists => "backups",
             Self::Chunks => "chunks",
             Self::Leases => "leases",
+            Self::Log(_) => "log",
             Self::Incoming => "incoming",
         }
     }
@@ -149,6 +152,17 @@ impl Store {
         Ok(found)
     }
 
+    /// Returns the highest number among the names of a folder that sort after one.
+    pub(crate) async fn highest_number(&self, folder: Folder, after: &str) -> Result<Option<u64>> {
+        let (prefix, offset, mut highest) = (self.path(folder, ""), self.path(folder, after), None);
+        let mut listed = self.location.store.list_with_offset(Some(&prefix), &offset);
+        while let Some(object) = listed.try_next().await.map_err(|error| self.failed(error))? {
+            highest =
+                highest.max(object.location.filename().and_then(|name| name.parse::<u64>().ok()));
+        }
+        Ok(highest)
+    }
+
     /// Removes an object, which need not be there.
     pub(crate) async fn remove(&self, folder: Folder, name: &str) -> Result<()> {
         let path = self.path(folder, name);
@@ -180,14 +194,19 @@ impl Store {
             };
         };
         // object_store does not sync files.
+        // The log is written without the lease, so a removal must not take its drafts.
+        let draft = random_name()? + if matches!(folder, Folder::Log(_)) { ".log" } else { "" };
         let [to, draft, chunks] =
-            [path, self.path(Folder::Incoming, &random_name()?), self.path(Folder::Chunks, "")]
+            [path, self.path(Folder::Incoming, &draft), self.path(Folder::Chunks, "")]
                 .map(|path| root.join(path.as_ref()));
         let written = blocking(move || {
             if folder == Folder::Lists {
                 OsDisk.sync_folder(&chunks)?;
             }
-            let written = write_file(&draft, &to, &bytes, &mode);
+            let mut written = write_file(&draft, &to, &bytes, &mode);
+            if matches!(folder, Folder::Log(_)) && mode == PutMode::Overwrite {
+                written = written.and_then(|()| OsDisk.sync_folder(parent(&to)));
+            }
             if let Err(error) = OsDisk.remove(&draft) {
                 tracing::trace!(%error, "the draft has its final name");
             }
@@ -197,7 +216,15 @@ impl Store {
     }
 
     fn path(&self, folder: Folder, name: &str) -> Path {
-        self.location.path.parts().chain([folder.name().into(), name.into()]).collect()
+        let history =
+            if let Folder::Log(history) = folder { Some(history.to_string().into()) } else { None };
+        self.location
+            .path
+            .parts()
+            .chain([folder.name().into()])
+            .chain(history)
+            .chain([name.into()])
+            .collect()
     }
 
     fn error(&self, cause: Cause, reason: impl std::fmt::Display) -> Error {

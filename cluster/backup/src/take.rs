@@ -15,7 +15,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use cluster::PinnedSet;
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{Catalog, Excerpt};
+use meta::{Catalog, Excerpt, LogScope, ReaderName};
 use model::{DatabaseId, ErrorKind, ReplicaSetId, VnodeId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -25,6 +25,7 @@ use crate::contents::{Backup, CONTENTS_BYTES_MAX, Contents, SetImage, StoredFile
 use crate::error::{Error, Result};
 use crate::lease::Lease;
 use crate::list::{List, Scope, list_names, next_name, read_list, remove_list};
+use crate::log::archive::ArchivePosition;
 use crate::store::Store;
 use crate::{Job, SETS_AT_ONCE};
 
@@ -53,12 +54,15 @@ pub struct Wanted {
     pub schedule: Option<String>,
     /// How long to wait for another backup in the store.
     pub patience: Duration,
+    /// The archive whose log continues it.
+    pub archive: Option<ReaderName>,
 }
 
 struct Taking<'a> {
     job: &'a Job,
     wanted: &'a Wanted,
     sender: Sender<'a>,
+    log_scope: Option<LogScope>,
     /// The newest image of each set in the store, with its log index if this backup sent it and nothing was prepared.
     images: Mutex<BTreeMap<ReplicaSetId, (SetImage, Option<u64>)>>,
     /// The sets that step 1 is done with.
@@ -82,9 +86,15 @@ async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) ->
     let earlier = earlier_images(store, &names, (cluster, &scope)).await?;
     let images = Mutex::new(earlier.into_iter().map(|(id, one)| (id, (one, None))).collect());
     let sender = Sender::new(store).await?;
-    let taking = Taking { job, wanted, sender, images, sent: Mutex::default() };
+    let archive = ArchivePosition::of(job, wanted.archive.as_ref()).await?;
+    let log_scope = archive.as_ref().map(|archive| archive.reader.scope());
+    let taking = Taking { job, wanted, log_scope, sender, images, sent: Mutex::default() };
     let (time_ns, contents) = taking.send_all().await?;
 
+    let log = match archive {
+        Some(archive) => archive.join(job).await?,
+        None => None,
+    };
     job.progress.begin("writing the list", 0);
     let text = Bytes::from(serde_json::to_vec(&contents).map_err(Error::internal)?);
     if text.len() as u64 > CONTENTS_BYTES_MAX {
@@ -106,6 +116,7 @@ async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) ->
         bytes: bytes_of(contents.chunks()),
         sent_bytes: taking.sender.sent_bytes(),
         contents: chunks.clone(),
+        log,
         key: store.keys().map(|keys| keys.id()),
     };
     chunks.extend(contents.chunks());
@@ -221,7 +232,12 @@ impl Taking<'_> {
         let mut images = std::mem::take(&mut *self.images.lock());
         images.retain(|id, _| sets.contains(id));
         let sets = images.into_iter().map(|(id, (image, _))| (id, image)).collect();
-        Ok((moment.time_ns, Contents { catalog, sets }))
+        let mut log_rows = Vec::new();
+        if let Some(scope) = &self.log_scope {
+            log_rows = moment.catalog.logged_rows();
+            log_rows.retain(|row| row.concerns(scope, &moment.catalog));
+        }
+        Ok((moment.time_ns, Contents { catalog, sets, log_rows }))
     }
 
     async fn present_sets(&self) -> Result<BTreeSet<ReplicaSetId>> {
@@ -278,7 +294,10 @@ impl Taking<'_> {
         }
         let index = (!image.has_prepared).then_some(image.index);
         let manifest = BASE64_STANDARD.encode(&image.manifest);
-        self.images.lock().insert(pinned.set, (SetImage { vnode, manifest, files }, index));
+        self.images.lock().insert(
+            pinned.set,
+            (SetImage { vnode, manifest, files, ..SetImage::default() }, index),
+        );
         self.sent.lock().insert(pinned.set);
         Ok(index)
     }

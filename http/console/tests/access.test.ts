@@ -7,7 +7,7 @@ import { createServer, type RequestListener, request } from "node:http";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { launch, User } from "./browser";
-import { AIR, basic, Server, scratch } from "./servers";
+import { AIR, basic, Server, scratch, until } from "./servers";
 
 const ODD = `<b>o'"d`;
 const UNAUTHORIZED = /status of 401/;
@@ -140,7 +140,19 @@ test("forms take, verify and restore a backup, and their statements are audited"
   await user.submit("Restore", { "New name": ODD });
   assert.deepEqual(await server.sql(`SELECT count(*) FROM "<b>o'""d".air`), [["180"]]);
   await user.click("Schedule backups");
-  await user.submit("Schedule", { What: "public", Store: "archive", Every: "3650 days" });
+  await user.submit("Schedule", { What: "public", Store: "archive", Every: "3650 days", "Log interval": "1s" });
+  const hasPoint = (text: string) => async () =>
+    (await server.sql("SHOW RESTORE POINTS FROM 'archive'")).flat().includes(text);
+  await until("the first backup", hasPoint("first"));
+  await server.sql("CREATE TABLE mistake (v BIGINT, TAGS(k))");
+  await until("the definition in the log", hasPoint("create table public.mistake"));
+  await user.role("textbox", "Store").fill("archive");
+  await user.role("textbox", "Store").blur();
+  await user.click("Restore to before: create table public.mistake");
+  assert.match(await user.submit("Restore", { "New name": "earlier" }), /FROM 'archive' TO CUT \d+;$/);
+  assert.deepEqual(await server.sql("SELECT count(*) FROM earlier.air"), [["180"]]);
+  await user.role("region", "Readers of changes").getByText("active").waitFor();
+  await server.sql("DROP TABLE mistake");
   await user.click(/^Drop backup_/);
   await user
     .role("dialog")

@@ -2,11 +2,13 @@
 //! has a dot in it.
 
 pub mod definition;
+pub(crate) mod role;
 mod rows;
 pub mod texts;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Weak;
 use std::time::Duration;
 
 use cluster::{Consistency, ReadFrom};
@@ -14,7 +16,7 @@ use expressions::functions::postgres::quoted_ident;
 use intake::encoding::Encoding;
 use intake::options::Options;
 use meta::Dialect;
-use sql::statement::{Access, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, READ_ONLY_DEFAULT};
+use sql::statement::{ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, READ_ONLY_DEFAULT};
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
 use values::time_zone::Zone;
@@ -24,6 +26,7 @@ use parking_lot::Mutex;
 
 use crate::pg_catalog::ShownSettings;
 use crate::settings::definition::{Definition, unrecognized};
+use crate::settings::role::ROLE;
 use crate::settings::texts::{checked, shown, switch};
 
 /// From how many rows on other nodes work on what they read, rather than send it.
@@ -46,8 +49,6 @@ const TIME_ZONE: &str = "TimeZone";
 const SEARCH_PATH: &str = "search_path";
 /// Who the session belongs to.
 const SESSION_USER: &str = "session_authorization";
-/// The modes of a transaction, each with the setting that it starts from.
-const MODES: [(&str, &str); 2] = [(READ_ONLY, READ_ONLY_DEFAULT), (ISOLATION, ISOLATION_DEFAULT)];
 /// How long a statement may take where nothing is set.
 const STATEMENT_TIMEOUT_MS: u64 = 3_600_000;
 /// The most settings of an application's own.
@@ -69,6 +70,9 @@ pub struct Settings {
     block: Option<Block>,
     /// Whether rows are read where they are led, whatever is set: so it is while rows are changed.
     pub reads_leaders: bool,
+    /// Whether the cluster refused writes when the last statement began.
+    is_hot_standby: bool,
+    system: Weak<crate::SystemCatalog>,
 }
 
 type Values = BTreeMap<Cow<'static, str>, String>;
@@ -76,6 +80,8 @@ type Values = BTreeMap<Cow<'static, str>, String>;
 /// Settings that end with a transaction.
 #[derive(Clone, Debug, Default)]
 struct Block {
+    /// When BEGIN ran.
+    began_ns: Option<i64>,
     /// The values that SET LOCAL replaced.
     local: BTreeMap<Cow<'static, str>, Option<String>>,
 }
@@ -146,6 +152,14 @@ impl Settings {
         self.facts.insert(Dialect::SETTING.into(), dialect.name().to_owned());
     }
 
+    /// Lets `in_hot_standby` and `transaction_read_only` follow the role of the cluster.
+    pub fn set_hot_standby(&mut self, is_on: bool) {
+        if self.is_hot_standby != is_on {
+            self.note_told();
+            self.is_hot_standby = is_on;
+        }
+    }
+
     /// Changes a setting; `None` gives it its default.
     pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<()> {
         let (key, known) = key(name)?;
@@ -163,6 +177,7 @@ impl Settings {
             None => drop(self.changed.remove(&key)),
             Some(value) => drop(self.changed.insert(key, value)),
         }
+        self.publish_role();
         Ok(())
     }
 
@@ -185,11 +200,14 @@ impl Settings {
         {
             return Ok(Some(zone.posix_name()));
         }
-        if [SESSION_USER, "role"].contains(&known.name) {
-            if value == self.value(known)
+        if [SESSION_USER, ROLE].contains(&known.name) {
+            if (known.name == ROLE && value == known.default)
                 || self.facts.get(SESSION_USER).is_some_and(|own| own == value)
             {
                 return Ok(None);
+            }
+            if known.name == ROLE {
+                return self.check_role(value).map(|()| Some(value.to_owned()));
             }
             let message =
                 format!("permission denied to set {} \"{value}\"", known.name.replace('_', " "));
@@ -203,10 +221,16 @@ impl Settings {
         self.block = Some(Block::default());
     }
 
+    /// Notes the time of BEGIN. In the dialect `postgresql`, `now()` stays at it.
+    pub fn note_begin(&mut self, now_ns: i64) {
+        if let Some(block) = &mut self.block {
+            block.began_ns = Some(now_ns / 1_000 * 1_000);
+        }
+    }
+
     /// Fixes the modes of a transaction at BEGIN: those given, else the defaults.
     pub fn fix_modes(&mut self, modes: Modes) {
-        let given = [modes.access.map(Access::read_only), modes.isolation];
-        for ((name, _), given) in MODES.into_iter().zip(given) {
+        for ((name, _), given) in Modes::SETTINGS.into_iter().zip(modes.values()) {
             let value = given.map_or_else(|| self.get(name).unwrap_or_default(), str::to_owned);
             self.changed.insert(name.into(), value);
         }
@@ -220,6 +244,7 @@ impl Settings {
         if self.changed != saved.changed {
             self.note_told();
             self.changed.clone_from(&saved.changed);
+            self.publish_role();
         }
         self.block.clone_from(&saved.block);
     }
@@ -252,7 +277,7 @@ impl Settings {
 
     /// Ends a transaction, and with it its modes and what SET LOCAL changed.
     pub fn end_block(&mut self) {
-        let Some(Block { local }) = self.block.take() else { return };
+        let Some(Block { local, began_ns: _ }) = self.block.take() else { return };
         if !local.is_empty() {
             self.note_told();
         }
@@ -262,7 +287,8 @@ impl Settings {
                 None => drop(self.changed.remove(&name)),
             }
         }
-        for (name, _) in MODES {
+        self.publish_role();
+        for (name, _) in Modes::SETTINGS {
             self.changed.remove(name);
         }
     }
@@ -297,7 +323,11 @@ impl Settings {
     pub fn zone(&self) -> Zone {
         let zone = self.changed.get(TIME_ZONE).and_then(|name| Zone::named(name));
         let zone = zone.unwrap_or_default().with_date_order(self.date_order());
-        let zone = if self.dialect() == Some(Dialect::Postgresql) { zone.strict() } else { zone };
+        let zone = if self.dialect() == Some(Dialect::Postgresql) {
+            zone.strict().with_now(self.block.as_ref().and_then(|block| block.began_ns))
+        } else {
+            zone
+        };
         zone.with_interval_style(self.interval_style().unwrap_or_default())
     }
 
@@ -313,8 +343,11 @@ impl Settings {
 
     /// Returns the value of a setting in its own unit.
     fn value<'a>(&'a self, known: &'a Definition) -> &'a str {
+        if self.is_hot_standby && [READ_ONLY, "in_hot_standby"].contains(&known.name) {
+            return "on";
+        }
         let set = |name: &str| self.changed.get(name).or_else(|| self.facts.get(name));
-        let inherited = MODES.iter().find(|mode| mode.0 == known.name).map(|mode| mode.1);
+        let inherited = Modes::SETTINGS.iter().find(|mode| mode.0 == known.name).map(|mode| mode.1);
         let found = set(known.name).or_else(|| set(inherited?));
         found.map_or(known.default, String::as_str)
     }
@@ -360,13 +393,15 @@ impl Settings {
         Definition::all().map(|known| (known, self.written(&known))).collect()
     }
 
-    /// All settings but the search path to their defaults.
+    /// All settings but the search path and the role to their defaults.
     pub fn reset(&mut self) {
         self.note_told();
         // A transaction keeps its modes.
         let in_block = self.block.is_some();
         self.changed.retain(|name, _| {
-            *name == SEARCH_PATH || (in_block && MODES.iter().any(|mode| mode.0 == name))
+            *name == SEARCH_PATH
+                || *name == ROLE
+                || (in_block && Modes::SETTINGS.iter().any(|mode| mode.0 == name))
         });
     }
 

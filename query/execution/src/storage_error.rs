@@ -13,6 +13,8 @@ pub fn storage_error(error: impl Into<cluster::Error>) -> Error {
         cluster::Error::Meta(meta) => return catalog_error(meta),
         cluster::Error::Partial { .. } | cluster::Error::CommitUnknown(_) => "40003",
         cluster::Error::Altered { .. } => "40001",
+        cluster::Error::ReadOnly => "25006",
+        cluster::Error::ReaderLost(_) => "55000",
         cluster::Error::Overloaded { .. } => "53200",
         cluster::Error::Locked { .. } => "55P03",
         cluster::Error::LockLost | cluster::Error::ConditionFailed => LOCK_LOST,
@@ -70,6 +72,7 @@ fn refused(kind: ErrorKind, message: &str) -> &'static str {
         (ErrorKind::AlreadyExists, "column") => "42701",
         (ErrorKind::AlreadyExists, _) => "42710",
         (ErrorKind::LimitReached, "REPLICA") => "53000",
+        (ErrorKind::Conflict, "cluster") => "25006",
         (ErrorKind::LimitReached, "disk") => "53100",
         (kind, _) => of_kind(kind),
     }

@@ -4,6 +4,7 @@
 //! what there is; a role of the tenant may do what it inherits and what was granted to it.
 
 pub mod api_token;
+pub mod assumed_role;
 pub mod client_certificate;
 pub mod jwt;
 pub(crate) mod login_delay;
@@ -16,11 +17,22 @@ use meta::{Catalog, CustomRole, GrantObject, Level, Role, SystemRole, Tenant, Us
 use model::{DatabaseId, TableId, TenantId, UserId};
 use values::error::{Error, Result};
 
+use crate::access::assumed_role::{RoleKey, Standing, standing};
+
 /// Who asks, and in which tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Identity {
     pub user: UserId,
     pub tenant: TenantId,
+    /// The role that SET ROLE has chosen.
+    pub role: Option<RoleKey>,
+}
+
+impl Identity {
+    /// Returns a user with its own privileges.
+    pub fn of(user: UserId, tenant: TenantId) -> Self {
+        Self { user, tenant, role: None }
+    }
 }
 
 /// What is asked for.
@@ -67,14 +79,22 @@ pub fn check(catalog: &Catalog, who: Identity, need: Need) -> Result<()> {
     if hidden && need != Need::Administer {
         return Err(Error::new("3D000", "the tenant of this session was dropped"));
     }
-    if user.admin {
+    let Standing { is_admin, role } = standing(catalog, user, who);
+    if is_admin {
         return Ok(());
     }
-    let tenant = catalog.tenant_by_id(who.tenant).filter(|tenant| tenant.drop_at.is_none());
-    let role = tenant.and_then(|tenant| Some((tenant, tenant.members.get(&who.user)?)));
+    let role = catalog
+        .tenant_by_id(who.tenant)
+        .filter(|tenant| tenant.drop_at.is_none())
+        .zip(role.as_deref());
     let allowed = match (role, need) {
         (_, Need::Administer) | (None, _) => false,
         (Some((_, Role::Owner)), _) | (Some(_), Need::See) => true,
+        (_, Need::Define(object) | Need::Write(object) | Need::Read(object))
+            if object.database == DatabaseId::TEMPORARY =>
+        {
+            true
+        }
         (Some((_, Role::Member)), _) => false,
         (Some((tenant, Role::Custom(name))), need) => {
             role_may(tenant, name, need)
@@ -124,7 +144,8 @@ pub fn granted(role: &CustomRole, object: Object) -> Option<Level> {
 /// the view may read other databases.
 pub fn owner_reading_for(catalog: &Catalog, who: Identity, view: &View) -> Option<UserId> {
     let tenant = catalog.tenant_by_id(who.tenant)?;
-    let Role::Custom(role) = tenant.members.get(&who.user)? else { return None };
+    let role = standing(catalog, catalog.user_by_id(who.user)?, who).role?;
+    let Role::Custom(role) = role.as_ref() else { return None };
     let is_granted = is_granted_itself(tenant.roles.get(role)?, view.id);
     view.owner.filter(|owner| is_granted && catalog.user_by_id(*owner).is_some())
 }
@@ -163,6 +184,19 @@ fn denied(catalog: &Catalog, need: Need) -> Error {
     }
 }
 
+/// Refuses a user who may not use replication slots.
+pub fn check_replicates(catalog: &Catalog, who: Identity) -> Result<()> {
+    check(catalog, who, Need::See)?;
+    if catalog.user_by_id(who.user).is_some_and(|user| user.admin || user.replication) {
+        return Ok(());
+    }
+    let error = Error::new(
+        model::sqlstate::INSUFFICIENT_PRIVILEGE,
+        "permission denied to use replication slots",
+    );
+    Err(error.hint("an administrator allows it by ALTER USER name REPLICATION"))
+}
+
 /// Returns whether a user may enter a tenant at all.
 pub fn may_enter(user: &User, tenant: &Tenant) -> bool {
     user.admin || tenant.members.contains_key(&user.id)
@@ -183,6 +217,7 @@ mod tests {
             Statement::Insert(_) => "insert",
             Statement::Delete(_) => "delete",
             Statement::Update(_) => "update",
+            Statement::Compound(_) => "compound",
             Statement::Truncate(_) => "truncate",
             Statement::Backup(statement) => statement.action.tag(),
             Statement::Compact(_) => "compact",
@@ -205,7 +240,7 @@ mod tests {
             Statement::SetTransaction(_)
             | Statement::SetTransactionDefaults(_)
             | Statement::SetConstraints { .. } => "set transaction",
-            Statement::Commit => "commit",
+            Statement::Commit | Statement::Chain(_) => "commit",
             Statement::Rollback => "rollback",
             Statement::Savepoint(_) => "savepoint",
             Statement::Prepare(..) => "prepare",
@@ -230,6 +265,7 @@ mod tests {
             Definition::CreateRule(_) => "create rule",
             Definition::DropRule { .. } => "drop rule",
             Definition::Source(source) => source.tag(),
+            Definition::Feed(feed) => feed.tag(),
             Definition::CreateAlert(_) => "create alert",
             Definition::DropAlert { .. } => "drop alert",
             Definition::DropSchedule { .. } => "drop schedule",
@@ -260,7 +296,7 @@ mod tests {
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 85;
+    const KINDS: usize = 90;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {

@@ -17,6 +17,7 @@ use std::time::Duration;
 use chrono::DateTime;
 use cluster::Consistency;
 use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::prelude::SessionConfig;
@@ -25,7 +26,7 @@ use execution::table::context::ScanNotices;
 use expressions::functions::statement_time::StatementTime;
 use formulas::Formulas;
 use intake::encoding::Encoding;
-use meta::Catalog;
+use meta::{Catalog, TEMPORARY_SCHEMA};
 use metric_scans::Scope;
 use model::TableSchema;
 use model::schema::TIME_ZONE;
@@ -44,10 +45,11 @@ use crate::state::transaction::Transaction;
 use catalog::SessionCatalogs;
 use catalog::functions::sequences::SessionSequences;
 use catalog::functions::{SessionContext, SessionNames, register_functions};
+use catalog::held_rows::{HeldRows, HeldTable};
 use catalog::pg_catalog::SystemCatalog;
 use catalog::pg_catalog::names::CatalogNames;
 use catalog::settings::Settings;
-use catalog::temporary::TemporaryTables;
+use catalog::temporary::Temporary;
 use runtime::access::{Identity, Need, check};
 use runtime::database::QueryRuntime;
 use runtime::database::advisory_locks::Until;
@@ -64,8 +66,9 @@ pub struct Session {
     /// The name the tenant was entered by.
     tenant: String,
     pub settings: Arc<Mutex<Settings>>,
-    pub(crate) system: Arc<SystemCatalog>,
-    pub temporary: Arc<TemporaryTables>,
+    pub system: Arc<SystemCatalog>,
+    pub temporary: Arc<Temporary>,
+    held_rows: Arc<HeldRows>,
     pub running: Arc<Mutex<CancellationToken>>,
     pub running_now: Mutex<Weak<Running>>,
     notices: Mutex<Vec<Notice>>,
@@ -112,23 +115,22 @@ impl Session {
         let Entry { identity, user, tenant, database: schema } = entry;
         let is_admin = database.catalog().user_by_id(identity.user).is_some_and(|user| user.admin);
         let mut settings = Settings::of(&user, is_admin);
+        settings.set_hot_standby(database.catalog().is_read_only());
         settings.set("search_path", Some(&values::quoting::name(&schema)))?;
         let settings = Arc::new(Mutex::new(settings));
         let (shared, shown) = (Arc::clone(&database), Arc::clone(&settings));
         let system = Arc::new(SystemCatalog::new(shared, identity, tenant.clone(), shown));
+        settings.lock().belong_to(&system);
         let actor = Actor::new(&database, identity, &settings);
         Ok(Self {
-            sequences: SessionSequences::new(
-                Arc::clone(&database),
-                identity,
-                Arc::clone(&settings),
-            ),
+            sequences: SessionSequences::new(Arc::clone(&system), Arc::clone(&settings)),
             database,
             identity,
             user,
             tenant,
             settings,
             temporary: Arc::clone(&system.temporary),
+            held_rows: Arc::default(),
             system,
             running: Arc::clone(&actor.backend.running),
             running_now: Mutex::default(),
@@ -233,7 +235,7 @@ impl Session {
 
     fn counters(&self, route: Option<Arc<str>>) -> Arc<Counters> {
         let catalog = self.catalog();
-        let Identity { tenant, user } = self.identity;
+        let Identity { tenant, user, .. } = self.identity;
         let database = catalog.database(tenant, &self.database_name()).map(|one| one.id);
         self.database.usage().of(UsageKey { tenant, database, user, route })
     }
@@ -302,7 +304,7 @@ impl Session {
     }
 
     pub fn identity(&self) -> Identity {
-        self.identity
+        self.system.acting()
     }
 
     /// Returns the database's clock, nanoseconds since the epoch.
@@ -339,23 +341,61 @@ impl Session {
     }
 
     pub fn check(&self, need: Need) -> Result<()> {
-        check(&self.catalog(), self.identity, need)?;
+        check(&self.catalog(), self.identity(), need)?;
         self.transaction.lock().note_need(need);
         Ok(())
     }
 
     /// Finds a table of any kind, or a sequence.
     pub fn relation_named(&self, name: &[String]) -> Option<Arc<TableSchema>> {
-        let ((database, table), catalog) = (self.split_table(name).ok()?, self.catalog());
-        let database = catalog.database(self.identity().tenant, &database)?.id;
-        let found = catalog.relation(database, table).cloned();
-        found.filter(|_| self.temporary.named(name).is_none())
+        let ((database, table), catalog) = (self.locate(name).ok()?, self.catalog());
+        catalog.relation(catalog.schema(self.identity.tenant, &database)?.id, table).cloned()
+    }
+
+    /// Splits the name of an existing relation or index. A bare name means a temporary one first.
+    pub fn locate<'a>(&self, name: &'a [String]) -> Result<(String, &'a str)> {
+        match name {
+            [bare] if self.temporary.contains(bare) => Ok((TEMPORARY_SCHEMA.to_owned(), bare)),
+            _ => self.split_table(name),
+        }
+    }
+
+    /// Returns whether a dotted name means a temporary object.
+    pub fn is_temporary(&self, name: &[String]) -> bool {
+        match name {
+            [bare] => self.temporary.contains(bare),
+            _ => name.iter().nth_back(1).is_some_and(|schema| schema == TEMPORARY_SCHEMA),
+        }
+    }
+
+    /// Finds a database of the tenant, or that of the session's temporary objects.
+    pub fn schema(&self, name: &str) -> Result<Arc<meta::Database>> {
+        if name == TEMPORARY_SCHEMA && self.temporary.is_empty() {
+            self.open_temporary();
+        }
+        self.catalog()
+            .schema(self.identity.tenant, name)
+            .cloned()
+            .map_or_else(|| self.user_database(name), Ok)
+    }
+
+    /// Prepares the session for a definition of a temporary object.
+    pub fn open_temporary(&self) {
+        self.temporary.open(
+            self.user_database(&self.database_name()).map(|home| home.id).unwrap_or_default(),
+        );
+        self.temporary.rows.open(&self.runtime().memory_pool);
+    }
+
+    /// Makes a table of rows, for further queries of the statement.
+    pub fn hold(&self, rows: RecordBatch) -> Result<HeldTable> {
+        self.held_rows.hold(rows, &self.runtime().memory_pool)
     }
 
     /// Finds a user table by its dotted name.
     pub fn user_table(&self, name: &[String]) -> Result<(Arc<meta::Database>, Arc<TableSchema>)> {
-        let (database, table) = self.split_table(name)?;
-        let database = self.user_database(&database)?;
+        let (database, table) = self.locate(name)?;
+        let database = self.schema(&database)?;
         let catalog = self.catalog();
         if let Some(found) = catalog.table(database.id, table) {
             return Ok((database, Arc::clone(found)));
@@ -429,7 +469,7 @@ impl Session {
         Scope {
             instance: Arc::clone(&self.database),
             catalog: self.catalog(),
-            identity: self.identity,
+            identity: self.identity(),
             database_name: self.database_name(),
             from,
             pool: Arc::clone(&self.runtime().memory_pool),
@@ -466,10 +506,14 @@ impl Session {
     pub(crate) fn catalogs(&self, bound: &BoundValues) -> SessionCatalogs {
         SessionCatalogs {
             database: Arc::clone(&self.database),
-            identity: self.identity,
+            identity: self.identity(),
             names: self.tenant_names(),
             system: Arc::clone(&self.system),
-            temporary: Arc::clone(&self.temporary),
+            temporary_rows: self.compound().map_or_else(
+                || self.temporary.rows.snapshot(),
+                |whole| Arc::clone(&whole.temporary_rows),
+            ),
+            held_rows: Arc::clone(&self.held_rows),
             zone: self.zone(),
             bound: bound.clone(),
         }

@@ -6,14 +6,18 @@ mod backups;
 mod channels;
 mod copy;
 mod definition;
+pub mod elements;
 mod enums;
 pub mod external;
+mod feeds;
 mod files;
+pub mod from_items;
 mod hypertables;
 pub mod insert;
 pub mod latest_on;
 pub mod limits;
 mod materialized;
+pub mod merge;
 mod nodes;
 mod ordinary;
 mod prepared;
@@ -29,8 +33,10 @@ mod tables;
 mod temporary;
 mod tenants;
 pub mod timescale;
+mod transactions;
+pub mod traversals;
 mod upkeep;
-mod with_change;
+pub(crate) mod with_change;
 
 use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement as DfStatement};
 use datafusion::sql::sqlparser::ast;
@@ -39,11 +45,9 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whi
 use values::error::{Error, Result};
 use values::quoting;
 
-use crate::ast::{literal_text, select_all};
+use crate::ast::literal_text;
 use crate::dialect::DIALECT;
-use crate::statement::{
-    Access, Compacted, ISOLATION, Modes, READ_ONLY, Savepoint, Show, Statement,
-};
+use crate::statement::{Compacted, ISOLATION, READ_ONLY, Savepoint, Show, Statement};
 
 pub use with_change::is_copied;
 
@@ -113,8 +117,10 @@ fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan
     let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));
     let mut tokens = names_alone(qualified::without_schema(tokens));
     plan_format(&mut tokens);
-    let tokens = crate::locking::tokens::rewrite(tokens);
-    latest_on::rewrite(insert::rewrite(tokens))
+    let tokens = traversals::rewrite(crate::locking::tokens::rewrite(tokens));
+    latest_on::rewrite(insert::rewrite(from_items::rewrite(merge::rewrite(elements::rewrite(
+        tokens,
+    )))))
 }
 
 /// Joins texts with a line end between them to one, as SQL has it, and refuses others side by side: the second would be
@@ -378,6 +384,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
     let (first, second) = (word(p, 0), word(p, 1));
     match (first.as_str(), second.as_str()) {
         ("DO" | "CREATE" | "ALTER" | "DROP", _) if routines::is_next(p) => routines::statement(p),
+        _ if feeds::is_next(p, &first, &second) => feeds::statement(p),
         _ if materialized::is_next(p, &first, &second) => materialized::statement(p),
         ("CREATE" | "ALTER" | "DROP", "PLACEMENT" | "PLACEMENT_POLICY") => nodes::policy(p),
         ("CREATE" | "DROP", "TOKEN") => api_tokens::statement(p),
@@ -387,6 +394,8 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("CREATE", _) if schedules::is_alert(p) => schedules::create_alert(p),
         ("DROP", "RULE" | "ALERT" | "SCHEDULE") => schedules::drop(p, &second),
         ("BACKUP" | "RESTORE" | "VERIFY", _) => backups::statement(p),
+        ("SHOW", "RESTORE") if word(p, 2) == "POINTS" => backups::statement(p),
+        ("SELECT", "PG_PROMOTE") if nodes::is_call(p) => nodes::promote_call(p),
         ("SHOW", "BACKUPS") | ("DROP", "BACKUP") => backups::statement(p),
         ("CREATE", _) => definition::create(p),
         ("ALTER", "NODE" | "SYSTEM") => nodes::alter(p),
@@ -429,18 +438,9 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("RESET", _) => reset(p),
         ("SET", "CONSTRAINTS") => set_constraints(p),
         ("UNLISTEN" | "LISTEN" | "NOTIFY", _) => channels::channel(p, &first),
-        ("ABORT", _) => {
-            p.advance_token();
-            if !take(p, "WORK") {
-                take(p, "TRANSACTION");
-            }
-            Ok(Statement::Rollback)
-        }
-        ("TABLE", _) => {
-            p.advance_token();
-            let table = object_name(p)?;
-            select_all(&table).ok_or_else(|| Error::syntax("a table is expected").into())
-        }
+        ("ABORT", _) => Ok(transactions::abort(p)),
+        ("BEGIN" | "START", _) => transactions::begin(p),
+        ("SET", _) if transactions::is_set(p) => transactions::set(p),
         ("SELECT" | "VALUES" | "WITH" | "EXPLAIN" | "", _) => query(parser.parse_statement()?),
         _ => standard(p.parse_statement()?),
     }
@@ -493,7 +493,7 @@ fn query(statement: DfStatement) -> Parsed<Statement> {
                         Err(Error::unsupported("EXPLAIN of a statement that is no query").into())
                     }
                     Some(change) => Ok(change),
-                    None => Ok(tables::into_table(statement)),
+                    None => tables::into_table(statement),
                 }
             }
             _ => Err(Error::unsupported("EXPLAIN of a statement that is no query").into()),
@@ -514,18 +514,16 @@ fn standard(statement: ast::Statement) -> Parsed<Statement> {
         Sql::Insert(insert) => Statement::Insert(Box::new(insert)),
         Sql::Delete(delete) => Statement::Delete(Box::new(delete)),
         Sql::Update(update) => Statement::Update(Box::new(update)),
+        Sql::Merge(_) => merge::statement(statement),
         Sql::Truncate(truncate) => Statement::Truncate(Box::new(truncate)),
         Sql::Prepare { name, data_types, statement } => {
             let statement = Box::new(prepared::prepared(*statement)?);
             Statement::Prepare(fold(&name), data_types, statement, "".into())
         }
         Sql::Set(set) => setting(set)?,
-        Sql::StartTransaction { begin, modes, .. } => {
-            let tag = if begin { "BEGIN" } else { "START TRANSACTION" };
-            Statement::Begin(tag, modes_of(&modes))
-        }
-        Sql::Commit { chain: true, .. } | Sql::Rollback { chain: true, .. } => {
-            return Err(Error::unsupported("AND CHAIN").hint("write BEGIN after it").into());
+        Sql::Commit { chain: true, .. } => Statement::Chain(Box::new(Statement::Commit)),
+        Sql::Rollback { chain: true, savepoint: None } => {
+            Statement::Chain(Box::new(Statement::Rollback))
         }
         Sql::Commit { .. } => Statement::Commit,
         Sql::Rollback { savepoint: None, .. } => Statement::Rollback,
@@ -562,27 +560,6 @@ fn compact(p: &mut Parser<'_>) -> Parsed<Statement> {
             return Ok(Statement::Compact(Compacted::Vnodes(vnodes)));
         }
     }
-}
-
-fn modes_of(modes: &[ast::TransactionMode]) -> Modes {
-    use ast::TransactionAccessMode::{ReadOnly, ReadWrite};
-    use ast::TransactionIsolationLevel as Level;
-    let mut found = Modes::default();
-    for mode in modes {
-        match mode {
-            ast::TransactionMode::AccessMode(ReadOnly) => found.access = Some(Access::Read),
-            ast::TransactionMode::AccessMode(ReadWrite) => found.access = Some(Access::Write),
-            ast::TransactionMode::IsolationLevel(level) => {
-                found.isolation = Some(match level {
-                    Level::ReadUncommitted => "read uncommitted",
-                    Level::ReadCommitted => "read committed",
-                    Level::RepeatableRead | Level::Snapshot => "repeatable read",
-                    Level::Serializable => "serializable",
-                });
-            }
-        }
-    }
-    found
 }
 
 fn setting(set: ast::Set) -> Parsed<Statement> {
@@ -625,6 +602,9 @@ fn setting(set: ast::Set) -> Parsed<Statement> {
             Statement::Set("client_encoding".to_owned(), Some(charset_name.value))
         }
         ast::Set::SetNamesDefault {} => Statement::Set("client_encoding".to_owned(), None),
+        ast::Set::SetRole { context_modifier: Some(ast::ContextModifier::Local), role_name } => {
+            Statement::SetLocal("role".to_owned(), role_name.as_ref().map(fold))
+        }
         ast::Set::SetRole { role_name, .. } => {
             Statement::Set("role".to_owned(), role_name.as_ref().map(fold))
         }
@@ -634,13 +614,6 @@ fn setting(set: ast::Set) -> Parsed<Statement> {
                 ast::SetSessionAuthorizationParamKind::User(user) => Some(fold(user)),
             };
             Statement::Set("session_authorization".to_owned(), user)
-        }
-        ast::Set::SetTransaction { modes, session: true, .. } => {
-            Statement::SetTransactionDefaults(modes_of(&modes))
-        }
-        ast::Set::SetTransaction { modes, snapshot, .. } => {
-            let imports_snapshot = snapshot.is_some();
-            Statement::SetTransaction(Modes { imports_snapshot, ..modes_of(&modes) })
         }
         other => return Err(Error::unsupported(other).into()),
     })
@@ -688,6 +661,7 @@ fn show(p: &mut Parser<'_>) -> Parsed<Statement> {
         "TAG" | "FIELD" => series::keys(p, &what)?,
         "SOURCES" | "SUBSCRIPTIONS" if p.peek_token_ref().token != Token::Period => Show::Sources,
         "ALERTS" if p.peek_token_ref().token != Token::Period => Show::Alerts,
+        "READERS" if p.peek_token_ref().token != Token::Period => Show::Readers,
         "SCHEDULES" => Show::Schedules,
         "TOKENS" if p.peek_token_ref().token != Token::Period => Show::Tokens(api_tokens::user(p)?),
         "QUERIES" => Show::Queries,

@@ -2,6 +2,7 @@
 
 pub mod backups;
 pub mod definition;
+pub mod feeds;
 pub mod ordinary;
 pub mod routines;
 pub mod sources;
@@ -54,6 +55,8 @@ pub enum Statement {
     Delete(Box<ast::Delete>),
     /// Changes rows.
     Update(Box<ast::Update>),
+    /// Makes several changes at once: MERGE, or a statement with changes within its WITH.
+    Compound(Box<ast::Query>),
     /// Deletes all rows of tables.
     Truncate(Box<ast::Truncate>),
     /// Takes, lists, verifies, drops or restores backups.
@@ -96,6 +99,8 @@ pub enum Statement {
     Commit,
     /// ROLLBACK.
     Rollback,
+    /// One of these two with AND CHAIN.
+    Chain(Box<Statement>),
     /// SAVEPOINT, RELEASE SAVEPOINT, ROLLBACK TO SAVEPOINT.
     Savepoint(Savepoint),
     /// Keeps a statement: its name, the types of its parameters, what it is, and the text that it came in.
@@ -204,8 +209,26 @@ pub struct Modes {
     pub access: Option<Access>,
     /// The isolation level, as a value of the setting [`ISOLATION`].
     pub isolation: Option<&'static str>,
+    /// DEFERRABLE, as a value of its setting. It has no effect.
+    pub deferrable: Option<&'static str>,
     /// Whether it asks for the snapshot of another transaction.
     pub imports_snapshot: bool,
+    /// The number of that snapshot, if a replication slot has exported it.
+    pub slot_snapshot: Option<u64>,
+}
+
+impl Modes {
+    /// The setting of each mode, and the one that it starts from.
+    pub const SETTINGS: [(&str, &str); 3] = [
+        (READ_ONLY, READ_ONLY_DEFAULT),
+        (ISOLATION, ISOLATION_DEFAULT),
+        ("transaction_deferrable", "default_transaction_deferrable"),
+    ];
+
+    /// Returns the values of these settings.
+    pub fn values(self) -> [Option<&'static str>; 3] {
+        [self.access.map(Access::read_only), self.isolation, self.deferrable]
+    }
 }
 
 /// A table to be made of a query's rows.
@@ -217,6 +240,8 @@ pub struct TableAs {
     pub tags: Vec<String>,
     /// What USING asks for.
     pub kind: Option<ordinary::TableKind>,
+    /// Other names for the first columns of the query.
+    pub columns: Vec<String>,
     pub query: Box<ast::Query>,
     /// Whether it gets the rows too.
     pub with_data: bool,
@@ -228,17 +253,28 @@ pub struct NewTemporary {
     pub name: Vec<String>,
     pub if_not_exists: bool,
     pub contents: TemporaryContents,
+    pub on_commit: OnCommit,
+}
+
+/// What COMMIT does to a temporary table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnCommit {
+    #[default]
+    PreserveRows,
+    DeleteRows,
+    Drop,
 }
 
 /// What a table of the session is made of.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TemporaryContents {
-    /// Columns, and what their rows must obey.
-    Columns(Vec<ast::ColumnDef>, Vec<ast::TableConstraint>),
+    /// Columns and constraints, and the type of each column as it is written. A type that ordinary
+    /// tables lack is `Native`, and still to be resolved.
+    Columns(ordinary::NewTable, Vec<ast::DataType>),
     /// The rows of a query.
-    Query(Box<ast::Query>),
+    Query(TableAs),
     /// The columns of another table.
-    Like(Vec<String>),
+    Like(TableLike),
 }
 
 /// Options by name, in lower case, in the order they are given.
@@ -359,6 +395,10 @@ pub enum NodeStatement {
     TruncateShards(Option<String>),
     /// ALTER SYSTEM CONFIRM CLOCK: what the nodes' clocks show is right.
     ConfirmClock,
+    /// ALTER SYSTEM DEMOTE.
+    DemoteCluster,
+    /// ALTER SYSTEM PROMOTE.
+    PromoteCluster(backups::Promotion),
     /// KILL JOB.
     KillJob(String),
     /// CREATE PLACEMENT POLICY.
@@ -406,6 +446,10 @@ pub enum Show {
     Databases,
     /// Tables of a database, else of the session's.
     Tables(Option<String>),
+    /// The subscriptions with destinations of a database.
+    Subscriptions(String),
+    /// The answer to a function that creates or drops a replication slot.
+    Slot(feeds::SlotCall),
     /// The answer to a function of TimescaleDB that adds or removes the refresh policy of a materialized view.
     RefreshPolicy {
         /// The function.
@@ -431,6 +475,8 @@ pub enum Show {
     AllQueries,
     /// Schedules of the tenant.
     Schedules,
+    /// SHOW READERS.
+    Readers,
     /// Alerts of the tenant, with their instances.
     Alerts,
     /// Sources of the tenant.

@@ -1,6 +1,7 @@
 //! What the audit log is told of a statement: its words, without passwords and keys.
 
 use migration::Endpoint;
+use sql::statement::backups::Promotion;
 use sql::statement::definition::CommentedOn;
 use sql::statement::definition::{
     AlertQuery, AlterDatabaseOption, AlterTableAction, Definition, GrantStatement, GrantedOn,
@@ -123,6 +124,7 @@ fn of_data(definition: &Definition) -> String {
             format!("CREATE RULE {} AS PROMQL {expression}", dotted(&rule.name))
         }
         Definition::CreateAlert(alert) => of_alert(alert),
+        Definition::Feed(feed) => format!("{} {}", feed.tag(), feed.subject()),
         Definition::Source(source) => format!("{} {}", source.tag(), dotted(&source.name)),
         Definition::DropAlert { name: alert, .. } => format!("DROP ALERT {}", dotted(alert)),
         Definition::DropRule { name: rule, .. } => format!("DROP RULE {}", dotted(rule)),
@@ -139,7 +141,9 @@ fn of_data(definition: &Definition) -> String {
         }
         Definition::Ordinary(ddl) => ddl.to_string(),
         Definition::Enum { names, action } => format!("{} {}", action.tag(), listed(names)),
-        Definition::Comment { on: CommentedOn::Database(of), .. } => {
+        Definition::Comment {
+            on: CommentedOn::Database(of) | CommentedOn::Extension(of), ..
+        } => {
             format!("COMMENT ON {}", name(of))
         }
         Definition::Comment {
@@ -241,6 +245,7 @@ fn of_user(options: &UserOptions) -> String {
         ("comment", options.comment.is_some()),
         ("granted_admin", options.admin.is_some()),
         ("must_change_password", options.must_change_password.is_some()),
+        ("replication", options.replication.is_some()),
         ("rsa_public_key", options.rsa_public_key.is_some()),
         ("login", options.login.is_some()),
         (meta::Dialect::SETTING, options.dialect.is_some()),
@@ -293,6 +298,9 @@ fn of_nodes(statement: &NodeStatement) -> String {
         NodeStatement::TruncateShards(Some(of)) => {
             format!("TRUNCATE SHARDS OF DATABASE {}", name(of))
         }
+        NodeStatement::DemoteCluster => "ALTER SYSTEM DEMOTE".to_owned(),
+        NodeStatement::PromoteCluster(Promotion::Forced) => "ALTER SYSTEM PROMOTE FORCE".to_owned(),
+        NodeStatement::PromoteCluster(_) => "ALTER SYSTEM PROMOTE".to_owned(),
         NodeStatement::ConfirmClock => "ALTER SYSTEM CONFIRM CLOCK".to_owned(),
         NodeStatement::KillJob(job) => format!("KILL JOB {}", quoting::text(job)),
         NodeStatement::CreatePolicy { name: of, .. } => {

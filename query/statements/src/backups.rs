@@ -2,28 +2,34 @@
 //!
 //! A backup exists for administrators, and that of a database also for who may define in it or owns its tenant.
 
+pub(crate) mod log;
+pub mod log_tasks;
 mod restore;
 pub mod scheduled;
+pub(crate) mod standby;
 
 use std::sync::Arc;
 
 use backup::{Backup, Job, List, Progress, Removed, Scope, Store, Wanted};
+use blob_store::NamedStore;
 use catalog::descriptions::time_text;
-use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::SchemaRef;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use model::DatabaseId;
 use model::sqlstate;
 use runtime::access::{Need, Object};
+use runtime::database::QueryRuntime;
 use runtime::files::location::{files_error, locate};
 use session::Session;
 use session::state::notice::Notice;
-use sql::statement::backups::{BackupAction, BackupStatement};
+use sql::statement::backups::{BackupAction, BackupStatement, RestoreTarget};
 use values::error::{Error, Result};
 
 use crate::ddl::skip;
 use crate::nodes::text_rows;
 use crate::output::Output;
+use crate::show::text_schema;
 
 const COLUMNS: [&str; 9] = [
     "backup_name",
@@ -41,10 +47,12 @@ const RUNNING_MAX: usize = 4;
 
 /// Returns the columns of a statement that gives rows.
 pub(crate) fn columns(statement: &BackupStatement) -> Option<SchemaRef> {
-    let fields = COLUMNS.map(|name| Field::new(name, DataType::Utf8, true));
+    if statement.action == BackupAction::ShowPoints {
+        return Some(text_schema(&log::POINT_COLUMNS));
+    }
     let has_rows =
         statement.action.only_reads() || matches!(statement.action, BackupAction::Take(_, None));
-    has_rows.then(|| Arc::new(Schema::new(fields.to_vec())))
+    has_rows.then(|| text_schema(&COLUMNS))
 }
 
 pub(crate) fn run<'a>(
@@ -56,8 +64,24 @@ pub(crate) fn run<'a>(
             BackupAction::Take(name, Some(regularly)) => {
                 return scheduled::create(session, statement, name.as_deref(), *regularly).await;
             }
-            BackupAction::Restore(what, name) => {
-                return Box::pin(restore::restore(session, statement, what, name.as_deref())).await;
+            BackupAction::ShowPoints => {
+                return text_rows(
+                    &log::POINT_COLUMNS,
+                    &Box::pin(log::point_lines(session, statement)).await?,
+                );
+            }
+            BackupAction::Restore(_, name, Some(RestoreTarget::Follow)) => {
+                return Box::pin(standby::follow(session, statement, name.as_deref())).await;
+            }
+            BackupAction::Restore(what, name, target) => {
+                return Box::pin(restore::restore(
+                    session,
+                    statement,
+                    what,
+                    name.as_deref(),
+                    target.as_ref(),
+                ))
+                .await;
             }
             BackupAction::Drop { backup, if_exists } => {
                 return Box::pin(drop_backup(session, statement, backup, *if_exists)).await;
@@ -205,12 +229,15 @@ async fn named_store(session: &Session, name: &str) -> Result<Store> {
             "named stores are for administrators: write a URL, or a folder such as 'backups/'",
         )
     })?;
-    let named = session.database().files().stores.get(name).ok_or_else(|| {
-        let node = session.database().cluster().node();
+    Store::named(store_in_settings(session.database(), name)?, name).await.map_err(backup_error)
+}
+
+fn store_in_settings<'a>(runtime: &'a QueryRuntime, name: &str) -> Result<&'a NamedStore> {
+    runtime.files().stores.get(name).ok_or_else(|| {
+        let node = runtime.cluster().node();
         Error::new("42704", format!("store \"{name}\" does not exist on node {node}"))
             .hint(format!("name it in the settings, or write the folder as '{name}/'"))
-    })?;
-    Store::named(named, name).await.map_err(backup_error)
+    })
 }
 
 /// Lets the list of running statements show how far this one is.
@@ -223,12 +250,16 @@ fn begin(session: &Session) -> Result<Job> {
         let message = format!("{RUNNING_MAX} backups and restores are running on this node");
         return Err(Error::new("55P03", message).hint("SHOW QUERIES lists them"));
     }
-    Ok(Job {
+    Ok(Job { progress, ..job_of(database) })
+}
+
+fn job_of(database: &QueryRuntime) -> Job {
+    Job {
         cluster: Arc::clone(database.cluster()),
         meta: database.meta().clone(),
         cold: Some(Arc::clone(database.cold())),
-        progress,
-    })
+        progress: Arc::default(),
+    }
 }
 
 fn line(list: &List) -> Vec<String> {
@@ -254,6 +285,10 @@ fn backup_error(error: backup::Error) -> Error {
         backup::Error::NotFound(_) => return missing(message),
         backup::Error::StoreFull(_) => ("53100", "make room: what was sent is not sent again"),
         backup::Error::Damaged { .. } => ("XX001", "name another backup: SHOW BACKUPS lists them"),
+        backup::Error::LogDamaged(_) => {
+            ("XX001", "restore to an earlier time, or from a later backup")
+        }
+        backup::Error::OutsideLog(_) => ("55000", "SHOW RESTORE POINTS lists what a store has"),
         backup::Error::Newer(..) => ("0A000", "upgrade this node"),
         backup::Error::WrongKey(_) => (
             "55000",

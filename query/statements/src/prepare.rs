@@ -10,6 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use sql::parameters::{Place, cast_selected, declared_by_place, places, with_types};
 use sql::statement::Statement;
+use sql::statement::backups::Promotion;
 use values::error::Result;
 use values::types::NUMERIC;
 
@@ -18,7 +19,7 @@ use crate::ddl::{api_tokens, undecided};
 use crate::describe_rows;
 use crate::returning;
 use crate::transaction;
-use crate::{copy_into, explain, show, temporary};
+use crate::{copy_into, explain, show};
 use runtime::database::threads::{caught, run_inline_first};
 use session::Session;
 use session::planning::{integers, plan_cache};
@@ -84,17 +85,6 @@ pub(crate) async fn prepare_statement(
     declared: &[Option<DataType>],
 ) -> Result<Prepared> {
     let _preview = undecided::preview_decision(session, &statement)?;
-    if let Some(table) = temporary::target(session, &statement)? {
-        let parameters = match temporary::temporary_reading(session, &table, &statement).await? {
-            Some(read) => Box::pin(prepare_statement(session, read, declared)).await?.parameters,
-            None => Vec::new(),
-        };
-        return Ok(Prepared {
-            statement: Some(Arc::new(statement)),
-            parameters,
-            ..Prepared::default()
-        });
-    }
     if let Some(table) = write::ordinary::target(session, &statement) {
         return Box::pin(describe_rows::prepare_ordinary(session, &table, statement, declared))
             .await;
@@ -138,6 +128,7 @@ pub(crate) async fn prepare_statement(
             let statement = Some(Arc::new(statement));
             Ok(Prepared { statement, parameters, columns, ..Prepared::default() })
         }
+        Statement::Compound(query) => crate::compound::prepare(session, query, declared).await,
         Statement::Timescale(statement) => {
             Box::pin(super::timescale::prepare(session, statement, declared)).await
         }
@@ -198,6 +189,7 @@ fn query_places(query: &DfStatement) -> Vec<Place> {
 fn places_of(statement: &Statement) -> Vec<Place> {
     match statement {
         Statement::Query(query) => query_places(query),
+        Statement::Compound(query) => places(query.as_ref()),
         Statement::Insert(insert) => places(insert.as_ref()),
         Statement::Update(update) => places(update.as_ref()),
         Statement::Delete(delete) => places(delete.as_ref()),
@@ -213,7 +205,10 @@ fn is_planned(statement: &Statement) -> bool {
             .source
             .as_ref()
             .is_some_and(|source| !matches!(source.body.as_ref(), ast::SetExpr::Values(_))),
-        Statement::Query(_) | Statement::Delete(_) | Statement::Update(_) => true,
+        Statement::Query(_)
+        | Statement::Delete(_)
+        | Statement::Update(_)
+        | Statement::Compound(_) => true,
         _ => false,
     }
 }
@@ -222,6 +217,9 @@ fn is_planned(statement: &Statement) -> bool {
 fn fixed_columns(session: &Session, statement: &Statement) -> Result<Option<SchemaRef>> {
     Ok(match statement {
         Statement::CopyInto(copy) => copy_into::columns(copy)?,
+        Statement::Nodes(sql::statement::NodeStatement::PromoteCluster(Promotion::Function)) => {
+            Some(backups::standby::promoted_columns())
+        }
         Statement::Backup(statement) => backups::columns(statement),
         Statement::Show(shown) => Some(show::schema(shown)),
         Statement::ExplainExecute(asked) => Some(explain::schema(asked)),

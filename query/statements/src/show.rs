@@ -53,7 +53,10 @@ pub(crate) fn schema(shown: &Show) -> SchemaRef {
         ],
         Show::Tokens(_) => &api_tokens::SHOWN,
         Show::Sources => &sources::listing::COLUMNS,
+        Show::Subscriptions(_) => &feeds::listing::COLUMNS,
+        Show::Slot(call) => call.columns(),
         Show::Alerts => &alerts::COLUMNS,
+        Show::Readers => &crate::backups::log::READER_COLUMNS,
         Show::Schedules => &schedules::COLUMNS,
         Show::Queries => &running::COLUMNS,
         Show::AllQueries => &all_query_columns(),
@@ -125,7 +128,10 @@ pub(crate) async fn show(session: &Arc<Session>, shown: &Show) -> Result<Output>
         Show::Ddl(tenants) => dump::ddl_lines(session, tenants).await?,
         Show::Tokens(user) => api_tokens::token_lines(session, user.as_deref())?,
         Show::Sources => Box::pin(sources::listing::lines(session)).await?,
+        Show::Subscriptions(database) => feeds::listing::lines(session, database).await?,
+        Show::Slot(call) => vec![feeds::slots::call(session, call).await?],
         Show::Alerts => alerts::alert_lines(session).await?,
+        Show::Readers => Box::pin(crate::backups::log::reader_lines(session)).await?,
         Show::Schedules => schedules::schedule_lines(session)?,
         Show::CreateTable(name) => dump::create_table_lines(session, name)?,
         Show::Queries => query_lines(session)?,
@@ -158,9 +164,12 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
         | Show::Queries
         | Show::AllQueries
         | Show::CreateTable(_)
+        | Show::Readers
         | Show::Schedules
         | Show::Alerts
         | Show::Sources
+        | Show::Subscriptions(_)
+        | Show::Slot(_)
         | Show::Tokens(_)
         | Show::Series(_)
         | Show::TagValues(..)
@@ -198,13 +207,7 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
             let there = catalog.tenants().filter(|tenant| tenant.drop_at.is_none());
             there.map(line).collect()
         }
-        Show::Users => {
-            session.check(Need::Administer)?;
-            let line = |user: &Arc<meta::User>| {
-                vec![user.name.clone(), user.admin.to_string(), user.comment.clone()]
-            };
-            catalog.users().map(line).collect()
-        }
+        Show::Users => user_lines(session)?,
         Show::Database(name) => {
             session.check(Need::See)?;
             vec![options_in_words(&session.user_database(name)?.options)]
@@ -214,6 +217,14 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
             column_lines(session, name)?
         }
     })
+}
+
+fn user_lines(session: &Session) -> Result<Vec<Vec<String>>> {
+    session.check(Need::Administer)?;
+    let line = |user: &Arc<meta::User>| {
+        vec![user.name.clone(), user.admin.to_string(), user.comment.clone()]
+    };
+    Ok(session.catalog().users().map(line).collect())
 }
 
 fn column_lines(session: &Session, name: &[String]) -> Result<Vec<Vec<String>>> {

@@ -5,13 +5,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use model::TableSchema;
 use sql::statement::sources::SourceAction;
-use sql::statement::{
-    Access, CopyIntoWhat, Definition, ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY,
-    READ_ONLY_DEFAULT, Savepoint, Statement,
-};
+use sql::statement::{CopyIntoWhat, Definition, Modes, Savepoint, Statement};
 use values::error::{Error, Result};
 
 use crate::execute;
@@ -24,7 +22,22 @@ use session::write::ordinary::set_constraints;
 
 /// Refuses what would change something in a block that may not.
 pub(crate) fn check_read_only(session: &Session, statement: &Statement) -> Result<()> {
-    let Some(what) = change(statement) else { return Ok(()) };
+    let catalog = session.database().catalog();
+    session.settings.lock().set_hot_standby(catalog.is_read_only());
+    let Some(what) = change(statement).filter(|_| !changes_temporary_rows(session, statement))
+    else {
+        return Ok(());
+    };
+    // The cluster itself refuses those of their steps that would change its data.
+    let may_leave_data = matches!(
+        statement,
+        Statement::Nodes(_) | Statement::Compact(_) | Statement::Backup(_) | Statement::CopyInto(_)
+    );
+    if catalog.is_read_only() && !may_leave_data {
+        let message =
+            format!("cannot execute {what} in a read-only cluster ({})", catalog.role().name());
+        return Err(Error::new("25006", message).hint("write to the primary"));
+    }
     if !session.settings.lock().is_read_only() {
         return Ok(());
     }
@@ -36,7 +49,10 @@ pub(crate) fn check_read_only(session: &Session, statement: &Statement) -> Resul
 pub(crate) fn ends(statement: &Statement) -> bool {
     matches!(
         statement,
-        Statement::Commit | Statement::Rollback | Statement::Savepoint(Savepoint::BackTo(_))
+        Statement::Commit
+            | Statement::Chain(_)
+            | Statement::Rollback
+            | Statement::Savepoint(Savepoint::BackTo(_))
     )
 }
 
@@ -94,6 +110,7 @@ pub(crate) fn commits_by_itself(session: &Session, statement: &Statement) -> boo
             | Definition::RecoverDatabase { .. }
             | Definition::DropTenant { .. }
             | Definition::RecoverTenant { .. } => true,
+            Definition::Feed(feed) => feed.changes_readers(),
             Definition::Source(source) => matches!(source.action, SourceAction::Drop { .. }),
             // Its name is free only once the DROP USER before it is committed.
             Definition::CreateUser { name, .. } => {
@@ -125,20 +142,29 @@ pub(crate) fn control<'a>(
             Statement::Begin(tag, modes) => {
                 session.begin_implicit();
                 session.transaction.lock().state = Explicit;
+                let now_ns = session.now_ns();
+                session.settings.lock().note_begin(now_ns);
                 session.settings.lock().fix_modes(*modes);
                 tag
             }
             Statement::SetTransaction(modes) => {
-                if modes.imports_snapshot {
+                if let Some(number) = modes.slot_snapshot {
+                    session.use_snapshot(
+                        session
+                            .database()
+                            .exported_snapshots()
+                            .import(session.identity().tenant, number)?,
+                    )?;
+                } else if modes.imports_snapshot {
                     let message = "snapshots are not shared: each statement reads the newest rows";
                     session.notice(Notice::warning("01000", message));
                 }
-                settings_of(*modes, [READ_ONLY, ISOLATION])
+                settings_of(*modes, Modes::SETTINGS.map(|(own, _)| own))
                     .try_for_each(|(name, value)| set_local(session, name, Some(value)))?;
                 "SET"
             }
             Statement::SetTransactionDefaults(modes) => {
-                settings_of(*modes, [READ_ONLY_DEFAULT, ISOLATION_DEFAULT])
+                settings_of(*modes, Modes::SETTINGS.map(|(_, default)| default))
                     .try_for_each(|(name, value)| session.set(name, Some(value)))?;
                 "SET"
             }
@@ -160,9 +186,23 @@ pub(crate) fn control<'a>(
     })
 }
 
-fn settings_of(modes: Modes, names: [&str; 2]) -> impl Iterator<Item = (&str, &str)> {
-    let values = [modes.access.map(Access::read_only), modes.isolation];
-    names.into_iter().zip(values).filter_map(|(name, value)| Some((name, value?)))
+/// Ends a transaction, and starts another with the same modes.
+pub(crate) async fn chain(session: &Arc<Session>, end: &Statement) -> Result<Output> {
+    if matches!(session.transaction_state(), Idle | Implicit) {
+        session.fail_transaction().await;
+        return Err(Error::new("25P01", "AND CHAIN can only be used in transaction blocks"));
+    }
+    let modes = Modes::SETTINGS.map(|(name, _)| (name, session.setting(name)));
+    let output = execute::execute(session, end, &[]).await?;
+    control(session, &Statement::Begin("BEGIN", Modes::default())).await?;
+    for (name, value) in modes {
+        session.set(name, Some(&value?))?;
+    }
+    Ok(output)
+}
+
+fn settings_of(modes: Modes, names: [&str; 3]) -> impl Iterator<Item = (&str, &str)> {
+    names.into_iter().zip(modes.values()).filter_map(|(name, value)| Some((name, value?)))
 }
 
 async fn savepoint(session: &Session, action: &Savepoint) -> Result<&'static str> {
@@ -235,6 +275,7 @@ fn change(statement: &Statement) -> Option<&'static str> {
         Statement::Insert(_) => "INSERT",
         Statement::Delete(_) => "DELETE",
         Statement::Update(_) => "UPDATE",
+        Statement::Compound(query) => sql::compound::tag(query),
         Statement::Truncate(_) => "TRUNCATE TABLE",
         Statement::CopyInto(_) => "COPY INTO",
         Statement::Copy(copy) if !copy.to => "COPY FROM",
@@ -245,7 +286,26 @@ fn change(statement: &Statement) -> Option<&'static str> {
         Statement::CreateTemporary(_) => "CREATE TABLE",
         Statement::Backup(backup) if !backup.action.only_reads() => backup.action.tag(),
         Statement::Compact(_) => "COMPACT",
+        Statement::Show(sql::statement::Show::Slot(_)) => "a change of a replication slot",
         Statement::Nodes(_) => "a change of nodes",
         _ => return None,
     })
+}
+
+/// Returns whether a statement changes rows of temporary tables and nothing else.
+fn changes_temporary_rows(session: &Session, statement: &Statement) -> bool {
+    let is_temporary = |name: &ast::ObjectName| {
+        sql::ast::parts(name).is_ok_and(|name| session.is_temporary(&name))
+    };
+    match statement {
+        _ if session.temporary.is_empty() => false,
+        Statement::Truncate(truncate) => {
+            truncate.table_names.iter().all(|one| is_temporary(&one.name))
+        }
+        Statement::Copy(copy) => {
+            matches!(&copy.source, ast::CopySource::Table { table_name, .. } if is_temporary(table_name))
+        }
+        Statement::Compound(query) => sql::compound::targets(query).all(is_temporary),
+        other => ordinary_tables::write::target_name(other).is_some_and(is_temporary),
+    }
 }

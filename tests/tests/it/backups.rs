@@ -35,3 +35,8 @@ fn an_encrypted_backup_is_unreadable_without_its_key_and_refused_if_changed() {
 fn stores_of_the_clouds_get_the_requests_and_credentials_that_they_need() {
     run("clouds.py", &[]);
 }
+
+#[test]
+fn the_log_restores_to_a_time_and_feeds_a_standby_that_takes_over() {
+    crate::guarantees::run_script("recovery.py", &["Recovery", "Switch"]);
+}

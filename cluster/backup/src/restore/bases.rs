@@ -65,7 +65,7 @@ impl Fetching<'_> {
         ids: Option<&TableIds>,
     ) -> Result<Option<SentBase>> {
         let mut image = self.backup.contents.sets[&set.id].clone();
-        let first = tskv::first_tsm_file(&image.manifest());
+        let first = tskv::first_tsm_file(&image.manifest()).filter(|_| image.replay.is_empty());
         let Some(at) = image.files.iter().position(|file| Some(file.number) == first) else {
             return Ok(None);
         };

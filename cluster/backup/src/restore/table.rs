@@ -80,9 +80,10 @@ fn create(old: &Table, database: DatabaseId, name: String) -> Command {
 }
 
 impl Fetching<'_> {
-    async fn open(&self, image: &SetImage) -> Result<Vnode> {
-        self.fetch(image, &self.staging.scratch(), None).await?;
-        Ok(self.staging.open_scratch().await?)
+    async fn open(&self, image: &SetImage) -> Result<Arc<Vnode>> {
+        let vnode = self.replayed(image).await?;
+        self.staging.remove_scratch(vnode.id()).await?;
+        Ok(vnode)
     }
 
     /// Returns the commands that give the filled table its name.

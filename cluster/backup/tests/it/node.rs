@@ -89,6 +89,7 @@ impl TestNode {
             compare_after: None,
             reserve_bytes_max: 0,
             bases: None,
+            records_bytes_max: 0,
             hand_off_bytes_max: 1 << 20,
             hand_off_max: long,
             idle_after: long,

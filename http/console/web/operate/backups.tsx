@@ -11,6 +11,7 @@ import { Button, Labelled, Note, Page } from "../ui/parts";
 import { type Field, openDropForm, openForm } from "../ui/statement_form";
 import { Schedules } from "./cluster";
 import { Badge, List, type ListColumn, useRows } from "./listing";
+import { Readers } from "./readers";
 
 const SCHEDULES_MS = 10_000;
 
@@ -28,6 +29,16 @@ const COLUMNS: ListColumn[] = [
   { name: "schedule_name", title: "Schedule" },
   { name: "bytes", title: "Size", format: "bytes" },
   { name: "sent_bytes", title: "Sent", format: "bytes" },
+];
+
+const POINT_KINDS: Record<string, string> = { first: "Earliest", ddl: "Definition", last: "Latest" };
+
+const POINT_COLUMNS: ListColumn[] = [
+  { name: "time", title: "Time (UTC)", show: (time) => time.slice(0, 19) },
+  { name: "kind", title: "Point", show: (kind) => POINT_KINDS[kind] ?? kind },
+  { name: "description", title: "What happened" },
+  { name: "database_name", title: "Holds", show: (database) => database || <b>everything</b> },
+  { name: "cut" },
 ];
 
 function isNamed(written: string): boolean {
@@ -73,17 +84,21 @@ function schedule(names: string[]): void {
       },
       every: { label: "Every", initial: "1 day" },
       keep: { label: "Keep for", initial: "30 days", isOptional: true, help: "Empty keeps all." },
+      log: { label: "Log interval", isOptional: true, help: "With one, such as 10s, any time can be restored." },
     },
-    statements: ({ database, to, every, keep }) => [
-      `${backupStatement(database, to)} EVERY ${literal(every)}${keep ? ` KEEP ${literal(keep)}` : ""}`,
+    statements: ({ database, to, every, keep, log }) => [
+      `${backupStatement(database, to)} EVERY ${literal(every)}${keep ? ` KEEP ${literal(keep)}` : ""}` +
+        (log ? ` LOG ${literal(log)}` : ""),
     ],
     done: "The backups are scheduled",
   });
 }
 
-function restore({ backup_name = "", database_name: held = "" }: NamedRow): void {
+/** Opens the form for a backup, or for a restore point. That of a definition stands for the cut before it. */
+function restore({ backup_name, database_name: held = "", kind, cut, time }: NamedRow): void {
+  const isTime = !backup_name && kind !== "ddl";
   const database = held || "public";
-  openForm({
+  openForm<string>({
     title: "Restore under a new name",
     verb: "Restore",
     explanation: "Nothing that exists is changed, and nothing is visible before the restore is complete.",
@@ -91,12 +106,16 @@ function restore({ backup_name = "", database_name: held = "" }: NamedRow): void
       database: { label: "Database in the backup", initial: database, choices: held ? [held] : undefined },
       table: { label: "Only this table", isOptional: true, help: "Empty restores the whole database." },
       target: { label: "New name", initial: `${database}_restored` },
+      ...(isTime && { at: { label: "Time", initial: time, help: "Any time from the earliest to the latest." } }),
     },
-    statements: ({ database, table, target }) => {
+    statements: ({ database = "", table, target = "", at }) => {
       const what = table
         ? `TABLE ${name(database, table)} AS ${name(database, target)}`
         : `DATABASE ${name(database)} AS ${name(target)}`;
-      return [`RESTORE ${what} FROM ${literal(store.peek())} BACKUP ${literal(backup_name)}`];
+      const point = isTime ? `TO TIME ${literal(at ?? "")}` : `TO CUT ${Number(cut) - 1}`;
+      return [
+        `RESTORE ${what} FROM ${literal(store.peek())} ${backup_name ? `BACKUP ${literal(backup_name)}` : point}`,
+      ];
     },
     done: "The restore is complete",
   });
@@ -127,10 +146,24 @@ function backupActions(row: NamedRow): JSX.Element {
   );
 }
 
+function pointActions(row: NamedRow): JSX.Element {
+  const label = row.kind === "ddl" ? "Restore to before" : "Restore to a time";
+  return (
+    <Button
+      label={label}
+      description={`${label}: ${row.description || row.kind}`}
+      look="quiet"
+      onClick={() => restore(row)}
+    />
+  );
+}
+
 export function BackupsScreen(): JSX.Element {
   const names = useLoaded("databases", databases).value;
   const statement = `SHOW BACKUPS FROM ${literal(store.value)}`;
   const [backups, schedules] = [useRows(statement), useRows("SHOW SCHEDULES", SCHEDULES_MS)];
+  const pointsStatement = `SHOW RESTORE POINTS FROM ${literal(store.value)}`;
+  const [points, readers] = [useRows(pointsStatement), useRows("SHOW READERS", SCHEDULES_MS)];
   const chooseStore = (event: Event): void => {
     store.value = (event.currentTarget as HTMLInputElement).value.trim() || "backups/";
     remember("backup-store", store.value);
@@ -172,6 +205,16 @@ export function BackupsScreen(): JSX.Element {
         empty="This store has no backup yet."
         rowActions={backupActions}
       />
+      <List
+        title="Restore points"
+        statement={pointsStatement}
+        rows={{ ...points, value: points.value?.slice().reverse() }}
+        columns={POINT_COLUMNS}
+        empty="This store has no log. Schedule backups with a log interval to restore to any time."
+        keyOf={(row) => `${row.history} ${row.kind} ${row.cut}`}
+        rowActions={pointActions}
+      />
+      <Readers rows={readers} />
       <Schedules
         rows={{ ...schedules, value: schedules.value?.filter(({ kind }) => kind === "backup") }}
         empty="No backup is scheduled."

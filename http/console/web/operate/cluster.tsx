@@ -11,6 +11,7 @@ import { openDropForm, openForm } from "../ui/statement_form";
 import { isDown, problemsOf, replicaSets } from "./health";
 import { Badge, List, type ListColumn, Listing, useRows } from "./listing";
 import { Rates } from "./rates";
+import { Readers, readerProblems } from "./readers";
 import { Sources, sourceProblems } from "./sources";
 
 const NODES_MS = 1000;
@@ -113,15 +114,21 @@ function Verdict({
   sets: { value: sets, failure },
   schedules,
   sources,
+  readers,
 }: {
   nodes: Loaded<NamedRow[]>;
   sets: Loaded<NamedRow[]>;
   schedules?: NamedRow[];
   sources?: NamedRow[];
+  readers?: NamedRow[];
 }): JSX.Element {
   const problems = nodes.failure
     ? [nodes.failure.message]
-    : nodes.value && [...problemsOf(nodes.value, sets ?? [], schedules ?? []), ...sourceProblems(sources ?? [])];
+    : nodes.value && [
+        ...problemsOf(nodes.value, sets ?? [], schedules ?? []),
+        ...sourceProblems(sources ?? []),
+        ...readerProblems(readers ?? []),
+      ];
   if (problems?.length)
     return (
       <Note tone="bad">
@@ -158,6 +165,7 @@ export function ClusterScreen(): JSX.Element {
   const vnodes = useRows("SHOW VNODES", LISTS_MS);
   const schedules = useRows("SHOW SCHEDULES", LISTS_MS);
   const sources = useRows("SHOW SOURCES", LISTS_MS);
+  const readers = useRows("SHOW READERS", LISTS_MS);
   const sets = { ...vnodes, value: vnodes.value && nodes.value && replicaSets(vnodes.value, nodes.value) };
   const { node_id, version } = login.value?.server ?? {};
   const giveUp = ({ job = "" }: NamedRow): JSX.Element => {
@@ -185,7 +193,7 @@ export function ClusterScreen(): JSX.Element {
       title="Cluster"
       subtitle={`CnosDB ${version}. The rates are those of node ${node_id}, which serves this page.`}
     >
-      <Verdict nodes={nodes} sets={sets} schedules={schedules.value} sources={sources.value} />
+      <Verdict nodes={nodes} sets={sets} schedules={schedules.value} sources={sources.value} readers={readers.value} />
       <Rates />
       <List
         title="Nodes"
@@ -221,6 +229,7 @@ export function ClusterScreen(): JSX.Element {
       />
       <Schedules rows={schedules} empty="There are no recording rules, continuous queries or regular backups." />
       <Sources rows={sources} />
+      <Readers rows={readers} />
     </Page>
   );
 }

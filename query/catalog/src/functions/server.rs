@@ -19,7 +19,10 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_stat_get_numscans", (1, 1), INT8, |_| Ok(zero())),
     Lookup::new("pg_postmaster_start_time", (0, 0), TIMESTAMPTZ, started),
     Lookup::new("pg_conf_load_time", (0, 0), TIMESTAMPTZ, started),
-    Lookup::new("pg_is_in_recovery", (0, 0), BOOL, |_| Ok(Some(truth(false)))),
+    Lookup::new("pg_is_in_recovery", (0, 0), BOOL, |call| {
+        Ok(Some(truth(call.session.names.system.catalog().is_read_only())))
+    }),
+    Lookup::new("pg_last_wal_receive_lsn", (0, 0), TEXT, |_| Ok(None)),
     Lookup::new("pg_is_wal_replay_paused", (0, 0), BOOL, |_| Ok(Some(truth(false)))),
     // The catalog changes with its version: whoever looks for changes since a transaction finds them.
     Lookup::new("txid_current", (0, 0), INT8, |call| Ok(Some(version(call).to_string()))),
@@ -35,7 +38,7 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     }),
     Lookup::new("pg_backend_pid", (0, 0), INT4, |call| Ok(Some(call.session.pid.to_string()))),
     Lookup::new("pg_my_temp_schema", (0, 0), OID, |call| {
-        let has_none = call.session.names.system.temporary.listed().is_empty();
+        let has_none = call.session.names.system.temporary.is_empty();
         Ok(if has_none { zero() } else { Some(TEMPORARY_OID.to_string()) })
     }),
     Lookup::new("pg_is_other_temp_schema", (1, 1), BOOL, |_| Ok(Some(truth(false)))),

@@ -10,6 +10,9 @@ use ordinary_tables::read::ColumnCache;
 use crate::database::QueryRuntime;
 use crate::database::running::BUCKET_SECONDS;
 
+/// How long a scrape waits for the readers of the change log.
+const READERS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
+
 /// How a number changes.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MetricKind {
@@ -129,6 +132,8 @@ impl QueryRuntime {
             measures.extend(self.statement_measures());
             measures.extend(self.disk_measures());
             measures.extend(self.backup_measures());
+            measures.extend(self.log_measures());
+            measures.extend(self.reader_measures().await);
             measures.extend(self.cold_measures());
             measures.extend(self.alert_measures());
             measures.extend(self.sources().measures(&self.catalog()));
@@ -251,6 +256,65 @@ impl QueryRuntime {
             }));
         }
         measures
+    }
+
+    fn log_measures(&self) -> Vec<Metric> {
+        let (catalog, (bytes, bytes_max)) =
+            (self.catalog(), cluster::ChangeLog::new(self.cluster()).kept_here());
+        let is_read_only = f64::from(u8::from(catalog.is_read_only()));
+        let mut measures = vec![
+            Metric::gauge("changes_bytes", "Disk that unread changes take", bytes as f64),
+            Metric::gauge("changes_max_bytes", "Their limit", bytes_max as f64),
+            Metric::gauge("read_only", "Whether the cluster refuses writes", is_read_only),
+        ];
+        if let Some(standby) = catalog.standby() {
+            let (lag, has_failed) =
+                (self.seconds_since(standby.time_ns), f64::from(u8::from(standby.error.is_some())));
+            measures.push(Metric::gauge(
+                "standby_lag_seconds",
+                "Age of what the standby shows",
+                lag,
+            ));
+            measures.push(Metric::gauge("standby_failed", "Whether it is held up", has_failed));
+        }
+        measures
+    }
+
+    /// Measures the readers of the change log, on the node that leads the catalog.
+    async fn reader_measures(&self) -> Vec<Metric> {
+        let (catalog, mut measures) = (self.catalog(), Vec::new());
+        if self.meta().leading_term().is_none() {
+            return measures;
+        }
+        let Ok(Ok(all)) = tokio::time::timeout(READERS_TIMEOUT, self.meta().readers()).await else {
+            return measures;
+        };
+        for meta::ReaderReport { reader, kept_bytes, oldest_unread_ns } in all.readers {
+            let tenant = reader.name.tenant.and_then(|id| catalog.tenant_by_id(id));
+            let of = |name, help, value| {
+                Metric::gauge(name, help, value)
+                    .with("tenant", tenant.map_or("", |tenant| &tenant.name))
+                    .with("kind", reader.name.kind.name())
+                    .with("reader", &reader.name.name)
+            };
+            let lag = oldest_unread_ns.map_or(0.0, |time_ns| self.seconds_since(time_ns));
+            let has_failed = f64::from(u8::from(reader.last_error.is_some()));
+            measures.extend([
+                of("reader_lag_seconds", "Age of the oldest unread change", lag),
+                of("reader_kept_bytes", "Size of the unread changes", kept_bytes as f64),
+                of("reader_failed", "Whether it reports an error", has_failed),
+                of(
+                    "reader_lost",
+                    "Whether it has missed changes",
+                    u8::from(reader.is_lost()).into(),
+                ),
+            ]);
+        }
+        measures
+    }
+
+    fn seconds_since(&self, time_ns: i64) -> f64 {
+        self.now_ns().saturating_sub(time_ns).max(0) as f64 / SECOND_NS as f64
     }
 
     fn alert_measures(&self) -> Vec<Metric> {

@@ -1,7 +1,8 @@
-//! Reads BACKUP, SHOW BACKUPS, VERIFY BACKUP, DROP BACKUP and RESTORE.
+//! Reads BACKUP, SHOW BACKUPS, SHOW RESTORE POINTS, VERIFY BACKUP, DROP BACKUP and RESTORE.
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
+use model::sqlstate::SYNTAX_ERROR;
 use values::error::Error;
 
 use crate::parser::definition::if_exists;
@@ -9,7 +10,9 @@ use crate::parser::files::file_options;
 use crate::parser::schedules::duration;
 use crate::parser::{Parsed, expect, name, object_name, skip, take, take_all, word};
 use crate::statement::Statement;
-use crate::statement::backups::{BackupAction, BackupStatement, Regularly, Restored};
+use crate::statement::backups::{
+    BackupAction, BackupStatement, Regularly, RestoreTarget, Restored,
+};
 
 /// Reads the statement up to its store, then its clauses in any order.
 pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
@@ -26,16 +29,26 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
             ("EVERY", BackupAction::Take(_, regularly @ None)) => {
                 p.advance_token();
                 let every_ns = duration(p, "EVERY")?;
-                let keep_ns = if take(p, "KEEP") { Some(duration(p, "KEEP")?) } else { None };
-                *regularly = Some(Regularly { every_ns, keep_ns });
+                *regularly = Some(Regularly { every_ns, keep_ns: None, log_ns: None });
             }
-            ("BACKUP", BackupAction::Restore(_, backup @ None)) => {
+            (
+                clause @ "KEEP",
+                BackupAction::Take(_, Some(Regularly { keep_ns: ns @ None, .. })),
+            )
+            | (clause @ "LOG", BackupAction::Take(_, Some(Regularly { log_ns: ns @ None, .. }))) => {
+                p.advance_token();
+                *ns = Some(duration(p, clause)?);
+            }
+            ("BACKUP", BackupAction::Restore(_, backup @ None, _)) => {
                 p.advance_token();
                 *backup = Some(quoted(p)?);
             }
-            ("LOG", BackupAction::Take(..)) | ("TO", BackupAction::Restore(..)) => {
-                let hint = "a restore goes back to the moment of a backup: SHOW BACKUPS lists them";
-                return Err(Error::unsupported("point-in-time recovery").hint(hint).into());
+            ("LOG", BackupAction::Take(_, None)) => {
+                let error = Error::new(SYNTAX_ERROR, "LOG needs regular backups");
+                return Err(error.hint("write EVERY '1 day' before it").into());
+            }
+            ("TO" | "FOLLOW", BackupAction::Restore(what, _, to @ None)) => {
+                *to = Some(target(p, what)?)
             }
             _ => break,
         }
@@ -54,6 +67,9 @@ fn action(p: &mut Parser<'_>) -> Parsed<BackupAction> {
     }
     if take_all(p, &["SHOW", "BACKUPS"]) {
         return Ok(BackupAction::Show);
+    }
+    if take_all(p, &["SHOW", "RESTORE", "POINTS"]) {
+        return Ok(BackupAction::ShowPoints);
     }
     if take_all(p, &["DROP", "BACKUP"]) {
         return Ok(BackupAction::Drop { if_exists: if_exists(p), backup: quoted(p)? });
@@ -75,7 +91,24 @@ fn action(p: &mut Parser<'_>) -> Parsed<BackupAction> {
         let new = if take(p, "AS") { name(p)? } else { old.clone() };
         Restored::Database(old, new)
     };
-    Ok(BackupAction::Restore(what, None))
+    Ok(BackupAction::Restore(what, None, None))
+}
+
+fn target(p: &mut Parser<'_>, what: &Restored) -> Parsed<RestoreTarget> {
+    if take(p, "FOLLOW") {
+        let error = Error::unsupported("a standby of less than the whole cluster")
+            .hint("write RESTORE ALL");
+        return if *what == Restored::All { Ok(RestoreTarget::Follow) } else { Err(error.into()) };
+    }
+    expect(p, "TO")?;
+    if take(p, "LATEST") {
+        return Ok(RestoreTarget::Latest);
+    }
+    if take(p, "CUT") {
+        return Ok(RestoreTarget::Cut(p.parse_literal_uint()?));
+    }
+    expect(p, "TIME")?;
+    Ok(RestoreTarget::Time(quoted(p)?))
 }
 
 fn quoted(p: &mut Parser<'_>) -> Parsed<String> {

@@ -7,10 +7,11 @@ use model::sqlstate;
 use values::error::Error;
 
 use crate::parser::{Parsed, count, expect, name, skip, take, take_all};
+use crate::statement::backups::Promotion;
 use crate::statement::{NodeRef, NodeStatement, Statement};
 
 /// Reads `ALTER NODE n CORDON | UNCORDON | DRAIN | ADDRESS 'host:port'`, `ALTER NODE [IF EXISTS] n RETIRE`
-/// and `ALTER SYSTEM CONFIRM CLOCK`.
+/// and `ALTER SYSTEM CONFIRM CLOCK | DEMOTE | PROMOTE [FORCE]`.
 pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     if take_all(p, &["ALTER", "SYSTEM"]) {
         return system(p);
@@ -53,9 +54,34 @@ fn node_ref(p: &mut Parser<'_>, option: &str) -> Parsed<NodeRef> {
     }
 }
 
+/// Returns whether the second word is the name of a function.
+pub(super) fn is_call(p: &Parser<'_>) -> bool {
+    p.peek_nth_token_ref(2).token == Token::LParen
+}
+
+/// Reads `SELECT pg_promote()`, which is a statement of its own here.
+pub(super) fn promote_call(p: &mut Parser<'_>) -> Parsed<Statement> {
+    take_all(p, &["SELECT", "PG_PROMOTE"]);
+    if !p.consume_tokens(&[Token::LParen, Token::RParen]) {
+        return Err(Error::unsupported("pg_promote with arguments")
+            .hint("pg_promote() waits until it is done")
+            .into());
+    }
+    Ok(Statement::Nodes(NodeStatement::PromoteCluster(Promotion::Function)))
+}
+
 fn system(p: &mut Parser<'_>) -> Parsed<Statement> {
+    if take(p, "DEMOTE") {
+        return Ok(Statement::Nodes(NodeStatement::DemoteCluster));
+    }
+    if take(p, "PROMOTE") {
+        let how = if take(p, "FORCE") { Promotion::Forced } else { Promotion::Fenced };
+        return Ok(Statement::Nodes(NodeStatement::PromoteCluster(how)));
+    }
+
     if !take_all(p, &["CONFIRM", "CLOCK"]) {
-        let error = Error::unsupported("ALTER SYSTEM of anything but CONFIRM CLOCK");
+        let error =
+            Error::unsupported("ALTER SYSTEM of anything but CONFIRM CLOCK, DEMOTE and PROMOTE");
         return Err(error.hint("settings are in the file of settings, see `cnosdb config`").into());
     }
     Ok(Statement::Nodes(NodeStatement::ConfirmClock))

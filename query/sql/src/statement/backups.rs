@@ -24,6 +24,8 @@ pub enum BackupAction {
     Take(Option<String>, Option<Regularly>),
     /// SHOW BACKUPS.
     Show,
+    /// SHOW RESTORE POINTS.
+    ShowPoints,
     /// VERIFY BACKUP of a name, or of the newest.
     Verify(Option<String>),
     /// DROP BACKUP.
@@ -34,16 +36,42 @@ pub enum BackupAction {
         if_exists: bool,
     },
     /// RESTORE from the backup of a name, or from the newest that has it.
-    Restore(Restored, Option<String>),
+    Restore(Restored, Option<String>, Option<RestoreTarget>),
 }
 
-/// `EVERY … KEEP …`, in nanoseconds.
+/// How far a restore follows the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RestoreTarget {
+    /// `TO TIME`, as it was written.
+    Time(String),
+    /// `TO CUT`.
+    Cut(u64),
+    /// `TO LATEST`.
+    Latest,
+    /// `FOLLOW`: the cluster becomes a standby.
+    Follow,
+}
+
+/// How a cluster is made the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promotion {
+    /// `ALTER SYSTEM PROMOTE`.
+    Fenced,
+    /// `ALTER SYSTEM PROMOTE FORCE`.
+    Forced,
+    /// `SELECT pg_promote()`, which sets the fence too.
+    Function,
+}
+
+/// `EVERY … KEEP … LOG …`, in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Regularly {
     /// The interval.
     pub every_ns: i64,
     /// How long a backup is kept; `None`: until it is dropped.
     pub keep_ns: Option<i64>,
+    /// How often the change log is archived, if it is.
+    pub log_ns: Option<i64>,
 }
 
 /// What is restored.
@@ -63,6 +91,7 @@ impl BackupAction {
         match self {
             Self::Take(..) => "BACKUP",
             Self::Show => "SHOW BACKUPS",
+            Self::ShowPoints => "SHOW RESTORE POINTS",
             Self::Verify(_) => "VERIFY BACKUP",
             Self::Drop { .. } => "DROP BACKUP",
             Self::Restore(..) => "RESTORE",
@@ -71,7 +100,7 @@ impl BackupAction {
 
     /// Returns whether it changes neither the store nor the cluster.
     pub fn only_reads(&self) -> bool {
-        matches!(self, Self::Show | Self::Verify(_))
+        matches!(self, Self::Show | Self::ShowPoints | Self::Verify(_))
     }
 }
 
@@ -86,11 +115,13 @@ impl fmt::Display for BackupStatement {
                     database.as_ref().map_or("ALL".into(), |one| format!("DATABASE {}", name(one)));
                 write!(f, " {what} TO {store}{}", regularly.map_or("", |_| " EVERY …"))
             }
-            BackupAction::Show | BackupAction::Verify(None) => write!(f, " FROM {store}"),
+            BackupAction::Show | BackupAction::ShowPoints | BackupAction::Verify(None) => {
+                write!(f, " FROM {store}")
+            }
             BackupAction::Verify(Some(backup)) | BackupAction::Drop { backup, .. } => {
                 write!(f, " {} FROM {store}", text(backup))
             }
-            BackupAction::Restore(what, backup) => {
+            BackupAction::Restore(what, backup, target) => {
                 match what {
                     Restored::All => f.write_str(" ALL"),
                     Restored::Database(old, new) => {
@@ -101,7 +132,14 @@ impl fmt::Display for BackupStatement {
                     }
                 }?;
                 write!(f, " FROM {store}")?;
-                backup.iter().try_for_each(|backup| write!(f, " BACKUP {}", text(backup)))
+                backup.iter().try_for_each(|backup| write!(f, " BACKUP {}", text(backup)))?;
+                match target {
+                    None => Ok(()),
+                    Some(RestoreTarget::Time(time)) => write!(f, " TO TIME {}", text(time)),
+                    Some(RestoreTarget::Cut(cut)) => write!(f, " TO CUT {cut}"),
+                    Some(RestoreTarget::Latest) => f.write_str(" TO LATEST"),
+                    Some(RestoreTarget::Follow) => f.write_str(" FOLLOW"),
+                }
             }
         }
     }

@@ -1,8 +1,9 @@
 //! RESTORE: finds the backup, stages it while it can be cancelled, and commits.
 
-use backup::{Backup, Job, NewTable, Restore, Scope, Store};
+use backup::{Backup, Job, List, NewTable, Recovery, Restore, Scope, Store, Target};
 use catalog::descriptions::time_text;
 use datafusion::sql::sqlparser::ast;
+use execution::storage_error::storage_error;
 use meta::View;
 use model::sqlstate;
 use runtime::access::Need;
@@ -11,11 +12,13 @@ use session::planning::views;
 use session::state::notice::Notice;
 use sql::ast::quoted;
 use sql::relations::each_source;
-use sql::statement::backups::{BackupStatement, Restored};
+use sql::statement::backups::{BackupStatement, RestoreTarget, Restored};
 use sql::view_dialect;
 use sql::written::written;
 use values::error::{Error, Result};
+use values::time_zone::parse_zoned_timestamp;
 
+use super::log::wait_for_archives;
 use super::{backup_error, begin, check_is_no_policy, may_use, missing, open};
 use crate::ddl::databases::ttl;
 use crate::output::Output;
@@ -27,6 +30,7 @@ struct Source<'a> {
     store: Store,
     /// The backup that the statement names.
     name: Option<&'a str>,
+    target: Option<Target>,
 }
 
 pub(super) async fn restore(
@@ -34,11 +38,21 @@ pub(super) async fn restore(
     statement: &BackupStatement,
     what: &Restored,
     name: Option<&str>,
+    target: Option<&RestoreTarget>,
 ) -> Result<Output> {
     // Definitions and files are taken as they are, and whoever can write to a store can make up a backup.
     session.check(Need::Administer)?;
-    let source =
-        Source { session, store: open(session, statement).await?, job: begin(session)?, name };
+    if session.catalog().is_read_only() {
+        return Err(storage_error(cluster::Error::ReadOnly));
+    }
+    let target = target.map(|target| target_of(session, target)).transpose()?;
+    let source = Source {
+        session,
+        target,
+        store: open(session, statement).await?,
+        job: begin(session)?,
+        name,
+    };
     let (backup, mut staged) = match what {
         Restored::All => Box::pin(source.all()).await,
         Restored::Database(old, new) => Box::pin(source.database(old, new)).await,
@@ -47,7 +61,7 @@ pub(super) async fn restore(
     // Hours may have passed.
     session.check(Need::Administer)?;
     let warnings = match (staged.excerpt_mut(), what) {
-        (Some(excerpt), _) => ttl::protect_restored(session, excerpt, backup.list.time_ns).await,
+        (Some(excerpt), _) => ttl::protect_restored(session, excerpt, backup.time_ns()).await,
         (None, Restored::Table(old, new)) => {
             Vec::from_iter(source.rows_left_out(&backup, old, new))
         }
@@ -60,6 +74,9 @@ pub(super) async fn restore(
     Box::pin(staged.commit()).await.map_err(backup_error)?;
     let (name, time) = (&backup.list.name, time_text(backup.list.time_ns));
     session.notice(Notice::plain(format!("restored from backup \"{name}\", taken at {time}")));
+    if let Some(point) = backup.point {
+        session.notice(Notice::plain(format!("the log was applied up to {point}")));
+    }
     notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
     warnings.into_iter().for_each(|text| session.notice(Notice::warning("01000", text)));
     Ok(Output::Done("RESTORE"))
@@ -109,7 +126,7 @@ impl Source<'_> {
         let from = backup.database(&self.session.tenant_name(), &from)?;
         backup.table(from, table).filter(|table| table.is_series())?;
         let into = self.session.user_database(&self.session.split_table(new).ok()?.0).ok()?;
-        ttl::left_out_of_restore(self.session, (backup.catalog(), backup.list.time_ns), from, &into)
+        ttl::left_out_of_restore(self.session, (backup.catalog(), backup.time_ns()), from, &into)
     }
 
     /// Finds a backup of everything, or of `database`, that holds `what`.
@@ -131,11 +148,75 @@ impl Source<'_> {
             };
             may_use(self.session, scope) && (is_meant || self.name.is_some())
         };
+        if let Some(target) = self.target {
+            let is_wanted = |list: &List| {
+                visible(&list.scope)
+                    && (database.is_some() || list.scope == Scope::All)
+                    && self.name.is_none_or(|name| name == list.name)
+            };
+            return Box::pin(self.recover(what, database, target, &is_wanted, holds)).await;
+        }
         let found = Backup::find(&self.store, self.name, &visible, holds).await;
         found.map_err(backup_error)?.ok_or_else(|| match self.name {
             Some(name) => missing(format!("backup \"{name}\" does not hold {what}")),
             None => missing(format!("no backup in store \"{}\" holds {what}", self.store.name())),
         })
+    }
+
+    /// Brings a backup of everything, or of `database`, forward to a point that has `what`.
+    async fn recover(
+        &self,
+        what: &str,
+        database: Option<&str>,
+        target: Target,
+        is_wanted: &(dyn Fn(&List) -> bool + Sync),
+        holds: &(dyn Fn(&Backup) -> bool + Sync),
+    ) -> Result<Backup> {
+        let tenant = self.session.identity().tenant;
+        let list = || backup::restore_ranges(&self.store, is_wanted);
+        let mut ranges = list().await.map_err(backup_error)?;
+        if target == Target::Latest || !ranges.iter().any(|range| target.is_within(range)) {
+            wait_for_archives(self.session, |one| one.tenant == tenant).await;
+            ranges = list().await.map_err(backup_error)?;
+        }
+        if ranges.is_empty() {
+            let message = format!("store \"{}\" has no log of {what}", self.store.name());
+            return Err(
+                missing(message).hint("BACKUP … EVERY … LOG writes one, from its first backup on")
+            );
+        }
+        let recovery = Recovery::find(&self.job, &ranges, target).await.map_err(backup_error)?;
+        let backup = recovery.backup();
+        if !holds(backup) {
+            let message = format!("{what} did not exist at {}+00", time_text(backup.time_ns()));
+            return Err(
+                missing(message).hint("SHOW RESTORE POINTS tells when it was created or dropped")
+            );
+        }
+        let wanted =
+            match database.and_then(|name| backup.database(&self.session.tenant_name(), name)) {
+                Some(database) => backup.database_as(database, &database.name),
+                None => backup.catalog().clone(),
+            };
+        Box::pin(recovery.load(&self.job, &wanted)).await.map_err(backup_error)
+    }
+}
+
+fn target_of(session: &Session, target: &RestoreTarget) -> Result<Target> {
+    match target {
+        RestoreTarget::Cut(cut) => Ok(Target::Cut(*cut)),
+        RestoreTarget::Latest | RestoreTarget::Follow => Ok(Target::Latest),
+        RestoreTarget::Time(text) => {
+            let zone = session.settings.lock().zone();
+            let time = parse_zoned_timestamp(text, &zone, session.now_ns());
+            time.map(Target::Time).ok_or_else(|| {
+                Error::new(
+                    sqlstate::INVALID_DATETIME_FORMAT,
+                    format!("TO TIME cannot read \"{text}\""),
+                )
+                .hint("write a time such as '2026-12-18 14:03:00+01'")
+            })
+        }
     }
 }
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use backup::{Removed, Wanted};
-use meta::{Schedule, ScheduleDefinition, ScheduleKind};
-use model::time::{Span, exact_span};
+use backup::{Archive, Removed, Wanted};
+use meta::{Formats, ReaderKind, ReaderName, Schedule, ScheduleDefinition, ScheduleKind};
+use model::time::{MINUTE_NS, SECOND_NS, Span, exact_span};
 use runtime::access::Need;
 use session::Session;
 use session::state::notice::Notice;
@@ -25,7 +25,7 @@ pub(super) async fn create(
     session: &Session,
     statement: &BackupStatement,
     database_name: Option<&str>,
-    Regularly { every_ns, keep_ns }: Regularly,
+    Regularly { every_ns, keep_ns, log_ns }: Regularly,
 ) -> Result<Output> {
     session.check(Need::Administer)?;
     let (database, store) = (backed_up(session, database_name)?, &statement.store);
@@ -33,11 +33,15 @@ pub(super) async fn create(
         let hint = "name the store in the settings of each node, as [stores.NAME]";
         return Err(Error::new("22023", "a regular backup needs a named store").hint(hint));
     }
+    if let Some(log_ns) = log_ns {
+        check_log(session, log_ns).await?;
+    }
     backup::list_names(&open(session, statement).await?).await.map_err(backup_error)?;
     let what =
         database_name.map_or("ALL".to_owned(), |name| format!("DATABASE {}", quoting::name(name)));
     let clause = |word: &str, ns| format!(" {word} '{}'", exact_span(Span::Ns(ns)));
     let keep = keep_ns.map(|ns| clause("KEEP", ns)).unwrap_or_default();
+    let log = log_ns.map(|ns| clause("LOG", ns)).unwrap_or_default();
     let (who, name) =
         (session.identity(), format!("backup_{}_to_{store}", database_name.unwrap_or("all")));
     let definition = ScheduleDefinition {
@@ -47,7 +51,7 @@ pub(super) async fn create(
         owner: who.user,
         kind: ScheduleKind::Backup,
         text: format!(
-            "BACKUP {what} TO {}{}{keep}",
+            "BACKUP {what} TO {}{}{keep}{log}",
             quoting::text(store),
             clause("EVERY", every_ns)
         ),
@@ -57,8 +61,41 @@ pub(super) async fn create(
     };
     let first = catalog::descriptions::time_text(definition.due_after(session.now_ns()));
     session.create_schedule(definition).await?;
+    let first = if log_ns.is_some() { format!("once, and the next at {first}") } else { first };
     session.notice(Notice::plain(format!("schedule \"{name}\" takes its first backup at {first}")));
     Ok(Output::Done("CREATE SCHEDULE"))
+}
+
+async fn check_log(session: &Session, log_ns: i64) -> Result<()> {
+    if !(SECOND_NS..=MINUTE_NS).contains(&log_ns) {
+        return Err(Error::new("22023", "LOG must be between one second and one minute"));
+    }
+    if session.database().cluster().enable_formats(Formats::CHANGES).await {
+        return Ok(());
+    }
+    Err(Error::new("55000", "LOG needs all nodes upgraded")
+        .hint("start all nodes, in the same version"))
+}
+
+/// Returns the archive that a schedule asks for.
+pub(super) fn archive_of(definition: &ScheduleDefinition) -> Option<Archive> {
+    let ScheduleDefinition { kind: ScheduleKind::Backup, name, tenant, database, text, .. } =
+        definition
+    else {
+        return None;
+    };
+    let Statement::Backup(statement) = parse_one(text).ok()?? else { return None };
+    let BackupAction::Take(_, regularly) = statement.action else { return None };
+    Some(Archive {
+        reader: ReaderName {
+            tenant: database.map(|_| *tenant),
+            kind: ReaderKind::Archive,
+            name: name.clone(),
+        },
+        database: *database,
+        interval: Duration::from_nanos(regularly?.log_ns?.unsigned_abs()),
+        store: statement.store,
+    })
 }
 
 /// Takes a backup, then removes those of the schedule that are too old.
@@ -68,7 +105,9 @@ pub async fn run(session: &Session, schedule: &Schedule) -> Result<()> {
     let Some(Statement::Backup(statement)) = parse_one(text)? else { return Err(broken()) };
     let BackupAction::Take(_, Some(regularly)) = statement.action else { return Err(broken()) };
     let (store, job) = (named_store(session, &statement.store).await?, begin(session)?);
-    let wanted = Wanted { database: *database, schedule: Some(name.clone()), patience: TIMEOUT };
+    let archive = archive_of(&schedule.definition).map(|archive| archive.reader);
+    let wanted =
+        Wanted { archive, database: *database, schedule: Some(name.clone()), patience: TIMEOUT };
     let list = Box::pin(backup::take(&job, &store, &wanted)).await.map_err(backup_error)?;
     let Some(keep_ns) = regularly.keep_ns else { return Ok(()) };
     let before_ns = session.database().old_by_ns().saturating_sub(keep_ns);

@@ -82,7 +82,13 @@ pub(super) async fn define_database(session: &Session, definition: &Definition) 
                     restore::check_restricted_drop(session, &database, *spelling)?;
                     let database = database.id;
                     let command = match after {
-                        None => Command::DropDatabase { database },
+                        None => {
+                            Box::pin(crate::backups::log::wait_for_archives(session, |one| {
+                                one.id == database
+                            }))
+                            .await;
+                            Command::DropDatabase { database }
+                        }
                         Some(after) => {
                             let drop_at = session.database().old_by_ns().saturating_add(*after);
                             Command::HideDatabase { database, drop_at }

@@ -102,7 +102,13 @@ async fn drop_tenant(
         Some(tenant) => {
             let (tenant, after) = (tenant.id, after.or(tenant.drop_after_ns));
             let command = match after {
-                None => Command::DropTenant { tenant },
+                None => {
+                    Box::pin(crate::backups::log::wait_for_archives(session, |one| {
+                        one.tenant == tenant
+                    }))
+                    .await;
+                    Command::DropTenant { tenant }
+                }
                 Some(after) => {
                     let drop_at = session.database().old_by_ns().saturating_add(after);
                     Command::HideTenant { tenant, drop_at }
