@@ -1,11 +1,11 @@
 //! Parameters of the extended protocol, text and binary.
 
 use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
-use model::time::{EPOCH_2000_DAYS, EPOCH_2000_US};
+use model::time::EPOCH_2000_US;
 use pgwire::api::Type;
 use query::{
-    ELEMENTS_MAX, Encoding, Error, NUMERIC, Result, ScalarValue, Zone, numeric_text,
-    parameter_of_text, time_bound, uuid,
+    ELEMENTS_MAX, Encoding, Error, Moment, NUMERIC, Result, ScalarValue, Zone, numeric_text,
+    parameter_of_text, time_bound, uuid, wide_form,
 };
 
 /// Reads a parameter as the type the statement wants.
@@ -18,10 +18,15 @@ pub(crate) fn parameter(
     let Some(bytes) = bytes else {
         return ScalarValue::try_from(wanted).map_err(Error::from);
     };
-    let value = match is_binary {
+    let read = |wanted: &DataType| match is_binary {
         true => binary(bytes, wanted, sent, clock.encoding),
         false => text_parameter(bytes, (wanted, sent), clock),
     };
+    let value = read(wanted);
+    // In the dialect `postgresql`, a time that the narrow form cannot hold gets the wide one.
+    if value.is_err() && clock.zone.is_strict() {
+        return read(&wide_form(wanted));
+    }
     let DataType::Timestamp(TimeUnit::Nanosecond, zone) = wanted else { return value };
     // A time beyond the range of timestamps is a bound. The session checks that it is only compared with.
     value.or_else(|error| {
@@ -203,8 +208,10 @@ fn binary(bytes: &[u8], wanted: &DataType, sent: &Type, encoding: Encoding) -> R
         DataType::Float32 => ScalarValue::Float32(Some(float(bytes)? as f32)),
         DataType::Float64 => ScalarValue::Float64(Some(float(bytes)?)),
         DataType::Date32 => {
-            let days = i32::from_be_bytes(array(bytes)?).checked_add(EPOCH_2000_DAYS);
-            ScalarValue::Date32(Some(days.ok_or_else(out_of_range)?))
+            Moment::of_wire(i32::from_be_bytes(array(bytes)?).into(), wanted).scalar(wanted)?
+        }
+        DataType::Timestamp(TimeUnit::Microsecond, _) => {
+            Moment::of_wire(i64::from_be_bytes(array(bytes)?), wanted).scalar(wanted)?
         }
         DataType::Timestamp(TimeUnit::Nanosecond, zone) => {
             let us = i64::from_be_bytes(array(bytes)?).checked_add(EPOCH_2000_US);

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::array::{Array, ArrayRef, AsArray, StructArray};
 use arrow::record_batch::RecordBatch;
 use bytes::{BufMut, BytesMut};
-use model::time::{EPOCH_2000_DAYS, EPOCH_2000_NS};
+use model::time::EPOCH_2000_NS;
 use pgwire::api::Type;
 use pgwire::api::results::{FieldFormat, FieldInfo};
 use query::{
     Encoding, NULL_LENGTH, Session, TypedColumn, Zone, time_of_day, typed_column, typed_columns,
+    wire_count,
 };
 
 /// How the values of a column are written.
@@ -21,12 +22,17 @@ pub(crate) enum Form {
     BinaryUuid,
     /// Behind a byte that says which version it is, of a text.
     BinaryJsonb,
+    /// Without the leading zeros that queries hold it with.
+    Tid,
+    BinaryTid,
 }
 
 impl Form {
     /// Returns how the values of a column are written that a client was told of.
     pub(crate) fn of(field: &FieldInfo) -> Self {
         match (field.format(), field.datatype()) {
+            (FieldFormat::Text, &Type::TID) => Self::Tid,
+            (FieldFormat::Binary, &Type::TID) => Self::BinaryTid,
             (FieldFormat::Text, _) => Self::Text,
             (FieldFormat::Binary, &Type::UUID) => Self::BinaryUuid,
             (FieldFormat::Binary, &Type::JSONB) => Self::BinaryJsonb,
@@ -57,11 +63,31 @@ impl Style {
 
     /// Prepares the columns of a batch.
     pub(crate) fn columns(&self, batch: &RecordBatch) -> Result<Vec<TypedColumn>, query::Error> {
-        let columns = typed_columns(batch, &self.zone)?;
+        let mut columns = typed_columns(batch, &self.zone)?;
+        if self.zone.is_strict() {
+            columns
+                .iter_mut()
+                .zip(batch.schema_ref().fields())
+                .for_each(|(column, field)| pad(column, field));
+        }
         if self.nanoseconds {
             return Ok(columns);
         }
         columns.into_iter().map(TypedColumn::in_microseconds).collect()
+    }
+}
+
+/// Fills the values of a stored `char(n)` up with blanks.
+fn pad(column: &mut TypedColumn, field: &arrow::datatypes::Field) {
+    /// What a type modifier counts from.
+    const HEADER: usize = 4;
+    /// Longer ones stay as they are: a batch of them would take too much memory.
+    const LENGTH_MAX: usize = 4_096;
+    if let (TypedColumn::Text(texts), Some(modifier)) = (column, query::modifier(field))
+        && crate::types::wire_type(field) == Type::BPCHAR
+        && let width @ ..=LENGTH_MAX = (modifier as usize).saturating_sub(HEADER)
+    {
+        *texts = texts.iter().map(|text| text.map(|text| format!("{text:width$}"))).collect();
     }
 }
 
@@ -101,6 +127,18 @@ pub(crate) fn put_value(
             column.put_text(row, out)?;
         }
         Form::Binary => put_binary(column, row, encoding, out)?,
+        Form::Tid | Form::BinaryTid => {
+            column.put_text(row, out)?;
+            let tid = query::Tid::parse(&String::from_utf8_lossy(&out[start..]))?;
+            out.truncate(start);
+            if form == Form::Tid {
+                out.put_slice(tid.to_string().as_bytes());
+            } else {
+                out.put_u32(tid.block);
+                out.put_u16(tid.offset);
+            }
+            return Ok((out.len() - start) as i32);
+        }
         Form::BinaryUuid => return put_uuid(column, row, out),
         Form::BinaryJsonb => {
             out.put_u8(1);
@@ -167,12 +205,14 @@ fn put_binary(
         TypedColumn::F32(array) => out.put_f32(array.value(row)),
         TypedColumn::F64(array) => out.put_f64(array.value(row)),
         TypedColumn::Time(array, _) => {
-            let since = array.value(row).checked_sub(EPOCH_2000_NS);
-            let since =
-                since.ok_or_else(|| query::Error::new("22008", "timestamp out of range"))?;
-            out.put_i64(since.div_euclid(1_000));
+            out.put_i64(array.value(row).div_euclid(1_000) - EPOCH_2000_NS / 1_000);
         }
-        TypedColumn::Date(array) => out.put_i32(array.value(row) - EPOCH_2000_DAYS),
+        TypedColumn::WideTime(array, _) => {
+            out.put_i64(wire_count(array.value(row), array.data_type()))
+        }
+        TypedColumn::Date(array) => {
+            out.put_i32(wire_count(array.value(row).into(), array.data_type()) as i32)
+        }
         TypedColumn::Bytes(array) => out.put_slice(array.value(row)),
         TypedColumn::Interval(array, _) => {
             let interval = array.value(row);
@@ -182,7 +222,14 @@ fn put_binary(
         }
         TypedColumn::Decimal(array) => put_decimal(array.value(row), array.scale(), out),
         TypedColumn::Numeric(texts) => put_numeric_text(texts.value(row), out),
-        TypedColumn::Named(values, _) => return put_binary(values, row, encoding, out),
+        TypedColumn::Named(values, _) => {
+            return match values.as_ref() {
+                TypedColumn::Other(records) if records.as_struct_opt().is_some() => {
+                    binary_record(records.as_struct(), row, encoding, out)
+                }
+                other => put_binary(other, row, encoding, out),
+            };
+        }
         TypedColumn::TimeOfDay(array) => {
             out.put_i64(time_of_day(array.value(row))?.div_euclid(1_000));
         }
@@ -193,6 +240,27 @@ fn put_binary(
         TypedColumn::Text(_) | TypedColumn::Other(_) => {
             column.put_text(row, out)?;
         }
+    }
+    Ok(())
+}
+
+/// Writes a record: the number of its fields, then the type and the value of each.
+fn binary_record(
+    records: &StructArray,
+    row: usize,
+    encoding: Encoding,
+    out: &mut BytesMut,
+) -> Result<(), query::Error> {
+    out.put_i32(records.num_columns() as i32);
+    for (field, values) in records.fields().iter().zip(records.columns()) {
+        let described = crate::types::field_info(field, FieldFormat::Binary);
+        out.put_u32(described.datatype().oid());
+        put_field(
+            &typed_column(&values.slice(row, 1), &Zone::default())?,
+            0,
+            (Form::of(&described), encoding),
+            out,
+        )?;
     }
     Ok(())
 }

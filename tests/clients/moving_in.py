@@ -220,8 +220,8 @@ class Copies(MoveTest):
         self.assertRegex(str([self.new.execute(f"SHOW TAG KEYS FROM {table}").fetchall() for table in ("air", "log")]), "Site.*host")
 
     def test_a_value_that_does_not_fit_stops_the_copy_which_then_resumes(self):
-        self.old.execute("""CREATE TABLE a AS SELECT 1 AS n; CREATE TABLE b AS SELECT repeat('x', 99999) AS pad, now() AS ts FROM generate_series(1, 50);
-            INSERT INTO b VALUES ('', 'infinity')""")
+        self.old.execute("""CREATE TABLE a AS SELECT 1 AS n; CREATE TABLE b AS SELECT repeat('x', 99999) AS pad, localtime AS ts FROM generate_series(1, 50);
+            INSERT INTO b VALUES ('', '24:00')""")
         with self.assertRaisesRegex(psycopg.DataError, "(?s)column ts.*as_text = 'b."):
             self.copy()
         self.assertEqual(self.new.execute("SELECT state, row_count FROM cnosdb_copies ORDER BY table_name").fetchall(), [("loaded", 1), ("loading", 42)])

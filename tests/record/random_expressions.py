@@ -156,6 +156,8 @@ class Generator:
         self.parts[text] = operands
         if not text.startswith(("CASE", "coalesce")):
             self.eager[text] = operands
+        elif text.startswith("CASE"):
+            self.eager[text] = operands[:1]
         return text
 
     def operand(self, name, depth):
@@ -225,8 +227,8 @@ def ask(server, steps):
     for at in [at for at, column in enumerate(answer.sent) if column[1] == FLOAT4]:
         for row in answer.rows:
             row[at] = row[at] and repr(ctypes.c_float(float(row[at])).value)
-    # Either zero may stand for the group of both.
-    if re.search(" UNION SELECT | GROUP BY ", steps[0]):
+    # Either zero may stand for the group of both, and is their least and greatest.
+    if re.search(" UNION SELECT | GROUP BY |least|greatest", steps[0]):
         answer.rows = [[{"-0": "0", "-0.0": "0.0"}.get(value, value) for value in row] for row in answer.rows]
     # The OIDs from 16384 on are those of enums, which each server numbers by itself.
     return Answer(sent=[["", min(oid, 16384), -1] for _, oid, _ in answer.sent], rows=sorted(answer.rows, key=repr))
@@ -248,6 +250,14 @@ class Comparison:
         """Returns PostgreSQL's answers for an expression and for its parts."""
         own = ask(self.postgres, statements("VALUES" if position == "VALUES" else "SELECT", [expression], {}))
         return [own, *(answer for part in parts.get(expression, []) for answer in self.operands(position, part, parts))]
+
+    def has_failing_operand(self, expression: str, sqlstate: str) -> bool:
+        """Returns whether CnosDB has an error for a part of an expression by itself."""
+        return any(
+            ask(self.ours, statements(position, [part], {})).sqlstate == sqlstate or self.has_failing_operand(part, sqlstate)
+            for part in self.parts.get(expression, [])
+            for position in ("SELECT", "VALUES")
+        )
 
     def is_far(self, position: str, expression: str) -> bool:
         values = (row[1] or "" for answer in self.operands(position, expression, self.parts) for row in answer.rows or [])
@@ -279,6 +289,8 @@ class Comparison:
             self.counts["beyond the years 1677 to 2262"] += 1
         elif not want.sqlstate and got.sqlstate and any(one.sqlstate == got.sqlstate for one in self.operands(position, pack[0], self.eager)):
             self.counts["failed in an operand that PostgreSQL skips"] += 1
+        elif (want.sqlstate or "").startswith("22") and not got.sqlstate and self.has_failing_operand(pack[0], want.sqlstate):
+            self.counts["skipped an operand that fails"] += 1
         elif want.sqlstate and self.is_released(steps, want):
             self.counts["accepted as released"] += 1
         elif want.sqlstate and got.sqlstate not in (None, "XX000", LOST):

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::execution::SessionState;
+use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::simplify::SimplifyContext;
-use datafusion::logical_expr::{Expr, ScalarUDF};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use model::sqlstate::STATEMENT_TOO_COMPLEX;
 use typing::{Dialect, SqlType};
@@ -80,7 +80,7 @@ pub(crate) struct Analyzer<'a> {
     /// Whether such columns have their names in lower case.
     pub(crate) folds_files: bool,
     /// The keys of GROUP BY that are compared by a function of their values.
-    pub(crate) key_functions: HashMap<Expr, Arc<ScalarUDF>>,
+    pub(crate) keyed_types: HashMap<Expr, SqlType>,
     names: UniqueNames,
     depths: [usize; 4],
     copied_nodes: usize,
@@ -136,10 +136,15 @@ impl<'a> Analyzer<'a> {
         dialect: Dialect,
         parameters: Found<'a>,
     ) -> Self {
+        let now = state
+            .execution_props()
+            .query_execution_start_time
+            .filter(|_| dialect == Dialect::Postgresql);
         Self {
             state,
             catalog,
-            zone: Zone::of_query(state.config_options()),
+            zone: Zone::of_query(state.config_options())
+                .with_now(now.and_then(|now| now.timestamp_nanos_opt())),
             parameters,
             context: Context { dialect, ..Context::default() },
             relations: 0,
@@ -149,7 +154,7 @@ impl<'a> Analyzer<'a> {
             reads_files: false,
             reads_hypertable: false,
             folds_files: false,
-            key_functions: HashMap::new(),
+            keyed_types: HashMap::new(),
             names: UniqueNames::default(),
             depths: [0; 4],
             copied_nodes: 0,
@@ -172,6 +177,7 @@ impl<'a> Analyzer<'a> {
         match oid {
             values::pg_type::NUMERIC if self.is_postgresql() => Some(free()),
             values::pg_type::NUMERIC_ARRAY if self.is_postgresql() => Some(free().array()),
+            values::pg_type::XID8 => Some(SqlType::new(oid, values::pg_type::arrow_type(oid))),
             _ => SqlType::of_oid(oid, self.zone.arrow()),
         }
     }

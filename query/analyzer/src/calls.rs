@@ -1,11 +1,13 @@
 //! Calls as they are written: their arguments and clauses, and the forms that SQL spells with keywords.
 
 mod aggregates;
+mod by_row;
 mod definitions;
 mod derived;
 mod documents;
 mod frames;
 mod implementations;
+mod keys;
 mod named_arguments;
 mod numerics;
 mod overloads;
@@ -14,6 +16,7 @@ mod routines;
 pub(crate) mod sets;
 mod times;
 mod variadic;
+mod wide_times;
 mod windows;
 
 use datafusion::logical_expr::Expr;
@@ -312,7 +315,7 @@ impl Analyzer<'_> {
             arguments.push(self.expr(length)?);
         }
         // Released versions take a pattern for `substr` too.
-        let has_pattern = matches!(arguments.as_slice(), [_, second] if second.text().is_some_and(|text| text.trim().parse::<i32>().is_err()));
+        let has_pattern = matches!(arguments.as_slice(), [_, second] if !(self.is_postgresql() && matches!(second.ty.base, typing::ENUM | values::pg_type::UUID)) && second.text().is_some_and(|text| text.trim().parse::<i32>().is_err()));
         self.function(if is_short && !has_pattern { "substr" } else { "substring" }, arguments)
     }
 

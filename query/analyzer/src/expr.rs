@@ -9,17 +9,22 @@ mod comparisons;
 mod conversions;
 mod input;
 mod intervals;
+pub(crate) mod keys;
 mod literals;
 pub(crate) mod numerics;
 mod operators;
+mod parts_assigned;
 mod patterns;
+pub(crate) mod records;
 pub(crate) mod rows;
 pub(crate) mod subqueries;
 mod type_names;
+pub(crate) mod wide_times;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
+use sql::parser::elements::WITH_PART;
 use values::error::{Error, Result};
 use values::pg_type::BOOL;
 
@@ -105,6 +110,9 @@ impl Analyzer<'_> {
             ast::Expr::Nested(inner) => self.expr(inner),
             ast::Expr::Identifier(name) => self.column(std::slice::from_ref(name)),
             ast::Expr::CompoundIdentifier(names) => self.column(names),
+            ast::Expr::Prefixed { prefix, value } if prefix.value == WITH_PART => {
+                self.with_part(value)
+            }
             ast::Expr::QualifiedWildcard(name, _token) => self.whole_row_named(name),
             ast::Expr::CompoundFieldAccess { root, access_chain } => {
                 self.access(root, access_chain)

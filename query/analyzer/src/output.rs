@@ -13,7 +13,8 @@ use datafusion::sql::sqlparser::ast;
 use model::sqlstate::UNDEFINED_COLUMN;
 use typing::{Dialect, Reach, SqlType};
 use values::error::{Error, Result};
-use values::pg_type::INT4;
+use values::named::is_named;
+use values::pg_type::{INT4, pg_metadata};
 
 use crate::analyzer::Analyzer;
 use crate::catalog::Catalog;
@@ -113,6 +114,9 @@ impl Analyzer<'_> {
         let Rows { plan, columns } = self.records_as_text(rows)?;
         let field = |name: &str, ty: &SqlType| {
             let mut field = ty.field(name, self.context.dialect);
+            if is_named(&ty.form) {
+                field.set_metadata(pg_metadata(typing::RECORD));
+            }
             if !self.is_postgresql() && ty.base == INT4 && ty.reach == Reach::Outermost {
                 field.metadata_mut().insert(NARROW.to_owned(), String::new());
             }
@@ -131,7 +135,7 @@ impl Analyzer<'_> {
         let mut exprs = Vec::new();
         for (value, column) in rows.values().into_iter().zip(&mut rows.columns) {
             let Typed { expr, ty, origin: _ } = match self.is_written_as_record(&value.ty) {
-                true => self.record_text(value),
+                true => self.answered_records(value)?,
                 false => value,
             };
             column.ty = ty;

@@ -126,8 +126,8 @@ impl Analyzer<'_> {
         let Origin::Parameter(number) = value.origin else { return value };
         let Some(found) = self.parameters.types.get_mut(number - 1) else { return value };
         if found.form.is_none() && !wanted.is_unknown() {
-            // The value of a `regclass` is a name.
-            let is_name = is_reg(wanted.oid());
+            // The value of a `regclass` is a name, and that of a record its text.
+            let is_name = is_reg(wanted.oid()) || wanted.fields.is_some();
             found.form = Some(if is_name { DataType::Utf8 } else { wanted.form.clone() });
             found.told = match wanted.oid() {
                 pg::OID => Some("oid"),

@@ -9,6 +9,8 @@ mod released_names;
 pub(crate) mod select;
 mod set_operations;
 pub(crate) mod set_returning;
+mod ties;
+mod traversals;
 mod windows;
 pub(crate) mod with;
 

@@ -168,7 +168,7 @@ fn fill_aggregate(aggregate: Aggregate) -> Result<Transformed<LogicalPlan>> {
     // In another zone than UTC the time is cast to what windows take.
     let bare = match &time {
         Expr::Cast(cast) if is_time(cast.field.data_type()) => cast.expr.as_ref(),
-        other => other,
+        other => wide_times::cast_operand(other).unwrap_or(other),
     };
     let mut bounds = match bare {
         Expr::Column(column) => bounds(&aggregate.input, column),

@@ -28,11 +28,15 @@
 //! | `percentiles`     | `percentile_cont` and `percentile_disc` of values in order               |
 //! | `arrays`          | `array_remove`                                                           |
 //! | `array_search`    | `&&`, `@>` and `= ANY` of arrays; keys of their order                    |
+//! | `keys`            | equality and order of records, and of arrays of `jsonb` or intervals     |
 //! | `moving`          | `avg`, `stddev` and the like over frames that move                       |
 //! | `variance`        | `stddev` and `variance` that keep the digits of large values             |
 //! | `shifts`          | `lead` and `lag` that ignore NULLs                                       |
 //! | `histogram`       | `histogram_quantile`                                                     |
 //! | `text_input`      | texts that are cast to other types                                       |
+//! | `record_input`    | the fields in the text of a record                                       |
+//! | `statement_time`  | `statement_timestamp`                                                    |
+//! | `xor`             | `#`, which is NULL of NULLs                                              |
 //! | `intervals`       | `justify_hours` and the like; spans times numbers                        |
 //! | `regex`           | functions of regular expressions                                         |
 //! | `texts`           | small functions of texts and bytes; computed patterns                    |
@@ -78,13 +82,16 @@ mod histogram;
 mod interval_sums;
 pub mod intervals;
 pub mod json;
+pub mod keys;
 mod made_times;
 pub mod moving;
 pub mod objects;
 mod of_texts;
+pub mod parts_assigned;
 pub mod percentiles;
 pub mod postgres;
 mod quality;
+pub mod record_input;
 pub mod regex;
 mod repair;
 mod repeated;
@@ -92,6 +99,7 @@ mod replaced;
 mod selectors;
 mod shifts;
 pub mod size_limits;
+pub mod statement_time;
 mod states;
 mod statistics;
 pub mod stored;
@@ -103,6 +111,7 @@ pub mod time_ordered;
 pub mod time_window;
 mod uuids;
 mod variance;
+pub(crate) mod xor;
 
 use std::sync::Arc;
 
@@ -144,7 +153,8 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(texts::scalar());
     all.extend(byte_strings::scalar());
     all.extend(hashes::scalar());
-    all.push(uuids::scalar());
+    all.extend(uuids::scalars());
+    all.extend(parts_assigned::scalar());
     all.push(stored::scalar());
     all.extend(enums::scalar());
     all.extend(degrees::scalar());
@@ -153,6 +163,9 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.push(Arc::new(arrays::without()));
     all.push(by_row::function(&arrays::RECTANGULAR));
     all.extend(array_search::scalar());
+    all.extend(keys::scalar());
+    all.extend([xor::function(), statement_time::function()].map(Arc::new));
+    all.push(by_row::function(&record_input::FIELDS));
     all.push(Arc::new(date_part::function()));
     all.push(Arc::new(date_trunc::function()));
     all.push(Arc::new(epoch::function()));

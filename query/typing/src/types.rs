@@ -27,7 +27,7 @@ pub(crate) const ENUM_ARRAY: i32 = -2;
 const NUMERIC_FORM: DataType = DataType::Decimal128(38, 10);
 
 /// The types with values here, beside those of OIDs and arrays.
-const SUPPORTED: [i32; 22] = [
+const SUPPORTED: [i32; 23] = [
     pg::BOOL,
     pg::BYTEA,
     pg::CHAR,
@@ -46,6 +46,7 @@ const SUPPORTED: [i32; 22] = [
     pg::TIMESTAMP,
     pg::TIMESTAMPTZ,
     pg::INTERVAL,
+    pg::TID,
     pg::UUID,
     pg::JSON,
     pg::JSONB,
@@ -61,6 +62,8 @@ pub struct SqlType {
     pub form: DataType,
     /// The definition of an enum type.
     pub labels: Option<Arc<str>>,
+    /// The types of the fields of a record, where they are known beyond their forms.
+    pub fields: Option<Arc<[SqlType]>>,
     pub reach: Reach,
     /// Whether it is a sum of `bigint`. That is a `numeric` in PostgreSQL, so its quotients have fractions.
     pub is_sum: bool,
@@ -68,7 +71,7 @@ pub struct SqlType {
 
 impl SqlType {
     pub fn new(base: i32, form: DataType) -> Self {
-        Self { base, form, labels: None, reach: Reach::Nowhere, is_sum: false }
+        Self { base, form, labels: None, fields: None, reach: Reach::Nowhere, is_sum: false }
     }
 
     /// Returns the type that an Arrow form has by itself.
@@ -173,13 +176,33 @@ impl SqlType {
             pg::OIDVECTOR => pg::OID,
             other => other,
         };
-        Some(Self { labels: self.labels.clone(), ..Self::new(base, form) })
+        Some(Self {
+            labels: self.labels.clone(),
+            fields: self.fields.clone(),
+            ..Self::new(base, form)
+        })
     }
 
     /// Returns the type of the elements through all dimensions, or this one if it is no array.
     #[must_use]
     pub fn element(&self) -> Self {
         self.item().map_or_else(|| self.clone(), |item| item.element())
+    }
+
+    /// Returns the names and types of the fields of a record; `None` for any other type.
+    pub fn record_fields(&self) -> Option<Vec<(String, Self)>> {
+        let (DataType::Struct(fields), RECORD) = (&self.form, self.base) else { return None };
+        let typed = fields.iter().enumerate().map(|(at, field)| {
+            let plain = Self::of_form(field.data_type().clone());
+            let known = self.fields.as_ref().and_then(|known| known.get(at)).filter(|known| {
+                known.form == plain.form || (known.base, plain.base) == (RECORD, RECORD)
+            });
+            (
+                field.name().clone(),
+                Self { form: plain.form.clone(), ..known.cloned().unwrap_or(plain) },
+            )
+        });
+        Some(typed.collect())
     }
 
     pub fn dimensions(&self) -> usize {

@@ -8,6 +8,7 @@ use model::sqlstate::INVALID_PARAMETER_VALUE;
 
 use crate::enums;
 use crate::error::{Error, Result};
+use crate::moment::wide_form;
 use crate::numeric::arrays::free_form;
 use crate::pg_type::{self, pg_metadata};
 
@@ -23,7 +24,10 @@ pub fn schema(table: &OrdinaryTable) -> SchemaRef {
 
 /// Returns the field of a column. It tells PostgreSQL's type where that is held as a text.
 pub fn field(column: &OrdinaryColumn) -> Field {
-    named_field(&column.name, &column.column_type)
+    match &column.column_type {
+        ColumnType::Varchar(_) if column.is_lenient => named_field(&column.name, &ColumnType::Text),
+        own => named_field(&column.name, own),
+    }
 }
 
 pub(crate) fn named_field(name: &str, column_type: &ColumnType) -> Field {
@@ -56,6 +60,9 @@ pub fn arrow_type(column_type: &ColumnType) -> DataType {
         ColumnType::Time => pg_type::TIME,
         ColumnType::Timestamp => pg_type::TIMESTAMP,
         ColumnType::TimestampTz => pg_type::TIMESTAMPTZ,
+        ColumnType::WideTimestamp | ColumnType::WideTimestampTz => {
+            return wide_form(&arrow_type(&column_type.narrow()));
+        }
         ColumnType::Interval => pg_type::INTERVAL,
         ColumnType::Text
         | ColumnType::Varchar(_)
@@ -65,6 +72,7 @@ pub fn arrow_type(column_type: &ColumnType) -> DataType {
         | ColumnType::Json
         | ColumnType::Jsonb => pg_type::TEXT,
         ColumnType::FreeNumeric(_) => return free_form(),
+        ColumnType::Native(form) => return form.clone(),
         ColumnType::Numeric(digits) => {
             let (precision, scale) = digits.unwrap_or(NUMERIC_DIGITS);
             return DataType::Decimal128(precision, scale);

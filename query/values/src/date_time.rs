@@ -424,7 +424,7 @@ pub fn days_of(year: i64, month: i64, day: i64) -> Option<i64> {
         1..=12 => 31,
         _ => return None,
     };
-    if !(1..=last).contains(&day) || !(-4_712..=YEAR_MAX).contains(&year) {
+    if !(1..=last).contains(&day) || !(-4_713..=YEAR_MAX).contains(&year) {
         return None;
     }
     let shifted = if month <= 2 { year - 1 } else { year };
@@ -432,7 +432,7 @@ pub fn days_of(year: i64, month: i64, day: i64) -> Option<i64> {
     let month_shifted = (month + 9) % 12;
     let day_of_year = (153 * month_shifted + 2) / 5 + day - 1;
     let day_of_era = of_era * 365 + of_era / 4 - of_era / 100 + day_of_year;
-    Some(era * 146_097 + day_of_era - 719_468)
+    Some(era * 146_097 + day_of_era - 719_468).filter(|days| crate::moment::DATES.contains(days))
 }
 
 #[cfg(test)]

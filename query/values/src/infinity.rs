@@ -1,6 +1,6 @@
-//! Times before and after all that can be stored: `infinity`, `-infinity`, `9999-12-31`.
+//! Times beyond the narrow form of timestamps: `infinity`, `-infinity`, `9999-12-31`.
 //!
-//! As bounds of comparisons they are the first and the last timestamp. Anywhere else they are an error.
+//! In comparisons, the dialect `cnosdb` takes them for the first and the last narrow timestamp.
 
 use crate::error::Error;
 

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use crate::error::{Error, Result};
 use crate::patterns::datetime_parse::DateTimeParts;
 
-pub use order::order_key;
+pub use order::{has_trailing_zeros, order_key};
 
 /// The most bytes of JSON that a function makes of one row.
 pub const BYTES_MAX: usize = 16 << 20;

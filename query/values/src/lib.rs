@@ -12,6 +12,7 @@
 //! | `floats`                                           | one NaN for all that is stored                   |
 //! | `date_time`, `interval`, `time_zone`, `zone_rules` | times                                            |
 //! | `date_style`, `interval_style`, `infinity`         | a session's styles; times beyond the range       |
+//! | `moment`                                           | dates and timestamps in PostgreSQL's whole range |
 //! | `session_option`                                   | how such values reach a query's functions        |
 //! | `json`, `json_path`, `regex`, `geometry`           | documents, patterns and shapes                   |
 //!
@@ -32,6 +33,7 @@ pub mod interval;
 pub mod interval_style;
 pub mod json;
 pub mod json_path;
+pub mod moment;
 pub mod named;
 pub mod numeric;
 pub mod parameter;
@@ -42,6 +44,7 @@ pub mod regex;
 mod session_option;
 pub mod strict;
 pub mod text;
+pub mod tid;
 pub mod time_zone;
 pub mod types;
 pub mod zone_rules;

@@ -16,8 +16,10 @@ use crate::error::Error;
 use crate::numeric::arrays::{self as numerics, has_free, replace_free};
 use crate::pg_type as pg;
 
-const VALUE: &str = "\u{1}value";
-const TEXT: &str = "\u{1}text";
+/// The field of such a column that has the values.
+pub const VALUE: &str = "\u{1}value";
+/// The field that has their texts.
+pub const TEXT: &str = "\u{1}text";
 
 /// Finds objects of the catalog by name and by OID, as a session sees them. `reg` is the type whose values name them:
 /// [`pg::REGCLASS`], [`pg::REGTYPE`] …

@@ -10,8 +10,8 @@ use bytes::{BufMut, BytesMut};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Date32Array, Decimal128Array,
     Float32Array, Float64Array, Int16Array, Int32Array, Int64Array, IntervalMonthDayNanoArray,
-    ListArray, PrimitiveArray, StringArray, Time64NanosecondArray, TimestampNanosecondArray,
-    UInt64Array,
+    ListArray, PrimitiveArray, StringArray, Time64NanosecondArray, TimestampMicrosecondArray,
+    TimestampNanosecondArray, UInt64Array,
 };
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{
@@ -24,6 +24,7 @@ use model::time::DAY_NS;
 
 use crate::error::Error;
 use crate::interval_style::IntervalStyle;
+use crate::moment::Moment;
 use crate::named::{self, is_named};
 use crate::numeric::arrays::{self as numerics, is_free};
 use crate::time_zone::Zone;
@@ -46,6 +47,7 @@ pub enum TypedColumn {
     Bytes(BinaryArray),
     /// An instant is written in a zone, with its offset.
     Time(TimestampNanosecondArray, Option<Zone>),
+    WideTime(TimestampMicrosecondArray, Option<Zone>),
     Date(Date32Array),
     /// A time without a date.
     TimeOfDay(Time64NanosecondArray),
@@ -95,6 +97,10 @@ pub fn typed_column(array: &ArrayRef, shown: &Zone) -> Result<TypedColumn, Error
         DataType::LargeUtf8 | DataType::Utf8View | DataType::Dictionary(..) => {
             TypedColumn::Text(primitive(DataType::Utf8)?.as_string().clone())
         }
+        DataType::Timestamp(TimeUnit::Microsecond, zone) => TypedColumn::WideTime(
+            array.as_primitive().clone(),
+            zone.is_some().then(|| shown.clone()),
+        ),
         DataType::Timestamp(_, zone) => {
             let plain = primitive(DataType::Timestamp(TimeUnit::Nanosecond, zone.clone()))?;
             TypedColumn::Time(plain.as_primitive().clone(), zone.is_some().then(|| shown.clone()))
@@ -141,6 +147,7 @@ impl TypedColumn {
             Self::Text(array) | Self::Numeric(array) => array.is_null(row),
             Self::Bytes(array) => array.is_null(row),
             Self::Time(array, _) => array.is_null(row),
+            Self::WideTime(array, _) => array.is_null(row),
             Self::Date(array) => array.is_null(row),
             Self::TimeOfDay(array) => array.is_null(row),
             Self::Interval(array, _) => array.is_null(row),
@@ -186,6 +193,9 @@ impl TypedColumn {
             Self::Time(array, Some(zone)) => {
                 put_each(array, rows, to, |ns, out| put_instant(ns, zone, out));
             }
+            Self::WideTime(array, zone) => put_each(array, rows, to, |us, out| {
+                put_moment(Moment::of_count(us, array.data_type()), zone.as_ref(), out)
+            }),
             _ => return false,
         }
         true
@@ -224,7 +234,19 @@ impl TypedColumn {
             Self::Bytes(array) => put_bytes(array.value(row), out),
             Self::Time(array, None) => put_time(array.value(row), out),
             Self::Time(array, Some(zone)) => put_instant(array.value(row), zone, out),
-            Self::Date(array) => put_date(i64::from(array.value(row)), out),
+            Self::WideTime(array, zone) => put_moment(
+                Moment::of_count(array.value(row), array.data_type()),
+                zone.as_ref(),
+                out,
+            ),
+            Self::Date(array) => match array.value(row) {
+                i32::MAX => out.put_slice(b"infinity"),
+                i32::MIN => out.put_slice(b"-infinity"),
+                days => {
+                    put_date(days.into(), out);
+                    put_era(days.into(), out);
+                }
+            },
             Self::TimeOfDay(array) => put_clock(time_of_day(array.value(row))?, out),
             Self::Interval(array, style) => style.put(array.value(row), out),
             Self::Decimal(array) => out.put_slice(array.value_as_string(row).as_bytes()),
@@ -285,7 +307,7 @@ fn put_each<T: ArrowPrimitiveType>(
 }
 
 // The writers of numbers and times append arrays of a fixed size where they can: these need no call of `memcpy`.
-#[inline]
+#[inline(always)]
 fn put_integer(value: i64, out: &mut BytesMut) {
     if value < 0 {
         out.extend_from_slice(b"-");
@@ -293,7 +315,7 @@ fn put_integer(value: i64, out: &mut BytesMut) {
     put_unsigned(value.unsigned_abs(), out);
 }
 
-#[inline]
+#[inline(always)]
 fn put_unsigned(value: u64, out: &mut BytesMut) {
     match value {
         0..10 => out.extend_from_slice(&[b'0' + value as u8]),
@@ -314,7 +336,7 @@ fn put_long_unsigned(value: u64, out: &mut BytesMut) {
 }
 
 /// Writes a double. Most measurements are whole or have few decimals, and need no search for the shortest digits.
-#[inline]
+#[inline(always)]
 fn put_double(value: f64, out: &mut BytesMut) {
     let whole = value as i64;
     if (whole as f64).to_bits() == value.to_bits() && value.abs() < 1e15 {
@@ -449,9 +471,29 @@ fn put_date(days: i64, out: &mut BytesMut) {
     }
     let ([m, n], [d, e]) = (pair(month), pair(day));
     out.extend_from_slice(&[b'-', m, n, b'-', d, e]);
-    if year <= 0 {
+}
+
+fn put_era(days: i64, out: &mut BytesMut) {
+    const YEAR_1_DAYS: i64 = -719_162;
+    if days < YEAR_1_DAYS {
         out.put_slice(b" BC");
     }
+}
+
+/// Writes a timestamp of any year; in a zone, with its offset.
+pub(crate) fn put_moment(moment: Moment, zone: Option<&Zone>, out: &mut BytesMut) {
+    if let Some(name) = moment.infinity() {
+        return out.put_slice(name.as_bytes());
+    }
+    let offset = zone.map(|zone| moment.offset_in(zone));
+    let wall = moment.plus_seconds(offset.unwrap_or(0));
+    put_date(wall.days(), out);
+    out.extend_from_slice(b" ");
+    put_clock(wall.of_day_ns(), out);
+    if let Some(offset) = offset {
+        put_offset(offset, out);
+    }
+    put_era(wall.days(), out);
 }
 
 /// Returns the two digits of a number below 100.
@@ -494,6 +536,11 @@ fn put_clock(of_day: i64, out: &mut BytesMut) {
 fn put_instant(ns: i64, zone: &Zone, out: &mut BytesMut) {
     let offset = zone.offset_at(ns);
     put_time(ns.saturating_add(i64::from(offset) * 1_000_000_000), out);
+    put_offset(offset, out);
+}
+
+#[inline]
+fn put_offset(offset: i32, out: &mut BytesMut) {
     if offset == 0 {
         return out.extend_from_slice(b"+00");
     }

@@ -18,6 +18,7 @@ use model::time::DAY_NS;
 use crate::date_style::DateStyle;
 use crate::date_time::{self, Fault, Wanted};
 use crate::interval_style::IntervalStyle;
+use crate::moment::Moment;
 use crate::zone_rules::Rules;
 
 /// The furthest offset of PostgreSQL, in hours.
@@ -87,6 +88,8 @@ pub struct Zone {
     order: DateOrder,
     interval_style: IntervalStyle,
     is_strict: bool,
+    /// What the literal `now` means, if not the time at which it is read.
+    now_ns: Option<i64>,
 }
 
 impl Default for Zone {
@@ -98,6 +101,7 @@ impl Default for Zone {
             order: DateOrder::MonthFirst,
             interval_style: IntervalStyle::Postgres,
             is_strict: false,
+            now_ns: None,
         }
     }
 }
@@ -149,6 +153,17 @@ impl Zone {
     #[must_use]
     pub fn strict(self) -> Self {
         Self { is_strict: true, ..self }
+    }
+
+    /// Returns the zone of a transaction whose clock stands still.
+    #[must_use]
+    pub fn with_now(self, now_ns: Option<i64>) -> Self {
+        Self { now_ns, ..self }
+    }
+
+    /// Returns what [`Self::with_now`] was given.
+    pub fn now_ns(&self) -> Option<i64> {
+        self.now_ns
     }
 
     /// Returns whether what is assigned to columns must pass [`crate::strict`].
@@ -248,7 +263,11 @@ impl Zone {
 
     /// Returns what the time of its clocks is called at an instant: `CEST`.
     pub fn abbreviation_at(&self, ns: i64) -> String {
-        self.rules.as_ref().map_or_else(|| "UTC".to_owned(), |rules| rules.abbreviation_at(ns))
+        Moment(ns.into()).abbreviation_in(self)
+    }
+
+    pub(crate) fn rules(&self) -> Option<&Rules> {
+        self.rules.as_ref()
     }
 
     /// Returns what its clocks show at an instant.
@@ -314,6 +333,16 @@ pub fn parse_date(text: &str, zone: &Zone, now_ns: i64) -> Result<i32, Fault> {
     i32::try_from(days).map_err(|_| Fault::Range)
 }
 
+/// Does [`parse_date`], and reads the infinities too.
+///
+/// # Errors
+/// Why the text is no date.
+pub fn parse_any_date(text: &str, zone: &Zone, now_ns: i64) -> Result<i32, Fault> {
+    let infinite =
+        || crate::infinity::infinity(text).map(|bound| if bound > 0 { i32::MAX } else { i32::MIN });
+    parse_date(text, zone, now_ns).or_else(|fault| infinite().ok_or(fault))
+}
+
 /// Reads a time of day as nanoseconds since midnight.
 ///
 /// # Errors
@@ -354,7 +383,7 @@ pub fn abbreviated(text: &str) -> Option<&'static str> {
 }
 
 /// Finds the zone that is named behind a time: by a name, not by hours.
-fn named_after(text: &str) -> Option<Zone> {
+pub(crate) fn named_after(text: &str) -> Option<Zone> {
     if !text.starts_with(|c: char| c.is_ascii_alphabetic()) {
         return None;
     }
@@ -429,7 +458,7 @@ fn special_wall(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
 }
 
 /// Reads `+02`, `-0330`, `+05:30`, `Z`.
-fn offset(text: &str) -> Option<FixedOffset> {
+pub(crate) fn offset(text: &str) -> Option<FixedOffset> {
     if matches!(text, "Z" | "z") {
         return FixedOffset::east_opt(0);
     }

@@ -138,10 +138,10 @@ pub fn sql_type(data_type: &DataType) -> Option<ast::DataType> {
         form if is_free(form) => Sql::Numeric(ast::ExactNumberInfo::None),
         DataType::Utf8 => Sql::Text,
         DataType::Date32 => Sql::Date,
-        DataType::Timestamp(TimeUnit::Nanosecond, Some(_)) => {
+        DataType::Timestamp(TimeUnit::Nanosecond | TimeUnit::Microsecond, Some(_)) => {
             Sql::Timestamp(None, ast::TimezoneInfo::Tz)
         }
-        DataType::Timestamp(TimeUnit::Nanosecond, None) => {
+        DataType::Timestamp(TimeUnit::Nanosecond | TimeUnit::Microsecond, None) => {
             Sql::Timestamp(None, ast::TimezoneInfo::None)
         }
         DataType::Interval(IntervalUnit::MonthDayNano) => {

@@ -135,9 +135,14 @@ impl Rules {
         offset_at(&self.zone, ns.div_euclid(1_000_000_000))
     }
 
-    /// Returns what the time of the clocks is called at an instant, nanoseconds since the epoch: `CEST`.
-    pub(super) fn abbreviation_at(&self, ns: i64) -> String {
-        let instant = jiff::Timestamp::from_nanosecond(ns.into()).unwrap_or_default();
+    /// Does [`Self::offset_at`] for seconds since the epoch.
+    pub(super) fn offset_at_second(&self, second: i64) -> i32 {
+        offset_at(&self.zone, second)
+    }
+
+    /// Returns what the time of the clocks is called, some seconds after the epoch: `CEST`.
+    pub(super) fn abbreviation_at_second(&self, second: i64) -> String {
+        let instant = jiff::Timestamp::from_second(second).unwrap_or_default();
         self.zone.to_offset_info(instant).abbreviation().to_owned()
     }
 

@@ -77,6 +77,11 @@ impl Function {
         Ok(Self::Aggregate(state, function.default_value(function.field().data_type())?))
     }
 
+    /// Returns whether it must be given all rows of its partition, and no others.
+    fn needs_partition(&self) -> bool {
+        matches!(self, Self::Value(evaluator) if !evaluator.supports_bounded_execution())
+    }
+
     /// Returns the value of a frame, which neither starts nor ends before the last one.
     fn value(
         &mut self,
@@ -139,6 +144,12 @@ impl CalendarFrames {
     /// Computes results up to the end of the partition, or else up to a frame that may still grow.
     fn advance(&mut self, partition_end: Option<usize>) -> Result<()> {
         let positions = &self.positions[..partition_end.unwrap_or(self.positions.len())];
+        let skipped = match (self.function.needs_partition(), partition_end) {
+            (true, None) => return Ok(()),
+            (true, Some(_)) => self.next,
+            (false, _) => 0,
+        };
+        let arguments = sliced(&self.arguments, skipped..positions.len());
         while let Some(&position) = positions.get(self.next) {
             let ((first, last), Range { mut start, mut end }) =
                 (self.bounds.around(position), self.frame.clone());
@@ -148,7 +159,11 @@ impl CalendarFrames {
             }
             start += positions[start..end].partition_point(|leaving| *leaving < first);
             let frame = start..end;
-            self.results.push_back(self.function.value(&self.arguments, &self.frame, &frame)?);
+            self.results.push_back(self.function.value(
+                &arguments,
+                &self.frame,
+                &(start - skipped..end - skipped),
+            )?);
             (self.frame, self.next) = (frame, self.next + 1);
         }
         Ok(())

@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Int64Type, IntervalMonthDayNano, Schema, TimeUnit};
+use datafusion::arrow::datatypes::{
+    DataType, Decimal128Type, Int64Type, IntervalMonthDayNano, Schema, TimeUnit,
+};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{WindowFrameBound, WindowFrameUnits};
@@ -26,6 +28,9 @@ use crate::kernel::{Kernel, column};
 
 /// How far from zero a NULL key lies: no offset reaches it from a value.
 const NULL_DISTANCE: i128 = 1 << 100;
+
+/// The form of an integer key of RANGE. No offset makes it overflow.
+pub const WIDE_INTEGER: DataType = DataType::Decimal128(21, 0);
 
 /// An aggregate function: how a value becomes a summary, and a summary the result.
 pub(crate) trait FrameAggregate: Send + 'static {
@@ -93,7 +98,12 @@ impl FrameBounds {
         let Unit::Key(key) = &self.unit else { return Ok(()) };
         let null = if key.options.nulls_first { -NULL_DISTANCE } else { NULL_DISTANCE };
         let sign = if key.options.descending { -1 } else { 1 };
-        let keys = cast(&column(&key.expr, batch)?, &DataType::Int64)?;
+        let keys = column(&key.expr, batch)?;
+        if let Some(keys) = keys.as_primitive_opt::<Decimal128Type>() {
+            positions.extend(keys.iter().map(|key| key.map_or(null, |key| sign * key)));
+            return Ok(());
+        }
+        let keys = cast(&keys, &DataType::Int64)?;
         let keys = keys.as_primitive::<Int64Type>().iter();
         positions.extend(keys.map(|key| key.map_or(null, |key| sign * i128::from(key))));
         Ok(())
@@ -153,6 +163,7 @@ impl Distance {
                 }
                 i128::from(step.days) * i128::from(DAY_NS) + i128::from(step.nanoseconds)
             }
+            (ScalarValue::Decimal128(Some(offset), ..), _) if *key_type == WIDE_INTEGER => *offset,
             (_, key_type) if !key_type.is_signed_integer() => return None,
             (ScalarValue::UInt64(Some(offset)), _) => (*offset).into(),
             (ScalarValue::Int64(Some(offset)), _) => (*offset).into(),

@@ -13,10 +13,12 @@
 //! | `frames`      | the rows in the frame of each row                               |
 //! | `aggregates`  | what those rows add up to                                       |
 //! | `calendar`    | any other function over days of a zone whose clocks change      |
+//! | `by_row`      | frames with `EXCLUDE`; counts that differ from row to row       |
 //! | `rank_filter` | dropping rows before the sort, if their rank must be too high   |
 
 mod aggregates;
 mod boundaries;
+mod by_row;
 mod calendar;
 mod exec;
 mod frames;
@@ -33,8 +35,10 @@ use datafusion::config::ConfigOptions;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 
+pub use by_row::{ByRow, Computes};
 pub use calendar::FiltersAsArguments;
 pub use exec::SortedWindowExec;
+pub use frames::WIDE_INTEGER;
 pub use rank_filter::{RankFilterExec, with_rank_filters};
 
 type Plan = Arc<dyn ExecutionPlan>;

@@ -7,6 +7,7 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Case, Expr, Operator, lit};
 use expressions::functions::array_search::order_key;
+use expressions::functions::keys::ByKey;
 use expressions::functions::percentiles::{CONTINUOUS, DISCRETE};
 use expressions::rules::checked_arithmetic::length_of;
 use model::sqlstate::{
@@ -22,6 +23,7 @@ use super::windows::LENGTH;
 use super::{Clauses, documents};
 use crate::analyzer::Analyzer;
 use crate::errors::refuse;
+use crate::expr::keys::by_key;
 use crate::query::order::SortKey;
 use crate::typed::Typed;
 
@@ -49,7 +51,7 @@ const ORDERED_SETS: [&str; 4] = [
 ];
 
 /// Returns clauses that keep only the rows in which a value is not NULL.
-fn without_nulls(clauses: &Clauses, value: &Typed) -> Clauses {
+pub(super) fn without_nulls(clauses: &Clauses, value: &Typed) -> Clauses {
     let known = value.expr.clone().is_not_null();
     let filter = Some(clauses.filter.clone().map_or(known.clone(), |filter| filter.and(known)));
     Clauses { filter, within_group: Vec::new(), ..clauses.clone() }
@@ -198,7 +200,10 @@ impl Analyzer<'_> {
 
     /// `min` or `max` of arrays.
     fn outermost_array(&mut self, name: &str, array: &Typed, clauses: &Clauses) -> Result<Typed> {
-        let value = Typed::of_form(order_key(array.expr.clone()), DataType::Binary);
+        let value = match self.has_nested_keys(&array.ty) {
+            true => array.clone(),
+            false => Typed::of_form(order_key(array.expr.clone()), DataType::Binary),
+        };
         let order = vec![SortKey { value, is_ascending: name == "min", has_nulls_first: false }];
         self.aggregate(
             "first_value",
@@ -369,6 +374,23 @@ impl Analyzer<'_> {
             if arguments.is_empty() { clauses.clone() } else { without_nulls(clauses, &value) };
         unordered.order.clear();
         let like = value.ty.clone();
+        if arguments.is_empty()
+            && (self.has_element_keys(&like) || (like.is_array() && self.is_postgresql()))
+        {
+            let all = self.library_aggregate(
+                "array_agg",
+                vec![value],
+                &Clauses { is_distinct: false, ..unordered },
+            )?;
+            return Ok(Typed::new(
+                by_key(
+                    ByKey::Distinct,
+                    vec![all.expr, lit(is_ascending), lit(has_nulls_first)],
+                    &like,
+                ),
+                all.ty,
+            ));
+        }
         let array = self.over_groups("array_agg", vec![value], &unordered)?;
         let order = [
             if is_ascending { "ASC" } else { "DESC" },
@@ -389,6 +411,30 @@ impl Analyzer<'_> {
                 Ok(sorted)
             }
         }
+    }
+
+    pub(super) fn percentile(
+        &mut self,
+        name: &str,
+        share: &Typed,
+        key: SortKey,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let (like, known) = (key.value.ty.clone(), without_nulls(clauses, &key.value));
+        let values = self.over_groups("array_agg", vec![key.value], &known)?;
+        let function = if name == "percentile_cont" { CONTINUOUS } else { DISCRETE };
+        let share = if share.ty.form.is_string() {
+            self.convert(share.clone(), &self.usual(pg::FLOAT8))?
+        } else {
+            Self::unfreed(share.clone())
+        };
+        Ok(Self::inherit(
+            self.implementation(
+                function,
+                vec![values, share, Typed::boolean(lit(!key.is_ascending))],
+            )?,
+            &like,
+        ))
     }
 
     /// An aggregate with WITHIN GROUP, whose value is the last argument.
@@ -419,23 +465,25 @@ impl Analyzer<'_> {
         };
         let plain = Clauses { within_group: Vec::new(), order: Vec::new(), ..clauses.clone() };
         match (name, arguments.as_slice()) {
+            ("mode", [])
+                if value.ty.oid() == pg::INTERVAL
+                    || (self.is_postgresql()
+                        && (self.has_element_keys(&value.ty)
+                            || value.ty.is_free()
+                            || !key.is_ascending)) =>
+            {
+                self.most_frequent(&key, &plain)
+            }
             ("mode", []) => self.aggregate(name, vec![value], &plain),
+            ("percentile_disc", [share])
+                if self.has_element_keys(&value.ty)
+                    && value.ty.oid() != pg::INTERVAL
+                    && self.is_postgresql() =>
+            {
+                self.keyed_percentile(share, key, &plain)
+            }
             ("percentile_cont" | "percentile_disc", [share]) if !is_inline => {
-                let (like, known) = (value.ty.clone(), without_nulls(&plain, &value));
-                let values = self.over_groups("array_agg", vec![value], &known)?;
-                let function = if name == "percentile_cont" { CONTINUOUS } else { DISCRETE };
-                let share = if share.ty.form.is_string() {
-                    self.convert(share.clone(), &self.usual(pg::FLOAT8))?
-                } else {
-                    Self::unfreed(share.clone())
-                };
-                Ok(Self::inherit(
-                    self.implementation(
-                        function,
-                        vec![values, share, Typed::boolean(lit(!key.is_ascending))],
-                    )?,
-                    &like,
-                ))
+                self.percentile(name, share, SortKey { value, ..key }, &plain)
             }
             _ if ORDERED_SETS.contains(&name) => {
                 let direct = arguments.split_off(usize::from(is_inline && arguments.len() > 1));

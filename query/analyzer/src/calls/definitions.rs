@@ -20,14 +20,15 @@ use crate::analyzer::Analyzer;
 use crate::expr::Choice;
 use crate::expr::casts::is_half;
 use crate::expr::numerics::{free_call, freed};
+use crate::expr::records::populates;
 use crate::typed::{Origin, Typed};
 
 /// A function with so many arguments, and the name of its implementation.
-const RENAMED: [(&str, usize, &str); 23] = [
+const RENAMED: [(&str, usize, &str); 22] = [
     ("array_remove", 2, WITHOUT),
     ("array_replace", 3, "array_replace_all"),
     ("ceiling", 1, "ceil"),
-    ("clock_timestamp", 0, "now"),
+    ("clock_timestamp", 0, "statement_timestamp"),
     ("delta", 2, "gauge_delta"),
     ("every", 1, "bool_and"),
     ("exact_count", 0, "count"),
@@ -40,7 +41,6 @@ const RENAMED: [(&str, usize, &str); 23] = [
     ("position", 2, "strpos"),
     ("rate", 2, "counter_rate"),
     ("sign", 1, "signum"),
-    ("statement_timestamp", 0, "now"),
     ("substring", 2, "substr"),
     ("substring", 3, "substr"),
     ("to_date", 2, DATE_BY_PATTERN),
@@ -50,7 +50,7 @@ const RENAMED: [(&str, usize, &str); 23] = [
 ];
 
 /// A function with so many arguments, as an expression of them (`templates`).
-const EXPRESSIONS: [(&str, usize, &str); 21] = [
+const EXPRESSIONS: [(&str, usize, &str); 22] = [
     ("array_dims", 1, "CASE WHEN own.cardinality($1) > 0 THEN concat('[1:', array_to_string(own.array_dims($1), '][1:'), ']') END"),
     ("array_length", 1, "own.array_length($1)::integer"),
     ("array_length", 2, "nullif(own.array_length($1, $2), 0)::integer"),
@@ -72,6 +72,7 @@ const EXPRESSIONS: [(&str, usize, &str); 21] = [
     ("make_timestamptz", 7, "timezone(CASE WHEN $7 ~ '^[-+]' THEN translate($7, '+-', '-+') ELSE $7 END, make_timestamp($1, $2, $3, $4, $5, $6))"),
     ("to_timestamp", 2, "__wall_by_pattern($1, $2)::timestamptz"),
     ("trim_array", 2, "array_slice($1, 1, own.cardinality($1)::bigint - $2)"),
+    ("pg_current_wal_lsn", 0, "(SELECT lsn FROM pg_catalog.pg_current_wal_lsn)"),
     ("aclexplode", 1, "named_struct('grantor', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 1)::integer,
         'grantee', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 2)::integer,
         'privilege_type', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 3), 'is_grantable', false)"),
@@ -136,7 +137,10 @@ impl Analyzer<'_> {
                 false => Error::unsupported(format!("{name} with WITHIN GROUP")),
             });
         }
-        let value = match self.special(written, &arguments)? {
+        let wide = self.of_wide_time(written, &arguments)?;
+        let value = match wide
+            .map_or_else(|| self.special(written, &arguments), |value| Ok(Some(value)))?
+        {
             Some(value) => value,
             None => self.plain(name, arguments)?,
         };
@@ -162,6 +166,11 @@ impl Analyzer<'_> {
         if let Some(value) = self.of_numerics(name, &arguments)? {
             return Ok(value);
         }
+        if name.starts_with("array_") || name == WITHOUT {
+            arguments = self.with_one_time_form(arguments)?;
+        }
+        self.with_sought_keys(name, &mut arguments)?;
+        self.empty_if_null(name, &mut arguments)?;
         let is_text =
             |arguments: &[Typed]| arguments.first().is_some_and(|first| first.ty.base == pg::TEXT);
         let was_text = is_text(&arguments);
@@ -211,6 +220,9 @@ impl Analyzer<'_> {
             }
             ("coalesce" | "greatest" | "least" | "nullif" | "nvl" | "ifnull", [_, ..]) => {
                 self.chosen(name, all())?
+            }
+            (_, [base, document]) if populates(name) => {
+                self.populated_record(name, [base, document])?
             }
             ("row", _) => self.row(all())?,
             ("make_array", [_, ..]) => {
@@ -380,23 +392,31 @@ impl Analyzer<'_> {
         self.expand("CASE WHEN $1 = $2 THEN NULL ELSE $1 END", vec![value, other.clone()]).map(Some)
     }
 
-    /// Computes `greatest`, `least` and `nullif` of intervals and documents, which are compared by keys.
+    /// Computes `greatest`, `least` and `nullif` of intervals, documents and records, which are compared by keys.
     fn chosen_by_key(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
-        let (first, second) = match &arguments[0] {
-            span if span.ty.oid() == pg::INTERVAL => ("$1", "$2"),
-            document if self.has_document_order(document) => ("__jsonb_key($1)", "__jsonb_key($2)"),
-            _ => return Ok(None),
-        };
+        let first = &arguments[0];
+        if !(first.ty.oid() == pg::INTERVAL
+            || self.has_document_order(first)
+            || self.has_nested_keys(&first.ty))
+        {
+            return Ok(None);
+        }
         let text = match name {
-            "greatest" => format!("CASE WHEN $1 IS NULL OR {second} > {first} THEN $2 ELSE $1 END"),
-            "least" => format!("CASE WHEN $1 IS NULL OR {second} < {first} THEN $2 ELSE $1 END"),
-            "nullif" if arguments.len() == 2 => {
-                format!("CASE WHEN {first} = {second} THEN NULL ELSE $1 END")
-            }
+            "greatest" => "CASE WHEN $3 IS NULL OR $4 > $3 THEN $2 ELSE $1 END",
+            "least" => "CASE WHEN $3 IS NULL OR $4 < $3 THEN $2 ELSE $1 END",
+            "nullif" if arguments.len() == 2 => "CASE WHEN $3 = $4 THEN NULL ELSE $1 END",
             _ => return Ok(None),
         };
-        let choose = |best, next: &Typed| self.expand(&text, vec![best, next.clone()]);
-        arguments[1..].iter().try_fold(arguments[0].clone(), choose).map(Some)
+        let choose = |best: Typed, next: &Typed| {
+            let all = vec![
+                best.clone(),
+                next.clone(),
+                self.equality_key(best)?,
+                self.equality_key(next.clone())?,
+            ];
+            self.expand(text, all)
+        };
+        arguments[1..].iter().try_fold(first.clone(), choose).map(Some)
     }
 
     /// Joins a volatile argument of `coalesce` with the columns and constants behind it. As a CASE, `coalesce` would

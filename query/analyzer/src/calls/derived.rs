@@ -53,6 +53,10 @@ impl Analyzer<'_> {
 
             ("substr" | "substring", [pg::BYTEA, _]) => "__bytes_part($1, $2)",
             ("substr" | "substring", [pg::BYTEA, _, _]) => "__bytes_part($1, $2, $3)",
+            ("length" | "octet_length", [pg::BYTEA]) if self.is_postgresql() => {
+                "__bytes_length($1)"
+            }
+            ("bit_length", [pg::BYTEA]) if self.is_postgresql() => "__bytes_length($1) * 8",
             ("btrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, true, true)",
             ("ltrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, true, false)",
             ("rtrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, false, true)",
@@ -66,19 +70,7 @@ impl Analyzer<'_> {
                 if self.is_postgresql()
                     && [0, 2].iter().any(|at| arguments[*at].expr.any_column_refs()) =>
             {
-                let time = &arguments[1].ty;
-                let ty = self.usual(if time.base == pg::TIMESTAMP {
-                    pg::TIMESTAMP
-                } else {
-                    pg::TIMESTAMPTZ
-                });
-                let all = vec![
-                    self.convert(arguments[0].clone(), &self.usual(pg::INTERVAL))?,
-                    self.convert(arguments[1].clone(), &ty)?,
-                    self.convert(arguments[2].clone(), &ty)?,
-                ];
-                let ns = self.expand("__bin_start($1, $2::bigint, $3::bigint)", all)?;
-                return Ok(Some(Typed::new(cast(ns.expr, ty.form.clone()), ty)));
+                return self.bin_by_row(arguments).map(Some);
             }
             ("timestamptz", [pg::DATE, pg::TIME]) => "($1 + $2)::timestamptz",
             ("to_timestamp", [_, _])
@@ -97,6 +89,20 @@ impl Analyzer<'_> {
             _ => return Ok(None),
         };
         self.expand(text, arguments.to_vec()).map(Some)
+    }
+
+    /// `date_bin` with a stride or an origin of each row.
+    fn bin_by_row(&mut self, arguments: &[Typed]) -> Result<Typed> {
+        let time = &arguments[1].ty;
+        let ty =
+            self.usual(if time.base == pg::TIMESTAMP { pg::TIMESTAMP } else { pg::TIMESTAMPTZ });
+        let all = vec![
+            self.convert(arguments[0].clone(), &self.usual(pg::INTERVAL))?,
+            self.convert(arguments[1].clone(), &ty)?,
+            self.convert(arguments[2].clone(), &ty)?,
+        ];
+        let ns = self.expand("__bin_start($1, $2::bigint, $3::bigint)", all)?;
+        Ok(Typed::new(cast(ns.expr, ty.form.clone()), ty))
     }
 
     /// `AT TIME ZONE 'PST'`. For released versions, `CET` is the zone with its summer time.

@@ -4,12 +4,15 @@
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::json;
+use expressions::functions::keys::{ByKey, document_form};
+use typing::SqlType;
 use values::error::Result;
 use values::named::is_reg;
 
 use super::Clauses;
 use super::implementations::unfit;
 use crate::analyzer::Analyzer;
+use crate::expr::records::record_type;
 use crate::typed::Typed;
 
 const MAKERS: [&str; 8] = [
@@ -34,7 +37,10 @@ pub(super) const AGGREGATES: [(&str, usize, &str); 4] = [
 impl Analyzer<'_> {
     /// Returns the whole row of a table as an argument of a function.
     pub(super) fn row_argument(&mut self, called: &str, name: &[ast::Ident]) -> Result<Typed> {
-        if MAKERS.contains(&called) || AGGREGATES.iter().any(|(name, ..)| *name == called) {
+        let makes_json =
+            MAKERS.contains(&called) || AGGREGATES.iter().any(|(name, ..)| *name == called);
+        // Only the dialect `postgresql` knows the types of fields later.
+        if makes_json && !self.is_postgresql() {
             return self.whole_row_with(name, Self::as_document_value);
         }
         self.whole_row(name)
@@ -73,7 +79,13 @@ impl Analyzer<'_> {
         if is_reg(value.ty.oid()) {
             return self.text_of(value);
         }
-        let Some(item) = value.ty.item().filter(typing::SqlType::is_json) else { return Ok(value) };
+        if self.is_postgresql()
+            && let Some(marked) = with_marks(&value.ty)
+        {
+            let like = Typed::null_of(marked)?;
+            return Ok(Typed::new(ByKey::Documents.call(vec![value.expr, like.expr]), like.ty));
+        }
+        let Some(item) = value.ty.item().filter(SqlType::is_json) else { return Ok(value) };
         if let Some(items) = Self::items(&value) {
             let marked = items
                 .into_iter()
@@ -108,6 +120,11 @@ impl Analyzer<'_> {
             .ok_or_else(|| unfit(name))?;
         let mut arrays = Vec::new();
         for argument in arguments {
+            if clauses.is_distinct && self.is_postgresql() {
+                let all = self.aggregate("array_agg", vec![argument], clauses)?;
+                arrays.push(self.as_document_value(all)?);
+                continue;
+            }
             let (mut clauses, plain) = (clauses.clone(), argument.expr.clone());
             let marked = self.as_document_value(argument)?;
             if clauses.is_distinct {
@@ -121,4 +138,21 @@ impl Analyzer<'_> {
         }
         self.implementation(document, arrays)
     }
+}
+
+/// Returns a type in which the documents within arrays and records are marked; `None` if it has none.
+fn with_marks(ty: &SqlType) -> Option<SqlType> {
+    if let Some(item) = ty.item() {
+        return with_marks(&item).map(SqlType::array);
+    }
+    if ty.is_json() {
+        return Some(SqlType::of_form(document_form()));
+    }
+    let (mut fields, mut has_any) = (ty.record_fields()?, false);
+    for (_, field) in &mut fields {
+        if let Some(marked) = with_marks(field) {
+            (*field, has_any) = (marked, true);
+        }
+    }
+    has_any.then(|| record_type(fields))
 }

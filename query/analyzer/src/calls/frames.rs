@@ -8,6 +8,10 @@ use datafusion::logical_expr::WindowFrameBound::{self, Following, Preceding};
 use datafusion::logical_expr::{WindowFrame, WindowFrameUnits};
 use model::time::{DAY_NS, HOUR_NS};
 use values::error::{Error, Result};
+use window_functions::WIDE_INTEGER;
+
+use crate::expr::plain_cast;
+use crate::typed::Typed;
 
 /// More rows than any partition has.
 const BEYOND_ALL_ROWS: u64 = 1 << 40;
@@ -53,6 +57,18 @@ pub(super) fn frame_between(
     }
     let [start, end] = bounds;
     Ok(WindowFrame::new_bounds(units, start, end))
+}
+
+/// Widens the integer key and the offsets of a RANGE. DataFusion takes a bound that overflows for the end of the
+/// partition, which would bring the rows with a NULL key into the frame.
+pub(super) fn without_overflow(mut frame: WindowFrame, key: &mut Typed) -> Result<WindowFrame> {
+    *key = Typed::of_form(plain_cast(key.clone(), &WIDE_INTEGER), WIDE_INTEGER);
+    for bound in [&mut frame.start_bound, &mut frame.end_bound] {
+        if let Preceding(offset) | Following(offset) = bound {
+            *offset = offset.cast_to(&WIDE_INTEGER)?;
+        }
+    }
+    Ok(frame)
 }
 
 fn put_in_order(

@@ -137,6 +137,9 @@ impl Analyzer<'_> {
                 result.ty.reach = argument.reach;
             }
         }
+        if own.base == typing::RECORD {
+            result.ty.fields = like.fields;
+        }
         result.ty.is_sum = argument.is_sum && result.ty.form == argument.form;
         result
     }

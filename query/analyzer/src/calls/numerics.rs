@@ -132,6 +132,13 @@ impl Analyzer<'_> {
             let key = self.equality_key(value.clone())?;
             return self.library_aggregate(name, vec![key], clauses).map(Some);
         }
+        if matches!(name, "sum" | "avg")
+            && clauses.is_distinct
+            && clauses.window.is_none()
+            && matches!(value.ty.form, DataType::Interval(_))
+        {
+            return self.of_distinct_spans(name, value, clauses).map(Some);
+        }
         if !(value.ty.is_free()
             || (self.is_postgresql() && value.ty.is_number() && is_exact(&value.ty)))
         {

@@ -64,6 +64,15 @@ impl Analyzer<'_> {
         mut arguments: Vec<Typed>,
         clauses: &Clauses,
     ) -> Result<Typed> {
+        if let ("array_lower" | "array_upper", [array, _]) = (name, arguments.as_slice())
+            && array.ty.is_vector()
+        {
+            let bound = match name {
+                "array_lower" => "(array_length($1, $2) * 0)::integer",
+                _ => "(array_length($1, $2) - 1)::integer",
+            };
+            return self.expand(bound, arguments);
+        }
         if let ("lag" | "lead", Some(value), false) =
             (name, arguments.first_mut(), self.is_postgresql())
             && value.origin == Origin::Quoted
@@ -72,6 +81,7 @@ impl Analyzer<'_> {
         }
         if let ("lag" | "lead", [value, offset, otherwise]) = (name, arguments.as_slice())
             && clauses.window.is_some()
+            && !super::by_row::varies(offset)
             && (otherwise.expr.any_column_refs() || self.would_be_rounded(otherwise, value))
         {
             return self.shifted_or(name, [value, offset, otherwise].map(Typed::clone), clauses);
@@ -123,7 +133,10 @@ impl Analyzer<'_> {
         let has_fraction =
             matches!(&otherwise.origin, Origin::Number(number) if !number.is_integer());
         match self.is_postgresql() {
-            true => otherwise.ty.is_number() && otherwise.ty.form != value.ty.form,
+            true => {
+                (otherwise.ty.is_number() || self.may_be_far(otherwise))
+                    && otherwise.ty.form != value.ty.form
+            }
             false => value.ty.is_free() || (has_fraction && value.ty.form.is_integer()),
         }
     }

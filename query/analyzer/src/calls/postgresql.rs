@@ -33,7 +33,7 @@ pub(super) fn check_constants(name: &str, arguments: &[Typed]) -> Result<()> {
         return Err(Error::new(INVALID_PARAMETER_VALUE, message));
     }
     match (name, constant(0), constant(1)) {
-        ("array_to_string", ..)
+        ("array_to_string" | "to_json" | "to_jsonb", ..)
             if arguments
                 .first()
                 .is_some_and(|array| array.ty.is_unknown() && !array.is_parameter()) =>
@@ -42,6 +42,14 @@ pub(super) fn check_constants(name: &str, arguments: &[Typed]) -> Result<()> {
                 DATATYPE_MISMATCH,
                 "could not determine polymorphic type because input has type unknown",
             ))
+        }
+        ("date_part" | "extract" | "date_trunc" | "substr", ..)
+            if arguments.get(1).is_some_and(|one| {
+                matches!(one.ty.base, typing::ENUM | pg::UUID)
+                    || (one.ty.base == pg::TEXT && matches!(name, "date_part" | "extract"))
+            }) =>
+        {
+            Err(super::implementations::unfit(name))
         }
         ("nth_value", _, Some(ScalarValue::Int32(Some(..1)))) => {
             Err(Error::new("22016", "argument of nth_value must be greater than zero"))
@@ -96,6 +104,14 @@ impl Analyzer<'_> {
             ("to_char", [number, _]) if number.ty.form.is_floating() => {
                 all.push(Typed::literal(number.ty.base == pg::FLOAT4));
                 self.implementation("__float_by_pattern", all)?
+            }
+            ("format" | "quote_literal" | "quote_nullable", _)
+                if all.iter().any(|one| one.ty.base == typing::RECORD) =>
+            {
+                for record in all.iter_mut().filter(|one| one.ty.base == typing::RECORD) {
+                    *record = self.text_of(record.clone())?;
+                }
+                self.implementation(name, all)?
             }
             ("current_schema", []) => self.expand(EXISTING_SCHEMA, all)?,
             ("substr", [number, ..]) if number.ty.is_number() => {

@@ -96,10 +96,19 @@ impl Analyzer<'_> {
         if is_narrow && !self.is_postgresql() {
             (rows.ty.base, rows.ty.reach) = (pg::INT4, Reach::Outermost);
         }
+        Ok(Some(self.with_json_types(name, rows)))
+    }
+
+    /// Tells which of the strings in the rows of a function are documents.
+    fn with_json_types(&self, name: &str, mut rows: Typed) -> Typed {
+        if name.ends_with("_each") && self.is_postgresql() {
+            let value = self.usual(if name == "json_each" { pg::JSON } else { pg::JSONB });
+            rows.ty.fields = Some([self.usual(pg::TEXT), value].into());
+        }
         if name.ends_with("_elements") || name == "jsonb_path_query" {
             rows.ty.base = if name.starts_with("jsonb") { pg::JSONB } else { pg::JSON };
         }
-        Ok(Some(rows))
+        rows
     }
 
     /// Returns the items of an array as rows.
@@ -156,7 +165,7 @@ impl Analyzer<'_> {
         arguments
             .into_iter()
             .zip(types)
-            .map(|(value, oid)| self.convert(value, &self.usual(oid)))
+            .map(|(value, oid)| self.convert_exactly(value, &self.usual(oid)))
             .collect()
     }
 }

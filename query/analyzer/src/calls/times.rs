@@ -1,12 +1,14 @@
 //! Functions of times whose meaning depends on a unit or a zone among their arguments.
 
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 use expressions::functions::time_window::{DATE_BIN_GAPFILL, TIME_BUCKET_GAPFILL};
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use typing::SqlType;
 use values::error::{Error, Result};
 use values::infinity::infinity;
+use values::moment::Moment;
 use values::pg_type as pg;
 use values::time_zone::{Zone, parse_zoned_timestamp};
 
@@ -46,7 +48,7 @@ const LONG_UNITS: [(&[&str], i64, i64); 3] = [
 ];
 
 /// The digits that `extract` has as a `numeric`.
-const EXTRACTED_DIGITS: u8 = 24;
+pub(super) const EXTRACTED_DIGITS: u8 = 24;
 
 /// Returns whether the third argument of `date_bin_gapfill` is a zone, and no origin.
 fn is_zone(text: &str) -> bool {
@@ -64,6 +66,9 @@ const CYCLING: [&str; 7] = ["day", "dow", "doy", "isodow", "month", "quarter", "
 fn infinite(expr: &Expr) -> Option<&str> {
     match expr {
         Expr::Cast(cast) => infinite(&cast.expr),
+        Expr::Literal(ScalarValue::Date32(Some(days)), _) => {
+            Moment::of_count((*days).into(), &DataType::Date32).infinity()
+        }
         other => other.as_literal()?.try_as_str()?.filter(|text| infinity(text).is_some()),
     }
 }
@@ -92,7 +97,7 @@ impl Analyzer<'_> {
                     vec![time.clone(), Typed::literal(*first), Typed::literal(*length)],
                 )?
             }
-            ("isfinite", [time]) if infinite(&time.expr).is_some() => Typed::literal(false),
+
             ("age", [id]) if id.ty.base == pg::XID => {
                 self.implementation("xid_age", vec![id.clone()])?
             }

@@ -19,18 +19,19 @@ use model::sqlstate::{
     INVALID_COLUMN_REFERENCE, INVALID_PRECEDING_OR_FOLLOWING_SIZE, NULL_VALUE_NOT_ALLOWED,
     UNDEFINED_OBJECT, WINDOWING_ERROR, WRONG_OBJECT_TYPE,
 };
+use sql::exclusion::Exclusion;
 use sql::parser::fold;
 use typing::SqlType;
 use values::error::{Error, Result};
+use values::moment::{is_wide, narrow_form};
 use values::pg_type as pg;
 
 use super::Clauses;
-use super::frames::frame_between;
+use super::frames::{frame_between, without_overflow};
 use super::implementations::{fit, refusal, unfit};
 use super::sets::has_set;
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, refuse, wrong_argument};
-use crate::expr::numerics::keyed;
 use crate::expr::{Choice, plain_cast};
 use crate::query::order::SortKey;
 use crate::typed::{Origin, Typed};
@@ -40,9 +41,12 @@ pub(super) const LENGTH: DataType = DataType::Decimal128(38, 0);
 
 #[derive(Clone)]
 pub(crate) struct Window {
-    partitions: Vec<Expr>,
-    order: Vec<SortExpr>,
-    frame: WindowFrame,
+    pub(super) partitions: Vec<Expr>,
+    pub(super) order: Vec<SortExpr>,
+    pub(super) frame: WindowFrame,
+    pub(super) exclusion: Option<Exclusion>,
+    /// What the peers of a row have in common, if the frame has an exclusion.
+    pub(super) peer_keys: Vec<Expr>,
 }
 
 type Definitions = [(String, ast::WindowSpec)];
@@ -62,7 +66,12 @@ fn named<'d>(definitions: &'d Definitions, name: &ast::Ident) -> Result<&'d ast:
 /// Adds to a window the clauses of the one that it names.
 fn extended(definitions: &Definitions, window: &ast::WindowSpec) -> Result<ast::WindowSpec> {
     let mut window = window.clone();
-    let Some(name) = window.window_name.take() else { return Ok(window) };
+    // A name that carries an exclusion stays.
+    let name = match window.window_name.as_ref().and_then(Exclusion::in_name) {
+        Some((_, name)) => name,
+        None => window.window_name.take(),
+    };
+    let Some(name) = name else { return Ok(window) };
     let (base, name) = (named(definitions, &name)?, fold(&name));
     if !window.partition_by.is_empty() {
         return Err(invalid(format!("cannot override PARTITION BY clause of window \"{name}\"")));
@@ -176,8 +185,7 @@ impl Analyzer<'_> {
     }
 
     fn written_window(&mut self, window: &ast::WindowSpec) -> Result<Window> {
-        let ast::WindowSpec { window_name: _resolved, partition_by, order_by, window_frame } =
-            window;
+        let ast::WindowSpec { window_name, partition_by, order_by, window_frame } = window;
         let mut partitions = Vec::new();
         for key in self.exprs(partition_by)?.into_iter().filter(|key| !key.is_constant()) {
             partitions.push(self.equality_key(key)?.expr);
@@ -186,14 +194,29 @@ impl Analyzer<'_> {
         if partitions.iter().chain(keys.iter().map(|key| &key.value.expr)).any(has_window) {
             return Err(invalid("window functions are not allowed in window definitions"));
         }
+        let exclusion =
+            window_name.as_ref().and_then(Exclusion::in_name).map(|(exclusion, _)| exclusion);
+        let peers = keys.iter().filter(|_| exclusion.is_some());
+        let peer_keys = peers
+            .map(|key| Ok(self.equality_key(key.value.clone())?.expr))
+            .collect::<Result<_>>()?;
         let usual = usual_frame(&keys);
-        let ast::WindowFrame { units, start_bound, end_bound } =
-            window_frame.as_ref().unwrap_or(&usual);
+        let frame = self.frame(window_frame.as_ref().unwrap_or(&usual), &mut keys)?;
+        let mut order = self.sorts(keys)?;
+        if frame.units == WindowFrameUnits::Range && order.is_empty() {
+            order.push(lit(1_u64).sort(true, false));
+        }
+        Ok(Window { partitions, order, frame, exclusion, peer_keys })
+    }
+
+    /// Analyzes a frame, and gives the key of a RANGE the form in which its bounds are computed.
+    fn frame(&mut self, written: &ast::WindowFrame, keys: &mut [SortKey]) -> Result<WindowFrame> {
+        let ast::WindowFrame { units, start_bound, end_bound } = written;
         let end_bound = end_bound.as_ref().unwrap_or(&ast::WindowFrameBound::CurrentRow);
         check_bounds(start_bound, end_bound)?;
         let (units, has_offset) =
             (WindowFrameUnits::from(*units), has_offset(start_bound) || has_offset(end_bound));
-        if let ([key], WindowFrameUnits::Range) = (keys.as_mut_slice(), units) {
+        if let ([key], WindowFrameUnits::Range) = (&mut *keys, units) {
             key.value = self.range_key(key.value.clone(), [start_bound, end_bound])?;
         }
         let key = keys.first().map(|key| key.value.ty.clone());
@@ -210,7 +233,7 @@ impl Analyzer<'_> {
                 self.usual(pg::INTERVAL)
             }
             (WindowFrameUnits::Range, Some(key)) if key.form.is_numeric() || !has_offset => {
-                keyed(keys[0].value.clone()).ty
+                self.equality_key(keys[0].value.clone())?.ty
             }
             (WindowFrameUnits::Range, Some(key)) => {
                 return Err(Error::unsupported(format!(
@@ -230,11 +253,16 @@ impl Analyzer<'_> {
         }
         let mut bound = |bound| self.bound(bound, units, &offsets, by_length);
         let frame = frame_between(units, [bound(start_bound)?, bound(end_bound)?], has_even_days)?;
-        let mut order = self.sorts(keys)?;
-        if units == WindowFrameUnits::Range && order.is_empty() {
-            order.push(lit(1_u64).sort(true, false));
+        match keys {
+            [key]
+                if has_offset
+                    && frame.units == WindowFrameUnits::Range
+                    && key.value.ty.form.is_integer() =>
+            {
+                without_overflow(frame, &mut key.value)
+            }
+            _ => Ok(frame),
         }
-        Ok(Window { partitions, order, frame })
     }
 
     fn range_key(&mut self, mut key: Typed, bounds: [&ast::WindowFrameBound; 2]) -> Result<Typed> {
@@ -276,8 +304,15 @@ impl Analyzer<'_> {
                 ScalarValue::IntervalMonthDayNano(Some(span)) if span.nanoseconds != 0 => {
                     self.usual(pg::TIMESTAMP).form
                 }
-                _ => return Ok(key),
+                _ => {
+                    return self.time_call(
+                        wide_times::Kernel::Finite,
+                        vec![key.expr],
+                        DataType::Date32,
+                    );
+                }
             },
+            ref form if is_wide(form) => narrow_form(form),
             DataType::Decimal128(_, scale) => {
                 let text = offset(pg::FLOAT8)?.to_string();
                 let needed =
@@ -409,6 +444,19 @@ impl Analyzer<'_> {
                 "a set-returning function within a window function",
             ),
         ])?;
+        match self.by_row(name, &arguments, clauses, window)? {
+            Some(value) => Ok(value),
+            None => self.library_window(name, arguments, clauses, window),
+        }
+    }
+
+    fn library_window(
+        &mut self,
+        name: &str,
+        arguments: Vec<Typed>,
+        clauses: &Clauses,
+        window: &Window,
+    ) -> Result<Typed> {
         let (fun, mut args, field) = match (
             self.state.window_functions().get(name),
             self.state.aggregate_functions().get(name),
@@ -442,8 +490,13 @@ impl Analyzer<'_> {
             (None, None) => return Err(unfit(name)),
         };
         let ty = SqlType::of_field(field.map_err(|error| refusal(name, error))?.as_ref());
-        let Window { partitions: partition_by, order: order_by, frame: window_frame } =
-            window.clone();
+        let Window {
+            partitions: partition_by,
+            order: order_by,
+            frame: window_frame,
+            exclusion: _,
+            peer_keys: _,
+        } = window.clone();
         let (filter, null_treatment, distinct) =
             (remaining_filter(fun.name(), &mut args, clauses), clauses.nulls, clauses.is_distinct);
         let params = WindowFunctionParams {

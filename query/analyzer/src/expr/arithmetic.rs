@@ -233,17 +233,30 @@ impl Analyzer<'_> {
         Typed::new(cast(span, interval.form.clone()), interval)
     }
 
+    /// Multiplies or divides an interval. PostgreSQL rounds the result to microseconds.
+    fn scaled_span(&mut self, span: Typed, op: Operator, factor: Typed) -> Result<Typed> {
+        let function =
+            if op == Operator::Multiply { intervals::product() } else { intervals::quotient() };
+        let span = self.convert(span, &self.usual(pg::INTERVAL))?;
+        let scaled = self.scalar(&function, vec![span, factor])?;
+        if self.is_postgresql() {
+            self.time_call(wide_times::Kernel::Round, vec![scaled.expr], scaled.ty.form)
+        } else {
+            Ok(scaled)
+        }
+    }
+
     fn of_times(&mut self, left: Typed, op: Operator, right: Typed) -> Result<Option<Typed>> {
         use Operator::{Divide, Minus, Multiply, Plus};
+        if let Some(value) = self.of_far_times(&left, op, &right)? {
+            return Ok(Some(value));
+        }
         let is_number = |value: &Typed| value.ty.form.is_numeric();
         let is_days = |value: &Typed| value.ty.form.is_integer();
-        let (interval, timestamp) = (self.usual(pg::INTERVAL), self.usual(pg::TIMESTAMP));
+        let timestamp = self.usual(pg::TIMESTAMP);
         let value = match (left.ty.oid(), op, right.ty.oid()) {
             (pg::INTERVAL, Multiply | Divide, _) if is_number(&right) => {
-                let function =
-                    if op == Multiply { intervals::product() } else { intervals::quotient() };
-                let span = self.convert(left, &interval)?;
-                self.scalar(&function, vec![span, right])?
+                self.scaled_span(left, op, right)?
             }
             (_, Multiply, pg::INTERVAL) if is_number(&left) => {
                 return self.of_times(right, op, left);

@@ -253,6 +253,7 @@ impl Analyzer<'_> {
         if item.form == DataType::Utf8 {
             (slice.ty.base, slice.ty.labels) = (item.base, item.labels);
         }
+        slice.ty.fields = item.fields;
         Ok(slice)
     }
 
@@ -278,10 +279,34 @@ impl Analyzer<'_> {
             std::cmp::Ordering::Greater => "array_append",
             std::cmp::Ordering::Less => "array_prepend",
         };
-        let mut both = vec![left, right];
+        let both = vec![left, right];
+        let mut both = match self.with_keyed_elements(&both)? {
+            Some(both) => both,
+            None => self.with_one_time_form(both)?,
+        };
         self.with_own_scales(function, &mut both);
+        self.empty_if_null(function, &mut both)?;
         let joined = fitting(self.implementation(function, both))?;
         Ok(joined.map(|joined| Self::inherit(joined, &like)))
+    }
+
+    /// Prepares the array that a function adds an element to. Arrow may keep the former elements of one that became
+    /// NULL, and DataFusion would copy them.
+    pub(crate) fn empty_if_null(&mut self, function: &str, arguments: &mut [Typed]) -> Result<()> {
+        let (("array_append", [array, _]) | ("array_prepend", [_, array])) = (function, arguments)
+        else {
+            return Ok(());
+        };
+        let is_made = matches!(&array.expr, Expr::ScalarFunction(call) if matches!(call.name(), "array_append" | "array_prepend" | "array_concat" | "make_array"));
+        if array.ty.dimensions() == 1
+            && !is_made
+            && !array.is_constant()
+            && !array.expr.is_volatile()
+        {
+            let both = vec![self.copy(array)?, self.array_of(Vec::new(), array.ty.element())?];
+            array.expr = plain_cast(self.implementation("coalesce", both)?, &array.ty.form);
+        }
+        Ok(())
     }
 
     /// `@>`, `<@` and `&&`.
@@ -296,7 +321,7 @@ impl Analyzer<'_> {
             "@>" => (array_search::contains(), vec![left, right]),
             _ => (array_search::contains(), vec![right, left]),
         };
-        let arguments = self.numeric_keys(arguments)?;
+        let arguments = self.element_keys(arguments)?;
         fitting(self.scalar(&function, arguments))
     }
 
@@ -436,7 +461,7 @@ impl Analyzer<'_> {
                 (value, array) = (self.convert(value, &ty)?, self.convert(array, &ty.array())?);
             }
         }
-        let mut both = self.numeric_keys(vec![value, array])?;
+        let mut both = self.element_keys(vec![value, array])?;
         let (value, array) = (both.remove(0), both.remove(0));
         if symbol == if is_all { "<>" } else { "=" } {
             let found =
@@ -451,7 +476,7 @@ impl Analyzer<'_> {
             Error::unsupported(format!("{symbol} with ANY or ALL of a computed array"))
         })?;
         refuse(&[(
-            element.labels.is_some() && symbol.contains(['<', '>']) && symbol != "<>",
+            array.ty.labels.is_some() && symbol.contains(['<', '>']) && symbol != "<>",
             "the order of enums in a computed array",
         )])?;
         let null = if array.ty.base == pg::BYTEA {

@@ -27,7 +27,8 @@ fn reach(ty: &SqlType) -> Reach {
     match ty.oid() {
         pg::INT4 | pg::JSON | pg::JSONB => Reach::Written,
         pg::UUID => Reach::Outermost,
-        _ if ty.is_object() => Reach::Stored,
+        pg::TID => Reach::Stored,
+        _ if ty.is_object() || ty.fields.is_some() => Reach::Stored,
         _ => Reach::Nowhere,
     }
 }
@@ -154,6 +155,13 @@ impl Analyzer<'_> {
 
     fn cast_to_array(&mut self, value: Typed, target: &Target) -> Result<Typed> {
         let element = Target { ty: target.ty.element(), modifier: target.modifier };
+        if target.ty.is_vector() {
+            if !value.ty.is_array() {
+                return Err(Error::unsupported("this cast to a vector").hint("cast an array"));
+            }
+            let array = self.cast_as(value, element.ty.array())?;
+            return Ok(Typed::new(array.expr, SqlType::new(target.ty.base, array.ty.form)));
+        }
         if let Some(text) =
             value.text().filter(|_| value.ty.form.is_string() && !value.is_parameter())
         {
@@ -184,6 +192,7 @@ impl Analyzer<'_> {
         {
             ty.form = with_elements(&ty, &self.free_numeric(&value).form);
         }
+        let ty = self.wide_enough(ty, &value);
         self.convert(value, &ty)
     }
 
@@ -206,7 +215,7 @@ impl Analyzer<'_> {
     }
 
     fn cast_to_scalar(&mut self, mut value: Typed, target: &Target) -> Result<Typed> {
-        let mut ty = target.ty.clone();
+        let mut ty = self.wide_enough(target.ty.clone(), &value);
         let is_column = matches!(value.expr, Expr::Column(_));
         match (&ty.form, target.modifier) {
             (form, Modifier::None)
@@ -215,7 +224,7 @@ impl Analyzer<'_> {
                 ty = self.free_numeric(&value)
             }
             (DataType::Timestamp(_, zone), Modifier::Precision(digits))
-                if value.text().and_then(bound).is_some() =>
+                if value.text().and_then(bound).is_some() && !self.is_postgresql() =>
             {
                 // Coarser units reach further than nanoseconds do.
                 let form = DataType::Timestamp(released_unit(digits), zone.clone());
@@ -246,7 +255,8 @@ impl Analyzer<'_> {
         let mut value = self.convert(value, &ty)?;
         let is_double = ty.form.is_floating()
             && (matches!(value.origin, Origin::Number(_)) || is_half(&value.expr));
-        if is_double || (is_column && !ty.is_free() && matches!(value.expr, Expr::Column(_))) {
+        if is_double || (is_column && !ty.form.is_nested() && matches!(value.expr, Expr::Column(_)))
+        {
             // It is no longer an exact literal, or that column of its table.
             value = Typed::new(cast(value.expr, ty.form.clone()), value.ty);
         }
@@ -279,6 +289,15 @@ impl Analyzer<'_> {
         else {
             return Ok(value);
         };
+        if matches!(value.ty.form, DataType::Timestamp(..)) && self.is_postgresql()
+            || values::moment::is_wide(&value.ty.form)
+        {
+            return self.time_call(
+                wide_times::Kernel::Round,
+                vec![value.expr, Typed::literal(digits.cast_signed()).expr],
+                value.ty.form,
+            );
+        }
         let mut ty = value.ty.clone();
         let ns = Typed::of_form(cast(value.expr, DataType::Int64), DataType::Int64);
         let unit = Typed::literal(ScalarValue::from(10_i64.pow(dropped)));

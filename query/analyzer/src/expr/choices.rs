@@ -5,11 +5,12 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::binary::{
     binary_numeric_coercion, comparison_coercion, type_union_coercion, type_union_resolution,
 };
-use datafusion::logical_expr::{Case, Expr, lit};
+use datafusion::logical_expr::{Case, Expr, cast, lit};
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate::{CANNOT_COERCE, DATATYPE_MISMATCH};
 use typing::{Reach, SqlType, common_type};
 use values::error::{Error, Result};
+use values::moment::{is_wide, wide_form};
 use values::named::is_reg;
 use values::numeric::arrays::has_free;
 use values::pg_type as pg;
@@ -156,6 +157,11 @@ impl Analyzer<'_> {
                 let elements: Vec<DataType> = types.iter().map(|ty| ty.element().form).collect();
                 Some(with_elements(ty, &widest_decimal(elements.iter())?))
             }
+            pg::TIMESTAMP | pg::TIMESTAMPTZ
+                if types.iter().any(|ty| ty.base == pg::DATE || is_wide(&ty.element().form)) =>
+            {
+                Some(wide_form(&ty.form))
+            }
             typing::RECORD => choice.released_form(&forms),
             _ => Some(ty.form.clone()),
         });
@@ -186,6 +192,8 @@ impl Analyzer<'_> {
         {
             (common.base, common.labels) = (named.base, named.labels.clone());
         }
+        common.fields =
+            types.iter().find_map(|ty| ty.fields.clone()).filter(|_| common.base == typing::RECORD);
         common.is_sum = common.form.is_integer() && types.iter().any(|ty| ty.is_sum);
         Ok(common)
     }
@@ -302,6 +310,22 @@ impl Analyzer<'_> {
         Ok(Typed { expr: super::plain_cast(value, &to.form), ty: to.clone(), origin })
     }
 
+    /// Replaces the constant results that `CASE constant` never reaches, if the optimizer would fail on them.
+    fn drop_dead_results(&self, case: &mut Case, ty: &SqlType) -> Result<()> {
+        let Some(operand) = case.expr.as_deref().and_then(|operand| self.constant(operand).ok()?)
+        else {
+            return Ok(());
+        };
+        for (when, result) in &mut case.when_then_expr {
+            if self.constant(result).is_err()
+                && self.constant(when)?.is_some_and(|when| when != operand || when.is_null())
+            {
+                **result = Typed::null_of(ty.clone())?.expr;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn case(
         &mut self,
         operand: Option<&ast::Expr>,
@@ -326,7 +350,16 @@ impl Analyzer<'_> {
                 self.type_by_first(&mut compared)?;
                 self.leave_texts(&mut compared);
                 self.leave_unreadable(&mut compared);
-                self.by_length(compared, "=").at(operand)?
+                let has_floats =
+                    self.is_postgresql() && compared.iter().any(|one| one.ty.form.is_floating());
+                // Adding 0 turns -0 into 0.
+                let unsigned =
+                    |one| if has_floats { cast(one, DataType::Float64) + lit(0.0) } else { one };
+                self.by_length(compared, "=")
+                    .at(operand)?
+                    .into_iter()
+                    .map(unsigned)
+                    .collect::<Vec<_>>()
             }
             None => whens.map(|when| self.condition(when, "CASE/WHEN")).collect::<Result<_>>()?,
         }
@@ -340,6 +373,9 @@ impl Analyzer<'_> {
         let mut results = results.into_iter().map(|result| Box::new(result.expr));
         let otherwise = otherwise.and_then(|_| results.next());
         let mut case = Case::new(operand, conditions.zip(results).collect(), otherwise);
+        if self.is_postgresql() {
+            self.drop_dead_results(&mut case, &ty)?;
+        }
         if ty.form == DataType::Boolean && case.expr.is_none() && must_be_lazy(&case) {
             // Without an operand the optimizer writes it as AND and OR, which compute all parts, and some twice.
             case.expr = Some(Box::new(lit(true)));

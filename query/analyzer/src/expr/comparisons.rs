@@ -14,6 +14,7 @@ use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
+use super::keys::key_of;
 use super::literals::{decimal, double};
 use super::rows::{is_row, row_operands};
 use super::{balanced, negated_if, plain_cast};
@@ -100,7 +101,7 @@ impl Analyzer<'_> {
             }
             _ if value.ty.is_unknown() => self.convert(value, beside),
             // Drivers declare their strings as text.
-            _ if beside.oid() == pg::UUID
+            _ if [pg::UUID, pg::TID].contains(&beside.oid())
                 && value.is_constant()
                 && value.ty.form == DataType::Utf8 =>
             {
@@ -194,6 +195,17 @@ impl Analyzer<'_> {
 
     /// Replaces values whose forms do not compare as their types do.
     fn compared_values(&mut self, values: Vec<Typed>, is_equality: bool) -> Result<Vec<Typed>> {
+        if values.iter().all(|value| {
+            self.has_nested_keys(&value.ty) && value.ty.dimensions() == values[0].ty.dimensions()
+        }) {
+            let (values, _) = self.unify(values, super::Choice::List("compared"))?;
+            return Ok(values.into_iter().map(key_of).collect());
+        }
+        let values = if values[0].ty.is_array() {
+            self.with_one_time_form(values)?
+        } else {
+            self.compared_times(values)?
+        };
         if values.iter().any(|value| value.ty.oid() == pg::INTERVAL) {
             let span = |value: Typed| {
                 if value.ty.oid() == pg::TIME { self.since_midnight(value) } else { value }
@@ -299,6 +311,7 @@ impl Analyzer<'_> {
             _ if self.has_document_order(&value) => {
                 self.implementation(json::ORDER_KEY, vec![value])
             }
+            _ if self.has_nested_keys(&value.ty) => Ok(key_of(value)),
             _ => Ok(super::numerics::keyed(value)),
         }
     }
@@ -312,6 +325,7 @@ impl Analyzer<'_> {
             None if self.has_document_order(&value) => {
                 Ok(self.implementation(json::ORDER_KEY, vec![value])?.expr)
             }
+            None if self.has_nested_keys(&value.ty) => Ok(key_of(value).expr),
             None => Ok(super::numerics::keyed(value).expr),
         }
     }

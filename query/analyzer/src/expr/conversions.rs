@@ -1,6 +1,7 @@
 //! Makes a value one of another type. Callers decide whether that may happen without a written cast.
 
 use bigdecimal::RoundingMode;
+use values::moment::is_wide;
 use values::numeric::arrays::{can_cast, has_free};
 
 use datafusion::arrow::datatypes::DataType;
@@ -58,6 +59,7 @@ pub(super) fn with_elements(array: &SqlType, element: &DataType) -> DataType {
 impl Analyzer<'_> {
     /// Gives a value a type, or one of its kind: a quoted `numeric` keeps its digits, an array its dimensions.
     pub(crate) fn convert(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
+        let value = if is_wide(&to.form) { self.far_literal(value)? } else { value };
         let value = self.infer(value, to);
         if let (Origin::Quoted, Some(text)) = (&value.origin, value.text()) {
             return self.input(text, to);
@@ -65,27 +67,14 @@ impl Analyzer<'_> {
         if value.is_null() && value.ty.is_unknown() {
             return Typed::null_of(to.clone());
         }
-        if let (Origin::Number(number), false) = (&value.origin, value.ty.form.is_integer()) {
-            if to.form == DataType::Float64 {
-                return Ok(Typed {
-                    expr: Typed::literal(double(number)).expr,
-                    ty: to.clone(),
-                    origin: value.origin,
-                });
-            }
-            if matches!(to.form, DataType::Decimal256(..)) && value.is_constant() {
-                return self.input(&number.to_plain_string(), to);
-            }
-            let scale = match to.form {
-                DataType::Decimal128(_, scale) => Some(scale),
-                ref whole => whole.is_integer().then_some(0),
-            };
-            let rounded = scale.and_then(|scale| {
-                decimal(&number.with_scale_round(scale.into(), RoundingMode::HalfUp))
-            });
-            if let Some(rounded) = rounded.and_then(|rounded| rounded.cast_to(&to.form).ok()) {
-                return Ok(Typed::literal(rounded).with_type(to.clone()));
-            }
+        if let Some(number) = self.convert_fraction(&value, to)? {
+            return Ok(number);
+        }
+        if to.fields.is_some() && value.ty.oid() == typing::RECORD && !to.is_array() {
+            return self.convert_record(value, to);
+        }
+        if to.fields.is_some() && value.ty.form.is_string() && !to.is_array() {
+            return self.record_input(value, to);
         }
         if value.ty.is_array() && to.is_array() {
             return self.convert_array(value, to);
@@ -118,6 +107,33 @@ impl Analyzer<'_> {
         let origin =
             if keeps_origin && !rescales { value.origin.clone() } else { Origin::Computed };
         Ok(Typed { expr: plain_cast(value, &to.form), ty: to.clone(), origin })
+    }
+
+    /// Converts a fraction that is written out by its digits, which its form may have rounded.
+    fn convert_fraction(&mut self, value: &Typed, to: &SqlType) -> Result<Option<Typed>> {
+        let (Origin::Number(number), false) = (&value.origin, value.ty.form.is_integer()) else {
+            return Ok(None);
+        };
+        let scale = match to.form {
+            DataType::Float64 => {
+                return Ok(Some(Typed {
+                    expr: Typed::literal(double(number)).expr,
+                    ty: to.clone(),
+                    origin: value.origin.clone(),
+                }));
+            }
+            DataType::Decimal256(..) if value.is_constant() => {
+                return self.input(&number.to_plain_string(), to).map(Some);
+            }
+            DataType::Decimal128(_, scale) => Some(scale),
+            ref whole => whole.is_integer().then_some(0),
+        };
+        let rounded = scale.and_then(|scale| {
+            decimal(&number.with_scale_round(scale.into(), RoundingMode::HalfUp))
+        });
+        Ok(rounded
+            .and_then(|rounded| rounded.cast_to(&to.form).ok())
+            .map(|rounded| Typed::literal(rounded).with_type(to.clone())))
     }
 
     /// Makes a value one of another type where Arrow's cast would give another result.
@@ -157,6 +173,9 @@ impl Analyzer<'_> {
             (pg::JSONB, false) if to.form.is_integer() && self.is_postgresql() => {
                 self.convert(freed(all()), to)?
             }
+            (pg::TID, true) if [pg::TEXT, pg::VARCHAR].contains(&to.oid()) => {
+                self.implementation("__tid_text", vec![all()])?
+            }
             (pg::TIME, false) if to.oid() == pg::INTERVAL => self.since_midnight(all()),
             _ => return Ok(None),
         }))
@@ -166,6 +185,7 @@ impl Analyzer<'_> {
     fn checked(&mut self, value: &Typed, to: &SqlType) -> Result<Option<Typed>> {
         let name = match to.oid() {
             pg::UUID => "__uuid",
+            pg::TID => "__tid",
             pg::JSON => json::CHECKED,
             pg::JSONB => json::BINARY,
             ENUM if to.labels.is_some() => enums::CAST,
@@ -195,10 +215,16 @@ impl Analyzer<'_> {
                 items.into_iter().map(|one| self.convert(one, &item)).collect::<Result<_>>()?;
             return self.array_of(items, item);
         }
+        // Arrow writes times otherwise, and no infinite ones.
+        if self.is_postgresql() && from.form.is_temporal() && element.base == pg::TEXT {
+            return Ok(self.record_text(value));
+        }
         if !can_cast(&value.ty.form, &ty.form) {
             return Err(no_cast(&value.ty, to));
         }
-        Ok(Typed::new(plain_cast(value, &ty.form), ty))
+        // Unlike Arrow's cast, ours matches the fields of records by their places.
+        let cast = if ty.fields.is_some() { free_cast } else { plain_cast };
+        Ok(Typed::new(cast(value, &ty.form), ty))
     }
 
     pub(crate) fn text_of(&mut self, value: Typed) -> Result<Typed> {
@@ -260,7 +286,10 @@ impl Analyzer<'_> {
         beside: &[&SqlType],
     ) -> Result<Typed> {
         match self.declared_type(oid, &value, beside) {
-            Some(ty) if value.ty.oid() != oid => self.convert(value, &ty),
+            Some(ty) if value.ty.oid() != oid => {
+                let ty = self.wide_enough(ty, &value);
+                self.convert(value, &ty)
+            }
             _ => Ok(value),
         }
     }

@@ -10,7 +10,8 @@ use model::sqlstate::{INVALID_TEXT_REPRESENTATION, NUMERIC_VALUE_OUT_OF_RANGE};
 use typing::{ENUM, SqlType};
 use values::array::parse_nested;
 use values::error::{Error, Result};
-use values::infinity::bound;
+use values::infinity::{bound, infinity};
+use values::moment::{narrow_form, wide_form};
 use values::numeric::Numeric;
 use values::pg_type as pg;
 
@@ -104,8 +105,21 @@ impl Analyzer<'_> {
             }
             form if ty.base == pg::NUMERIC && !form.is_floating() => numeric(text, ty),
             form if form.is_integer() => of_type(integer(text, ty)?),
-            // Only a later rule knows whether it is compared with, which alone is allowed.
-            DataType::Timestamp(..) | DataType::Date32
+            DataType::Timestamp(TimeUnit::Nanosecond, _) if self.is_postgresql() => self
+                .read(text, &ty.form)
+                .or_else(|_| self.read(text, &wide_form(&ty.form)))
+                .map(Typed::literal),
+            // Released versions cut further digits off.
+            DataType::Timestamp(TimeUnit::Microsecond, _)
+                if self.is_postgresql() || self.read(text, &narrow_form(&ty.form)).is_err() =>
+            {
+                of_type(self.read(text, &ty.form)?)
+            }
+            // Only a later rule knows whether it is a bound of a comparison.
+            DataType::Date32 if !self.is_postgresql() && infinity(text).is_some() => {
+                Ok(Typed::new(cast(lit(text), DataType::Date32), ty.clone()))
+            }
+            DataType::Timestamp(..)
                 if bound(text).is_some() && self.read(text, &ty.form).is_err() =>
             {
                 Ok(Typed::new(cast(lit(text), ty.form.clone()), ty.clone()))
@@ -123,12 +137,15 @@ impl Analyzer<'_> {
                 self.read(text, &DataType::Timestamp(TimeUnit::Nanosecond, zone.clone()))?
                     .cast_to(&ty.form)?,
             ),
+            DataType::Struct(_) if ty.fields.is_some() => {
+                self.record_input(Typed::literal(text), ty)
+            }
             DataType::Struct(_) => Err(Error::unsupported("input of anonymous composite types")),
             form => of_type(ScalarValue::from(text).cast_to(form).map_err(|_| invalid(text, ty))?),
         }
     }
 
-    fn read(&self, text: &str, form: &DataType) -> Result<ScalarValue> {
+    pub(super) fn read(&self, text: &str, form: &DataType) -> Result<ScalarValue> {
         let read = text_input::read(&StringArray::from(vec![text]), form, &self.zone)?;
         Ok(ScalarValue::try_from_array(&read, 0)?)
     }
@@ -137,6 +154,7 @@ impl Analyzer<'_> {
     fn text_input(&mut self, text: &str, ty: &SqlType) -> Result<Typed> {
         let mut expr = lit(text);
         match (ty.base, &ty.labels) {
+            (pg::TID, _) => expr = lit(values::tid::Tid::parse(text)?.sortable()),
             (pg::UUID, _) => expr = lit(values::declared::uuid(text)?),
             (pg::CHAR, _) if self.is_postgresql() => expr = lit(single_byte(text)),
             (pg::JSON, _) => drop(values::json::parse(text)?),

@@ -9,6 +9,7 @@ use datafusion::logical_expr::{Expr, cast, lit};
 use numeric::Kernel;
 use typing::SqlType;
 use values::error::{Error, Result};
+use values::moment::{is_wide, is_zoned, wide_form};
 use values::numeric::Numeric;
 use values::numeric::arrays::{self, free_form, has_free, is_free, replace_free};
 use values::pg_type as pg;
@@ -115,6 +116,9 @@ pub(super) fn common_form(one: &DataType, other: &DataType) -> Option<DataType> 
             )
         }
         _ if is_free(one) || is_free(other) => None,
+        (DataType::Timestamp(..), DataType::Timestamp(..)) if is_wide(one) || is_wide(other) => {
+            Some(wide_form(if is_zoned(one) { one } else { other }))
+        }
         (DataType::List(one), DataType::List(other)) => {
             Some(DataType::new_list(common_form(one.data_type(), other.data_type())?, true))
         }

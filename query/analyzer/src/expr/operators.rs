@@ -227,7 +227,7 @@ impl Analyzer<'_> {
             "<@" if is_text(&left) && is_text(&right) => {
                 self.on_document(json::CONTAINS, false, right, left)
             }
-            "@>" | "<@" if left.is_null() || right.is_null() => {
+            "@>" | "<@" if (left.is_null() || right.is_null()) && !self.is_postgresql() => {
                 Typed::null_of(self.usual(pg::BOOL)).map(Some)
             }
             _ => self.arithmetic(left, symbol, right),
@@ -281,6 +281,7 @@ impl Analyzer<'_> {
                 *end = self.operator(start.clone(), "+", end.clone())?;
             }
         }
+        let ends = self.far_periods(ends)?;
         self.implementation(OVERLAPS, ends)
     }
 

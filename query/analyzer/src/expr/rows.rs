@@ -1,7 +1,9 @@
 //! Rows as values. They are compared field by field, so that a NULL leaves open only what the other fields do not decide.
 
-use datafusion::arrow::datatypes::{DataType, FieldRef};
-use datafusion::logical_expr::{Case, Expr, Operator};
+use std::collections::HashSet;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::{Expr, Operator};
 use datafusion::sql::sqlparser::ast;
 use expressions::rules::text_casts::record_texts;
 use model::sqlstate::{PROGRAM_LIMIT_EXCEEDED, UNDEFINED_COLUMN, WRONG_OBJECT_TYPE};
@@ -18,7 +20,7 @@ use crate::scope::Entry;
 use crate::typed::Typed;
 
 /// The columns that writes add to the rows which they query. They are no part of a whole row.
-const HIDDEN: [&str; 3] = [ROW_NUMBER, "?stored?", "?row?"];
+pub(super) const HIDDEN: [&str; 3] = [ROW_NUMBER, "?stored?", "?row?"];
 
 /// The most rows of a list that a row is looked for in; each becomes a term of the condition.
 const ROWS_MAX: usize = 10_000;
@@ -86,13 +88,17 @@ impl Analyzer<'_> {
 
     /// Makes a record of named fields. It is written as PostgreSQL writes one, in both dialects.
     pub(crate) fn record(&mut self, fields: Vec<(String, Typed)>) -> Result<Typed> {
-        let mut arguments = Vec::new();
+        let (mut arguments, mut types) = (Vec::new(), Vec::new());
         for (name, field) in fields {
-            let field = if is_reg(field.ty.oid()) { self.text_of(field)? } else { field };
+            let is_text = is_reg(field.ty.oid())
+                || (self.is_postgresql() && field.ty.is_unknown() && field.ty.form.is_string());
+            let field = if is_text { self.text_of(field)? } else { field };
+            types.push(field.ty.clone());
             arguments.extend([Typed::literal(name), field]);
         }
         let mut record = self.implementation("named_struct", arguments)?;
         record.ty.reach = Reach::Stored;
+        record.ty.fields = self.is_postgresql().then(|| types.into());
         Ok(record)
     }
 
@@ -127,8 +133,7 @@ impl Analyzer<'_> {
             .collect::<Result<_>>()?;
         let mut row = self.record(fields)?;
         if let Some(found) = balanced(found, Expr::or) {
-            row.expr =
-                Expr::Case(Case::new(None, vec![(Box::new(found), Box::new(row.expr))], None));
+            row = super::records::only_if(found, row);
         }
         Ok(row)
     }
@@ -141,7 +146,10 @@ impl Analyzer<'_> {
                 format!("could not identify column \"{name}\" in record data type"),
             )),
             DataType::Struct(_) | DataType::Map(..) => {
-                self.implementation("get_field", vec![record, Typed::literal(name)])
+                let known = record.ty.record_fields().filter(|_| record.ty.fields.is_some());
+                let known = known.into_iter().flatten().find(|(own, _)| own == name);
+                let field = self.implementation("get_field", vec![record, Typed::literal(name)])?;
+                Ok(known.into_iter().fold(field, |field, (_, ty)| field.with_type(ty)))
             }
             // Released versions read a field of a document so.
             DataType::Utf8 => {
@@ -159,7 +167,7 @@ impl Analyzer<'_> {
 
     /// Returns the fields of a record with their names.
     pub(crate) fn named_fields(&mut self, record: &Typed) -> Result<Vec<(String, Typed)>> {
-        let DataType::Struct(fields) = &record.ty.form else {
+        let Some(fields) = record.ty.record_fields() else {
             return Err(Error::new(
                 WRONG_OBJECT_TYPE,
                 format!("type {} is not composite", record.ty.name()),
@@ -169,17 +177,23 @@ impl Analyzer<'_> {
         if let Expr::ScalarFunction(call) = &record.expr
             && call.name() == "named_struct"
         {
-            let pairs = fields.iter().zip(call.args.iter().skip(1).step_by(2));
-            let field = |(field, value): (&FieldRef, &Expr)| {
-                (field.name().clone(), Typed::of_form(value.clone(), field.data_type().clone()))
-            };
-            return Ok(pairs.map(field).collect());
+            let pairs = fields.into_iter().zip(call.args.iter().skip(1).step_by(2));
+            return Ok(pairs
+                .map(|((name, ty), value)| (name, Typed::new(value.clone(), ty)))
+                .collect());
+        }
+        let names: HashSet<&String> = fields.iter().map(|(name, _)| name).collect();
+        if self.is_postgresql() && names.len() < fields.len() {
+            return Err(Error::unsupported(
+                "reading a computed record whose fields have the same name",
+            )
+            .hint("give the columns aliases"));
         }
         let read = |name: &String| {
             let record = self.copy(record)?;
             Ok((name.clone(), self.field(record, name)?))
         };
-        fields.iter().map(|field| field.name()).map(read).collect()
+        fields.iter().map(|(name, _)| name).map(read).collect()
     }
 
     pub(super) fn fields_of(&mut self, record: &Typed) -> Result<Vec<Typed>> {

@@ -5,9 +5,11 @@ use datafusion::sql::sqlparser::ast;
 use model::ordinary::ColumnType;
 use model::sqlstate::UNDEFINED_OBJECT;
 use sql::ast::{element_type, parts};
+use sql::statement::ordinary::{WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ};
 use typing::{BPCHAR, SqlType};
 use values::column_types;
 use values::error::{Error, Result};
+use values::moment::wide_form;
 use values::pg_type as pg;
 use values::types::short_name;
 
@@ -140,16 +142,18 @@ impl Analyzer<'_> {
                 Some(SqlType::of_enum(&definition))
             }
             (None, Some(_)) if TEXTS.contains(&name) => Some(self.usual(pg::TEXT)),
+            (None, Some(oid @ (pg::INT2VECTOR | pg::OIDVECTOR))) => Some(self.usual(oid)),
             (None, Some(oid)) => self.supported(oid),
             (None, None) if name == sql::statement::ordinary::FREE_NUMERIC => {
                 Some(SqlType::of_form(values::numeric::arrays::free_form()))
             }
-            (None, None) => {
-                return Err(Error::new(
-                    UNDEFINED_OBJECT,
-                    format!("type \"{}\" does not exist", path.join(".")),
-                ));
+            (None, None) if [WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ].contains(&name) => {
+                let oid = if name == WIDE_TIMESTAMP { pg::TIMESTAMP } else { pg::TIMESTAMPTZ };
+                Some(SqlType::of_form(wide_form(&self.usual(oid).form)))
             }
+            (None, None) => Some(self.row_type(path).ok_or_else(|| {
+                Error::new(UNDEFINED_OBJECT, format!("type \"{}\" does not exist", path.join(".")))
+            })?),
         };
         match ty {
             Some(ty) if !has_arguments => Ok(Target { ty, modifier: Modifier::None }),

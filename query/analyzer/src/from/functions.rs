@@ -22,18 +22,22 @@ use crate::analyzer::Analyzer;
 use crate::calls::{Clauses, function_name};
 use crate::catalog::TimeSteps;
 use crate::errors::refuse;
+use crate::expr::records::populates;
 use crate::query::{Output, Rows, project, set_returning};
 use crate::scope::{Clause, Entry, Level};
 use crate::typed::Typed;
 
 /// A function with so many arguments, as a query of them (`templates`).
-const QUERIES: [(&str, usize, &str); 14] = [
+const QUERIES: [(&str, usize, &str); 15] = [
     ("_pg_expandarray", 1, "SELECT e.x, e.n FROM (SELECT _pg_expandarray($1) AS e) AS elements"),
     ("aclexplode", 1, "SELECT e.grantor::oid, e.grantee::oid, e.privilege_type, e.is_grantable FROM (SELECT aclexplode($1) AS e) AS privileges"),
     ("pg_available_extension_versions", 0, "SELECT * FROM pg_catalog.pg_available_extension_versions"),
     ("pg_available_extensions", 0, "SELECT name, default_version, comment FROM pg_catalog.pg_available_extensions"),
     ("pg_config", 0, "SELECT * FROM pg_catalog.pg_config"),
     ("pg_get_keywords", 0, "SELECT * FROM pg_catalog.pg_get_keywords"),
+    ("pg_get_publication_tables", 1, "SELECT c.oid AS relid, NULL::int2[] AS attrs, t.rowfilter AS qual FROM pg_catalog.pg_publication_tables t
+        JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname
+        JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename WHERE t.pubname = $1"),
     ("pg_lock_status", 0, "SELECT * FROM pg_catalog.pg_locks"),
     ("pg_options_to_table", 1, "SELECT split_part(o, '=', 1) AS option_name,
         CASE WHEN strpos(o, '=') > 0 THEN substr(o, strpos(o, '=') + 1) END AS option_value FROM (SELECT unnest($1) AS o) AS options"),
@@ -146,7 +150,7 @@ impl Analyzer<'_> {
         let ((rows, _), _) =
             self.within(before, |own| own.within(Level::empty(Clause::Function), analyze))?;
         let entry = Entry {
-            path: vec![called],
+            path: vec![path.last().filter(|_| called.contains('.')).cloned().unwrap_or(called)],
             is_scalar: rows.columns.len() == 1 && !is_numbered,
             ..Entry::default()
         };
@@ -179,17 +183,7 @@ impl Analyzer<'_> {
             }
             // Several arrays stand side by side.
             "unnest" if arguments.len() > 1 => {
-                let is_plain =
-                    !is_numbered && !arguments.iter().any(|one| one.expr.contains_outer());
-                let name = |(at, array): (usize, &Typed)| match at {
-                    _ if self.is_postgresql() => called.to_owned(),
-                    _ if is_plain => format!("UNNEST({})", array.expr.schema_name()),
-                    0 => own_name.clone(),
-                    _ => format!("{called}_{at}"),
-                };
-                let names: Vec<String> = arguments.iter().enumerate().map(name).collect();
-                let arrays = arguments.into_iter().map(|array| self.function(called, vec![array]));
-                names.into_iter().zip(arrays.collect::<Result<Vec<_>>>()?).collect()
+                self.side_by_side(arguments, &own_name, is_numbered)?
             }
             "json_each" | "jsonb_each" | "json_each_text" | "jsonb_each_text" => {
                 let pair = self.function(called, arguments)?;
@@ -201,6 +195,7 @@ impl Analyzer<'_> {
                 }
                 columns
             }
+            _ if populates(called) => self.populated_fields(called, &arguments)?,
             _ => match RECORDS.iter().find(|(known, _)| *known == called) {
                 Some((_, source)) => {
                     let document = self.function(source, arguments)?;
@@ -212,7 +207,34 @@ impl Analyzer<'_> {
                 )],
             },
         };
-        Ok(self.without_table(columns)?.into_relation())
+        let mut expanded = Vec::new();
+        for (name, value) in columns {
+            match called == "unnest" && value.ty.fields.is_some() {
+                true => expanded.extend(self.named_fields(&value)?),
+                false => expanded.push((name, value)),
+            }
+        }
+        Ok(self.without_table(expanded)?.into_relation())
+    }
+
+    /// Returns the columns of `unnest` of several arrays.
+    fn side_by_side(
+        &mut self,
+        arrays: Vec<Typed>,
+        own_name: &str,
+        is_numbered: bool,
+    ) -> Result<Vec<(String, Typed)>> {
+        let is_plain = !is_numbered && !arrays.iter().any(|one| one.expr.contains_outer());
+        let column = |(at, array): (usize, Typed)| {
+            let name = match at {
+                _ if self.is_postgresql() => "unnest".to_owned(),
+                _ if is_plain => format!("UNNEST({})", array.expr.schema_name()),
+                0 => own_name.to_owned(),
+                _ => format!("unnest_{at}"),
+            };
+            Ok((name, self.function("unnest", vec![array])?))
+        };
+        arrays.into_iter().enumerate().map(column).collect()
     }
 
     /// Returns the rows of a select list without FROM.

@@ -9,9 +9,9 @@ use datafusion::arrow::datatypes::{DataType, IntervalUnit};
 use datafusion::common::{Column, DFSchema};
 use datafusion::functions_aggregate::expr_fn::first_value;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, ExprSchemable, LogicalPlan, Projection, ScalarUDF, ident,
+    Aggregate, Distinct, Expr, ExprSchemable, LogicalPlan, Projection, ident,
 };
-use expressions::functions::json::ORDER_KEY;
+use expressions::functions::keys::ByKey;
 use expressions::rules::checked_arithmetic::length_of;
 use numeric::Kernel;
 use typing::SqlType;
@@ -20,14 +20,15 @@ use values::numeric::arrays::has_free;
 use values::pg_type::JSONB;
 
 use crate::analyzer::Analyzer;
+use crate::expr::keys::by_key;
 
-/// For each of the first columns, the function of its key, if its type needs one that its form does not tell.
-pub(super) type KeyFunctions = [Option<Arc<ScalarUDF>>];
+/// For each of the first columns, its type, if that needs a key which its form does not tell.
+pub(super) type KeyedTypes = [Option<SqlType>];
 
 impl Analyzer<'_> {
-    pub(super) fn key_function(&self, ty: &SqlType) -> Option<Arc<ScalarUDF>> {
+    pub(super) fn keyed_type(&self, ty: &SqlType) -> Option<SqlType> {
         let is_document = self.is_postgresql() && ty.oid() == JSONB;
-        is_document.then(|| self.state.scalar_functions().get(ORDER_KEY).cloned())?
+        (is_document || self.has_nested_keys(ty)).then(|| ty.clone())
     }
 }
 
@@ -36,16 +37,16 @@ pub(super) fn key_at(
     at: usize,
     expr: &Expr,
     schema: &DFSchema,
-    functions: &KeyFunctions,
+    functions: &KeyedTypes,
 ) -> Option<Expr> {
     match functions.get(at) {
-        Some(Some(function)) => Some(function.call(vec![expr.clone().unalias()])),
+        Some(Some(ty)) => Some(by_key(ByKey::Key, vec![expr.clone().unalias()], ty)),
         _ => key_of(expr, schema),
     }
 }
 
 /// Returns the key of an expression that needs one.
-pub(super) fn key_of(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
+fn key_of(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
     let form = expr.get_type(schema).ok().filter(needs_key)?;
     let value = expr.clone().unalias();
     Some(if has_free(&form) { Kernel::Key.call(vec![value]) } else { length_of(value) })
@@ -55,7 +56,7 @@ fn needs_key(form: &DataType) -> bool {
     has_free(form) || *form == DataType::Interval(IntervalUnit::MonthDayNano)
 }
 
-pub(super) fn distinct(plan: LogicalPlan, functions: &KeyFunctions) -> Result<LogicalPlan> {
+pub(super) fn distinct(plan: LogicalPlan, functions: &KeyedTypes) -> Result<LogicalPlan> {
     if functions.iter().all(Option::is_none)
         && !plan.schema().fields().iter().any(|field| needs_key(field.data_type()))
     {
@@ -66,7 +67,7 @@ pub(super) fn distinct(plan: LogicalPlan, functions: &KeyFunctions) -> Result<Lo
 }
 
 /// Returns a plan with the columns of an aggregation that has no grouping sets.
-pub(super) fn grouped(node: Aggregate, functions: &KeyFunctions) -> Result<LogicalPlan> {
+pub(super) fn grouped(node: Aggregate, functions: &KeyedTypes) -> Result<LogicalPlan> {
     if functions.iter().all(Option::is_none)
         && !node
             .schema

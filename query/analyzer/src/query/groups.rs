@@ -78,6 +78,7 @@ struct Grouping<'s> {
     scope: &'s Scope,
     input: &'s LogicalPlan,
     has_sets: bool,
+    keyed: &'s equal_rows::KeyedTypes,
     /// What is grouped by and what is aggregated: each expression, and its column.
     keys: Vec<(Expr, Column)>,
     aggregates: Vec<(Expr, Column)>,
@@ -89,7 +90,14 @@ impl Grouping<'_> {
     fn column_for(&mut self, expr: &Expr) -> Column {
         match expr {
             Expr::Column(_)
-                if self.has_sets && equal_rows::key_of(expr, self.input.schema()).is_some() =>
+                if self.has_sets
+                    && equal_rows::key_at(
+                        self.keys.len(),
+                        expr,
+                        self.input.schema(),
+                        self.keyed,
+                    )
+                    .is_some() =>
             {
                 Column::new_unqualified(self.names.like("?key?", |_| false))
             }
@@ -216,10 +224,14 @@ fn under_its_name((expr, column): &(Expr, Column)) -> Expr {
 }
 
 /// Computes the keys of grouping sets, which must be columns whose equal values have equal bytes.
-fn with_keys(mut input: LogicalPlan, keys: &[(Expr, Column)]) -> Result<LogicalPlan> {
+fn with_keys(
+    mut input: LogicalPlan,
+    keys: &[(Expr, Column)],
+    keyed: &equal_rows::KeyedTypes,
+) -> Result<LogicalPlan> {
     let mut computed = Vec::new();
-    for (value, column) in keys {
-        if let Some(key) = equal_rows::key_of(value, input.schema()) {
+    for (at, (value, column)) in keys.iter().enumerate() {
+        if let Some(key) = equal_rows::key_at(at, value, input.schema(), keyed) {
             let first =
                 first_value(value.clone()).partition_by(vec![key]).build()?.alias(&column.name);
             input = LogicalPlan::Window(Window::try_new(vec![first], Arc::new(input))?);
@@ -228,6 +240,17 @@ fn with_keys(mut input: LogicalPlan, keys: &[(Expr, Column)]) -> Result<LogicalP
         }
     }
     if computed.is_empty() { Ok(input) } else { extended(input, computed) }
+}
+
+fn sets_of_columns(sets: &Sets, keys: &[(Expr, Column)]) -> Expr {
+    let columns = |set: &Vec<usize>| {
+        let mut seen = HashSet::new();
+        set.iter()
+            .filter(|at| seen.insert(**at))
+            .map(|at| Expr::Column(keys[*at].1.clone()))
+            .collect()
+    };
+    Expr::GroupingSet(GroupingSet::GroupingSets(sets.iter().map(columns).collect()))
 }
 
 /// Leaves out the column that tells the grouping set. The rule that computes `grouping` removes it.
@@ -358,6 +381,7 @@ impl Analyzer<'_> {
         keys: &mut Vec<Expr>,
     ) -> Result<Vec<usize>> {
         let tree = if self.is_postgresql() { bare(tree) } else { tree };
+        self.check_position(tree, "GROUP BY")?;
         let is_listed = written_item(items, tree, "GROUP BY").at(tree)?;
         if let (ast::Expr::Tuple(fields), None) = (bare(tree), is_listed) {
             return Ok(fields
@@ -378,8 +402,8 @@ impl Analyzer<'_> {
             Some(at) => items[at].value.clone(),
             None => self.expr(tree)?,
         };
-        if let Some(function) = self.key_function(&ty) {
-            self.key_functions.insert(key.clone(), function);
+        if let Some(function) = self.keyed_type(&ty) {
+            self.keyed_types.insert(key.clone(), function);
         }
         Ok(vec![Self::place_of(keys, key).at(tree)?])
     }
@@ -433,8 +457,7 @@ impl Analyzer<'_> {
         }
         let Groups { mut keys, sets } = groups.unwrap_or_default();
         let count_of_keys = keys.len();
-        let functions: Vec<_> =
-            keys.iter().map(|key| self.key_functions.get(key).cloned()).collect();
+        let functions: Vec<_> = keys.iter().map(|key| self.keyed_types.get(key).cloned()).collect();
         let mut input = set_returning::expand_some(
             self,
             plan,
@@ -447,6 +470,7 @@ impl Analyzer<'_> {
             scope,
             input: &input,
             has_sets,
+            keyed: &functions,
             keys: Vec::new(),
             aggregates: Vec::new(),
             names: UniqueNames::default(),
@@ -461,17 +485,8 @@ impl Analyzer<'_> {
         aggregates.extend(of_subqueries.into_iter().map(|(name, call)| call.alias(name)));
         let mut groups: Vec<Expr> = keys.iter().map(under_its_name).collect();
         if has_sets {
-            input = with_keys(input, &keys)?;
-            let columns = |set: &Vec<usize>| {
-                let mut seen = HashSet::new();
-                set.iter()
-                    .filter(|at| seen.insert(**at))
-                    .map(|at| Expr::Column(keys[*at].1.clone()))
-                    .collect()
-            };
-            groups = vec![Expr::GroupingSet(GroupingSet::GroupingSets(
-                sets.iter().map(columns).collect(),
-            ))];
+            input = with_keys(input, &keys, &functions)?;
+            groups = vec![sets_of_columns(&sets, &keys)];
         }
         if aggregates.is_empty() && groups.is_empty() {
             aggregates.push(count(lit(1_i64)));

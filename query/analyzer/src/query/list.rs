@@ -4,7 +4,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use sql::ast::{REPAIRS, TOPS, call};
-use sql::column_names::{UNKNOWN, column_name};
+use sql::column_names::{UNKNOWN, column_name, type_name};
 use sql::parser::fold;
 use typing::Reach;
 use values::error::{Error, Result};
@@ -59,6 +59,29 @@ fn refuse_options(options: &ast::WildcardAdditionalOptions) -> Result<()> {
     ])
 }
 
+/// Returns whether only casts name an expression. The last one then decides.
+fn is_nameless(tree: &ast::Expr) -> bool {
+    match bare(tree) {
+        ast::Expr::Cast { kind: _, expr, data_type: _, array: _, format: _ } => is_nameless(expr),
+        other => postgresql_name(other).unwrap_or_else(|| column_name(other)) == UNKNOWN,
+    }
+}
+
+/// Returns the name and the arguments of a plain call, or the name of a repair.
+fn called(tree: &ast::Expr) -> Option<(String, Vec<&ast::Expr>)> {
+    let ast::Expr::Function(function) = tree else { return None };
+    call(function).or_else(|| {
+        let name = function.name.to_string().to_lowercase();
+        REPAIRS.contains(&name.as_str()).then(|| (name, Vec::new()))
+    })
+}
+
+/// Returns the record of `(record).*`, which is read as a field of that name.
+fn expanded_record(tree: &ast::Expr) -> Option<ast::Expr> {
+    let ast::Expr::CompoundFieldAccess { root, access_chain } = tree else { return None };
+    matches!(access_chain.as_slice(), [ast::AccessExpr::Dot(ast::Expr::Identifier(name))] if name.value == "*").then(|| root.as_ref().clone())
+}
+
 /// Returns the name that PostgreSQL gives a column, where released versions give another.
 fn postgresql_name(tree: &ast::Expr) -> Option<String> {
     Some(match bare(tree) {
@@ -68,6 +91,16 @@ fn postgresql_name(tree: &ast::Expr) -> Option<String> {
         }
         ast::Expr::Collate { expr, collation: _ } => {
             postgresql_name(expr).unwrap_or_else(|| column_name(expr))
+        }
+        ast::Expr::Cast {
+            kind: ast::CastKind::DoubleColon,
+            expr,
+            data_type,
+            array: _,
+            format: _,
+        } if is_nameless(expr) => {
+            let name = type_name(data_type);
+            name.strip_prefix("pg_catalog.").unwrap_or(&name).to_owned()
         }
         ast::Expr::Cast { kind: _, expr, data_type: _, array: _, format: _ } => {
             postgresql_name(expr).filter(|name| name != UNKNOWN)?
@@ -179,13 +212,10 @@ impl Analyzer<'_> {
         tree: &'t ast::Expr,
         (is_alone, is_ordered): (bool, bool),
     ) -> Result<Vec<(String, Typed)>> {
-        let called = match tree {
-            ast::Expr::Function(function) => call(function).or_else(|| {
-                let name = function.name.to_string().to_lowercase();
-                REPAIRS.contains(&name.as_str()).then(|| (name, Vec::new()))
-            }),
-            _ => None,
-        };
+        if let Some(record) = expanded_record(tree) {
+            return self.expr(&record).and_then(|record| self.named_fields(&record));
+        }
+        let called = called(tree);
         let value =
             match called.as_ref().map(|(name, arguments)| (name.as_str(), arguments.as_slice())) {
                 Some((top, arguments)) if TOPS.contains(&top) => {
@@ -220,6 +250,7 @@ impl Analyzer<'_> {
                 }
                 _ => self.expr(tree)?,
             };
+        let value = self.far_literal(value)?;
         let value = self.unless_series_value(value, tree)?;
         let has_alias = alias.is_some();
         let name = alias

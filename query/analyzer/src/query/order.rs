@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{
@@ -105,6 +106,26 @@ pub(super) fn named_item(
 }
 
 impl Analyzer<'_> {
+    /// Refuses a negative number as a key, which PostgreSQL reads as a position.
+    pub(super) fn check_position(&self, tree: &ast::Expr, clause: &str) -> Result<()> {
+        if let ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } = bare(tree)
+            && let ast::Expr::Value(ast::ValueWithSpan {
+                value: ast::Value::Number(digits, _),
+                span: _,
+            }) = bare(expr)
+            && self.is_postgresql()
+        {
+            return Err(match digits.parse::<i32>() {
+                Ok(position) => Error::new(
+                    INVALID_COLUMN_REFERENCE,
+                    format!("{clause} position {} is not in select list", -position),
+                ),
+                Err(_) => Error::syntax(format!("non-integer constant in {clause}")),
+            });
+        }
+        Ok(())
+    }
+
     /// Analyzes the keys of an aggregate or a window, which never mean items of the select list.
     pub(crate) fn sort_keys(&mut self, written: &[ast::OrderByExpr]) -> Result<Vec<SortKey>> {
         written.iter().map(|key| key_of(key, self.expr(&key.expr)?)).collect()
@@ -125,6 +146,7 @@ impl Analyzer<'_> {
         tree: &ast::Expr,
         clause: &str,
     ) -> Result<(Typed, Option<usize>)> {
+        self.check_position(tree, clause)?;
         // Released versions take an alias in parentheses as they take it within any expression.
         let inner = bare(tree);
         let is_position = matches!(inner, ast::Expr::Value(value) if matches!(value.value, ast::Value::Number(..)));
@@ -250,7 +272,7 @@ impl Analyzer<'_> {
     ) -> Result<LogicalPlan> {
         let width = block.items.len();
         let functions: Vec<_> =
-            block.items.iter().map(|item| self.key_function(&item.value.ty)).collect();
+            block.items.iter().map(|item| self.keyed_type(&item.value.ty)).collect();
         let mut list: Vec<(String, Expr)> =
             block.items.into_iter().map(|item| (item.name, item.value.expr)).collect();
         let mut keys = Vec::new();
@@ -354,7 +376,12 @@ impl Analyzer<'_> {
                 block.items[item].value.expr = ident(&name);
             }
             computed.extend(known.is_none().then(|| (key, name.clone())));
-            *value = Typed::of_form(ident(name), keyed(value.clone()).ty.form);
+            let form = if self.has_nested_keys(&value.ty) {
+                DataType::Binary
+            } else {
+                keyed(value.clone()).ty.form
+            };
+            *value = Typed::of_form(ident(name), form);
         }
         if !computed.is_empty() {
             plan = extended(plan, computed.into_iter().map(|(expr, name)| expr.alias(name)))?;
@@ -405,8 +432,10 @@ impl Analyzer<'_> {
             }
         };
         let one = sql::ast::number(1);
+        let mut keeps_ties = false;
         if let Some(ast::Fetch { with_ties, percent, quantity }) = fetch {
-            refuse(&[(*with_ties || *percent, "FETCH FIRST ... WITH TIES or PERCENT")])?;
+            refuse(&[(*percent, "FETCH FIRST ... PERCENT")])?;
+            keeps_ties = *with_ties;
             if count.replace(quantity.as_ref().unwrap_or(&one)).is_some() {
                 return Err(Error::syntax("multiple LIMIT clauses not allowed"));
             }
@@ -422,6 +451,9 @@ impl Analyzer<'_> {
         let fetch = count
             .map(|tree| self.row_count(tree, "LIMIT", INVALID_ROW_COUNT_IN_LIMIT_CLAUSE).at(tree))
             .transpose()?;
+        if let (true, Some(count)) = (keeps_ties, &fetch) {
+            return super::ties::with_ties(plan, skip, count);
+        }
         Ok(LogicalPlan::Limit(Limit { skip, fetch, input: Arc::new(plan) }))
     }
 

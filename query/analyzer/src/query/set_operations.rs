@@ -11,7 +11,7 @@ use datafusion::logical_expr::{
 use datafusion::sql::sqlparser::ast::{SetOperator, SetQuantifier};
 use values::error::{Error, Result};
 
-use super::equal_rows::{KeyFunctions, distinct, key_at};
+use super::equal_rows::{KeyedTypes, distinct, key_at};
 use super::{Output, Rows, extended};
 use crate::analyzer::Analyzer;
 use crate::errors::refuse;
@@ -130,8 +130,7 @@ impl Analyzer<'_> {
             _ => self.plan_names(&columns),
         };
         let [mut first, second] = sides;
-        let functions: Vec<_> =
-            columns.iter().map(|column| self.key_function(&column.ty)).collect();
+        let functions: Vec<_> = columns.iter().map(|column| self.keyed_type(&column.ty)).collect();
         let right = renamed(right.plan, second, &own)?;
         if op == SetOperator::Union {
             let plan = union([renamed(left.plan, first, &own)?, right], is_all, &functions)?;
@@ -171,7 +170,7 @@ impl Analyzer<'_> {
         op: SetOperator,
         is_all: bool,
         places: &[usize],
-        functions: &KeyFunctions,
+        functions: &KeyedTypes,
     ) -> Result<LogicalPlan> {
         let mut side = |mut plan: LogicalPlan| -> Result<_> {
             let mut keys: Vec<usize> = (0..places.len()).collect();
@@ -218,7 +217,7 @@ impl Analyzer<'_> {
 fn union(
     [left, right]: [LogicalPlan; 2],
     is_all: bool,
-    functions: &KeyFunctions,
+    functions: &KeyedTypes,
 ) -> Result<LogicalPlan> {
     let pairs = left.schema().fields().iter().zip(right.schema().fields());
     let fields = pairs.map(|(one, other)| {

@@ -44,10 +44,34 @@ impl Analyzer<'_> {
         if has_any {
             // It puts the calls that need the same order into one node.
             plan = LogicalPlanBuilder::window_plan(plan, own.into_iter().map(|(call, ..)| call))?;
+            plan = plan.transform_down(with_aliases)?.data;
         }
         for (call, name, _) in renamed {
             plan = LogicalPlan::Window(Window::try_new(vec![call.alias(name)], Arc::new(plan))?);
         }
         Ok((plan, has_any))
     }
+}
+
+/// Names the calls that share a computed key. The optimizer rewrites a key within an alias otherwise than one outside,
+/// and then asserts that they are the same.
+fn with_aliases(plan: LogicalPlan) -> datafusion::common::Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Window(mut node) = plan else {
+        return Ok(Transformed::new(plan, false, TreeNodeRecursion::Stop));
+    };
+    if let [Expr::WindowFunction(call), _, ..] = node.window_expr.as_slice()
+        && call
+            .params
+            .order_by
+            .iter()
+            .map(|key| &key.expr)
+            .chain(&call.params.partition_by)
+            .any(|key| key.try_as_col().is_none())
+    {
+        for call in &mut node.window_expr {
+            let name = call.schema_name().to_string();
+            *call = std::mem::take(call).alias(name);
+        }
+    }
+    Ok(Transformed::yes(LogicalPlan::Window(node)))
 }

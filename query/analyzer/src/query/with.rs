@@ -14,9 +14,11 @@ use model::sqlstate::{DATATYPE_MISMATCH, INVALID_COLUMN_REFERENCE, STATEMENT_TOO
 use sql::parser::{fold, is_copied};
 use typing::SqlType;
 use values::error::{Error, Result};
+use values::moment::{is_wide, wide_form};
 use values::pg_type::{NUMERIC, TEXT};
 
 use super::set_operations::{renamed, values_of};
+use super::traversals::Traversal;
 use super::{Rows, opaque, order};
 use crate::analyzer::Analyzer;
 use crate::errors::{DUPLICATE_ALIAS, INVALID_RECURSION, Located, refuse};
@@ -26,15 +28,8 @@ use crate::typed::Typed;
 /// How many recursive terms a statement analyzes again. Within each other, they would double the work at each level.
 const REPEATED_TERMS_MAX: usize = 64;
 
-/// Why a WITH query has no rows yet.
-#[derive(Clone, Copy)]
-enum Unreadable {
-    /// The part of it is being analyzed that must not read it.
-    Itself,
-    Later,
-}
-
-type Readable = std::result::Result<Rows, Unreadable>;
+/// `None` while the part of a recursive query is analyzed that must not read it.
+type Readable = Option<Rows>;
 
 pub(crate) struct NamedQuery {
     name: String,
@@ -92,8 +87,12 @@ impl Analyzer<'_> {
     pub(super) fn with(&mut self, with: &ast::With) -> Result<()> {
         let ast::With { with_token: _, recursive, cte_tables } = with;
         let known = self.context.with.len();
+        let order = match *recursive && cte_tables.len() > 1 {
+            true => sql::compound::recursive_order(with)?,
+            false => (0..cte_tables.len()).collect(),
+        };
         // MATERIALIZED changes no answer: a volatile query runs once in any case.
-        for (at, named) in cte_tables.iter().enumerate() {
+        for named in order.into_iter().map(|at| &cte_tables[at]) {
             let ast::Cte { alias, query, from, materialized: _, closing_paren_token: _ } = named;
             refuse(&[(from.is_some(), "FROM behind a WITH query")])?;
             let (name, before) = (fold(&alias.name), self.relations);
@@ -104,8 +103,10 @@ impl Analyzer<'_> {
                 ))
                 .at(alias);
             }
-            let rows = if *recursive {
-                self.before(&cte_tables[at + 1..], |own| own.recursive(alias, query))
+            let rows = if let Some(traversal) = Traversal::of(query) {
+                self.traversed(alias, &traversal)
+            } else if *recursive {
+                self.recursive(alias, query)
             } else {
                 self.query(query).and_then(|rows| with_names(rows, alias))
             };
@@ -120,30 +121,12 @@ impl Analyzer<'_> {
             let relations = std::mem::replace(&mut self.relations, before) - before;
             self.context.with.push(NamedQuery {
                 name,
-                rows: Ok(rows),
+                rows: Some(rows),
                 relations: relations.max(1),
                 readers: 0,
             });
         }
         Ok(())
-    }
-
-    /// Analyzes a query of WITH RECURSIVE. The names of the `later` ones hide tables from it.
-    fn before(
-        &mut self,
-        later: &[ast::Cte],
-        analyze: impl FnOnce(&mut Self) -> Result<Rows>,
-    ) -> Result<Rows> {
-        let known = self.context.with.len();
-        self.context.with.extend(later.iter().map(|named| NamedQuery {
-            name: fold(&named.alias.name),
-            rows: Err(Unreadable::Later),
-            relations: 1,
-            readers: 0,
-        }));
-        let rows = analyze(self);
-        self.context.with.truncate(known);
-        rows
     }
 
     /// Returns the rows of the WITH query that a name means, if it means one.
@@ -154,16 +137,10 @@ impl Analyzer<'_> {
             return Ok(None);
         };
         let name = &named.name;
-        let rows = named.rows.clone().map_err(|why| match why {
-            Unreadable::Itself => {
-                let form = "non-recursive-term UNION [ALL] recursive-term";
-                let message = format!("recursive query \"{name}\" does not have the form {form}");
-                Error::new(INVALID_RECURSION, message)
-            }
-            Unreadable::Later => {
-                Error::unsupported(format!("a reference to the later WITH query \"{name}\""))
-                    .hint("define it first, or qualify the table of that name with its database")
-            }
+        let rows = named.rows.clone().ok_or_else(|| {
+            let form = "non-recursive-term UNION [ALL] recursive-term";
+            let message = format!("recursive query \"{name}\" does not have the form {form}");
+            Error::new(INVALID_RECURSION, message)
         })?;
         named.readers += 1;
         let relations = named.relations;
@@ -189,6 +166,16 @@ impl Analyzer<'_> {
         Ok((analyzed, self.context.with.remove(at).readers))
     }
 
+    fn traversed(&mut self, alias: &ast::TableAlias, traversal: &Traversal<'_>) -> Result<Rows> {
+        self.repeated_terms += 1;
+        if self.repeated_terms > REPEATED_TERMS_MAX {
+            return Err(Error::new(STATEMENT_TOO_COMPLEX, "too many queries with SEARCH or CYCLE"));
+        }
+        let first = with_names(self.query(&traversal.first_term()?)?, alias)?;
+        let columns: Vec<_> = first.columns.into_iter().map(|column| column.name).collect();
+        self.recursive(alias, &traversal.expanded(&fold(&alias.name), &columns)?)
+    }
+
     fn recursive(&mut self, alias: &ast::TableAlias, query: &ast::Query) -> Result<Rows> {
         let name = fold(&alias.name);
         let mut body = query.body.as_ref();
@@ -204,19 +191,17 @@ impl Analyzer<'_> {
             right,
         } = body
         else {
-            return with_names(
-                self.reading(&name, Err(Unreadable::Itself), |own| own.query(query))?.0,
-                alias,
-            );
+            return with_names(self.reading(&name, None, |own| own.query(query))?.0, alias);
         };
         let known = self.context.with.len();
         query.with.iter().try_for_each(|with| self.with(with))?;
-        let (first, _) = self.reading(&name, Err(Unreadable::Itself), |own| own.body(left))?;
+        let (first, _) = self.reading(&name, None, |own| own.body(left))?;
         let first = with_names(first, alias)?;
         let outer_readers = self.readers_of_steps();
         let terms = |own: &mut Self, first: Rows| -> Result<_> {
             let (table, start, working) = own.working_table(&name, first)?;
-            let (next, readers) = own.reading(&name, Ok(working.clone()), |own| own.body(right))?;
+            let (next, readers) =
+                own.reading(&name, Some(working.clone()), |own| own.body(right))?;
             Ok((table, start, working, next, readers))
         };
         let (mut table, mut start, mut working, mut next, readers) = terms(self, first.clone())?;
@@ -251,6 +236,7 @@ impl Analyzer<'_> {
     }
 
     /// Returns the first rows with all digits of a `numeric`, if a step computes more than they have: 100.0 times 1.05.
+    /// Their timestamps become wide if those of a step are.
     fn with_digits_for(&mut self, first: &Rows, step: &Rows) -> Result<Option<Rows>> {
         let (most, usual) = values::column_types::NUMERIC_DIGITS;
         let (mut values, mut columns, mut is_wider) =
@@ -259,7 +245,15 @@ impl Analyzer<'_> {
             let differs = value.ty.base == NUMERIC
                 && value.ty.form != next.ty.form
                 && !value.ty.element().is_free();
-            if differs && (self.is_postgresql() || next.ty.element().is_free()) {
+            let wide = wide_form(&value.ty.form);
+            if self.is_postgresql()
+                && is_wide(&next.ty.element().form)
+                && matches!(value.ty.element().form, DataType::Timestamp(..))
+                && wide != value.ty.form
+            {
+                column.ty = SqlType::of_form(wide);
+                (*value, is_wider) = (self.convert(value.clone(), &column.ty)?, true);
+            } else if differs && (self.is_postgresql() || next.ty.element().is_free()) {
                 *value = crate::expr::numerics::freed(value.clone());
                 (column.ty, is_wider) = (value.ty.clone(), true);
             } else if let (&DataType::Decimal128(digits, scale), &DataType::Decimal128(more, finer)) =
@@ -287,7 +281,8 @@ impl Analyzer<'_> {
     /// Returns how often the last steps of the recursive queries around have been read.
     fn readers_of_steps(&self) -> usize {
         let is_step = |rows: &Rows| matches!(rows.plan, LogicalPlan::TableScan(_));
-        let steps = self.context.with.iter().filter(|named| named.rows.as_ref().is_ok_and(is_step));
+        let steps =
+            self.context.with.iter().filter(|named| named.rows.as_ref().is_some_and(is_step));
         steps.map(|named| named.readers).sum()
     }
 

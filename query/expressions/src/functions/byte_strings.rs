@@ -8,7 +8,12 @@ use values::error::{Error, Result};
 
 use crate::functions::by_row::{Definition, Make, Row, Takes, function};
 
-static ALL: [Definition; 4] = [
+static ALL: [Definition; 5] = [
+    Definition {
+        name: "__bytes_length",
+        takes: Takes::Types(&[Binary], 1),
+        make: Make::Integer(|row| Ok(Some(row.bytes(0).len() as i32))),
+    },
     Definition {
         name: "__bytes_part",
         takes: Takes::Types(&[Binary, Int64, Int64], 2),

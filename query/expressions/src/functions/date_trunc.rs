@@ -239,7 +239,13 @@ impl DateTrunc {
                 continue;
             };
             let args = vec![
-                ScalarValue::from(unit.trim_end_matches(['s', 'S'])).into(),
+                ScalarValue::from(match unit {
+                    "ms" => "millisecond",
+                    "us" => "microsecond",
+                    "s" => "second",
+                    _ => unit.trim_end_matches(['s', 'S']),
+                })
+                .into(),
                 times.slice(run.start, run.len()).into(),
             ];
             runs.push(

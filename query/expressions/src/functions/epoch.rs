@@ -65,7 +65,7 @@ impl ScalarUDFImpl for EpochOf {
             }
             DataType::Date32 => {
                 let days = arrays[0].as_primitive::<Date32Type>().iter();
-                days.map(|day| day.map(|day| f64::from(day) * DAY_SECONDS as f64)).collect()
+                days.map(|day| day.map(seconds_of_date)).collect()
             }
             _ => {
                 let wall = DataType::Timestamp(TimeUnit::Nanosecond, None);
@@ -92,6 +92,10 @@ fn seconds(span: IntervalMonthDayNano) -> f64 {
     days * DAY_SECONDS as f64 + span.nanoseconds as f64 / SECOND_NS as f64
 }
 
+fn seconds_of_date(days: i32) -> f64 {
+    let is_infinite = matches!(days, i32::MIN | i32::MAX);
+    f64::from(days) * if is_infinite { f64::INFINITY } else { DAY_SECONDS as f64 }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -15,6 +15,7 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use values::moment::{self, Moment};
 
 use crate::functions::scalar_if;
 use values::bytes::parse_bytes;
@@ -23,7 +24,9 @@ use values::date_time::{self, Fault, Wanted};
 use values::error::{self, Error};
 use values::infinity::{infinity, misplaced_bound};
 use values::interval;
-use values::time_zone::{Zone, parse_date, parse_time_of_day, parse_wall, parse_zoned_timestamp};
+use values::time_zone::{
+    Zone, parse_any_date, parse_time_of_day, parse_wall, parse_zoned_timestamp,
+};
 
 /// Returns what a text that is cast to a type is planned as; `None` where Arrow reads it as PostgreSQL does.
 ///
@@ -36,7 +39,7 @@ pub(crate) fn as_type(text: &Expr, wanted: &DataType, zone: &Zone) -> Result<Opt
             | DataType::Float64
             | DataType::Date32
             | DataType::Time64(TimeUnit::Nanosecond)
-            | DataType::Timestamp(TimeUnit::Nanosecond, _)
+            | DataType::Timestamp(TimeUnit::Nanosecond | TimeUnit::Microsecond, _)
             | DataType::Interval(IntervalUnit::MonthDayNano)
             | DataType::Binary
     );
@@ -56,16 +59,21 @@ pub(crate) fn as_type(text: &Expr, wanted: &DataType, zone: &Zone) -> Result<Opt
         Expr::Literal(ScalarValue::from(zone.date_order().name()), None),
         text.clone(),
     ];
-    Ok(Some(Expr::ScalarFunction(ScalarFunction { func: Arc::new(function()), args })))
+    Ok(Some(Expr::ScalarFunction(ScalarFunction { func: Arc::new(function(wanted)), args })))
 }
 
-fn function() -> ScalarUDF {
-    ScalarUDF::from(ValueOf { signature: Signature::any(4, Volatility::Immutable) })
+fn function(wanted: &DataType) -> ScalarUDF {
+    ScalarUDF::from(ValueOf {
+        wanted: wanted.clone(),
+        signature: Signature::any(4, Volatility::Immutable),
+    })
 }
 
 /// `value_of_text(NULL::type, zone, order of dates, x)`: x as that type, times without an offset as the zone's clocks show them.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct ValueOf {
+    /// The optimizer takes NULLs with and without a zone for equal, and would compute only one of their calls.
+    wanted: DataType,
     signature: Signature,
 }
 
@@ -104,7 +112,8 @@ impl ScalarUDFImpl for ValueOf {
 /// # Errors
 /// A text that is no value of the type.
 pub fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<ArrayRef> {
-    let now_ns = chrono::Utc::now().timestamp_nanos_opt().unwrap_or_default();
+    let now_ns =
+        zone.now_ns().or_else(|| chrono::Utc::now().timestamp_nanos_opt()).unwrap_or_default();
     Ok(match wanted {
         DataType::Float32 => Arc::new(each::<Float32Type>(texts, |text| {
             let number = text.trim().parse::<f32>().map(|number| (number, f64::from(number)));
@@ -115,14 +124,15 @@ pub fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<Array
             checked(text, number.ok(), "double precision")
         })?),
         DataType::Date32 => Arc::new(each::<Date32Type>(texts, |text| {
-            parse_date(text, zone, now_ns).map_err(|fault| match infinity(text) {
-                Some(_) => misplaced_bound(),
-                None => fault.error(text, "date"),
-            })
+            parse_any_date(text, zone, now_ns).map_err(|fault| fault.error(text, "date"))
         })?),
         DataType::Time64(_) => Arc::new(each::<Time64NanosecondType>(texts, |text| {
             parse_time_of_day(text, zone, now_ns).map_err(|fault| fault.error(text, "time"))
         })?),
+        DataType::Timestamp(TimeUnit::Microsecond, _) => {
+            let parse = |text| Moment::parse(text, wanted, zone, now_ns);
+            moment::collect(texts.iter().map(|text| text.map(parse).transpose()), wanted)?
+        }
         DataType::Timestamp(_, Some(of)) => {
             let times = each::<TimestampNanosecondType>(texts, |text| {
                 let found = parse_zoned_timestamp(text, zone, now_ns);

@@ -269,9 +269,9 @@ fn rewrite_expr(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
         {
             Transformed::yes(call(Checked::Divide, vec![*left, *right]))
         }
-        Expr::BinaryExpr(binary) if binary.op == Operator::BitwiseXor => {
-            Transformed::yes(hidden_xor(type_of(&binary.left), binary))
-        }
+        Expr::BinaryExpr(binary) if binary.op == Operator::BitwiseXor => Transformed::yes(
+            crate::functions::xor::function().call(vec![*binary.left, *binary.right]),
+        ),
         Expr::BinaryExpr(binary) => rewrite_times(binary, &type_of),
         Expr::Between(Between { expr, negated, low, high }) if is_interval(&expr) => {
             let length = |side: Box<Expr>| Box::new(call(Checked::Length, vec![*side]));
@@ -300,12 +300,6 @@ fn rewrite_expr(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
         Expr::Cast(cast) => rewrite_cast(cast, &type_of),
         other => Transformed::no(other),
     })
-}
-
-/// Keeps the optimizer from making 0 of `x # x`, though `x` may be NULL.
-fn hidden_xor(form: DataType, BinaryExpr { left, op, right }: BinaryExpr) -> Expr {
-    let right = Box::new(hidden(Cast::new(right, form.clone())));
-    hidden(Cast::new(Box::new(Expr::BinaryExpr(BinaryExpr { left, op, right })), form))
 }
 
 /// Rounds what Arrow would cut off.
@@ -708,7 +702,7 @@ fn doubles(numbers: &Decimal128Array) -> ArrayRef {
     Arc::new(numbers.unary::<_, Float64Type>(double))
 }
 
-fn rounded(array: &dyn Array, round: fn(f64) -> f64) -> ArrayRef {
+fn rounded(array: &dyn Array, round: impl Fn(f64) -> f64) -> ArrayRef {
     if array.data_type() == &DataType::Float32 {
         let round = |value: f32| round(f64::from(value)) as f32;
         return Arc::new(array.as_primitive::<Float32Type>().unary::<_, Float32Type>(round));

@@ -26,7 +26,7 @@ pub fn for_each_expression(plan: &LogicalPlan, mut look: impl FnMut(&Expr)) -> R
 ///
 /// # Errors
 /// Two columns of one name.
-pub(crate) fn columns_read(plan: &LogicalPlan) -> Result<DFSchema> {
+pub fn columns_read(plan: &LogicalPlan) -> Result<DFSchema> {
     let mut schema = merge_schema(&plan.inputs());
     if let LogicalPlan::TableScan(scan) = plan {
         let table = scan.table_name.clone();

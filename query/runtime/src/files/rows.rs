@@ -1,5 +1,6 @@
 //! Batches of rows in the form a reader asks for: text, Arrow's stream, Parquet.
 
+mod far_times;
 pub mod text;
 
 use std::sync::Arc;

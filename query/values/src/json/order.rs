@@ -25,6 +25,16 @@ pub fn order_key(text: &str) -> Result<Vec<u8>> {
     Ok(key)
 }
 
+/// Returns whether a document has a number such as 1.0, which equals a shorter one.
+pub fn has_trailing_zeros(value: &Json<'_>) -> bool {
+    match value {
+        Json::Number(number) => number.contains('.') && number.ends_with('0'),
+        Json::Array(elements) => elements.iter().any(|element| has_trailing_zeros(&element.value)),
+        Json::Object(fields) => fields.iter().any(|(_, field)| has_trailing_zeros(&field.value)),
+        _ => false,
+    }
+}
+
 fn put(value: &Json<'_>, key: &mut Vec<u8>) {
     match value {
         Json::Null => key.push(Kind::Null as u8),

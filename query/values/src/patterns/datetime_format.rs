@@ -248,6 +248,7 @@ fn part(shown: &Shown, pattern: &str) -> Result<String> {
         // A minus takes a place of the zeros here.
         "MM" => return Ok(format!("{:02}", shown.month)),
         "DD" => return Ok(format!("{:02}", shown.day)),
+        "CC" if shown.date.is_some() && shown.year <= 0 => (shown.year / 100 - 1, 2),
         "CC" => ((year - 1).div_euclid(100) + 1, 2),
         "AM" | "PM" | "am" | "pm" | "A.M." | "P.M." | "a.m." | "p.m." => {
             let is_dotted = pattern.contains('.');
@@ -307,13 +308,14 @@ fn date_part(shown: &Shown, pattern: &str) -> Result<String> {
         return Err(Error::new("22007", message).hint(hint).into());
     };
     let week = date.iso_week();
+    let iso_year = if week.year() > 0 { week.year() } else { 1 - week.year() };
     let month = MONTHS[date.month0() as usize];
     let day = DAYS[date.weekday().num_days_from_sunday() as usize];
     let (number, width) = match pattern {
-        "IYYY" => (i64::from(week.year()), 4),
-        "IYY" => (i64::from(week.year() % 1_000), 3),
-        "IY" => (i64::from(week.year() % 100), 2),
-        "I" => (i64::from(week.year() % 10), 1),
+        "IYYY" => (i64::from(iso_year), 4),
+        "IYY" => (i64::from(iso_year % 1_000), 3),
+        "IY" => (i64::from(iso_year % 100), 2),
+        "I" => (i64::from(iso_year % 10), 1),
         "IW" => (week.week().into(), 2),
         "DDD" => (date.ordinal().into(), 3),
         "IDDD" => ((week.week0() * 7 + date.weekday().number_from_monday()).into(), 3),

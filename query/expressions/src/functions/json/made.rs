@@ -192,8 +192,9 @@ fn json_of(array: &ArrayRef, row: usize) -> Result<String> {
         DataType::Timestamp(_, zone) => {
             let text = text_of(array, row)?.replacen(' ', "T", 1);
             // Hours alone are an offset in PostgreSQL's texts, not in those of JSON.
-            let is_short = zone.is_some() && text.as_bytes()[text.len() - 3] != b':';
-            quoted(&if is_short { text + ":00" } else { text })
+            let (time, era) = text.split_at(text.find(' ').unwrap_or(text.len()));
+            let is_short = zone.is_some() && matches!(time.as_bytes()[time.len() - 3], b'+' | b'-');
+            quoted(&format!("{time}{}{era}", if is_short { ":00" } else { "" }))
         }
         _ => quoted(&text_of(array, row)?),
     })

@@ -7,6 +7,8 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::arrow::util::pretty::pretty_format_batches_with_options;
 
+use super::far_times::{self, FarTimes};
+
 /// As the original prints instants: UTC, without saying so.
 const TIME_FORMAT: &str = "%Y-%m-%dT%H:%M:%S%.f";
 /// The same, so that a reader elsewhere knows.
@@ -85,8 +87,7 @@ impl TextRows {
     /// A type that has no text.
     pub(super) fn put(&mut self, batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
         let options = self.style.options();
-        let formatters =
-            batch.columns().iter().map(|array| ArrayFormatter::try_new(array, &options));
+        let formatters = batch.columns().iter().map(|array| far_times::formatter(array, &options));
         let formatters = formatters.collect::<Result<Vec<_>, _>>()?;
         let mut out = self.begin.take().unwrap_or_default();
         for row in 0..batch.num_rows() {
@@ -153,7 +154,7 @@ pub(super) fn table(
         widths.resize(batch.num_columns(), 0_usize);
         rows += batch.num_rows();
         for (width, array) in widths.iter_mut().zip(batch.columns()) {
-            let formatter = ArrayFormatter::try_new(array, &options)?;
+            let formatter = far_times::formatter(array, &options)?;
             let len = |row: usize| formatter.value(row).to_string().len();
             *width = (0..batch.num_rows()).map(len).max().unwrap_or(0).max(*width);
         }
@@ -167,6 +168,7 @@ pub(super) fn table(
 
 fn options() -> FormatOptions<'static> {
     FormatOptions::default()
+        .with_formatter_factory(Some(&FarTimes))
         .with_timestamp_format(Some(TIME_FORMAT))
         .with_timestamp_tz_format(Some(TIME_FORMAT))
 }

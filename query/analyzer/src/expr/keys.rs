@@ -1,0 +1,106 @@
+//! Decides which values are compared by keys, because their forms compare otherwise than their types.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::{Expr, lit};
+use expressions::functions::keys::{ByKey, DOCUMENT};
+use typing::{ENUM, RECORD, SqlType};
+use values::error::Result;
+use values::pg_type as pg;
+
+use super::Choice;
+use crate::analyzer::Analyzer;
+use crate::typed::Typed;
+
+/// Calls a function of keys for values of a type, or for their arrays.
+pub(crate) fn by_key(function: ByKey, mut arguments: Vec<Expr>, ty: &SqlType) -> Expr {
+    add_hints(ty, &mut arguments);
+    function.call(arguments)
+}
+
+pub(crate) fn key_of(value: Typed) -> Typed {
+    Typed::of_form(by_key(ByKey::Key, vec![value.expr], &value.ty), DataType::Binary)
+}
+
+fn add_hints(ty: &SqlType, hints: &mut Vec<Expr>) {
+    let ty = ty.element();
+    if ty.form == DataType::Utf8 {
+        hints.push(lit(if ty.base == pg::JSONB {
+            DOCUMENT
+        } else {
+            ty.labels.as_deref().unwrap_or_default()
+        }));
+    }
+    ty.record_fields().iter().flatten().for_each(|(_, field)| add_hints(field, hints));
+}
+
+impl Analyzer<'_> {
+    /// Returns whether the values of a type need keys as elements of an array.
+    pub(crate) fn has_element_keys(&self, ty: &SqlType) -> bool {
+        match ty.element().form {
+            DataType::Interval(_) => true,
+            DataType::Utf8 | DataType::Struct(_) => {
+                self.is_postgresql() && matches!(ty.base, pg::JSONB | ENUM | RECORD)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether a type is a record or an array that needs keys. Plain values have faster ones.
+    pub(crate) fn has_nested_keys(&self, ty: &SqlType) -> bool {
+        ty.form.is_nested() && self.has_element_keys(ty)
+    }
+
+    /// Gives values and arrays of one dimension a common type of elements, if those need keys.
+    pub(crate) fn with_keyed_elements(&mut self, values: &[Typed]) -> Result<Option<Vec<Typed>>> {
+        let fits = |value: &Typed| {
+            value.ty.dimensions() < 2
+                && value.ty.base == values[0].ty.base
+                && self.has_element_keys(&value.ty)
+        };
+        if !values.iter().all(fits) {
+            return Ok(None);
+        }
+        let elements =
+            values.iter().map(|value| Typed::null_of(value.ty.element())).collect::<Result<_>>()?;
+        let (_, element) = self.unify(elements, Choice::List("ARRAY"))?;
+        let array = element.clone().array();
+        values
+            .iter()
+            .map(|value| {
+                self.convert(value.clone(), if value.ty.is_array() { &array } else { &element })
+                    .map(Some)
+            })
+            .collect()
+    }
+
+    /// Replaces values, and the elements of arrays, by what they are compared by.
+    pub(crate) fn element_keys(&mut self, values: Vec<Typed>) -> Result<Vec<Typed>> {
+        let Some(values) = self.with_keyed_elements(&values)? else {
+            let values = self.with_one_time_form(values)?;
+            return self.numeric_keys(values);
+        };
+        let keys = |value: Typed| match value.ty.is_array() {
+            true => Typed::of_form(
+                by_key(ByKey::Elements, vec![value.expr], &value.ty),
+                DataType::new_list(DataType::Binary, true),
+            ),
+            false => key_of(value),
+        };
+        Ok(values.into_iter().map(keys).collect())
+    }
+
+    /// Makes all timestamps and their arrays wide, if one of them is.
+    pub(crate) fn with_one_time_form(&mut self, values: Vec<Typed>) -> Result<Vec<Typed>> {
+        use values::moment::{is_wide, wide_form};
+        if !self.is_postgresql() || !values.iter().any(|value| is_wide(&value.ty.element().form)) {
+            return Ok(values);
+        }
+        let widened = |value: Typed| match value.ty.base {
+            pg::TIMESTAMP | pg::TIMESTAMPTZ => {
+                self.convert(value.clone(), &SqlType::of_form(wide_form(&value.ty.form)))
+            }
+            _ => Ok(value),
+        };
+        values.into_iter().map(widened).collect()
+    }
+}

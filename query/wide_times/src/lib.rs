@@ -1,0 +1,19 @@
+//! Computes with dates and wide timestamps as PostgreSQL 15 does: in any year, and with infinities.
+//!
+//! | module     | holds                                            |
+//! |------------|--------------------------------------------------|
+//! | `calendar` | sums, differences, `age` and `date_bin`          |
+//! | `units`    | `extract` and `date_trunc`                       |
+//! | `scalars`  | those as functions of a plan                     |
+//! | `casts`    | the rule that takes their casts away from Arrow  |
+//!
+//! `values::moment` has the values, and the analyzer decides where they are used.
+
+mod calendar;
+mod casts;
+mod scalars;
+mod units;
+
+pub use casts::ReplaceWideCasts;
+pub use scalars::{Kernel, cast_operand, scalars};
+pub use units::Unit;
