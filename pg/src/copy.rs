@@ -15,7 +15,7 @@ use pgwire::messages::copy::{CopyData, CopyDone, CopyFail, CopyOutResponse};
 use query::{CopyFormat, CopyIn, CopyOut, Encoding, Error, TypedColumn, Zone, typed_columns};
 
 use crate::connection::{Connection, wire_error};
-use crate::encode::{Form, encode_from, put_field};
+use crate::encode::{Form, encode_from, put_field, put_value};
 use crate::simple::copying;
 use crate::types::field_info;
 
@@ -151,6 +151,19 @@ fn put_separator(at: usize, delimiter: u8, out: &mut BytesMut) {
     }
 }
 
+/// Writes the text of a value. Returns whether it has one.
+fn put_plain(
+    column: &TypedColumn,
+    row: usize,
+    binary_form: Form,
+    out: &mut BytesMut,
+) -> Result<bool, Error> {
+    match binary_form {
+        Form::BinaryTid => Ok(put_value(column, row, (Form::Tid, Encoding::Utf8), out)? >= 0),
+        _ => column.put_text(row, out),
+    }
+}
+
 fn put_row(
     out_of: &CopyOut,
     (columns, binary_forms): (&[TypedColumn], &[Form]),
@@ -172,7 +185,7 @@ fn put_row(
             for (at, column) in columns.iter().enumerate() {
                 put_separator(at, *delimiter, out);
                 value.clear();
-                if column.put_text(row, &mut value)? {
+                if put_plain(column, row, binary_forms[at], &mut value)? {
                     put_text(&value, *delimiter, out);
                 } else {
                     out.put_slice(null.as_bytes());
@@ -183,7 +196,7 @@ fn put_row(
             for (at, column) in columns.iter().enumerate() {
                 put_separator(at, *delimiter, out);
                 value.clear();
-                if column.put_text(row, &mut value)? {
+                if put_plain(column, row, binary_forms[at], &mut value)? {
                     let is_quoted = quoted.get(at).copied().unwrap_or(false);
                     put_csv(&value, (*delimiter, *quote, *escape), null, is_quoted, out);
                 } else {

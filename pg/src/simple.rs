@@ -102,7 +102,10 @@ impl Connection {
         C: ClientInfo + Unpin + Send + Sync,
     {
         let session = self.session()?;
-        let output = query::execute(session, statement, params).await;
+        let mut output = query::execute(session, statement, params).await;
+        if let Ok(output) = &mut output {
+            query::adapt_copy(session, statement, output);
+        }
         client.set_transaction_status(transaction_status(session));
         output.map_err(|error| wire_error(query::located(error, text)))
     }
@@ -179,6 +182,10 @@ pub(crate) fn tag_of_rows(session: &Session, statement: &Statement, sent: usize)
         statement if statement.generates_token() => Tag::new("CREATE TOKEN"),
         statement if statement.is_explain() => Tag::new("EXPLAIN"),
         Statement::Fetch(..) => Tag::new("FETCH").with_rows(sent),
+        Statement::Compound(query) => match query::compound_tag(query) {
+            "INSERT" => Tag::new("INSERT").with_oid(0).with_rows(sent),
+            other => Tag::new(other).with_rows(sent),
+        },
         Statement::Insert(_) => Tag::new("INSERT").with_oid(0).with_rows(sent),
         Statement::Update(_) => Tag::new("UPDATE").with_rows(sent),
         Statement::Delete(_) => Tag::new("DELETE").with_rows(sent),

@@ -7,7 +7,7 @@
 //!
 //! | folder        | holds                                                                          |
 //! |---------------|--------------------------------------------------------------------------------|
-//! | `sources`     | reading brokers into tables, exactly once                                      |
+//! | `sources`     | reading brokers into tables, exactly once; starting subscriptions              |
 //! | `schedules`   | running recording rules, continuous queries and regular backups when they are due |
 //! | `flux`        | scripts of Flux, and InfluxDB 2's buckets and deletes                          |
 //! | `influxql`    | the statements of InfluxQL                                                     |
@@ -20,6 +20,9 @@ mod schedules;
 mod sources;
 
 pub use blob_store::{FilesConfig, NamedStore};
+pub use changes::receiver::receive as receive_changes;
+pub use changes::replication::stream::SlotStream;
+pub use changes::replication::{Replication, Reply, adapt_copy};
 pub use connectors::{ConnectionConfig, Connections};
 pub use datafusion::common::ScalarValue;
 pub use execution::stages::worker::StageService;
@@ -52,6 +55,7 @@ pub use session::state::{CancelHandle, Session};
 pub use session::write::copy::{CopyFormat, CopyIn, CopyOut};
 pub use session::write::lines::{BatchRows, Written};
 pub use sources::SourceRunner;
+pub use sql::compound::tag as compound_tag;
 pub use sql::fragment::Fragment;
 pub use sql::position::located;
 pub use sql::statement::{ChannelAction, FetchCount, Statement};
@@ -74,9 +78,11 @@ pub use values::bytes::numeric_text;
 pub use values::declared::uuid;
 pub use values::error::{Error, Result};
 pub use values::infinity::bound as time_bound;
+pub use values::moment::{Moment, wide_form, wire_count};
 pub use values::named::{readable, readable_schema};
 pub use values::pg_type::{PG_TYPE, modifier, origin, type_oid};
 pub use values::quoting;
 pub use values::text::{NULL_LENGTH, TypedColumn, time_of_day, typed_column, typed_columns};
+pub use values::tid::Tid;
 pub use values::time_zone::{Zone, parse_zoned_timestamp};
 pub use values::types::{NUMERIC, pg_name};

@@ -89,3 +89,20 @@ impl ColumnId {
     /// The column id of `time` in every table.
     pub const TIME: Self = Self(0);
 }
+
+impl DatabaseId {
+    /// The database of a session's temporary relations. No other session has it in its catalog.
+    pub const TEMPORARY: Self = Self(u32::MAX);
+}
+
+impl TableId {
+    /// The first id of temporary relations and their constraints.
+    pub const FIRST_TEMPORARY: Self = Self(499_995_905);
+    /// How many such ids there are.
+    pub const TEMPORARY_COUNT: u32 = 1 << 25;
+
+    /// Returns whether it is one of them.
+    pub fn is_temporary(self) -> bool {
+        self.0.wrapping_sub(Self::FIRST_TEMPORARY.0) < Self::TEMPORARY_COUNT
+    }
+}

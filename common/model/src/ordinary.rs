@@ -4,6 +4,7 @@
 //! removes the spaces that a definition has left.
 // FORMAT: docs/formats/meta.md, v1
 
+use arrow::datatypes::DataType;
 use serde::{Deserialize, Serialize};
 
 use crate::hypertable::Hypertable;
@@ -66,6 +67,9 @@ pub struct OrdinaryTable {
     /// Its triggers, in the order of their names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<Trigger>,
+    /// Whether changes of its rows pass foreign keys by: `DISABLE TRIGGER ALL`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_foreign_keys: bool,
 }
 
 /// A column of an ordinary table.
@@ -87,6 +91,9 @@ pub struct OrdinaryColumn {
     /// The `p` of `timestamp(p)` and `time(p)`: values are rounded to so many digits of a second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_digits: Option<u8>,
+    /// Whether it keeps nanoseconds and takes whatever a cast takes, as temporary tables of the dialect `cnosdb` do.
+    #[serde(skip)]
+    pub is_lenient: bool,
 }
 
 impl OrdinaryColumn {
@@ -181,6 +188,12 @@ pub enum ColumnType {
     Enum(Box<EnumType>),
     /// `numeric` whose values have their own scale, or digits that [`Self::Numeric`] cannot have.
     FreeNumeric(Option<(u16, i16)>),
+    /// Any other type of a query, such as `BIGINT UNSIGNED`. Only temporary tables have it, so it is never stored.
+    Native(#[serde(skip, default = "no_type")] DataType),
+    /// `timestamp` of any year, or infinite.
+    WideTimestamp,
+    /// `timestamptz` of any year, or infinite.
+    WideTimestampTz,
 }
 
 /// What `CREATE TYPE … AS ENUM` has defined.
@@ -209,6 +222,18 @@ pub struct Index {
     pub keys: Vec<IndexKey>,
     /// The SQL condition of a partial index.
     pub predicate: Option<String>,
+    /// The orders that were asked for, unless the keys tell them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub orders: Vec<KeyOrder>,
+}
+
+/// What follows a key in `CREATE INDEX`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyOrder {
+    /// `DESC`.
+    pub is_descending: bool,
+    /// `NULLS FIRST`, which `DESC` implies.
+    pub has_nulls_first: bool,
 }
 
 /// What an index enforces.
@@ -264,6 +289,12 @@ pub struct ForeignKey {
     pub parent_index: TableId,
     /// What happens to rows whose parent is deleted.
     pub on_delete: Action,
+    /// The positions in `columns` that `ON DELETE` assigns; empty for all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub set_on_delete: Vec<usize>,
+    /// Whether its columns are NULL all or none: `MATCH FULL`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_full: bool,
     /// What happens to rows whose parent gets another key.
     pub on_update: Action,
     /// When it is checked.
@@ -271,6 +302,14 @@ pub struct ForeignKey {
     /// Whether older rows may violate it: `NOT VALID`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unvalidated: bool,
+}
+
+impl ForeignKey {
+    /// Returns the positions in `columns` that the action of a delete, or else of an update, assigns.
+    pub fn assigned(&self, is_delete: bool) -> impl Iterator<Item = usize> {
+        let is_all = !is_delete || self.set_on_delete.is_empty();
+        (0..self.columns.len()).filter(move |at| is_all || self.set_on_delete.contains(at))
+    }
 }
 
 /// What happens to the rows that refer to a key which goes.
@@ -360,6 +399,39 @@ impl OrdinaryTable {
         Ok(())
     }
 
+    /// Gives the columns of an enum its new name. A default that casts a label becomes the bare label.
+    pub fn rename_enum(&mut self, from: &str, to: &str) {
+        for column in &mut self.columns {
+            let ColumnType::Enum(own) = &mut column.column_type else { continue };
+            if own.name != from {
+                continue;
+            }
+            to.clone_into(&mut own.name);
+            let quoted = |label: &String| format!("'{}'", label.replace('\'', "''"));
+            if let Some(ColumnDefault::Expression(text)) = &mut column.default
+                && let Some((label, cast)) = text.rsplit_once("::")
+                && !cast.contains(' ')
+                && own.labels.iter().any(|one| quoted(one) == label)
+            {
+                *text = label.to_owned();
+            }
+        }
+    }
+
+    /// Returns the SQL of all its defaults, checks and indexes.
+    pub fn expressions(&self) -> impl Iterator<Item = &String> {
+        let defaults = self.columns.iter().filter_map(|column| match column.default.as_ref()? {
+            ColumnDefault::Expression(text) | ColumnDefault::Generated(text) => Some(text),
+            ColumnDefault::Serial(_) | ColumnDefault::Identity { .. } => None,
+        });
+        let keys = self.indexes.iter().flat_map(|index| &index.keys).filter_map(|key| match key {
+            IndexKey::Expression(text) => Some(text),
+            IndexKey::Column(..) => None,
+        });
+        let predicates = self.indexes.iter().filter_map(|index| index.predicate.as_ref());
+        defaults.chain(keys).chain(predicates).chain(self.checks.iter().map(|one| &one.condition))
+    }
+
     /// Returns a column of an enum.
     pub fn column_of_enum(&self, name: &str) -> Option<&OrdinaryColumn> {
         self.columns
@@ -402,6 +474,15 @@ impl OrdinaryTable {
 }
 
 impl Index {
+    /// Returns the keys with their orders, as the catalog lists them.
+    pub fn ordered_keys(&self) -> impl Iterator<Item = (&IndexKey, KeyOrder)> {
+        self.keys.iter().enumerate().map(|(at, key)| {
+            let is_descending = matches!(key, IndexKey::Column(_, true));
+            let implied = KeyOrder { is_descending, has_nulls_first: is_descending };
+            (key, self.orders.get(at).copied().unwrap_or(implied))
+        })
+    }
+
     /// Returns whether two rows may not share a key that has no NULL.
     pub fn is_unique(&self) -> bool {
         !matches!(self.kind, IndexKind::Plain | IndexKind::Hidden)
@@ -437,6 +518,17 @@ impl ColumnType {
             Self::Date | Self::Time | Self::Timestamp | Self::TimestampTz => ValueType::I64,
             Self::Numeric(Some((..=SCALED_DIGITS_MAX, _))) => ValueType::I64,
             _ => ValueType::Str,
+        }
+    }
+
+    /// Returns the type with timestamps between the years 1677 and 2262 in the place of wide ones.
+    #[must_use]
+    pub fn narrow(&self) -> Self {
+        match self {
+            Self::WideTimestamp => Self::Timestamp,
+            Self::WideTimestampTz => Self::TimestampTz,
+            Self::Array(element) => Self::Array(Box::new(element.narrow())),
+            other => other.clone(),
         }
     }
 
@@ -486,15 +578,21 @@ impl ColumnType {
             Self::Bytes => "bytea",
             Self::Date => "date",
             Self::Time => "time without time zone",
-            Self::Timestamp => "timestamp without time zone",
-            Self::TimestampTz => "timestamp with time zone",
+            Self::Timestamp | Self::WideTimestamp => "timestamp without time zone",
+            Self::TimestampTz | Self::WideTimestampTz => "timestamp with time zone",
             Self::Interval => "interval",
             Self::Uuid => "uuid",
             Self::Json => "json",
             Self::Jsonb => "jsonb",
+            Self::Native(DataType::UInt64) => "bigint unsigned",
+            Self::Native(other) => return other.to_string(),
             Self::Enum(own) => return format!("\"{}\"", own.name.replace('"', "\"\"")),
             Self::Array(element) => return format!("{}[]", element.sql()),
         }
         .to_owned()
     }
+}
+
+fn no_type() -> DataType {
+    DataType::Null
 }

@@ -88,6 +88,9 @@ pub struct Trigger {
     pub name: String,
     /// Whether it runs before its row is written, or else at the end of the statement.
     pub is_before: bool,
+    /// Whether it runs once for a statement instead of for each row.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_for_statement: bool,
     /// What it runs for.
     pub events: Vec<Event>,
     /// The columns of `UPDATE OF`; empty for any.
@@ -111,6 +114,8 @@ pub enum Event {
     Delete,
     /// `UPDATE`.
     Update,
+    /// `TRUNCATE`.
+    Truncate,
 }
 
 impl Routine {
@@ -142,6 +147,21 @@ impl Argument {
     }
 }
 
+impl Trigger {
+    /// Returns what follows `FOR EACH`.
+    pub fn level(&self) -> &'static str {
+        if self.is_for_statement { "STATEMENT" } else { "ROW" }
+    }
+
+    /// Returns whether it runs for a change. `assigned` are the columns that an UPDATE sets.
+    pub fn runs_for(&self, event: Event, assigned: &[ColumnId]) -> bool {
+        let is_named = event != Event::Update
+            || self.columns.is_empty()
+            || self.columns.iter().any(|id| assigned.contains(id));
+        self.is_enabled && self.events.contains(&event) && is_named
+    }
+}
+
 impl Event {
     /// Returns its keyword.
     pub fn sql(self) -> &'static str {
@@ -149,6 +169,7 @@ impl Event {
             Self::Insert => "INSERT",
             Self::Delete => "DELETE",
             Self::Update => "UPDATE",
+            Self::Truncate => "TRUNCATE",
         }
     }
 }

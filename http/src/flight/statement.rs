@@ -236,6 +236,7 @@ fn check_stateless(statement: &Statement) -> query::Result<()> {
     let (what, remedy) = match statement {
         Statement::Begin(..)
         | Statement::Commit
+        | Statement::Chain(_)
         | Statement::Rollback
         | Statement::SetTransaction(_) => ("a transaction", DRIVER),
         Statement::Set(..) | Statement::Use(_) | Statement::SetTransactionDefaults(_) => {

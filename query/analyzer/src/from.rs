@@ -263,6 +263,10 @@ impl Analyzer<'_> {
                 ty: SqlType::of_field(field),
             })
             .collect();
+        entry.ctid = entry
+            .columns
+            .pop_if(|last| last.name == sql::ast::CTID)
+            .map(|own| Named { name: "ctid".to_owned(), ..own });
         entry.key = entry
             .columns
             .iter()

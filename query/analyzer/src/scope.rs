@@ -35,6 +35,8 @@ pub(crate) struct Entry {
     pub(crate) columns: Vec<Named>,
     /// Its primary key, which makes its other columns one value for each group.
     pub(crate) key: Vec<Column>,
+    /// The address of its rows, which `*` leaves out.
+    pub(crate) ctid: Option<Named>,
     /// Its name, if it is a table of `pg_catalog` with system columns.
     pub(crate) system_table: Option<String>,
     /// Whether it is a function of one column, for which its name stands.
@@ -148,10 +150,9 @@ impl Scope {
 
     /// Finds a column of the plan.
     pub(crate) fn find(&self, column: &Column) -> Option<(Option<&Entry>, &Named)> {
-        let of_entries = self
-            .entries
-            .iter()
-            .flat_map(|entry| entry.columns.iter().map(move |named| (Some(entry), named)));
+        let of_entries = self.entries.iter().flat_map(|entry| {
+            entry.columns.iter().chain(&entry.ctid).map(move |named| (Some(entry), named))
+        });
         of_entries
             .chain(self.columns.iter().map(|named| (None, named)))
             .find(|(_, named)| named.column == *column)

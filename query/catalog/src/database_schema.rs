@@ -17,7 +17,7 @@ use values::time_zone::Zone;
 use crate::SessionCatalogs;
 use crate::external::ExternalTable;
 use crate::views::ViewShape;
-use runtime::access::{Need, Object, check};
+use runtime::access::{Identity, Need, Object, check};
 
 /// A database, as a schema.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl SchemaProvider for DatabaseSchema {
             let database = &self.catalogs.database;
             return Ok(Some(Arc::new(SequenceRow {
                 sequence: Arc::clone(relation),
-                sequences: Arc::clone(database.sequences()),
+                sequences: Arc::clone(self.catalogs.system.sequences(relation)),
                 cluster: Arc::clone(database.cluster()),
             })));
         }
@@ -99,7 +99,7 @@ pub fn read_by(schema: Arc<dyn SchemaProvider>, reader: Option<UserId>) -> Arc<d
         return schema;
     };
     let mut catalogs = own.catalogs.clone();
-    catalogs.identity.user = user;
+    catalogs.identity = Identity::of(user, catalogs.identity.tenant);
     Arc::new(DatabaseSchema { catalogs, database: Arc::clone(&own.database) })
 }
 
@@ -145,6 +145,7 @@ fn ordinary_rows(
         let schema = in_zone(&values::column_types::schema(table), &catalogs.zone);
         let cluster = Arc::clone(catalogs.database.cluster());
         OrdinaryRows::new(Arc::clone(relation), schema, cluster, catalogs.bound.clone())
+            .or_temporary(&catalogs.temporary_rows)
     }))
 }
 

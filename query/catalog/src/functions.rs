@@ -83,15 +83,16 @@ pub fn register_functions(state: &mut SessionState, names: &SessionNames) -> Res
         state.config_mut().options_mut().extensions.insert(style);
     }
     let version = format!("PostgreSQL {SERVER_VERSION}");
+    let role = names.settings.lock().role().unwrap_or(&names.user).to_owned();
     let constants = [
         ("current_database", &names.tenant),
         ("current_catalog", &names.tenant),
         ("current_tenant", &names.tenant),
         ("current_schema", &names.database),
-        ("current_user", &names.user),
+        ("current_user", &role),
         ("session_user", &names.user),
-        ("current_role", &names.user),
-        ("user", &names.user),
+        ("current_role", &role),
+        ("user", &role),
         ("version", &version),
     ];
     let constants =

@@ -9,6 +9,7 @@ pub mod deferred;
 pub mod descriptions;
 pub mod external;
 pub mod functions;
+pub mod held_rows;
 mod information_schema;
 pub mod pg_catalog;
 pub mod routines;
@@ -22,10 +23,11 @@ use std::sync::Arc;
 
 use datafusion::catalog::{CatalogProvider, CatalogProviderList, SchemaProvider};
 use execution::table::BoundValues;
+use ordinary_tables::temporary::TemporaryRows;
 use sql::parser::PG_CATALOG;
 use values::time_zone::Zone;
 
-use crate::temporary::{TEMPORARY_SCHEMA, TemporarySchema, TemporaryTables};
+use crate::held_rows::HeldRows;
 use runtime::access::Identity;
 use runtime::database::QueryRuntime;
 use system_schemas::{CLUSTER_SCHEMA, USAGE_SCHEMA};
@@ -47,7 +49,9 @@ pub struct SessionCatalogs {
     /// The names the tenant answers to, the one of the connection first.
     pub names: Vec<String>,
     pub system: Arc<SystemCatalog>,
-    pub temporary: Arc<TemporaryTables>,
+    /// The rows of temporary tables, as the query sees them.
+    pub temporary_rows: Arc<TemporaryRows>,
+    pub held_rows: Arc<HeldRows>,
     /// The zone that times of tables are given in.
     pub zone: Zone,
     /// What the parameters of the query stand for.
@@ -93,7 +97,10 @@ impl CatalogProvider for TenantCatalog {
             }
             USAGE_SCHEMA => Some(Arc::new(system_schemas::UsageSchema(self.0.clone()))),
             CLUSTER_SCHEMA => Some(Arc::new(system_schemas::ClusterSchema(self.0.clone()))),
-            TEMPORARY_SCHEMA => Some(Arc::new(TemporarySchema(Arc::clone(&self.0.temporary)))),
+            sql::ast::HELD_SCHEMA => Some(Arc::clone(&self.0.held_rows) as Arc<dyn SchemaProvider>),
+            meta::TEMPORARY_SCHEMA if self.0.system.temporary.objects().is_none() => {
+                Some(Arc::new(HeldRows::default()))
+            }
             ordinary_tables::STORED_SCHEMA => {
                 Some(Arc::new(database_schema::StoredSchema(self.0.clone())))
             }
@@ -101,7 +108,7 @@ impl CatalogProvider for TenantCatalog {
             _ => {
                 let catalog = self.0.system.catalog();
                 // A database of that name hides the views.
-                let Some(database) = catalog.database(self.0.identity.tenant, name) else {
+                let Some(database) = catalog.schema(self.0.identity.tenant, name) else {
                     let views = || Arc::new(timescale::TimescaleSchema(self.0.clone())) as _;
                     return (name == timescale::SCHEMA).then(views);
                 };

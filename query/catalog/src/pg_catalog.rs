@@ -15,6 +15,7 @@
 //! | `server`    | users, settings, running statements, extensions, time zones              |
 //! | `prepared`  | the prepared statements of the session                                   |
 //! | `sessions`  | advisory locks, idle connections                                         |
+//! | `replication` | publications and replication slots                                     |
 //! | `names`     | objects by name and by OID: what `regclass` and `regtype` mean           |
 //! | `types`     | types and functions as PostgreSQL writes them                            |
 //!
@@ -33,6 +34,7 @@ pub mod objects;
 pub mod parts;
 pub mod prepared;
 pub(crate) mod relations;
+mod replication;
 pub mod routines;
 pub mod rows;
 mod sequences;
@@ -50,6 +52,7 @@ use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
 use datafusion::common::Result;
 use meta::Catalog;
 use model::{DatabaseId, TableId, TableSchema};
+use ordinary_tables::sequences::Sequences;
 use parking_lot::Mutex;
 use values::error::Error;
 
@@ -57,7 +60,8 @@ use crate::deferred::Deferred;
 use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
 use crate::pg_catalog::objects::{Objects, user_oid};
 use crate::pg_catalog::rows::Rows;
-use crate::temporary::TemporaryTables;
+use crate::settings::role::CurrentRole;
+use crate::temporary::Temporary;
 use runtime::access::{Identity, may_enter};
 use runtime::database::QueryRuntime;
 
@@ -79,7 +83,8 @@ pub struct SystemCatalog {
     pub name: String,
     /// The database name of the connection, if it is another: drivers look for it in `pg_database`.
     pub alias: OnceLock<String>,
-    pub temporary: Arc<TemporaryTables>,
+    pub temporary: Arc<Temporary>,
+    pub(crate) role: CurrentRole,
     pub prepared: prepared::PreparedTexts,
     settings: Arc<dyn ShownSettings>,
     kept: Mutex<CachedCatalog>,
@@ -92,8 +97,7 @@ pub struct SystemCatalog {
 #[derive(Debug, Default)]
 struct CachedCatalog {
     version: Option<u64>,
-    /// The ids of the temporary tables among the objects.
-    temporary: Vec<u32>,
+    temporary: Option<Arc<meta::TemporaryObjects>>,
     objects: Option<Arc<Objects>>,
     /// Behind the trait, because a `MemTable` in a session is slow to compile (docs/building.md).
     tables: HashMap<String, Arc<dyn TableProvider>>,
@@ -112,7 +116,8 @@ impl SystemCatalog {
             identity,
             name,
             alias: OnceLock::new(),
-            temporary: Arc::default(),
+            temporary: Arc::new(Temporary::new(identity.tenant)),
+            role: CurrentRole::default(),
             prepared: prepared::PreparedTexts::default(),
             settings,
             kept: Mutex::default(),
@@ -124,6 +129,24 @@ impl SystemCatalog {
     /// Returns the catalog with the deferred changes of the session's transaction. If they conflict with changes of
     /// others they are left out, and the next statement fails.
     pub fn catalog(&self) -> Arc<Catalog> {
+        self.temporary.added_to(self.lasting_catalog())
+    }
+
+    /// Returns the user with the role that it has assumed.
+    pub fn acting(&self) -> Identity {
+        Identity { role: self.role.get(), ..self.identity }
+    }
+
+    /// Returns what hands out the numbers of a sequence.
+    pub fn sequences(&self, sequence: &TableSchema) -> &Arc<Sequences> {
+        if sequence.id.is_temporary() {
+            &self.temporary.sequences
+        } else {
+            self.database.sequences()
+        }
+    }
+
+    fn lasting_catalog(&self) -> Arc<Catalog> {
         let shared = self.database.catalog();
         self.deferred().and_then(|deferred| deferred.applied_to(&shared).ok()).unwrap_or(shared)
     }
@@ -166,17 +189,18 @@ impl SystemCatalog {
     /// Returns what the tenant has now.
     pub fn objects(&self) -> Arc<Objects> {
         let catalog = self.catalog();
-        let tables = self.temporary.listed();
-        let temporary: Vec<u32> = tables.iter().map(|table| table.id).collect();
+        let temporary = self.temporary.objects();
         let mut kept = self.kept.lock();
-        if kept.version != Some(catalog.version()) || kept.temporary != temporary {
+        if kept.version != Some(catalog.version())
+            || kept.temporary.as_ref().map(Arc::as_ptr) != temporary.as_ref().map(Arc::as_ptr)
+        {
             *kept = CachedCatalog {
                 version: Some(catalog.version()),
                 temporary,
                 ..CachedCatalog::default()
             };
         }
-        let made = || Arc::new(Objects::of(&catalog, self.identity, &tables));
+        let made = || Arc::new(Objects::of(&catalog, self.identity));
         Arc::clone(kept.objects.get_or_insert_with(made))
     }
 
@@ -258,6 +282,9 @@ impl SchemaProvider for SystemCatalog {
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+        if [replication::SLOTS, replication::CURRENT_LSN].contains(&name) {
+            return Ok(Some(Arc::new(replication::positions(self, name).await?)));
+        }
         if name == sessions::PG_LOCKS {
             return Ok(Some(Arc::new(sessions::locks(self).await?)));
         }

@@ -1,171 +1,247 @@
-//! Temporary tables: rows of any types, without time and tags, in the memory of one session, which alone
-//! sees them. A bare name means one of them before a table of the database, as in PostgreSQL.
+//! The temporary tables, views, sequences and functions of a session.
 //!
-//! `table` holds the rows of one, and what they must obey; the statements are in `statements/temporary`.
-
-pub mod table;
+//! They are ordinary ones of the database `pg_temp`, which only the session's catalog has. Changes
+//! take effect at once, and a rollback restores a snapshot. Nothing of them reaches the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use datafusion::catalog::{SchemaProvider, TableProvider};
-use datafusion::sql::sqlparser::ast;
+use execution::storage_error::storage_error;
+use meta::{Catalog, Command, TEMPORARY_SCHEMA, TemporaryObjects};
+use model::{DatabaseId, TableId, TableSchema, TenantId};
+use ordinary_tables::sequences::Sequences;
+use ordinary_tables::temporary::TemporaryRows;
 use parking_lot::Mutex;
-use sql::ast::quoted;
+use sql::relations::tables_of;
+use sql::statement::OnCommit;
 use values::error::{Error, Result};
 
-use crate::temporary::table::{Numbered, SavedRows, TemporaryTable};
+/// The most temporary tables and views of a session, and the most sequences.
+const RELATIONS_MAX: usize = 1_000;
 
-/// The schema that temporary tables are in.
-pub const TEMPORARY_SCHEMA: &str = "pg_temp";
-/// The most temporary tables of a session.
-const TABLES_MAX: usize = 1_000;
-/// The most bytes of memory of all of them.
-const BYTES_MAX: usize = 256 << 20;
-/// What a table's name ends with where its rows are wanted with their numbers.
-pub const NUMBERED: &str = "\u{1}numbered";
-
-/// What the names of tables begin with that only one statement reads.
-pub const HIDDEN: &str = "\u{1}rows";
-
-/// A table that is there as long as a statement needs it.
-pub struct HeldTable {
-    tables: Arc<TemporaryTables>,
-    name: String,
+/// The temporary objects of a session.
+#[derive(Debug)]
+pub struct Temporary {
+    tenant: TenantId,
+    pub rows: Arc<TemporaryRows>,
+    pub(crate) sequences: Arc<Sequences>,
+    state: Mutex<State>,
 }
 
-impl Drop for HeldTable {
-    fn drop(&mut self) {
-        self.tables.0.lock().remove(&self.name);
-    }
-}
-
-/// The temporary tables of a session.
 #[derive(Debug, Default)]
-pub struct TemporaryTables(Mutex<BTreeMap<String, Arc<TemporaryTable>>>);
+struct State {
+    definitions: Definitions,
+    /// How many ids are handed out. A rollback gives none back, because sequences keep their numbers.
+    ids_count: u32,
+    /// A catalog, and that catalog with the objects.
+    cached: Option<[Arc<Catalog>; 2]>,
+}
 
-/// The temporary tables at one moment, which a rollback returns to.
+#[derive(Clone, Debug, Default)]
+struct Definitions {
+    objects: Option<Arc<TemporaryObjects>>,
+    on_commit: BTreeMap<TableId, OnCommit>,
+}
+
+/// The objects and their rows at one moment.
 #[derive(Clone, Debug)]
-pub struct SavedTables(Vec<(Arc<TemporaryTable>, SavedRows)>);
+pub struct SavedTemporary(Option<(Definitions, Arc<TemporaryRows>)>);
 
-impl TemporaryTables {
-    pub fn save(&self) -> SavedTables {
-        SavedTables(self.0.lock().values().map(|table| (Arc::clone(table), table.save())).collect())
+impl Temporary {
+    pub(crate) fn new(tenant: TenantId) -> Self {
+        Self { tenant, rows: Arc::default(), sequences: Arc::default(), state: Mutex::default() }
     }
 
-    pub fn restore(&self, saved: &SavedTables) {
-        let mut tables = self.0.lock();
-        tables.clear();
-        for (table, rows) in &saved.0 {
-            table.restore(rows);
-            tables.insert(table.name().to_owned(), Arc::clone(table));
-        }
+    /// Makes `pg_temp` exist for a definition, with the enums and trigger functions of a database.
+    pub fn open(&self, home: DatabaseId) {
+        let mut state = self.state.lock();
+        Arc::make_mut(state.definitions.objects.get_or_insert_default()).move_to(home);
+        state.cached = None;
     }
 
-    /// Returns the table that a dotted name means.
-    pub fn named(&self, name: &[String]) -> Option<Arc<TemporaryTable>> {
-        match name {
-            [table] => self.get(table),
-            [schema, table] if schema == TEMPORARY_SCHEMA => self.get(table),
-            _ => None,
-        }
+    /// Returns whether there are no objects.
+    pub fn is_empty(&self) -> bool {
+        self.objects().is_none_or(|objects| objects.is_empty())
     }
 
-    fn get(&self, name: &str) -> Option<Arc<TemporaryTable>> {
-        self.0.lock().get(name).cloned()
+    /// Returns whether a table, an index, a sequence or a view has a name.
+    pub fn contains(&self, name: &str) -> bool {
+        self.objects().is_some_and(|all| {
+            all.relations()
+                .iter()
+                .any(|one| one.name == name || one.index_names().any(|index| index == name))
+                || all.views().iter().any(|view| view.name == name)
+        })
     }
 
-    /// Returns the tables that the user made.
-    pub fn listed(&self) -> Vec<Arc<TemporaryTable>> {
-        let tables = self.0.lock();
-        let listed = tables.iter().filter(|(name, _)| !name.starts_with(HIDDEN));
-        listed.map(|(_, table)| Arc::clone(table)).collect()
+    pub(crate) fn objects(&self) -> Option<Arc<TemporaryObjects>> {
+        self.state.lock().definitions.objects.clone()
     }
 
-    /// Refuses rows for which the session has no room.
-    pub fn check_room(&self, bytes: usize) -> Result<()> {
-        let held: usize = self.0.lock().values().map(|table| table.bytes()).sum();
-        if held.saturating_add(bytes) <= BYTES_MAX {
-            return Ok(());
-        }
-        let message = format!("temporary tables of a session take {BYTES_MAX} bytes at most");
-        Err(Error::new("53200", message))
+    pub(crate) fn added_to(&self, catalog: Arc<Catalog>) -> Arc<Catalog> {
+        let State { definitions, cached, .. } = &mut *self.state.lock();
+        let Some(objects) = &definitions.objects else { return catalog };
+        cached.take_if(|[base, _]| !Arc::ptr_eq(base, &catalog));
+        Arc::clone(
+            &cached.get_or_insert_with(|| {
+                [Arc::clone(&catalog), Arc::new(objects.added_to(&catalog, self.tenant))]
+            })[1],
+        )
     }
 
-    pub fn add(&self, name: &str, table: TemporaryTable) -> Result<()> {
-        if name.starts_with("pg_") {
-            let message = format!("name \"{name}\" is reserved: it begins with \"pg_\"");
-            return Err(Error::new("42939", message));
+    /// Returns the first of so many new ids.
+    ///
+    /// # Errors
+    /// 54000.
+    pub fn reserve_ids(&self, count: u32) -> Result<TableId> {
+        let used = &mut self.state.lock().ids_count;
+        if count > TableId::TEMPORARY_COUNT - *used {
+            return Err(Error::new("54000", "the session has created too many temporary objects")
+                .hint("run DISCARD TEMP"));
         }
-        let mut tables = self.0.lock();
-        if tables.contains_key(name) {
-            return Err(Error::new("42P07", format!("relation \"{name}\" already exists")));
-        }
-        if tables.len() >= TABLES_MAX {
-            let message = format!("a session has {TABLES_MAX} temporary tables at most");
-            return Err(Error::new("54000", message));
-        }
-        tables.insert(name.to_owned(), Arc::new(table));
+        *used += count;
+        Ok(TableId(TableId::FIRST_TEMPORARY.0 + *used - count))
+    }
+
+    /// Applies all commands or none. `catalog` is the session's.
+    ///
+    /// # Errors
+    /// What the catalog says to them; 54000 for too many objects.
+    pub fn apply(&self, catalog: &Catalog, commands: Vec<Command>) -> Result<()> {
+        let Some(old) = self.objects().filter(|_| !commands.is_empty()) else { return Ok(()) };
+        let views = commands.iter().filter(|one| matches!(one, Command::CreateView { .. })).count();
+        let last_id = TableId(self.reserve_ids(views as u32)?.0 - 1);
+        let new = old.changed(catalog, commands, last_id).map_err(storage_error)?;
+        let mut state = self.state.lock();
+        let mut on_commit = state.definitions.on_commit.clone();
+        let tables: BTreeMap<_, _> =
+            new.relations().iter().filter_map(|one| Some((one.id, one.ordinary()?))).collect();
+        on_commit.retain(|id, _| tables.contains_key(id));
+        check(&new)?;
+        self.rows.retain(|id, space| tables.get(&id).is_some_and(|table| table.keeps(space)));
+        drop(tables);
+        (state.definitions, state.cached) =
+            (Definitions { objects: Some(Arc::new(new)), on_commit }, None);
         Ok(())
     }
 
-    /// Keeps rows under a name that begins with [`HIDDEN`], until what is returned is dropped.
-    pub fn hold(self: &Arc<Self>, name: &str, table: TemporaryTable) -> HeldTable {
-        self.0.lock().insert(name.to_owned(), Arc::new(table));
-        HeldTable { tables: Arc::clone(self), name: name.to_owned() }
-    }
-
-    /// Drops the table that a dotted name means. Returns whether there was one.
-    pub fn remove(&self, name: &[String]) -> bool {
-        let found = self.named(name).is_some();
-        if let (true, Some(table)) = (found, name.last()) {
-            self.0.lock().remove(table);
+    /// Says what COMMIT does to a table.
+    pub fn set_on_commit(&self, table: TableId, action: OnCommit) {
+        if action != OnCommit::PreserveRows {
+            self.state.lock().definitions.on_commit.insert(table, action);
         }
-        found
     }
 
-    /// Returns whether there is one of a name.
-    pub fn contains(&self, name: &str) -> bool {
-        self.0.lock().contains_key(name)
+    /// Empties and drops the tables that last until COMMIT. A rollback undoes it.
+    ///
+    /// # Errors
+    /// 0A000 if a table that lasts longer refers to one of them.
+    pub fn commit(&self, catalog: impl FnOnce() -> Arc<Catalog>) -> Result<()> {
+        let Definitions { objects, on_commit } = self.state.lock().definitions.clone();
+        let Some(objects) = objects.filter(|_| !on_commit.is_empty()) else { return Ok(()) };
+        let (mut commands, mut names) = (Vec::new(), Vec::new());
+        for one in objects.relations() {
+            let owner = one
+                .sequence()
+                .and_then(|sequence| sequence.owner)
+                .map_or(one.id, |(table, _)| table);
+            let (own, keys) = (
+                on_commit.get(&owner),
+                one.ordinary().into_iter().flat_map(|table| &table.foreign_keys),
+            );
+            if own == Some(&OnCommit::Drop) {
+                commands.push(Command::DropTable { table: one.id });
+                names.push(one.name.clone());
+            } else if keys
+                .filter_map(|key| on_commit.get(&key.parent))
+                .any(|parent| Some(parent) != own)
+            {
+                return Err(Error::unsupported(format!(
+                    "a foreign key of \"{}\" to a table with another ON COMMIT",
+                    one.name
+                )));
+            }
+        }
+        let mut views = objects.views().to_vec();
+        while let Some(name) = names.pop().map(|name| vec![TEMPORARY_SCHEMA.to_owned(), name]) {
+            for view in views.extract_if(.., |view| tables_of(&view.definition).contains(&name)) {
+                commands.push(Command::DropView { view: view.id });
+                names.push(view.name.clone());
+            }
+        }
+        self.rows.retain(|id, _| !on_commit.contains_key(&id));
+        self.apply(&catalog(), commands)
     }
 
-    /// Drops all.
+    /// Forgets what only a savepoint could have brought back.
+    pub fn end_transaction(&self) {
+        let state = &mut *self.state.lock();
+        if state.definitions.objects.take_if(|objects| objects.is_empty()).is_some() {
+            state.cached = None;
+        }
+        let objects = state.definitions.objects.as_deref();
+        let relations = objects.map_or(&[][..], TemporaryObjects::relations);
+        self.sequences.retain_temporary(|id| relations.iter().any(|one| one.id == id));
+        if state.ids_count > TableId::TEMPORARY_COUNT / 2 {
+            let views = objects.into_iter().flat_map(TemporaryObjects::views).map(|view| view.id);
+            let last = relations.iter().flat_map(|one| ids_of(one)).chain(views).max();
+            state.ids_count = last.map_or(0, |last| last.0 + 1 - TableId::FIRST_TEMPORARY.0);
+        }
+    }
+
+    /// Returns what [`Self::restore`] goes back to.
+    pub fn save(&self) -> SavedTemporary {
+        let definitions = &self.state.lock().definitions;
+        SavedTemporary(
+            definitions.objects.is_some().then(|| (definitions.clone(), self.rows.snapshot())),
+        )
+    }
+
+    /// Goes back to an earlier state.
+    pub fn restore(&self, saved: &SavedTemporary) {
+        let ((definitions, rows), mut state) =
+            (saved.0.clone().unwrap_or_default(), self.state.lock());
+        if definitions.objects.as_ref().map(Arc::as_ptr)
+            != state.definitions.objects.as_ref().map(Arc::as_ptr)
+        {
+            state.cached = None;
+        }
+        state.definitions = definitions;
+        self.rows.restore(&rows);
+    }
+
+    /// Drops all objects.
     pub fn clear(&self) {
-        self.0.lock().clear();
+        self.restore(&SavedTemporary(None));
     }
 }
 
-pub fn qualified(table: &str) -> ast::ObjectName {
-    ast::ObjectName::from(vec![quoted(TEMPORARY_SCHEMA), quoted(table)])
+fn ids_of(relation: &TableSchema) -> Vec<TableId> {
+    let mut ids = vec![relation.id];
+    if let Some(table) = relation.ordinary() {
+        ids.extend(table.indexes.iter().map(|one| one.id));
+        ids.extend(table.checks.iter().map(|one| one.id));
+        ids.extend(table.foreign_keys.iter().map(|one| one.id));
+    }
+    ids
 }
 
-pub fn alias_of(table: &str) -> ast::TableAlias {
-    ast::TableAlias { explicit: true, name: quoted(table), columns: Vec::new(), at: None }
-}
-
-/// The temporary tables of a session, as a schema.
-#[derive(Debug)]
-pub(crate) struct TemporarySchema(pub(crate) Arc<TemporaryTables>);
-
-#[async_trait]
-impl SchemaProvider for TemporarySchema {
-    fn table_names(&self) -> Vec<String> {
-        self.0.0.lock().keys().filter(|name| !name.starts_with(HIDDEN)).cloned().collect()
+fn check(objects: &TemporaryObjects) -> Result<()> {
+    let (relations, views) = (objects.relations(), objects.views());
+    let mut names =
+        relations.iter().map(|one| &one.name).chain(views.iter().map(|view| &view.name));
+    if let Some(name) = names.find(|name| name.starts_with("pg_")) {
+        return Err(Error::new(
+            "42939",
+            format!("name \"{name}\" is reserved: it begins with \"pg_\""),
+        ));
     }
-
-    async fn table(
-        &self,
-        name: &str,
-    ) -> datafusion::common::Result<Option<Arc<dyn TableProvider>>> {
-        if let Some(name) = name.strip_suffix(NUMBERED) {
-            let table = self.0.get(name);
-            return Ok(table.map(|table| Arc::new(Numbered(table)) as Arc<dyn TableProvider>));
-        }
-        Ok(self.0.get(name).map(|table| table as Arc<dyn TableProvider>))
+    let sequences = relations.iter().filter(|one| one.sequence().is_some()).count();
+    if sequences.max(relations.len() - sequences + views.len()) > RELATIONS_MAX {
+        return Err(Error::new(
+            "54000",
+            format!("a session has {RELATIONS_MAX} temporary tables at most"),
+        ));
     }
-
-    fn table_exist(&self, name: &str) -> bool {
-        self.0.get(name.strip_suffix(NUMBERED).unwrap_or(name)).is_some()
-    }
+    Ok(())
 }

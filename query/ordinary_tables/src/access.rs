@@ -14,8 +14,9 @@ use model::sqlstate;
 use model::{DatabaseId, TableId, TableSchema};
 use values::error::{Error, Result};
 
-use crate::changes::{Changes, Written};
+use crate::changes::{Changes, Earlier, Written};
 use crate::row::RowId;
+use crate::temporary::TemporaryRows;
 
 /// Entries that are read at once.
 pub(crate) const PAGE_ENTRIES: usize = 8_192;
@@ -26,10 +27,19 @@ const OUTDATED: &str = "was altered or dropped meanwhile";
 #[derive(Clone, Debug)]
 pub struct Access {
     database: DatabaseId,
-    snapshot: TableSnapshot,
+    store: Store,
     changes: Arc<Changes>,
+    /// Hides the latest of the changes.
+    earlier: Option<Arc<Earlier>>,
     /// Whether reads become conditions.
     is_checked: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Store {
+    Committed(TableSnapshot),
+    /// It has no fences and leaves no conditions, because no other session sees it.
+    Temporary(Arc<TemporaryRows>),
 }
 
 /// The entries of a range, page by page, with the transaction's writes as they were when it began.
@@ -82,7 +92,49 @@ impl Access {
     }
 
     pub(crate) fn of(database: DatabaseId, snapshot: TableSnapshot, changes: Arc<Changes>) -> Self {
-        Self { database, snapshot, changes, is_checked: true }
+        Self {
+            database,
+            store: Store::Committed(snapshot),
+            changes,
+            earlier: None,
+            is_checked: true,
+        }
+    }
+
+    pub(crate) fn temporary(rows: &Arc<TemporaryRows>, changes: Arc<Changes>) -> Self {
+        let (database, store) = (DatabaseId::TEMPORARY, Store::Temporary(Arc::clone(rows)));
+        Self { database, store, changes, earlier: None, is_checked: false }
+    }
+
+    /// Hides what the transaction has written since a position of its changes.
+    pub(crate) fn before(self, position: usize) -> Self {
+        Self { earlier: Some(Arc::new(self.changes.since(position))), ..self }
+    }
+
+    fn is_temporary(&self) -> bool {
+        matches!(self.store, Store::Temporary(_))
+    }
+
+    fn visible(&self, own: Written) -> Option<Written> {
+        match &self.earlier {
+            Some(earlier) => earlier.of(self.database, own),
+            None => Some(own),
+        }
+    }
+
+    /// Returns the session's own write of a key.
+    pub(crate) fn written(&self, key: &Bytes) -> Option<Written> {
+        match &self.store {
+            Store::Temporary(rows) => Some((key.clone(), rows.get(key))),
+            Store::Committed(_) => self.visible(self.changes.written(self.database, key)?),
+        }
+    }
+
+    fn write(&self, (key, value): Written) -> Result<()> {
+        match &self.store {
+            Store::Temporary(rows) => rows.write(&key, value.as_deref()),
+            Store::Committed(_) => self.changes.write(self.database, (key, value)),
+        }
     }
 
     /// Returns the same view, whose reads leave no conditions.
@@ -96,6 +148,9 @@ impl Access {
     /// # Errors
     /// 40001; see [`is_outdated`].
     pub async fn enter(&self, table: &TableSchema) -> Result<bool> {
+        if self.is_temporary() {
+            return Ok(false);
+        }
         let key = fence_key(table.id);
         // The transaction's own rows are of the definition that it met first.
         let is_checked =
@@ -117,6 +172,9 @@ impl Access {
 
     /// Writes the epoch of a table; `None` if it is dropped.
     pub fn set_fence(&self, table: TableId, epoch: Option<u32>) -> Result<()> {
+        if self.is_temporary() {
+            return Ok(());
+        }
         let value = epoch.map(fence_value);
         self.changes.write(self.database, (fence_key(table), value))
     }
@@ -126,17 +184,17 @@ impl Access {
         let mut values = Vec::with_capacity(keys.len());
         let (mut places, mut asked) = (Vec::new(), Vec::new());
         for (at, key) in keys.iter().enumerate() {
-            let own = self.changes.written(self.database, key);
+            let own = self.written(key);
             if own.is_none() {
                 places.push(at);
                 asked.push(key.clone());
             }
             values.push(own.and_then(|(_, value)| value));
         }
-        if asked.is_empty() {
+        let (Store::Committed(snapshot), false) = (&self.store, asked.is_empty()) else {
             return Ok(values);
-        }
-        let found = self.snapshot.get(&asked).await.map_err(storage_error)?;
+        };
+        let found = snapshot.get(&asked).await.map_err(storage_error)?;
         for (at, value) in places.into_iter().zip(found) {
             if self.is_checked {
                 self.changes
@@ -159,24 +217,29 @@ impl Access {
     /// Divides the committed entries of a space. `None` if reads become conditions, for which all
     /// entries must be seen, or if the leader cannot.
     pub(crate) async fn segments(&self, space: &KeyRange) -> Result<Option<Vec<Segment>>> {
-        if self.is_checked {
+        let (Store::Committed(snapshot), false) = (&self.store, self.is_checked) else {
             return Ok(None);
-        }
-        self.snapshot.segments(space).await.map_err(storage_error)
+        };
+        snapshot.segments(space).await.map_err(storage_error)
     }
 
     pub(crate) fn cursor(&self, range: &KeyRange) -> Cursor {
+        let mut access = self.clone();
+        if let Store::Temporary(rows) = &mut access.store {
+            *rows = rows.snapshot();
+        }
+        let own = self.changes.written_in(self.database, range).into_iter();
         Cursor {
-            access: self.clone(),
+            access,
             rest: (range.start < range.end).then(|| range.clone()),
             direction: Direction::Forward,
-            own: self.changes.written_in(self.database, range).into(),
+            own: own.filter_map(|own| self.visible(own)).collect(),
         }
     }
 
     /// Makes the commit depend on a value that a query has read, unless the transaction wrote it itself.
     pub fn expect(&self, key: &Bytes, value: &[u8]) -> Result<()> {
-        if self.changes.written(self.database, key).is_some() {
+        if self.is_temporary() || self.changes.written(self.database, key).is_some() {
             return Ok(());
         }
         self.changes.depend_on(self.database, Condition::key(key, Some(value)))
@@ -187,7 +250,7 @@ impl Access {
     /// # Errors
     /// 54000 or 53200 if the transaction is too large.
     pub fn put(&self, key: Bytes, value: Bytes) -> Result<()> {
-        self.changes.write(self.database, (key, Some(value)))
+        self.write((key, Some(value)))
     }
 
     /// Deletes a key.
@@ -195,7 +258,7 @@ impl Access {
     /// # Errors
     /// As [`Self::put`].
     pub fn delete(&self, key: Bytes) -> Result<()> {
-        self.changes.write(self.database, (key, None))
+        self.write((key, None))
     }
 }
 
@@ -215,6 +278,12 @@ impl Cursor {
         self.own.len()
     }
 
+    /// Returns how many entries its whole space has, if that is known.
+    pub(crate) fn space_count(&self) -> Option<usize> {
+        let Store::Temporary(rows) = &self.access.store else { return None };
+        Some(rows.count(&self.rest.as_ref()?.start))
+    }
+
     pub(crate) fn is_at_end(&self) -> bool {
         self.rest.is_none()
     }
@@ -230,9 +299,14 @@ impl Cursor {
         most: usize,
     ) -> Result<Option<Vec<(Bytes, Bytes)>>> {
         let Some(rest) = self.rest.take() else { return Ok(None) };
-        let Access { database, snapshot, changes, is_checked } = &self.access;
+        let Access { database, store, changes, is_checked, .. } = &self.access;
         let direction = self.direction;
-        let page = snapshot.scan_in((&rest, direction), most).await.map_err(storage_error)?;
+        let page = match store {
+            Store::Committed(snapshot) => {
+                snapshot.scan_in((&rest, direction), most).await.map_err(storage_error)?
+            }
+            Store::Temporary(rows) => rows.scan(&rest, direction, most),
+        };
         let last = page.entries.last().filter(|_| !page.is_last);
         self.rest = last.map(|(key, _)| match direction {
             Direction::Forward => rest.after(key),

@@ -50,6 +50,23 @@ enum Undo {
     Condition(KeyRange),
 }
 
+/// What the keys held that a transaction has written since some position.
+#[derive(Debug)]
+pub(crate) struct Earlier(
+    /// `None` if it had written nothing then.
+    Option<BTreeMap<(DatabaseId, Bytes), Option<Written>>>,
+);
+
+impl Earlier {
+    /// Returns what a key held then. Fences stay, because the catalog does not go back either.
+    pub(crate) fn of(&self, database: DatabaseId, now: Written) -> Option<Written> {
+        if crate::key::is_system(&now.0) {
+            return Some(now);
+        }
+        self.0.as_ref()?.get(&(database, now.0.clone())).cloned().unwrap_or(Some(now))
+    }
+}
+
 impl Changes {
     /// Starts without changes. They will take memory of `pool`.
     pub fn new(pool: &Arc<dyn MemoryPool>) -> Self {
@@ -69,6 +86,22 @@ impl Changes {
     pub fn position(&self) -> usize {
         let mut state = self.0.lock();
         if state.databases.is_empty() { 0 } else { state.undo.get_or_insert_default().len() + 1 }
+    }
+
+    pub(crate) fn since(&self, position: usize) -> Earlier {
+        let state = self.0.lock();
+        let Some((kept, undo)) = position.checked_sub(1).zip(state.undo.as_ref()) else {
+            return Earlier(None);
+        };
+        let mut before = BTreeMap::new();
+        for (database, step) in undo.iter().skip(kept).rev() {
+            match step {
+                Undo::Added(key) => before.insert((*database, key.clone()), None),
+                Undo::Replaced(old) => before.insert((*database, old.0.clone()), Some(old.clone())),
+                Undo::Condition(_) => None,
+            };
+        }
+        Earlier(Some(before))
     }
 
     /// Goes back to an earlier state.

@@ -40,7 +40,7 @@ use model::{ColumnId, DatabaseId, TableId, TableSchema};
 use sql::statement::ordinary::{ColumnAction, Ddl, ObjectKind, TableAction};
 use values::error::{Error, Result};
 
-pub use conversions::{columns_of_query, keeps_fields};
+pub use conversions::{columns_of_query, keeps_fields, temporary_type};
 use draft::Draft;
 pub use expressions::Probe;
 use expressions::names_column;
@@ -206,7 +206,11 @@ fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> 
         TableAction::Rename(to) => draft.rename(id, to),
         TableAction::Options(options) => draft.set_options(id, options),
         TableAction::Trigger(action) => draft.change_triggers(id, action),
-        TableAction::Owner => Ok(()),
+        TableAction::AlterConstraint(name, timing) => draft.set_timing(id, name, *timing),
+        TableAction::AdoptIndex { name, index, is_primary } => {
+            draft.adopt_index(id, index, name.as_deref(), *is_primary)
+        }
+        TableAction::Owner | TableAction::Storage => Ok(()),
     }
 }
 

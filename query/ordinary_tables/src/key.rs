@@ -11,12 +11,14 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, LargeBinaryArray, Large
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{
     DataType, Decimal128Type, Float64Type, Int64Type, IntervalMonthDayNanoType, IntervalUnit,
+    TimestampMicrosecondType, UInt64Type,
 };
 use foldhash::fast::RandomState;
 use model::TableId;
 use model::ordinary::{Index, SpaceId};
 use model::time::DAY_NS;
 use values::error::{Error, Result};
+use values::moment::is_wide;
 use values::numeric::arrays::{is_free, keys};
 
 use crate::row::RowId;
@@ -59,6 +61,16 @@ fn key(table: TableId, space: SpaceId, rest: &[u8]) -> Vec<u8> {
 /// Returns what all keys of a space begin with.
 pub fn space_prefix(table: TableId, space: SpaceId) -> Bytes {
     key(table, space, &[]).into()
+}
+
+/// Returns whether a key is a fence or the number of a sequence.
+pub(crate) fn is_system(key: &[u8]) -> bool {
+    key.starts_with(&SYSTEM.0.to_be_bytes())
+}
+
+/// Returns whether a key belongs to a temporary table or its index.
+pub(crate) fn is_temporary(key: &[u8]) -> bool {
+    key.first_chunk().is_some_and(|id| TableId(u32::from_be_bytes(*id)).is_temporary())
 }
 
 /// Returns the key of a row.
@@ -137,6 +149,17 @@ fn put_row(values: &[ArrayRef], row: usize, out: &mut Vec<u8>) -> Result<bool> {
     Ok(values.iter().any(|column| column.is_null(row)))
 }
 
+/// Returns what an index holds of the values of an expression. Microseconds stay such, as in version 0.2.0.
+pub(crate) fn computed_key(values: ArrayRef) -> Result<ArrayRef> {
+    Ok(match values.data_type() {
+        form if is_wide(form) => cast(&values, &DataType::Int64)?,
+        DataType::List(item) if is_wide(item.data_type()) => {
+            cast(&values, &DataType::new_list(DataType::Int64, true))?
+        }
+        _ => values,
+    })
+}
+
 /// Casts to the one type that stands for its kin.
 fn widened(values: &ArrayRef) -> Result<ArrayRef> {
     let wide = match values.data_type() {
@@ -145,9 +168,11 @@ fn widened(values: &ArrayRef) -> Result<ArrayRef> {
         }
         DataType::Float32 => DataType::Float64,
         form if is_free(form) => return keys(values),
+        form if is_wide(form) => form.clone(),
         DataType::Boolean | DataType::Date32 | DataType::Time64(_) | DataType::Timestamp(..) => {
             DataType::Int64
         }
+        DataType::UInt64 => DataType::UInt64,
         other if other.is_integer() => DataType::Int64,
         other => other.clone(),
     };
@@ -164,8 +189,24 @@ fn put(values: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<()> {
         DataType::Int64 => {
             out.extend((values.as_primitive::<Int64Type>().value(row) ^ i64::MIN).to_be_bytes())
         }
+        // Both forms of a timestamp have the same key, so a foreign key can join them.
+        form if is_wide(form) => {
+            let us = values.as_primitive::<TimestampMicrosecondType>().value(row);
+            out.extend((us.saturating_mul(1_000) ^ i64::MIN).to_be_bytes());
+            if us.checked_mul(1_000).is_none() {
+                out.extend((us ^ i64::MIN).to_be_bytes());
+            }
+        }
         DataType::Decimal128(..) => out
             .extend((values.as_primitive::<Decimal128Type>().value(row) ^ i128::MIN).to_be_bytes()),
+        DataType::UInt64 => {
+            let value = values.as_primitive::<UInt64Type>().value(row);
+            let signed = i64::try_from(value).unwrap_or(i64::MAX);
+            out.extend((signed ^ i64::MIN).to_be_bytes());
+            if signed == i64::MAX {
+                out.extend(value.to_be_bytes());
+            }
+        }
         DataType::Float64 => {
             let value = values.as_primitive::<Float64Type>().value(row);
             // Adding 0 turns -0 into 0.

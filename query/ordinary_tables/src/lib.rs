@@ -6,6 +6,7 @@
 //! | `key`       | the keys of rows, index entries and sequences                        |
 //! | `changes`   | what a transaction has written and read                             |
 //! | `access`    | a snapshot under a transaction's own writes                         |
+//! | `temporary` | the map of a session's temporary tables                             |
 //! | `sequences` | the numbers of sequences                                            |
 //! | `define`    | DDL as new definitions and catalog commands                         |
 //! | `read`      | tables and sequences as DataFusion sees them; the choice of an index |
@@ -21,6 +22,7 @@ pub mod key;
 pub mod read;
 pub mod row;
 pub mod sequences;
+pub mod temporary;
 pub mod write;
 pub mod written;
 

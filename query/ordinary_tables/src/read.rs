@@ -6,6 +6,7 @@
 mod build_keys;
 mod claimed;
 mod column_cache;
+mod ctid;
 mod first_rows;
 pub mod join_keys;
 mod lookup;
@@ -17,7 +18,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{Cluster, KeyRange, ReadView};
+use cluster::{Cluster, KeyRange, ReadView, TableSnapshot};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -52,6 +53,7 @@ use crate::key::{row_key, space_prefix};
 use crate::read::first_rows::FirstRows;
 use crate::read::scan::{Request, Rows, with_outer, with_parameters};
 use crate::row::{STORED, StoredRow, decode_columns};
+use crate::temporary::TemporaryRows;
 use crate::write::LOCKED_KEYS_MAX;
 
 pub use build_keys::with_build_keys;
@@ -84,11 +86,27 @@ impl std::fmt::Debug for Locker {
     }
 }
 
+/// The state that all queries of a statement with several changes read.
+#[derive(Debug)]
+pub struct Moment {
+    /// The position of the transaction's changes at its start.
+    position: usize,
+    snapshots: Option<Mutex<HashMap<DatabaseId, TableSnapshot>>>,
+}
+
+impl Moment {
+    /// Starts a statement. If it `locks` rows, it must see what their last holders have committed.
+    pub fn new(position: usize, locks: bool) -> Self {
+        Self { position, snapshots: (!locks).then(Mutex::default) }
+    }
+}
+
 /// What the scans of one plan share. It is an extension of the session's configuration.
 #[derive(Debug)]
 pub struct RowScans {
     changes: Option<Arc<Changes>>,
     protects: Protects,
+    moment: Option<Arc<Moment>>,
     locker: Option<Locker>,
     snapshots: tokio::sync::Mutex<HashMap<DatabaseId, Access>>,
     /// Scans that were opened for the keys of a join, until its plan is made: they need not be opened again.
@@ -99,7 +117,7 @@ impl RowScans {
     /// Starts the scans of a query that sees these changes.
     pub fn new(changes: Option<Arc<Changes>>, protects: Protects) -> Self {
         let snapshots = tokio::sync::Mutex::default();
-        Self { changes, protects, locker: None, snapshots, opened: Mutex::default() }
+        Self { changes, protects, moment: None, locker: None, snapshots, opened: Mutex::default() }
     }
 
     /// Returns whether no commit depends on what the scans read.
@@ -117,7 +135,11 @@ impl RowScans {
         table: &OrdinaryRows,
         context: Option<&ScanContext>,
     ) -> Result<(Access, Access)> {
-        let view = context.map(|context| &context.view);
+        if let Some(rows) = &table.temporary {
+            let access = Access::temporary(rows, self.changes());
+            return Ok((access.clone(), access));
+        }
+        let view = context.map(|context| context.view.as_ref());
         let checked = self.access(&table.cluster, table.table.database, view).await?;
         let unchecked = checked.unchecked();
         if self.are_unchecked() { &unchecked } else { &checked }.enter(&table.table).await?;
@@ -130,6 +152,18 @@ impl RowScans {
         Self { locker, ..self }
     }
 
+    /// Has the scans read an earlier state.
+    #[must_use]
+    pub fn at(self, moment: Option<Arc<Moment>>) -> Self {
+        Self { moment, ..self }
+    }
+
+    fn changes(&self) -> Arc<Changes> {
+        self.changes.clone().unwrap_or_else(|| {
+            Arc::new(Changes::new(&(Arc::new(UnboundedMemoryPool::default()) as _)))
+        })
+    }
+
     async fn access(
         &self,
         cluster: &Cluster,
@@ -140,9 +174,18 @@ impl RowScans {
         if let Some(access) = snapshots.get(&database) {
             return Ok(access.clone());
         }
-        let snapshot = cluster.table_snapshot(database, view).await.map_err(storage_error)?;
-        let none = || Arc::new(Changes::new(&(Arc::new(UnboundedMemoryPool::default()) as _)));
-        let access = Access::of(database, snapshot, self.changes.clone().unwrap_or_else(none));
+        let pinned = self.moment.as_ref().and_then(|moment| moment.snapshots.as_ref());
+        let snapshot = match pinned.and_then(|pinned| pinned.lock().get(&database).cloned()) {
+            Some(snapshot) => snapshot,
+            None => cluster.table_snapshot(database, view).await.map_err(storage_error)?,
+        };
+        if let Some(pinned) = pinned {
+            pinned.lock().insert(database, snapshot.clone());
+        }
+        let mut access = Access::of(database, snapshot, self.changes());
+        if let Some(moment) = &self.moment {
+            access = access.before(moment.position);
+        }
         Ok(snapshots.entry(database).or_insert(access).clone())
     }
 }
@@ -158,6 +201,8 @@ pub struct OrdinaryRows {
     first: Option<FirstRows>,
     selection: Selection,
     key_filters: Vec<KeyFilter>,
+    /// Where the rows of a temporary table are.
+    temporary: Option<Arc<TemporaryRows>>,
 }
 
 impl OrdinaryRows {
@@ -176,7 +221,14 @@ impl OrdinaryRows {
             first: None,
             selection: Selection::All,
             key_filters: Vec::new(),
+            temporary: None,
         }
+    }
+
+    /// Reads these rows, if the table is a temporary one.
+    #[must_use]
+    pub fn or_temporary(self, rows: &Arc<TemporaryRows>) -> Self {
+        Self { temporary: self.table.id.is_temporary().then(|| Arc::clone(rows)), ..self }
     }
 
     /// Adds the column [`STORED`].
@@ -247,7 +299,9 @@ impl OrdinaryRows {
                     self.key_filters.iter().filter_map(|filter| filter.list(lookup::RANGES_MAX));
                 lists.chain(own.iter().cloned()).collect::<Vec<_>>()
             };
-            if let (Some(locker), Some(changes)) = (&scans.locker, &scans.changes) {
+            if let (Some(locker), Some(changes), None) =
+                (&scans.locker, &scans.changes, &self.temporary)
+            {
                 let locked = locked();
                 let condition = self.condition(&locked)?;
                 locker.0(Box::pin(self.keys_to_lock(changes, &locked, condition)).await?).await?;
@@ -337,7 +391,13 @@ impl OrdinaryRows {
         schema: &SchemaRef,
         rows: &[StoredRow],
     ) -> Result<RecordBatch> {
-        in_schema(schema, &decode_columns(self.definition(), positions, rows)?, rows.len())
+        let stored: Vec<usize> =
+            positions.iter().copied().filter(|at| !self.is_ctid(*at)).collect();
+        let mut columns = decode_columns(self.definition(), &stored, rows)?;
+        if let Some(place) = positions.iter().position(|at| self.is_ctid(*at)) {
+            columns.insert(place, ctid::column(rows)?);
+        }
+        in_schema(schema, &columns, rows.len())
     }
 }
 
@@ -365,7 +425,11 @@ impl TableProvider for OrdinaryRows {
 }
 
 /// Returns decoded columns as rows whose times are in the zone of a schema.
-fn in_schema(schema: &SchemaRef, columns: &[ArrayRef], count: usize) -> Result<RecordBatch> {
+pub(crate) fn in_schema(
+    schema: &SchemaRef,
+    columns: &[ArrayRef],
+    count: usize,
+) -> Result<RecordBatch> {
     let columns =
         columns.iter().zip(schema.fields()).map(|(column, field)| match field.data_type() {
             own if own == column.data_type() => Ok(Arc::clone(column)),

@@ -8,15 +8,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use datafusion::arrow::array::{
     Array, ArrayData, ArrayRef, AsArray, BinaryArray, BinaryBuilder, BooleanArray, ListArray,
-    StringArray, make_array,
+    StringArray, make_array, new_null_array,
 };
 use datafusion::arrow::buffer::{Buffer, MutableBuffer, NullBuffer, OffsetBuffer};
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, TimestampMicrosecondType};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::row::{RowConverter, SortField};
 use model::ordinary::OrdinaryTable;
 use model::wire::{Reader, Write};
 use values::error::{Error, Result};
 use values::floats::with_one_nan;
+use values::moment::{is_wide, out_of_range};
 use values::numeric::arrays::{from_bytes, is_free, to_bytes};
 
 use values::column_types::{arrow_type, schema};
@@ -31,6 +34,8 @@ const NULL_MARK: u64 = 1 << 32;
 
 /// Counts the rows that this process has made.
 static NEXT_ROW: AtomicU64 = AtomicU64::new(0);
+/// The same for temporary tables.
+static NEXT_TEMPORARY_ROW: AtomicU64 = AtomicU64::new(0);
 
 /// Identifies a row for as long as it lives: the start of the node that made it, then a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,7 +54,21 @@ impl RowId {
     /// Returns an id that no other row has, higher than all that this node has made before.
     /// `session` is [`cluster::Cluster::row_session`].
     pub fn fresh(session: u64) -> Self {
-        let count = NEXT_ROW.fetch_add(1, Ordering::Relaxed);
+        Self::of(session, NEXT_ROW.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Returns such an id for a temporary table.
+    pub(crate) fn temporary() -> Self {
+        Self::of(0, NEXT_TEMPORARY_ROW.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Returns its session and its counter.
+    pub(crate) fn parts(self) -> (u64, u64) {
+        let number = |bytes: &[u8]| bytes.iter().fold(0, |all, byte| all << 8 | u64::from(*byte));
+        (number(&self.0[..6]), number(&self.0[6..]))
+    }
+
+    pub(crate) fn of(session: u64, count: u64) -> Self {
         let mut id = [0; ID_BYTES];
         id[..6].copy_from_slice(&session.to_be_bytes()[2..]);
         id[6..].copy_from_slice(&count.to_be_bytes()[2..]);
@@ -127,6 +146,7 @@ fn cells_of(values: &ArrayRef) -> Result<BinaryArray> {
     Ok(match values.data_type() {
         DataType::Binary => values.as_binary().clone(),
         form if is_free(form) => to_bytes(values)?,
+        form if is_wide(form) => wide_time_cells(values),
         DataType::Utf8 => values.as_string::<i32>().clone().into(),
         DataType::Boolean => {
             values.as_boolean().iter().map(|value| value.map(|value| [u8::from(value)])).collect()
@@ -144,6 +164,13 @@ fn cells_of(values: &ArrayRef) -> Result<BinaryArray> {
             };
             lists.value_offsets().windows(2).enumerate().map(cell).collect()
         }
+        other if other.primitive_width().is_none() => {
+            let rows = converter(other)?.convert_columns(std::slice::from_ref(values))?;
+            rows.iter()
+                .enumerate()
+                .map(|(at, row)| values.is_valid(at).then(|| row.data()))
+                .collect()
+        }
         other => {
             let (width, data) = (width_of(other)?, values.to_data());
             let bytes = data.buffers()[0][data.offset() * width..].chunks_exact(width);
@@ -154,6 +181,32 @@ fn cells_of(values: &ArrayRef) -> Result<BinaryArray> {
                 .collect()
         }
     })
+}
+
+/// Writes nanoseconds where they fit, as for a narrow timestamp. Other times are a zero byte and microseconds.
+fn wide_time_cells(values: &ArrayRef) -> BinaryArray {
+    let mut cells = BinaryBuilder::with_capacity(values.len(), values.len() * size_of::<i64>());
+    for time in values.as_primitive::<TimestampMicrosecondType>() {
+        match time.map(|us| (us, us.checked_mul(1_000))) {
+            Some((_, Some(ns))) => cells.append_value(ns.to_le_bytes()),
+            Some((us, None)) => cells.append_value([&[0][..], &us.to_le_bytes()].concat()),
+            None => cells.append_null(),
+        }
+    }
+    cells.finish()
+}
+
+fn wide_time(cell: &[u8]) -> Result<i64> {
+    match cell.split_last_chunk::<8>() {
+        Some(([], ns)) => Ok(i64::from_le_bytes(*ns).div_euclid(1_000)),
+        Some(([0], us)) => Ok(i64::from_le_bytes(*us)),
+        _ => Err(damaged(format!("{} bytes for a timestamp", cell.len()))),
+    }
+}
+
+/// Encodes the types that only temporary tables have. Arrow's format of rows is not stable.
+fn converter(data_type: &DataType) -> Result<RowConverter> {
+    Ok(RowConverter::new(vec![SortField::new(data_type.clone())])?)
 }
 
 fn width_of(data_type: &DataType) -> Result<usize> {
@@ -230,11 +283,19 @@ fn array_of(data_type: &DataType, cells: &[Option<&[u8]>]) -> Result<ArrayRef> {
                 (OffsetBuffer::from_lengths(lengths), array_of(element.data_type(), &elements)?);
             Arc::new(ListArray::try_new(Arc::clone(element), offsets, elements, nulls())?)
         }
+        other if other.primitive_width().is_none() => {
+            let converter = converter(other)?;
+            let (parser, null) =
+                (converter.parser(), converter.convert_columns(&[new_null_array(other, 1)])?);
+            let rows = cells.iter().map(|cell| cell.map_or(null.row(0), |cell| parser.parse(cell)));
+            cast(&converter.convert_rows(rows)?[0], other)?
+        }
         other => {
             let width = width_of(other)?;
             let mut bytes = MutableBuffer::new(cells.len() * width);
             for cell in cells {
                 match cell {
+                    Some(cell) if is_wide(other) => bytes.push(wide_time(cell)?),
                     Some(cell) if cell.len() == width => bytes.extend_from_slice(cell),
                     Some(cell) => bytes.extend_from_slice(&widened(cell, other)?[..width]),
                     None => bytes.extend_zeros(width),
@@ -257,6 +318,9 @@ fn widened(cell: &[u8], to: &DataType) -> Result<[u8; 8]> {
         }
         (&[a, b, c, d], DataType::Float64) => {
             f64::from(f32::from_le_bytes([a, b, c, d])).to_le_bytes()
+        }
+        ([0, us @ ..], DataType::Timestamp(..)) if us.len() == size_of::<i64>() => {
+            return Err(out_of_range(to));
         }
         _ => return Err(damaged(format!("{} bytes for a value of {to}", cell.len()))),
     })
@@ -322,6 +386,7 @@ mod tests {
             not_null: false,
             default: None,
             missing: None,
+            is_lenient: false,
             second_digits: None,
         };
         let defined = (1..).zip(&columns).map(column).collect();

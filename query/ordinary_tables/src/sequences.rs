@@ -24,7 +24,11 @@ const ATTEMPTS_MAX: usize = 100;
 
 /// The blocks of numbers that this node has taken.
 #[derive(Debug, Default)]
-pub struct Sequences(Mutex<HashMap<TableId, Arc<tokio::sync::Mutex<Block>>>>);
+pub struct Sequences {
+    blocks: Mutex<HashMap<TableId, Arc<tokio::sync::Mutex<Block>>>>,
+    /// The temporary sequences of a session, which has a value of this type for them.
+    temporary: Mutex<HashMap<TableId, State>>,
+}
 
 #[derive(Debug, Default)]
 struct Block {
@@ -53,6 +57,9 @@ impl Sequences {
         sequence: &TableSchema,
         count: usize,
     ) -> Result<Vec<i64>> {
+        if sequence.id.is_temporary() {
+            return self.take_temporary(sequence, count);
+        }
         let increment = definition(sequence)?.increment;
         let mut block = self.block(sequence.id).lock_owned().await;
         // RENAME takes two versions, and leaves the numbers as they are.
@@ -91,6 +98,10 @@ impl Sequences {
             );
             return Err(Error::new("22003", message));
         }
+        if sequence.id.is_temporary() {
+            self.temporary.lock().insert(sequence.id, (value, is_called));
+            return Ok(());
+        }
         let mut block = self.block(sequence.id).lock_owned().await;
         block.left = 0;
         store(cluster, sequence, Vec::new(), (value, is_called)).await.map_err(storage_error)
@@ -98,13 +109,34 @@ impl Sequences {
 
     /// Returns the last number, and whether it has been handed out. No number after it has been.
     pub async fn state(&self, cluster: &Arc<Cluster>, sequence: &TableSchema) -> Result<State> {
+        if sequence.id.is_temporary() {
+            let first = (definition(sequence)?.start, false);
+            return Ok(self.temporary.lock().get(&sequence.id).copied().unwrap_or(first));
+        }
         let block = self.block(sequence.id).lock_owned().await;
         let (state, _) = load(cluster, sequence).await?;
         Ok(if block.left > 0 && state == (block.end, true) { (block.given, true) } else { state })
     }
 
+    /// Forgets all temporary sequences but some.
+    pub fn retain_temporary(&self, keeps: impl Fn(TableId) -> bool) {
+        self.temporary.lock().retain(|id, _| keeps(*id));
+    }
+
+    fn take_temporary(&self, sequence: &TableSchema, count: usize) -> Result<Vec<i64>> {
+        let (defined, mut all) = (definition(sequence)?, self.temporary.lock());
+        let state = all.entry(sequence.id).or_insert((defined.start, false));
+        let next = |_| {
+            let (next, ..) =
+                block_after(defined, *state, 1).ok_or_else(|| used_up(&sequence.name, defined))?;
+            *state = (next, true);
+            Ok(next)
+        };
+        (0..count).map(next).collect()
+    }
+
     fn block(&self, sequence: TableId) -> Arc<tokio::sync::Mutex<Block>> {
-        let mut blocks = self.0.lock();
+        let mut blocks = self.blocks.lock();
         if blocks.len() >= BLOCKS_MAX {
             blocks.retain(|_, block| Arc::strong_count(block) > 1);
         }
@@ -118,6 +150,12 @@ fn definition(sequence: &TableSchema) -> Result<&Sequence> {
         .ok_or_else(|| Error::new("42809", format!("\"{}\" is not a sequence", sequence.name)))
 }
 
+fn used_up(name: &str, defined: &Sequence) -> Error {
+    let (which, bound) =
+        if defined.increment > 0 { ("maximum", defined.max) } else { ("minimum", defined.min) };
+    Error::new("2200H", format!("nextval: reached {which} value of sequence \"{name}\" ({bound})"))
+}
+
 async fn take_block(
     cluster: &Arc<Cluster>,
     sequence: &TableSchema,
@@ -127,16 +165,7 @@ async fn take_block(
     for _ in 0..ATTEMPTS_MAX {
         let (state, unchanged) = load(cluster, sequence).await?;
         let Some((next, left, end)) = block_after(defined, state, wanted) else {
-            let (which, bound) = if defined.increment > 0 {
-                ("maximum", defined.max)
-            } else {
-                ("minimum", defined.min)
-            };
-            let message = format!(
-                "nextval: reached {which} value of sequence \"{}\" ({bound})",
-                sequence.name
-            );
-            return Err(Error::new("2200H", message));
+            return Err(used_up(&sequence.name, defined));
         };
         match store(cluster, sequence, vec![unchanged], (end, true)).await {
             Ok(()) => {

@@ -12,6 +12,8 @@
 //! | `violations` | the errors of constraints, in PostgreSQL's words                       |
 //! | `insert`     | INSERT; `conflict` has its ON CONFLICT                                 |
 //! | `change`     | UPDATE and DELETE                                                      |
+//! | `merge`      | MERGE                                                                  |
+//! | `unfinished` | what the parts of a statement with several changes leave to its end    |
 //! | `by_key`     | the one row that an UPDATE or DELETE names by a unique key             |
 //! | `returning`  | RETURNING                                                              |
 //! | `describe`   | the parameters and columns of these statements                         |
@@ -29,14 +31,18 @@ mod compiled;
 mod conflict;
 mod copy;
 mod describe;
+mod documents;
 mod given;
 pub mod hypertable;
 mod insert;
+mod merge;
 mod postponed;
 mod redefine;
 mod references;
 mod returning;
+mod statement_triggers;
 mod triggers;
+mod unfinished;
 mod violations;
 mod writer;
 
@@ -60,17 +66,23 @@ use model::ordinary::OrdinaryTable;
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{ColumnId, DatabaseId, TableId, TableSchema};
+use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::error::{Error, Result, nearest};
 
 use crate::changes::Changes;
+use crate::temporary::TemporaryRows;
 pub use assign::{Clock, texts};
+pub use change::with_parameter_types;
 pub use compiled::Compiled;
 pub use copy::{CopiedRows, Load, ObjectRows};
-pub use describe::{Description, describe};
+pub use describe::{Description, describe, describe_merge};
+pub use merge::merge;
 pub use postponed::{Postponed, PostponedPosition, check_postponed, set_constraints};
 pub use redefine::redefine;
+pub use statement_triggers::Announced;
 pub use triggers::Firing;
+pub use unfinished::Unfinished;
 use values::column_types;
 
 /// Rows are converted and written in parts of so many, between which a statement can be cancelled.
@@ -140,6 +152,23 @@ pub trait Host: Send + Sync {
         params: &'a [ScalarValue],
     ) -> BoxFuture<'a, Result<()>>;
 
+    /// Runs one that joins the table with some rows, whose name `statement` is given. Returns its count.
+    fn change_series_by<'a>(
+        &'a self,
+        rows: RecordBatch,
+        statement: &'a (dyn Fn(&Fragment) -> Fragment + Sync),
+        params: &'a [ScalarValue],
+    ) -> BoxFuture<'a, Result<u64>>;
+
+    /// Makes a table of rows. Returns its name, and what keeps it.
+    ///
+    /// # Errors
+    /// 53200.
+    fn hold(&self, rows: RecordBatch) -> Result<(ast::ObjectName, Box<dyn Send>)>;
+
+    /// Returns whether expressions call a volatile function that may read a table, and have no subquery.
+    fn calls_reader_of(&self, table: &TableSchema, expressions: &[&ast::Expr]) -> bool;
+
     /// Takes the next numbers of a sequence.
     fn numbers<'a>(
         &'a self,
@@ -188,6 +217,10 @@ pub struct Context<'a> {
     pub compiled: &'a Compiled,
     pub changes: Arc<Changes>,
     pub postponed: Arc<Postponed>,
+    pub temporary: &'a Arc<TemporaryRows>,
+    /// Present in a part of a statement with several changes.
+    pub unfinished: Option<Arc<Unfinished>>,
+    pub announced: Announced,
     pub clock: Clock,
     /// Takes the rows that the statement has read.
     pub memory: MemoryReservation,
@@ -224,12 +257,13 @@ pub fn run<'a>(
 ) -> BoxFuture<'a, Result<Outcome>> {
     Box::pin(async move {
         let table = Table::of(table)?;
-        match statement {
+        let outcome = match statement {
             Statement::Insert(insert) => {
                 Box::pin(insert::insert(ctx, &table, insert, params)).await
             }
             other => Box::pin(change::Change::of(&table, other)?.run(ctx, params)).await,
-        }
+        }?;
+        ctx.end_statement().await.map(|()| outcome)
     })
 }
 
@@ -298,7 +332,9 @@ impl<'a> Context<'a> {
     }
 
     async fn lock_in(&self, mode: LockMode, keys: &[Bytes]) -> Result<()> {
-        if keys.len() > LOCKED_KEYS_MAX {
+        if keys.len() > LOCKED_KEYS_MAX
+            || keys.first().is_some_and(|key| crate::key::is_temporary(key))
+        {
             return Ok(());
         }
         self.host.lock(keys, mode, self.is_alone).await

@@ -49,11 +49,16 @@ impl Writer<'_> {
 
     /// Writes what follows the table's name in CREATE INDEX.
     pub fn index(&self, index: &Index) -> String {
-        let key = |key: &IndexKey| match key {
-            IndexKey::Column(_, true) => format!("{} DESC", self.key(key)),
-            _ => self.key(key),
-        };
-        let keys: Vec<String> = index.keys.iter().map(key).collect();
+        let keys = index.ordered_keys().map(|(key, order)| {
+            self.key(key)
+                + match (order.is_descending, order.has_nulls_first) {
+                    (false, false) => "",
+                    (false, true) => " NULLS FIRST",
+                    (true, false) => " DESC NULLS LAST",
+                    (true, true) => " DESC",
+                }
+        });
+        let keys: Vec<String> = keys.collect();
         let rows = index.predicate.as_ref().map(|text| format!(" WHERE {}", self.expression(text)));
         format!("USING btree ({}){}", keys.join(", "), rows.unwrap_or_default())
     }
@@ -80,11 +85,14 @@ impl Writer<'_> {
     /// Writes a foreign key in two halves. The name of the parent table goes between them.
     pub fn foreign_key(&self, key: &ForeignKey, parent: &OrdinaryTable) -> [String; 2] {
         let referred = Writer { table: parent, ..*self }.columns(referred_columns(key, parent));
-        let mut rest = format!("({referred})");
+        let mut rest = format!("({referred}){}", if key.is_full { " MATCH FULL" } else { "" });
         for (event, action) in [("UPDATE", key.on_update), ("DELETE", key.on_delete)] {
             if action != Action::NoAction {
                 rest += &format!(" ON {event} {}", action_name(action));
             }
+        }
+        if !key.set_on_delete.is_empty() {
+            rest += &format!(" ({})", self.columns(key.assigned(true).map(|at| key.columns[at])));
         }
         rest += match key.timing {
             Timing::NotDeferrable => "",
@@ -99,11 +107,13 @@ impl Writer<'_> {
 
     /// Writes what follows CREATE for a trigger, given the written names of its table and its function.
     pub fn trigger(&self, trigger: &Trigger, [table, function]: [&str; 2]) -> String {
-        let mut events =
-            trigger.events.iter().map(|event| event.sql()).collect::<Vec<_>>().join(" OR ");
-        if !trigger.columns.is_empty() {
-            events += &format!(" OF {}", self.columns(trigger.columns.iter().copied()));
-        }
+        let events = trigger.events.iter().map(|event| match event {
+            model::routine::Event::Update if !trigger.columns.is_empty() => {
+                format!("UPDATE OF {}", self.columns(trigger.columns.iter().copied()))
+            }
+            other => other.sql().to_owned(),
+        });
+        let (events, level) = (events.collect::<Vec<_>>().join(" OR "), trigger.level());
         let (name, time) =
             (self.name(&trigger.name), if trigger.is_before { "BEFORE" } else { "AFTER" });
         let condition =
@@ -111,7 +121,7 @@ impl Writer<'_> {
         let arguments =
             trigger.arguments.iter().map(|one| quoting::text(one)).collect::<Vec<_>>().join(", ");
         format!(
-            "TRIGGER {name} {time} {events} ON {table} FOR EACH ROW{condition} EXECUTE FUNCTION {function}({arguments})"
+            "TRIGGER {name} {time} {events} ON {table} FOR EACH {level}{condition} EXECUTE FUNCTION {function}({arguments})"
         )
     }
 

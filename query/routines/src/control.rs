@@ -97,10 +97,7 @@ impl Frame<'_> {
             is_null: true,
         };
         let content = match &declaration.declared {
-            Declared::Type(ast::DataType::Custom(name, _))
-                if let Ok(name) = sql::ast::parts(name)
-                    && self.session.relation_named(&name).is_some() =>
-            {
+            Declared::Type(ty) if let Some(name) = self.table_of(ty) => {
                 record(self.row_type(&name).await?)
             }
             Declared::Type(ty) => Content::Scalar(Value::null(Some(ty.clone()))),
@@ -120,6 +117,12 @@ impl Frame<'_> {
         Ok(())
     }
 
+    /// Returns the table whose rows a type stands for.
+    pub(crate) fn table_of(&self, ty: &ast::DataType) -> Option<Vec<String>> {
+        let ast::DataType::Custom(name, _) = ty else { return None };
+        sql::ast::parts(name).ok().filter(|name| self.session.relation_named(name).is_some())
+    }
+
     async fn null_like(&self, name: &[String]) -> Result<Value> {
         if let Some((at, None)) = self.variables.find(name)
             && let Content::Scalar(value) = &self.variables.all[at].content
@@ -131,7 +134,7 @@ impl Frame<'_> {
         Ok(found.ok_or_else(|| no_field(&table.join("."), &column[0]))?.1)
     }
 
-    async fn row_type(&self, table: &[String]) -> Result<Fields> {
+    pub(crate) async fn row_type(&self, table: &[String]) -> Result<Fields> {
         if let Some(found) = self.session.relation_named(table)
             && let Some(found) = found.definition()
         {

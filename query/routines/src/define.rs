@@ -95,6 +95,6 @@ pub fn find(session: &Session, signature: &Signature) -> Result<(Arc<Database>, 
 }
 
 fn database_of(session: &Session, name: &[String]) -> Result<Arc<Database>> {
-    let database = session.user_database(&session.split_table(name)?.0)?;
+    let database = session.schema(&session.split_table(name)?.0)?;
     session.check(Need::Define(Object::database(database.id))).map(|()| database)
 }

@@ -105,6 +105,7 @@ impl<'a> Frame<'a> {
             Statement::Query(_)
                 | Statement::Insert(_)
                 | Statement::Update(_)
+                | Statement::Compound(_)
                 | Statement::Delete(_)
         );
         let _imposed = has_values.then(|| self.session.impose(Dialect::Postgresql));
@@ -141,6 +142,7 @@ impl<'a> Frame<'a> {
                 _ => Vec::new(),
             },
             Statement::Insert(insert) => variables.bind(insert.as_mut(), true)?,
+            Statement::Compound(query) => variables.bind(query.as_mut(), true)?,
             Statement::Update(update) => variables.bind(update.as_mut(), true)?,
             Statement::Delete(delete) => variables.bind(delete.as_mut(), true)?,
             _ => Vec::new(),
@@ -388,16 +390,31 @@ impl<'a> Frame<'a> {
                 .record(expression)
                 .await?
                 .unwrap_or_else(|| vec![(String::new(), Value::null(None)); all.len()]),
-            (None, _) => self
-                .outputs
-                .iter()
-                .filter_map(|at| match &self.variables.all[*at].content {
-                    Content::Scalar(value) => Some((String::new(), value.clone())),
-                    Content::Record { .. } => None,
-                })
-                .collect(),
+            (None, _) => self.output_row().await?,
         };
         self.emit_row(row).await
+    }
+
+    /// Returns the values of the OUT arguments. A record among several is one of them, as a text.
+    async fn output_row(&self) -> Result<Fields> {
+        let mut row = Vec::new();
+        for variable in self.outputs.iter().map(|at| &self.variables.all[*at]) {
+            let value = match &variable.content {
+                Content::Scalar(value) => value.clone(),
+                Content::Record { fields, .. } if self.columns.len() > self.outputs.len() => {
+                    return Ok(fields.clone());
+                }
+                Content::Record { .. } => {
+                    self.value(
+                        &Expr::Identifier(sql::ast::quoted(&variable.name)),
+                        Some(&ast::DataType::Text),
+                    )
+                    .await?
+                }
+            };
+            row.push((String::new(), value));
+        }
+        Ok(row)
     }
 
     pub(crate) async fn emit_rows(&mut self, rows: &RecordBatch) -> Result<()> {
@@ -415,6 +432,7 @@ impl<'a> Frame<'a> {
         }
         let mut texts = Vec::with_capacity(row.len());
         for ((_, value), ty) in row.into_iter().zip(&self.columns) {
+            let ty = if self.table_of(ty).is_some() { &ast::DataType::Text } else { ty };
             texts.push(self.text_of(&self.converted(value, Some(ty)).await?)?);
         }
         self.rows_memory.try_grow(catalog::routines::row_bytes(&texts))?;

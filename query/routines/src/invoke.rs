@@ -129,7 +129,16 @@ async fn calls(
             let at = frame.variables.all.len();
             frame.variables.numbered.push(at);
             frame.outputs.extend((argument.mode != model::routine::Mode::In).then_some(at));
-            frame.variables.add_value(&argument.name, value);
+            match frame.table_of(ty).filter(|_| !argument.is_input()) {
+                Some(table) => {
+                    let fields = frame.row_type(&table).await?;
+                    frame.variables.add(
+                        &argument.name,
+                        Content::Record { fields, is_null: true, is_typed: true },
+                    );
+                }
+                None => frame.variables.add_value(&argument.name, value),
+            }
         }
         frame.variables.labels.push((routine.name.clone(), frame.variables.all.len()));
         Box::pin(run_body(&mut frame, &body)).await?;
@@ -215,7 +224,7 @@ async fn fire(
     for (name, text) in [
         ("tg_name", trigger.name.as_str()),
         ("tg_when", if trigger.is_before { "BEFORE" } else { "AFTER" }),
-        ("tg_level", "ROW"),
+        ("tg_level", trigger.level()),
         ("tg_op", event.sql()),
         ("tg_table_name", &table.name),
         ("tg_relname", &table.name),

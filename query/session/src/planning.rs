@@ -308,8 +308,9 @@ impl Session {
     }
 
     fn scan_context(&self, transaction: Option<TransactionScans>) -> Arc<ScanContext> {
+        let snapshot = self.transaction.lock().snapshot.clone();
         Arc::new(ScanContext {
-            view: self.database().cluster().read_view(),
+            view: snapshot.unwrap_or_else(|| self.database().cluster().read_view().into()),
             transaction,
             notices: ScanNotices::default(),
         })
@@ -440,7 +441,7 @@ impl Session {
                 Ok(analyzed) => return Ok(analyzed),
                 Err(error) => error,
             };
-            if !relations.wait().await? {
+            if !relations.add_ctid(&error) && !relations.wait().await? {
                 return Err(error);
             }
         }

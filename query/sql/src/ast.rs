@@ -19,6 +19,10 @@ pub const TOPS: [&str; 2] = ["topk", "bottom"];
 
 /// The column of a row's number, where rows are wanted with it. It is no part of the whole row.
 pub const ROW_NUMBER: &str = "?number?";
+/// The column of an ordinary table that queries call `ctid`.
+pub const CTID: &str = "?ctid?";
+/// The schema of rows that a statement has computed, and reads again.
+pub const HELD_SCHEMA: &str = "?held?";
 
 /// Returns a query as a statement.
 pub fn of_query(query: Box<ast::Query>) -> Statement {
@@ -225,4 +229,9 @@ pub fn name_of(relation: &ast::TableFactor) -> Option<ast::Ident> {
 
 pub fn quoted(name: &str) -> ast::Ident {
     ast::Ident::with_quote('"', name)
+}
+
+/// Returns an alias without names of columns.
+pub fn alias_of(name: &str) -> ast::TableAlias {
+    ast::TableAlias { explicit: true, name: quoted(name), columns: Vec::new(), at: None }
 }

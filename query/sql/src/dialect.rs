@@ -119,7 +119,9 @@ impl Dialect for Postgres {
         let at = usize::from(opens);
         let is_values = matches!(token(at), Token::Word(word) if word.keyword == Keyword::VALUES)
             && *token(at + 1) == Token::LParen;
-        if !is_values || !(opens || parser.get_current_token().token == Token::LParen) {
+        if !(is_values || is_at_set_operation(parser))
+            || !(opens || parser.get_current_token().token == Token::LParen)
+        {
             return None;
         }
         if !opens {
@@ -240,4 +242,26 @@ impl Dialect for Postgres {
         supports_xml_expressions,
         supports_comment_optimizer_hint,
     );
+}
+
+/// Returns whether `((SELECT …) UNION` or the like comes next.
+fn is_at_set_operation(parser: &Parser<'_>) -> bool {
+    let is = |token: &Token, any: &[Keyword]| matches!(token, Token::Word(word) if any.contains(&word.keyword));
+    let mut tokens = (parser.index()..)
+        .map(|at| &parser.token_at(at).token)
+        .take_while(|token| **token != Token::EOF)
+        .filter(|token| !matches!(token, Token::Whitespace(_)))
+        .peekable();
+    let mut depth = std::iter::from_fn(|| tokens.next_if(|token| **token == Token::LParen)).count();
+    if depth < 2 || !tokens.next().is_some_and(|token| is(token, &[Keyword::SELECT])) {
+        return false;
+    }
+    while depth > 1
+        && let Some(token) = tokens.next()
+    {
+        depth = depth + usize::from(*token == Token::LParen) - usize::from(*token == Token::RParen);
+    }
+    tokens
+        .next()
+        .is_some_and(|token| is(token, &[Keyword::UNION, Keyword::EXCEPT, Keyword::INTERSECT]))
 }

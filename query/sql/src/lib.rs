@@ -7,6 +7,7 @@
 //! | `dialect`      | PostgreSQL's dialect, as we read it                                       |
 //! | `parameters`   | the types of parameters, declared or by where they stand                  |
 //! | `locking`      | the rows that FOR UPDATE and FOR SHARE protect                            |
+//! | `exclusion`    | `EXCLUDE` of a window's frame, which the syntax tree has no place for     |
 //! | `time_bounds`  | where a parameter may be `infinity`                                       |
 //! | `column_names` | the names that PostgreSQL gives to columns of a result                    |
 //! | `normalize`    | queries without their constants: one plan serves all that differ in these |
@@ -25,8 +26,10 @@
 
 pub mod ast;
 pub mod column_names;
+pub mod compound;
 pub mod dialect;
 pub mod early_views;
+pub mod exclusion;
 pub mod fragment;
 pub mod locking;
 pub mod normalize;

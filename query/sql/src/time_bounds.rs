@@ -28,6 +28,7 @@ pub fn check(statement: &Statement, params: &[ScalarValue]) -> Result<()> {
                 DfStatement::Statement(query) => is_only_compared(query.as_ref(), at + 1),
                 _ => false,
             },
+            Statement::Compound(query) => is_only_compared(query.as_ref(), at + 1),
             Statement::Insert(insert) => is_only_compared(insert.as_ref(), at + 1),
             Statement::Update(update) => is_only_compared(update.as_ref(), at + 1),
             Statement::Delete(delete) => is_only_compared(delete.as_ref(), at + 1),

@@ -60,9 +60,6 @@ pub(crate) async fn copy(
         return Err(Error::syntax("COPY of a query can only go TO STDOUT"));
     };
     let name = sql::ast::parts(table_name)?;
-    if session.temporary.named(&name).is_some() {
-        return Err(Error::unsupported("COPY into a temporary table").hint("use INSERT"));
-    }
     let names: Vec<String> = columns.iter().map(sql::parser::fold).collect();
     if let Some(table) = table_named(session, &name) {
         let mut options = options;

@@ -74,12 +74,9 @@ pub(crate) async fn import(
     (table, columns): (&[String], &[String]),
     uploaded: Option<Location>,
 ) -> Result<Output> {
-    if session.temporary.named(table).is_some() {
-        return Err(Error::unsupported("COPY into a temporary table").hint("use INSERT"));
-    }
     let ordinary = table_named(session, table);
     let (database, table) = match &ordinary {
-        Some(found) => (session.user_database(&session.split_table(table)?.0)?, Arc::clone(found)),
+        Some(found) => (session.schema(&session.locate(table)?.0)?, Arc::clone(found)),
         None => session.user_table(table)?,
     };
     session.check(Need::Write(Object::table(database.id, table.id)))?;

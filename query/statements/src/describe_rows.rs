@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use model::TableSchema;
-use ordinary_tables::write::describe;
+use ordinary_tables::write::{Description, describe};
 use sql::statement::Statement;
 use values::error::Result;
 
@@ -18,7 +18,12 @@ pub(super) async fn prepare_ordinary(
     statement: Statement,
     declared: &[Option<DataType>],
 ) -> Result<Prepared> {
-    let mut description = describe(table, &statement, declared)?;
+    let prepared = complete(session, describe(table, &statement, declared)?).await?;
+    Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared })
+}
+
+/// Plans the queries of a description.
+pub(super) async fn complete(session: &Session, mut description: Description) -> Result<Prepared> {
     let readings =
         std::mem::take(&mut description.readings).into_iter().map(|query| (query, false));
     let queries: Vec<_> =
@@ -35,7 +40,7 @@ pub(super) async fn prepare_ordinary(
     let parameters =
         description.parameters.into_iter().map(|found| found.unwrap_or(DataType::Utf8));
     Ok(Prepared {
-        statement: Some(Arc::new(statement)),
+        statement: None,
         parameters: parameters.collect(),
         casts: description.casts,
         columns: description.columns,

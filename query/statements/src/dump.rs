@@ -15,7 +15,7 @@ use values::error::{Error, Result};
 use values::quoting;
 
 use crate::ddl::{api_tokens, comments, enums};
-use crate::temporary::define::sql_type_of;
+use crate::external::sql_type_of;
 use catalog::external::{ExternalParts, external_parts};
 use runtime::access::{Need, Object};
 use session::Session;
@@ -53,8 +53,8 @@ pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<V
 /// Returns the statements that make one table or view.
 pub(crate) fn create_table_lines(session: &Session, name: &[String]) -> Result<Vec<Vec<String>>> {
     session.check(Need::See)?;
-    let (catalog, (database, own)) = (session.catalog(), session.split_table(name)?);
-    let database = session.user_database(&database)?;
+    let (catalog, (database, own)) = (session.catalog(), session.locate(name)?);
+    let database = session.schema(&database)?;
     let relation = catalog.relation(database.id, own);
     let mut lines = Vec::new();
     if let Some(view) = catalog.view(database.id, own) {
@@ -78,6 +78,9 @@ fn user_line(user: &User) -> String {
     }
     if let Some(key) = &user.rsa_public_key {
         put(&mut line, format_args!(" rsa_public_key = {},", quoting::text(key)));
+    }
+    if user.replication {
+        line.push_str(" replication = true,");
     }
     if !user.login.is_password() {
         put(&mut line, format_args!(" login = {},", quoting::text(user.login.name())));
@@ -170,6 +173,7 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     let sources =
         catalog.sources().map(|one| &one.definition).filter(|one| one.tenant == tenant.id);
     lines.extend(sources.filter_map(|one| crate::sources::listing::statement(catalog, one)));
+    lines.extend(feeds::listing::statements(catalog, tenant));
     for (role, custom) in &tenant.roles {
         let grants = custom.grants.iter().filter_map(|grant| {
             let object = object_name(catalog, grant.object)?;

@@ -60,6 +60,9 @@ pub fn execute<'a>(
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<Output>> {
     Box::pin(async move {
+        if let Statement::Chain(end) = statement {
+            return transaction::chain(session, end).await;
+        }
         let was_idle = !session.is_in_block();
         let output = execute_supervised(session, statement, params).await;
         match (statement, output.is_ok()) {
@@ -172,7 +175,7 @@ pub async fn run_refreshed(
     }
 }
 
-async fn run(
+pub(crate) async fn run(
     session: &Arc<Session>,
     statement: &Statement,
     params: &[ScalarValue],
@@ -183,9 +186,6 @@ async fn run(
     check_password_changed(session, statement)?;
     if session.is_in_block() {
         transaction::admit(session, statement).await?;
-    }
-    if let Some(table) = temporary::target(session, statement)? {
-        return Box::pin(temporary::change(session, &table, statement, params)).await;
     }
     transaction::check_read_only(session, statement)?;
     let listed = match statement {
@@ -232,6 +232,7 @@ async fn run_by_kind(
         Statement::Update(_) => {
             Ok(output::changed("UPDATE", change::change(session, statement, params).await?))
         }
+        Statement::Compound(query) => crate::compound::run(session, query, params).await,
         Statement::Truncate(truncate) => {
             Box::pin(truncate_tables(session, truncate)).await.and(Ok(Output::Done(TRUNCATE)))
         }
@@ -272,6 +273,7 @@ async fn run_by_kind(
         | Statement::SetConstraints { .. }
         | Statement::Commit
         | Statement::Rollback
+        | Statement::Chain(_)
         | Statement::Savepoint(_) => transaction::control(session, statement).await,
         Statement::Channel(action) => channels::run(session, action),
         Statement::Discard(tag) => Ok(discard(session, tag)),
@@ -292,6 +294,7 @@ fn discard_all(session: &Session) -> Result<Output> {
     session.settings.lock().reset();
     session.temporary.clear();
     session.sequences.discard();
+    session.set("role", None)?;
     session.actor.mailbox.unlisten(None);
     session.actor.owner.unlock_all(Until::SessionEnds);
     Ok(Output::Done("DISCARD ALL"))
@@ -360,6 +363,7 @@ fn counted(statement: &Statement) -> Option<Counted> {
         | Statement::Delete(_)
         | Statement::Update(_)
         | Statement::Copy(_)
+        | Statement::Compound(_)
         | Statement::CopyInto(_)
         | Statement::Truncate(_)
         | Statement::CreateTableAs(_) => Some(Counted::Writes),

@@ -42,7 +42,10 @@ pub(super) async fn explain(session: &Arc<Session>, explain: &ExplainExecute) ->
             rows.map_ok(|batch| Arc::clone(batch.column(1))).try_collect().await?
         }
         // A write has no plan beyond itself.
-        Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)
+        Statement::Insert(_)
+        | Statement::Update(_)
+        | Statement::Compound(_)
+        | Statement::Delete(_)
             if is_json(explain) && !explain.options.analyze =>
         {
             vec![Arc::new(StringArray::from(vec![r#"[{"Plan": {"Node Type": "ModifyTable"}}]"#]))]

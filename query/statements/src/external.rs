@@ -1,14 +1,18 @@
 //! External tables made and dropped.
 
+use std::sync::Arc;
+
 use catalog::external::ExternalParts;
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::sql::sqlparser::ast;
 use meta::Command;
 use serde_json::json;
 use sql::statement::definition::NewExternal;
-use values::error::Result;
+use values::error::{Error, Result};
 
 use crate::ddl::skip;
 use crate::output::Output;
-use crate::temporary;
+use crate::views;
 use runtime::access::{Need, Object};
 use session::Session;
 
@@ -30,7 +34,7 @@ pub(crate) async fn create_external(session: &Session, new: &NewExternal) -> Res
     let listed = if new.columns.is_empty() {
         None
     } else {
-        Some(temporary::defined_columns(session, &new.columns).await?)
+        Some(defined_columns(session, &new.columns).await?)
     };
     let (columns, report) = Box::pin(session.examine_files(&mut parts, listed)).await?;
     session.tell_of(report, &mut Vec::new());
@@ -59,4 +63,38 @@ pub(crate) fn drop_external(session: &Session, name: &[String]) -> Result<Option
     let Some((database, view)) = session.external(name) else { return Ok(None) };
     session.check(Need::Define(Object::database(database.id)))?;
     Ok(Some(Command::DropView { view: view.id }))
+}
+
+/// Returns the columns that definitions with SQL's types make.
+async fn defined_columns(session: &Session, columns: &[ast::ColumnDef]) -> Result<Arc<Schema>> {
+    let types =
+        views::fields_of(session, columns.iter().map(|column| column.data_type.clone()).collect())
+            .await?;
+    let mut fields: Vec<Field> = Vec::new();
+    for (column, typed) in columns.iter().zip(types.fields()) {
+        let name = sql::parser::fold(&column.name);
+        if fields.iter().any(|other| *other.name() == name) {
+            return Err(Error::new("42701", format!("column \"{name}\" specified more than once")));
+        }
+        fields.push(Field::new(name, typed.data_type().clone(), true));
+    }
+    Ok(Arc::new(Schema::new(fields)))
+}
+
+/// Returns the SQL type that values are cast to; `None` where a cast of SQL could not name it.
+pub(crate) fn sql_type_of(data_type: &DataType) -> Option<ast::DataType> {
+    use ast::DataType as Sql;
+    if let Some(known) = values::types::sql_type(data_type) {
+        return Some(known);
+    }
+    Some(match data_type {
+        DataType::UInt64 => Sql::BigIntUnsigned(None),
+        DataType::Date32 => Sql::Date,
+        DataType::Timestamp(_, None) => Sql::Timestamp(None, ast::TimezoneInfo::None),
+        DataType::Timestamp(_, Some(_)) => Sql::Timestamp(None, ast::TimezoneInfo::Tz),
+        DataType::Time64(_) => Sql::Time(None, ast::TimezoneInfo::None),
+        DataType::Interval(_) => Sql::Interval { fields: None, precision: None },
+        DataType::Binary => Sql::Bytea,
+        _ => return None,
+    })
 }

@@ -100,16 +100,38 @@ fn run_nested<'a>(
     })
 }
 
-/// A function changes no definitions: its statement relies on them, and its author may have fewer privileges than its caller.
+/// Returns whether a statement creates or drops temporary tables, and nothing else.
+fn defines_temporary(session: &Session, statement: &Statement) -> bool {
+    let Statement::Definition(definition) = statement else {
+        return matches!(statement, Statement::CreateTemporary(_));
+    };
+    let sql::statement::Definition::DropTable { names, if_exists, .. } = definition.as_ref() else {
+        return false;
+    };
+    names.iter().all(|name| {
+        session.is_temporary(name)
+            || (*if_exists
+                && session.relation_named(name).is_none()
+                && session.view_named(name).is_none())
+    })
+}
+
+/// A function changes no lasting definitions: its statement relies on them, and its author may have fewer privileges than its caller.
 fn admit_nested(
     session: &Session,
     statement: &Statement,
     volatility: Option<Volatility>,
 ) -> Result<()> {
     use Statement as Sql;
+    let truncates = matches!(statement, Sql::Truncate(_))
+        && !transaction::commits_by_itself(session, statement);
+    let is_write = matches!(
+        statement,
+        Sql::Insert(_) | Sql::Update(_) | Sql::Compound(_) | Sql::Delete(_) | Sql::Channel(_)
+    );
     match statement {
         Sql::Query(_) | Sql::Show(_) => Ok(()),
-        Sql::Insert(_) | Sql::Update(_) | Sql::Delete(_) | Sql::Channel(_) => {
+        _ if is_write || truncates || defines_temporary(session, statement) => {
             if volatility.is_some_and(|one| one != Volatility::Volatile) {
                 return Err(Error::unsupported("a write in a function that is not VOLATILE"));
             }
@@ -132,9 +154,7 @@ fn admit_nested(
         Sql::Definition(_)
         | Sql::Routine(_)
         | Sql::Timescale(_)
-        | Sql::Truncate(_)
         | Sql::CreateTableAs(_)
-        | Sql::CreateTemporary(_)
         | Sql::Set(..)
         | Sql::SetLocal(..)
         | Sql::SetConstraints { .. }
@@ -217,7 +237,9 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
             }
         }
     };
-    require_formats(session, Formats::HYPERTABLES, statement.tag()).await?;
+    if !command.is_temporary() {
+        require_formats(session, Formats::HYPERTABLES, statement.tag()).await?;
+    }
     session.submit_all(vec![command]).await
 }
 

@@ -136,7 +136,7 @@ fn check_kept_ttl(database: &Database, every_ns: i64) -> Result<()> {
 
 fn tables_of(session: &Session, of: &LinesOf) -> Result<(Arc<Database>, Vec<Arc<TableSchema>>)> {
     let (database, tables) = match of {
-        LinesOf::Table(name) if session.temporary.named(name).is_some() => {
+        LinesOf::Table(name) if session.is_temporary(name) => {
             return Err(Error::unsupported("an Iceberg copy of a temporary table"));
         }
         LinesOf::Table(name) => match table_named(session, name) {

@@ -18,6 +18,7 @@ pub mod backups;
 mod channels;
 mod cold;
 pub mod columns;
+mod compound;
 mod copy;
 mod copy_into;
 pub mod ddl;

@@ -44,8 +44,7 @@ pub(super) fn maintain(
 }
 
 fn check_readable(session: &Session, names: &[Vec<String>]) -> Result<()> {
-    let mut stored = names.iter().filter(|name| session.temporary.named(name).is_none());
-    stored.try_for_each(|name| session.check(Need::Read(relation_object(session, name)?)))
+    names.iter().try_for_each(|name| session.check(Need::Read(relation_object(session, name)?)))
 }
 
 /// Finds a table, a view or an external table, as privileges name it.

@@ -101,6 +101,9 @@ fn no_such_role(session: &Session, name: &str) -> Error {
 fn granted_on(session: &Session, object: &GrantedOn) -> Result<GrantObject> {
     Ok(match object {
         GrantedOn::Database(name) => GrantObject::Database(session.user_database(name)?.id),
+        GrantedOn::Table(name) if session.is_temporary(name) => {
+            return Err(Error::unsupported("a privilege on a temporary table"));
+        }
         GrantedOn::Table(name) => GrantObject::Table(
             match session.external(name).map(|(_, table)| table).or(session.view_named(name)) {
                 Some(view) => view.id,

@@ -22,6 +22,7 @@ pub(crate) fn text_of(statement: &Statement) -> (&'static str, String) {
         Statement::Query(query) => ("SELECT", query.to_string()),
         Statement::Insert(insert) => ("INSERT", format!("INSERT INTO {} …", insert.table)),
         Statement::Delete(delete) => ("DELETE", delete.to_string()),
+        Statement::Compound(query) => (sql::compound::tag(query), query.to_string()),
         Statement::Update(update) => ("UPDATE", update.to_string()),
         Statement::Routine(statement) => (statement.tag(), statement.summary()),
         Statement::Truncate(truncate) => ("TRUNCATE", truncate.to_string()),

@@ -228,8 +228,8 @@ fn user_lines(session: &Session) -> Result<Vec<Vec<String>>> {
 }
 
 fn column_lines(session: &Session, name: &[String]) -> Result<Vec<Vec<String>>> {
-    let (catalog, (database, own)) = (session.catalog(), session.split_table(name)?);
-    let found = catalog.relation(session.user_database(&database)?.id, own);
+    let (catalog, (database, own)) = (session.catalog(), session.locate(name)?);
+    let found = catalog.relation(session.schema(&database)?.id, own);
     if let Some(table) = found.and_then(|found| found.ordinary()) {
         let lines = described(&catalog, table).into_iter();
         return Ok(lines.map(|line| line.into_iter().chain([String::new()]).collect()).collect());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast;
-use meta::{Command, NewColumn};
+use meta::{Command, NewColumn, TEMPORARY_SCHEMA};
 use model::DeclaredType;
 use model::{Codec, ColumnKind, ValueType};
 use sql::ast::{of_query, quoted};
@@ -27,9 +27,9 @@ use crate::ddl::ordinary::in_transaction;
 use crate::ddl::skip;
 use crate::output::Output;
 use crate::prepare;
-use catalog::temporary::TemporaryTables;
 use runtime::access::{Need, Object};
 use session::Session;
+use session::state::notice::Notice;
 use session::write::insert;
 
 fn exists(name: &str) -> Error {
@@ -48,7 +48,7 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
         }
         return Err(exists(name));
     }
-    let schema = columns_of(session, table.query.as_ref().clone()).await?;
+    let schema = named_columns(session, table).await?;
     let keyless = table.tags.is_empty();
     let is_series =
         table.kind.map_or(!keyless || has_time(&schema), |kind| kind == TableKind::Series);
@@ -107,12 +107,33 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
 }
 
 /// Returns the INSERT that fills a new table.
-fn insert_of(into: &Fragment, table: &TableAs) -> Result<Box<ast::Insert>> {
+pub(crate) fn insert_of(into: &Fragment, table: &TableAs) -> Result<Box<ast::Insert>> {
     let Statement::Insert(mut insert) = into.clause("INSERT INTO {0} SELECT 1").statement()? else {
         return Err(Error::internal("an INSERT was made"));
     };
     insert.source = Some(table.query.clone());
     Ok(insert)
+}
+
+/// Returns the columns of a table that is made of a query.
+pub(crate) async fn named_columns(session: &Session, table: &TableAs) -> Result<Schema> {
+    let mut fields = columns_of(session, table.query.as_ref().clone()).await?.fields().to_vec();
+    if table.columns.len() > fields.len() {
+        return Err(Error::syntax("too many column names were specified"));
+    }
+    for (field, name) in fields.iter_mut().zip(&table.columns) {
+        Arc::make_mut(field).set_name(name);
+    }
+    Ok(Schema::new(fields))
+}
+
+/// Returns the columns that casts to some types give.
+pub(crate) async fn fields_of(session: &Session, types: Vec<ast::DataType>) -> Result<SchemaRef> {
+    let casts: Vec<_> = types
+        .into_iter()
+        .map(|to| sql::ast::cast_to(ast::Expr::value(ast::Value::Null), to))
+        .collect();
+    columns_of_statement(session, sql::ast::select_values(&casts)).await
 }
 
 fn has_time(schema: &Schema) -> bool {
@@ -127,6 +148,14 @@ pub(crate) async fn create_view(
     replace: bool,
     query: &ast::Query,
 ) -> Result<Output> {
+    let mut name = name.to_vec();
+    if let [bare] = name.as_slice()
+        && qualify(session, &mut query.clone(), &session.database_name())?
+    {
+        session.notice(Notice::plain(format!("view \"{bare}\" will be a temporary view")));
+        name.insert(0, TEMPORARY_SCHEMA.to_owned());
+    }
+    let name = name.as_slice();
     session.submit_all(view_commands(session, (name, columns), replace, query).await?).await?;
     Ok(Output::Done("CREATE VIEW"))
 }
@@ -139,11 +168,16 @@ pub(super) async fn view_commands(
     query: &ast::Query,
 ) -> Result<Vec<Command>> {
     let (database, name) = session.split_table(name)?;
-    let database = session.user_database(&database)?.id;
+    let is_temporary = database == TEMPORARY_SCHEMA;
+    let database = session.schema(&database)?.id;
     session.check(Need::Define(Object::database(database)))?;
     session::planning::files::refuse_in_view(query)?;
     let mut query = query.clone();
-    qualify(&mut query, &session.database_name(), &session.tenant_names(), &session.temporary)?;
+    if qualify(session, &mut query, &session.database_name())? && !is_temporary {
+        return Err(
+            Error::unsupported("a lasting view of a temporary table").hint("use CREATE TEMP VIEW")
+        );
+    }
     early_views::protect_replacements(&mut query);
     let (mut definition, has_star) = (written(&query)?, early_views::selects_all(&query.body));
     if let Some(old) = session.catalog().view(database, name) {
@@ -168,7 +202,7 @@ pub(super) async fn view_commands(
         let names = names.collect::<Vec<_>>().join(", ");
         definition = format!("SELECT {names} FROM ({definition}) AS {}", quoting::name(name));
     }
-    let ownership = session.ownership(database, name).await;
+    let ownership = if is_temporary { None } else { session.ownership(database, name).await };
     let (name, definition) =
         (name.to_owned(), view_dialect::marked(&definition, session.dialect()));
     let create = Command::CreateView {
@@ -203,8 +237,8 @@ pub(crate) async fn drop_views(
 ) -> Result<Output> {
     let mut commands = Vec::new();
     for parts in names {
-        let (database, name) = session.split_table(parts)?;
-        let view = match session.user_database(&database) {
+        let (database, name) = session.locate(parts)?;
+        let view = match session.schema(&database) {
             Ok(database) => session.catalog().view(database.id, name).cloned(),
             Err(_) if if_exists => None,
             Err(error) => return Err(error),
@@ -299,16 +333,12 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
 }
 
 /// Names the tables of a query with their database, and without their tenant: a dump may be restored into another.
-pub(crate) fn qualify(
-    query: &mut ast::Query,
-    database: &str,
-    tenants: &[String],
-    own: &TemporaryTables,
-) -> Result<()> {
+/// Returns whether one of them is temporary.
+pub(crate) fn qualify(session: &Session, query: &mut ast::Query, database: &str) -> Result<bool> {
+    let (tenants, mut has_temporary) = (session.tenant_names(), false);
     each_source(query, |found, factor| {
-        if own.named(found).is_some() {
-            return Err(Error::unsupported("a view of a temporary table"));
-        }
+        has_temporary |= session.is_temporary(found);
+        let database = if session.is_temporary(found) { TEMPORARY_SCHEMA } else { database };
         if let [table] = found
             && let ast::TableFactor::Table { name, .. } = factor
             && !table.starts_with("pg_")
@@ -320,6 +350,19 @@ pub(crate) fn qualify(
             && tenants.contains(tenant)
         {
             *name = ast::ObjectName::from(vec![quoted(database), quoted(table)]);
+        }
+        Ok(())
+    })?;
+    Ok(has_temporary)
+}
+
+/// Names one table of a query with the database that it is found in now.
+pub(crate) fn qualify_name(session: &Session, query: &mut ast::Query, table: &str) -> Result<()> {
+    sql::relations::each_table(query, |found, factor| {
+        if found == [table]
+            && let ast::TableFactor::Table { name, .. } = factor
+        {
+            *name = vec![quoted(&session.locate(found)?.0), quoted(table)].into();
         }
         Ok(())
     })

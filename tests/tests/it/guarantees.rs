@@ -75,6 +75,11 @@ fn numerics_have_the_digits_of_postgresql() {
 }
 
 #[test]
+fn merges_and_changes_within_with_respect_privileges_and_other_writers() {
+    run_script("statements.py", &[]);
+}
+
+#[test]
 fn views_follow_renames_and_can_be_granted() {
     run_script("views.py", &[]);
 }
@@ -97,6 +102,11 @@ fn a_dump_of_timescaledb_is_restored_as_it_is() {
 #[test]
 fn functions_triggers_and_do_answer_as_postgresql_does() {
     run_script("routines.py", &["Routines", "Nodes"]);
+}
+
+#[test]
+fn far_times_and_records_reach_drivers_and_other_nodes() {
+    run_script("wide_values.py", &["Drivers", "Nodes"]);
 }
 
 #[test]
@@ -158,6 +168,18 @@ fn shards_grow_with_their_series() {
 fn sources_store_each_message_of_a_broker() {
     let is_long = std::env::var_os("CNOSDB_SOURCE_KILLS").is_some();
     run_script("sources.py", if is_long { &[] } else { &["OneNode"] });
+}
+
+#[test]
+fn feeds_reach_the_destinations_of_subscriptions() {
+    let is_long = std::env::var_os("CNOSDB_FEED_KILLS").is_some();
+    run_script("subscriptions.py", if is_long { &[] } else { &["Quick"] });
+}
+
+#[test]
+fn feeds_reach_the_subscribers_of_publications() {
+    let is_long = std::env::var_os("CNOSDB_FEED_KILLS").is_some();
+    run_script("publications.py", if is_long { &[] } else { &["Quick"] });
 }
 
 /// Runs some tests of a script on moto, or all of them in the long run on MinIO.

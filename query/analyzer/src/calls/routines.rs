@@ -45,7 +45,7 @@ impl Analyzer<'_> {
             .map(Some);
         }
         let ast::FunctionArguments::List(list) = &call.args else { return Ok(None) };
-        let Some((callable, text)) = self.routine(&call.name, &list.args, false)? else {
+        let Some((callable, result)) = self.routine(&call.name, &list.args, false)? else {
             return Ok(None);
         };
         let has_clauses = call.over.is_some()
@@ -55,13 +55,16 @@ impl Analyzer<'_> {
             || list.duplicate_treatment.is_some();
         refuse(&[
             (has_clauses, "a clause of aggregates for a user's function"),
-            (
-                callable.routine.returns_set || callable.columns.len() > 1,
-                "a function that returns rows outside of FROM",
-            ),
+            (callable.columns.len() > 1, "a function with several columns outside of FROM"),
         ])?;
-        self.cast(Typed::of_form(text, DataType::Utf8), &read_type(&callable.columns[0].1)?)
-            .map(Some)
+        let mut text = Typed::of_form(result, DataType::Utf8);
+        if callable.routine.returns_set
+            && let Some((_, all)) = self.routine(&call.name, &list.args, true)?
+        {
+            let row = self.rows_of(rows_of_texts(all), called)?;
+            text = self.implementation("array_element", vec![row, Typed::literal(1_i64)])?;
+        }
+        self.cast(text, &read_type(&callable.columns[0].1)?).map(Some)
     }
 
     /// Analyzes a user's function in FROM; `None` for any other. A column without a name gets `own_name`.
@@ -72,8 +75,7 @@ impl Analyzer<'_> {
         own_name: &str,
     ) -> Result<Option<Rows>> {
         let Some((callable, all)) = self.routine(name, list, true)? else { return Ok(None) };
-        let form = DataType::new_list(DataType::new_list(DataType::Utf8, true), true);
-        let row = self.rows_of(Typed::of_form(all, form), own_name)?;
+        let row = self.rows_of(rows_of_texts(all), own_name)?;
         let rows = self.without_table(vec![("?row?".to_owned(), row)])?;
         let mut list = Vec::new();
         for ((name, ty), at) in callable.columns.iter().zip(1_i64..) {
@@ -202,4 +204,8 @@ fn given_for<'g>(given: &'g [Given], at: usize, name: &str) -> Option<&'g Typed>
     by_place
         .or_else(|| given.iter().find(|(own, _)| own.as_deref() == Some(name)))
         .map(|(_, value)| value)
+}
+
+fn rows_of_texts(call: Expr) -> Typed {
+    Typed::of_form(call, DataType::new_list(DataType::new_list(DataType::Utf8, true), true))
 }

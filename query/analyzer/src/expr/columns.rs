@@ -140,7 +140,8 @@ impl Analyzer<'_> {
             if let Some(alias) = level.prefers_aliases.then(own_alias).flatten() {
                 return Ok(Some(alias));
             }
-            if let Some(named) = called(level.scope.columns.iter(), name)? {
+            let hidden = level.scope.entries.iter().flat_map(|entry| &entry.ctid);
+            if let Some(named) = called(level.scope.columns.iter().chain(hidden), name)? {
                 return Ok(Some(self.reference(named, up)));
             }
             if let Some(alias) = own_alias().filter(|_| !self.is_postgresql()) {
@@ -154,7 +155,9 @@ impl Analyzer<'_> {
     fn qualified(&self, qualifier: &[ast::Ident], name: &ast::Ident) -> Result<Option<Typed>> {
         for (up, level) in self.levels() {
             let entries = || level.scope.entries.iter().filter(|entry| entry.is_called(qualifier));
-            if let Some(named) = called(entries().flat_map(|entry| &entry.columns), name)? {
+            if let Some(named) =
+                called(entries().flat_map(|entry| entry.columns.iter().chain(&entry.ctid)), name)?
+            {
                 return Ok(Some(self.reference(named, up)));
             }
         }

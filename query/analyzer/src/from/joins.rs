@@ -8,6 +8,7 @@ use model::sqlstate::{
     AMBIGUOUS_COLUMN, DUPLICATE_COLUMN, INVALID_COLUMN_REFERENCE, UNDEFINED_COLUMN,
 };
 use sql::ast::parts;
+use sql::parser::from_items::USING_ALIAS;
 use typing::Reach;
 use values::error::{Error, Result};
 
@@ -18,7 +19,7 @@ use crate::expr::subqueries::subquery;
 use crate::expr::{Choice, balanced};
 use crate::query::select::filtered;
 use crate::query::{Rows, extended};
-use crate::scope::{Clause, Level, Named, Scope, outer_columns};
+use crate::scope::{Clause, Entry, Level, Named, Scope, outer_columns};
 use crate::typed::Typed;
 
 /// Returns one scope of several that stand side by side.
@@ -100,7 +101,7 @@ fn shared_names(constraint: &JoinConstraint, left: &Scope, right: &Scope) -> Res
                         format!("column name \"{name}\" appears more than once in USING clause"),
                     ));
                 }
-                names.push(name);
+                names.extend((!name.starts_with(USING_ALIAS)).then_some(name));
             }
         }
     }
@@ -177,7 +178,18 @@ impl Analyzer<'_> {
         // Every join sees the rows of all nodes.
         for ast::Join { relation, global: _always, join_operator } in joins {
             let next = self.factor(relation, &[before, &[&all.scope]].concat())?;
-            all = self.join(all, next, kind_of(join_operator)?).at(relation)?;
+            let kind = kind_of(join_operator)?;
+            all = self.join(all, next, kind).at(relation)?;
+            if let JoinConstraint::Using(names) = kind.1
+                && let Some((last, shared)) = names.split_last()
+                && let Some(alias) = parts(last)?.concat().strip_prefix(USING_ALIAS)
+            {
+                let columns = all.scope.columns.iter().take(shared.len()).cloned().collect();
+                let own =
+                    Scope::of(Entry { path: vec![alias.to_owned()], columns, ..Entry::default() });
+                self.check_names(&all.scope, &own)?;
+                all.scope.entries.extend(own.entries);
+            }
         }
         if self.context.has_early_wildcards && !joins.is_empty() {
             in_early_order(&mut all.scope);

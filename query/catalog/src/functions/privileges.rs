@@ -27,7 +27,7 @@ pub(super) const LOOKUPS: &[Lookup] = &[
 
 /// Returns whose privileges are asked for, and where the argument is that names the object; `rest` arguments follow it.
 fn who(call: &Call<'_>, rest: usize) -> Result<(Identity, usize)> {
-    let asked = call.session.names.system.identity;
+    let asked = call.session.names.system.acting();
     if call.count() == rest + 1 {
         return Ok((asked, 0));
     }
@@ -40,7 +40,7 @@ fn who(call: &Call<'_>, rest: usize) -> Result<(Identity, usize)> {
     // As far as who asks may know of users.
     let known = system.role_named(&name).and_then(|_| catalog.user(&name));
     let missing = || Error::new("42704", format!("role \"{name}\" does not exist"));
-    Ok((Identity { user: known.ok_or_else(missing)?.id, ..asked }, 1))
+    Ok((Identity::of(known.ok_or_else(missing)?.id, asked.tenant), 1))
 }
 
 /// Returns whether one of the privileges named is held, which `need` tells the need of; `None` is no privilege at all.

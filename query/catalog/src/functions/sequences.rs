@@ -21,17 +21,16 @@ use values::error::{Error, Result};
 use values::named::ObjectNames;
 use values::pg_type::REGCLASS;
 
+use crate::SystemCatalog;
 use crate::functions::SessionContext;
 use crate::pg_catalog::objects::relation_oid;
 use crate::settings::Settings;
-use runtime::access::{Identity, Need, Object, check};
-use runtime::database::QueryRuntime;
+use runtime::access::{Need, Object, check};
 
 /// The sequences of one session.
 #[derive(Debug)]
 pub struct SessionSequences {
-    database: Arc<QueryRuntime>,
-    identity: Identity,
+    system: Arc<SystemCatalog>,
     settings: Arc<Mutex<Settings>>,
     given: Mutex<Given>,
 }
@@ -53,18 +52,17 @@ enum Action {
 
 impl SessionSequences {
     /// Starts without numbers.
-    pub fn new(
-        database: Arc<QueryRuntime>,
-        identity: Identity,
-        settings: Arc<Mutex<Settings>>,
-    ) -> Arc<Self> {
-        Arc::new(Self { database, identity, settings, given: Mutex::default() })
+    pub fn new(system: Arc<SystemCatalog>, settings: Arc<Mutex<Settings>>) -> Arc<Self> {
+        Arc::new(Self { system, settings, given: Mutex::default() })
     }
 
     /// Hands out numbers, and remembers the last for `currval` and `lastval`. It checks no privilege.
     pub async fn next(&self, sequence: &TableSchema, count: usize) -> Result<Vec<i64>> {
-        let numbers =
-            self.database.sequences().take(self.database.cluster(), sequence, count).await?;
+        let numbers = self
+            .system
+            .sequences(sequence)
+            .take(self.system.database.cluster(), sequence, count)
+            .await?;
         if let Some(last) = numbers.last() {
             let mut given = self.given.lock();
             given.of_each.insert(sequence.id, *last);
@@ -113,7 +111,7 @@ impl SessionSequences {
             .map_or_else(|| context.names.oid(REGCLASS, name), |oid| Ok(Some(oid)))?;
         let catalog = context.names.system.catalog();
         let mut all = catalog
-            .databases(self.identity.tenant)
+            .schemas(self.system.identity.tenant)
             .flat_map(|database| catalog.relations(database.id));
         let Some(found) = all.find(|relation| Some(relation_oid(relation.id)) == oid) else {
             return Err(Error::new("42P01", format!("relation \"{name}\" does not exist")));
@@ -127,10 +125,10 @@ impl SessionSequences {
         let is_read = function.action == Action::Current;
         check(
             &catalog,
-            self.identity,
+            self.system.acting(),
             if is_read { Need::Read(object) } else { Need::Write(object) },
         )?;
-        if !is_read && self.settings.lock().is_read_only() {
+        if !is_read && !found.id.is_temporary() && self.settings.lock().is_read_only() {
             let message = format!("cannot execute {}() in a read-only transaction", function.name);
             return Err(Error::new("25006", message));
         }
@@ -204,7 +202,7 @@ impl AsyncScalarUDFImpl for Function {
 
 impl Function {
     async fn each_row(&self, context: &SessionContext, arrays: &[ArrayRef]) -> Result<Int64Array> {
-        let SessionSequences { database, given, .. } = &*self.sequences;
+        let SessionSequences { system, given, .. } = &*self.sequences;
         let names: Vec<Option<&str>> = arrays[0].as_string::<i32>().iter().collect();
         let mut answers = Vec::with_capacity(names.len());
         for run in names.chunk_by(|one, next| one == next) {
@@ -239,9 +237,9 @@ impl Function {
                     let value = arrays[1].as_primitive::<Int64Type>().value(row);
                     let is_called =
                         arrays.get(2).is_none_or(|is_called| is_called.as_boolean().value(row));
-                    database
-                        .sequences()
-                        .set(database.cluster(), &sequence, value, is_called)
+                    system
+                        .sequences(&sequence)
+                        .set(system.database.cluster(), &sequence, value, is_called)
                         .await?;
                     given.lock().of_each.extend(is_called.then_some((sequence.id, value)));
                     Some(value)

@@ -79,7 +79,7 @@ impl Source<'_> {
                 ("unique_constraint_catalog", key.map(|_| &self.system.name).into()),
                 ("unique_constraint_schema", key.map(|_| &one.schema_name).into()),
                 ("unique_constraint_name", key.map(|key| &key.name).into()),
-                ("match_option", "NONE".into()),
+                ("match_option", if reference.key.is_full { "FULL" } else { "NONE" }.into()),
                 ("update_rule", action_name(reference.key.on_update).into()),
                 ("delete_rule", action_name(reference.key.on_delete).into()),
             ];

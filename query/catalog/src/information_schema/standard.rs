@@ -5,6 +5,7 @@ use values::pg_type as pg;
 
 use crate::INFORMATION_SCHEMA;
 use crate::pg_catalog::SystemCatalog;
+use crate::pg_catalog::enums::default_label;
 use crate::pg_catalog::exported::Exported;
 use crate::pg_catalog::listings::{OWNER, schema_of};
 use crate::pg_catalog::names::CatalogNames;
@@ -69,7 +70,7 @@ impl Source<'_> {
 
     pub(super) fn readable_with_sequences(&self) -> impl Iterator<Item = &Relation> {
         let catalog = self.system.catalog();
-        let who: Identity = self.system.identity;
+        let who: Identity = self.system.acting();
         let reads = move |one: &&Relation| {
             check(&catalog, who, one.object.map_or(Need::See, Need::Read)).is_ok()
         };
@@ -98,8 +99,8 @@ impl Source<'_> {
     fn tables(&self, rows: &mut Rows<'_>) {
         for one in self.readable() {
             let (kind, takes_rows) = match one.kind {
+                RelationKind::Table if one.is_temporary() => ("LOCAL TEMPORARY", "YES"),
                 RelationKind::Table => ("BASE TABLE", "YES"),
-                RelationKind::Temporary => ("LOCAL TEMPORARY", "YES"),
                 RelationKind::View | RelationKind::MaterializedView(_) => ("VIEW", "NO"),
                 RelationKind::External => ("FOREIGN", "NO"),
                 RelationKind::Sequence => continue,
@@ -194,12 +195,13 @@ impl Source<'_> {
         let length = column.length.filter(|_| is_text);
         let bytes = length.map(|length| length.saturating_mul(4)).or(is_text.then_some(1 << 30));
         let serial = column.serial().and_then(|sequence| self.names.next_value(sequence));
+        let named = serial.or_else(|| self.names.label(default_label(column)?, column.type_oid));
         [
             ("column_name", (&column.name).into()),
             ("ordinal_position", (at + 1).into()),
             (
                 "column_default",
-                serial.or_else(|| column.default.clone()).filter(|_| !column.is_generated).into(),
+                named.or_else(|| column.default.clone()).filter(|_| !column.is_generated).into(),
             ),
             ("is_nullable", if column.not_null { "NO" } else { "YES" }.into()),
             ("data_type", data_type.into()),
@@ -261,7 +263,7 @@ impl Source<'_> {
     fn allowed(&self, one: &Relation) -> impl Iterator<Item = &'static str> {
         let catalog = self.system.catalog();
         let writes = one.takes_rows()
-            && check(&catalog, self.system.identity, one.object.map_or(Need::See, Need::Write))
+            && check(&catalog, self.system.acting(), one.object.map_or(Need::See, Need::Write))
                 .is_ok();
         PRIVILEGES.into_iter().filter(move |privilege| writes || *privilege == "SELECT")
     }

@@ -11,8 +11,6 @@ use crate::pg_catalog::rows::{Cell, Rows};
 
 /// The operator class of all arrays.
 const ARRAY_OPS: i32 = 10_000;
-/// DESC and NULLS FIRST.
-const DESCENDING: i16 = 3;
 
 /// Adds the indexes of relations.
 pub(super) fn indexes(rows: &mut Rows<'_>, relations: &[Relation], exported: &Exported) {
@@ -33,7 +31,6 @@ pub(super) fn indexes(rows: &mut Rows<'_>, relations: &[Relation], exported: &Ex
             let expressions: Vec<&str> =
                 keys().filter(|key| key.place == 0).map(|key| key.text.get(true)).collect();
             let expressions = (!expressions.is_empty()).then(|| expressions.join(", "));
-            let options = keys().map(|key| if key.is_descending { DESCENDING } else { 0 });
             rows.add([
                 ("indexrelid", index.oid.into()),
                 ("indrelid", one.oid.into()),
@@ -48,7 +45,7 @@ pub(super) fn indexes(rows: &mut Rows<'_>, relations: &[Relation], exported: &Ex
                 ("indkey", Cell::vector(keys().map(|key| key.place))),
                 ("indcollation", Cell::vector(keys().map(type_of).map(collation))),
                 ("indclass", Cell::vector(keys().map(type_of).map(class))),
-                ("indoption", Cell::vector(options)),
+                ("indoption", Cell::vector(keys().map(|key| key.options))),
                 ("indexprs", expressions.into()),
                 ("indpred", index.predicate.as_ref().map(|text| &text.full).into()),
             ]);
@@ -103,6 +100,6 @@ fn referred(reference: &Reference) -> [(&str, Cell<'_>); 7] {
         ("confkey", Cell::array(&reference.places)),
         ("confupdtype", letter(key.on_update).into()),
         ("confdeltype", letter(key.on_delete).into()),
-        ("confmatchtype", "s".into()),
+        ("confmatchtype", if key.is_full { "f" } else { "s" }.into()),
     ]
 }

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::Field;
 use meta::Catalog;
 use model::ordinary::{
     self as defined, ColumnDefault, ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable,
@@ -83,12 +84,13 @@ pub(super) fn type_oid(column_type: &ColumnType) -> i32 {
         ColumnType::Bytes => pg::BYTEA,
         ColumnType::Date => pg::DATE,
         ColumnType::Time => pg::TIME,
-        ColumnType::Timestamp => pg::TIMESTAMP,
-        ColumnType::TimestampTz => pg::TIMESTAMPTZ,
+        ColumnType::Timestamp | ColumnType::WideTimestamp => pg::TIMESTAMP,
+        ColumnType::TimestampTz | ColumnType::WideTimestampTz => pg::TIMESTAMPTZ,
         ColumnType::Interval => pg::INTERVAL,
         ColumnType::Uuid => pg::UUID,
         ColumnType::Json => pg::JSON,
         ColumnType::Jsonb => pg::JSONB,
+        ColumnType::Native(form) => pg::type_oid(&Field::new("", form.clone(), true)),
         ColumnType::Array(element) => {
             let element = type_oid(element);
             let mut types = exported().into_iter().flat_map(|exported| exported.types());
@@ -113,7 +115,9 @@ fn attribute(
     Attribute {
         name: column.name.clone(),
         type_oid: match &column.column_type {
-            ColumnType::Enum(own) => enum_oid(database.id, own),
+            ColumnType::Enum(own) if database.id != model::DatabaseId::TEMPORARY => {
+                enum_oid(database.id, own)
+            }
             other => type_oid(other),
         },
         digits: element.digits(),
@@ -199,12 +203,12 @@ fn parts(catalog: &Catalog, table: &OrdinaryTable) -> Parts {
 }
 
 fn index(table: &OrdinaryTable, index: &defined::Index) -> Index {
-    let key = |key: &IndexKey| Key {
+    let key = |(key, order): (&IndexKey, defined::KeyOrder)| Key {
         place: match key {
             IndexKey::Column(id, _) => table.position(*id).map_or(0, place),
             IndexKey::Expression(_) => 0,
         },
-        is_descending: matches!(key, IndexKey::Column(_, true)),
+        options: i16::from(order.is_descending) + 2 * i16::from(order.has_nulls_first),
         text: text(table, |writer| writer.key(key)),
     };
     let condition = |stored: &String| text(table, |writer| writer.expression(stored));
@@ -213,7 +217,7 @@ fn index(table: &OrdinaryTable, index: &defined::Index) -> Index {
         name: index.name.clone(),
         is_unique: index.is_unique(),
         is_primary: index.kind == IndexKind::PrimaryKey,
-        keys: index.keys.iter().map(key).collect(),
+        keys: index.ordered_keys().map(key).collect(),
         body: text(table, |writer| writer.index(index)),
         predicate: index.predicate.as_ref().map(condition),
     }

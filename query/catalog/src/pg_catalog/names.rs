@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use meta::TEMPORARY_SCHEMA;
 use ordinary_tables::written::next_value;
 use values::error::{Error, Result};
 use values::named::ObjectNames;
@@ -12,7 +13,6 @@ use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::exported::{Exported, FunctionRow, PG_CATALOG_OID, exported};
 use crate::pg_catalog::objects::Relation;
 use crate::pg_catalog::types;
-use crate::temporary::TEMPORARY_SCHEMA;
 use crate::{INFORMATION_SCHEMA, PG_CATALOG};
 
 /// The catalog of a tenant, and the database that names without one are looked up in.
@@ -108,6 +108,9 @@ impl CatalogNames {
         let Ok(parts) = parts(text) else { return Ok(None) };
         let (schema, name) = match parts.as_slice() {
             [name] => (&self.schema, name),
+            [schema, name] if schema == PG_CATALOG => {
+                return Ok(types::find(exported()?, &values::quoting::name(name)));
+            }
             [schema, name] => (schema, name),
             _ => return Ok(None),
         };
@@ -172,6 +175,11 @@ impl CatalogNames {
     /// Writes the default that calls a sequence.
     pub(crate) fn next_value(&self, sequence: i32) -> Option<String> {
         Some(next_value(&self.name(pg::REGCLASS, sequence)?))
+    }
+
+    /// Writes the literal of a label with a cast to its enum.
+    pub(crate) fn label(&self, literal: &str, type_oid: i32) -> Option<String> {
+        Some(format!("{literal}::{}", self.type_name(type_oid, None)?))
     }
 
     /// Writes a type with its modifier.

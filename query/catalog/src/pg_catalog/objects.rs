@@ -26,8 +26,6 @@ use crate::pg_catalog::enums::{Enum, enums};
 use crate::pg_catalog::parts::Parts;
 use crate::pg_catalog::routines;
 use crate::pg_catalog::{acl, definitions};
-use crate::temporary::TEMPORARY_SCHEMA;
-use crate::temporary::table::TemporaryTable;
 use crate::views::view_schema;
 use runtime::access::{Identity, Object};
 
@@ -35,8 +33,6 @@ use runtime::access::{Identity, Object};
 const FIRST: i64 = 16_384;
 /// The OID of the schema of temporary tables; theirs follow it.
 pub const TEMPORARY_OID: i32 = 2_000_000_000;
-/// How many temporary tables are made before their OIDs repeat.
-const TEMPORARY_IDS: u32 = 1 << 25;
 /// The OID that `pg_database` has for the name of a connection, if that is not the tenant's.
 pub const ALIAS_OID: i32 = i32::MAX;
 /// The database that PostgreSQL's tools expect to exist.
@@ -51,6 +47,9 @@ pub fn relation_oid(id: TableId) -> i32 {
 
 /// Returns the OID of a database, which is a schema to clients.
 pub(crate) fn schema_oid(id: DatabaseId) -> i32 {
+    if id == DatabaseId::TEMPORARY {
+        return TEMPORARY_OID;
+    }
     oid(FIRST + 4 * i64::from(id.0))
 }
 
@@ -72,7 +71,6 @@ fn oid(number: i64) -> i32 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RelationKind {
     Table,
-    Temporary,
     External,
     View,
     /// With the `ttl` that it may have.
@@ -88,7 +86,7 @@ pub struct Relation {
     pub schema_name: String,
     pub name: String,
     pub kind: RelationKind,
-    /// What privileges are asked of; a temporary table needs none.
+    /// What privileges are asked of.
     pub object: Option<Object>,
     pub columns: Vec<Attribute>,
     /// The places of the key's columns, from 1 on; an ordinary table has its keys in `parts` alone.
@@ -151,7 +149,11 @@ impl Relation {
     }
 
     pub(crate) fn takes_rows(&self) -> bool {
-        matches!(self.kind, RelationKind::Table | RelationKind::Temporary)
+        self.kind == RelationKind::Table
+    }
+
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.schema == TEMPORARY_OID
     }
 
     /// Returns the letter that `pg_class` has for its kind.
@@ -160,7 +162,7 @@ impl Relation {
             RelationKind::View => "v",
             RelationKind::MaterializedView(_) => "m",
             RelationKind::Sequence => "S",
-            RelationKind::Table | RelationKind::Temporary | RelationKind::External => "r",
+            RelationKind::Table | RelationKind::External => "r",
         }
     }
 
@@ -180,7 +182,6 @@ impl Relation {
 pub struct Namespace {
     pub oid: i32,
     pub name: String,
-    /// `None` for the schema of temporary tables.
     pub database: Option<DatabaseId>,
     pub acl: Option<Vec<String>>,
 }
@@ -204,17 +205,20 @@ pub struct Objects {
 }
 
 impl Objects {
-    pub fn of(catalog: &Catalog, who: Identity, temporary: &[Arc<TemporaryTable>]) -> Self {
+    pub fn of(catalog: &Catalog, who: Identity) -> Self {
         let mut made = Self { roles: acl::roles(catalog, who), ..Self::default() };
-        for database in catalog.databases(who.tenant) {
+        for database in catalog.schemas(who.tenant) {
             made.namespaces.push(Namespace {
                 oid: schema_oid(database.id),
                 name: database.name.clone(),
                 database: Some(database.id),
                 acl: acl::of_schema(&made.roles, database),
             });
-            made.enums.extend(enums(database));
-            made.functions.extend(routines::functions(database));
+            // That of temporary objects has borrowed them.
+            if database.id != DatabaseId::TEMPORARY {
+                made.enums.extend(enums(database));
+                made.functions.extend(routines::functions(database));
+            }
             made.triggers.extend(routines::triggers(catalog, database));
             let defined = definitions::relations(catalog, database);
             let indexes = defined.iter().flat_map(|one| &one.parts.indexes);
@@ -228,12 +232,6 @@ impl Objects {
             made.relations.extend(defined);
             made.relations
                 .extend(catalog.views(database.id).map(|view| of_view(catalog, database, view)));
-        }
-        if !temporary.is_empty() {
-            let name = TEMPORARY_SCHEMA.to_owned();
-            made.namespaces.push(Namespace { oid: TEMPORARY_OID, name, database: None, acl: None });
-            let mut taken = temporary.iter().map(|table| table.name().to_owned()).collect();
-            made.relations.extend(temporary.iter().map(|table| of_temporary(table, &mut taken)));
         }
         for (at, one) in made.relations.iter_mut().enumerate() {
             if !one.key.is_empty() {
@@ -294,25 +292,6 @@ fn digits(data_type: &DataType) -> Option<(i32, i32)> {
         DataType::UInt64 => Some((20, 0)),
         DataType::Decimal128(precision, scale) => Some(((*precision).into(), (*scale).into())),
         _ => None,
-    }
-}
-
-fn of_temporary(table: &TemporaryTable, taken: &mut HashSet<String>) -> Relation {
-    let mut columns = columns_of(table.columns());
-    table.constraints.not_null.iter().for_each(|at| columns[*at].not_null = true);
-    Relation {
-        oid: oid(i64::from(TEMPORARY_OID) + 4 * i64::from(1 + table.id % TEMPORARY_IDS)),
-        schema: TEMPORARY_OID,
-        schema_name: TEMPORARY_SCHEMA.to_owned(),
-        name: table.name().to_owned(),
-        kind: RelationKind::Temporary,
-        object: None,
-        columns,
-        key: table.constraints.key.iter().copied().map(place).collect(),
-        key_name: key_name(table.name(), None, taken),
-        definition: None,
-        reads: Vec::new(),
-        parts: Parts::default(),
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use values::error::Result;
 use values::pg_type::{OID, TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY};
 
-use crate::pg_catalog::exported::Exported;
+use crate::pg_catalog::exported::{Exported, exported};
 use crate::pg_catalog::objects::{Attribute, OWNER_OID, Objects, Relation, RelationKind, place};
 use crate::pg_catalog::parts::{Numbering, Reference};
 use crate::pg_catalog::rows::{Cell, Rows};
@@ -21,6 +21,8 @@ const DEFAULT_COLLATION: i32 = 100;
 const BPCHAR_ARRAY: i32 = 1_014;
 /// A default that calls a sequence is this and the sequence's OID: `pg_get_expr` names it as the search path asks.
 pub(crate) const NEXT_VALUE: &str = "{NEXTVAL} ";
+/// Likewise, a label is this, the OID of its enum, a space and its literal.
+pub(crate) const LABEL: &str = "{LABEL} ";
 /// A storage parameter that changes nothing in PostgreSQL. In a dump it keeps a table with a column `time` ordinary.
 const ORDINARY_OPTION: &str = "fillfactor=100";
 
@@ -102,7 +104,7 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
             ("relowner", OWNER_OID.into()),
             ("relfilenode", oid.into()),
             ("reltuples", (-1_i32).into()),
-            ("relpersistence", if one.kind == RelationKind::Temporary { "t" } else { "p" }.into()),
+            ("relpersistence", if one.is_temporary() { "t" } else { "p" }.into()),
             ("relispopulated", true.into()),
         ]
     };
@@ -166,6 +168,7 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
         let has_default = column.default.is_some() || column.serial().is_some();
         let identity = column.generation.filter(|_| is_own);
         let identity = identity.map(|when| if when == "ALWAYS" { "a" } else { "d" });
+        let of_type = exported().ok().and_then(|exported| exported.type_by_oid(column.type_oid));
         // An enum is laid out as an OID.
         let layout = layouts.get(&column.type_oid).or_else(|| layouts.get(&OID));
         let part = |at: usize| layout.map(|layout| layout[at].as_str()).into();
@@ -176,6 +179,7 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
             ("attstattarget", (-1_i32).into()),
             ("attlen", part(0)),
             ("attnum", (at + 1).into()),
+            ("attndims", i32::from(is_own && of_type.is_some_and(|row| row.is_array)).into()),
             ("attcacheoff", (-1_i32).into()),
             ("atttypmod", modifier(column).into()),
             ("attbyval", part(1)),
@@ -221,7 +225,9 @@ fn default_oid(one: &Relation, at: usize) -> i32 {
 fn defaults(rows: &mut Rows<'_>, one: &Relation) {
     for (at, column) in one.columns.iter().enumerate() {
         let serial = column.serial().map(|sequence| format!("{NEXT_VALUE}{sequence}"));
-        let Some(default) = serial.as_ref().or(column.default.as_ref()) else { continue };
+        let label = enums::default_label(column);
+        let named = serial.or(label.map(|label| format!("{LABEL}{} {label}", column.type_oid)));
+        let Some(default) = named.as_ref().or(column.default.as_ref()) else { continue };
         rows.add([
             ("oid", default_oid(one, at).into()),
             ("adrelid", one.oid.into()),

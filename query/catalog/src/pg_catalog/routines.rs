@@ -176,13 +176,20 @@ pub(super) fn add_triggers(rows: &mut Rows<'_>, objects: &Objects) {
             Event::Insert => 4,
             Event::Delete => 8,
             Event::Update => 16,
+            Event::Truncate => 32,
         });
         rows.add([
             ("oid", one.oid.into()),
             ("tgrelid", one.table.into()),
             ("tgname", (&one.defined.name).into()),
             ("tgfoid", one.function.into()),
-            ("tgtype", (1 + 2 * i32::from(one.defined.is_before) + events.sum::<i32>()).into()),
+            (
+                "tgtype",
+                (i32::from(!one.defined.is_for_statement)
+                    + 2 * i32::from(one.defined.is_before)
+                    + events.sum::<i32>())
+                .into(),
+            ),
             ("tgenabled", if one.defined.is_enabled { "O" } else { "D" }.into()),
             ("tgnargs", one.defined.arguments.len().into()),
             ("tgattr", Cell::vector(&one.places)),

@@ -39,8 +39,9 @@ pub(super) async fn listed(system: &SystemCatalog) -> Result<MemTable> {
     for one in &objects.relations {
         let (Some(sequence), Some(object)) = (&one.parts.sequence, one.object) else { continue };
         let mut last = None;
-        if check(&catalog, system.identity, Need::Read(object)).is_ok() {
-            let state = database.sequences().state(database.cluster(), &sequence.relation);
+        if check(&catalog, system.acting(), Need::Read(object)).is_ok() {
+            let state =
+                system.sequences(&sequence.relation).state(database.cluster(), &sequence.relation);
             let (value, is_called) = state.await?;
             last = is_called.then_some(value);
         }

@@ -1,4 +1,6 @@
-//! Texts as UUIDs, in the spelling that columns of that type hold.
+//! Texts as UUIDs and as addresses of rows, in the spelling that columns of these types hold.
+
+use values::tid::Tid;
 
 use crate::functions::by_row::{Definition, Make, Takes, function};
 
@@ -8,6 +10,18 @@ static UUID: Definition = Definition {
     make: Make::Text(|row| values::declared::uuid(row.text(0)).map(Some)),
 };
 
-pub(super) fn scalar() -> std::sync::Arc<datafusion::logical_expr::ScalarUDF> {
-    function(&UUID)
+static TID: Definition = Definition {
+    name: "__tid",
+    takes: Takes::Texts(1, 1),
+    make: Make::Text(|row| Ok(Some(Tid::parse(row.text(0))?.sortable()))),
+};
+
+static TID_TEXT: Definition = Definition {
+    name: "__tid_text",
+    takes: Takes::Texts(1, 1),
+    make: Make::Text(|row| Ok(Some(Tid::parse(row.text(0))?.to_string()))),
+};
+
+pub(super) fn scalars() -> [std::sync::Arc<datafusion::logical_expr::ScalarUDF>; 3] {
+    [&UUID, &TID, &TID_TEXT].map(function)
 }

@@ -1,8 +1,10 @@
 //! Adds, changes, renames and drops columns.
 
 use model::ordinary::{ColumnDefault, ColumnType, Index, IndexKey, OrdinaryColumn};
-use model::{ColumnId, TableId};
-use sql::statement::ordinary::{ColumnAction, NewColumn, NewDefault, SequenceOptions, TypeChange};
+use model::{ColumnId, DatabaseId, TableId};
+use sql::statement::ordinary::{
+    ColumnAction, NewColumn, NewDefault, ObjectKind, SequenceOptions, TypeChange,
+};
 use sql::written::read_expression;
 use values::error::{Error, Result};
 
@@ -22,8 +24,13 @@ impl Draft<'_> {
         for new in columns {
             check_new_name(&table, &new.name)?;
             let mut column = bare_column(ColumnId(table.definition.next_column), new);
-            column.column_type = self.in_dialect(&new.column_type)?;
+            column.column_type = self.in_table(id, &new.column_type)?;
             column.second_digits = self.known_to_all(new.second_digits);
+            let is_temporary = table.database == DatabaseId::TEMPORARY;
+            column.is_lenient = is_temporary && self.scope.dialect == meta::Dialect::Cnosdb;
+            if matches!(new.column_type, ColumnType::Native(_)) && !is_temporary {
+                return Err(sql::statement::ordinary::unknown_type(new.column_type.sql()));
+            }
             column.default = match &new.default {
                 None => None,
                 Some(NewDefault::Generated(_)) => Some(ColumnDefault::Generated(String::new())),
@@ -69,15 +76,26 @@ impl Draft<'_> {
         catalog.uses_formats(needed) || catalog.nodes().all(|node| node.reads.catalog >= needed)
     }
 
+    /// Does [`Self::in_dialect`] for a column of a table. The timestamps of a hypertable are narrow.
+    fn in_table(&self, id: TableId, written: &ColumnType) -> Result<ColumnType> {
+        let meant = self.in_dialect(written)?;
+        Ok(if self.get(id)?.hypertable().is_some() { meant.narrow() } else { meant })
+    }
+
     /// Returns the type that a written one means: under `postgresql`, `numeric` keeps every digit.
+    /// Timestamps are wide there.
     fn in_dialect(&self, written: &ColumnType) -> Result<ColumnType> {
+        let widens = self.scope.dialect == meta::Dialect::Postgresql;
         match written {
+            ColumnType::Timestamp if widens => self.in_dialect(&ColumnType::WideTimestamp),
+            ColumnType::TimestampTz if widens => self.in_dialect(&ColumnType::WideTimestampTz),
+            ColumnType::WideTimestamp | ColumnType::WideTimestampTz if !self.is_upgraded() => {
+                Ok(written.narrow())
+            }
             ColumnType::Array(element) => {
                 Ok(ColumnType::Array(Box::new(self.in_dialect(element)?)))
             }
-            ColumnType::Numeric(None) if self.scope.dialect == meta::Dialect::Postgresql => {
-                self.in_dialect(&ColumnType::FreeNumeric(None))
-            }
+            ColumnType::Numeric(None) if widens => self.in_dialect(&ColumnType::FreeNumeric(None)),
             ColumnType::FreeNumeric(_) if !self.is_upgraded() => {
                 let what = format!("type {} while some nodes run an older version", written.sql());
                 Err(Error::unsupported(what)
@@ -95,6 +113,12 @@ impl Draft<'_> {
     ) -> Result<ColumnDefault> {
         let expression = read_expression(text)?;
         if let Some(name) = sequence_of(&expression) {
+            if table.database == DatabaseId::TEMPORARY
+                && self.find(ObjectKind::Sequence, &name)?.database != table.database
+            {
+                // A shared sequence cannot know of this table. Each call checks the privilege.
+                return Ok(ColumnDefault::Expression(text.to_owned()));
+            }
             let sequence = self.sequence_for(table, &name)?;
             if !is_assignable(&ColumnType::I64, &column.column_type) {
                 return Err(super::expressions::default_mismatch(column, &ColumnType::I64));
@@ -141,6 +165,13 @@ impl Draft<'_> {
             {
                 return Err(error("42P16", "is in a primary key"));
             }
+            (ColumnAction::DropExpression { .. }, _) if column.generated().is_some() => {
+                column.default = None
+            }
+            (ColumnAction::DropExpression { if_exists: true }, _) => {}
+            (ColumnAction::DropExpression { .. }, _) => {
+                return Err(error("55000", "is not a stored generated column"));
+            }
             (ColumnAction::NotNull(not_null), _) => column.not_null = *not_null,
             (ColumnAction::AddIdentity { is_always, options }, _) => {
                 let sequence = self.column_sequence(&table, &column, options)?;
@@ -172,7 +203,7 @@ impl Draft<'_> {
     }
 
     fn change_type(&mut self, mut table: Table, at: usize, change: &TypeChange) -> Result<()> {
-        let (to, using) = (&self.in_dialect(&change.column_type)?, change.using.as_deref());
+        let (to, using) = (&self.in_table(table.id, &change.column_type)?, change.using.as_deref());
         let (id, old) = (table.id, table.definition.columns[at].clone());
         if let Some(other) = generated_from(&table, &old.name) {
             return Err(Error::unsupported(format!(
@@ -318,6 +349,7 @@ pub(super) fn bare_column(id: ColumnId, new: &NewColumn) -> OrdinaryColumn {
         not_null: new.not_null,
         default: None,
         missing: None,
+        is_lenient: false,
         second_digits: None,
     }
 }
@@ -329,7 +361,9 @@ fn generated_from(table: &Table, name: &str) -> Option<String> {
 }
 
 fn check_new_name(table: &Table, name: &str) -> Result<()> {
-    if table.definition.column(name).is_some() || name == crate::row::STORED {
+    if table.definition.column(name).is_some()
+        || [crate::row::STORED, sql::ast::CTID].contains(&name)
+    {
         let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
         return Err(Error::new("42701", message));
     }

@@ -1,7 +1,9 @@
 //! Keys, checks, foreign keys and indexes.
 
 use datafusion::sql::sqlparser::ast;
-use model::ordinary::{Check, ColumnType, ForeignKey, Index, IndexKey, IndexKind, OrdinaryTable};
+use model::ordinary::{
+    Check, ColumnType, ForeignKey, Index, IndexKey, IndexKind, OrdinaryTable, Timing,
+};
 use model::sqlstate;
 use model::{ColumnId, DatabaseId, TableId};
 use sql::statement::ordinary::{Constraint, NewIndex, ObjectKind, Reference, Rule};
@@ -92,6 +94,61 @@ impl Draft<'_> {
         self.save(table)
     }
 
+    pub(super) fn set_timing(&mut self, id: TableId, name: &str, timing: Timing) -> Result<()> {
+        let mut table = self.table(id)?;
+        if !has_constraint(&table.definition, name) {
+            return Err(no_constraint(&table, name));
+        }
+        let Some(key) = table.definition.foreign_keys.iter_mut().find(|key| key.name == name)
+        else {
+            return Err(Error::new("42809", format!("constraint \"{name}\" is not a foreign key")));
+        };
+        key.timing = timing;
+        check_timing(key)?;
+        self.save(table)
+    }
+
+    /// Makes a key of a unique index, with the entries that it has.
+    pub(super) fn adopt_index(
+        &mut self,
+        id: TableId,
+        index: &str,
+        name: Option<&str>,
+        is_primary: bool,
+    ) -> Result<()> {
+        let mut table = self.table(id)?;
+        let name = name.unwrap_or(index);
+        check_constraint_free(&table, name)?;
+        if name != index {
+            self.check_free(table.database, name)?;
+        }
+        check_one_primary(&table, is_primary)?;
+        let Some(found) = table
+            .definition
+            .indexes
+            .iter_mut()
+            .find(|one| one.name == index && one.kind != IndexKind::Hidden)
+        else {
+            return Err(Error::new(
+                sqlstate::UNDEFINED_OBJECT,
+                format!("table \"{}\" has no index \"{index}\"", table.name),
+            ));
+        };
+        let is_plain = found.ordered_keys().all(|(key, order)| {
+            matches!(key, IndexKey::Column(..)) && !order.is_descending && !order.has_nulls_first
+        });
+        if found.kind != IndexKind::Unique || found.predicate.is_some() || !is_plain {
+            return Err(Error::new("42809", format!("index \"{index}\" cannot become a key"))
+                .hint("use a unique index of ascending columns, without WHERE"));
+        }
+        found.kind = if is_primary { IndexKind::PrimaryKey } else { IndexKind::UniqueConstraint };
+        name.clone_into(&mut found.name);
+        for column in &mut table.definition.columns {
+            column.not_null |= is_primary && found.leading_columns().any(|id| id == column.id);
+        }
+        self.save(table)
+    }
+
     fn add_check(
         &mut self,
         mut table: Table,
@@ -120,11 +177,7 @@ impl Draft<'_> {
         (kind, columns): (IndexKind, &[String]),
     ) -> Result<()> {
         let is_primary = kind == IndexKind::PrimaryKey;
-        if is_primary && table.definition.primary_key().is_some() {
-            let message =
-                format!("multiple primary keys for table \"{}\" are not allowed", table.name);
-            return Err(Error::new("42P16", message));
-        }
+        check_one_primary(&table, is_primary)?;
         let mut keys = Vec::new();
         for column in columns {
             let key = column_key(&table, column, false)?;
@@ -141,7 +194,15 @@ impl Draft<'_> {
             false => self.constraint_name(&table, columns, "key"),
         });
         let (id, space) = (self.new_id(), table.definition.new_space());
-        table.definition.indexes.push(Index { id, name, space, kind, keys, predicate: None });
+        table.definition.indexes.push(Index {
+            id,
+            name,
+            space,
+            kind,
+            keys,
+            predicate: None,
+            orders: Vec::new(),
+        });
         self.save(table)
     }
 
@@ -152,6 +213,14 @@ impl Draft<'_> {
         reference: &Reference,
     ) -> Result<()> {
         let parent = self.table(self.allowed_table(&reference.parent)?)?;
+        if parent.database != table.database
+            && [parent.database, table.database].contains(&DatabaseId::TEMPORARY)
+        {
+            return Err(Error::new(
+                "42P16",
+                "a foreign key cannot join a temporary table and a permanent one",
+            ));
+        }
         if parent.database != table.database {
             return Err(Error::unsupported("a foreign key to a table of another database")
                 .hint("create both tables in one database"));
@@ -164,11 +233,18 @@ impl Draft<'_> {
         }
         let own_column = |id| referenced.iter().position(|other| *other == id).map(|at| own[at]);
         let name = name.unwrap_or_else(|| self.constraint_name(&table, &reference.columns, "fkey"));
+        let columns: Vec<_> = index.leading_columns().filter_map(own_column).collect();
+        let set = column_ids(&table, &reference.set_on_delete)?;
+        let set: Option<_> =
+            set.iter().map(|id| columns.iter().position(|own| own == id)).collect();
+        let outside = || Error::new("42P10", "ON DELETE sets a column outside of its foreign key");
         let key = ForeignKey {
+            set_on_delete: set.ok_or_else(outside)?,
+            is_full: reference.is_full,
             is_unvalidated: false,
             id: self.new_id(),
             name,
-            columns: index.leading_columns().filter_map(own_column).collect(),
+            columns,
             parent: parent.id,
             parent_index: index.id,
             on_delete: reference.on_delete,
@@ -176,6 +252,7 @@ impl Draft<'_> {
             timing: reference.timing,
         };
         check_types(&table, &key, &parent)?;
+        check_timing(&key)?;
         table.definition.foreign_keys.push(key);
         self.save(table)
     }
@@ -221,6 +298,7 @@ impl Draft<'_> {
                     kind: IndexKind::Hidden,
                     keys: key.columns.iter().map(|id| IndexKey::Column(*id, false)).collect(),
                     predicate: None,
+                    orders: Vec::new(),
                 },
             };
             definition.indexes.push(index);
@@ -348,9 +426,9 @@ impl Draft<'_> {
             }),
         };
         let mut keys = Vec::new();
-        for (key, is_descending) in &new.keys {
+        for (key, order) in &new.keys {
             keys.push(match column_named(unnested(key)) {
-                Some(column) => column_key(&table, &column, *is_descending)?,
+                Some(column) => column_key(&table, &column, order.is_descending)?,
                 None => IndexKey::Expression(self.expression(&table, key, Place::IndexKey)?),
             });
         }
@@ -372,7 +450,14 @@ impl Draft<'_> {
         }
         let kind = if new.is_unique { IndexKind::Unique } else { IndexKind::Plain };
         let (id, space) = (self.new_id(), table.definition.new_space());
-        table.definition.indexes.push(Index { id, name, space, kind, keys, predicate });
+        let mut index = Index { id, name, space, kind, keys, predicate, orders: Vec::new() };
+        let orders = new.keys.iter().map(|(_, order)| *order);
+        if self.scope.catalog.uses_formats(meta::Formats::HYPERTABLES)
+            && index.ordered_keys().map(|(_, order)| order).ne(orders.clone())
+        {
+            index.orders = orders.collect();
+        }
+        table.definition.indexes.push(index);
         self.save(table)
     }
 }
@@ -495,6 +580,22 @@ fn check_actions(table: &Table, reference: &Reference) -> Result<()> {
         return Err(Error::syntax(
             "invalid action for foreign key constraint containing generated column",
         ));
+    }
+    Ok(())
+}
+
+fn check_one_primary(table: &Table, adds_primary: bool) -> Result<()> {
+    if adds_primary && table.definition.primary_key().is_some() {
+        let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
+        return Err(Error::new("42P16", message));
+    }
+    Ok(())
+}
+
+fn check_timing(key: &ForeignKey) -> Result<()> {
+    if key.is_full && key.timing != Timing::NotDeferrable {
+        return Err(Error::unsupported("a deferrable foreign key with MATCH FULL")
+            .hint("leave one of them out"));
     }
     Ok(())
 }

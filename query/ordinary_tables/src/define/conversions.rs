@@ -1,6 +1,6 @@
 //! Which types can be assigned to or compared with which, and the column types that hold the result of a query.
 
-use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, TimeUnit};
 use datafusion::sql::sqlparser::ast;
 use model::ordinary::ColumnType;
 use sql::statement::ordinary::FREE_NUMERIC;
@@ -21,6 +21,21 @@ pub fn columns_of_query(schema: &Schema) -> Result<Vec<NewColumn>> {
         Ok(NewColumn { name, column_type, second_digits: None, not_null: false, default: None })
     };
     schema.fields().iter().map(|field| column(field)).collect()
+}
+
+/// Returns the type in which a temporary table holds a column of a query. Under `cnosdb` it is the
+/// very form of the values.
+pub fn temporary_type(field: &Field, dialect: meta::Dialect) -> ColumnType {
+    let (form, is_postgresql) = (field.data_type(), dialect == meta::Dialect::Postgresql);
+    match (type_of(field), form) {
+        (_, DataType::Null) => ColumnType::Text,
+        (_, DataType::Utf8) if !is_postgresql => ColumnType::Text,
+        (Ok(usual), DataType::Timestamp(TimeUnit::Nanosecond, _)) => usual,
+        (_, DataType::Timestamp(TimeUnit::Microsecond, None)) => ColumnType::WideTimestamp,
+        (_, DataType::Timestamp(TimeUnit::Microsecond, Some(_))) => ColumnType::WideTimestampTz,
+        (Ok(usual), _) if is_postgresql || arrow_type(&usual) == *form => usual,
+        _ => ColumnType::Native(form.clone()),
+    }
 }
 
 pub(super) fn type_of(field: &Field) -> Result<ColumnType> {
@@ -81,8 +96,9 @@ fn is_text(of: &ColumnType) -> bool {
 /// Returns whether PostgreSQL has an assignment cast.
 pub(super) fn is_assignable(from: &ColumnType, to: &ColumnType) -> bool {
     use ColumnType::{Array, Date, Interval, Json, Jsonb, Time, Timestamp, TimestampTz};
-    match (from, to) {
+    match (&from.narrow(), &to.narrow()) {
         (Array(from), Array(to)) => is_assignable(from, to),
+        (ColumnType::Native(_), _) | (_, ColumnType::Native(_)) => true,
         (ColumnType::Enum(from), ColumnType::Enum(to)) => from.name == to.name,
         (Date | Timestamp | TimestampTz, Date | Timestamp | TimestampTz)
         | (Timestamp | TimestampTz | Interval, Time)
@@ -101,14 +117,17 @@ pub(super) fn keeps_values(from: &ColumnType, to: &ColumnType) -> bool {
     }
 }
 
-/// Returns whether the cells and index keys of one type of number can be read as those of another.
+/// Returns whether the cells and index keys of one type of number or time can be read as those of another.
 pub(super) fn is_wider(from: &ColumnType, to: &ColumnType) -> bool {
     use ColumnType::{F32, F64, I16, I32, I64, Numeric};
     match (from, to) {
         (Numeric(Some((digits, scale))), Numeric(Some((more, same)))) => {
             digits <= more && scale == same
         }
-        _ => matches!((from, to), (I16, I32 | I64) | (I32, I64) | (F32, F64)),
+        _ => {
+            matches!((from, to), (I16, I32 | I64) | (I32, I64) | (F32, F64))
+                || (from != to && *from == to.narrow())
+        }
     }
 }
 
@@ -123,7 +142,7 @@ pub(super) fn have_same_keys(one: &ColumnType, other: &ColumnType) -> bool {
         (ColumnType::FreeNumeric(_), ColumnType::FreeNumeric(_)) => true,
         (ColumnType::Numeric(_), ColumnType::Numeric(_)) => arrow_type(one) == arrow_type(other),
         _ => {
-            one == other
+            one.narrow() == other.narrow()
                 || (is_integer(one) && is_integer(other))
                 || (is_text(one) && is_text(other))
         }

@@ -80,7 +80,7 @@ impl Draft<'_> {
     ) -> Result<()> {
         let catalog = self.scope.catalog;
         let first = dropped.first().and_then(|(database, _)| catalog.database_by_id(*database));
-        let databases = first.into_iter().flat_map(|first| catalog.databases(first.tenant));
+        let databases = first.into_iter().flat_map(|first| catalog.schemas(first.tenant));
         let views = databases.flat_map(|one| catalog.views(one.id)).filter(|view| !view.external);
         let mut views: Vec<_> = views.map(|view| (view, self.relations_read(view))).collect();
         let mut commands = Vec::new();

@@ -41,7 +41,10 @@ impl Draft<'_> {
             TriggerAction::Drop { name, .. } => {
                 table.definition.triggers.retain(|one| one.name != *name)
             }
-            TriggerAction::Enable { name, is_enabled } => {
+            TriggerAction::Enable { name, is_enabled, with_foreign_keys } => {
+                if *with_foreign_keys {
+                    table.definition.skips_foreign_keys = !is_enabled;
+                }
                 let named = table
                     .definition
                     .triggers
@@ -73,7 +76,13 @@ impl Draft<'_> {
         function: &[String],
     ) -> Result<Trigger> {
         let (database, function) = (self.scope.resolve)(function)?;
-        if database != table.database {
+        let named = |id| {
+            self.scope.catalog.database_by_id(id)?.routines.iter().find(|one| one.name == function)
+        };
+        // Temporary tables borrow the functions of one database.
+        if database != table.database
+            && !(table.id.is_temporary() && named(database) == named(table.database))
+        {
             return Err(Error::unsupported(
                 "a trigger whose function is in another database than its table",
             ));
@@ -81,6 +90,9 @@ impl Draft<'_> {
         let columns =
             columns.iter().map(|name| Ok(table.column(name)?.1.id)).collect::<Result<_>>()?;
         let new = Trigger { columns, function, ..trigger.clone() };
+        if new.is_for_statement && !fields_named(&new).is_empty() {
+            return Err(Error::new("42P17", "WHEN of a statement trigger cannot read columns"));
+        }
         fields_named(&new).iter().try_for_each(|name| table.column(name).map(drop))?;
         if self
             .scope

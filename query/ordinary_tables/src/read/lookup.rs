@@ -325,6 +325,7 @@ mod tests {
             not_null: false,
             default: None,
             missing: None,
+            is_lenient: false,
             second_digits: None,
         };
         let index = Index {
@@ -334,6 +335,7 @@ mod tests {
             kind: IndexKind::PrimaryKey,
             keys: vec![IndexKey::Column(ColumnId(1), false), IndexKey::Column(ColumnId(2), false)],
             predicate: None,
+            orders: Vec::new(),
         };
         OrdinaryTable {
             columns: vec![column(1, "a"), column(2, "b")],

@@ -102,7 +102,11 @@ impl Request {
     ) -> BoxFuture<'a, Result<Opened>> {
         Box::pin(async move {
             let table = &self.table;
-            if let Some(ids) = table.selection.ids() {
+            let addressed = match self.positions.iter().any(|at| table.is_ctid(*at)) {
+                true => Box::pin(table.addressed(access, filters, key_filters)).await?,
+                false => None,
+            };
+            if let Some(ids) = table.selection.ids().or(addressed.as_deref()) {
                 let first = vec![self.batch(&table.listed_rows(access, ids).await?)?];
                 return Ok(Opened { first, ..Opened::default() });
             }

@@ -42,7 +42,7 @@ pub(super) struct SegmentCounts {
 
 impl Part {
     pub(super) fn uncached(cursor: Cursor) -> Self {
-        Self { cursor, version: None, rows: None }
+        Self { version: None, rows: cursor.space_count(), cursor }
     }
 
     pub(super) fn is_at_end(&self) -> bool {
@@ -54,7 +54,7 @@ impl Request {
     /// Returns the table's segments; `None` if the scan needs its rows as they are stored.
     pub(super) async fn segments(&self, access: &Access) -> Result<Option<Vec<Segment>>> {
         let columns_count = self.table.definition().columns.len();
-        if self.locking.is_some() || self.positions.contains(&columns_count) {
+        if self.locking.is_some() || self.positions.iter().any(|at| *at >= columns_count) {
             return Ok(None);
         }
         access.segments(&self.table.all_rows()).await
@@ -85,7 +85,10 @@ impl Request {
     /// Returns whether a part is known to have no partner on the build side of a join.
     pub(super) fn lacks_build_keys(&self, part: &Part) -> bool {
         self.build_keys.iter().any(|build| {
-            let column = &self.table.definition().columns[self.positions[build.column]];
+            let Some(column) = self.table.definition().columns.get(self.positions[build.column])
+            else {
+                return false;
+            };
             part.version
                 .zip(build.keys.get())
                 .is_some_and(|(version, keys)| self.lacks(version, column, &keys.range))

@@ -13,25 +13,24 @@ use datafusion::arrow::array::{
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
 use datafusion::arrow::datatypes::{
-    DataType, Date32Type, Field, Float64Type, Int64Type, IntervalMonthDayNanoType,
+    DataType, Decimal128Type, Field, Float64Type, Int64Type, IntervalMonthDayNanoType,
     Time64NanosecondType, TimeUnit, TimestampNanosecondType,
 };
-use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
 use expressions::functions::text_input;
 use model::ordinary::{ColumnType, OrdinaryColumn};
-use model::schema::TIME_ZONE;
 use model::time::DAY_NS;
 use values::array::parse_nested;
 use values::declared::uuid;
 use values::error::{Error, Result};
 use values::json;
+use values::moment::{self, Moment, is_wide};
 use values::numeric::Numeric;
 use values::numeric::arrays::{self as numerics, is_free};
 use values::text::typed_column;
 use values::time_zone::Zone;
 use values::types::pg_name;
 
-use values::column_types::arrow_type;
+use values::column_types::{NUMERIC_DIGITS, arrow_type};
 
 /// The digits that a decimal holds.
 const DIGITS_MAX: usize = 38;
@@ -53,12 +52,72 @@ struct Scaled {
 
 /// Converts values to the type of a column.
 pub(super) fn assign(values: &ArrayRef, column: &OrdinaryColumn, zone: &Zone) -> Result<ArrayRef> {
-    let converted = convert(values, &column.column_type, zone)?;
+    let converted = match column.is_lenient {
+        true => as_by_cast(values, &column.column_type, zone)?,
+        false => convert(values, &column.column_type, zone)?,
+    };
     let converted = converted.ok_or_else(|| mismatch(column, &type_name(values.data_type())))?;
     match column.second_digits {
         Some(digits) => to_second_digits(&converted, digits),
         None => Ok(converted),
     }
+}
+
+/// Converts as a cast does: it keeps nanoseconds, rounds numerics, and takes seconds for timestamps.
+fn as_by_cast(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<ArrayRef>> {
+    use ColumnType as To;
+    let (from, wanted) = (values.data_type(), arrow_type(to));
+    Ok(match (from, to) {
+        (DataType::Timestamp(..), To::Time | To::Timestamp | To::TimestampTz) => {
+            Some(exact_times(values, &wanted, zone)?)
+        }
+        (DataType::Utf8, To::Time | To::Timestamp | To::TimestampTz | To::Interval) => {
+            Some(text_input::read(values.as_string(), &wanted, zone)?)
+        }
+        (_, To::Timestamp | To::TimestampTz) if from.is_numeric() => {
+            let seconds = numerics::cast(values, &DataType::Decimal128(DIGITS_MAX as u8, 9))?;
+            let ns = seconds
+                .as_primitive::<Decimal128Type>()
+                .try_unary::<_, Int64Type, _>(i64::try_from);
+            Some(cast(&ns.map_err(|_| out_of_range(to))?, &wanted)?)
+        }
+        (_, To::Time) if from.is_integer() => {
+            Some(cast(&cast(values, &DataType::Int64)?, &wanted)?)
+        }
+        _ if *from == wanted && has_nanoseconds(from) => Some(Arc::clone(values)),
+        (_, To::Numeric(None)) => {
+            return as_by_cast(values, &To::Numeric(Some(NUMERIC_DIGITS)), zone);
+        }
+        _ => match convert(values, to, zone)? {
+            None if wanted.is_primitive() || *to == To::Bool => {
+                numerics::cast(values, &wanted).ok()
+            }
+            converted => converted,
+        },
+    })
+}
+
+fn has_nanoseconds(form: &DataType) -> bool {
+    if let DataType::List(item) = form {
+        item.data_type().is_temporal()
+    } else {
+        form.is_temporal()
+    }
+}
+
+/// Converts to a type that only temporary tables have.
+fn native(values: &ArrayRef, form: &DataType, zone: &Zone) -> Result<ArrayRef> {
+    let near = match form {
+        _ if values.data_type() == form => return Ok(Arc::clone(values)),
+        DataType::Timestamp(_, Some(_)) => ColumnType::TimestampTz,
+        DataType::Timestamp(_, None) => ColumnType::Timestamp,
+        _ if form.is_integer() => ColumnType::Numeric(Some((DIGITS_MAX as u8, 0))),
+        _ => return numerics::cast(values, form),
+    };
+    let values = as_by_cast(values, &near, zone)?.unwrap_or_else(|| Arc::clone(values));
+    let options = CastOptions { safe: false, ..CastOptions::default() };
+    cast_with_options(&values, form, &options)
+        .map_err(|_| out_of_range(&ColumnType::Native(form.clone())))
 }
 
 /// Rounds times as PostgreSQL does: halves go away from the year 2000, or from midnight.
@@ -68,6 +127,10 @@ fn to_second_digits(values: &ArrayRef, digits: u8) -> Result<ArrayRef> {
         let (field, offsets, elements, nulls) = lists.clone().into_parts();
         let elements = to_second_digits(&elements, digits)?;
         return Ok(Arc::new(ListArray::try_new(field, offsets, elements, nulls)?));
+    }
+    if is_wide(values.data_type()) {
+        let round = |time: Option<Moment>| Ok(time.map(|time| time.rounded(digits.into())));
+        return moment::collect(moment::read(values)?.into_iter().map(round), values.data_type());
     }
     let step = 10_i64.pow(9_u32.saturating_sub(digits.into()));
     let origin = if matches!(values.data_type(), DataType::Time64(_)) { 0 } else { YEAR_2000_NS };
@@ -89,7 +152,10 @@ pub(super) fn assign_numbers(
     zone: &Zone,
 ) -> Result<ArrayRef> {
     let to = &column.column_type;
+    let as_text = || assign(&(Arc::new(digits.clone()) as ArrayRef), column, zone);
     match to {
+        ColumnType::Native(form) if form.is_numeric() => as_text(),
+        ColumnType::Numeric(None) if column.is_lenient => as_text(),
         ColumnType::I16 | ColumnType::I32 | ColumnType::I64 => rounded_integers(digits, to),
         ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => {
             read(digits, to, zone)
@@ -150,6 +216,7 @@ fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<Arr
     let wanted = arrow_type(to);
     Ok(Some(match (values.data_type(), to) {
         (From::Null, _) => new_null_array(&wanted, values.len()),
+        (_, To::Native(form)) => native(values, form, zone)?,
         (From::Dictionary(_, plain), _) => return convert(&cast(values, plain)?, to, zone),
         (From::Utf8 | From::LargeUtf8 | From::Utf8View, _) => {
             read(cast(values, &From::Utf8)?.as_string(), to, zone)?
@@ -174,9 +241,11 @@ fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<Arr
         | (From::Interval(_) | From::Duration(_), To::Interval) => {
             in_microseconds(cast(values, &wanted)?)
         }
-        (From::Timestamp(..), To::Date | To::Time | To::Timestamp | To::TimestampTz)
-        | (From::Date32 | From::Date64, To::Timestamp | To::TimestampTz) => {
-            times(values, to, zone)?
+        (From::Timestamp(..), To::Date | To::Time) => times(values, &wanted, zone)?,
+        (From::Timestamp(..) | From::Date32 | From::Date64, _)
+            if matches!(wanted, From::Timestamp(..)) =>
+        {
+            times(values, &wanted, zone)?
         }
         (From::LargeList(item) | From::FixedSizeList(item, _), To::Array(_)) => {
             return convert(&cast(values, &From::List(Arc::clone(item)))?, to, zone);
@@ -435,41 +504,17 @@ fn scaled(text: &str, scale: i8) -> Option<Scaled> {
 }
 
 /// Converts among dates, timestamps and times of day.
-fn times(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
-    let beyond = || {
-        Error::new("22008", "timestamp out of range")
-            .hint("times lie between the years 1677 and 2262")
-    };
-    let has_zone = matches!(values.data_type(), DataType::Timestamp(_, Some(_)));
-    let times = match values.data_type() {
-        DataType::Timestamp(_, own) => {
-            let options = CastOptions { safe: false, ..CastOptions::default() };
-            let in_ns = DataType::Timestamp(TimeUnit::Nanosecond, own.clone());
-            let times = cast_with_options(values, &in_ns, &options).map_err(|_| beyond())?;
-            times.as_primitive::<TimestampNanosecondType>().clone()
+fn times(values: &ArrayRef, to: &DataType, zone: &Zone) -> Result<ArrayRef> {
+    exact_times(&in_microseconds(Arc::clone(values)), to, zone)
+}
+
+fn exact_times(values: &ArrayRef, to: &DataType, zone: &Zone) -> Result<ArrayRef> {
+    match (values.data_type(), to) {
+        (DataType::Timestamp(own, Some(_)), DataType::Timestamp(unit, Some(_))) if own == unit => {
+            Ok(cast(values, to)?)
         }
-        _ => cast(values, &DataType::Date32)?
-            .as_primitive::<Date32Type>()
-            .try_unary(|days| i64::from(days).checked_mul(DAY_NS).ok_or_else(beyond))?,
-    };
-    let times = times.try_unary::<_, TimestampNanosecondType, _>(|ns| {
-        let moved = match (has_zone, *to == ColumnType::TimestampTz) {
-            (true, false) => ns.checked_add(i64::from(zone.offset_at(ns)) * 1_000_000_000),
-            (false, true) => timestamp_ns_to_datetime(ns).and_then(|wall| zone.instant(&wall)),
-            _ => Some(ns),
-        };
-        moved.map(rounded_ns).ok_or_else(beyond)
-    })?;
-    Ok(match to {
-        ColumnType::Date => {
-            Arc::new(times.unary::<_, Date32Type>(|ns| ns.div_euclid(DAY_NS) as i32))
-        }
-        ColumnType::Time => {
-            Arc::new(times.unary::<_, Time64NanosecondType>(|ns| ns.rem_euclid(DAY_NS)))
-        }
-        ColumnType::TimestampTz => Arc::new(times.with_timezone(TIME_ZONE)),
-        _ => Arc::new(times),
-    })
+        _ => moment::convert(values, to, zone),
+    }
 }
 
 /// Rounds to microseconds. The ends of the range stay: they stand for infinity.
@@ -481,7 +526,7 @@ fn rounded_ns(ns: i64) -> i64 {
 /// Rounds times and intervals as PostgreSQL stores them, so that a value equals the text that a client was sent.
 fn in_microseconds(values: ArrayRef) -> ArrayRef {
     match values.data_type() {
-        DataType::Timestamp(_, zone) => {
+        DataType::Timestamp(TimeUnit::Nanosecond, zone) => {
             let times = values.as_primitive::<TimestampNanosecondType>();
             Arc::new(
                 times

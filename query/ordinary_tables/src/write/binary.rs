@@ -1,9 +1,9 @@
 //! The values of binary COPY as texts, so that one reader checks all formats.
 
-use datafusion::arrow::temporal_conversions::{date32_to_datetime, timestamp_us_to_datetime};
 use model::ordinary::ColumnType;
-use model::time::{EPOCH_2000_DAYS, EPOCH_2000_US};
 use values::bytes::numeric_text;
+use values::column_types::arrow_type;
+use values::moment::{Moment, wide_form};
 
 /// Returns the text of a value; `None` if the bytes are none of the type.
 pub(super) fn text_of(bytes: &[u8], column_type: &ColumnType) -> Option<String> {
@@ -25,17 +25,15 @@ pub(super) fn text_of(bytes: &[u8], column_type: &ColumnType) -> Option<String> 
         ColumnType::Jsonb => text(bytes.strip_prefix(&[1])?)?,
         ColumnType::Uuid => hex(),
         ColumnType::Bytes => format!("\\x{}", hex()),
-        ColumnType::Date => {
-            let days = i32::from_be_bytes(bytes.try_into().ok()?).checked_add(EPOCH_2000_DAYS)?;
-            date32_to_datetime(days)?.date().to_string()
-        }
+        ColumnType::Date => time(i32::from_be_bytes(bytes.try_into().ok()?).into(), column_type),
         ColumnType::Time => {
             let (seconds, us) = (long()? / 1_000_000, long()? % 1_000_000);
             format!("{:02}:{:02}:{:02}.{us:06}", seconds / 3_600, seconds / 60 % 60, seconds % 60)
         }
-        ColumnType::Timestamp | ColumnType::TimestampTz => {
-            format!("{}+00", timestamp_us_to_datetime(long()?.checked_add(EPOCH_2000_US)?)?)
-        }
+        ColumnType::Timestamp
+        | ColumnType::TimestampTz
+        | ColumnType::WideTimestamp
+        | ColumnType::WideTimestampTz => time(long()?, column_type),
         ColumnType::Interval => {
             let (us, mut rest) = bytes.split_first_chunk()?;
             let (days, months) = (number(&mut rest)?, number(&mut rest)?);
@@ -47,7 +45,12 @@ pub(super) fn text_of(bytes: &[u8], column_type: &ColumnType) -> Option<String> 
             )
         }
         ColumnType::Array(element) => array(bytes, element)?,
+        ColumnType::Native(_) => return None,
     })
+}
+
+fn time(count: i64, column_type: &ColumnType) -> String {
+    Moment::of_wire(count, &wide_form(&arrow_type(column_type))).text()
 }
 
 fn text(bytes: &[u8]) -> Option<String> {

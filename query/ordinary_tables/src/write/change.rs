@@ -8,12 +8,14 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor, VisitorMut};
 use model::ordinary::ColumnDefault;
 use sql::ast::{parts, quoted, select_from_all, table_as, template};
 use sql::parameters::with_types;
+use sql::parser::elements::whole_columns;
 use sql::parser::fold;
 use sql::statement::Statement;
 use sql::visit::visit_mut;
@@ -25,6 +27,7 @@ use crate::write::assign::assign;
 use crate::write::by_key::KeyCondition;
 use crate::write::given::{Given, is_default};
 use crate::write::returning::{PlainColumns, numbered_items};
+use crate::write::triggers::changed_meanwhile;
 use crate::write::violations::generated_always;
 use crate::write::writer::{Found, Writer};
 use crate::write::{Context, Outcome, Relation, Table, parameter_types, stale, take_rows};
@@ -72,7 +75,7 @@ impl Assignments {
 
     pub(super) fn of(table: &Table<'_>, assignments: &[ast::Assignment]) -> Result<Self> {
         let mut all: Vec<(usize, Expr)> = Vec::new();
-        for ast::Assignment { target, value } in assignments {
+        for ast::Assignment { target, value } in whole_columns(assignments)?.iter() {
             let (names, values) = match target {
                 ast::AssignmentTarget::ColumnName(name) => {
                     (std::slice::from_ref(name), vec![value.clone()])
@@ -171,11 +174,22 @@ impl<'a> Change<'a> {
                 value => constants.push((*at, value)),
             }
         }
+        if let Some(assignments) = &self.assignments
+            && self.others.is_empty()
+            && ctx.host.calls_reader_of(table.schema, &computed)
+        {
+            return Box::pin(self.row_by_row(ctx, assignments, params)).await;
+        }
         let Matches { stored, old, values, others, mut writer } =
             match Box::pin(self.by_formulas(ctx, &computed, params)).await? {
                 Some(matches) => matches,
                 None => Box::pin(self.by_query(ctx, &computed, params)).await?,
             };
+        if table.has_statement_triggers() {
+            ctx.announce_change(table, self.assignments.as_ref()).await?;
+            // They may have changed the rows.
+            writer = None;
+        }
         let (mut columns, count) = (old.rows.columns().to_vec(), stored.len());
         for (at, values) in targets.iter().zip(&values) {
             let assigned = assign(values, &table.definition.columns[*at], &ctx.clock.zone);
@@ -198,6 +212,48 @@ impl<'a> Change<'a> {
             }
         }
         self.write(ctx, Matches { stored, old, values, others, writer }, new, params).await
+    }
+
+    /// Writes each row before it computes the next, so that a volatile function sees the earlier ones.
+    async fn row_by_row(
+        &self,
+        ctx: &'a Context<'a>,
+        assignments: &Assignments,
+        params: &[ScalarValue],
+    ) -> Result<Outcome> {
+        let (table, Matches { stored, old, .. }) =
+            (self.table, self.by_query(ctx, &[], params).await?);
+        ctx.announce_change(table, Some(assignments)).await?;
+        let (keys, mut written) = (table.row_keys(&old.ids), Vec::new());
+        ctx.lock(&keys).await?;
+        let mut writer = unchanged(ctx, table, (&keys, &stored)).await?;
+        writer.assigned = assignments.columns(table);
+        for (row, seen) in stored.iter().enumerate() {
+            let one = Found { ids: vec![seen.id], rows: old.rows.slice(row, 1) };
+            let new = ctx
+                .updated(
+                    table,
+                    &assignments.0,
+                    vec![(self.alias.clone(), one.rows.clone())],
+                    params,
+                )
+                .await?;
+            if writer
+                .access
+                .written(&keys[row])
+                .is_some_and(|(_, now)| now.as_ref() != Some(&seen.value))
+            {
+                return Err(changed_meanwhile("a function"));
+            }
+            written.push(writer.replace_each(table, &one, Some(&new)).await?.1);
+        }
+        let new = concat_batches(&table.columns, &written)?;
+        let mut outcome = Outcome { count: new.num_rows() as u64, returned: None };
+        if let Some(items) = self.returning {
+            outcome.returned =
+                Some(ctx.returned(table, vec![(self.alias.clone(), new)], items, params).await?);
+        }
+        writer.finish().await.map(|()| outcome)
     }
 
     async fn write(
@@ -291,7 +347,9 @@ impl<'a> Change<'a> {
         ctx.host.refuse_aggregates(computed, "UPDATE")?;
         let carried = self.carried();
         let query = with_parameter_types(self.reading(computed, &carried), params);
-        let (stored, found) = distinct(ctx.collect(&query, params).await?, computed.len())?;
+        let found = ctx.collect(&query, params).await?;
+        let (stored, found) =
+            distinct(found, computed.len(), |row| !ctx.is_written(self.table, row.id))?;
         let old = unless_outdated(ctx, self.table, self.table.decode(&stored)).await?;
         let values = found.columns()[..computed.len()].to_vec();
         Ok(Matches { stored, old, values, others: divided(&found, carried)?, writer: None })
@@ -304,13 +362,7 @@ impl<'a> Change<'a> {
             self.alias.clone(),
             quoted(STORED),
         ])));
-        for (at, name) in carried.iter().enumerate() {
-            let expr = Expr::value(ast::Value::Boolean(true));
-            items
-                .push(SelectItem::ExprWithAlias { expr, alias: quoted(&format!("{DIVIDER}{at}")) });
-            let name = ast::SelectItemQualifiedWildcardKind::ObjectName(vec![name.clone()].into());
-            items.push(SelectItem::QualifiedWildcard(name, Default::default()));
-        }
+        items.extend(carried_items(carried));
         let name = vec![quoted(STORED_SCHEMA), quoted(&self.table.schema.id.0.to_string())];
         let relation = table_as(name.into(), self.alias.clone());
         let mut from = vec![ast::TableWithJoins { relation, joins: Vec::new() }];
@@ -339,7 +391,7 @@ impl<'a> Change<'a> {
 }
 
 /// Starts the statement again if it fails because its query has read a newer definition.
-async fn unless_outdated<'a, T>(
+pub(super) async fn unless_outdated<'a, T>(
     ctx: &'a Context<'a>,
     table: &Table<'_>,
     result: Result<T>,
@@ -351,7 +403,7 @@ async fn unless_outdated<'a, T>(
 }
 
 /// Takes a snapshot in which the rows of these keys are still as a query saw them.
-async fn unchanged<'a>(
+pub(super) async fn unchanged<'a>(
     ctx: &'a Context<'a>,
     table: &Table<'_>,
     (keys, seen): (&[Bytes], &[StoredRow]),
@@ -382,7 +434,7 @@ impl VisitorMut for WithoutDatabase {
     }
 }
 
-fn add_names(tables: &ast::TableWithJoins, names: &mut Vec<ast::Ident>) {
+pub(super) fn add_names(tables: &ast::TableWithJoins, names: &mut Vec<ast::Ident>) {
     for factor in
         std::iter::once(&tables.relation).chain(tables.joins.iter().map(|join| &join.relation))
     {
@@ -401,23 +453,41 @@ fn add_names(tables: &ast::TableWithJoins, names: &mut Vec<ast::Ident>) {
     }
 }
 
-fn with_parameter_types(query: Statement, params: &[ScalarValue]) -> Statement {
+/// Casts the parameters of a query to the types of their values.
+pub fn with_parameter_types(query: Statement, params: &[ScalarValue]) -> Statement {
     let Statement::Query(query) = query else { return query };
     Statement::Query(Box::new(with_types(*query, &parameter_types(params))))
 }
 
 /// Keeps the first match of each row: a join may find one several times.
-fn distinct(found: RecordBatch, stored_at: usize) -> Result<(Vec<StoredRow>, RecordBatch)> {
+fn distinct(
+    found: RecordBatch,
+    stored_at: usize,
+    is_free: impl Fn(&StoredRow) -> bool,
+) -> Result<(Vec<StoredRow>, RecordBatch)> {
     let mut seen = HashSet::with_capacity(found.num_rows());
     let stored = stored_rows(found.column(stored_at))?.into_iter().enumerate();
     let (rows, stored): (Vec<usize>, Vec<StoredRow>) =
-        stored.filter(|(_, row)| seen.insert(row.id)).unzip();
+        stored.filter(|(_, row)| seen.insert(row.id) && is_free(row)).unzip();
     let found = if rows.len() == found.num_rows() { found } else { take_rows(&found, rows)? };
     Ok((stored, found))
 }
 
+/// Returns the items of a query that [`divided`] takes out again.
+pub(super) fn carried_items(names: &[ast::Ident]) -> impl Iterator<Item = SelectItem> {
+    names.iter().enumerate().flat_map(|(at, name)| {
+        let (expr, alias) =
+            (Expr::value(ast::Value::Boolean(true)), quoted(&format!("{DIVIDER}{at}")));
+        let name = ast::SelectItemQualifiedWildcardKind::ObjectName(vec![name.clone()].into());
+        [
+            SelectItem::ExprWithAlias { expr, alias },
+            SelectItem::QualifiedWildcard(name, Default::default()),
+        ]
+    })
+}
+
 /// Takes the columns of the other tables out of the query's rows.
-fn divided(found: &RecordBatch, names: Vec<ast::Ident>) -> Result<Vec<Relation>> {
+pub(super) fn divided(found: &RecordBatch, names: Vec<ast::Ident>) -> Result<Vec<Relation>> {
     let schema = found.schema();
     let positions: Vec<usize> = (0..found.num_columns()).collect();
     let parts = positions.split(|at| schema.field(*at).name().starts_with(DIVIDER)).skip(1);

@@ -2,7 +2,6 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::compute::concat_batches;
@@ -18,12 +17,9 @@ use sql::written::read_expression;
 use values::error::{Error, Result};
 
 use crate::row::RowId;
-use crate::write::assign::assign;
 use crate::write::change::Assignments;
 use crate::write::compiled::truth_values;
-use crate::write::given::Given;
 use crate::write::insert::Unwritten;
-use crate::write::returning::plain_column;
 use crate::write::writer::{Found, Keys, Writer};
 use crate::write::{Context, Relation, Table, stale, take_rows, true_rows};
 
@@ -92,6 +88,9 @@ impl<'a> OnConflict<'a> {
         let (mut positions, mut written, mut replaced) = (Vec::new(), Vec::new(), None);
         if !conflicting.is_empty() {
             let (rows, ids): (Vec<usize>, Vec<RowId>) = conflicting.into_iter().unzip();
+            if ids.iter().any(|id| ctx.is_written(table, *id)) {
+                return Err(affected_twice());
+            }
             let existing = writer.read(table, ids).await?;
             let relations = vec![
                 (alias.clone(), existing.rows),
@@ -106,7 +105,8 @@ impl<'a> OnConflict<'a> {
                 ids: chosen.iter().map(|at| existing.ids[*at]).collect(),
                 rows: relations[0].1.clone(),
             };
-            let new = self.updated(ctx, relations, params).await?;
+            let assignments = self.update.as_ref().map_or(&[][..], |(all, _)| &all.0);
+            let new = ctx.updated(table, assignments, relations, params).await?;
             replaced = Some((old, new.clone()));
             positions.extend(chosen.iter().map(|at| rows[*at]));
             written.push(new);
@@ -193,39 +193,6 @@ impl<'a> OnConflict<'a> {
             return Err(affected_twice());
         }
         Ok(chosen)
-    }
-
-    /// Returns what DO UPDATE makes of the existing rows, which are the first relation.
-    async fn updated(
-        &self,
-        ctx: &Context<'_>,
-        relations: Vec<Relation>,
-        params: &[ScalarValue],
-    ) -> Result<RecordBatch> {
-        let (table, count) = (self.table, relations[0].1.num_rows());
-        let mut columns = relations[0].1.columns().to_vec();
-        let (mut targets, mut computed) = (Vec::new(), Vec::new());
-        let assignments = self.update.as_ref().map_or(&[][..], |(assignments, _)| &assignments.0);
-        for (at, expression) in assignments {
-            let column = &table.definition.columns[*at];
-            let plain = relations.iter().find_map(|(name, rows)| {
-                Some(Arc::clone(rows.column(plain_column(table, name, expression, true)?)))
-            });
-            match (plain, ctx.given(expression, column, params)?) {
-                (Some(values), _) => columns[*at] = assign(&values, column, &ctx.clock.zone)?,
-                (None, Given::Computed(_)) => {
-                    targets.push(*at);
-                    computed.push(expression);
-                }
-                (None, value) => columns[*at] = ctx.filled(&value, column, count).await?,
-            }
-        }
-        for (at, values) in
-            targets.into_iter().zip(ctx.evaluate_in_order(relations, &computed, params).await?)
-        {
-            columns[at] = assign(&values, &table.definition.columns[at], &ctx.clock.zone)?;
-        }
-        ctx.generated(table, table.batch(columns, count)?).await
     }
 }
 

@@ -14,6 +14,7 @@ use intake::report::Report;
 use intake::rows::Rows;
 use model::ordinary::ColumnType;
 use model::points::array_bytes;
+use model::routine::Event;
 use model::{Column, ColumnKind, TableSchema, ValueType};
 use values::error::{Error, Result};
 use values::time_zone::Zone;
@@ -128,6 +129,7 @@ impl Load {
                 }
                 return Ok(self.count);
             }
+            ctx.announce(&table, Event::Insert, &[]).await?;
             let mut writer = Writer::open(ctx, self.table.database).await?;
             let mut written = 0;
             for (given, count) in &self.parts {
@@ -136,7 +138,8 @@ impl Load {
                     .await?
                     .num_rows();
             }
-            writer.finish().await.map(|()| written as u64)
+            writer.finish().await?;
+            ctx.end_statement().await.map(|()| written as u64)
         })
     }
 

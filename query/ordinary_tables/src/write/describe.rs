@@ -23,6 +23,7 @@ use crate::write::change::{Assignments, Change};
 use crate::write::conflict::EXCLUDED;
 use crate::write::given::is_default;
 use crate::write::insert::Insert;
+use crate::write::merge::{Action, Merge};
 use crate::write::returning::{PlainColumns, numbered_items};
 use crate::write::{Table, target_name};
 use values::column_types::arrow_type;
@@ -76,6 +77,41 @@ pub fn describe(
     match statement {
         Statement::Insert(insert) => describer.insert(insert)?,
         other => describer.change(&Change::of(&table, other)?),
+    }
+    Ok(describer.finish())
+}
+
+/// Describes a MERGE.
+///
+/// # Errors
+/// As [`describe`].
+pub fn describe_merge(
+    table: &TableSchema,
+    statement: &ast::Merge,
+    declared: &[Option<DataType>],
+) -> Result<Description> {
+    let table = Table::of(table)?;
+    let merge = Merge::of(&table, statement)?;
+    let parameters = declared_by_place(&places(statement), declared);
+    let description =
+        Description { casts: vec![None; parameters.len()], parameters, ..Description::default() };
+    let mut describer =
+        Describer { table: &table, name: merge.name, description, alone: Vec::new() };
+    describer.description.readings.push(merge.reading(merge.joined()));
+    for clause in &merge.clauses {
+        let computed = match &clause.action {
+            Action::Update(all) | Action::Insert(all) => {
+                describer.note(all.0.iter().map(|(at, value)| (*at, value)))
+            }
+            Action::Delete | Action::Nothing => Vec::new(),
+        };
+        let items = numbered_items(computed.into_iter().chain([&Expr::value(ast::Value::Null)]));
+        let from = if clause.is_matched { merge.joined() } else { merge.source.clone() };
+        describer.description.readings.push(select_from_all(
+            vec![from],
+            clause.condition.cloned(),
+            items,
+        ));
     }
     Ok(describer.finish())
 }
@@ -167,7 +203,11 @@ impl<'a> Describer<'a> {
             }
             match parameter(bare) {
                 Some(at) => {
-                    self.alone.push((at, &self.table.definition.columns[column].column_type))
+                    let column = &self.table.definition.columns[column];
+                    self.alone.push(match &column.column_type {
+                        ColumnType::Varchar(_) if column.is_lenient => (at, &ColumnType::Text),
+                        own => (at, own),
+                    });
                 }
                 None => others.push(expression),
             }

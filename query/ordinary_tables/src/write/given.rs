@@ -50,12 +50,16 @@ impl Context<'_> {
         if let Some(text) = literal_text(expression) {
             return Ok(Given::Text(text.into()));
         }
+        let takes_digits = !column.is_lenient || {
+            let form = arrow_type(&column.column_type);
+            form.is_numeric() || values::numeric::arrays::is_free(&form)
+        };
         Ok(match expression {
             Expr::Nested(inner) => self.given(inner, column, params)?,
             Expr::Value(value) => match &value.value {
                 ast::Value::Null => Given::Null,
                 ast::Value::Boolean(value) => return typed(&ScalarValue::Boolean(Some(*value))),
-                ast::Value::Number(digits, _) => Given::Number(digits.into()),
+                ast::Value::Number(digits, _) if takes_digits => Given::Number(digits.into()),
                 ast::Value::Placeholder(name) => match placeholder(name)
                     .and_then(|at| params.get(at - 1))
                 {
@@ -68,7 +72,9 @@ impl Context<'_> {
                 },
                 _ => Given::Computed(expression),
             },
-            Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } => match expr.as_ref() {
+            Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } if takes_digits => match expr
+                .as_ref()
+            {
                 Expr::Value(ast::ValueWithSpan {
                     value: ast::Value::Number(digits, _), ..
                 }) => Given::Number(format!("-{digits}").into()),
@@ -86,7 +92,7 @@ impl Context<'_> {
             }
             _ if is_default(expression) => Given::Default,
             _ if is_now(expression) => {
-                let now_ns = self.clock.now_ns / 1_000 * 1_000;
+                let now_ns = self.clock.zone.now_ns().unwrap_or(self.clock.now_ns) / 1_000 * 1_000;
                 return typed(&ScalarValue::TimestampNanosecond(
                     Some(now_ns),
                     Some(TIME_ZONE.into()),
@@ -256,8 +262,7 @@ fn is_alike(value: &ArrayRef, column_type: &ColumnType) -> bool {
 }
 
 fn is_now(expression: &Expr) -> bool {
-    const NAMES: [&str; 4] =
-        ["now", "current_timestamp", "transaction_timestamp", "statement_timestamp"];
+    const NAMES: [&str; 3] = ["now", "current_timestamp", "transaction_timestamp"];
     let Expr::Function(function) = expression else { return false };
     let has_no_arguments = match &function.args {
         ast::FunctionArguments::None => true,

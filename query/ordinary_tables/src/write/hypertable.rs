@@ -286,7 +286,7 @@ impl Context<'_> {
         let written = || table.definition.columns.iter().filter(is_written);
         let is_changed = |key: &&ForeignKey| written().any(|one| key.columns.contains(&one.id));
         let changed: Vec<_> = table.definition.foreign_keys.iter().filter(is_changed).collect();
-        if changed.is_empty() {
+        if changed.is_empty() || table.definition.skips_foreign_keys {
             return Ok(());
         }
         let mut writer = Writer::open(self, table.schema.database).await?;
@@ -400,6 +400,7 @@ impl Writer<'_> {
             columns.iter().enumerate().map(pair).collect::<Vec<_>>()
         };
         let condition = Fragment::join(" AND ", pairs(&|at| Fragment::parameter(at + 1)));
+        let is_delete = new_keys.is_none();
         let new_keys = new_keys.filter(|_| action == Action::Cascade);
         if let Some(new_keys) = new_keys {
             let (old, new) = (taken(keys, &used)?, taken(new_keys, &used)?);
@@ -415,6 +416,8 @@ impl Writer<'_> {
             Action::Cascade => Fragment::parameter(columns.len() + at + 1),
             _ => Fragment::sql("NULL"),
         });
+        let assignments: Vec<_> =
+            foreign_key.assigned(is_delete).map(|at| assignments[at].clone()).collect();
         let change = match (action, new_keys) {
             (Action::Cascade, None) => {
                 Fragment::fill("DELETE FROM {0} WHERE {1}", &[&name, &condition])

@@ -9,6 +9,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr};
 use futures::TryStreamExt;
 use model::ordinary::{ColumnDefault, Index, OrdinaryColumn};
 use model::points::array_bytes;
+use model::routine::Event;
 use sql::ast::{element_type, literal_text};
 use sql::ast::{of_query, parts, quoted, template};
 use sql::parser::insert::{Overriding, overriding};
@@ -71,12 +72,16 @@ pub(super) async fn insert<'a>(
     if table.schema.is_series() {
         return Box::pin(ctx.append(table, rows, Some((statement, params)))).await;
     }
+    ctx.announce(table, Event::Insert, &[]).await?;
+    if let Some((all, _)) = insert.on_conflict.as_ref().and_then(|on| on.update.as_ref()) {
+        ctx.announce_change(table, Some(all)).await?;
+    }
     if !ctx.is_alone || insert.on_conflict.is_some() {
         ctx.lock_keys(table, &contended, &rows).await?;
     }
     ctx.lock_references(table, None, Some(&rows)).await?;
     let Unwritten { mut writer, replaced, inserted, all } = match &insert.on_conflict {
-        _ if !table.definition.triggers.is_empty() => {
+        _ if table.definition.triggers.iter().any(|one| !one.is_for_statement) => {
             Box::pin(insert.triggered(ctx, rows, params)).await?
         }
         Some(on_conflict) => Box::pin(on_conflict.run(ctx, &insert.alias, &rows, params)).await?,
@@ -118,7 +123,7 @@ impl Context<'_> {
     }
 
     /// Waits for the transactions that insert the same keys.
-    async fn lock_keys(
+    pub(super) async fn lock_keys(
         &self,
         table: &Table<'_>,
         indexes: &[&Index],
@@ -222,7 +227,7 @@ impl<'a> Insert<'a> {
         if let Some(listed) = listed {
             for (values, at) in listed.iter().zip(&self.targets) {
                 let is_default = values.iter().all(|value| matches!(value, Given::Default));
-                if !is_default && self.takes_values(*at)? {
+                if !is_default && takes_values(self.table, *at, overriding(self.statement))? {
                     given[*at] =
                         Some(ctx.column_of(values, &self.table.definition.columns[*at]).await?);
                 }
@@ -274,7 +279,7 @@ impl<'a> Insert<'a> {
         let mut given = vec![None; self.table.definition.columns.len()];
         self.check_width(rows.num_columns())?;
         for (values, at) in rows.columns().iter().zip(&self.targets) {
-            if self.takes_values(*at)? {
+            if takes_values(self.table, *at, overriding(self.statement))? {
                 given[*at] =
                     Some(assign(values, &self.table.definition.columns[*at], &ctx.clock.zone)?);
             }
@@ -386,29 +391,32 @@ impl<'a> Insert<'a> {
         }
         Ok(())
     }
+}
 
-    /// Returns whether a column takes the values that it is given, rather than its default.
-    fn takes_values(&self, at: usize) -> Result<bool> {
-        let column = &self.table.definition.columns[at];
-        if column.generated().is_some() {
-            return Err(generated_always(
-                column,
-                format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name),
-            ));
+/// Returns whether a column takes the values that it is given, rather than its default.
+pub(super) fn takes_values(
+    table: &Table<'_>,
+    at: usize,
+    overriding: Option<Overriding>,
+) -> Result<bool> {
+    let column = &table.definition.columns[at];
+    if column.generated().is_some() {
+        return Err(generated_always(
+            column,
+            format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name),
+        ));
+    }
+    let Some(ColumnDefault::Identity { is_always, .. }) = column.default else {
+        return Ok(true);
+    };
+    match overriding {
+        Some(Overriding::UserValue) => Ok(false),
+        None if is_always => {
+            let message =
+                format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
+            Err(generated_always(column, message).hint("Use OVERRIDING SYSTEM VALUE to override."))
         }
-        let Some(ColumnDefault::Identity { is_always, .. }) = column.default else {
-            return Ok(true);
-        };
-        match overriding(self.statement) {
-            Some(Overriding::UserValue) => Ok(false),
-            None if is_always => {
-                let message =
-                    format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
-                Err(generated_always(column, message)
-                    .hint("Use OVERRIDING SYSTEM VALUE to override."))
-            }
-            _ => Ok(true),
-        }
+        _ => Ok(true),
     }
 }
 

@@ -12,6 +12,7 @@ use datafusion::arrow::compute::take;
 use datafusion::arrow::record_batch::RecordBatch;
 use futures::future::try_join_all;
 use model::ordinary::{Action, ForeignKey, Index, SpaceId, Timing};
+use model::routine::Event;
 use model::{ColumnId, DatabaseId, TableId};
 use values::error::{Error, Result};
 
@@ -126,6 +127,9 @@ impl<'a> Writer<'a> {
         old: Option<&RecordBatch>,
         new: Option<&RecordBatch>,
     ) -> Result<()> {
+        if table.definition.skips_foreign_keys {
+            return Ok(());
+        }
         if let Some(new) = new {
             for foreign_key in &table.definition.foreign_keys {
                 self.note_children(table, foreign_key, old, new)?;
@@ -192,6 +196,19 @@ impl<'a> Writer<'a> {
         keys: Vec<ArrayRef>,
         before: Option<&[ArrayRef]>,
     ) -> Result<()> {
+        let nulls = |row: usize| keys.iter().filter(|key| key.is_null(row)).count();
+        if foreign_key.is_full
+            && (0..keys[0].len()).any(|row| (1..keys.len()).contains(&nulls(row)))
+        {
+            let message = format!(
+                "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
+                child.name(),
+                foreign_key.name
+            );
+            return Err(Error::new("23503", message)
+                .detail("MATCH FULL does not allow mixing of null and nonnull key values.")
+                .of_constraint(child.name(), &foreign_key.name));
+        }
         let rows = differing(&keys, before)?;
         if !rows.is_empty() {
             self.references.push(Reference::of(
@@ -331,6 +348,12 @@ impl<'a> Writer<'a> {
                 .act_on_hypertable((&child, foreign_key), action, &keys, new_keys.as_deref())
                 .await;
         }
+        let deletes = action == Action::Cascade && new_keys.is_none();
+        let parts: Vec<_> = foreign_key.assigned(new_keys.is_none()).collect();
+        self.assigned = parts.iter().map(|part| foreign_key.columns[*part]).collect();
+        self.ctx
+            .announce(&child, if deletes { Event::Delete } else { Event::Update }, &self.assigned)
+            .await?;
         let (parents, ids): (Vec<usize>, Vec<RowId>) =
             self.children(&child, foreign_key, &keys).await?.into_iter().unzip();
         if ids.is_empty() {
@@ -344,14 +367,13 @@ impl<'a> Writer<'a> {
             return Err(Error::new("54001", message).hint("change the deepest rows first"));
         }
         self.depth = depth;
-        self.assigned.clone_from(&foreign_key.columns);
         let old = self.read(&child, ids).await?;
-        if action == Action::Cascade && new_keys.is_none() {
+        if deletes {
             return self.replace_each(&child, &old, None).await.map(drop);
         }
         let (mut columns, count) = (old.rows.columns().to_vec(), parents.len());
-        for (part, id) in foreign_key.columns.iter().enumerate() {
-            let at = child.position(*id)?;
+        for part in parts {
+            let at = child.position(foreign_key.columns[part])?;
             let column = &child.definition.columns[at];
             columns[at] = match (action, &new_keys) {
                 (Action::Cascade, Some(new_keys)) => {

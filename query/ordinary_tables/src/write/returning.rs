@@ -14,6 +14,8 @@ use sql::parameters::cast_parameters;
 use sql::parser::fold;
 use values::error::{Error, Result};
 
+use crate::write::assign::assign;
+use crate::write::given::Given;
 use crate::write::{Context, Relation, Table, batch_of, indices, parameter_types};
 
 /// The column that keeps rows in order through a query.
@@ -91,6 +93,57 @@ pub(super) fn numbered_items<'a>(
 }
 
 impl Context<'_> {
+    /// Returns what assignments make of the rows of a table, which are the first relation.
+    pub(super) async fn updated(
+        &self,
+        table: &Table<'_>,
+        assignments: &[(usize, Expr)],
+        relations: Vec<Relation>,
+        params: &[ScalarValue],
+    ) -> Result<RecordBatch> {
+        let old = relations[0].1.clone();
+        let given = self.assigned(table, assignments, relations, params).await?;
+        let columns = given
+            .into_iter()
+            .zip(old.columns())
+            .map(|(new, old)| new.unwrap_or_else(|| Arc::clone(old)))
+            .collect();
+        self.generated(table, table.batch(columns, old.num_rows())?).await
+    }
+
+    /// Returns the values that each column of a table is assigned, for relations whose rows stand side by side.
+    pub(super) async fn assigned(
+        &self,
+        table: &Table<'_>,
+        assignments: &[(usize, Expr)],
+        relations: Vec<Relation>,
+        params: &[ScalarValue],
+    ) -> Result<Vec<Option<ArrayRef>>> {
+        let (columns, count) = (&table.definition.columns, relations[0].1.num_rows());
+        let (mut given, mut targets, mut computed) =
+            (vec![None; columns.len()], Vec::new(), Vec::new());
+        for (at, expression) in assignments {
+            let column = &columns[*at];
+            match (
+                qualified_column(&relations, expression),
+                self.given(expression, column, params)?,
+            ) {
+                (Some(values), _) => given[*at] = Some(assign(values, column, &self.clock.zone)?),
+                (None, Given::Computed(_)) => {
+                    targets.push(*at);
+                    computed.push(expression);
+                }
+                (None, value) => given[*at] = Some(self.filled(&value, column, count).await?),
+            }
+        }
+        for (at, values) in
+            targets.into_iter().zip(self.evaluate_in_order(relations, &computed, params).await?)
+        {
+            given[at] = Some(assign(&values, &columns[at], &self.clock.zone)?);
+        }
+        Ok(given)
+    }
+
     /// Evaluates RETURNING over the changed rows, which come first, and those of other tables beside them.
     pub(super) async fn returned(
         &self,
@@ -176,7 +229,7 @@ impl Context<'_> {
         let items = numbered_items(expressions.iter().copied().chain([&row]));
         let result = self.evaluate(relations, &items, params).await?;
         if result.num_rows() != count {
-            return Err(Error::unsupported("a set-returning function in ON CONFLICT"));
+            return Err(Error::unsupported("a set-returning function in ON CONFLICT or MERGE"));
         }
         let order = sort_to_indices(
             result.column(expressions.len()).as_primitive::<UInt32Type>(),
@@ -188,4 +241,10 @@ impl Context<'_> {
             .map(|column| Ok(take(column, &order, None)?))
             .collect()
     }
+}
+
+fn qualified_column<'a>(relations: &'a [Relation], expression: &Expr) -> Option<&'a ArrayRef> {
+    let Expr::CompoundIdentifier(names) = expression else { return None };
+    let [relation, name] = names.as_slice() else { return None };
+    relations.iter().find(|(own, _)| fold(own) == fold(relation))?.1.column_by_name(&fold(name))
 }

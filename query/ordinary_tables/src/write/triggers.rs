@@ -13,7 +13,7 @@ use crate::write::assign::assign;
 use crate::write::writer::{Found, Writer};
 use crate::write::{Context, Table};
 
-/// A trigger and one row.
+/// A trigger, and its row unless it is one for statements.
 pub struct Firing<'a> {
     pub table: &'a TableSchema,
     pub trigger: &'a Trigger,
@@ -33,7 +33,10 @@ pub(super) struct Changed<'a> {
 
 impl Table<'_> {
     pub(super) fn has_before_triggers(&self) -> bool {
-        self.definition.triggers.iter().any(|one| one.is_before && one.is_enabled)
+        self.definition
+            .triggers
+            .iter()
+            .any(|one| one.is_before && one.is_enabled && !one.is_for_statement)
     }
 }
 
@@ -46,10 +49,9 @@ impl<'a> Changed<'a> {
             _ => Event::Update,
         };
         let applies = |one: &&Trigger| {
-            let is_named = event != Event::Update
-                || one.columns.is_empty()
-                || one.columns.iter().any(|id| self.assigned.contains(id));
-            one.is_enabled && one.is_before == is_before && one.events.contains(&event) && is_named
+            !one.is_for_statement
+                && one.is_before == is_before
+                && one.runs_for(event, &self.assigned)
         };
         let one = |rows: &Option<RecordBatch>| rows.as_ref().map(|rows| rows.slice(row, 1));
         let firing = |trigger| Firing {
@@ -138,8 +140,7 @@ impl<'a> Writer<'a> {
             return Ok(((0..old.ids.len()).collect(), new.unwrap_or(&old.rows).clone()));
         }
         let (ctx, keys) = (self.ctx, table.row_keys(&old.ids));
-        let own_write = |row: usize| ctx.changes.written(table.schema.database, &keys[row]);
-        let seen: Vec<_> = (0..keys.len()).map(own_write).collect();
+        let seen: Vec<_> = keys.iter().map(|key| self.access.written(key)).collect();
         let changed = Changed {
             table: table.clone(),
             old: Some(old.rows.clone()),
@@ -149,12 +150,8 @@ impl<'a> Writer<'a> {
         let (mut positions, mut written) = (Vec::new(), Vec::new());
         for (row, seen) in seen.into_iter().enumerate() {
             let Some(result) = changed.before(ctx, row).await? else { continue };
-            if own_write(row) != seen {
-                let error = Error::new(
-                    "27000",
-                    "a trigger has changed a row that its statement is about to change",
-                );
-                return Err(error.hint("change other rows in an AFTER trigger"));
+            if self.access.written(&keys[row]) != seen {
+                return Err(changed_meanwhile("a trigger"));
             }
             let one = Found { ids: vec![old.ids[row]], rows: old.rows.slice(row, 1) };
             self.replace(table, &one, new.map(|_| &result)).await?;
@@ -163,4 +160,9 @@ impl<'a> Writer<'a> {
         }
         Ok((positions, concat_batches(&table.columns, &written)?))
     }
+}
+
+pub(super) fn changed_meanwhile(by: &str) -> Error {
+    Error::new("27000", format!("{by} has changed a row that its statement is about to change"))
+        .hint("change other rows in an AFTER trigger")
 }

@@ -15,7 +15,7 @@ use model::{ColumnId, DatabaseId, TableId};
 use values::error::Result;
 
 use crate::access::Access;
-use crate::key::{IndexPrefix, index_prefixes, row_key};
+use crate::key::{IndexPrefix, computed_key, index_prefixes, row_key};
 use crate::row::{RowId, StoredRow, decode_rows, encode_rows};
 use crate::write::compiled::evaluated;
 use crate::write::references::{Orphans, Reference};
@@ -86,13 +86,13 @@ impl Context<'_> {
                 IndexKey::Expression(text) => {
                     let expression = Box::pin(self.expression(table, text)).await?;
                     let rows = &self.in_zone(rows)?;
-                    match &selected {
+                    computed_key(match &selected {
                         // It may fail for the rows that the index leaves out.
                         Some(selected) => expression
                             .evaluate_selection(rows, selected)?
                             .into_array(rows.num_rows())?,
                         None => evaluated(&expression, rows)?,
-                    }
+                    })?
                 }
             });
         }
@@ -118,6 +118,9 @@ impl Context<'_> {
         let first = nulls.min_by_key(|(row, _)| *row);
         let mut first =
             first.map(|(row, column)| (row, violations::null(table, column, shown(row))));
+        if self.clock.zone.is_strict() {
+            super::documents::check_keys(table, rows)?;
+        }
         let mut checks: Vec<_> = table.definition.checks.iter().collect();
         checks.sort_by_key(|check| &check.name);
         for check in checks {
@@ -158,7 +161,11 @@ impl<'a> Table<'a> {
 impl<'a> Writer<'a> {
     /// Takes a snapshot. Locks must be taken before.
     pub(super) async fn open(ctx: &'a Context<'a>, database: DatabaseId) -> Result<Self> {
-        let access = Access::open(ctx.cluster, database, Arc::clone(&ctx.changes)).await?;
+        let changes = Arc::clone(&ctx.changes);
+        let access = match database {
+            DatabaseId::TEMPORARY => Access::temporary(ctx.temporary, changes),
+            _ => Access::open(ctx.cluster, database, changes).await?,
+        };
         let (orphans, references, assigned, changed, entered) = Default::default();
         Ok(Self {
             ctx,
@@ -211,7 +218,14 @@ impl<'a> Writer<'a> {
         for start in (0..rows.num_rows()).step_by(PART_ROWS) {
             let part = rows.slice(start, PART_ROWS.min(rows.num_rows() - start));
             let session = self.ctx.cluster.row_session();
-            let ids: Vec<RowId> = (0..part.num_rows()).map(|_| RowId::fresh(session)).collect();
+            let fresh = |_| {
+                if table.schema.id.is_temporary() {
+                    RowId::temporary()
+                } else {
+                    RowId::fresh(session)
+                }
+            };
+            let ids: Vec<RowId> = (0..part.num_rows()).map(fresh).collect();
             Box::pin(self.apply(table, &ids, None, Some(&part))).await?;
         }
         Ok(())
@@ -237,7 +251,8 @@ impl<'a> Writer<'a> {
         rows: &RecordBatch,
     ) -> Result<()> {
         let values = encode_rows(table.definition, rows)?;
-        self.ctx.host.account(ids.len(), values.iter().map(Bytes::len).sum()).await?;
+        let stored_count = if table.schema.id.is_temporary() { 0 } else { ids.len() };
+        self.ctx.host.account(stored_count, values.iter().map(Bytes::len).sum()).await?;
         let mut entries = table.row_keys(ids).into_iter().zip(values);
         entries.try_for_each(|(key, value)| self.access.put(key, value))
     }
@@ -265,7 +280,20 @@ impl<'a> Writer<'a> {
                 table.row_keys(ids).into_iter().try_for_each(|key| self.access.delete(key))?;
             }
         }
-        if table.definition.triggers.iter().any(|one| !one.is_before) {
+        match &self.ctx.unfinished {
+            Some(unfinished) => unfinished.add(self, table, ids, [old, new]),
+            None => self.note_change(table, old, new),
+        }
+    }
+
+    /// Notes the foreign keys and the AFTER triggers that a change leaves to the end of its statement.
+    pub(super) fn note_change(
+        &mut self,
+        table: &Table<'a>,
+        old: Option<&RecordBatch>,
+        new: Option<&RecordBatch>,
+    ) -> Result<()> {
+        if table.definition.triggers.iter().any(|one| !one.is_before && !one.is_for_statement) {
             self.changed.push(Changed {
                 table: table.clone(),
                 old: old.cloned(),

@@ -42,7 +42,7 @@ impl Profile {
 
 impl TenantProfile {
     fn of(catalog: &Catalog, user: &User, tenant: &Tenant) -> Self {
-        let who = Identity { user: user.id, tenant: tenant.id };
+        let who = Identity::of(user.id, tenant.id);
         let is_owner = check(catalog, who, Need::Govern).is_ok();
         let role = match tenant.members.get(&user.id) {
             Some(Role::Custom(name)) => tenant.roles.get(name),

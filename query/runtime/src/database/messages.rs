@@ -63,15 +63,15 @@ pub(super) fn receive(
         match serde_json::from_str(message) {
             Ok(Message::Signal { tenant, user, pid, signal }) => {
                 let catalog = Arc::clone(&catalog.borrow());
-                return encode(&backends.signal(&catalog, Identity { user, tenant }, pid, signal));
+                return encode(&backends.signal(&catalog, Identity::of(user, tenant), pid, signal));
             }
             Ok(Message::ListQueries { tenant, user }) => {
                 let catalog = Arc::clone(&catalog.borrow());
-                return encode(&running.lines(&catalog, Identity { user, tenant }));
+                return encode(&running.lines(&catalog, Identity::of(user, tenant)));
             }
             Ok(Message::KillQuery { tenant, user, id }) => {
                 let catalog = Arc::clone(&catalog.borrow());
-                return encode(&running.kill(&catalog, Identity { user, tenant }, id));
+                return encode(&running.kill(&catalog, Identity::of(user, tenant), id));
             }
             Ok(Message::Notify { tenant, notification }) => {
                 listeners.deliver(tenant, &[notification])

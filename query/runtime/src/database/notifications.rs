@@ -261,7 +261,7 @@ mod tests {
     use crate::access::Identity;
 
     fn mailbox(listeners: &Arc<Listeners>, tenant: u32) -> Arc<Mailbox> {
-        let backend = Backend::new(Identity { user: model::UserId(1), tenant: TenantId(tenant) });
+        let backend = Backend::new(Identity::of(model::UserId(1), TenantId(tenant)));
         Arc::new(Mailbox::new(Arc::clone(listeners), Arc::new(backend)))
     }
 

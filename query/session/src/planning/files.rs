@@ -275,7 +275,7 @@ impl Calls {
         let table = format!("{function}_{}", self.0.len() + 1);
         *name = ast::ObjectName::from(vec![quoted(FILES), quoted(FILES), quoted(&table)]);
         *args = None;
-        alias.get_or_insert_with(|| catalog::temporary::alias_of(function));
+        alias.get_or_insert_with(|| sql::ast::alias_of(function));
         self.0.push((table, parts));
         Ok(())
     }

@@ -49,8 +49,7 @@ fn holds(kept: &CachedQuery, session: &Session) -> bool {
     let catalog = session.catalog();
     let identity = session.identity();
     if let Some(planned) = &kept.catalog
-        && !(std::ptr::eq(planned.as_ptr(), Arc::as_ptr(&catalog))
-            && session.temporary.listed().is_empty())
+        && !(std::ptr::eq(planned.as_ptr(), Arc::as_ptr(&catalog)) && session.temporary.is_empty())
     {
         return false;
     }
@@ -427,7 +426,7 @@ impl Session {
                 let (id, Selection::All) = Selection::parse(reference.table())? else {
                     return None;
                 };
-                let table = Arc::clone(catalog.table_by_id(id)?);
+                let table = Arc::clone(catalog.table_by_id(id).filter(|_| !id.is_temporary())?);
                 return Some(NamedTable {
                     database: Arc::clone(catalog.database_by_id(table.database)?),
                     table,
@@ -447,9 +446,7 @@ impl Session {
         for reference in state.resolve_table_references(query)? {
             match (find(&reference), self.view_named(&reference.to_vec())) {
                 (Some(table), None) => sources.tables.push(table),
-                (_, Some(view))
-                    if self.temporary.listed().is_empty() && views::is_still(self, &view)? =>
-                {
+                (_, Some(view)) if self.temporary.is_empty() && views::is_still(self, &view)? => {
                     sources.catalog = Some(Arc::downgrade(&catalog))
                 }
                 _ => return Ok(None),

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use analyzer::{Callable, Catalog, Relation, TimeSteps};
 use catalog::routines::Callee;
-use catalog::temporary::qualified;
 use datafusion::catalog::{CatalogProviderList, SchemaProvider, TableProvider};
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast;
@@ -40,6 +40,8 @@ pub(super) struct Relations<'a> {
     pending: Mutex<Option<(Key, Lookup)>>,
     /// The histories of its materialized views. They need no privilege: the query of each view is checked.
     histories: Mutex<Vec<[String; 3]>>,
+    /// Whether ordinary tables show `ctid`.
+    has_ctid: AtomicBool,
 }
 
 /// Returns whose rights a view reads with below one that has a lender's: no more than its own owner's too.
@@ -50,7 +52,7 @@ fn rights_passed_on(
     lender: UserId,
     view: &View,
 ) -> Option<UserId> {
-    let governs = |user| check(catalog, Identity { user, ..who }, Need::Govern).is_ok();
+    let governs = |user| check(catalog, Identity::of(user, who.tenant), Need::Govern).is_ok();
     let user = match view.owner {
         Some(owner) if governs(lender) => owner,
         Some(owner) if owner != lender && !governs(owner) => return None,
@@ -71,7 +73,15 @@ impl<'a> Relations<'a> {
             found: Mutex::default(),
             pending: Mutex::default(),
             histories: Mutex::default(),
+            has_ctid: AtomicBool::new(false),
         }
+    }
+
+    /// Gives ordinary tables their `ctid`, if an analysis has failed without it. Returns whether it has.
+    pub(super) fn add_ctid(&self, error: &Error) -> bool {
+        error.sqlstate == model::sqlstate::UNDEFINED_COLUMN
+            && error.message.contains("ctid")
+            && !self.has_ctid.swap(true, Ordering::Relaxed)
     }
 
     /// Finishes the lookup that has ended an analysis. Returns whether there was one.
@@ -117,7 +127,9 @@ impl<'a> Relations<'a> {
     fn named(&self, written: &[String], reader: Option<UserId>) -> Result<Relation> {
         let session = self.session;
         let parts = match written {
-            [table] if session.temporary.contains(table) => sql::ast::parts(&qualified(table))?,
+            [table] if session.temporary.contains(table) => {
+                vec![meta::TEMPORARY_SCHEMA.to_owned(), table.clone()]
+            }
             _ => written.to_vec(),
         };
         let (name, mut path) = match parts.clone().as_slice() {
@@ -139,7 +151,7 @@ impl<'a> Relations<'a> {
         };
         if let Some(view) = session.view_named(&parts) {
             let (catalog, own) = (session.catalog(), session.identity());
-            let asking = Identity { user: reader.unwrap_or(own.user), ..own };
+            let asking = reader.map_or(own, |user| Identity::of(user, own.tenant));
             let lent = || reader.and_then(|lender| rights_passed_on(&catalog, own, lender, &view));
             let reader = owner_reading_for(&catalog, asking, &view).or_else(lent);
             if let Some(history) = catalog.history_of(&view) {
@@ -153,7 +165,12 @@ impl<'a> Relations<'a> {
         }
         let administrator = || session.catalog().user(meta::FIRST_USER).map(|user| user.id);
         let reader = if self.histories.lock().contains(&path) { administrator() } else { reader };
-        let rows = self.rows(written, (path.clone(), reader))?;
+        let mut rows = self.rows(written, (path.clone(), reader))?;
+        if self.has_ctid.load(Ordering::Relaxed)
+            && let Some(ordinary) = rows.downcast_ref::<OrdinaryRows>()
+        {
+            rows = Arc::new(ordinary.clone().with_ctid());
+        }
         let key =
             rows.downcast_ref::<OrdinaryRows>().map(OrdinaryRows::primary_key).unwrap_or_default();
         let ignores_case = path[0] == FILES || session.external(&parts).is_some();
@@ -199,7 +216,7 @@ impl Catalog for Relations<'_> {
         let found = session
             .split_table(name)
             .ok()
-            .and_then(|(database, _)| catalog.database(session.identity().tenant, &database));
+            .and_then(|(database, _)| catalog.schema(session.identity().tenant, &database));
         let Some(database) = found else { return Vec::new() };
         let named = database.routines.iter().filter(|one| Some(&one.name) == name.last());
         named
@@ -222,7 +239,7 @@ impl Catalog for Relations<'_> {
 impl Session {
     /// Returns the external table that a dotted name means, and its database.
     pub fn external(&self, name: &[String]) -> Option<(Arc<meta::Database>, Arc<View>)> {
-        let (database, table) = self.split_table(name).ok()?;
+        let (database, table) = self.locate(name).ok()?;
         let catalog = self.catalog();
         let database = catalog.database(self.identity().tenant, &database)?;
         let view = catalog.view(database.id, table).filter(|view| view.external)?;

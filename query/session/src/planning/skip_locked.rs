@@ -76,6 +76,9 @@ async fn claim_and_run(
     // Each reader of the WITH query of an UPDATE has a copy of it, and all must get the same rows.
     let mut done: Vec<(SkippingQuery, Vec<Replacement>)> = Vec::new();
     while let Some(skipping) = SkippingQuery::first(&statement) {
+        if skipping.keeps_ties() {
+            return Err(Error::syntax("SKIP LOCKED and WITH TIES options cannot be used together"));
+        }
         let replacements = match done.iter().find(|(known, _)| *known == skipping) {
             Some((_, replacements)) => replacements.clone(),
             None => Claimer::new(session, &skipping, params)?.claim().await?,
@@ -106,7 +109,7 @@ impl<'a> Claimer<'a> {
         let mut tables = Vec::new();
         for locked in query.tables()? {
             // No other session sees a temporary table.
-            if session.temporary.named(&locked.name).is_some() {
+            if session.is_temporary(&locked.name) && session.view_named(&locked.name).is_none() {
                 continue;
             }
             let table = session.relation_named(&locked.name);

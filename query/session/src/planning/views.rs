@@ -72,9 +72,9 @@ impl Session {
     }
 
     pub fn view_named(&self, name: &[String]) -> Option<Arc<View>> {
-        let (database, view) = self.split_table(name).ok()?;
+        let (database, view) = self.locate(name).ok()?;
         let catalog = self.catalog();
-        let database = catalog.database(self.identity().tenant, &database)?;
+        let database = catalog.schema(self.identity().tenant, &database)?;
         catalog.view(database.id, view).filter(|view| !view.external).cloned()
     }
 }

@@ -39,7 +39,7 @@ impl Session {
         let Some((tenant, entered_as, database)) = found else {
             return Err(Error::new("3D000", format!("database \"{name}\" does not exist")));
         };
-        let identity = Identity { user: user.id, tenant: tenant.id };
+        let identity = Identity::of(user.id, tenant.id);
         let entry = Entry { identity, user: user.name.clone(), tenant: entered_as, database };
         let session = Self::new(Arc::clone(shared), entry)?;
         let dialect = user.dialect.or(tenant.dialect);

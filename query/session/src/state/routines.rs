@@ -1,11 +1,14 @@
 //! Lets a statement run the users' functions that its plans call. The interpreter is in a higher crate.
 
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use catalog::routines::{Answer, Calls, Invocation};
+use datafusion::sql::sqlparser::ast::Expr;
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use model::routine::{Routine, Volatility};
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -45,9 +48,64 @@ impl Session {
     }
 
     pub(crate) async fn invoke(self: &Arc<Self>, invocation: Invocation<'_>) -> Result<Answer> {
+        let is_volatile = match &invocation {
+            Invocation::Calls(callee, _) => callee.routine.volatility == Volatility::Volatile,
+            Invocation::Trigger(_) => true,
+        };
+        // It sees what the statement has written so far.
+        let _apart = is_volatile.then(|| self.enter_compound(None));
         let interpreter = self.routines.interpreter.get();
         interpreter.ok_or_else(|| Error::unsupported("a trigger outside of SQL"))?(self, invocation)
             .await
+    }
+
+    /// Returns whether expressions without subqueries call a volatile function whose text names a
+    /// table, or names a function or a view that does.
+    pub(crate) fn calls_reader_of(&self, table: &str, expressions: &[&Expr]) -> bool {
+        let mut called = Vec::new();
+        for expression in expressions {
+            let walked = sql::visit::visit_expressions(*expression, |part| {
+                match part {
+                    Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => {
+                        return ControlFlow::Break(());
+                    }
+                    Expr::Function(call) => {
+                        called.extend(sql::ast::parts(&call.name).unwrap_or_default().pop())
+                    }
+                    _ => {}
+                }
+                ControlFlow::Continue(())
+            });
+            if walked.is_break() {
+                return false;
+            }
+        }
+        if called.is_empty() {
+            return false;
+        }
+        let (catalog, tenant) = (self.catalog(), self.identity.tenant);
+        let routines = || catalog.schemas(tenant).flat_map(|one| &one.routines);
+        let is_called =
+            |one: &&Routine| one.volatility == Volatility::Volatile && called.contains(&one.name);
+        let mut texts: Vec<&String> = routines().filter(is_called).map(|one| &one.body).collect();
+        if texts.is_empty() {
+            return false;
+        }
+        let views = catalog
+            .schemas(tenant)
+            .flat_map(|one| catalog.views(one.id))
+            .map(|view| (&view.name, &view.definition));
+        let mut unread: Vec<_> =
+            routines().map(|one| (&one.name, &one.body)).chain(views).collect();
+        while let Some(text) = texts.pop() {
+            if mentions(text, table) {
+                return true;
+            }
+            texts.extend(
+                unread.extract_if(.., |(name, _)| mentions(text, name)).map(|(_, text)| text),
+            );
+        }
+        false
     }
 
     /// Opens a transaction for what a function writes, if its statement allows it.
@@ -56,4 +114,12 @@ impl Session {
             self.begin_implicit();
         }
     }
+}
+
+fn mentions(text: &str, name: &str) -> bool {
+    let (text, name) = (text.to_lowercase(), name.to_lowercase());
+    let is_letter = |c: char| c.is_alphanumeric() || c == '_';
+    text.match_indices(&name).any(|(at, _)| {
+        !text[..at].ends_with(is_letter) && !text[at + name.len()..].starts_with(is_letter)
+    })
 }

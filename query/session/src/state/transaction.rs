@@ -5,11 +5,13 @@
 //! | `held`        | changes of rows, held until COMMIT                                     |
 //! | `definitions` | catalog changes: deferred until COMMIT, or done at once and undone     |
 //! | `checks`      | what statements have read, for the check at COMMIT (`write::commit`)   |
+//! | `compound`    | what the parts of a statement with several changes share               |
 //! | `digest`      | rows as hashes                                                         |
 //!
 //! Invariant: after an error a transaction goes on only from a savepoint, so a failed statement leaves nothing.
 
 pub mod checks;
+pub mod compound;
 pub mod definitions;
 pub(crate) mod digest;
 pub mod held;
@@ -33,8 +35,9 @@ use crate::state::transaction::definitions::Created;
 use crate::state::transaction::held::{Holder, Position, WriteSet};
 use crate::state::unfinished::Unfinished;
 use catalog::deferred::{Deferred, catalog_conflict};
+use catalog::held_rows::SavedRows;
 use catalog::settings::SavedSettings;
-use catalog::temporary::SavedTables;
+use catalog::temporary::SavedTemporary;
 use runtime::access::{Need, check};
 use runtime::database::advisory_locks::Until;
 
@@ -58,6 +61,8 @@ pub enum TransactionState {
 #[derive(Debug, Default)]
 pub struct Transaction {
     pub state: TransactionState,
+    /// The snapshot of a replication slot, which all its queries read.
+    pub snapshot: Option<Arc<cluster::ReadView>>,
     /// `None` until the first statement that writes.
     pub(crate) held: Option<Arc<WriteSet>>,
     /// The same for ordinary tables, or until a query whose rows COMMIT checks.
@@ -78,6 +83,8 @@ pub struct Transaction {
     /// Set while a change of an ordinary table plans its query: a sequence numbers rows in the order of their source.
     pub(crate) keeps_order: bool,
     pub checks: Checks,
+    /// Set while a part of a statement with several changes runs.
+    compound: Option<Arc<compound::Compound>>,
     /// Whether the cluster was asked to commit it, and has not refused.
     pub(crate) may_be_committed: bool,
     start: Option<Savepoint>,
@@ -105,7 +112,8 @@ impl Drop for Aside<'_> {
 #[derive(Clone, Debug)]
 pub struct Scope {
     settings: SavedSettings,
-    temporary: SavedTables,
+    temporary: SavedTemporary,
+    held_rows: SavedRows,
     deferred: Option<Arc<Deferred>>,
 }
 
@@ -172,6 +180,16 @@ impl Session {
         self.roll_back()
     }
 
+    /// Has the rest of the transaction read a slot's snapshot. It cannot write then.
+    pub fn use_snapshot(&self, snapshot: Arc<cluster::ReadView>) -> Result<()> {
+        if !self.is_in_block() || self.held().is_some() {
+            let message = "a snapshot needs a transaction that has written nothing";
+            return Err(Error::new(model::sqlstate::INVALID_TRANSACTION_STATE, message));
+        }
+        self.transaction.lock().snapshot = Some(snapshot);
+        Ok(())
+    }
+
     pub fn is_in_block(&self) -> bool {
         self.transaction_state() != TransactionState::Idle
     }
@@ -197,14 +215,15 @@ impl Session {
 
     /// Returns what the scans of ordinary tables share in a plan that is made now.
     pub(crate) fn row_scans(&self) -> Arc<RowScans> {
+        let moment = self.compound().map(|whole| Arc::clone(&whole.moment));
         if !self.is_in_block() || self.fixed_now_ns().is_none() {
-            return Arc::new(RowScans::new(self.row_changes(), Protects::Nothing));
+            return Arc::new(RowScans::new(self.row_changes(), Protects::Nothing).at(moment));
         }
         self.start_row_changes();
         let is_serializable = self.settings.lock().is_serializable();
         let protects = if is_serializable { Protects::Ranges } else { Protects::Rows };
         let mut transaction = self.transaction.lock();
-        let scans = RowScans::new(transaction.rows.clone(), protects);
+        let scans = RowScans::new(transaction.rows.clone(), protects).at(moment);
         let scans = Arc::new(scans.locking(transaction.locker.clone()));
         if is_serializable && transaction.held.is_none() {
             return Arc::clone(transaction.first_row_scans.get_or_insert(scans));
@@ -255,6 +274,10 @@ impl Session {
 
     /// Prepares the transaction for a statement that writes.
     pub async fn start_holding(&self) -> Result<()> {
+        if self.transaction.lock().snapshot.is_some() {
+            let message = "a transaction that reads the snapshot of a slot cannot write";
+            return Err(Error::new(model::sqlstate::READ_ONLY_SQL_TRANSACTION, message));
+        }
         if self.held().is_some() {
             return Ok(());
         }
@@ -296,12 +319,18 @@ impl Session {
 
     pub(crate) fn scope(&self) -> Scope {
         let settings = self.settings.lock().save();
-        Scope { settings, temporary: self.temporary.save(), deferred: self.deferred() }
+        Scope {
+            settings,
+            temporary: self.temporary.save(),
+            held_rows: self.held_rows.save(),
+            deferred: self.deferred(),
+        }
     }
 
     pub(crate) fn enter_scope(&self, scope: &Scope) {
         self.settings.lock().restore(&scope.settings);
         self.temporary.restore(&scope.temporary);
+        self.held_rows.restore(&scope.held_rows);
         self.system.set_deferred(scope.deferred.clone());
     }
 
@@ -354,6 +383,7 @@ impl Session {
         self.system.set_deferred(None);
         self.settings.lock().end_block();
         self.kept.end_block();
+        self.temporary.end_transaction();
         self.actor.owner.unlock_all(Until::BlockEnds);
         if let Err(error) = self.actor.mailbox.end_block(true) {
             self.notice(Notice::warning(error.sqlstate, error.message));

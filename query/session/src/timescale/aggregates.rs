@@ -217,6 +217,7 @@ impl Aggregate {
             not_null: at == self.window.column,
             default: None,
             missing: None,
+            is_lenient: false,
             second_digits: None,
         });
         let columns: Vec<_> = columns.collect();

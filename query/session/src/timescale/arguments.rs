@@ -108,6 +108,9 @@ impl Arguments {
     /// 42P01 if there is none; 0A000 for a view.
     pub fn table(&self, session: &Session) -> Result<Arc<TableSchema>> {
         let name = self.name()?;
+        if session.is_temporary(&name) {
+            return Err(Error::unsupported("this function for a temporary table"));
+        }
         session.relation_named(&name).ok_or_else(|| match session.view_named(&name) {
             Some(view) => {
                 Error::unsupported(format!("this function for the view \"{}\"", view.name)).hint(

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use catalog::temporary::table::{Constraints, TemporaryTable};
-use catalog::temporary::{HIDDEN, qualified};
 use datafusion::arrow::array::{ArrayRef, StringArray, new_empty_array};
 use datafusion::arrow::datatypes::DataType::{self, Boolean, Int32, Int64, Utf8};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -89,11 +87,9 @@ pub fn over_rows<'a>(
     let unnamed =
         ast::TableAlias { explicit: true, name: quoted(call.name), columns: Vec::new(), at: None };
     let rows = batch(call.function, &sql::parser::fold(&alias.get_or_insert(unnamed).name), rows)?;
-    (*name, *args) = (qualified(HIDDEN), None);
-    let pool = &session.runtime().memory_pool;
-    let table = TemporaryTable::new(HIDDEN.to_owned(), rows.schema(), Constraints::default(), pool);
-    table.append(vec![rows])?;
-    Ok(Answer::Query(of_query(query), session.temporary.hold(HIDDEN, table)))
+    let held = session.hold(rows)?;
+    (*name, *args) = (held.name(), None);
+    Ok(Answer::Query(of_query(query), held))
 }
 
 fn batch(function: Function, single: &str, rows: &[Row]) -> Result<RecordBatch> {

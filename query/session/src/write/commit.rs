@@ -35,11 +35,12 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         session.actor.mailbox.check_room()?;
+        Box::pin(check_deferred(session)).await?;
+        session.temporary.commit(|| session.catalog())?;
         let Some(held) = session.held().filter(|_| session.has_changes()) else {
             session.warn_of_unrepeatable_reads().await;
             return Ok(());
         };
-        Box::pin(check_deferred(session)).await?;
         let mut attempts = 1;
         loop {
             let transaction = session.checked_transaction(&held).await?;

@@ -20,6 +20,7 @@ use futures::future::BoxFuture;
 use model::{Column, ColumnKind, Points, TimeRange, series_key};
 use ordinary_tables::write::Relation;
 use runtime::database::row_changes::points_of;
+use sql::ast::ROW_NUMBER as NUMBER;
 use sql::ast::{parts, quoted, select_from_all, table_as};
 use sql::parser::fold;
 use sql::statement::Statement;
@@ -39,7 +40,6 @@ use crate::write::points::{Target, size, time_value};
 use crate::write::returned::{
     Asked, ChangedRows, NamedRows, ROWS_FEW, by_formulas, in_zone, rows_of,
 };
-use catalog::temporary::table::NUMBER;
 
 /// Names the row that was to be inserted.
 pub const EXCLUDED: &str = "excluded";

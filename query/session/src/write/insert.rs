@@ -481,6 +481,7 @@ pub fn convert(array: &ArrayRef, column: &Column, target: &Target) -> Result<Arr
             not_null: false,
             default: None,
             missing: None,
+            is_lenient: false,
             second_digits: second_digits(&target.table, column),
         };
         let values = assigned(array, &typed, &target.intake.zone)?;
@@ -551,13 +552,17 @@ fn time_array(array: &ArrayRef, clock: &WriteContext) -> Result<ArrayRef> {
         Some(texts) => texts.iter().map(read).collect::<Result<_>>()?,
         None => {
             let has_zone = matches!(array.data_type(), DataType::Timestamp(_, Some(_)));
-            let zone = has_zone.then(|| TIME_ZONE.into());
+            let form =
+                DataType::Timestamp(TimeUnit::Nanosecond, has_zone.then(|| TIME_ZONE.into()));
             let options = CastOptions { safe: false, format_options: FormatOptions::default() };
-            let times = cast_with_options(
-                array,
-                &DataType::Timestamp(TimeUnit::Nanosecond, zone),
-                &options,
-            )?;
+            let times = cast_with_options(array, &form, &options).map_err(|error| {
+                match array.data_type() {
+                    DataType::Timestamp(..) | DataType::Date32 => {
+                        values::moment::out_of_range(&form)
+                    }
+                    _ => error.into(),
+                }
+            })?;
             let times = times.as_primitive::<TimestampNanosecondType>();
             let out_of_range = || Error::new("22008", "timestamp out of range");
             let of_wall = |wall: i64| {

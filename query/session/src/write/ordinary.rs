@@ -26,13 +26,15 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use meta::Catalog;
 use model::ordinary::ForeignKey;
-use model::{DatabaseId, TableSchema};
+use model::routine::Event;
+use model::{DatabaseId, TableId, TableSchema};
 use ordinary_tables::define::Step;
 
 use ordinary_tables::write::{
     Clock, Context, Firing, Host, Outcome, Relation, is_stale, target_name,
 };
 use sql::ast::{parts, select_from_all, table_as};
+use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
@@ -40,12 +42,11 @@ use crate::planning;
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::state::transaction::checks::ReadingLeaders;
+use crate::state::transaction::compound::Compound;
 use crate::write::commit::commit;
 use crate::write::hypertable::commit_grouped;
 use crate::write::points::WriteContext;
 use crate::write::returned::{ChangedRows, NamedRows, by_formulas};
-use catalog::temporary::table::{Constraints, TemporaryTable};
-use catalog::temporary::{HIDDEN, qualified};
 use model::sqlstate;
 use runtime::access::{Need, Object};
 
@@ -140,6 +141,21 @@ pub fn change<'a>(
     Box::pin(async move { atomically(session, table()?.database, work).await })
 }
 
+/// Runs a MERGE as a part of a statement. Returns its count.
+pub async fn merge(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    statement: &ast::Merge,
+    params: &[ScalarValue],
+) -> Result<u64> {
+    ordinary_tables::write::merge(&Writing::of(session).context()?, table, statement, params).await
+}
+
+/// Checks the foreign keys of all parts of a statement, and runs their AFTER triggers.
+pub async fn finish(session: &Arc<Session>, whole: &Compound) -> Result<()> {
+    whole.unfinished.finish(&Writing::of(session).context()?).await
+}
+
 /// Runs `work` in the session's transaction, or in one of its own that is committed, and started again after a conflict
 /// or an outdated catalog.
 pub fn atomically<'a, T: Send + 'a>(
@@ -148,15 +164,19 @@ pub fn atomically<'a, T: Send + 'a>(
     work: impl Fn() -> BoxFuture<'a, Result<T>> + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<T>> {
     Box::pin(async move {
+        // A part reads the same rows each time, so only its whole statement can start again.
+        if session.compound().is_some() {
+            return work().await;
+        }
         if session.is_in_block() {
-            return until_current(session, &work).await;
+            return until_current(session, database, &work).await;
         }
         let (notices, mut attempt) = (session.notices_count(), 1);
         loop {
             session.begin_implicit();
 
             let outcome = async {
-                if attempt > UNLOCKED_ATTEMPTS {
+                if attempt > UNLOCKED_ATTEMPTS && database != DatabaseId::TEMPORARY {
                     let lock = session
                         .database()
                         .cluster()
@@ -164,7 +184,7 @@ pub fn atomically<'a, T: Send + 'a>(
                         .await;
                     session.transaction.lock().tables_lock = Some(lock.map_err(storage_error)?);
                 }
-                let result = until_current(session, &work).await?;
+                let result = until_current(session, database, &work).await?;
                 commit(session).await?;
                 session.end_transaction();
                 Ok::<T, Error>(result)
@@ -190,9 +210,13 @@ pub fn atomically<'a, T: Send + 'a>(
 /// Runs `work` until the rows and the definitions that it has read are still the present ones when it writes.
 async fn until_current<'a, T>(
     session: &Session,
+    database: DatabaseId,
     work: &(dyn Fn() -> BoxFuture<'a, Result<T>> + Send + Sync + 'a),
 ) -> Result<T> {
-    session.start_holding().await?;
+    match database {
+        DatabaseId::TEMPORARY => session.start_row_changes(),
+        _ => session.start_holding().await?,
+    }
     let (savepoint, notices, mut starts) = (session.savepoint(), session.notices_count(), 1);
     let (_leaders, is_strict) =
         (ReadingLeaders::begin(session), session.settings.lock().is_serializable());
@@ -218,6 +242,21 @@ async fn until_current<'a, T>(
 /// The rows' side of a change of definition. It is called inside [`atomically`], before the step's commands are submitted.
 pub async fn redefine(session: &Arc<Session>, step: &mut Step) -> Result<()> {
     ordinary_tables::write::redefine(&Writing::of(session).context()?, step).await
+}
+
+/// Runs the BEFORE or the AFTER triggers of TRUNCATE.
+pub async fn fire_for_truncate(
+    session: &Arc<Session>,
+    tables: &[TableId],
+    is_before: bool,
+) -> Result<()> {
+    for table in tables {
+        Writing::of(session)
+            .context()?
+            .fire_for_statement(*table, Event::Truncate, &[], is_before)
+            .await?;
+    }
+    Ok(())
 }
 
 /// Pauses the writers of a large ordinary table, and returns its rows.
@@ -253,6 +292,15 @@ pub async fn set_constraints(
     }
     let mut found = Vec::with_capacity(names.len());
     for name in names {
+        let is_temporary = |table: &Arc<TableSchema>| {
+            table.ordinary().is_some_and(|table| {
+                table.foreign_keys.iter().any(|key| *name == [key.name.as_str()])
+            })
+        };
+        if session.catalog().relations(DatabaseId::TEMPORARY).any(is_temporary) {
+            found.push((DatabaseId::TEMPORARY, name.concat()));
+            continue;
+        }
         let (database, name) = session.split_table(name)?;
         found.push((session.user_database(&database)?.id, name.to_owned()));
     }
@@ -283,6 +331,9 @@ impl<'a> Writing<'a> {
             compiled: &session.compiled,
             changes,
             postponed,
+            temporary: &session.temporary.rows,
+            unfinished: session.compound().map(|whole| Arc::clone(&whole.unfinished)),
+            announced: Default::default(),
             clock: Clock { zone: session.zone(), now_ns: session.now_ns() },
             memory: MemoryConsumer::new("changed rows").register(&session.runtime().memory_pool),
             is_alone: self.is_alone,
@@ -333,6 +384,7 @@ impl Host for Writing<'_> {
     fn may_skip_query(&self, table: &TableSchema) -> bool {
         let is_serializable = self.session.settings.lock().is_serializable();
         !is_serializable
+            && self.session.compound().is_none()
             && self.session.check(Need::Read(Object::table(table.database, table.id))).is_ok()
     }
 
@@ -343,20 +395,13 @@ impl Host for Writing<'_> {
     ) -> BoxFuture<'_, Result<(SessionState, LogicalPlan)>> {
         Box::pin(async move {
             let (session, mut from) = (self.session, Vec::new());
-            let _held = relation.map(|(name, rows)| {
-                let pool = &session.runtime().memory_pool;
-                let table = TemporaryTable::new(
-                    HIDDEN.to_owned(),
-                    rows.schema(),
-                    Constraints::default(),
-                    pool,
-                );
+            let held = relation.as_ref().map(|(_, rows)| session.hold(rows.clone())).transpose()?;
+            if let Some(((alias, _), held)) = relation.zip(held.as_ref()) {
                 from.push(ast::TableWithJoins {
-                    relation: table_as(qualified(HIDDEN), name),
+                    relation: table_as(held.name(), alias),
                     joins: Vec::new(),
                 });
-                session.temporary.hold(HIDDEN, table)
-            });
+            }
             let Statement::Query(query) =
                 select_from_all(from, None, vec![ast::SelectItem::UnnamedExpr(expression)])
             else {
@@ -400,6 +445,28 @@ impl Host for Writing<'_> {
         )
     }
 
+    fn change_series_by<'a>(
+        &'a self,
+        rows: RecordBatch,
+        statement: &'a (dyn Fn(&Fragment) -> Fragment + Sync),
+        params: &'a [ScalarValue],
+    ) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            let held = self.session.hold_by_position(&rows)?;
+            let statement = statement(&Fragment::dotted(parts(&held.name())?)).statement()?;
+            Ok(super::change::change(self.session, &statement, params).await?.count)
+        })
+    }
+
+    fn hold(&self, rows: RecordBatch) -> Result<(ast::ObjectName, Box<dyn Send>)> {
+        let held = self.session.hold(rows)?;
+        Ok((held.name(), Box::new(held)))
+    }
+
+    fn calls_reader_of(&self, table: &TableSchema, expressions: &[&ast::Expr]) -> bool {
+        self.session.calls_reader_of(&table.name, expressions)
+    }
+
     fn numbers<'a>(
         &'a self,
         sequence: &'a TableSchema,
@@ -421,6 +488,17 @@ impl Host for Writing<'_> {
         Box::pin(async move {
             self.account(0, 0).await?;
             let answer = self.session.invoke(Invocation::Trigger(firing)).await?;
+            let space = |table: &TableSchema| table.ordinary().map(|own| own.rows);
+            if firing.trigger.is_before
+                && self.session.catalog().table_by_id(firing.table.id).and_then(|now| space(now))
+                    != space(firing.table)
+            {
+                let message = format!(
+                    "table \"{}\" was truncated or replaced while its trigger ran",
+                    firing.table.name
+                );
+                return Err(Error::new(sqlstate::SERIALIZATION_FAILURE, message));
+            }
             Ok(if let Answer::Row(row) = answer { row } else { None })
         })
     }

@@ -7,9 +7,10 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, StringBuilder, TimestampNanosecondArray, new_null_array,
+    Array, ArrayRef, AsArray, StringBuilder, TimestampNanosecondArray, UInt64Array, new_null_array,
 };
 use datafusion::arrow::compute::{cast, concat, concat_batches};
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -22,14 +23,13 @@ use model::schema::TIME_ZONE;
 use model::{Column, ColumnId, ColumnKind, Points, TableSchema, series_key};
 use ordinary_tables::write::Relation;
 use runtime::database::threads::beside_the_network;
-use sql::ast::{joined, quoted, select_from_all};
+use sql::ast::{ROW_NUMBER, joined, quoted, select_from_all};
 use sql::visit::visit;
 use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
-use catalog::temporary::table::{Constraints, NUMBER, TemporaryTable};
-use catalog::temporary::{HIDDEN, NUMBERED, qualified};
+use catalog::held_rows::HeldTable;
 
 /// The most bytes that RETURNING gives. All of them are in memory before the first row is changed.
 const RETURNED_BYTES_MAX: usize = 256 << 20;
@@ -65,6 +65,27 @@ pub(crate) struct Asked<'a> {
 }
 
 impl Session {
+    /// Makes a table of rows whose names may repeat. Its columns are called by their positions.
+    pub fn hold_by_position(&self, rows: &RecordBatch) -> Result<HeldTable> {
+        let (mut fields, mut columns) = (Vec::new(), Vec::new());
+        for (at, (field, values)) in
+            rows.schema_ref().fields().iter().zip(rows.columns()).enumerate()
+        {
+            let is_named = values::named::is_named(values.data_type());
+            let values = if is_named { values::named::parts(values.as_struct()).0 } else { values };
+            fields.push(
+                Field::new(at.to_string(), values.data_type().clone(), true)
+                    .with_metadata(field.metadata().clone()),
+            );
+            columns.push(Arc::clone(values));
+        }
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+        self.hold(in_zone(
+            self,
+            &RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?,
+        )?)
+    }
+
     /// Evaluates RETURNING.
     pub async fn returned(
         self: &Arc<Self>,
@@ -95,16 +116,13 @@ impl Session {
         let is_alone = relations.len() == 1;
         let items = if is_alone { asked.items.to_vec() } else { spelt(asked.items, &relations)? };
         let (mut held, mut from) = (Vec::new(), Vec::new());
-        for (at, NamedRows { name, rows }) in relations.into_iter().enumerate() {
-            let (hidden, rows) = (format!("{HIDDEN}{at}"), in_zone(self, &rows)?);
-            let table =
-                TemporaryTable::new(hidden.clone(), rows.schema(), Constraints::default(), &pool);
-            table.append(vec![rows])?;
-            held.push(self.temporary.hold(&hidden, table));
-            let hidden = if is_alone { hidden } else { format!("{hidden}{NUMBERED}") };
-            from.push((qualified(&hidden), name));
+        for NamedRows { name, rows } in relations {
+            let rows = in_zone(self, &rows)?;
+            let table = self.hold(if is_alone { rows } else { numbered(&rows)? })?;
+            from.push((table.name(), name));
+            held.push(table);
         }
-        let query = select_from_all(joined(from, NUMBER), asked.selection.cloned(), items);
+        let query = select_from_all(joined(from, ROW_NUMBER), asked.selection.cloned(), items);
         let mut stream = planning::query(self, &query, asked.params).await?;
         let (schema, mut batches) = (stream.schema(), Vec::new());
         let memory = MemoryConsumer::new("RETURNING").register(&pool);
@@ -130,11 +148,12 @@ pub fn by_formulas(
     params: &[ScalarValue],
     now_ns: i64,
 ) -> Option<Vec<ArrayRef>> {
+    let zone = session.zone();
     let scope = Scope {
         relations,
         params,
-        now_ns,
-        zone: session.zone(),
+        now_ns: zone.now_ns().unwrap_or(now_ns),
+        zone,
         dialect: session.dialect(),
         template: session.database().template(),
         memory: session.database().formula_memory(),
@@ -196,7 +215,7 @@ impl<F: Fn(&str) -> bool> Visitor for OfRows<'_, F> {
 fn spelt(items: &[ast::SelectItem], relations: &[NamedRows]) -> Result<Vec<ast::SelectItem>> {
     let columns = |relation: &NamedRows| {
         let (name, schema) = (relation.name.clone(), relation.rows.schema());
-        let column = |field: &Arc<datafusion::arrow::datatypes::Field>| {
+        let column = |field: &Arc<Field>| {
             let column = vec![name.clone(), quoted(field.name())];
             ast::SelectItem::UnnamedExpr(ast::Expr::CompoundIdentifier(column))
         };
@@ -273,4 +292,11 @@ fn field_values(column: &Column, points: &[Points]) -> Result<ArrayRef> {
         return Ok(new_null_array(column.arrow().data_type(), 0));
     }
     Ok(concat(&values)?)
+}
+
+fn numbered(rows: &RecordBatch) -> Result<RecordBatch> {
+    let (mut fields, mut columns) = (rows.schema().fields().to_vec(), rows.columns().to_vec());
+    fields.push(Arc::new(Field::new(ROW_NUMBER, DataType::UInt64, false)));
+    columns.push(Arc::new(UInt64Array::from_iter_values(0..rows.num_rows() as u64)));
+    Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?)
 }

@@ -8,6 +8,7 @@ use model::sqlstate;
 use model::time::{Span, parse_span};
 use values::error::{Error, nearest};
 
+use crate::fragment::Fragment;
 use crate::parser::ordinary::{indexes, refused, sequences};
 use crate::parser::{
     Failure, Parsed, count, enums, expect, external, name, object_name, skip, tables, take,
@@ -87,14 +88,25 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         "UNIQUE" if take(p, "INDEX") => indexes::create(p, true),
         "EXTENSION" => super::timescale::create_extension(p),
         "SEQUENCE" => sequences::create(p),
+        "UNLOGGED" if take(p, "SEQUENCE") => sequences::create(p),
         "TYPE" => enums::create(p),
         "DOMAIN" => Err(refused("CREATE DOMAIN", "use a built-in type with a CHECK constraint")),
 
         "EXTERNAL" => external::create(p),
-        "VIEW" => create_view(p, false),
-        "OR" if take_all(p, &["REPLACE", "VIEW"]) => create_view(p, true),
-        "TEMP" | "TEMPORARY" => temporary::create(p),
-        "LOCAL" | "GLOBAL" if take(p, "TEMP") || take(p, "TEMPORARY") => temporary::create(p),
+        "VIEW" | "RECURSIVE" => {
+            p.prev_token();
+            create_view(p, false)
+        }
+        "OR" if take_all(p, &["REPLACE", "TEMP"]) || take_all(p, &["REPLACE", "TEMPORARY"]) => {
+            temporary::create(p, true)
+        }
+        "OR" if ["VIEW", "RECURSIVE"].contains(&word(p, 1).as_str()) && take(p, "REPLACE") => {
+            create_view(p, true)
+        }
+        "TEMP" | "TEMPORARY" => temporary::create(p, false),
+        "LOCAL" | "GLOBAL" if take(p, "TEMP") || take(p, "TEMPORARY") => {
+            temporary::create(p, false)
+        }
         other => Err(Error::unsupported(format!("CREATE {other}")).into()),
     }
 }
@@ -148,6 +160,8 @@ fn user_options(p: &mut Parser<'_>) -> Parsed<UserOptions> {
             "COMMENT" => options.comment = Some(p.parse_literal_string()?),
             "SUPERUSER" => options.admin = Some(true),
             "NOSUPERUSER" => options.admin = Some(false),
+            "REPLICATION" => options.replication = Some(!has_value || boolean(p)?),
+            "NOREPLICATION" => options.replication = Some(false),
             "GRANTED_ADMIN" => options.admin = Some(boolean(p)?),
             other => return Err(Error::unsupported(format!("user option {other}")).into()),
         }
@@ -395,13 +409,26 @@ pub(super) fn span(p: &mut Parser<'_>) -> Parsed<Span> {
     parse_span(&text).map_err(|message| Error::new("22023", message).into())
 }
 
-/// Reads `name [(column, …)] AS query`.
-fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement> {
+/// Reads `[RECURSIVE] VIEW name [(column, …)] AS query`.
+pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement> {
+    let is_recursive = take(p, "RECURSIVE");
+    expect(p, "VIEW")?;
     let name = object_name(p)?;
     let columns = if p.peek_token_ref().token == Token::LParen { names(p)? } else { Vec::new() };
     expect(p, "AS")?;
     let dialect = crate::view_dialect::named_ahead(p);
-    definition(Definition::CreateView { name, columns, replace, dialect, query: p.parse_query()? })
+    let mut query = p.parse_query()?;
+    if is_recursive {
+        let parts = [&Fragment::names(name.last()), &Fragment::names(&columns)];
+        let outer =
+            Fragment::fill("WITH RECURSIVE {0} ({1}) AS (SELECT 1) SELECT {1} FROM {0}", &parts)
+                .query()?;
+        let inner = std::mem::replace(&mut query, outer);
+        if let Some(with) = &mut query.with {
+            with.cte_tables[0].query = inner;
+        }
+    }
+    definition(Definition::CreateView { name, columns, replace, dialect, query })
 }
 
 pub(super) fn names(p: &mut Parser<'_>) -> Parsed<Vec<String>> {

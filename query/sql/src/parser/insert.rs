@@ -76,11 +76,13 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     kept
 }
 
-fn is(token: &TokenWithSpan, wanted: &str) -> bool {
+pub(super) fn is(token: &TokenWithSpan, wanted: &str) -> bool {
     matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(wanted))
 }
 
-fn significant(tokens: &[TokenWithSpan]) -> impl Iterator<Item = (usize, &TokenWithSpan)> {
+pub(super) fn significant(
+    tokens: &[TokenWithSpan],
+) -> impl Iterator<Item = (usize, &TokenWithSpan)> {
     tokens.iter().enumerate().filter(|(_, token)| !matches!(token.token, Token::Whitespace(_)))
 }
 

@@ -2,11 +2,12 @@
 
 pub(super) mod indexes;
 pub(super) mod sequences;
+pub(super) mod storage;
 pub(super) mod types;
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use model::ordinary::{Action, Timing};
+use model::ordinary::{Action, ColumnType, Timing};
 use values::error::Error;
 
 use crate::parser::definition::{cascade, if_exists, if_not_exists, names};
@@ -18,8 +19,21 @@ use crate::statement::ordinary::{
     TypeChange,
 };
 
+/// Reads the type of a column. Also returns whether it is `serial`.
+type TypeReader<'a> = &'a mut dyn FnMut(&mut Parser<'_>) -> Parsed<(ColumnType, bool)>;
+
 /// Reads the columns and constraints of CREATE TABLE, and the closing parenthesis.
 pub(super) fn elements(p: &mut Parser<'_>) -> Parsed<(Vec<NewColumn>, Vec<Constraint>)> {
+    elements_typed_by(p, &mut types::type_or_serial)
+}
+
+pub(super) fn elements_typed_by(
+    p: &mut Parser<'_>,
+    read_type: TypeReader<'_>,
+) -> Parsed<(Vec<NewColumn>, Vec<Constraint>)> {
+    if p.consume_token(&Token::RParen) {
+        return Err(refused("a table without columns", "add a column"));
+    }
     let (mut columns, mut constraints) = (Vec::new(), Vec::new());
     loop {
         if word(p, 0) == "LIKE" {
@@ -27,7 +41,7 @@ pub(super) fn elements(p: &mut Parser<'_>) -> Parsed<(Vec<NewColumn>, Vec<Constr
         }
         match table_constraint(p)? {
             Some(constraint) => constraints.push(constraint),
-            None => columns.push(column(p, &mut constraints)?),
+            None => columns.push(column(p, &mut constraints, read_type)?),
         }
         if !p.consume_token(&Token::Comma) {
             p.expect_token(&Token::RParen)?;
@@ -82,9 +96,6 @@ fn table_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>> {
 /// Reads what follows PRIMARY KEY or UNIQUE. Behind a column there is no list of columns.
 fn key(p: &mut Parser<'_>, column: Option<&str>) -> Parsed<Vec<String>> {
     indexes::nulls_distinct(p)?;
-    if take_all(p, &["USING", "INDEX"]) {
-        return Err(refused("USING INDEX", "name the columns of the key, and drop the index"));
-    }
     let columns = match column {
         Some(column) => vec![column.to_owned()],
         None => names(p)?,
@@ -110,19 +121,33 @@ fn reference(p: &mut Parser<'_>, columns: Vec<String>) -> Parsed<Reference> {
     let parent = object_name(p)?;
     let parent_columns = if is_at_parenthesis(p, 0) { names(p)? } else { Vec::new() };
     // With one column FULL means the same as SIMPLE.
-    if take(p, "MATCH") && !take(p, "SIMPLE") && !(columns.len() == 1 && take(p, "FULL")) {
-        let hint = "leave it out, and declare the columns NOT NULL";
-        return Err(refused(format!("MATCH {}", word(p, 0)), hint));
+    let is_full = take_all(p, &["MATCH", "FULL"]) && columns.len() > 1;
+    if take(p, "MATCH") && !take(p, "SIMPLE") {
+        return Err(refused(format!("MATCH {}", word(p, 0)), "use MATCH FULL, or leave it out"));
     }
+    let mut set_on_delete = Vec::new();
     let (mut on_delete, mut on_update) = (Action::NoAction, Action::NoAction);
     loop {
         if take_all(p, &["ON", "DELETE"]) {
             on_delete = referential_action(p)?;
+            if matches!(on_delete, Action::SetNull | Action::SetDefault) && is_at_parenthesis(p, 0)
+            {
+                set_on_delete = names(p)?;
+            }
         } else if take_all(p, &["ON", "UPDATE"]) {
             on_update = referential_action(p)?;
         } else {
             let timing = timing(p)?;
-            return Ok(Reference { columns, parent, parent_columns, on_delete, on_update, timing });
+            return Ok(Reference {
+                columns,
+                parent,
+                parent_columns,
+                on_delete,
+                set_on_delete,
+                is_full,
+                on_update,
+                timing,
+            });
         }
     }
 }
@@ -138,9 +163,6 @@ fn referential_action(p: &mut Parser<'_>) -> Parsed<Action> {
     let Some((_, action)) = ACTIONS.iter().find(|(words, _)| take_all(p, words)) else {
         return Err(expected(p, "NO ACTION, RESTRICT, CASCADE, SET NULL or SET DEFAULT"));
     };
-    if is_at_parenthesis(p, 0) {
-        return Err(refused("SET NULL or SET DEFAULT of some columns", "leave the list out"));
-    }
     Ok(*action)
 }
 
@@ -168,10 +190,14 @@ fn timing(p: &mut Parser<'_>) -> Parsed<Timing> {
 }
 
 /// Reads a column, and adds its constraints to those of the table.
-fn column(p: &mut Parser<'_>, constraints: &mut Vec<Constraint>) -> Parsed<NewColumn> {
+fn column(
+    p: &mut Parser<'_>,
+    constraints: &mut Vec<Constraint>,
+    read_type: TypeReader<'_>,
+) -> Parsed<NewColumn> {
     let column = name(p)?;
     let second_digits = types::second_digits(p);
-    let (column_type, is_serial) = types::type_or_serial(p)?;
+    let (column_type, is_serial) = read_type(p)?;
     let mut defaults = Vec::from_iter(is_serial.then_some(Some(NewDefault::Serial)));
     let mut nullable = Vec::from_iter(is_serial.then_some(false));
     loop {
@@ -269,14 +295,37 @@ pub(super) fn actions(p: &mut Parser<'_>) -> Parsed<Vec<TableAction>> {
     Ok(actions)
 }
 
+/// Reads `[CONSTRAINT name] PRIMARY KEY | UNIQUE USING INDEX index`, if it comes next.
+fn adopted_index(p: &mut Parser<'_>) -> Parsed<Option<TableAction>> {
+    let at = if word(p, 0) == "CONSTRAINT" { 2 } else { 0 };
+    let is_primary = word(p, at) == "PRIMARY";
+    let words: &[&str] = if is_primary {
+        &["PRIMARY", "KEY", "USING", "INDEX"]
+    } else {
+        &["UNIQUE", "USING", "INDEX"]
+    };
+    if words.iter().zip(at..).any(|(wanted, at)| word(p, at) != *wanted) {
+        return Ok(None);
+    }
+    let own = constraint_name(p)?;
+    take_all(p, words);
+    Ok(Some(TableAction::AdoptIndex { name: own, index: name(p)?, is_primary }))
+}
+
 fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
+    if storage::action(p)? {
+        return Ok(TableAction::Storage);
+    }
     if take(p, "ADD") {
+        if let Some(action) = adopted_index(p)? {
+            return Ok(action);
+        }
         if let Some(constraint) = table_constraint(p)? {
             return Ok(TableAction::AddConstraint(constraint));
         }
         take(p, "COLUMN");
         let (if_not_exists, mut constraints) = (if_not_exists(p), Vec::new());
-        let column = column(p, &mut constraints)?;
+        let column = column(p, &mut constraints, &mut types::type_or_serial)?;
         return Ok(TableAction::AddColumn { column, constraints, if_not_exists });
     }
     if take_all(p, &["DROP", "CONSTRAINT"]) {
@@ -312,12 +361,14 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
     if take_all(p, &["OWNER", "TO"]) {
         return name(p).map(|_| TableAction::Owner);
     }
-    if word(p, 1) != "CONSTRAINT" && take(p, "ALTER") {
+    if take_all(p, &["ALTER", "CONSTRAINT"]) {
+        return Ok(TableAction::AlterConstraint(name(p)?, timing(p)?));
+    }
+    if take(p, "ALTER") {
         take(p, "COLUMN");
         return Ok(TableAction::AlterColumn(name(p)?, column_action(p)?));
     }
-    const OTHERS: &str =
-        "ALTER ATTACH CLUSTER DETACH DISABLE ENABLE FORCE INHERIT NO REPLICA RESET SET";
+    const OTHERS: &str = "ATTACH DETACH DISABLE ENABLE FORCE INHERIT NO REPLICA RESET SET";
     let first = word(p, 0);
     if OTHERS.split(' ').any(|other| other == first) {
         p.advance_token();
@@ -348,7 +399,7 @@ fn column_action(p: &mut Parser<'_>) -> Parsed<ColumnAction> {
         return Ok(ColumnAction::Default(default_value(p)?));
     }
     if take_all(p, &["DROP", "EXPRESSION"]) {
-        return Err(refused("DROP EXPRESSION", "copy the values to a new column"));
+        return Ok(ColumnAction::DropExpression { if_exists: if_exists(p) });
     }
     if take_all(p, &["DROP", "IDENTITY"]) {
         return Ok(ColumnAction::DropIdentity { if_exists: if_exists(p) });

@@ -12,9 +12,12 @@ use crate::statement::{ExplainExecute, FetchCount, Statement};
 pub(super) fn prepared(statement: ast::Statement) -> Parsed<Statement> {
     use ast::Statement as Sql;
     match statement {
-        Sql::Query(_) | Sql::Insert(_) | Sql::Delete(_) | Sql::Update(_) => standard(statement),
+        Sql::Query(_) | Sql::Insert(_) | Sql::Delete(_) | Sql::Update(_) | Sql::Merge(_) => {
+            standard(statement)
+        }
         _ => {
-            Err(Error::syntax("only SELECT, VALUES, INSERT, UPDATE and DELETE are prepared").into())
+            Err(Error::syntax("only SELECT, VALUES, INSERT, UPDATE, DELETE and MERGE are prepared")
+                .into())
         }
     }
 }

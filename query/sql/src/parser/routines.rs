@@ -245,7 +245,7 @@ fn create_trigger(p: &mut Parser<'_>, may_replace: bool) -> Parsed<Statement> {
     let other_kind = || {
         refused(
             "this kind of trigger",
-            "use BEFORE or AFTER INSERT, UPDATE or DELETE … FOR EACH ROW",
+            "use BEFORE or AFTER without REFERENCING, and TRUNCATE only FOR EACH STATEMENT",
         )
     };
     let (own, is_before, mut events, mut columns) =
@@ -254,7 +254,7 @@ fn create_trigger(p: &mut Parser<'_>, may_replace: bool) -> Parsed<Statement> {
         return Err(other_kind());
     }
     while events.is_empty() || take(p, "OR") {
-        let event = [Event::Insert, Event::Update, Event::Delete]
+        let event = [Event::Insert, Event::Update, Event::Delete, Event::Truncate]
             .into_iter()
             .find(|one| take(p, one.sql()));
         events.push(event.ok_or_else(other_kind)?);
@@ -266,7 +266,10 @@ fn create_trigger(p: &mut Parser<'_>, may_replace: bool) -> Parsed<Statement> {
     events.dedup();
     expect(p, "ON")?;
     let table = object_name(p)?;
-    if !take_all(p, &["FOR", "EACH", "ROW"]) && !take_all(p, &["FOR", "ROW"]) {
+    let mut is_for =
+        |level: &str| take_all(p, &["FOR", "EACH", level]) || take_all(p, &["FOR", level]);
+    let is_for_statement = is_for("STATEMENT") || !is_for("ROW");
+    if word(p, 0) == "REFERENCING" || (!is_for_statement && events.contains(&Event::Truncate)) {
         return Err(other_kind());
     }
     let mut condition = None;
@@ -282,6 +285,7 @@ fn create_trigger(p: &mut Parser<'_>, may_replace: bool) -> Parsed<Statement> {
     let trigger = Box::new(Trigger {
         name: own,
         is_before,
+        is_for_statement,
         events,
         columns: Vec::new(),
         condition,
@@ -305,12 +309,7 @@ pub(super) fn enable_trigger(p: &mut Parser<'_>) -> Parsed<Option<TriggerAction>
     if !is_enabled && !take_all(p, &["DISABLE", "TRIGGER"]) {
         return Ok(None);
     }
-    if !is_enabled && word(p, 0) == "ALL" {
-        return Err(refused(
-            "DISABLE TRIGGER ALL",
-            "foreign keys are always checked: use DISABLE TRIGGER USER",
-        ));
-    }
-    let name = if take(p, "ALL") || take(p, "USER") { None } else { Some(name(p)?) };
-    Ok(Some(TriggerAction::Enable { name, is_enabled }))
+    let with_foreign_keys = take(p, "ALL");
+    let name = if with_foreign_keys || take(p, "USER") { None } else { Some(name(p)?) };
+    Ok(Some(TriggerAction::Enable { name, is_enabled, with_foreign_keys }))
 }

@@ -7,6 +7,7 @@
 //! | `substring(x SIMILAR p ESCAPE e)`  | `substring(x FROM p FOR e)`        |
 //! | `'1 day'::interval PRECEDING`      | `('1 day')::interval PRECEDING`    |
 //! | `EXCLUDE NO OTHERS`                | nothing                            |
+//! | `(record).*`                       | `(record)."*"`                     |
 //! | `x LIKE ALL (a)`                   | `x ~~ ALL (a)`                     |
 
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -15,15 +16,23 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 /// The most tokens that a spelling is recognized by.
 const WINDOW: usize = 4;
 
-fn keyword(token: &Token) -> Keyword {
+pub(super) fn keyword(token: &Token) -> Keyword {
     if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
 }
 
 pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     use Keyword::{ALL, ESCAPE, EXCLUDE, FOLLOWING, PRECEDING, TRIM, USING};
-    if !tokens.iter().any(|one| {
-        matches!(keyword(&one.token), ALL | ESCAPE | EXCLUDE | FOLLOWING | PRECEDING | TRIM | USING)
-    }) {
+    let has_fields = tokens
+        .windows(2)
+        .any(|pair| matches!((&pair[0].token, &pair[1].token), (Token::RParen, Token::Period)));
+    if !has_fields
+        && !tokens.iter().any(|one| {
+            matches!(
+                keyword(&one.token),
+                ALL | ESCAPE | EXCLUDE | FOLLOWING | PRECEDING | TRIM | USING
+            )
+        })
+    {
         return tokens;
     }
     let (mut rest, mut written) = (tokens.as_slice(), Vec::with_capacity(tokens.len()));
@@ -54,7 +63,7 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         }
         rest = &rest[taken..];
     }
-    written
+    crate::exclusion::rewrite(written)
 }
 
 /// Returns how many of the next tokens are replaced, and by what.
@@ -66,6 +75,9 @@ fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, 
             || keyword(token) == K::NULL
     };
     Some(match (next.map(keyword), next) {
+        (_, [Token::RParen, Token::Period, Token::Mul, _]) => {
+            (3, vec![Token::RParen, Token::Period, Token::make_word("*", Some('"'))])
+        }
         ([K::USING, ..], [_, Token::Lt, ..]) => (2, word("ASC")),
         ([K::USING, ..], [_, Token::Gt, ..]) => (2, word("DESC")),
         ([_, K::LEADING | K::TRAILING | K::BOTH, K::FROM, _], [Token::LParen, side, ..]) => {

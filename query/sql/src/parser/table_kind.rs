@@ -10,9 +10,9 @@ use values::error::Error;
 
 use crate::parser::definition::{definition, ordinary};
 use crate::parser::hypertables::{self, Verb};
-use crate::parser::ordinary::{elements, refused};
+use crate::parser::ordinary::{elements, refused, storage};
 use crate::parser::tables::series_columns;
-use crate::parser::{Failure, Parsed, count, name, take, word};
+use crate::parser::{Failure, Parsed, name, take, take_all, word};
 use crate::statement::definition::ColumnDefinition;
 use crate::statement::ordinary::{Ddl, HypertableOptions, NewColumn, NewTable, TableKind};
 use crate::statement::{Definition, Statement};
@@ -33,7 +33,7 @@ impl<T> Reading<T> {
     }
 
     /// Goes on behind what was read.
-    fn accept(self, p: &mut Parser<'_>) -> Parsed<T> {
+    pub(super) fn accept(self, p: &mut Parser<'_>) -> Parsed<T> {
         seek(p, self.end);
         self.result
     }
@@ -68,19 +68,13 @@ pub(super) fn either<S, O>(
     }
 }
 
-/// Reads `[USING heap | series] [WITH (fillfactor = n)]`. The option only says that the table is ordinary: pg_dump
+/// Reads `[USING heap | series] [WITH (parameter, …)]`. `fillfactor` only says that the table is ordinary: pg_dump
 /// writes no USING.
 pub(super) fn using(p: &mut Parser<'_>) -> Parsed<Option<TableKind>> {
     let kind = access_method(p)?;
-    if word(p, 2) != "FILLFACTOR" || !take(p, "WITH") {
-        return Ok(kind);
-    }
-    p.expect_token(&Token::LParen)?;
-    p.advance_token();
-    p.expect_token(&Token::Eq)?;
-    count(p, "fillfactor")?;
-    p.expect_token(&Token::RParen)?;
-    Ok(kind.or(Some(TableKind::Ordinary)))
+    let is_ordinary = storage::parameters(p, "WITH")?.iter().any(|name| name == "fillfactor");
+    take_all(p, &["WITHOUT", "OIDS"]);
+    Ok(kind.or(is_ordinary.then_some(TableKind::Ordinary)))
 }
 
 fn access_method(p: &mut Parser<'_>) -> Parsed<Option<TableKind>> {

@@ -12,28 +12,32 @@ use values::types::{ColumnType, column_type, no_tag_type};
 use crate::ast::{all_rows, parts};
 use crate::parser::definition::{cascade, definition, if_exists, if_not_exists, names, owner};
 use crate::parser::table_kind::{self, Reading};
-use crate::parser::{Parsed, expect, name, object_name, ordinary, take, take_all, word};
+use crate::parser::{Parsed, expect, name, object_name, ordinary, take, take_all, temporary, word};
 use crate::statement::definition::{
     AlterTableAction, ColumnDefinition, Definition, GrantedOn, NewColumnKind, TableLike,
 };
-use crate::statement::{NewTemporary, Statement, TableAs, TemporaryContents};
+use crate::statement::{NewTemporary, OnCommit, Statement, TableAs, TemporaryContents};
 use crate::written::written_expression;
 
 /// Reads what stands behind CREATE TABLE.
 pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
     let if_not_exists = if_not_exists(p);
     let name = object_name(p)?;
+    if matches!(name.as_slice(), [schema, _] if schema == meta::TEMPORARY_SCHEMA) {
+        return temporary::table(p, name, if_not_exists);
+    }
+    let columns = column_names(p);
     let tags = if take(p, "TAGS") { names(p)? } else { Vec::new() };
     let kind = table_kind::using(p)?;
     if take(p, "AS") {
-        let query = query(p)?;
-        let with_data = !take_all(p, &["WITH", "NO", "DATA"]);
-        take_all(p, &["WITH", "DATA"]);
-        let table = TableAs { name, if_not_exists, tags, kind, query, with_data };
+        let table = TableAs { if_not_exists, tags, kind, ..table_as(p, name, columns)? };
         return Ok(Statement::CreateTableAs(Box::new(table)));
     }
     if matches!(word(p, 0).as_str(), "PARTITION" | "OF") {
         return Err(ordinary::refused("a partition or a typed table", "list the columns"));
+    }
+    if !columns.is_empty() {
+        expect(p, "AS")?;
     }
     if kind.is_some() {
         return Err(Error::syntax("USING must follow the columns").into());
@@ -58,6 +62,32 @@ pub(super) fn series_columns(
     Ok((columns, keyless, key_name))
 }
 
+/// Takes a list of bare names, if one comes next.
+pub(super) fn column_names(p: &mut Parser<'_>) -> Vec<String> {
+    let start = Reading::of(p, |_| Ok(Vec::new()));
+    names(p).or_else(|_| start.accept(p)).unwrap_or_default()
+}
+
+/// Reads what follows the AS of CREATE TABLE.
+pub(super) fn table_as(
+    p: &mut Parser<'_>,
+    name: Vec<String>,
+    columns: Vec<String>,
+) -> Parsed<TableAs> {
+    let query = query(p)?;
+    let with_data = !take_all(p, &["WITH", "NO", "DATA"]);
+    take_all(p, &["WITH", "DATA"]);
+    Ok(TableAs {
+        name,
+        if_not_exists: false,
+        tags: Vec::new(),
+        kind: None,
+        columns,
+        query,
+        with_data,
+    })
+}
+
 /// Reads a query, or `TABLE name`.
 fn query(p: &mut Parser<'_>) -> Parsed<Box<ast::Query>> {
     if take(p, "TABLE") {
@@ -68,7 +98,7 @@ fn query(p: &mut Parser<'_>) -> Parsed<Box<ast::Query>> {
 }
 
 /// Makes a table of the rows of a query that says INTO; leaves any other as it is.
-pub(super) fn into_table(mut statement: DfStatement) -> Statement {
+pub(super) fn into_table(mut statement: DfStatement) -> Parsed<Statement> {
     let found = match &mut statement {
         DfStatement::Statement(sql) => match sql.as_mut() {
             ast::Statement::Query(query) => take_into(query).map(|into| (into, query.clone())),
@@ -76,19 +106,21 @@ pub(super) fn into_table(mut statement: DfStatement) -> Statement {
         },
         _ => None,
     };
-    let Some((into, query)) = found else { return Statement::Query(Box::new(statement)) };
+    let Some((into, query)) = found else { return Ok(Statement::Query(Box::new(statement))) };
     let (name, if_not_exists) = (parts(&into.name).unwrap_or_default(), false);
-    if into.temporary {
-        let contents = TemporaryContents::Query(query);
-        return Statement::CreateTemporary(Box::new(NewTemporary {
-            name,
-            if_not_exists,
-            contents,
-        }));
+    let (tags, columns, kind) = Default::default();
+    let table = TableAs { name, if_not_exists, tags, kind, columns, query, with_data: true };
+    if !into.temporary {
+        return Ok(Statement::CreateTableAs(Box::new(table)));
     }
-    let (tags, kind, with_data) = (Vec::new(), None, true);
-    let table = TableAs { name, if_not_exists, tags, kind, query, with_data };
-    Statement::CreateTableAs(Box::new(table))
+    let (name, on_commit) = (temporary::qualified(&table.name)?, OnCommit::default());
+    let contents = TemporaryContents::Query(table);
+    Ok(Statement::CreateTemporary(Box::new(NewTemporary {
+        name,
+        if_not_exists,
+        contents,
+        on_commit,
+    })))
 }
 
 fn take_into(query: &mut ast::Query) -> Option<ast::SelectInto> {
@@ -455,11 +487,18 @@ fn to_the_end<T>(read: T, p: &Parser<'_>) -> Parsed<T> {
 }
 
 fn actions(p: &mut Parser<'_>) -> Parsed<Vec<AlterTableAction>> {
-    let mut actions = vec![action(p)?];
-    while p.consume_token(&Token::Comma) {
-        actions.push(action(p)?);
+    let mut actions = Vec::new();
+    loop {
+        // Series tables have neither triggers nor foreign keys.
+        let switches_all =
+            ["ENABLE", "DISABLE"].into_iter().any(|verb| take_all(p, &[verb, "TRIGGER", "ALL"]));
+        if !switches_all && !ordinary::storage::action(p)? {
+            actions.push(action(p)?);
+        }
+        if !p.consume_token(&Token::Comma) {
+            return Ok(actions);
+        }
     }
-    Ok(actions)
 }
 
 fn action(p: &mut Parser<'_>) -> Parsed<AlterTableAction> {

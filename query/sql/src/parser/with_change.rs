@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use values::error::{Error, Result};
 
 use crate::ast::{quoted, table_as, template};
+use crate::compound::is_change;
 use crate::parser::fold;
 use crate::relations::each_table;
 use crate::statement::Statement;
@@ -25,41 +26,62 @@ pub fn is_copied(with: &ast::With) -> bool {
     with.with_token.0.token == COPY
 }
 
-/// Returns the INSERT, UPDATE or DELETE that follows WITH, if one does.
+/// Returns the statement of a query that changes rows, after its WITH or within it.
 pub(super) fn change(query: &ast::Query) -> Result<Option<Statement>> {
     let Some(with) = &query.with else { return Ok(None) };
-    Ok(Some(match query.body.as_ref() {
-        ast::SetExpr::Insert(ast::Statement::Insert(insert)) => {
-            let mut insert = insert.clone();
+    if matches!(*query.body, ast::SetExpr::Merge(_))
+        || with.cte_tables.iter().any(|cte| is_change(&cte.query))
+    {
+        return Ok(Some(Statement::Compound(Box::new(query.clone()))));
+    }
+    bare_change(query).map(|statement| within(with, statement)).transpose()
+}
+
+/// Returns the INSERT, UPDATE or DELETE that a query is, without its WITH.
+pub(crate) fn bare_change(query: &ast::Query) -> Option<Statement> {
+    use ast::{SetExpr, Statement as Sql};
+    Some(match query.body.as_ref() {
+        SetExpr::Insert(Sql::Insert(insert)) => Statement::Insert(Box::new(insert.clone())),
+        SetExpr::Update(Sql::Update(update)) => Statement::Update(Box::new(update.clone())),
+        SetExpr::Delete(Sql::Delete(delete)) => Statement::Delete(Box::new(delete.clone())),
+        _ => return None,
+    })
+}
+
+/// Lets a change read the queries of a WITH. The name of the changed table never means one of them.
+pub(crate) fn within(with: &ast::With, statement: Statement) -> Result<Statement> {
+    Ok(match statement {
+        Statement::Insert(mut insert) => {
             insert.on = inlined(insert.on.take(), with)?;
             insert.returning = inlined(insert.returning.take(), with)?;
-            let Some(source) = &mut insert.source else { return Ok(None) };
-            match &mut source.with {
-                Some(own) => drop(own.cte_tables.splice(0..0, with.cte_tables.clone())),
-                none => *none = Some(with.clone()),
-            }
-            Statement::Insert(Box::new(insert))
+            insert.source = insert.source.take().map(|source| under(with, source));
+            Statement::Insert(insert)
         }
-        // The name of the changed table never means a common table expression.
-        ast::SetExpr::Update(ast::Statement::Update(update)) => {
+        Statement::Update(update) => {
             let table = update.table.clone();
-            Statement::Update(Box::new(ast::Update { table, ..inlined(update.clone(), with)? }))
+            Statement::Update(Box::new(ast::Update { table, ..inlined(*update, with)? }))
         }
-        ast::SetExpr::Delete(ast::Statement::Delete(delete)) => {
+        Statement::Delete(delete) => {
             let from = delete.from.clone();
-            Statement::Delete(Box::new(ast::Delete { from, ..inlined(delete.clone(), with)? }))
+            Statement::Delete(Box::new(ast::Delete { from, ..inlined(*delete, with)? }))
         }
-        _ => return Ok(None),
-    }))
+        other => other,
+    })
+}
+
+/// Lets a query read the queries of a WITH.
+pub(crate) fn under(with: &ast::With, mut query: Box<ast::Query>) -> Box<ast::Query> {
+    if query.with.is_some() {
+        query = Box::new(ast::Query { body: Box::new(ast::SetExpr::Query(query)), ..template() });
+    }
+    query.with = Some(with.clone());
+    query
 }
 
 /// Replaces each reference to a common table expression by `(WITH … SELECT * FROM name)`.
-fn inlined<T: ast::VisitMut>(mut statement: T, with: &ast::With) -> Result<T> {
-    use ast::SetExpr::{Delete, Insert, Merge, Update};
-    let writes =
-        |cte: &ast::Cte| matches!(*cte.query.body, Insert(_) | Update(_) | Delete(_) | Merge(_));
-    if with.cte_tables.iter().any(writes) {
-        return Err(Error::unsupported("INSERT, UPDATE or DELETE within WITH"));
+pub(crate) fn inlined<T: ast::VisitMut>(mut statement: T, with: &ast::With) -> Result<T> {
+    if with.cte_tables.iter().any(|cte| is_change(&cte.query)) {
+        return Err(Error::unsupported("a change within a WITH that is not at the top level"));
     }
     let mut references = 0;
     each_table(&mut statement, |parts, factor| {

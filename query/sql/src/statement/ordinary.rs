@@ -3,7 +3,7 @@
 use std::fmt;
 
 use datafusion::sql::sqlparser::ast;
-use model::ordinary::{Action, ColumnType, Timing};
+use model::ordinary::{Action, ColumnType, KeyOrder, Timing};
 use values::quoting::{self, dotted};
 
 use crate::statement::routines::TriggerAction;
@@ -143,6 +143,10 @@ pub struct Reference {
     /// Empty for the primary key.
     pub parent_columns: Vec<String>,
     pub on_delete: Action,
+    /// The columns of `ON DELETE SET NULL (…)`.
+    pub set_on_delete: Vec<String>,
+    /// MATCH FULL of several columns.
+    pub is_full: bool,
     pub on_update: Action,
     pub timing: Timing,
 }
@@ -157,8 +161,8 @@ pub struct NewIndex {
     pub table: Vec<String>,
     pub is_unique: bool,
     pub is_concurrent: bool,
-    /// Columns or expressions, each with whether DESC follows it.
-    pub keys: Vec<(ast::Expr, bool)>,
+    /// Columns or expressions.
+    pub keys: Vec<(ast::Expr, KeyOrder)>,
     pub predicate: Option<Box<ast::Expr>>,
 }
 
@@ -196,6 +200,15 @@ pub enum TableAction {
     AlterColumn(String, ColumnAction),
     AddConstraint(Constraint),
     ValidateConstraint(String),
+    AlterConstraint(String, Timing),
+    /// `ADD PRIMARY KEY | UNIQUE USING INDEX`.
+    AdoptIndex {
+        name: Option<String>,
+        index: String,
+        is_primary: bool,
+    },
+    /// Advice for PostgreSQL's storage, which changes nothing.
+    Storage,
     Trigger(TriggerAction),
     DropConstraint {
         name: String,
@@ -217,6 +230,9 @@ pub enum ColumnAction {
     /// An SQL expression, or none.
     Default(Option<String>),
     NotNull(bool),
+    DropExpression {
+        if_exists: bool,
+    },
     AddIdentity {
         is_always: bool,
         options: SequenceOptions,
@@ -371,6 +387,11 @@ impl fmt::Display for TableAction {
                 f.write_str(if *is_enabled { "ENABLE TRIGGER" } else { "DISABLE TRIGGER" })
             }
             Self::Owner => f.write_str("OWNER"),
+            Self::Storage => f.write_str("SET (…)"),
+            Self::AlterConstraint(name, _) => write!(f, "ALTER CONSTRAINT {}", quoted(name)),
+            Self::AdoptIndex { index, .. } => {
+                write!(f, "ADD CONSTRAINT USING INDEX {}", quoted(index))
+            }
         }
     }
 }
@@ -385,6 +406,7 @@ impl fmt::Display for ColumnAction {
             Self::NotNull(false) => f.write_str("DROP NOT NULL"),
             Self::AddIdentity { .. } => f.write_str("ADD IDENTITY"),
             Self::SetIdentity { .. } => f.write_str("SET IDENTITY"),
+            Self::DropExpression { .. } => f.write_str("DROP EXPRESSION"),
             Self::DropIdentity { .. } => f.write_str("DROP IDENTITY"),
         }
     }
@@ -406,3 +428,7 @@ impl HypertableOptions {
 
 /// The name of the type that is a `numeric` of any digits in both dialects.
 pub const FREE_NUMERIC: &str = "cnosdb_numeric";
+/// Names the wide form of `timestamp` in both dialects.
+pub const WIDE_TIMESTAMP: &str = "cnosdb_timestamp";
+/// Names the wide form of `timestamptz` in both dialects.
+pub const WIDE_TIMESTAMPTZ: &str = "cnosdb_timestamptz";

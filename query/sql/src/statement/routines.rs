@@ -62,6 +62,8 @@ pub enum TriggerAction {
     Enable {
         name: Option<String>,
         is_enabled: bool,
+        /// Whether it says ALL, which means the checks and actions of foreign keys too.
+        with_foreign_keys: bool,
     },
 }
 

@@ -143,8 +143,9 @@ async fn checked_sql(
     mut query: Box<ast::Query>,
     dialect: Dialect,
 ) -> Result<(String, BTreeSet<String>)> {
-    qualify(&mut query, database, &session.tenant_names(), &session.temporary)
-        .map_err(|_| Error::unsupported("an alert on a temporary table"))?;
+    if qualify(session, &mut query, database)? {
+        return Err(Error::unsupported("an alert on a temporary table"));
+    }
     let text = view_dialect::marked(&written(&query)?, dialect);
     // Functions such as promql() read the current database, which for a run is that of the alert.
     let tenant = session.tenant_name();

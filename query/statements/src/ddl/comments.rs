@@ -19,16 +19,16 @@ pub(super) async fn comment(
 ) -> Result<Output> {
     let (object, relation) = match on {
         CommentedOn::Database(name) => (Object::database(session.user_database(name)?.id), None),
+        CommentedOn::Extension(name) => {
+            return Ok(super::skip(session, "extension", name, "keeps no comment", "COMMENT"));
+        }
         CommentedOn::Index(name) => {
-            let (database, index) = session.split_table(name)?;
-            let (database, catalog) = (session.user_database(&database)?.id, session.catalog());
+            let (database, index) = session.locate(name)?;
+            let (database, catalog) = (session.schema(&database)?.id, session.catalog());
             let missing = || Error::new("42P01", format!("relation \"{index}\" does not exist"));
             let table = catalog.table_of_index(database, index).ok_or_else(missing)?;
             let subject = (table.name.clone(), Commented::Index(index.to_owned()));
             (Object::table(database, table.id), Some(subject))
-        }
-        CommentedOn::Relation(name, _) if session.temporary.named(name).is_some() => {
-            return Err(Error::unsupported("a comment on a temporary table"));
         }
         CommentedOn::Relation(name, subject) => {
             let relation = (session.split_table(name)?.1.to_owned(), subject.clone());

@@ -30,7 +30,7 @@ use session::planning;
 use session::state::notice::Notice;
 use session::view_changes::SourceChange;
 use session::write::change;
-use session::write::ordinary::{atomically, redefine, table_named};
+use session::write::ordinary::{atomically, fire_for_truncate, redefine, table_named};
 
 /// Returns whether `ordinary_tables::define` plans the DDL of a relation: all but plain series tables.
 pub(super) fn is_defined(session: &Session, name: &[String]) -> bool {
@@ -48,12 +48,19 @@ pub(crate) async fn in_transaction<'a, T: Send + 'a>(
     work: impl Fn() -> BoxFuture<'a, Result<T>> + Send + Sync + 'a,
 ) -> Result<T> {
     // If it is missing, `work` says so, or skips it after IF EXISTS.
-    let database = session.user_database(&session.split_table(name)?.0).map(|one| one.id);
+    let database = session.schema(&session.locate(name)?.0).map(|one| one.id);
+    if !session.is_temporary(name) {
+        require_ordinary_tables(session).await?;
+    }
+    atomically(session, database.unwrap_or_default(), work).await
+}
+
+async fn require_ordinary_tables(session: &Session) -> Result<()> {
     if !has_ordinary_tables(session).await? {
         let what = "an ordinary table, index or sequence while some nodes run an older version";
         return Err(Error::unsupported(what).hint("upgrade all nodes"));
     }
-    atomically(session, database.unwrap_or_default(), work).await
+    Ok(())
 }
 
 pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result<Output> {
@@ -95,6 +102,10 @@ pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result
 /// Returns whether an index is to be created. One that would change nothing and has no place in the
 /// catalog is left out, with a notice.
 async fn takes_index(session: &Arc<Session>, index: &NewIndex) -> Result<bool> {
+    if index.keys.iter().any(|(_, order)| order.is_descending != order.has_nulls_first) {
+        // Beside older nodes the order of NULLs is not listed.
+        session.database().cluster().enable_formats(meta::Formats::HYPERTABLES).await;
+    }
     let is_view = session.view_named(&index.table).is_some_and(|view| view.materialized.is_some());
     let series = session
         .relation_named(&index.table)
@@ -130,7 +141,7 @@ fn suggest_hypertable(session: &Session, ddl: &Ddl) {
     let Ddl::CreateTable(table) = ddl else { return };
     let keys: Vec<_> = table.constraints.iter().filter_map(|one| one.rule.key()).collect();
     let time = table.columns.iter().find(|column| {
-        matches!(column.column_type, ColumnType::Timestamp | ColumnType::TimestampTz)
+        matches!(column.column_type.narrow(), ColumnType::Timestamp | ColumnType::TimestampTz)
             && column.name != "time"
             && keys.iter().all(|key| key.contains(&column.name))
     });
@@ -203,13 +214,31 @@ pub(crate) fn apply_ddl_needing<'a>(
     need: fn(Object) -> Need,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
+        let is_temporary =
+            session.is_temporary(ddl.first_name()) && !(is_new(ddl) && ddl.first_name().len() == 1);
+        if is_temporary {
+            session.open_temporary();
+        } else if session.is_temporary(ddl.first_name()) {
+            require_ordinary_tables(session).await?;
+        }
+        if matches!(ddl, Ddl::Truncate { names, restarts: true, .. } if names.iter().any(|name| session.is_temporary(name) != is_temporary))
+        {
+            return Err(Error::unsupported(
+                "RESTART IDENTITY of temporary tables and others at once",
+            ));
+        }
         let catalog = session.catalog();
         let mut planned = plan_ddl(session, &catalog, ddl, need, UNRESERVED)?;
         if planned.ids_count > 0 {
-            let first = session.reserve_ids(planned.ids_count).await?;
+            let first = match is_temporary {
+                true => session.temporary.reserve_ids(planned.ids_count)?,
+                false => session.reserve_ids(planned.ids_count).await?,
+            };
             planned = plan_ddl(session, &catalog, ddl, need, first)?;
         }
         run_probes(session, &planned).await?;
+        let triggered = truncated_with_triggers(ddl, &planned);
+        fire_for_truncate(session, &triggered, true).await?;
         for step in planned.steps {
             let for_views = step.old.as_deref().zip(step.new.as_ref()).map(|(old, new)| {
                 session.consequences((old.database, &old.name), &SourceChange::between(old, new))
@@ -218,8 +247,24 @@ pub(crate) fn apply_ddl_needing<'a>(
             for_views.unwrap_or_default().submit(session, Vec::new()).await?;
         }
         planned.notices.into_iter().for_each(|text| session.notice(Notice::plain(text)));
-        Ok(())
+        fire_for_truncate(session, &triggered, false).await
     })
+}
+
+fn truncated_with_triggers(ddl: &Ddl, planned: &Plan) -> Vec<TableId> {
+    let tables = planned
+        .steps
+        .iter()
+        .filter(|_| matches!(ddl, Ddl::Truncate { .. }))
+        .filter_map(|step| step.old.as_ref());
+    tables
+        .filter(|table| table.ordinary().is_some_and(|own| !own.triggers.is_empty()))
+        .map(|table| table.id)
+        .collect()
+}
+
+fn is_new(ddl: &Ddl) -> bool {
+    matches!(ddl, Ddl::CreateTable(_) | Ddl::CreateHypertable(..) | Ddl::CreateSequence { .. })
 }
 
 fn plan_ddl(
@@ -230,16 +275,13 @@ fn plan_ddl(
     first_id: TableId,
 ) -> Result<Plan> {
     let resolve = |name: &[String]| -> Result<(DatabaseId, String)> {
-        let is_new = matches!(
-            ddl,
-            Ddl::CreateTable(_) | Ddl::CreateHypertable(..) | Ddl::CreateSequence { .. }
-        ) && name == ddl.first_name();
-        if !is_new && session.temporary.named(name).is_some() {
-            let what = "an index, a sequence or a foreign key of a temporary table";
-            return Err(Error::unsupported(what).hint("create the table without TEMP"));
-        }
-        let (database, name) = session.split_table(name)?;
-        Ok((session.user_database(&database)?.id, name.to_owned()))
+        let own = ddl.first_name();
+        // A new table may refer to itself by its bare name.
+        let is_own =
+            is_new(ddl) && (name == own || (session.is_temporary(own) && own.ends_with(name)));
+        let (database, name) =
+            if is_own { session.split_table(own)? } else { session.locate(name)? };
+        Ok((session.schema(&database)?.id, name.to_owned()))
     };
     let allow = |database, table| session.check(need(Object { database, table }));
     let state = &session.state()?;
@@ -270,14 +312,21 @@ pub(super) async fn apply_step(
     mut step: Step,
     restarts: &[(TableId, i64)],
 ) -> Result<()> {
+    let is_temporary = step.commands.iter().all(meta::Command::is_temporary);
+    if !is_temporary {
+        session.start_holding().await?;
+    }
     if let Some(table) = step.new.as_ref().and_then(|new| new.definition())
-        && (table.validated().count() < table.checks.len() + table.foreign_keys.len()
+        && !is_temporary
+        && (table.skips_foreign_keys
+            || table.foreign_keys.iter().any(|key| key.is_full || !key.set_on_delete.is_empty())
+            || table.validated().count() < table.checks.len() + table.foreign_keys.len()
             || table.columns.iter().any(|column| column.generated().is_some()))
     {
         crate::nodes::require_formats(
             session,
             meta::Formats::HYPERTABLES,
-            "NOT VALID or a generated column",
+            "this option of a constraint, or a generated column",
         )
         .await?;
     }
@@ -290,7 +339,7 @@ pub(super) async fn apply_step(
     let Some(new) = new else { return Ok(()) };
     for (_, first) in restarts.iter().filter(|(id, _)| *id == new.id) {
         let database = session.database();
-        database.sequences().set(database.cluster(), &new, *first, false).await?;
+        session.system.sequences(&new).set(database.cluster(), &new, *first, false).await?;
     }
     Ok(())
 }

@@ -108,10 +108,12 @@ pub(super) async fn create_table_like(
             None => session.user_table(&like.table)?.1,
         };
     session.check(Need::Read(Object::table(table.database, table.id)))?;
-    if name.1 && session.relation_named(name.0).is_some() {
-        return Ok(skip(session, "relation", &name.0.join("."), "already exists", "CREATE TABLE"));
-    }
     let (database, new) = session.split_table(name.0)?;
+    let full = &[database.clone(), new.to_owned()];
+    let name = (&full[..], name.1);
+    if name.1 && session.relation_named(name.0).is_some() {
+        return Ok(skip(session, "relation", new, "already exists", "CREATE TABLE"));
+    }
     let of_columns = |(subject, _): &&(Commented, String)| {
         like.comments && matches!(subject, Commented::Column(_))
     };
@@ -154,24 +156,19 @@ pub(super) async fn create_table_like(
     session.submit_all(comments.clone()).await.map(|()| created)
 }
 
-/// Drops tables of a database or of the session, and external ones.
+/// Drops series tables and external ones.
 pub(super) async fn drop_tables(
     session: &Session,
     names: &[Vec<String>],
     (if_exists, cascade): (bool, bool),
 ) -> Result<Output> {
-    let there = |name: &[String]| {
-        session.temporary.named(name).is_some() || session.external(name).is_some()
-    };
+    let there = |name: &[String]| session.external(name).is_some();
     // All are there before the first is dropped.
     for name in names.iter().filter(|name| !if_exists && !there(name)) {
         session.user_table(name)?;
     }
     let mut commands: Vec<Command> = Vec::new();
     for name in names {
-        if session.temporary.named(name).is_some() {
-            continue;
-        }
         if let Some(dropped) = external::drop_external(session, name)? {
             commands.push(dropped);
             continue;
@@ -205,9 +202,6 @@ pub(super) async fn drop_tables(
     let commands: Vec<Command> =
         (0..commands.len()).filter(twice).map(|at| commands[at].clone()).collect();
     session.submit_all(commands).await?;
-    for name in names {
-        session.temporary.remove(name);
-    }
     Ok(Output::Done("DROP TABLE"))
 }
 
@@ -217,9 +211,6 @@ pub(super) async fn alter_table(
     (name, if_exists): (&[String], bool),
     actions: &Result<Vec<AlterTableAction>>,
 ) -> Result<Output> {
-    if session.temporary.named(name).is_some() {
-        return Err(Error::unsupported("ALTER of a temporary table"));
-    }
     if if_exists && session.user_database(&session.split_table(name)?.0).is_err() {
         return Ok(skip(session, "relation", &name.join("."), "does not exist", ALTER));
     }
@@ -459,8 +450,8 @@ async fn fit_rows(
 }
 
 pub(crate) fn stored_view(session: &Session, name: &[String]) -> Result<Option<Arc<View>>> {
-    let (database, name) = session.split_table(name)?;
-    let database = session.user_database(&database)?.id;
+    let (database, name) = session.locate(name)?;
+    let database = session.schema(&database)?.id;
     Ok(session.catalog().view(database, name).cloned())
 }
 

@@ -3,10 +3,12 @@
 //! Invariant: no row is lost. COMMIT fails if the series table has got rows since it was read, and a write that reaches
 //! it afterwards fails (`cluster::replaced`).
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
+use datafusion::sql::sqlparser::ast::{Expr, Ident};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::Command;
@@ -35,14 +37,35 @@ use session::state::transaction::definitions::Preview;
 use session::write::first_row::has_rows;
 use session::write::insert;
 
-/// Returns the undecided table that a statement writes without `time`, and its name.
+/// Returns the undecided table that a statement writes without `time` or changes by `ctid`, and its name.
 pub(crate) fn undecided_target(
     session: &Session,
     statement: &Statement,
 ) -> Option<(Vec<String>, Arc<TableSchema>)> {
-    let name = undecided::written_without_time(statement)?;
+    let condition = match statement {
+        Statement::Update(update) => update.selection.as_ref(),
+        Statement::Delete(delete) => delete.selection.as_ref(),
+        _ => None,
+    };
+    let by_ctid = condition.is_some_and(names_ctid);
+    let name = match by_ctid {
+        true => sql::ast::parts(ordinary_tables::write::target_name(statement)?).ok()?,
+        false => undecided::written_without_time(statement)?,
+    };
     let table = session.relation_named(&name).filter(|table| undecided::lacks_time(table))?;
-    Some((name, table))
+    (!by_ctid || table.column("ctid").is_none()).then_some((name, table))
+}
+
+fn names_ctid(condition: &Expr) -> bool {
+    let is_ctid = |name: &Ident| sql::parser::fold(name) == "ctid";
+    sql::visit::visit_expressions(condition, |part| match part {
+        Expr::Identifier(name) if is_ctid(name) => ControlFlow::Break(()),
+        Expr::CompoundIdentifier(names) if names.last().is_some_and(is_ctid) => {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    })
+    .is_break()
 }
 
 /// Shows the table of an INSERT as the INSERT will leave it.
@@ -54,7 +77,7 @@ pub(crate) fn preview_decision<'a>(
     step.map(|step| session.preview(step.commands)).transpose()
 }
 
-/// Runs an INSERT or a COPY in one transaction with the change that makes its table ordinary.
+/// Runs a write in one transaction with the change that makes its table ordinary.
 pub(crate) fn write_undecided<'a>(
     session: &'a Arc<Session>,
     name: &'a [String],
@@ -67,14 +90,22 @@ pub(crate) fn write_undecided<'a>(
                 session.check(Need::Write(Object::table(table.database, table.id)))?;
                 decide(session, name, &table).await?;
             }
-            let inserted = match statement {
+            let changed = match statement {
                 Statement::Copy(asked) => return copy::copy(session, asked, params).await,
                 Statement::Insert(asked) if !is_defined(session, name) => {
                     insert::insert(session, asked, params).await?
                 }
+                _ if !is_defined(session, name) => {
+                    session::write::change::change(session, statement, params).await?
+                }
                 _ => session::write::ordinary::change(session, statement, params).await?,
             };
-            Ok(output::changed("INSERT", inserted))
+            let tag = match statement {
+                Statement::Update(_) => "UPDATE",
+                Statement::Delete(_) => "DELETE",
+                _ => "INSERT",
+            };
+            Ok(output::changed(tag, changed))
         })
     };
     Box::pin(async move {
@@ -88,7 +119,7 @@ pub(crate) fn write_undecided<'a>(
 }
 
 /// Makes an undecided table ordinary in the open transaction, unless it has rows. Returns whether it did.
-pub(super) async fn decide(
+pub(crate) async fn decide(
     session: &Arc<Session>,
     name: &[String],
     table: &TableSchema,

@@ -36,7 +36,10 @@ impl Pause {
         ctx: &Context<'_>,
         table: &Table<'_>,
     ) -> Result<Option<Self>> {
-        if is_large(ctx, table).await? && ctx.cluster.enable_formats(Formats::HYPERTABLES).await {
+        if !table.schema.id.is_temporary()
+            && is_large(ctx, table).await?
+            && ctx.cluster.enable_formats(Formats::HYPERTABLES).await
+        {
             return Self::begin(ctx, table).await;
         }
         Ok(None)

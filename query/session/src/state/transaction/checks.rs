@@ -200,7 +200,10 @@ impl Session {
         if transaction.state == TransactionState::Idle {
             return None;
         }
-        let held = transaction.held.as_ref().map(|held| held.changes()).unwrap_or_default();
+        let held = match &transaction.compound {
+            Some(whole) => Arc::clone(&whole.held),
+            None => transaction.held.as_ref().map(|held| held.changes()).unwrap_or_default(),
+        };
         let checks = &mut transaction.checks;
         checks.queries_count += 1;
         if let Some((scans, _)) = &checks.current {

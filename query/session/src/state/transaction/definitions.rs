@@ -16,6 +16,7 @@ use values::error::{Error, Result};
 use crate::state::Session;
 use crate::state::notice::Notice;
 use catalog::deferred::{Deferred, catalog_conflict};
+use catalog::temporary::SavedTemporary;
 
 /// An object that a transaction has created at once.
 #[derive(Clone, Copy, Debug)]
@@ -29,20 +30,28 @@ pub(super) enum Created {
 pub struct Preview<'a> {
     session: &'a Session,
     before: Option<Arc<Deferred>>,
+    temporary: Option<SavedTemporary>,
 }
 
 impl Drop for Preview<'_> {
     fn drop(&mut self) {
         self.session.system.set_deferred(self.before.take());
+        if let Some(saved) = &self.temporary {
+            self.session.temporary.restore(saved);
+        }
     }
 }
 
 impl Session {
     pub fn preview(&self, commands: Vec<Command>) -> Result<Preview<'_>> {
-        let before = self.deferred();
-        let shown = Deferred::extended(before.as_deref(), &self.database.catalog(), commands)?;
+        let (own, commands): (Vec<_>, Vec<_>) =
+            commands.into_iter().partition(Command::is_temporary);
+        let temporary = (!own.is_empty()).then(|| self.temporary.save());
+        let preview = Preview { session: self, before: self.deferred(), temporary };
+        let shown =
+            Deferred::extended(preview.before.as_deref(), &self.database.catalog(), commands)?;
         self.system.set_deferred(Some(Arc::new(shown)));
-        Ok(Preview { session: self, before })
+        self.temporary.apply(&self.catalog(), own).map(|()| preview)
     }
 
     pub fn deferred(&self) -> Option<Arc<Deferred>> {
@@ -53,6 +62,8 @@ impl Session {
     pub fn submit_all(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<()>> {
         use Command::{CreateDatabase, CreateTenant, CreateUser};
         Box::pin(async move {
+            let (own, commands): (Vec<_>, Vec<_>) =
+                commands.into_iter().partition(Command::is_temporary);
             if commands.iter().any(gives_name_with_slash) {
                 self.check_all_read(|reads| reads.catalog >= meta::Formats::SLASHES).await?;
             }
@@ -76,7 +87,7 @@ impl Session {
                 _ => self.defer(commands).await,
             }?;
             warnings.into_iter().for_each(|warning| self.notice(warning));
-            Ok(())
+            self.temporary.apply(&self.catalog(), own)
         })
     }
 
@@ -127,7 +138,7 @@ impl Session {
     pub(crate) fn without_deferred(&self) -> Preview<'_> {
         let before = self.deferred();
         self.system.set_deferred(None);
-        Preview { session: self, before }
+        Preview { session: self, before, temporary: None }
     }
 
     /// Creates a schedule; its first run is due after now. The caller checks the rights.

@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast;
 use model::{Column, ColumnKind, DatabaseId, TableSchema};
 use sql::ast::makes_rows;
 use sql::ast::{cast_to, parts, quoted, select_from_all};
+use sql::parser::elements::whole_columns;
 use sql::parser::fold;
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -89,7 +90,9 @@ impl Session {
             return Err(Error::unsupported("a change of a join"));
         }
         let (database, table) = self.user_table(&parts(name)?)?;
-        if table.keyless && !others.is_empty() {
+        // MERGE names each row once.
+        let is_merged = |other: &ast::TableWithJoins| matches!(&other.relation, ast::TableFactor::Table { name, .. } if parts(name).is_ok_and(|name| name[0] == sql::ast::HELD_SCHEMA));
+        if table.keyless && !others.iter().all(is_merged) {
             let hint = "write the condition as WHERE … IN (SELECT …)";
             let what = format!("FROM or USING, as table \"{}\" has no key", table.name);
             return Err(Error::unsupported(what).hint(hint));
@@ -233,7 +236,7 @@ impl Assignments {
         keeps: impl Fn(&str, &ast::Expr) -> bool,
     ) -> Result<Self> {
         let (mut all, mut tags): (Vec<(String, ast::Expr)>, _) = (Vec::new(), false);
-        for (name, value) in pairs(assignments)? {
+        for (name, value) in pairs(&whole_columns(assignments)?)? {
             if matches!(value, ast::Expr::Function(call) if makes_rows(call)) {
                 return Err(Error::unsupported("a function that chooses rows, in UPDATE"));
             }

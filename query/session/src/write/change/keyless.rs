@@ -56,6 +56,7 @@ impl Session {
         let names = changed.columns();
         let target = changed.target(&names)?;
         let mut matching = Matching::new(&target)?;
+        let is_published = super::published::is_published(self, &changed.table);
         let (mut written, mut deleted, mut times) = (Vec::new(), Vec::new(), Vec::new());
         let read = match assignments {
             None => changed.rows(&names),
@@ -76,7 +77,7 @@ impl Session {
             for (series, time) in old.iter().flat_map(keys) {
                 matching.keys.insert((time, series.into()));
             }
-            if assignments.is_none() && changed.returning.is_some() {
+            if is_published || (assignments.is_none() && changed.returning.is_some()) {
                 deleted.extend(old);
             }
             if !new.is_empty() {
@@ -93,11 +94,18 @@ impl Session {
         for (series, time) in staying.iter().flat_map(keys) {
             matching.keys.insert((time, series.into()));
         }
+        let old_rows = is_published
+            .then(|| together(changed, [deleted, staying.clone()].concat()))
+            .transpose()?;
         // What stays comes first, as if updated rows were inserted anew.
         written.splice(0..0, staying);
         let mut changes = Vec::new();
         for (old, left) in commands(changed, &matching, written)? {
-            changes.extend(deletes(changed.database.id, vec![old]));
+            let old = match &old_rows {
+                Some(all) => with_fields(&old, all),
+                None => vec![old],
+            };
+            changes.extend(deletes(changed.database.id, old));
             changes.extend(writes(changed.database.id, vec![left]));
         }
         times.sort_unstable();
@@ -119,7 +127,7 @@ impl Session {
             return Ok(Vec::new());
         };
         let within = within_parameters(changed.table.time_name());
-        let all = Changed { selection: Some(&within), ..changed.clone() };
+        let all = Changed { selection: Some(&within), others: &[], ..changed.clone() };
         let ends = [*first, *last].map(|time| time_value(&changed.table, time));
         let mut stream =
             coalesce_batches(planning::query(self, &all.rows(&all.columns()), &ends).await?);
@@ -238,6 +246,14 @@ fn commands(
         commands.push((named(written.table, &old), written.select(&new)));
     }
     Ok(commands)
+}
+
+/// Returns each row that a delete names, with its fields. Storage ignores them; subscribers find the row by them.
+fn with_fields(named: &Points, all: &Points) -> Vec<Points> {
+    let times = named.time_range();
+    let rows: Vec<u32> =
+        (0..all.rows() as u32).filter(|row| times.contains(all.times[*row as usize])).collect();
+    all.select(&rows).split(rows.len().div_ceil(bytes_of(all, &rows) / COMMAND_BYTES + 1))
 }
 
 /// Returns about how many bytes some rows take in a command.

@@ -9,13 +9,13 @@ use model::ordinary::{ColumnType, EnumType, SECOND_DIGITS_MAX};
 use values::error::{Error, Result};
 
 use crate::parser::{Parsed, take, word};
-use crate::statement::ordinary::{FREE_NUMERIC, unknown_type};
+use crate::statement::ordinary::{FREE_NUMERIC, WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ, unknown_type};
 
 /// The greatest declared length of a text, as in PostgreSQL.
 const LENGTH_MAX: u32 = 10_485_760;
 
 /// Reads a type. Also returns whether it is `serial` or one of its kin.
-pub(super) fn type_or_serial(p: &mut Parser<'_>) -> Parsed<(ColumnType, bool)> {
+pub(in crate::parser) fn type_or_serial(p: &mut Parser<'_>) -> Parsed<(ColumnType, bool)> {
     let serial = match word(p, 0).as_str() {
         "SMALLSERIAL" | "SERIAL2" => ColumnType::I16,
         "SERIAL" | "SERIAL4" => ColumnType::I32,
@@ -28,7 +28,11 @@ pub(super) fn type_or_serial(p: &mut Parser<'_>) -> Parsed<(ColumnType, bool)> {
 
 /// Returns the `p` of a `timestamp(p)` or `time(p)` that comes next, without reading it.
 pub(super) fn second_digits(p: &Parser<'_>) -> Option<u8> {
-    let is_time = matches!(word(p, 0).as_str(), "TIME" | "TIMESTAMP" | "TIMESTAMPTZ");
+    let name = word(p, 0).to_lowercase();
+    let is_time = matches!(
+        name.as_str(),
+        "time" | "timestamp" | "timestamptz" | WIDE_TIMESTAMP | WIDE_TIMESTAMPTZ
+    );
     match p.peek_tokens() {
         [_, Token::LParen, Token::Number(digits, _)] if is_time => {
             Some(digits.parse().unwrap_or(u8::MAX).min(SECOND_DIGITS_MAX))
@@ -39,7 +43,14 @@ pub(super) fn second_digits(p: &Parser<'_>) -> Option<u8> {
 
 pub(super) fn column_type(p: &mut Parser<'_>) -> Parsed<ColumnType> {
     let written = p.parse_data_type()?;
-    Ok(if take(p, "ARRAY") { array_of(&written)? } else { converted(&written)? })
+    if !take(p, "ARRAY") {
+        return Ok(converted(&written)?);
+    }
+    if p.consume_token(&Token::LBracket) {
+        p.parse_literal_uint()?;
+        p.expect_token(&Token::RBracket)?;
+    }
+    Ok(array_of(&written)?)
 }
 
 pub(in crate::parser) fn converted(written: &DataType) -> Result<ColumnType> {
@@ -71,6 +82,12 @@ pub(in crate::parser) fn converted(written: &DataType) -> Result<ColumnType> {
         Sql::JSON => ColumnType::Json,
         Sql::JSONB => ColumnType::Jsonb,
         Sql::Array(ArrayElemTypeDef::SquareBracket(element, _)) => array_of(element)?,
+        Sql::Custom(name, _) if crate::ast::parts(name)? == [WIDE_TIMESTAMP] => {
+            ColumnType::WideTimestamp
+        }
+        Sql::Custom(name, _) if crate::ast::parts(name)? == [WIDE_TIMESTAMPTZ] => {
+            ColumnType::WideTimestampTz
+        }
         Sql::Custom(name, arguments) if arguments.is_empty() => {
             let mut parts = crate::ast::parts(name)?;
             let name = parts.pop().unwrap_or_default();

@@ -1,0 +1,89 @@
+//! The new value of a column of which `SET a[i] = v` assigns a part.
+
+use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, Subscript};
+use expressions::functions::parts_assigned::{ARRAY_WITH, DOCUMENT_WITH, TO_THE_END};
+use model::sqlstate::DATATYPE_MISMATCH;
+use values::error::{Error, Result};
+use values::pg_type as pg;
+
+use super::conversions::plain_cast;
+use crate::analyzer::Analyzer;
+use crate::typed::Typed;
+
+impl Analyzer<'_> {
+    /// Analyzes the pair `(a[i], v)` of `sql::parser::elements`.
+    pub(super) fn with_part(&mut self, pair: &Expr) -> Result<Typed> {
+        let pair = if let Expr::Tuple(pair) = pair { pair.as_slice() } else { &[] };
+        let [Expr::CompoundFieldAccess { root, access_chain }, value] = pair else {
+            return Err(Error::syntax("a subscript is expected"));
+        };
+        let (whole, value) = (self.expr(root)?, self.expr(value)?);
+        let ty = whole.ty.clone();
+        let changed = match ty.oid() {
+            _ if ty.is_array() => self.array_with(whole, access_chain, value)?,
+            pg::JSONB => self.document_with(whole, access_chain, value)?,
+            _ => {
+                return Err(Error::new(
+                    DATATYPE_MISMATCH,
+                    format!(
+                        "cannot subscript type {} because it does not support subscripting",
+                        ty.name()
+                    ),
+                ));
+            }
+        };
+        Ok(changed.with_type(ty))
+    }
+
+    fn array_with(&mut self, array: Typed, chain: &[AccessExpr], value: Typed) -> Result<Typed> {
+        let mut bound = |tree: Option<&Expr>, otherwise: i64| -> Result<Typed> {
+            let bound = tree.map_or(Ok(Typed::literal(otherwise)), |tree| self.expr(tree))?;
+            self.convert(bound, &self.usual(pg::INT8))
+        };
+        let (first, last, new) = match chain {
+            [AccessExpr::Subscript(Subscript::Index { index })] => {
+                let (at, element) = (bound(Some(index), 1)?, array.ty.element());
+                let value = self.convert(value, &element)?;
+                let value = Typed::new(plain_cast(value, &element.form), element.clone());
+                (self.copy(&at)?, at, self.array_of(vec![value], element)?)
+            }
+            [
+                AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }),
+            ] => (
+                bound(lower_bound.as_ref(), 1)?,
+                bound(upper_bound.as_ref(), TO_THE_END)?,
+                self.convert(value, &array.ty)?,
+            ),
+            _ => return Err(Error::unsupported("an array of several dimensions in a column")),
+        };
+        let new = Typed::new(plain_cast(new, &array.ty.form), array.ty.clone());
+        self.implementation(ARRAY_WITH, vec![array, first, last, new])
+    }
+
+    fn document_with(
+        &mut self,
+        document: Typed,
+        chain: &[AccessExpr],
+        value: Typed,
+    ) -> Result<Typed> {
+        let mismatch = |message: &str| Err(Error::new(DATATYPE_MISMATCH, message));
+        if !value.ty.is_unknown() && !value.ty.form.is_string() {
+            return mismatch("a part of jsonb must get a value of type jsonb");
+        }
+        let value = self.convert(value, &document.ty)?;
+        let mut arguments = vec![document, value];
+        for access in chain {
+            let AccessExpr::Subscript(Subscript::Index { index }) = access else {
+                return mismatch("jsonb subscript does not support slices");
+            };
+            let key = self.expr(index)?;
+            let oid = match &key.ty.form {
+                form if form.is_integer() => pg::INT8,
+                form if form.is_string() || key.ty.is_unknown() => pg::TEXT,
+                _ => return mismatch("jsonb subscript must be an integer or a text"),
+            };
+            arguments.push(self.convert(key, &self.usual(oid))?);
+        }
+        self.implementation(DOCUMENT_WITH, arguments)
+    }
+}

@@ -1,0 +1,198 @@
+//! MERGE, and statements with changes within their WITH: `sql::compound` divides them, and this runs the parts.
+//!
+//! Invariant: all parts are in one transaction, and none reads what another has written.
+
+use std::sync::Arc;
+
+use catalog::held_rows::HeldTable;
+use datafusion::arrow::compute::concat_batches;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::sql::sqlparser::ast;
+use futures::TryStreamExt;
+use futures::future::BoxFuture;
+use model::points::array_bytes;
+use model::{DatabaseId, TableSchema};
+use ordinary_tables::define::undecided::{decision, lacks_time};
+use ordinary_tables::write::{describe_merge, with_parameter_types};
+use runtime::access::{Need, Object};
+use session::state::prepared::Prepared;
+use session::state::transaction::compound::Compound;
+use session::write::ordinary::{self, atomically};
+use session::write::returned::ChangedRows;
+use session::{Session, planning};
+use sql::ast::parts;
+use sql::compound::{Part, Parts, has_locks, is_change, tag, target, targets};
+use sql::statement::Statement;
+use values::error::{Error, Result};
+
+use crate::ddl::undecided::decide;
+use crate::output::{self, Output};
+use crate::prepare::prepare_statement;
+use crate::{describe_rows, execute};
+
+pub(crate) fn run<'a>(
+    session: &'a Arc<Session>,
+    query: &'a ast::Query,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<Output>> {
+    let tables = targets(query).filter_map(|name| session.relation_named(&parts(name).ok()?));
+    let database = tables.map(|table| table.database).min().unwrap_or(DatabaseId::TEMPORARY);
+    atomically(session, database, move || Box::pin(run_parts(session, query, params)))
+}
+
+async fn run_parts(
+    session: &Arc<Session>,
+    query: &ast::Query,
+    params: &[ScalarValue],
+) -> Result<Output> {
+    session.check(Need::See)?;
+    session.start_holding().await?;
+    let (mut all, mut held, mut output) = (Parts::of(query)?, Vec::new(), Output::Empty);
+    let whole = Compound::begin(session, has_locks(query))?;
+    for at in all.order()? {
+        let is_main = at == all.main();
+        let changed = match all.part(at)? {
+            Part::Merge(statement) => {
+                whole.run(session, Box::pin(merge(session, query, &statement, params))).await?
+            }
+            Part::Statement(statement) => {
+                whole.run(session, Box::pin(collect(session, statement, params, is_main))).await?
+            }
+        };
+        match changed.returned {
+            Some(rows) if is_main && !is_change(query) => output = output::rows(rows),
+            _ if is_main => output = output::changed(tag(query), changed),
+            rows => held.extend(replace(session, &mut all, at, rows)?),
+        }
+    }
+    Box::pin(ordinary::finish(session, &whole)).await.map(|()| output)
+}
+
+/// Runs a part to its end.
+async fn collect(
+    session: &Arc<Session>,
+    statement: Statement,
+    params: &[ScalarValue],
+    is_main: bool,
+) -> Result<ChangedRows> {
+    let mut rows = match &with_parameter_types(statement, params) {
+        query @ Statement::Query(_) if !is_main => planning::query(session, query, params).await?,
+        other => match Box::pin(execute::run(session, other, params)).await? {
+            Output::Rows(rows) | Output::Returned(_, rows) => rows,
+            Output::Affected(_, count) => return Ok(ChangedRows::counted(count)),
+            _ => return Err(Error::internal("a query or a change of rows was expected")),
+        },
+    };
+    let (memory, mut batches) =
+        (MemoryConsumer::new("WITH").register(&session.runtime().memory_pool), Vec::new());
+    while let Some(batch) = rows.try_next().await? {
+        memory.try_grow(batch.columns().iter().map(array_bytes).sum())?;
+        batches.push(batch);
+    }
+    let rows = concat_batches(&rows.schema(), &batches)?;
+    Ok(ChangedRows { count: rows.num_rows() as u64, returned: Some(rows) })
+}
+
+/// Lets the name of a part stand for its rows, until what is returned is dropped.
+fn replace(
+    session: &Session,
+    all: &mut Parts,
+    at: usize,
+    rows: Option<RecordBatch>,
+) -> Result<Option<HeldTable>> {
+    let Some(rows) = rows else { return all.check_unread(at).map(|()| None) };
+    let table = session.hold_by_position(&rows)?;
+    all.replace(
+        at,
+        table.name(),
+        rows.schema_ref().fields().iter().map(|field| field.name().as_str()),
+    );
+    Ok(Some(table))
+}
+
+async fn merge(
+    session: &Arc<Session>,
+    query: &ast::Query,
+    statement: &ast::Merge,
+    params: &[ScalarValue],
+) -> Result<ChangedRows> {
+    let (name, table) = merge_target(session, query)?;
+    session.check(Need::Write(Object::table(table.database, table.id)))?;
+    if lacks_time(&table) {
+        Box::pin(decide(session, &name, &table)).await?;
+    }
+    ordinary::merge(session, &*defined(session, &name)?, statement, params)
+        .await
+        .map(ChangedRows::counted)
+}
+
+fn merge_target(session: &Session, query: &ast::Query) -> Result<(Vec<String>, Arc<TableSchema>)> {
+    let name = parts(target(query).ok_or_else(|| Error::syntax("MERGE changes a table"))?)?;
+    let table = match session.relation_named(&name) {
+        Some(table) => table,
+        None => session.user_table(&name)?.1,
+    };
+    Ok((name, table))
+}
+
+fn defined(session: &Session, name: &[String]) -> Result<Arc<TableSchema>> {
+    ordinary::table_named(session, name).ok_or_else(|| {
+        Error::unsupported("MERGE into a series table that is no hypertable")
+            .hint("use INSERT … ON CONFLICT, or create_hypertable")
+    })
+}
+
+/// Finds the parameters and columns of a statement: each part is described over the columns of those before it.
+pub(crate) fn prepare<'a>(
+    session: &'a Session,
+    query: Box<ast::Query>,
+    declared: &'a [Option<DataType>],
+) -> BoxFuture<'a, Result<Prepared>> {
+    Box::pin(async move {
+        let mut known =
+            sql::parameters::declared_by_place(&sql::parameters::places(query.as_ref()), declared);
+        let (mut all, mut held) = (Parts::of(&query)?, Vec::new());
+        let (mut casts, mut columns) = (vec![None; known.len()], None);
+        for at in all.order()? {
+            let found = match all.part(at)? {
+                Part::Statement(statement) => {
+                    Box::pin(prepare_statement(session, statement, &known)).await?
+                }
+                Part::Merge(statement) => {
+                    let (name, table) = merge_target(session, &query)?;
+                    let step = decision(&table).filter(|_| lacks_time(&table));
+                    let _preview = step.map(|step| session.preview(step.commands)).transpose()?;
+                    let description =
+                        describe_merge(&*defined(session, &name)?, &statement, &known)?;
+                    describe_rows::complete(session, description).await?
+                }
+            };
+            for (known, found) in known.iter_mut().zip(found.parameters) {
+                // A text is also what a parameter without a place is.
+                if known.is_none() && found != DataType::Utf8 {
+                    *known = Some(found);
+                }
+            }
+            casts.iter_mut().zip(found.casts).for_each(|(cast, found)| *cast = found.or(*cast));
+            match at == all.main() {
+                true => columns = found.columns,
+                false => held.extend(replace(
+                    session,
+                    &mut all,
+                    at,
+                    found.columns.map(RecordBatch::new_empty),
+                )?),
+            }
+        }
+        let parameters = known.into_iter().map(|known| known.unwrap_or(DataType::Utf8)).collect();
+        Ok(Prepared {
+            statement: Some(Arc::new(Statement::Compound(query))),
+            parameters,
+            casts,
+            columns,
+        })
+    })
+}
