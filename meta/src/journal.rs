@@ -41,6 +41,8 @@ pub enum JournalCommand {
     LoseReadersOf(BTreeSet<DatabaseId>, String),
     /// Removes the reader with this id.
     DropReader(u64),
+    /// Notes why cuts lack acknowledged changes, or that they no longer do.
+    NoteStall(Option<String>),
     /// Adds a cut.
     Cut(NewCut),
 }
@@ -80,6 +82,8 @@ pub(crate) struct Head {
     ddl_commit: u64,
     /// The last commit of each set, if it is in no cut yet.
     committed: BTreeMap<ReplicaSetId, u64>,
+    /// Since when and why cuts lack acknowledged changes.
+    stall: Option<(i64, String)>,
 }
 
 #[derive(Debug, Default)]
@@ -126,6 +130,11 @@ impl Journal {
             JournalCommand::LoseReader(id, reason) => self.lose(|one| one.id == id, &reason),
             JournalCommand::LoseReadersOf(databases, reason) => {
                 self.lose_readers_of(catalog, &databases, &reason)
+            }
+            JournalCommand::NoteStall(reason) => {
+                let head = self.head_mut();
+                let since_ns = head.stall.take().map_or(head.last_cut_ns, |(since_ns, _)| since_ns);
+                head.stall = reason.map(|reason| (since_ns, reason));
             }
             JournalCommand::DropReader(id) => self.remove_readers(|one| one.id == id),
         }

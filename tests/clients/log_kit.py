@@ -63,6 +63,8 @@ class LogTest(unittest.TestCase):
         for pod in pods[1:]:
             pod.seeds = pods[:1]
         start(*pods[1:])
+        # Before all vote, the catalog would not outlive the first node.
+        eventually(lambda: count == 1 or "voters={1, 2, 3}" in pods[0].log())
         return pods
 
     def refused(self, db, statement, sqlstate, words=""):

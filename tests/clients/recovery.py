@@ -18,7 +18,17 @@ import urllib.request
 
 import psycopg
 from clusters import rows
-from log_kit import ARCHIVE, Bank, LogTest, archive, contents, one, points, reader, text_of
+from log_kit import (
+    ARCHIVE,
+    Bank,
+    LogTest,
+    archive,
+    contents,
+    one,
+    points,
+    reader,
+    text_of,
+)
 from pods import eventually, main
 
 OLD_BINARY = os.environ.get("CNOSDB_OLD_BINARY")
@@ -264,6 +274,37 @@ class Gaps(LogTest):
         self.wait_until_equal(pod.connect(), db, "d")
 
 
+class Endings(LogTest):
+    def setUp(self):
+        super().setUp()
+        (self.pod,), self.new = self.cluster(), self.cluster()[0].connect()
+        self.old = self.pod.connect()
+        run(self.old, SETUP)
+        archive(self.old)
+        self.new.execute(FOLLOW)
+
+    def test_a_demotion_right_after_a_gap_waits_for_the_next_backup(self):
+        run(self.old, ["RESTORE DATABASE d AS e FROM 'archive' TO LATEST", CHANGES[0], "ALTER SYSTEM DEMOTE"])
+        self.pod.stop()
+        eventually(lambda: contents(self.new, "e"))
+        self.new.execute("ALTER SYSTEM PROMOTE")
+        self.assertEqual(one(self.new, "SELECT count(*) FROM d.m"), 71)
+
+    def test_a_replaced_schedule_leaves_no_gap_and_a_dropped_one_shows_on_the_standby(self):
+        run(self.old, [ARCHIVE.replace("'1s'", "'1 minute'"), CHANGES[0], "DROP SCHEDULE backup_all_to_archive"])
+        eventually(lambda: "dropped its archive" in reader(self.new)["last_error"])
+        self.assertEqual((contents(self.new, "d"), len(points(self.new, "first"))), (contents(self.old, "d"), 1))
+        self.refused(self.old, "RESTORE DATABASE d AS e FROM 'archive' TO LATEST", "55000", "ends before")
+        self.refused(self.new, "ALTER SYSTEM PROMOTE", "55000", "dropped its archive")
+        run(self.old, [CHANGES[1], ARCHIVE])
+        self.wait_until_equal(self.new, self.old, "d")
+
+    def test_a_primary_does_not_follow_a_standby_that_has_not_applied_its_whole_log(self):
+        archive(self.new, "ALTER SYSTEM PROMOTE FORCE")
+        run(self.old, [CHANGES[0], "ALTER SYSTEM DEMOTE"])
+        self.refused(self.old, FOLLOW, "55000", "no standby has taken over")
+
+
 class Rivals(LogTest):
     def test_the_log_of_a_trial_restore_is_not_taken_for_that_of_the_original(self):
         db, trial, new = (self.cluster()[0].connect() for _ in range(3))
@@ -303,6 +344,44 @@ class Tiers(LogTest):
         other = self.cluster()[0].connect()
         other.execute(f"RESTORE ALL FROM 'archive' BACKUP '{one(db, BACKUPS)}' TO LATEST")
         self.assertEqual((contents(other, "d"), other.execute(hourly.format("old")).fetchall()), (contents(db, "d"), expected))
+
+
+class Stalls(LogTest):
+    def test_a_set_without_a_majority_shows_as_an_error_and_loses_nothing(self):
+        pods = self.cluster(3)
+        db = pods[0].connect()
+        run(db, [SETUP[0].replace("SHARD 2", "SHARD 3 REPLICA 1"), *SETUP[1:]])
+        archive(db)
+
+        def is_held_up():
+            db.execute(f"BEGIN; {FILL.format(1, 60).replace('% 7', '% 60')}; COMMIT")
+            with pods[2].paused(), contextlib.suppress(AssertionError):
+                # The archive may have been faster than the pause.
+                eventually(lambda: reader(db)["last_error"], 45)
+                return float(reader(db)["lag_seconds"]) > 5
+
+        self.assertTrue(any(is_held_up() for _ in range(5)))
+        eventually(lambda: not reader(db)["last_error"])
+        db.execute("RESTORE DATABASE d AS e FROM 'archive' TO LATEST")
+        self.assertEqual(contents(db, "e"), contents(db, "d"))
+
+
+class Large(LogTest):
+    def test_a_transaction_beyond_all_buffers_reaches_a_standby_and_a_restore_whole(self):
+        db, standby = (self.cluster()[0].connect() for _ in range(2))
+        db.execute("CREATE TABLE t (s TEXT, TAGS(k))")
+        archive(db)
+        standby.execute(FOLLOW)
+        chance = random.Random(1)
+        with db.transaction():
+            for first in range(0, 800, 10):
+                insert = "INSERT INTO t (time, k, s) SELECT to_timestamp(n), 'k', n || %s FROM generate_series(%s::int, %s::int) g(n)"
+                db.execute(insert, (chance.randbytes(50_000).hex(), first, first + 9))
+        eventually(lambda: one(standby, "SELECT count(*) FROM t"), 180)
+        summary = "SELECT count(*), min(md5(s)), max(md5(s)) FROM {}.t"
+        found = standby.execute(summary.format("public")).fetchone()
+        db.execute("RESTORE DATABASE public AS e FROM 'archive' TO LATEST")
+        self.assertEqual([db.execute(summary.format(name)).fetchone() for name in ("public", "e")], [found, found])
 
 
 class Kills(LogTest):

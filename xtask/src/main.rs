@@ -91,7 +91,7 @@ fn long() -> bool {
                 && test("no_seed_breaks", &[("CNOSDB_SIM_SEEDS", "5000")])
                 && test("no_fault_splits", &[("CNOSDB_BANK_SEEDS", "10000")])
                 && test("every_cut_has_whole", &[("CNOSDB_CUT_SEEDS", "2000")])
-                && script("tests/clients/recovery.py", &["Gaps", "Rivals", "Tiers", "Kills", "Upgrade"])
+                && script("tests/clients/recovery.py", &[])
                 && test("money_is_conserved", &[("CNOSDB_BANK_KILLS", "30")])
                 && test("a_first_message_without", &[])
                 && test("feeds_reach", &[("CNOSDB_FEED_KILLS", "100")])

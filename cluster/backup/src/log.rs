@@ -16,6 +16,8 @@ pub(crate) mod standby;
 
 use std::fmt;
 use std::ops::RangeInclusive;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -38,6 +40,8 @@ const VERSION: u32 = 1;
 const BYTES_MAX: usize = 512 << 20;
 /// Objects that are read or removed at once.
 const OBJECTS_AT_ONCE: usize = 16;
+/// One removal takes so many objects and pieces, those of 12 days at `LOG '1s'`. The next takes more.
+const REMOVED_MAX: usize = 2 << 20;
 
 /// Names the log of one archive of one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -58,7 +62,7 @@ pub(crate) struct LogStart {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct LogObject {
     number: u64,
-    /// The id of the reader that wrote this span.
+    /// The id of the reader that wrote this span; 0 where the archive was closed.
     reader: u64,
     /// The number of the span's first object, which has no cuts.
     span_start: u64,
@@ -155,10 +159,14 @@ impl Log {
 
     /// Removes the objects before one, with their pieces, but never the last. Returns their bytes.
     pub(crate) async fn remove_before(&self, number: u64) -> Result<u64> {
-        let mut names = self.store.list(self.folder(), |name| Some(name.to_owned())).await?;
-        let last = names.keys().filter_map(|name| name.parse::<u64>().ok()).max().unwrap_or(0);
-        let number_of = |name: &str| name.split('.').next()?.parse::<u64>().ok();
-        names.retain(|name, _| number_of(name).is_some_and(|own| own < number.min(last)));
+        let last = self.store.highest_number(self.folder(), &name_of(0)).await?.unwrap_or(0);
+        let left = AtomicUsize::new(REMOVED_MAX);
+        let if_old = |name: &str| {
+            name.split('.').next()?.parse::<u64>().ok().filter(|own| *own < number.min(last))?;
+            left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).ok()?;
+            Some(name.to_owned())
+        };
+        let names = self.store.list(self.folder(), if_old).await?;
         let bytes = names.values().sum();
         let remove = |name: String| async move { self.store.remove(self.folder(), &name).await };
         let removed = stream::iter(names.into_keys()).map(remove).buffered(OBJECTS_AT_ONCE);

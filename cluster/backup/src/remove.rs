@@ -64,9 +64,11 @@ pub async fn remove_old(
             && list.name < newest.name
     };
     let removed = async {
-        let mut starts = Vec::new();
-        for name in list_names(store).await? {
+        let (mut starts, mut keeps_one) = (Vec::new(), newest.log.is_some());
+        for name in list_names(store).await?.into_iter().rev() {
             match read_list(store, &name).await {
+                // The first times that are kept are restored from the newest backup before them.
+                Ok(list) if is_old(&list) && keeps_one && list.log.is_some() => keeps_one = false,
                 Ok(list) if is_old(&list) => {
                     remove_list(store, &name).await?;
                     starts.extend(list.log);

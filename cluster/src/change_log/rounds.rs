@@ -42,11 +42,22 @@ pub(super) struct Round {
     /// For some sets, a record that the cut must reach.
     pub(super) required: BTreeMap<ReplicaSetId, u64>,
     pub(super) is_urgent: bool,
+    /// A set with uncut records that did not answer the last attempt.
+    pub(super) left_out: Option<ReplicaSetId>,
+    /// Whether the journal knew of a stall then.
+    pub(super) was_stalled: bool,
+}
+
+enum Attempt {
+    Cut(u64),
+    Overtaken,
+    /// The cut would have DDL, and might lack earlier writes to a slow set.
+    TooHasty,
 }
 
 /// Runs rounds while there are readers and this node leads the catalog.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
-    let (mut ticks, mut was_failing) = (tokio::time::interval(ROUND_EVERY), false);
+    let mut ticks = tokio::time::interval(ROUND_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for number in 1_u64.. {
         ticks.tick().await;
@@ -57,26 +68,49 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             continue;
         }
         let wait = if number.is_multiple_of(LONG_WAIT_ROUNDS) { LONG_WAIT } else { SHORT_WAIT };
-        let failure = Round::default().run(&cluster, Some(wait)).await.err();
-        if let Some(error) = failure.as_ref().filter(|_| !was_failing) {
-            tracing::warn!(%error, "the change log gets no cuts for now");
+        let mut round = Round::default();
+        let stall = match (round.run(&cluster, Some(wait)).await, round.left_out) {
+            (Ok(Some(_)), None) => None,
+            (Err(error), _) => Some(format!("no cuts are made: {error}")),
+            (Ok(_), Some(set)) if wait == LONG_WAIT => {
+                Some(format!("cuts lack replica set {set}, which does not answer"))
+            }
+            (Ok(_), _) => continue,
+        };
+        if stall.is_some() != round.was_stalled {
+            note_stall(&cluster, stall).await;
         }
-        was_failing = failure.is_some();
     }
 }
 
-/// Adds the last records that the nodes know of.
-async fn survey(cluster: &Cluster, patience: Duration, reported: &mut BTreeMap<ReplicaSetId, u64>) {
-    let nodes = cluster.catalog().vnodes_by_node().into_keys();
-    let asked =
-        nodes.map(|node| timeout(patience, host::ask(cluster, node, LogRequest::Survey, patience)));
-    for answer in join_all(asked).await {
+async fn note_stall(cluster: &Cluster, stall: Option<String>) {
+    if let Some(reason) = &stall {
+        tracing::warn!(reason, "the change log is held up");
+    }
+    if let Err(error) = submit(cluster, JournalCommand::NoteStall(stall)).await {
+        tracing::debug!(%error, "readers hear of a stall later");
+    }
+}
+
+/// Adds the last records that the nodes know of. Returns whether a living node was too slow.
+async fn survey(
+    cluster: &Cluster,
+    patience: Duration,
+    reported: &mut BTreeMap<ReplicaSetId, u64>,
+) -> bool {
+    let ask = |node| async move {
+        (node, timeout(patience, host::ask(cluster, node, LogRequest::Survey, 2 * patience)).await)
+    };
+    let mut is_any_slow = false;
+    for (node, answer) in join_all(cluster.catalog().vnodes_by_node().into_keys().map(ask)).await {
+        is_any_slow |= answer.is_err() && cluster.vnodes.is_living(node);
         let Ok(Ok((Response::LastRecords(sets), _))) = answer else { continue };
         for (set, last) in sets {
             let known = reported.entry(set).or_default();
             *known = last.max(*known);
         }
     }
+    is_any_slow
 }
 
 impl Round {
@@ -96,41 +130,52 @@ impl Round {
 
     /// Returns the last cut; `None` if each attempt was overtaken. With `wait`, the cut also has the
     /// sets that are not required, if they answer within that time.
-    async fn run(&self, cluster: &Cluster, wait: Option<Duration>) -> Result<Option<u64>> {
+    async fn run(&mut self, cluster: &Cluster, mut wait: Option<Duration>) -> Result<Option<u64>> {
         let stretch =
             |wait| cluster.peers.as_ref().map_or(wait, |peers| peers.0.round_trip().stretch(wait));
         for attempt in 1..=ATTEMPTS_MAX {
             // DDL during a round could be cut before the writes that it followed.
             let version = (attempt < ATTEMPTS_MAX).then(|| cluster.catalog().version());
-            if let Some(cut) = self.attempt(cluster, wait.map(stretch), version).await? {
-                return Ok(Some(cut));
+            match self.attempt(cluster, wait.map(stretch), version).await? {
+                Attempt::Cut(number) => return Ok(Some(number)),
+                Attempt::Overtaken => {}
+                Attempt::TooHasty => wait = Some(LONG_WAIT),
             }
         }
         Ok(None)
     }
 
     fn attempt<'a>(
-        &'a self,
+        &'a mut self,
         cluster: &'a Cluster,
         wait: Option<Duration>,
         catalog_version: Option<u64>,
-    ) -> BoxFuture<'a, Result<Option<u64>>> {
+    ) -> BoxFuture<'a, Result<Attempt>> {
         Box::pin(async move {
             let mut reported = self.required.clone();
-            if let Some(wait) = wait {
-                survey(cluster, wait, &mut reported).await;
-            }
+            let is_any_slow = match wait {
+                Some(wait) => survey(cluster, wait, &mut reported).await,
+                None => false,
+            };
             let head = cluster.meta.journal_head(&reported).await?;
+            self.was_stalled = head.is_stalled;
             let (commit, mut needed) = (head.last_commit, head.committed);
             needed.extend(head.uncut.iter().filter(|set| self.required.contains_key(set)));
             let (probes, others) = tokio::join!(
                 probe_all(cluster, &needed, commit),
                 probe_within(cluster, &head.uncut - &needed, commit, wait.unwrap_or_default())
             );
-            if needed.is_empty() && others.is_empty() && !head.has_rows && !self.is_urgent {
-                return Ok(Some(head.last_cut));
+            let probes = probes?;
+            self.left_out =
+                head.uncut.difference(&needed).find(|set| !others.contains_key(set)).copied();
+            let may_lack_writes = is_any_slow || (self.left_out.is_some() && !head.is_stalled);
+            if head.has_rows && may_lack_writes && wait < Some(LONG_WAIT) {
+                return Ok(Attempt::TooHasty);
             }
-            let sets = probes?.into_iter().chain(others).map(|(set, probe)| (set, probe.bounds));
+            if needed.is_empty() && others.is_empty() && !head.has_rows && !self.is_urgent {
+                return Ok(Attempt::Cut(head.last_cut));
+            }
+            let sets = probes.into_iter().chain(others).map(|(set, probe)| (set, probe.bounds));
             let cut = NewCut {
                 previous: head.last_cut,
                 commit,
@@ -140,9 +185,9 @@ impl Round {
                 is_urgent: self.is_urgent,
             };
             match submit(cluster, JournalCommand::Cut(cut)).await {
-                Ok(Reply::Cut(number)) => Ok(Some(number)),
+                Ok(Reply::Cut(number)) => Ok(Attempt::Cut(number)),
                 Err(error) if error.kind() != ErrorKind::Conflict => Err(error.into()),
-                _ => Ok(None),
+                _ => Ok(Attempt::Overtaken),
             }
         })
     }

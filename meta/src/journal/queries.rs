@@ -29,6 +29,8 @@ pub struct JournalHead {
     pub uncut: BTreeSet<ReplicaSetId>,
     /// Whether the catalog was changed since the last cut.
     pub has_rows: bool,
+    /// Whether cuts are known to lack acknowledged changes.
+    pub is_stalled: bool,
     /// A version of the catalog that knows all these sets.
     pub catalog_version: u64,
 }
@@ -115,6 +117,7 @@ impl Journal {
             last_commit: self.head.last_commit,
             committed: self.head.committed.keys().copied().collect(),
             uncut: reported.keys().copied().filter(is_uncut).collect(),
+            is_stalled: self.head.stall.is_some(),
             has_rows: !self.former.is_empty(),
             catalog_version: catalog.version(),
         }
@@ -140,7 +143,12 @@ impl Journal {
                 oldest_unread_ns.get_or_insert(cut.time_ns);
             }
         }
-        ReaderReport { reader: reader.clone(), kept_bytes, oldest_unread_ns }
+        let mut reader = reader.clone();
+        if let Some((since_ns, reason)) = self.head.stall.as_ref().filter(|_| !reader.is_lost()) {
+            reader.last_error.get_or_insert_with(|| reason.clone());
+            oldest_unread_ns = oldest_unread_ns.into_iter().chain([*since_ns]).min();
+        }
+        ReaderReport { reader, kept_bytes, oldest_unread_ns }
     }
 }
 

@@ -10,8 +10,9 @@ use blob_store::NamedStore;
 use cluster::{ChangeLog, CutStream};
 use meta::{Command, NewReader, Reader, ReaderName, ReaderState, ReaderUpdate, RoleCommand};
 use model::DatabaseId;
-use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::draft::Draft;
 use super::{History, Log, LogObject, LogStart, name_of};
@@ -31,6 +32,9 @@ const CUTS_MAX: u64 = 500;
 /// The pause after a failed first backup, and how long that waits for another in the store.
 const BACKUP_PAUSE: Duration = Duration::from_secs(5);
 
+/// How long an archive that is closed may take for its last changes.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// What `BACKUP … LOG` has defined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Archive {
@@ -44,13 +48,27 @@ pub struct Archive {
     pub interval: Duration,
 }
 
+/// What an archive keeps in the note of its reader.
+// FORMAT: docs/formats/log.md, v1
+#[derive(Debug, Serialize, Deserialize)]
+struct Note {
+    /// The note of an earlier id says nothing about the present span.
+    reader: u64,
+    store: String,
+    object: u64,
+    has_backup: bool,
+    /// Why the span has no backup.
+    #[serde(skip)]
+    backup_error: Option<String>,
+}
+
 struct Writer<'a> {
     archive: &'a Archive,
     job: &'a Job,
     changes: ChangeLog,
     reader: Reader,
-    /// Why this span has no backup yet.
-    backup_error: Mutex<Option<String>>,
+    /// Held while it is stored.
+    note: Mutex<Note>,
 }
 
 impl Archive {
@@ -63,14 +81,10 @@ impl Archive {
         };
         let history = History::of(changes.readers().await?.history, &self.reader);
         let log = Log::new(&Store::named(named, &self.store).await?, history);
-        let mut last = log.last(noted_object(&reader).unwrap_or(0)).await?.unwrap_or_default();
+        let mut last =
+            log.last(Note::of(&reader).map_or(0, |note| note.object)).await?.unwrap_or_default();
         if last.ended_by.is_some() {
-            tracing::error!(
-                store = self.store,
-                "a standby was promoted: this cluster is read-only now"
-            );
-            job.meta.submit(&Command::Role(RoleCommand::Fence)).await?;
-            return Ok(());
+            return fence(job).await;
         }
         if reader.state != ReaderState::Active
             || last.reader != reader.id
@@ -98,16 +112,70 @@ impl Archive {
                 return Ok(());
             }
         }
-        let writer = Writer { archive: self, job, changes, reader, backup_error: Mutex::default() };
-        writer.advance(&last).await?;
-        let first_backup = async {
-            Box::pin(writer.back_up(&log)).await;
-            std::future::pending().await
+        let has_backup = Note::of(&reader).is_some_and(|note| note.has_backup);
+        let note = Note {
+            reader: reader.id,
+            store: self.store.clone(),
+            object: last.number,
+            has_backup,
+            backup_error: None,
         };
+        // An earlier error stays until an object is stored.
+        changes
+            .update_reader(
+                &reader,
+                ReaderUpdate { position: Some(last.last_cut), last_error: None, ..note.update()? },
+            )
+            .await?;
+        let writer = Writer { archive: self, job, changes, reader, note: Mutex::new(note) };
         tokio::select! {
-            ended = Box::pin(writer.write_all(log.clone(), named, last)) => ended,
-            never = first_backup => never,
+            ended = Box::pin(writer.write_all(log, named, last)) => ended,
+            failed = Box::pin(writer.keep_backed_up(named, history)) => failed,
         }
+    }
+
+    /// Returns whether the store can restore all up to the position of an archive's reader.
+    pub fn is_restorable(reader: &Reader) -> bool {
+        reader.state == ReaderState::Active && Note::of(reader).is_some_and(|note| note.has_backup)
+    }
+
+    /// Returns the archive of a reader whose schedule is gone; `None` if it has written nothing.
+    pub fn of_reader(reader: &Reader) -> Option<Self> {
+        let Note { store, .. } = serde_json::from_str(&reader.note).ok()?;
+        let database = reader.databases.iter().flatten().next().copied();
+        Some(Self { reader: reader.name.clone(), database, store, interval: IDLE_INTERVAL })
+    }
+
+    /// Stores the last changes and then a gap, so that nobody takes the log for a living one.
+    pub async fn close(&self, job: &Job, named: &NamedStore, reader: &Reader) -> Result<()> {
+        let changes = ChangeLog::new(&job.cluster);
+        let archived = async {
+            let cut = changes.urgent_cut(reader).await?;
+            while changes.reader(&self.reader).await?.is_some_and(|now| now.position < cut) {
+                sleep(CUT_WAIT).await;
+            }
+            Ok::<_, Error>(())
+        };
+        let drained = async {
+            drop(futures::future::select(Box::pin(archived), Box::pin(self.run(job, named))).await);
+        };
+        if timeout(CLOSE_TIMEOUT, drained).await.is_err() {
+            tracing::warn!(store = self.store, "the log ends without its last changes");
+        }
+        let history = History::of(changes.readers().await?.history, &self.reader);
+        let log = Log::new(&Store::named(named, &self.store).await?, history);
+        while let Some(last) = log.last(Note::of(reader).map_or(0, |note| note.object)).await? {
+            if last.ended_by.is_some() {
+                return fence(job).await;
+            }
+            if log
+                .append(&LogObject { reader: 0, span_start: last.number + 1, ..last.next() })
+                .await?
+            {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Lets `SHOW READERS` say why it does not go on.
@@ -138,9 +206,11 @@ impl Archive {
 impl Writer<'_> {
     async fn write_all(&self, mut log: Log, named: &NamedStore, mut last: LogObject) -> Result<()> {
         let mut stream = self.changes.read(&self.reader, last.last_cut).await?;
-        let mut opened_at = Instant::now();
+        // The first object comes soon, and clears an earlier error.
+        let (mut opened_at, mut idle_interval) = (Instant::now(), self.archive.interval);
         loop {
-            last = self.collect(&log, &last, &mut stream).await?;
+            last = self.collect(&log, &last, &mut stream, idle_interval).await?;
+            idle_interval = IDLE_INTERVAL;
             if !log.append(&last).await? {
                 return Ok(());
             }
@@ -158,6 +228,7 @@ impl Writer<'_> {
         log: &Log,
         last: &LogObject,
         stream: &mut CutStream,
+        idle_interval: Duration,
     ) -> Result<LogObject> {
         let (mut draft, scope) = (Draft::after(last), self.reader.scope());
         let (start, mut looked_at) = (Instant::now(), Instant::now());
@@ -169,7 +240,7 @@ impl Writer<'_> {
                 }
             }
             let interval =
-                if draft.object.cuts.is_empty() { IDLE_INTERVAL } else { self.archive.interval };
+                if draft.object.cuts.is_empty() { idle_interval } else { self.archive.interval };
             if start.elapsed() >= interval || stream.reached() - last.last_cut >= CUTS_MAX {
                 break;
             }
@@ -183,39 +254,32 @@ impl Writer<'_> {
         draft.object.last_cut = stream.reached();
         let now_ns = self.job.cluster.now_ns();
         let head = self.job.meta.journal_head(&BTreeMap::new()).await?;
-        if head.last_cut == stream.reached() && head.committed.is_empty() {
+        if head.last_cut == stream.reached() && head.committed.is_empty() && !head.is_stalled {
             draft.object.until_ns = draft.object.until_ns.max(now_ns);
         }
         draft.finish(log).await
     }
 
     async fn advance(&self, last: &LogObject) -> Result<()> {
-        let update = ReaderUpdate {
-            position: Some(last.last_cut),
-            note: Some(format!("{} {}", self.reader.id, last.number)),
-            last_error: Some(self.backup_error.lock().clone()),
-            ahead: None,
-        };
+        let mut note = self.note.lock().await;
+        note.object = last.number;
+        let update = ReaderUpdate { position: Some(last.last_cut), ..note.update()? };
         Ok(self.changes.update_reader(&self.reader, update).await?)
     }
 
-    /// Returns once the span has a backup. Without one, none of its times can be restored.
-    async fn back_up(&self, log: &Log) {
+    /// Sees that the span has a backup. Without one, none of its times can be restored.
+    async fn keep_backed_up(&self, named: &NamedStore, history: History) -> Result<()> {
         loop {
-            let failure = self.back_up_if_needed(log).await.err();
-            let failure = failure.map(|error| format!("the log has no backup yet: {error}"));
-            let before = std::mem::replace(&mut *self.backup_error.lock(), failure.clone());
-            let update =
-                ReaderUpdate { last_error: Some(failure.clone()), ..ReaderUpdate::default() };
-            if before != failure
-                && let Err(error) = self.changes.update_reader(&self.reader, update).await
-            {
-                tracing::debug!(%error, "the error of an archive is noted with its next object");
+            let log = Log::new(&Store::named(named, &self.archive.store).await?, history);
+            let failure = self.back_up_if_needed(&log).await.err();
+            let error = failure.map(|error| format!("the log has no backup yet: {error}"));
+            let (has_backup, mut note) = (error.is_none(), self.note.lock().await);
+            if (note.has_backup, &note.backup_error) != (has_backup, &error) {
+                (note.has_backup, note.backup_error) = (has_backup, error);
+                self.changes.update_reader(&self.reader, note.update()?).await?;
             }
-            if failure.is_none() {
-                return;
-            }
-            sleep(BACKUP_PAUSE).await;
+            drop(note);
+            sleep(if has_backup { IDLE_INTERVAL } else { BACKUP_PAUSE }).await;
         }
     }
 
@@ -242,9 +306,26 @@ impl Writer<'_> {
     }
 }
 
-/// Returns the last object that a reader is known to have written under its present id.
-fn noted_object(reader: &Reader) -> Option<u64> {
-    reader.note.strip_prefix(&format!("{} ", reader.id))?.parse().ok()
+impl Note {
+    /// Returns the note of the reader's present span.
+    fn of(reader: &Reader) -> Option<Self> {
+        serde_json::from_str(&reader.note).ok().filter(|note: &Self| note.reader == reader.id)
+    }
+
+    fn update(&self) -> Result<ReaderUpdate> {
+        let note = Some(serde_json::to_string(self).map_err(Error::internal)?);
+        Ok(ReaderUpdate {
+            note,
+            last_error: Some(self.backup_error.clone()),
+            ..ReaderUpdate::default()
+        })
+    }
+}
+
+async fn fence(job: &Job) -> Result<()> {
+    tracing::error!("a standby was promoted: this cluster is read-only now");
+    job.meta.submit(&Command::Role(RoleCommand::Fence)).await?;
+    Ok(())
 }
 
 /// An archive as it was before a backup began.
@@ -265,7 +346,8 @@ impl ArchivePosition {
             .into_iter()
             .map(|one| one.reader)
             .find(|one| one.name == *name && !one.is_lost());
-        Ok(found.and_then(|reader| Some(Self { object: noted_object(&reader)?, reader, history })))
+        Ok(found
+            .and_then(|reader| Some(Self { object: Note::of(&reader)?.object, reader, history })))
     }
 
     /// Joins the backup to the log, once its moment has passed.

@@ -1,6 +1,6 @@
 //! The next object of a log while its cuts are collected. Full pieces go to the store at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use cluster::{Cut, CutStream, Record, SetRecords};
@@ -65,6 +65,7 @@ impl Draft {
         let rows = cut.rows.iter().filter(|row| row.concerns(scope, &cut.catalog));
         let events = rows.clone().filter_map(|row| row.describe(scope, &cut.before, &cut.catalog));
         let mut events: Vec<String> = events.collect();
+        name_replacements(&mut events);
         if events.len() > EVENTS_MAX {
             let more = events.drain(EVENTS_MAX..).count();
             events.push(format!("{more} more"));
@@ -140,4 +141,17 @@ impl Draft {
 fn shard_of(cut: &Cut, set: ReplicaSetId) -> Option<(BucketId, usize)> {
     let (bucket, _) = cut.catalog.replica_set(set)?;
     Some((bucket.id, bucket.replica_sets.iter().position(|one| one.id == set)?))
+}
+
+/// A rewrite of a table drops it and creates it under another id.
+fn name_replacements(events: &mut Vec<String>) {
+    let all: BTreeSet<String> = events.iter().cloned().collect();
+    events.retain_mut(|event| match event.split_once(' ') {
+        Some(("drop", name)) => !all.contains(&format!("create {name}")),
+        Some(("create", name)) if all.contains(&format!("drop {name}")) => {
+            *event = format!("replace {name}");
+            true
+        }
+        _ => true,
+    });
 }

@@ -95,7 +95,7 @@ impl Recovery {
         }
         let problem = match (chosen, target) {
             (Some(range), Target::Latest) if range.end == RangeEnd::Gap => {
-                "the log has a gap, and no backup after it yet"
+                "the log ends before the latest changes, and no backup follows it yet"
             }
             (Some(range), _) => return Self::within(job, range, target).await,
             (None, Target::Cut(_)) => "the log does not have that cut",

@@ -165,6 +165,9 @@ async fn step(
             Ok(())
         }
         Some(_) => Err(other_standby()),
+        None if object.reader == 0 => {
+            Err(Error::LogDamaged("the primary has dropped its archive".to_owned()))
+        }
         None if object.span_start > standby.object => {
             Err(Error::LogDamaged("the log has a gap".to_owned()))
         }

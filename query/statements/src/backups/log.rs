@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::{List, RangeEnd, RestorePoint, Scope};
+use backup::{Archive, List, RangeEnd, RestorePoint, Scope};
 use catalog::descriptions::time_text;
 use cluster::ChangeLog;
 use execution::storage_error::storage_error;
@@ -34,6 +34,7 @@ pub(crate) const READER_COLUMNS: [&str; 9] = [
 const EVENTS_MAX: usize = 1_000;
 /// How long a drop or a restore waits for the archive.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(100);
 
 pub(super) async fn point_lines(
     session: &Session,
@@ -105,12 +106,23 @@ pub(crate) async fn wait_for_archives(
 ) {
     let (catalog, changes) =
         (session.database().catalog(), ChangeLog::new(session.database().cluster()));
-    let meant = catalog.all_databases().filter(|one| is_meant(one) && catalog.is_recorded(one.id));
+    let meant = catalog.all_databases().filter(|one| is_meant(one));
     let databases: Vec<_> = meant.map(|one| one.id).collect();
-    if databases.is_empty() || catalog.is_read_only() {
+    if catalog.log_epoch() == 0 || catalog.is_read_only() {
         return;
     }
-    let waited = tokio::time::timeout(ARCHIVE_TIMEOUT, changes.wait_for_archives(&databases)).await;
+    let lacks_backup = |ReaderReport { reader, .. }: &ReaderReport| {
+        reader.name.kind == ReaderKind::Archive
+            && !Archive::is_restorable(reader)
+            && databases.iter().any(|id| reader.scope().covers(&catalog, *id))
+    };
+    let archived = async {
+        while changes.readers().await?.readers.iter().any(lacks_backup) {
+            tokio::time::sleep(POLL).await;
+        }
+        changes.wait_for_archives(&databases).await
+    };
+    let waited = tokio::time::timeout(ARCHIVE_TIMEOUT, Box::pin(archived)).await;
     if !matches!(waited, Ok(Ok(()))) {
         let message = "the archive is behind, and lacks the latest changes: see SHOW READERS";
         session.notice(Notice::warning(sqlstate::WARNING, message));

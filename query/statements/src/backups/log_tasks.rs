@@ -11,7 +11,7 @@ use meta::{Catalog, ClusterRole, ReaderKind, ReaderName};
 use runtime::database::QueryRuntime;
 use runtime::database::threads::caught;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use values::error::Result;
 
 use super::scheduled::archive_of;
@@ -21,6 +21,8 @@ use super::{backup_error, job_of, store_in_settings};
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// The pause before a task starts again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long the store of a dropped archive is waited for.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Task {
@@ -81,10 +83,25 @@ async fn drop_unused_readers(runtime: &QueryRuntime) -> cluster::Result<()> {
         return Err(cluster::Error::Busy);
     }
     let archives = archives(&runtime.catalog());
-    for name in readers.into_iter().map(|one| one.reader.name) {
-        if name.kind == ReaderKind::Archive && !archives.contains_key(&name) {
-            changes.drop_reader(&name).await?;
+    for reader in readers.into_iter().map(|one| one.reader) {
+        if reader.name.kind != ReaderKind::Archive || archives.contains_key(&reader.name) {
+            continue;
         }
+        if let Some(archive) = Archive::of_reader(&reader)
+            && let Ok(named) = store_in_settings(runtime, &archive.store)
+        {
+            let closed =
+                timeout(CLOSE_TIMEOUT, Box::pin(archive.close(&job_of(runtime), named, &reader)))
+                    .await;
+            if !matches!(closed, Ok(Ok(()))) {
+                tracing::warn!(
+                    store = archive.store,
+                    ?closed,
+                    "the log does not show that it has ended"
+                );
+            }
+        }
+        changes.drop_reader(&reader.name).await?;
     }
     Ok(())
 }

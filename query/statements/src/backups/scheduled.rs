@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use backup::{Archive, Removed, Wanted};
-use meta::{Formats, ReaderKind, ReaderName, Schedule, ScheduleDefinition, ScheduleKind};
+use meta::{Command, Formats, ReaderKind, ReaderName, Schedule, ScheduleDefinition, ScheduleKind};
 use model::time::{MINUTE_NS, SECOND_NS, Span, exact_span};
 use runtime::access::Need;
 use session::Session;
@@ -60,6 +60,17 @@ pub(super) async fn create(
         delay_ns: 0,
     };
     let first = catalog::descriptions::time_text(definition.due_after(session.now_ns()));
+    let old = session
+        .catalog()
+        .schedule(who.tenant, database, ScheduleKind::Backup, &name)
+        .map(|old| old.id);
+    // In one step, so that the log goes on without a gap.
+    if let Some(schedule) = old.filter(|_| log_ns.is_some()) {
+        let create = Command::CreateSchedule { definition, now: session.now_ns() };
+        session.submit_all(vec![Command::DropSchedule { schedule }, create]).await?;
+        session.notice(Notice::plain(format!("schedule \"{name}\" is replaced")));
+        return Ok(Output::Done("CREATE SCHEDULE"));
+    }
     session.create_schedule(definition).await?;
     let first = if log_ns.is_some() { format!("once, and the next at {first}") } else { first };
     session.notice(Notice::plain(format!("schedule \"{name}\" takes its first backup at {first}")));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use backup::Archive;
 use cluster::ChangeLog;
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -152,8 +153,7 @@ async fn drain(session: &Session) -> Result<()> {
             return Err(wrong_state("a standby of this cluster was promoted"));
         }
         let mut readers = archives(session).await?.into_iter().map(|one| one.reader);
-        let Some(behind) =
-            readers.find(|one| one.position < cut || one.state != ReaderState::Active)
+        let Some(behind) = readers.find(|one| one.position < cut || !Archive::is_restorable(one))
         else {
             return Ok(());
         };
@@ -178,11 +178,17 @@ async fn drain(session: &Session) -> Result<()> {
 
 /// Refuses to replace rows that exist nowhere else.
 async fn check_all_archived(session: &Session) -> Result<()> {
+    // Only the end marker proves that a standby has applied the whole log.
+    let drained = drain(session).await;
     cut_everything(session).await?;
-    let is_whole = |one: &ReaderReport| {
-        one.reader.state == ReaderState::Active && one.oldest_unread_ns.is_none()
-    };
-    if archives(session).await?.iter().all(is_whole)
+    if *session.database().catalog().role() != ClusterRole::Fenced {
+        drained?;
+        return Err(wrong_state("no standby has taken over the log of this cluster")
+            .hint("promote one without FORCE, or begin the standby with empty data directories"));
+    }
+    let is_whole =
+        |one: &ReaderReport| Archive::is_restorable(&one.reader) && one.oldest_unread_ns.is_none();
+    if archives(session).await?.iter().any(is_whole)
         && session.database().cluster().handed_off().await.is_empty()
     {
         return Ok(());

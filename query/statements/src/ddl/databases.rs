@@ -10,6 +10,7 @@ use model::{PolicyId, TenantId};
 use sql::statement::definition::{AlterDatabaseOption, Definition, DropSpelling};
 use values::error::{Error, Result};
 
+use crate::backups::log::wait_for_archives;
 use crate::cold;
 use crate::ddl::not_dropped;
 use crate::ddl::restore;
@@ -83,10 +84,7 @@ pub(super) async fn define_database(session: &Session, definition: &Definition) 
                     let database = database.id;
                     let command = match after {
                         None => {
-                            Box::pin(crate::backups::log::wait_for_archives(session, |one| {
-                                one.id == database
-                            }))
-                            .await;
+                            wait_for_archives(session, |one| one.id == database).await;
                             Command::DropDatabase { database }
                         }
                         Some(after) => {

@@ -4,6 +4,7 @@ use meta::{Command, Formats, ObjectLimits, Rates, TenantChange};
 use sql::statement::definition::{Definition, TenantAction, TenantOptions};
 use values::error::{Error, Result};
 
+use crate::backups::log::wait_for_archives;
 use crate::ddl::skip;
 use crate::ddl::submit;
 use crate::ddl::user_id;
@@ -103,10 +104,7 @@ async fn drop_tenant(
             let (tenant, after) = (tenant.id, after.or(tenant.drop_after_ns));
             let command = match after {
                 None => {
-                    Box::pin(crate::backups::log::wait_for_archives(session, |one| {
-                        one.tenant == tenant
-                    }))
-                    .await;
+                    wait_for_archives(session, |one| one.tenant == tenant).await;
                     Command::DropTenant { tenant }
                 }
                 Some(after) => {
