@@ -63,7 +63,8 @@ pub fn column_name(expression: &ast::Expr) -> String {
 }
 
 /// Returns what a cast to a type is called.
-fn type_name(data_type: &ast::DataType) -> String {
+/// Returns the name of a column that is a cast of something without a name.
+pub fn type_name(data_type: &ast::DataType) -> String {
     let written = data_type.to_string().to_lowercase();
     let bare = written.split(['(', '[']).next().unwrap_or_default().trim();
     short_name(bare).to_owned()

@@ -257,7 +257,7 @@ fn six_clients_connect_create_load_query_and_reflect() {
 
 #[test]
 fn statements_of_tools_are_answered_as_by_postgresql() {
-    matrix("grafana dbeaver datagrip pgadmin metabase prisma npgsql");
+    matrix("grafana dbeaver datagrip pgadmin metabase prisma npgsql csharp");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use values::pg_type::{
 use crate::functions::lookups::{Answer, Call, Lookup};
 use crate::pg_catalog::exported::{FunctionRow, PG_CATALOG_OID, exported};
 use crate::pg_catalog::listings::{full_name, index_definition, own_index_definition};
-use crate::pg_catalog::relations::{NEXT_VALUE, PG_CLASS};
+use crate::pg_catalog::relations::{LABEL, NEXT_VALUE, PG_CLASS};
 use crate::pg_catalog::routines::Function;
 use crate::pg_catalog::rows::text_array;
 use crate::pg_catalog::types;
@@ -73,6 +73,11 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("shobj_description", (2, 2), TEXT, |_| Ok(None)),
     Lookup::new("col_description", (2, 2), TEXT, |call| {
         description(call, call.number(1).unwrap_or_default(), "pg_class")
+    }),
+    Lookup::new("pg_get_replica_identity_index", (1, 1), OID, |call| {
+        let (oid, objects) = (call.relation(0)?, call.session.names.system.objects());
+        let mut indexes = objects.by_oid(oid).into_iter().flat_map(|found| &found.parts.indexes);
+        Ok(indexes.find(|index| index.is_primary).map(|index| index.oid.to_string()))
     }),
     Lookup::new("pg_relation_is_publishable", (1, 1), BOOL, |call| {
         let oid = call.relation(0)?;
@@ -180,6 +185,9 @@ fn index_definition_of(call: &Call<'_>) -> Answer {
 /// Writes a default, a CHECK's condition or that of a partial index. The catalog has them as text.
 fn expression(call: &Call<'_>) -> Answer {
     let (names, stored) = (&call.session.names, call.text(0));
+    if let Some((oid, label)) = stored.strip_prefix(LABEL).and_then(|rest| rest.split_once(' ')) {
+        return Ok(oid.parse().ok().and_then(|oid| names.label(label, oid)));
+    }
     if let Some(sequence) = stored.strip_prefix(NEXT_VALUE) {
         return Ok(sequence.parse().ok().and_then(|oid| names.next_value(oid)));
     }

@@ -3,7 +3,7 @@
 use model::DatabaseId;
 use model::ordinary::EnumType;
 
-use crate::pg_catalog::objects::{OWNER_OID, schema_oid};
+use crate::pg_catalog::objects::{Attribute, OWNER_OID, schema_oid};
 use crate::pg_catalog::rows::Rows;
 
 /// Where their OIDs begin, between those of relations and those of defaults.
@@ -16,6 +16,12 @@ pub(crate) struct Enum {
     pub(crate) schema: i32,
     pub(crate) schema_name: String,
     pub(crate) defined: EnumType,
+}
+
+/// Returns the default of a column if that is a bare label of its enum.
+pub(crate) fn default_label(column: &Attribute) -> Option<&str> {
+    let is_label = |text: &&str| text.starts_with('\'') && text.ends_with('\'');
+    column.default.as_deref().filter(is_label).filter(|_| i64::from(column.type_oid) >= FIRST)
 }
 
 /// Returns the OID of a type. Types share one only if the ids of their databases are half a million apart.

@@ -49,7 +49,8 @@ pub struct Index {
 pub struct Key {
     /// The place of its column, from 1 on; 0 for an expression.
     pub(crate) place: i16,
-    pub(crate) is_descending: bool,
+    /// As `indoption` has them: 1 for DESC, and 2 for NULLS FIRST.
+    pub(crate) options: i16,
     pub text: Text,
 }
 
@@ -132,7 +133,7 @@ impl Parts {
         let list = names.join(", ");
         let key = |(place, name): (&i16, String)| Key {
             place: *place,
-            is_descending: false,
+            options: 0,
             text: Text::same(name),
         };
         let index = Index {

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use values::zone_rules;
 
 use crate::pg_catalog::SystemCatalog;
-use crate::pg_catalog::exported::Exported;
-use crate::pg_catalog::objects::{ALIAS_OID, OWNER_OID, tenant_oid, user_oid};
+use crate::pg_catalog::exported::{Exported, PG_CATALOG_OID};
+use crate::pg_catalog::objects::{ALIAS_OID, OWNER_OID, PUBLIC, schema_oid, tenant_oid, user_oid};
 use crate::pg_catalog::rows::{Cell, Rows};
 use crate::settings::definition::Definition;
 use crate::timescale;
@@ -15,6 +15,8 @@ use runtime::database::running;
 
 /// Among those of PostgreSQL's own objects, so that pg_dump leaves the extension out.
 const TIMESCALE_OID: i32 = 16_000;
+/// Where the OIDs of other extensions begin, which pg_dump writes.
+const EXTENSIONS_OID: i32 = 1 << 27;
 
 /// The tablespace of everything.
 const PG_DEFAULT: i32 = 1_663;
@@ -30,6 +32,9 @@ pub(super) fn add(
     match name {
         "pg_settings" => settings(rows, system, exported),
         "pg_prepared_statements" => system.prepared.add_to(rows, exported),
+        _ if name.starts_with("pg_publication") => {
+            super::replication::publications(rows, name, system)
+        }
         "pg_database" => databases(rows, system),
         "pg_roles" | "pg_authid" => roles(rows, name, system),
         "pg_user" | "pg_shadow" => users(rows, name, system),
@@ -87,7 +92,7 @@ fn extensions(rows: &mut Rows<'_>, system: &SystemCatalog, exported: &Exported) 
         .tenant_by_id(system.identity.tenant)
         .into_iter()
         .flat_map(|tenant| &tenant.extensions);
-    let others = others.zip(TIMESCALE_OID + 1..).map(|(name, oid)| (oid, name.as_str(), "1.0"));
+    let others = others.zip(EXTENSIONS_OID..).map(|(name, oid)| (oid, name.as_str(), "1.0"));
     let built_in = exported
         .fields("pg_extension", [0])
         .filter_map(|[oid]| Some((oid.parse::<i32>().ok()?, "plpgsql", "1.0")));
@@ -96,11 +101,14 @@ fn extensions(rows: &mut Rows<'_>, system: &SystemCatalog, exported: &Exported) 
         "timescaledb",
         timescale::VERSION,
     ))) {
+        // PostgreSQL cannot restore pgcrypto into pg_catalog, which has a function of the same name.
+        let schema =
+            catalog.database(system.identity.tenant, PUBLIC).filter(|_| name == "pgcrypto");
         rows.add([
             ("oid", oid.into()),
             ("extname", name.into()),
             ("extowner", 10.into()),
-            ("extnamespace", 11.into()),
+            ("extnamespace", schema.map_or(PG_CATALOG_OID, |one| schema_oid(one.id)).into()),
             ("extrelocatable", false.into()),
             ("extversion", version.into()),
         ]);
@@ -140,7 +148,11 @@ fn roles(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) {
     for ((oid, name, admin), logs_in) in users.iter().map(|user| (user.clone(), true)).chain(roles)
     {
         let flags = ["rolsuper", "rolcreaterole", "rolcreatedb", "rolbypassrls"];
-        let always = [("rolinherit", true), ("rolcanlogin", logs_in), ("rolreplication", false)];
+        let always = [
+            ("rolinherit", true),
+            ("rolcanlogin", logs_in),
+            ("rolreplication", replicates(system, &name)),
+        ];
         let flags = flags.map(|flag| (flag, admin)).into_iter().chain(always);
         rows.add(flags.map(|(flag, value)| (flag, value.into())).chain([
             ("oid", oid.into()),
@@ -151,14 +163,18 @@ fn roles(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) {
     }
 }
 
+fn replicates(system: &SystemCatalog, user: &str) -> bool {
+    system.catalog().user(user).is_some_and(|user| user.admin || user.replication)
+}
+
 fn users(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) {
     let password = if name == "pg_user" { "********".into() } else { Cell::NULL };
     for (oid, name, admin) in system.users() {
         let flags = ["usecreatedb", "usesuper", "usebypassrls"].map(|flag| (flag, admin.into()));
         rows.add(flags.into_iter().chain([
+            ("userepl", replicates(system, &name).into()),
             ("usename", name.into()),
             ("usesysid", oid.into()),
-            ("userepl", false.into()),
             ("passwd", password.clone()),
         ]));
     }

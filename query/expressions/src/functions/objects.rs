@@ -266,8 +266,6 @@ impl ScalarUDFImpl for ArrayBound {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        // The subscripts of these begin at 0.
-        let is_vector = is_vector(type_oid(&args.arg_fields[0]));
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;
         let Some(lists) = arrays[0].as_list_opt::<i32>() else {
             return Ok(ColumnarValue::Scalar(ScalarValue::Int32(None)));
@@ -276,19 +274,10 @@ impl ScalarUDFImpl for ArrayBound {
         let mut bounds = Int32Builder::new();
         for (list, dimension) in lists.iter().zip(dimensions.as_primitive::<Int64Type>()) {
             let length = list.zip(dimension).and_then(|(list, dimension)| length(list, dimension));
-            let first = i32::from(!is_vector);
-            bounds.append_option(length.map(|length| match self.is_upper {
-                true => length - 1 + first,
-                false => first,
-            }));
+            bounds.append_option(length.map(|length| if self.is_upper { length } else { 1 }));
         }
         scalar_if(&args.args, Arc::new(bounds.finish()) as ArrayRef)
     }
-}
-
-/// Returns whether the subscripts of an array of a type begin at 0.
-pub fn is_vector(type_oid: i32) -> bool {
-    matches!(type_oid, pg::INT2VECTOR | pg::OIDVECTOR)
 }
 
 /// Returns how long an array is in one of its dimensions; `None` where it has none such.

@@ -46,11 +46,9 @@ pub fn like_ordinary(
     }
     for index in table.indexes.iter().filter(|_| like.key) {
         let columns = || index.leading_columns().map(name_of).collect();
-        let key = |key: &IndexKey| match key {
-            IndexKey::Column(id, is_descending) => {
-                Ok((Expr::Identifier(quoted(&name_of(*id))), *is_descending))
-            }
-            IndexKey::Expression(text) => read_expression(text).map(|key| (key, false)),
+        let key = |(key, order): (&IndexKey, _)| match key {
+            IndexKey::Column(id, _) => Ok((Expr::Identifier(quoted(&name_of(*id))), order)),
+            IndexKey::Expression(text) => read_expression(text).map(|key| (key, order)),
         };
         match index.kind {
             IndexKind::Hidden => {}
@@ -71,7 +69,7 @@ pub fn like_ordinary(
                 if_not_exists: false,
                 table: name.to_vec(),
                 is_unique: index.is_unique(),
-                keys: index.keys.iter().map(key).collect::<Result<_>>()?,
+                keys: index.ordered_keys().map(key).collect::<Result<_>>()?,
                 predicate: index
                     .predicate
                     .as_deref()

@@ -43,7 +43,7 @@ fn joined(table: &str, columns: &str, label: &str) -> String {
 }
 
 /// Returns what the keys of an index are called in its name.
-pub(super) fn key_names(keys: &[(Expr, bool)]) -> Vec<String> {
+pub(super) fn key_names(keys: &[(Expr, model::ordinary::KeyOrder)]) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
     for (key, _) in keys {
         let base = key_name(key);

@@ -42,6 +42,10 @@ pub(super) fn literal(text: &str, column_type: &ColumnType) -> Option<String> {
             Value::SingleQuotedString(text) => text,
             _ => return None,
         },
+        Expr::Cast { expr, .. } if matches!(column_type, ColumnType::Enum(_)) => {
+            let Expr::Value(value) = *expr else { return None };
+            value.into_string()?
+        }
         Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
             let Expr::Value(value) = *expr else { return None };
             let Value::Number(digits, _) = value.value else { return None };
@@ -149,6 +153,10 @@ impl VisitorMut for Spelling<'_> {
                 }
             }
             Expr::Function(call) => {
+                // A dump names the schema that its extension had. Here that is `pg_catalog`.
+                if call.name.to_string() == "public.uuid_generate_v4" {
+                    call.name.0.remove(0);
+                }
                 if let [ObjectNamePart::Identifier(name)] = call.name.0.as_mut_slice()
                     && name.quote_style.is_none()
                 {

@@ -21,15 +21,18 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
     definition(Definition::Enum { names, action: EnumAction::Create { labels, if_not_exists } })
 }
 
-/// Reads `name ADD VALUE [IF NOT EXISTS] 'label' [BEFORE | AFTER 'label']` or `name OWNER TO user`.
+/// Reads `name ADD VALUE [IF NOT EXISTS] 'label' [BEFORE | AFTER 'label']`, RENAME TO or OWNER TO.
 pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     let names = vec![object_name(p)?];
     if take_all(p, &["OWNER", "TO"]) {
         return name(p).and(definition(Definition::Enum { names, action: EnumAction::Owner }));
     }
+    if take_all(p, &["RENAME", "TO"]) {
+        return definition(Definition::Enum { names, action: EnumAction::Rename(name(p)?) });
+    }
     if !take_all(p, &["ADD", "VALUE"]) {
         let hint = "create another type, and convert columns with ALTER TABLE … TYPE … USING";
-        return Err(refused("ALTER TYPE without ADD VALUE", hint));
+        return Err(refused("ALTER TYPE without ADD VALUE or RENAME TO", hint));
     }
     let (if_not_exists, label, is_after) =
         (if_not_exists(p), p.parse_literal_string()?, take(p, "AFTER"));

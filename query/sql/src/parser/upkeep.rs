@@ -20,6 +20,7 @@ pub(super) fn comment(p: &mut Parser<'_>) -> Parsed<Statement> {
     };
     let on = match kind.as_str() {
         "SCHEMA" | "DATABASE" => CommentedOn::Database(name(p)?),
+        "EXTENSION" => CommentedOn::Extension(name(p)?),
         "INDEX" => CommentedOn::Index(object_name(p)?),
         "TABLE" | "VIEW" | "SEQUENCE" => CommentedOn::Relation(object_name(p)?, Commented::Itself),
         "COLUMN" => {

@@ -37,6 +37,7 @@ pub enum Definition {
         if_exists: bool,
     },
     Source(Box<super::sources::SourceStatement>),
+    Feed(Box<super::feeds::FeedStatement>),
     CreateAlert(Box<NewAlert>),
     DropAlert {
         name: Vec<String>,
@@ -173,6 +174,7 @@ pub enum EnumAction {
         if_not_exists: bool,
         beside: Option<(String, bool)>,
     },
+    Rename(String),
     /// OWNER TO, which changes nothing.
     Owner,
     Drop {
@@ -185,7 +187,7 @@ impl EnumAction {
     pub fn tag(&self) -> &'static str {
         match self {
             Self::Create { .. } => "CREATE TYPE",
-            Self::Add { .. } | Self::Owner => "ALTER TYPE",
+            Self::Add { .. } | Self::Rename(_) | Self::Owner => "ALTER TYPE",
             Self::Drop { .. } => "DROP TYPE",
         }
     }
@@ -194,6 +196,8 @@ impl EnumAction {
 /// What COMMENT ON names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommentedOn {
+    /// Dumps have these. They are not stored.
+    Extension(String),
     Database(String),
     Index(Vec<String>),
     /// A table, a view or a sequence, or a part of it.
@@ -303,6 +307,7 @@ pub struct UserOptions {
     pub verifier: Option<String>,
     pub comment: Option<String>,
     pub admin: Option<bool>,
+    pub replication: Option<bool>,
     pub must_change_password: Option<bool>,
     /// A public key in PEM; an empty text takes it away.
     pub rsa_public_key: Option<String>,
@@ -319,6 +324,7 @@ impl std::fmt::Debug for UserOptions {
             .field("verifier", &self.verifier.as_ref().map(|_| "***"))
             .field("comment", &self.comment)
             .field("admin", &self.admin)
+            .field("replication", &self.replication)
             .field("must_change_password", &self.must_change_password)
             .field("rsa_public_key", &self.rsa_public_key)
             .field("login", &self.login)

@@ -1,12 +1,16 @@
 //! CREATE TYPE, ALTER TYPE and DROP TYPE, and the statements that create the types of a database again.
 
-use meta::{Command, Database};
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+use meta::{Command, Database, Formats};
 use sql::statement::definition::EnumAction;
 use values::error::{Error, Result};
 use values::quoting::{self, dotted};
 
 use crate::ddl::ordinary::has_ordinary_tables;
 use crate::ddl::skip;
+use crate::nodes::require_formats;
 use crate::output::Output;
 use catalog::pg_catalog::exported::exported;
 use catalog::pg_catalog::types;
@@ -26,6 +30,9 @@ pub(super) async fn define(
     if !has_ordinary_tables(session).await? {
         let what = "a type while some nodes run an older version";
         return Err(Error::unsupported(what).hint("upgrade all nodes"));
+    }
+    if matches!(action, EnumAction::Rename(_)) {
+        require_formats(session, Formats::HYPERTABLES, "the renaming of a type").await?;
     }
     session.submit_all(commands).await.map(|()| Output::Done(action.tag()))
 }
@@ -53,6 +60,7 @@ fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Op
             return skipped("type", name, "does not exist");
         }
         (_, None) => return Err(Error::new("42704", format!("type \"{name}\" does not exist"))),
+        (EnumAction::Rename(to), _) => return rename(session, &database, name, to).map(Some),
         (EnumAction::Owner, _) => return Ok(None),
         (EnumAction::Drop { .. }, _) => check_unused(session, &database, name).map(|()| None)?,
         (EnumAction::Add { label, if_not_exists: true, .. }, Some(old)) if old.contains(label) => {
@@ -71,6 +79,58 @@ fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Op
         }
     };
     Ok(Some(Command::DefineEnum { database: database.id, name: name.to_owned(), old, new }))
+}
+
+/// Views, signatures and expressions are stored as text, so one that names the type would break.
+fn rename(session: &Session, database: &Database, from: &str, to: &str) -> Result<Command> {
+    let catalog = session.catalog();
+    if types::find(exported()?, to).is_some()
+        || database.enums.iter().any(|one| one.name == to)
+        || catalog.relation(database.id, to).is_some()
+    {
+        return Err(Error::new("42710", format!("type \"{to}\" already exists")));
+    }
+    let tables = catalog.relations(database.id).filter_map(|table| {
+        let mut defined = table.definition()?.clone();
+        defined.rename_enum(from, to);
+        let is_named = defined.expressions().any(|text| casts_to(text, from));
+        is_named.then_some(&table.name)
+    });
+    let views = catalog.views_of_tenant(database.tenant);
+    let views = views.filter(|view| casts_to(&view.definition, from)).map(|view| &view.name);
+    let temporary = catalog
+        .relations(model::DatabaseId::TEMPORARY)
+        .filter_map(|table| table.definition()?.column_of_enum(from).map(|_| &table.name));
+    let functions = database.routines.iter().filter_map(|one| {
+        let mut types = one.arguments.iter().map(|it| &it.type_name).chain([&one.returns]);
+        types.any(|name| casts_to(&format!("::{name}"), from)).then_some(&one.name)
+    });
+    if let Some(other) = tables.chain(views).chain(temporary).chain(functions).next() {
+        let message = format!("cannot rename type {from} because {other} depends on its name");
+        return Err(Error::new("2BP01", message).hint(
+            "drop the view, function, temporary table, check or index, and create it afterwards",
+        ));
+    }
+    Ok(Command::RenameEnum(database.id, from.to_owned(), to.to_owned()))
+}
+
+/// Returns whether SQL has `::name`, `AS name)` or `name 'text'`, in any database.
+fn casts_to(sql: &str, name: &str) -> bool {
+    let mut tokens = Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize().unwrap_or_default();
+    tokens.retain(|token| !matches!(token, Token::Whitespace(_)));
+    tokens.iter().enumerate().any(|(at, token)| {
+        let before = match &tokens[..at] {
+            [before @ .., _, Token::Period] | before => before.last(),
+        };
+        let is_type = match (before, tokens.get(at + 1)) {
+            (Some(Token::DoubleColon), _) | (_, Some(Token::SingleQuotedString(_))) => true,
+            (Some(Token::Word(word)), Some(Token::RParen | Token::LBracket)) => {
+                word.keyword == Keyword::AS
+            }
+            _ => false,
+        };
+        is_type && matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case(name))
+    })
 }
 
 fn check_unused(session: &Session, database: &Database, name: &str) -> Result<()> {

@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
+use model::ordinary::KeyOrder;
 use values::error::Error;
 
 use super::{collation, is_at_parenthesis, refused};
@@ -51,7 +52,7 @@ fn method(p: &mut Parser<'_>, is_unique: bool) -> Parsed<Option<String>> {
     }
 }
 
-fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, bool)> {
+fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, KeyOrder)> {
     let key = if is_at_parenthesis(p, 0) || is_at_parenthesis(p, 1) {
         p.parse_prefix()?
     } else {
@@ -69,10 +70,9 @@ fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, bool)> {
         }
     }
     let is_descending = !take(p, "ASC") && take(p, "DESC");
-    if take(p, "NULLS") && !take(p, "FIRST") {
-        expect(p, "LAST")?;
-    }
-    Ok((key, is_descending))
+    let has_nulls_first =
+        take_all(p, &["NULLS", "FIRST"]) || (!take_all(p, &["NULLS", "LAST"]) && is_descending);
+    Ok((key, KeyOrder { is_descending, has_nulls_first }))
 }
 
 /// Takes NULLS DISTINCT, which always holds.
