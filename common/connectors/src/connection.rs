@@ -54,6 +54,9 @@ pub enum System {
     Mqtt,
     Postgres,
     Mysql,
+    Cnosdb,
+    /// A receiver of line protocol.
+    Http,
 }
 
 /// A host and a port.
@@ -133,7 +136,7 @@ impl Connection {
         let name = name.into();
         let wrong = |reason: &str| Error::invalid(format!("connections.{name}: {reason}"));
         let (scheme, rest) = config.url.split_once("://").unwrap_or_default();
-        config.tls |= matches!(scheme, "mqtts" | "pulsar+ssl")
+        config.tls |= matches!(scheme, "mqtts" | "pulsar+ssl" | "https")
             || config.ca_file.is_some()
             || config.cert_file.is_some();
         let (system, port) = match scheme {
@@ -142,9 +145,11 @@ impl Connection {
             "mqtt" | "mqtts" => (System::Mqtt, if config.tls { 8883 } else { 1883 }),
             "postgres" | "postgresql" => (System::Postgres, 5432),
             "mysql" | "mariadb" => (System::Mysql, 3306),
+            "cnosdb" => (System::Cnosdb, 8902),
+            "http" | "https" => (System::Http, if config.tls { 443 } else { 80 }),
             _ => {
                 return Err(wrong(
-                    "url must begin with kafka://, pulsar://, mqtt://, postgres:// or mysql://",
+                    "url must begin with kafka://, pulsar://, mqtt://, postgres://, mysql://, cnosdb:// or http(s)://",
                 ));
             }
         };
@@ -243,7 +248,7 @@ impl Connection {
     }
 }
 
-fn tls_config(config: &ConnectionConfig) -> Result<ClientConfig> {
+pub(crate) fn tls_config(config: &ConnectionConfig) -> Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(match &config.ca_file {
         Some(path) => certificates(path)?,

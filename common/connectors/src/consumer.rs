@@ -104,7 +104,7 @@ impl Topics {
                 System::Mqtt => {
                     Box::new(MqttConsumer::open(connection, self, decode(position)?).await?)
                 }
-                System::Postgres | System::Mysql => {
+                System::Postgres | System::Mysql | System::Cnosdb | System::Http => {
                     return Err(Error::invalid("a database has no topics"));
                 }
             };
@@ -119,7 +119,9 @@ impl Topics {
                 PulsarConsumer::new(connection, self, Default::default()).unsubscribe().boxed()
             }
             System::Mqtt => crate::mqtt::end_session(connection, self).boxed(),
-            System::Kafka | System::Postgres | System::Mysql => async { Ok(()) }.boxed(),
+            System::Kafka | System::Postgres | System::Mysql | System::Cnosdb | System::Http => {
+                async { Ok(()) }.boxed()
+            }
         }
     }
 }

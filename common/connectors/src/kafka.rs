@@ -4,6 +4,7 @@
 //! Invariant: an offset moves only past records that are in a batch, or that no consumer may see.
 
 mod broker;
+pub(crate) mod producer;
 mod records;
 mod scram;
 

@@ -4,6 +4,7 @@
 //! |---------------------------|--------------------------------------------------|
 //! | `connection`, `source`    | what the settings and the catalog say            |
 //! | `consumer`, `compression` | batches with their positions; what brokers share |
+//! | `producer`, `http`        | sending to brokers, and over HTTP                |
 //! | `kafka`, `pulsar`, `mqtt` | one protocol each                                |
 //!
 //! Change a position: also touch docs/formats/sources.md.
@@ -12,8 +13,10 @@ mod compression;
 mod connection;
 mod consumer;
 mod error;
+mod http;
 mod kafka;
 mod mqtt;
+mod producer;
 mod pulsar;
 mod source;
 
@@ -22,5 +25,7 @@ pub use connection::{
 };
 pub use consumer::{Batch, Consumer, Message, MessageId, Topics};
 pub use error::{Error, Result};
+pub use http::{HttpAnswer, HttpClient};
 pub use mqtt::wildcard_values;
+pub use producer::{KeyedMessage, Producer};
 pub use source::Source;

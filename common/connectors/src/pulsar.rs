@@ -7,6 +7,7 @@
 mod chunks;
 mod entries;
 mod link;
+pub(crate) mod producer;
 mod wire;
 
 use std::collections::BTreeMap;

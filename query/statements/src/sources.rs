@@ -267,6 +267,10 @@ impl<'a> Named<'a> {
         let connection = connection(self.session, &source.connection)?;
         let options = match connection.system {
             System::Postgres => return moving_in::check(self.session, self.name, source).await,
+            System::Cnosdb | System::Http => {
+                return Err(Error::unsupported("a source that reads over HTTP")
+                    .hint("create a subscription with DESTINATIONS at the sender"));
+            }
             System::Mysql => {
                 return Err(Error::unsupported("following MySQL")
                     .hint("COPY INTO DATABASE copies it, and a source reads Debezium's messages"));

@@ -13,11 +13,12 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, BrokerId, FetchRequest, FetchResponse,
-    ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse, RequestHeader,
-    ResponseHeader, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
-    SaslHandshakeResponse, TopicName,
+    ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse, ProduceRequest,
+    ProduceResponse, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
+    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use tokio::time::Instant;
@@ -31,6 +32,8 @@ use crate::{Address, Connection, Error, Result, Sasl, Stream};
 /// A broker sends the first record batch whole, whatever was asked for. By default it takes no larger request.
 const RESPONSE_BYTES_MAX: usize = 100 << 20;
 const READ_COMMITTED: i8 = 1;
+const ALL_IN_SYNC_REPLICAS: i16 = -1;
+const PRODUCE_TIMEOUT_MS: i32 = 20_000;
 const NO_REPLICA: BrokerId = BrokerId(-1);
 
 /// An end of a partition, by the time that asks for it.
@@ -69,6 +72,11 @@ impl Request for MetadataRequest {
 impl Request for ListOffsetsRequest {
     const KEY: i16 = ApiKey::ListOffsets as i16;
     type Response = ListOffsetsResponse;
+}
+
+impl Request for ProduceRequest {
+    const KEY: i16 = ApiKey::Produce as i16;
+    type Response = ProduceResponse;
 }
 
 impl Request for FetchRequest {
@@ -179,6 +187,23 @@ impl Broker {
             })
         });
         Ok(partitions.collect())
+    }
+
+    pub(super) async fn produce(&mut self, partition: &Partition, batch: Bytes) -> Result<()> {
+        let records =
+            PartitionProduceData::default().with_index(partition.index).with_records(Some(batch));
+        let topic = TopicProduceData::default()
+            .with_name(topic_name(&partition.topic))
+            .with_partition_data(vec![records]);
+        let request = ProduceRequest::default()
+            .with_acks(ALL_IN_SYNC_REPLICAS)
+            .with_timeout_ms(PRODUCE_TIMEOUT_MS)
+            .with_topic_data(vec![topic]);
+        let answer = self.ask(&request, 3..=7).await?;
+        let found = answer.responses.first().and_then(|topic| topic.partition_responses.first());
+        let found =
+            found.ok_or_else(|| Error::protocol(format!("Kafka says nothing of {partition}")))?;
+        refusal(found.error_code, partition).map_or(Ok(()), Err)
     }
 
     async fn log_in(&mut self, connection: &Connection, mechanism: Sasl) -> Result<()> {

@@ -135,6 +135,11 @@ impl Link {
     pub(super) async fn ask(&mut self, command: impl FnOnce(u64) -> Command) -> Result<Command> {
         self.requests_count += 1;
         self.send(command(self.requests_count)).await?;
+        self.answer().await
+    }
+
+    /// Waits for the next answer.
+    pub(super) async fn answer(&mut self) -> Result<Command> {
         in_time(&self.route.address.clone(), async {
             loop {
                 match poll_fn(|context| self.poll_receive(context)).await?.0 {
@@ -142,7 +147,10 @@ impl Link {
                     Command::Failure(failure) => {
                         return Err(refusal(failure.code, &failure.message));
                     }
-                    Command::CloseConsumer(_) => {
+                    Command::PublishFailure(failure) => {
+                        return Err(refusal(failure.code, &failure.message));
+                    }
+                    Command::CloseConsumer(_) | Command::CloseProducer(_) => {
                         return Err(Error::unavailable("a topic moves to another broker"));
                     }
                     answer => return Ok(answer),
@@ -153,6 +161,11 @@ impl Link {
     }
 
     pub(super) async fn send(&mut self, command: Command) -> Result<()> {
+        self.send_with(command, &[]).await
+    }
+
+    /// Sends a command that an entry follows.
+    pub(super) async fn send_with(&mut self, command: Command, entry: &[u8]) -> Result<()> {
         let mut field = Vec::new();
         command.encode(&mut field);
         let (kind, _) = prost::encoding::decode_key(&mut &field[..]).map_err(Error::protocol)?;
@@ -160,6 +173,7 @@ impl Link {
         let mut frame = BytesMut::new();
         frame.put_u32(envelope.len() as u32);
         frame.put_slice(&envelope);
+        frame.put_slice(entry);
         in_time(&self.route.address, async { Ok(self.frames.send(frame.freeze()).await?) }).await
     }
 

@@ -1,4 +1,4 @@
-//! The commands and fields of Pulsar's binary protocol that a consumer needs.
+//! The commands and fields of Pulsar's binary protocol that a consumer and a producer need.
 
 /// A command under its kind, which is also the number of its field.
 #[derive(Clone, prost::Message)]
@@ -7,7 +7,7 @@ pub(super) struct Envelope {
     pub(super) kind: u32,
     #[prost(
         oneof = "Command",
-        tags = "2, 3, 4, 9, 10, 11, 12, 13, 14, 16, 18, 19, 21, 22, 23, 24, 25, 26"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 23, 24, 25, 26"
     )]
     pub(super) command: Option<Command>,
 }
@@ -20,6 +20,18 @@ pub(super) enum Command {
     Connected(Empty),
     #[prost(message, tag = "4")]
     Subscribe(Subscribe),
+    #[prost(message, tag = "5")]
+    Produce(Produce),
+    #[prost(message, tag = "6")]
+    Publish(Publish),
+    #[prost(message, tag = "7")]
+    Receipt(Receipt),
+    #[prost(message, tag = "8")]
+    PublishFailure(PublishFailure),
+    #[prost(message, tag = "15")]
+    CloseProducer(Empty),
+    #[prost(message, tag = "17")]
+    Producing(Producing),
     #[prost(message, tag = "9")]
     Delivery(Delivery),
     #[prost(message, tag = "10")]
@@ -226,4 +238,73 @@ pub(super) struct BatchedHeader {
     pub(super) is_compacted_out: bool,
     #[prost(uint64, tag = "5")]
     pub(super) event_ms: u64,
+}
+
+#[derive(Clone, prost::Message)]
+pub(super) struct Produce {
+    #[prost(string, required, tag = "1")]
+    pub(super) topic: String,
+    #[prost(uint64, required, tag = "2")]
+    pub(super) producer: u64,
+    #[prost(uint64, required, tag = "3")]
+    pub(super) request: u64,
+}
+
+#[derive(Clone, prost::Message)]
+pub(super) struct Producing {
+    #[prost(string, required, tag = "2")]
+    pub(super) name: String,
+}
+
+/// It is followed by an entry.
+#[derive(Clone, prost::Message)]
+pub(super) struct Publish {
+    #[prost(uint64, required, tag = "1")]
+    pub(super) producer: u64,
+    #[prost(uint64, required, tag = "2")]
+    pub(super) sequence: u64,
+    #[prost(int32, required, tag = "3")]
+    pub(super) count: i32,
+}
+
+#[derive(Clone, prost::Message)]
+pub(super) struct Receipt {
+    #[prost(uint64, required, tag = "1")]
+    pub(super) producer: u64,
+    #[prost(uint64, required, tag = "2")]
+    pub(super) sequence: u64,
+}
+
+#[derive(Clone, prost::Message)]
+pub(super) struct PublishFailure {
+    #[prost(int32, required, tag = "3")]
+    pub(super) code: i32,
+    #[prost(string, required, tag = "4")]
+    pub(super) message: String,
+}
+
+/// The fields of `MessageMetadata` that a producer sets.
+#[derive(Clone, prost::Message)]
+pub(super) struct NewEntryHeader {
+    #[prost(string, required, tag = "1")]
+    pub(super) producer: String,
+    #[prost(uint64, required, tag = "2")]
+    pub(super) sequence: u64,
+    #[prost(uint64, required, tag = "3")]
+    pub(super) publish_ms: u64,
+    #[prost(string, required, tag = "6")]
+    pub(super) key: String,
+    #[prost(uint32, required, tag = "9")]
+    pub(super) unpacked_bytes: u32,
+    #[prost(int32, required, tag = "11")]
+    pub(super) batch_count: i32,
+}
+
+/// The fields of `SingleMessageMetadata` that a producer sets.
+#[derive(Clone, prost::Message)]
+pub(super) struct NewBatchedHeader {
+    #[prost(string, required, tag = "2")]
+    pub(super) key: String,
+    #[prost(uint32, required, tag = "3")]
+    pub(super) payload_bytes: u32,
 }

@@ -1,0 +1,144 @@
+//! Writes record batches (version 2) to the leaders of a topic. A key goes where Java's client sends it.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes};
+use futures::FutureExt;
+use futures::future::try_join_all;
+
+use super::Partition;
+use super::broker::{Broker, refusal};
+use crate::consumer::first_answer;
+use crate::producer::batches;
+use crate::{Address, Connection, Error, KeyedMessage, Result};
+
+const CLIENT_ID: &str = "cnosdb";
+const SNAPPY: i16 = 2;
+const VERSION: u8 = 2;
+/// The leader's epoch, the version and the checksum.
+const UNCHECKED_BYTES: usize = 9;
+
+pub(crate) struct KafkaProducer {
+    topic: Arc<str>,
+    /// By the index of the partition.
+    leaders: Vec<Address>,
+    brokers: BTreeMap<Address, Broker>,
+}
+
+impl KafkaProducer {
+    pub(crate) async fn open(connection: &Connection, topic: &str) -> Result<Self> {
+        let metadata = first_answer(&connection.addresses, |address| {
+            async move {
+                Broker::open(connection, address, CLIENT_ID)
+                    .await?
+                    .metadata(&[topic.to_owned()])
+                    .await
+            }
+            .boxed()
+        })
+        .await?;
+        let subject = format!("topic \"{topic}\"");
+        let leaderless = || Error::unavailable(format!("a partition of {subject} has no leader"));
+        let found = metadata.topics.first().ok_or_else(leaderless)?;
+        refusal(found.error_code, &subject).map_or(Ok(()), Err)?;
+        let (mut leaders, mut brokers) = (Vec::new(), BTreeMap::new());
+        for index in 0..found.partitions.len().max(1) as i32 {
+            let partition = found
+                .partitions
+                .iter()
+                .find(|one| one.partition_index == index)
+                .ok_or_else(leaderless)?;
+            let leader = metadata
+                .brokers
+                .iter()
+                .find(|one| one.node_id == partition.leader_id)
+                .ok_or_else(leaderless)?;
+            let address = Address { host: leader.host.to_string(), port: leader.port as u16 };
+            if let Entry::Vacant(entry) = brokers.entry(address.clone()) {
+                entry.insert(Broker::open(connection, &address, CLIENT_ID).await?);
+            }
+            leaders.push(address);
+        }
+        Ok(Self { topic: topic.into(), leaders, brokers })
+    }
+
+    pub(crate) async fn send(&mut self, messages: &[KeyedMessage], now_ms: i64) -> Result<()> {
+        let (topic, leaders) = (&self.topic, &self.leaders);
+        let (batches, mut sending) = (&batches(messages, leaders.len(), murmur2), Vec::new());
+        for (address, broker) in &mut self.brokers {
+            sending.push(async move {
+                for (index, batch) in batches {
+                    if leaders[*index] == *address {
+                        let partition =
+                            Partition { topic: Arc::clone(topic), index: *index as i32 };
+                        broker.produce(&partition, record_batch(batch, now_ms)?).await?;
+                    }
+                }
+                Ok::<_, Error>(())
+            });
+        }
+        try_join_all(sending).await.map(drop)
+    }
+}
+
+fn record_batch(messages: &[&KeyedMessage], now_ms: i64) -> Result<Bytes> {
+    let (mut records, mut record) = (Vec::new(), Vec::new());
+    for (offset, message) in messages.iter().enumerate() {
+        record.clear();
+        // No attributes, and the time of the batch.
+        record.extend([0, 0]);
+        put_varint(offset, &mut record);
+        put_bytes(message.key.as_bytes(), &mut record);
+        put_bytes(&message.value, &mut record);
+        // No headers.
+        record.push(0);
+        put_bytes(&record, &mut records);
+    }
+    let (mut checked, count) = (Vec::new(), messages.len() as i32);
+    checked.put_i16(SNAPPY);
+    checked.put_i32(count - 1);
+    checked.put_i64(now_ms);
+    checked.put_i64(now_ms);
+    // No producer id, epoch or sequence.
+    checked.put_i64(-1);
+    checked.put_i16(-1);
+    checked.put_i32(-1);
+    checked.put_i32(count);
+    checked.extend(snap::raw::Encoder::new().compress_vec(&records).map_err(Error::invalid)?);
+    let mut batch = Vec::new();
+    batch.put_i64(0);
+    batch.put_u32((UNCHECKED_BYTES + checked.len()) as u32);
+    batch.put_i32(-1);
+    batch.put_u8(VERSION);
+    batch.put_u32(crc32c::crc32c(&checked));
+    batch.extend(checked);
+    Ok(batch.into())
+}
+
+fn put_varint(number: usize, out: &mut Vec<u8>) {
+    prost::encoding::encode_varint((number as u64) << 1, out);
+}
+
+fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    put_varint(bytes.len(), out);
+    out.extend_from_slice(bytes);
+}
+
+/// Computes Austin Appleby's MurmurHash2 with Kafka's seed.
+fn murmur2(key: &str) -> u32 {
+    const SEED: u32 = 0x9747_b28c;
+    let scramble = |value: u32| value.wrapping_mul(0x5bd1_e995);
+    let (words, rest) = key.as_bytes().as_chunks::<4>();
+    let mut hash = words.iter().fold(SEED ^ key.len() as u32, |hash, word| {
+        let word = scramble(u32::from_le_bytes(*word));
+        scramble(hash) ^ scramble(word ^ (word >> 24))
+    });
+    if !rest.is_empty() {
+        hash =
+            scramble(hash ^ rest.iter().rev().fold(0, |word, byte| (word << 8) | u32::from(*byte)));
+    }
+    hash = scramble(hash ^ (hash >> 13));
+    hash ^ (hash >> 15)
+}
