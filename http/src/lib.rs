@@ -42,6 +42,7 @@
 mod auth;
 mod body;
 mod call;
+mod changes;
 mod console;
 mod cors;
 mod failure;

@@ -118,6 +118,7 @@ fn routes() -> Vec<RouteEntry> {
         ("/api/version", Watch, OpenTsdb, get(ping::opentsdb)),
         ("/api/v1/sql", Query, Own, post(sql::run)),
         ("/api/v1/script", Query, Own, post(script::run)),
+        ("/api/v1/changes", Write, Own, post(crate::changes::receive)),
         ("/api/v1/import", Write, Own, post(import::run)),
         ("/api/v1/login", Watch, Own, post(login::sign_in).get(login::identify)),
         ("/api/v1/dump/sql/ddl", Query, Own, get(sql::dump_ddl)),

@@ -73,6 +73,8 @@ pub(crate) struct Connection {
     certified: OnceLock<CertifiedName>,
     login: Mutex<Login>,
     session: OnceLock<Arc<Session>>,
+    /// Set if the client has connected with `replication=database`.
+    pub(crate) replication: OnceLock<AsyncMutex<query::Replication>>,
     /// Rows on their way in.
     pub(crate) copy: AsyncMutex<Option<Box<CopyIn>>>,
     /// The named statements in pgwire's store.
@@ -124,6 +126,7 @@ impl Connection {
             certified: OnceLock::new(),
             login: Mutex::new(Login::Start),
             session: OnceLock::new(),
+            replication: OnceLock::new(),
             copy: AsyncMutex::new(None),
             statement_names: Mutex::default(),
             key: OnceLock::new(),
@@ -138,6 +141,9 @@ impl Connection {
 
     /// Rolls back what the client left uncommitted.
     pub(crate) async fn close(&self) {
+        if let Some(replication) = self.replication.get() {
+            replication.lock().await.close().await;
+        }
         if let Some(session) = self.session.get() {
             session.close().await;
         }
@@ -217,6 +223,11 @@ impl Connection {
     {
         self.open_session(params)?;
         let session = self.session()?;
+        if params.get("replication").is_some_and(|kind| kind == "database") {
+            let replication = query::Replication::new(Arc::clone(session));
+            let replication = replication.map_err(|error| user_error(error, "FATAL"))?;
+            self.replication.get_or_init(|| AsyncMutex::new(replication));
+        }
         let (_, secret) = self.shared.pids.generate(client);
         let pid = session.register().map_err(|error| user_error(error, "FATAL"))?;
         client.set_pid_and_secret_key(pid, secret.clone());
@@ -419,8 +430,8 @@ where
         return Err(fatal("28000", "no PostgreSQL user name specified in startup packet"));
     }
     let replication = params.get("replication").map(String::as_str);
-    if !matches!(replication, None | Some("false" | "off" | "no" | "0")) {
-        return Err(fatal("0A000", "replication connections are not supported"));
+    if !matches!(replication, None | Some("database" | "false" | "off" | "no" | "0")) {
+        return Err(fatal("0A000", "physical replication is not supported"));
     }
     Ok(params)
 }
@@ -716,10 +727,9 @@ pub(crate) async fn serve(tcp: TcpStream, connection: Arc<Connection>) -> std::i
             _ => message.is_extended_query(),
         };
         connection.begin_pipeline(&message, &mut inbox, &mut socket).await;
-        let handlers = || Arc::clone(&connection);
-        let (a, b, c, d, e) = (handlers(), handlers(), handlers(), handlers(), handlers());
+
         let processed = tokio::select! {
-            processed = process_message(message, &mut socket, a, b, c, d, e) => processed,
+            processed = process(&connection, message, &mut socket, &mut inbox) => processed,
             interrupted = connection.interrupted() => interrupted,
             () = gone(&watch, &connection) => return Ok(()),
         };
@@ -738,6 +748,22 @@ pub(crate) async fn serve(tcp: TcpStream, connection: Arc<Connection>) -> std::i
             return Ok(());
         }
     }
+}
+
+async fn process(
+    connection: &Arc<Connection>,
+    message: PgWireFrontendMessage,
+    socket: &mut Socket,
+    inbox: &mut Inbox,
+) -> PgWireResult<()> {
+    if matches!(socket.state(), State::ReadyForQuery)
+        && let Some(text) = crate::replication::command_of(connection, &message)
+    {
+        return Box::pin(crate::replication::answer(connection, text, socket, inbox)).await;
+    }
+    let handlers = || Arc::clone(connection);
+    let (a, b, c, d, e) = (handlers(), handlers(), handlers(), handlers(), handlers());
+    process_message(message, socket, a, b, c, d, e).await
 }
 
 /// Returns whether a client waits to be told that it may go on, once it has sent a message.

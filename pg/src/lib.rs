@@ -13,6 +13,7 @@
 //! | `simple`     | the simple query protocol                                              |
 //! | `extended`   | parse, bind, describe, execute                                         |
 //! | `copy`       | COPY, both ways                                                        |
+//! | `replication` | replication commands, and the stream of a slot                        |
 //! | `data_rows`  | batches to DataRow messages, column by column                          |
 //! | `encode`     | Arrow columns to text and binary fields                                |
 //! | `decode`     | parameters                                                             |
@@ -31,6 +32,7 @@ mod encode;
 mod extended;
 mod inbox;
 mod outlet;
+mod replication;
 mod server;
 mod simple;
 mod starting;

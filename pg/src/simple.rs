@@ -102,10 +102,8 @@ impl Connection {
         C: ClientInfo + Unpin + Send + Sync,
     {
         let session = self.session()?;
-        let mut output = query::execute(session, statement, params).await;
-        if let Ok(output) = &mut output {
-            query::adapt_copy(session, statement, output);
-        }
+        let copy = query::copy_from_snapshot(session, statement);
+        let output = copy.unwrap_or_else(|| query::execute(session, statement, params)).await;
         client.set_transaction_status(transaction_status(session));
         output.map_err(|error| wire_error(query::located(error, text)))
     }

@@ -23,6 +23,7 @@ pub(crate) mod listings;
 pub(crate) mod measurements;
 pub(crate) mod select;
 mod show;
+mod subscriptions;
 mod users;
 
 use std::sync::Arc;
@@ -55,6 +56,9 @@ pub struct Defaults {
     /// The retention policy.
     pub policy: String,
 }
+
+/// The columns of SHOW SUBSCRIPTIONS.
+pub const SUBSCRIPTION_COLUMNS: [&str; 4] = ["retention_policy", "name", "mode", "destinations"];
 
 /// What a statement does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -215,8 +219,7 @@ async fn list(
         Statement::ShowShards => listings::shards(session),
         Statement::ShowShardGroups => listings::shard_groups(session),
         Statement::ShowDiagnostics { module } => Ok(listings::diagnostics(session, module)),
-        // None can be created.
-        Statement::ShowSubscriptions => Ok(Vec::new()),
+        Statement::ShowSubscriptions => Ok(subscriptions::list(session)),
         Statement::ShowStats { .. } => Err(Error::unsupported("SHOW STATS").hint("read /metrics")),
         _ => Err(Error::internal("a statement that lists was expected")),
     }
@@ -275,8 +278,11 @@ async fn change(session: &Arc<Session>, statement: &Statement, defaults: &Defaul
         Statement::DropShard { .. } => {
             Err(Error::unsupported("DROP SHARD").hint("DELETE the rows of its times"))
         }
-        Statement::CreateSubscription { .. } | Statement::DropSubscription(_) => {
-            Err(Error::unsupported("a subscription").hint("let the sender write to both servers"))
+        Statement::CreateSubscription { subscription, mode, destinations } => {
+            subscriptions::create(session, subscription, mode, destinations).await
+        }
+        Statement::DropSubscription(subscription) => {
+            subscriptions::remove(session, subscription).await
         }
         _ => Err(Error::internal("a statement that changes something was expected")),
     }

@@ -22,7 +22,7 @@ mod sources;
 pub use blob_store::{FilesConfig, NamedStore};
 pub use changes::receiver::receive as receive_changes;
 pub use changes::replication::stream::SlotStream;
-pub use changes::replication::{Replication, Reply, adapt_copy};
+pub use changes::replication::{Replication, Reply, copy_from_snapshot};
 pub use connectors::{ConnectionConfig, Connections};
 pub use datafusion::common::ScalarValue;
 pub use execution::stages::worker::StageService;

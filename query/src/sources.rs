@@ -1,4 +1,4 @@
-//! Runs the sources that fall to this node, and starts them again after errors.
+//! Runs the sources and subscriptions that fall to this node, and starts them again after errors.
 //!
 //! Each node computes the same assignment from the nodes that the catalog's leader has heard. While two
 //! disagree, the claim of the position lets only one commit.
@@ -8,19 +8,22 @@ mod clock;
 mod debezium;
 mod lines;
 mod rows;
+mod subscriptions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use connectors::{Source, System};
+use feeds::definition::Subscription;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meta::{Catalog, Dialect, Schedule};
+use meta::{Catalog, Dialect, Schedule, ScheduleKind};
 use model::series_key::hash_bytes;
 use model::{NodeId, ScheduleId};
 use runtime::database::QueryRuntime;
 use runtime::database::threads::caught;
+use session::Session;
 use statements::sources::run::{SourceRun, record_error};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -51,7 +54,12 @@ impl SourceRunner {
         let stopped = stop.clone();
         let task = tokio::spawn(async move {
             let tasks = TaskTracker::new();
-            stopped.run_until_cancelled(assign(&runtime, &tasks)).await;
+            stopped
+                .run_until_cancelled(futures::future::join(
+                    assign(&runtime, &tasks),
+                    subscriptions::drop_orphans(&runtime),
+                ))
+                .await;
             tasks.close();
             tasks.wait().await;
         });
@@ -72,15 +80,14 @@ async fn assign(runtime: &Arc<QueryRuntime>, tasks: &TaskTracker) {
     let (mut running, mut asked_at) = (BTreeMap::<ScheduleId, DropGuard>::new(), None::<Instant>);
     loop {
         let catalog = Arc::clone(&catalogs.borrow_and_update());
-        let has_sources = catalog.sources().next().is_some();
+        let all = || catalog.sources().chain(catalog.subscriptions());
+        let has_sources = all().next().is_some();
         if has_sources && asked_at.is_none_or(|at| at.elapsed() >= ASSIGN_EVERY) {
             nodes = living_nodes(runtime, &catalog).await.unwrap_or(nodes);
             asked_at = Some(Instant::now());
         }
         let mut before = std::mem::take(&mut running);
-        for source in
-            catalog.sources().filter(|it| node_of(it, &nodes) == Some(runtime.cluster().node()))
-        {
+        for source in all().filter(|it| node_of(it, &nodes) == Some(runtime.cluster().node())) {
             let guard = before.remove(&source.id).unwrap_or_else(|| {
                 let stop = CancellationToken::new();
                 tasks.spawn_on(
@@ -117,21 +124,35 @@ async fn living_nodes(runtime: &QueryRuntime, catalog: &Catalog) -> Option<Vec<N
 
 /// Chooses by rendezvous hashing, so a node that comes or goes moves only its own sources.
 fn node_of(record: &Schedule, nodes: &[NodeId]) -> Option<NodeId> {
-    let source = Source::decode(&record.definition.text).ok().filter(|source| source.is_enabled)?;
+    let number = match record.definition.kind {
+        ScheduleKind::Subscription => Subscription::of(&record.definition)
+            .ok()
+            .filter(Subscription::is_enabled)?
+            .id
+            .cast_signed(),
+        _ => {
+            Source::decode(&record.definition.text)
+                .ok()
+                .filter(|source| source.is_enabled)?
+                .created_ns
+        }
+    };
     let weight = |node: &NodeId| {
-        hash_bytes(format!("{} {} {node}", record.definition.name, source.created_ns).as_bytes())
+        hash_bytes(format!("{} {number} {node}", record.definition.name).as_bytes())
     };
     nodes.iter().copied().max_by_key(weight)
 }
 
 async fn keep_running(runtime: Arc<QueryRuntime>, record: Arc<Schedule>, stop: CancellationToken) {
+    if record.definition.kind == ScheduleKind::Subscription {
+        stop.run_until_cancelled(subscriptions::keep_sending(&runtime, &record)).await;
+        return;
+    }
     let mut pause = PAUSE_MIN;
     while !stop.is_cancelled() {
         let (start, mut claimed) = (Instant::now(), None);
         let attempt = async {
-            let session = Arc::new(owner_session(&runtime, &record.definition)?);
-            session.set("statement_timeout", Some("0"))?;
-            session.set(Dialect::SETTING, Some(Dialect::Cnosdb.name()))?;
+            let session = task_session(&runtime, &record)?;
             read(claimed.insert(SourceRun::claim(session, &record).await?), &record).await
         };
         let outcome = stop.run_until_cancelled(caught(attempt.boxed())).await;
@@ -149,6 +170,13 @@ async fn keep_running(runtime: Arc<QueryRuntime>, record: Arc<Schedule>, stop: C
         pause = PAUSE_MAX.min(2 * pause);
     }
     runtime.sources().forget(record.id);
+}
+
+fn task_session(runtime: &Arc<QueryRuntime>, record: &Schedule) -> Result<Arc<Session>> {
+    let session = Arc::new(owner_session(runtime, &record.definition)?);
+    session.set("statement_timeout", Some("0"))?;
+    session.set(Dialect::SETTING, Some(Dialect::Cnosdb.name()))?;
+    Ok(session)
 }
 
 /// Reads until something fails.

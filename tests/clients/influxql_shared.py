@@ -158,7 +158,7 @@ def test_an_error_is_kept_and_later_statements_do_not_run():
         {"statement_id": 0, "error": "database not found: none"}, {"statement_id": 1, "error": "not executed"}]
     assert ["later"] not in run("SHOW DATABASES")
     assert http.post(URL + "/query", {"q": "SHOW SERIES ON none"}, headers={"Accept": "text/csv"}).text == "error\ndatabase not found: none\n"
-    for text in ("DROP SHARD 1", "SHOW STATS", "CREATE SUBSCRIPTION s ON d.p DESTINATIONS ALL 'udp://localhost:1'"):
+    for text in ("DROP SHARD 1", "SHOW STATS"):
         assert "not supported" in results(text)[0]["error"]
     assert http.post(URL + "/query", "--x\r\nno end", headers={"Content-Type": "multipart/form-data; boundary=x"}).status_code == 400
 

@@ -28,9 +28,9 @@ def postgres_binaries():
 
 
 @contextlib.contextmanager
-def postgres(fsync="off", settings=()):
+def postgres(fsync="off", settings=(), binaries=None):
     """Starts PostgreSQL and yields its URL."""
-    binaries = postgres_binaries()
+    binaries = binaries or postgres_binaries()
     assert binaries, "make test installs PostgreSQL"
     with tempfile.TemporaryDirectory() as folder:
         become = []

@@ -105,7 +105,7 @@ pub fn commit_step(command: &[u8]) -> Option<CommitStep> {
 /// Rows that change their series: which are deleted, and what is written.
 #[derive(Clone, Copy, Debug)]
 pub struct Move<'a> {
-    /// The rows as they were, without fields.
+    /// The rows as they were. Apply ignores their fields.
     pub deleted: &'a Points,
     /// The rows as they become.
     pub written: &'a Points,
@@ -148,9 +148,8 @@ pub fn encode_write(id: WriteId, time_ns: i64, points: &[Points]) -> Bytes {
     out.into()
 }
 
-/// Encodes a delete of the rows a batch names; it has no fields.
+/// Encodes a delete of the rows a batch names. Apply ignores its fields: they are for subscribers.
 pub fn encode_delete_rows(id: WriteId, time_ns: i64, rows: &Points) -> Bytes {
-    assert!(rows.fields.is_empty(), "a delete names rows, not values");
     let mut out = begin(DELETE_ROWS, id, time_ns);
     rows.encode(&mut out);
     out.into()
@@ -193,7 +192,6 @@ pub fn encode_fill(id: WriteId, time_ns: i64, table: TableId, fill: &Fill) -> By
 
 /// Encodes a move of rows to other series.
 pub fn encode_move(id: WriteId, time_ns: i64, moved: &Move<'_>) -> Bytes {
-    assert!(moved.deleted.fields.is_empty(), "a delete names rows, not values");
     let kind = if moved.written.keyless { MOVE_KEYLESS } else { MOVE };
     let mut out = begin(kind, id, time_ns);
     moved.deleted.encode(&mut out);

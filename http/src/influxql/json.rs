@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use query::influxql::{Series, Value, Zone, format_time};
+use query::influxql::{SUBSCRIPTION_COLUMNS, Series, Value, Zone, format_time};
 
 use super::output::Ending;
 
@@ -24,11 +24,20 @@ pub(super) struct Json {
     is_empty: bool,
     /// Where the series of the open result begin, as long as none of them was taken.
     series_start: Option<usize>,
+    /// The column of the open series that is a list, with an item in each line. Only SHOW SUBSCRIPTIONS has one.
+    list_column: Option<usize>,
 }
 
 impl Json {
     pub(super) fn new(indent: Option<&'static str>) -> Self {
-        Self { bytes: Vec::new(), indent, closers: Vec::new(), is_empty: true, series_start: None }
+        Self {
+            bytes: Vec::new(),
+            indent,
+            closers: Vec::new(),
+            is_empty: true,
+            series_start: None,
+            list_column: None,
+        }
     }
 
     pub(super) fn waiting_bytes(&self) -> usize {
@@ -79,6 +88,8 @@ impl Json {
             series.tags.iter().for_each(|(key, value)| self.text_member(key, value));
             self.close();
         }
+        self.list_column =
+            (series.columns == SUBSCRIPTION_COLUMNS).then(|| series.columns.len() - 1);
         self.key("columns");
         self.open(b"[]");
         for column in &series.columns {
@@ -96,9 +107,12 @@ impl Json {
         for row in rows {
             self.member();
             self.open(b"[]");
-            for value in row {
+            for (column, value) in row.iter().enumerate() {
                 self.member();
-                write_value(&mut self.bytes, value, zone);
+                match value {
+                    Value::String(lines) if self.list_column == Some(column) => self.list(lines),
+                    _ => write_value(&mut self.bytes, value, zone),
+                }
             }
             self.close();
         }
@@ -151,6 +165,15 @@ impl Json {
         self.bytes.push(*opener);
         self.closers.push(*closer);
         self.is_empty = true;
+    }
+
+    fn list(&mut self, lines: &str) {
+        self.open(b"[]");
+        for line in lines.lines() {
+            self.member();
+            write_string(&mut self.bytes, line);
+        }
+        self.close();
     }
 
     fn close(&mut self) {

@@ -14,6 +14,8 @@ const REPLACEMENTS_MAX: usize = 256;
 // FORMAT: docs/formats/feeds.md, v1
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Publication {
+    /// When it was created, nanoseconds. A slot that is behind knows it by this under an earlier name.
+    pub created_ns: i64,
     /// The user who may alter it, besides the owners of the tenant.
     pub owner: UserId,
     /// Whether it has all tables of the tenant.

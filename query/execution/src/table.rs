@@ -463,7 +463,7 @@ impl TableRead {
         let read = cluster::ReadOptions {
             from: options.from,
             held: transaction.map_or(&[], |transaction| &transaction.held),
-            view: context.map(|context| &context.view),
+            view: context.map(|context| context.view.as_ref()),
         };
         let database = self.table.database.id;
         let scans = cluster.scan_with(database, request, read).await.map_err(storage_error)?;

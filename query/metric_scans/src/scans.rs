@@ -39,7 +39,7 @@ impl Scope {
     pub(super) fn scan_context(&self) -> ScanContext {
         ScanContext {
             notices: ScanNotices::default(),
-            view: self.instance.cluster().read_view(),
+            view: self.instance.cluster().read_view().into(),
             transaction: None,
         }
     }

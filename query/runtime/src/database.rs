@@ -14,6 +14,7 @@ pub mod row_changes;
 mod rules;
 pub mod running;
 mod sleep;
+pub mod slots;
 pub mod sources;
 pub mod threads;
 pub mod usage;
@@ -134,6 +135,7 @@ pub struct QueryRuntime {
     receivers: Arc<Receivers>,
     alert_states: StateCache,
     sources: sources::Sources,
+    exported_snapshots: slots::ExportedSnapshots,
     audited_requests: AuditedRequests,
     audit: Audit,
     quotas: Arc<Quotas>,
@@ -193,6 +195,7 @@ impl QueryRuntime {
             oidc: config.oidc.clone(),
             receivers: Arc::clone(&config.receivers),
             alert_states: StateCache::default(),
+            exported_snapshots: slots::ExportedSnapshots::default(),
             sources: sources::Sources::new(Arc::clone(&config.connections)),
             audited_requests: AuditedRequests::default(),
             audit: Audit::open(&config.audit)?,
@@ -243,6 +246,11 @@ impl QueryRuntime {
     /// Returns the states of the alerts that run on this node.
     pub fn alert_states(&self) -> &StateCache {
         &self.alert_states
+    }
+
+    /// Returns the snapshots that replication slots have exported on this node.
+    pub fn exported_snapshots(&self) -> &slots::ExportedSnapshots {
+        &self.exported_snapshots
     }
 
     /// Returns the connections, and the metrics of sources.
@@ -401,8 +409,13 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
         .with_config(session)
         .with_runtime_env(runtime)
         .with_scalar_functions(
-            [expressions::functions::scalar(), numeric::scalars(), vec![sleep::function()]]
-                .concat(),
+            [
+                expressions::functions::scalar(),
+                numeric::scalars(),
+                wide_times::scalars(),
+                vec![sleep::function()],
+            ]
+            .concat(),
         )
         .with_aggregate_functions(
             [expressions::functions::aggregate(), numeric::aggregates()].concat(),

@@ -9,6 +9,7 @@ use std::fmt;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use model::ordinary::ColumnType;
 use values::error::{Error, Result};
 use values::quoting;
 
@@ -79,6 +80,17 @@ impl Fragment {
     pub fn double(value: f64) -> Self {
         debug_assert!(value.is_finite(), "{value} has no literal");
         Self(vec![Piece::Sql(format!("{value:e}::double precision").into())])
+    }
+
+    /// Returns the type of a column.
+    pub fn column_type(column_type: &ColumnType) -> Self {
+        match column_type {
+            ColumnType::Enum(own) => Self::name(&own.name),
+            ColumnType::Array(element) => Self::column_type(element).clause("{0}[]"),
+            // Its spelling may have the names of fields.
+            ColumnType::Native(_) => Self::sql("text"),
+            other => Self(vec![Piece::Sql(other.sql().into())]),
+        }
     }
 
     /// Returns the parameter `$number`.

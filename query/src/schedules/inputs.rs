@@ -54,7 +54,8 @@ impl Footprint {
             ScheduleKind::Backup
             | ScheduleKind::Iceberg
             | ScheduleKind::Retention
-            | ScheduleKind::Source => None,
+            | ScheduleKind::Source
+            | ScheduleKind::Subscription => None,
         };
         found.unwrap_or_default()
     }

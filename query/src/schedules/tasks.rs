@@ -19,7 +19,9 @@ const RUN_TIMEOUT: &str = "1h";
 /// Does the work of a run.
 fn task<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>> {
     match run.schedule.definition.kind {
-        ScheduleKind::Source => async { Err(Error::internal("a source has no runs")) }.boxed(),
+        ScheduleKind::Source | ScheduleKind::Subscription => {
+            async { Err(Error::internal("this kind has no runs")) }.boxed()
+        }
         ScheduleKind::Rule => super::rules::run(session, run).boxed(),
         ScheduleKind::Alert => statements::alerts::run::run(session, run).boxed(),
         ScheduleKind::ContinuousQuery => crate::influxql::continuous::run(session, run).boxed(),

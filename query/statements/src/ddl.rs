@@ -38,6 +38,9 @@ use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
 
+/// Begins the name of the table that ADD PRIMARY KEY fills.
+pub const KEYED_COPY_PREFIX: &str = "__add_primary_key_";
+
 /// Runs a definition.
 pub async fn define(session: &Arc<Session>, definition: &Definition) -> Result<Output> {
     use Definition as Def;
@@ -74,6 +77,7 @@ pub async fn define(session: &Arc<Session>, definition: &Definition) -> Result<O
         | Def::DropAlert { .. }
         | Def::DropSchedule { .. } => Box::pin(schedules::define(session, definition)).await,
         Def::Source(source) => crate::sources::define(session, source).await,
+        Def::Feed(feed) => feeds::define(session, feed).await.map(|()| Output::Done(feed.tag())),
         Def::Materialized(view) => Box::pin(materialized::define(session, view)).await,
         Def::Grant(statement) => roles::grant(session, statement).await,
         Def::Membership(membership) => roles::change_membership(session, membership).await,
@@ -179,7 +183,12 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
             if !login.is_password() {
                 require_formats(session, Formats::TOKENS, "the option login").await?;
             }
+            let replication = options.replication.unwrap_or(false);
+            if replication {
+                require_formats(session, Formats::CHANGES, "REPLICATION").await?;
+            }
             let user = NewUser {
+                replication,
                 name: name.clone(),
                 verifier,
                 admin: options.admin.unwrap_or(false),
@@ -197,6 +206,7 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
             let is_personal = matches!(action, UserAction::Set(options)
                 if options.admin.is_none()
                     && options.login.is_none()
+                    && options.replication.is_none()
                     && options.comment.is_none()
                     && options.must_change_password.is_none());
             if !(own && is_personal) {
@@ -240,6 +250,10 @@ async fn alter_user(session: &Session, user: &Arc<User>, action: &UserAction) ->
             changes.extend(options.comment.clone().map(UserChange::Comment));
             changes.extend(options.admin.map(UserChange::Admin));
             changes.extend(options.must_change_password.map(UserChange::MustChangePassword));
+            if let Some(may) = options.replication {
+                require_formats(session, Formats::CHANGES, "REPLICATION").await?;
+                changes.push(UserChange::Replication(may));
+            }
             if let Some(login) = options.login {
                 require_formats(session, Formats::TOKENS, "the option login").await?;
                 changes.push(UserChange::Login(login));

@@ -138,8 +138,7 @@ pub(crate) fn of_tenant<'a>(
     catalog: &'a Catalog,
 ) -> impl Iterator<Item = &'a Arc<Schedule>> + use<'a> {
     let tenant = session.identity().tenant;
-    let timed =
-        catalog.active_schedules().filter(|one| one.definition.kind != ScheduleKind::Source);
+    let timed = catalog.active_schedules().filter(|one| one.definition.kind.is_timed());
     timed.filter(move |schedule| schedule.definition.tenant == tenant)
 }
 

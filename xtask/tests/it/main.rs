@@ -60,7 +60,16 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "execution",
-        &["model", "window_functions", "window_states", "meta", "cluster", "values", "expressions"],
+        &[
+            "model",
+            "wide_times",
+            "window_functions",
+            "window_states",
+            "meta",
+            "cluster",
+            "values",
+            "expressions",
+        ],
     ),
     ("formulas", &["model", "values", "expressions", "sql", "analyzer", "execution"]),
     (
@@ -158,8 +167,44 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "feeds",
+        &[
+            "model",
+            "meta",
+            "cluster",
+            "connectors",
+            "intake",
+            "values",
+            "sql",
+            "execution",
+            "runtime",
+            "session",
+        ],
+    ),
+    (
+        "changes",
+        &[
+            "model",
+            "encodings",
+            "meta",
+            "cluster",
+            "connectors",
+            "values",
+            "expressions",
+            "sql",
+            "execution",
+            "ordinary_tables",
+            "runtime",
+            "catalog",
+            "session",
+            "feeds",
+            "statements",
+        ],
+    ),
+    (
         "statements",
         &[
+            "feeds",
             "influx_files",
             "metric_scans",
             "routines",
@@ -189,6 +234,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "query",
         &[
+            "changes",
+            "feeds",
             "connectors",
             "model",
             "meta",

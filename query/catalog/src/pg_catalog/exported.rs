@@ -167,6 +167,8 @@ impl Exported {
         let keywords = keywords.map(|(name, type_oid)| word(name, type_oid)).to_vec();
         let keywords = Arc::new(SystemTable::new("pg_get_keywords", keywords));
         tables.insert((PG_CATALOG_OID, "pg_get_keywords".to_owned()), keywords);
+        let lsn = SystemTable::new(super::replication::CURRENT_LSN, vec![word("lsn", TEXT)]);
+        tables.insert((PG_CATALOG_OID, lsn.name.clone()), Arc::new(lsn));
         tables
     }
 

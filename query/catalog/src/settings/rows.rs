@@ -5,7 +5,7 @@
 //! and its category, as the columns of `pg_settings`.
 //! Invariant: rows are in the order of their names in lower case.
 
-pub(super) const ROWS: [&str; 359] = [
+pub(super) const ROWS: [&str; 360] = [
     "allow_in_place_tablespaces|bool||superuser||||off|Developer Options",
     "allow_system_table_mods|bool||superuser||||off|Developer Options",
     "application_name|string||user|||||Reporting and Logging / What to Log",
@@ -62,6 +62,7 @@ pub(super) const ROWS: [&str; 359] = [
     "cpu_tuple_cost|real||user|0|1.79769e+308||0.01|Query Tuning / Planner Cost Constants",
     "cursor_tuple_fraction|real||user|0|1||0.1|Query Tuning / Other Planner Options",
     "data_checksums|bool||internal||||off|Preset Options",
+    "data_directory_mode|string||internal||||0700|Preset Options",
     "data_sync_retry|bool||postmaster||||off|Error Handling",
     "DateStyle|string||user||||ISO, MDY|Client Connection Defaults / Locale and Formatting",
     "db_user_namespace|bool||sighup||||off|Connections and Authentication / Authentication",
@@ -349,7 +350,7 @@ pub(super) const ROWS: [&str; 359] = [
     "wal_decode_buffer_size|integer|B|postmaster|65536|1073741823||524288|Write-Ahead Log / Recovery",
     "wal_init_zero|bool||superuser||||on|Write-Ahead Log / Settings",
     "wal_keep_size|integer|MB|sighup|0|2147483647||0|Replication / Sending Servers",
-    "wal_level|enum||postmaster|||minimal,replica,logical|replica|Write-Ahead Log / Settings",
+    "wal_level|enum||postmaster|||minimal,replica,logical|logical|Write-Ahead Log / Settings",
     "wal_log_hints|bool||postmaster||||off|Write-Ahead Log / Settings",
     "wal_receiver_create_temp_slot|bool||sighup||||off|Replication / Standby Servers",
     "wal_receiver_status_interval|integer|s|sighup|0|2147483||10|Replication / Standby Servers",

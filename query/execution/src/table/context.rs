@@ -14,7 +14,7 @@ use crate::window_states::history::ScanNotice;
 #[derive(Debug)]
 pub struct ScanContext {
     /// Keeps the scans from seeing a part of another transaction.
-    pub view: ReadView,
+    pub view: Arc<ReadView>,
     /// `None` outside of a transaction.
     pub transaction: Option<TransactionScans>,
     /// What the scans have to tell the user.

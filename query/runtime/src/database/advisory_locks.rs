@@ -64,6 +64,12 @@ impl Owner {
         Self { locks, backend, id, counts, rows, left_over, turn, has_released }
     }
 
+    /// Returns another owner with the same process id. Its locks last until it is dropped.
+    #[must_use]
+    pub fn another(&self) -> Self {
+        Self::new(Arc::clone(&self.locks), Arc::clone(&self.backend))
+    }
+
     fn claim(&self, key: LockKey, mode: LockMode) -> Claim {
         let owner = *self.id.get_or_init(|| self.locks.new_owner(self.backend.pid()));
         Claim { tenant: self.backend.who.tenant, key, mode, owner }

@@ -10,6 +10,7 @@
 pub mod changed;
 mod downsampled;
 mod keyless;
+pub mod published;
 mod whole;
 
 use std::collections::HashSet;
@@ -91,6 +92,18 @@ pub fn change<'a>(
     })
 }
 
+/// Adds the delete of rows, by series and time, to the open transaction. The caller checks privileges.
+pub fn hold_deletes(session: &Session, target: &Target, rows: Vec<Points>) -> Result<()> {
+    let holder = session.holder().ok_or_else(|| Error::internal("a transaction is open"))?;
+    holder
+        .add(
+            deletes(target.database.id, rows),
+            &session.database().catalog(),
+            session.consistency(),
+        )
+        .map(drop)
+}
+
 /// Runs the UPDATE that fills a new column. In a transaction it also covers the rows that others add until COMMIT.
 pub async fn backfill(session: &Arc<Session>, update: &Statement) -> Result<()> {
     if session.held().is_none() {
@@ -116,9 +129,14 @@ pub(super) fn compute_unlocked<'a>(
         if assignments.is_none() && !changed.needs_whole_rows() {
             let rows = changed.rows(&[]);
             let count = session.count(&rows, params).await?;
-            if count > NAMED_ROWS_MAX {
+            if count > NAMED_ROWS_MAX
+                || changed.table.hypertable().is_some_and(|table| table.drop_after.is_some())
+            {
                 let plan = planning::physical_plan(session, &rows, params.to_vec()).await?;
-                if let Some(tombstone) = tombstone(&plan, &changed) {
+                if let Some(tombstone) = tombstone(&plan, &changed)
+                    && !published::names_rows(session, &changed.table, &tombstone, count)
+                        .unwrap_or(count <= NAMED_ROWS_MAX)
+                {
                     return Ok(Computed::of_tombstone(tombstone, count));
                 }
             }
@@ -220,9 +238,7 @@ impl Session {
             (Some(history), _) => {
                 history.compute(self, (&changed, assignments.as_ref()), params).await?
             }
-            (None, Some(all)) => {
-                Computed::of_tombstone(all, self.count(&changed.rows(&[]), params).await?)
-            }
+            (None, Some(all)) => Box::pin(self.delete_matching(&changed, all, params)).await?,
             (None, None) => self.compute(&changed, assignments.as_ref(), params).await?,
         };
         if !changes.iter().filter_map(points_of).all(|points| times.covers(&points.time_range())) {
@@ -230,6 +246,23 @@ impl Session {
         }
         self.commit_statement(changes, lock).await?;
         Ok(rows)
+    }
+
+    /// Deletes by a tombstone, unless subscribers need the rows, and they are not too many.
+    async fn delete_matching(
+        self: &Arc<Self>,
+        changed: &Changed<'_>,
+        tombstone: UncommittedChange,
+        params: &[ScalarValue],
+    ) -> Result<Computed> {
+        let count = self.count(&changed.rows(&[]), params).await?;
+        if published::names_rows(self, &changed.table, &tombstone, count) == Some(true) {
+            match self.compute(changed, None, params).await {
+                Err(error) if error.sqlstate == sqlstate::PROGRAM_LIMIT_EXCEEDED => {}
+                named => return named,
+            }
+        }
+        Ok(Computed::of_tombstone(tombstone, count))
     }
 
     /// Reads the matching rows and names them in changes: updates, or deletes if nothing is assigned.

@@ -60,7 +60,7 @@ pub(super) async fn add_primary_key(
         )
         .hint("create a table with the key, and fill it with INSERT ... SELECT"));
     }
-    let name = format!("__add_primary_key_{}", table.id);
+    let name = format!("{}{}", super::KEYED_COPY_PREFIX, table.id);
     let key_name = checked_key_name(session, (&database, &table.name), key_name, Some(&name))?;
     // A crash may have left one.
     let mut commands = session

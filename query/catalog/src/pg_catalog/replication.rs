@@ -1,0 +1,139 @@
+//! What pg_catalog says of publications and replication slots.
+
+use std::sync::Arc;
+
+use cluster::ChangeLog;
+use datafusion::catalog::MemTable;
+use execution::storage_error::storage_error;
+use meta::{Operation, ReaderKind, ReaderState};
+use model::series_key::hash_bytes;
+use runtime::database::slots::{Lsn, PLUGIN, SlotNote, lock_key};
+use values::error::{Error, Result};
+
+use crate::pg_catalog::SystemCatalog;
+use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
+use crate::pg_catalog::objects::{OWNER_OID, schema_oid, tenant_oid, user_oid};
+use crate::pg_catalog::rows::{Cell, Rows, text_array};
+
+pub(super) const SLOTS: &str = "pg_replication_slots";
+/// The table behind the function of this name, which has to ask the catalog's leader.
+pub(super) const CURRENT_LSN: &str = "pg_current_wal_lsn";
+
+/// Adds the rows of a table whose name begins with `pg_publication`.
+pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &SystemCatalog) {
+    let (catalog, objects) = (system.catalog(), system.objects());
+    let Some(tenant) = catalog.tenant_by_id(system.identity.tenant) else { return };
+    for (name, publication) in &tenant.publications {
+        let oid = oid_of(name, 0);
+        let published = objects.relations.iter().filter_map(|relation| {
+            let table = catalog.table_by_id(relation.object?.table?)?;
+            publication.has(table).then_some((relation, table.id))
+        });
+        match table {
+            "pg_publication" => {
+                let owner = catalog
+                    .user_by_id(publication.owner)
+                    .map_or(OWNER_OID, |user| user_oid(user.id));
+                let flags = ["pubinsert", "pubupdate", "pubdelete", "pubtruncate"]
+                    .into_iter()
+                    .zip(Operation::ALL);
+                rows.add(
+                    flags
+                        .map(|(flag, one)| (flag, publication.operations.contains(&one).into()))
+                        .chain([
+                            ("oid", oid.into()),
+                            ("pubname", name.into()),
+                            ("pubowner", owner.into()),
+                            ("puballtables", publication.has_all_tables.into()),
+                            ("pubviaroot", false.into()),
+                        ]),
+                );
+            }
+            "pg_publication_namespace" => {
+                for id in
+                    publication.databases.iter().filter(|id| catalog.database_by_id(**id).is_some())
+                {
+                    let schema = schema_oid(*id);
+                    rows.add([
+                        ("oid", oid_of(name, schema).into()),
+                        ("pnpubid", oid.into()),
+                        ("pnnspid", schema.into()),
+                    ]);
+                }
+            }
+            "pg_publication_rel" => {
+                for (one, _) in published.filter(|(_, id)| publication.tables.contains(id)) {
+                    rows.add([
+                        ("oid", oid_of(name, one.oid).into()),
+                        ("prpubid", oid.into()),
+                        ("prrelid", one.oid.into()),
+                    ]);
+                }
+            }
+            _ => published.for_each(|(one, _)| {
+                rows.add([
+                    ("pubname", name.into()),
+                    ("schemaname", (&one.schema_name).into()),
+                    ("tablename", (&one.name).into()),
+                    ("attnames", text_array(one.columns.iter().map(|column| &column.name)).into()),
+                ]);
+            }),
+        }
+    }
+}
+
+/// Returns [`SLOTS`] or [`CURRENT_LSN`].
+pub(super) async fn positions(system: &SystemCatalog, name: &str) -> Result<MemTable> {
+    let table = exported()?
+        .table(PG_CATALOG_OID, name)
+        .ok_or_else(|| Error::internal("pg_catalog has slots"))?;
+    let (cluster, tenant, catalog) =
+        (system.database.cluster(), system.identity.tenant, system.database.catalog());
+    let (log, mut slots, mut last_cut) = (ChangeLog::new(cluster), Vec::new(), 0);
+    if catalog.uses_formats(meta::Formats::CHANGES) {
+        let all = log.readers().await.map_err(storage_error)?;
+        (slots, last_cut) = (all.readers, all.last_cut);
+        slots.retain(|it| {
+            it.reader.name.kind == ReaderKind::Slot && it.reader.name.tenant == Some(tenant)
+        });
+    }
+    let mut rows = Rows::new(table);
+    if name == CURRENT_LSN {
+        if slots.iter().any(|it| it.reader.state == ReaderState::Active) {
+            let databases: Vec<_> = catalog.databases(tenant).map(|one| one.id).collect();
+            last_cut = log.cut_now(&databases).await.map_err(storage_error)?;
+        }
+        rows.add([("lsn", Lsn::after(last_cut).to_string().into())]);
+    } else if !slots.is_empty() {
+        let claims = cluster.advisory_locks().claims(tenant).await.map_err(storage_error)?;
+        for slot in slots.iter().map(|it| &it.reader) {
+            let (note, key) = (SlotNote::of(slot), lock_key(&slot.name.name));
+            let pid = claims
+                .iter()
+                .find(|(claim, is_granted)| *is_granted && claim.key == key)
+                .map(|(claim, _)| claim.owner.pid);
+            let (lsn, is_lost) =
+                (Lsn::after(slot.position).to_string(), matches!(slot.state, ReaderState::Lost(_)));
+            rows.add([
+                ("slot_name", (&slot.name.name).into()),
+                ("plugin", PLUGIN.into()),
+                ("slot_type", "logical".into()),
+                ("datoid", tenant_oid(tenant).into()),
+                ("database", (&note.database).into()),
+                ("temporary", note.temporary.is_some().into()),
+                ("active", pid.is_some().into()),
+                ("active_pid", pid.into()),
+                ("restart_lsn", if is_lost { Cell::NULL } else { (&lsn).into() }),
+                ("confirmed_flush_lsn", (&lsn).into()),
+                ("wal_status", if is_lost { "lost" } else { "reserved" }.into()),
+                ("two_phase", false.into()),
+            ]);
+        }
+    }
+    Ok(MemTable::try_new(Arc::clone(&table.schema), vec![vec![rows.finish()?]])?)
+}
+
+/// Returns the OID of a publication, or of its entry for another object.
+fn oid_of(publication: &str, member: i32) -> i32 {
+    (1 << 30) | (hash_bytes(format!("{member} {publication}").as_bytes()) >> 34) as i32
+}

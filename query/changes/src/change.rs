@@ -1,0 +1,193 @@
+//! A change of one table, with its values as queries give them, under the names of their columns.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch, UInt32Array};
+use datafusion::arrow::compute::take_record_batch;
+use datafusion::arrow::datatypes::TimestampNanosecondType;
+use expressions::functions::stored::to_stored;
+use meta::Catalog;
+use model::schema::time_type;
+use model::{TableSchema, TimeRange};
+use serde::{Deserialize, Serialize};
+use values::error::{Error, Result};
+
+use crate::shape::TableShape;
+
+/// A table that a reader wants, as it was at the end of a cut.
+pub(crate) struct Table {
+    pub(crate) schema: Arc<TableSchema>,
+    pub(crate) database: String,
+    pub(crate) shape: TableShape,
+    pub(crate) wanted: Wanted,
+}
+
+/// What a reader wants of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Wanted {
+    pub(crate) inserts: bool,
+    pub(crate) updates: bool,
+    pub(crate) deletes_rows: bool,
+    pub(crate) deletes_ranges: bool,
+    pub(crate) truncates: bool,
+    /// Whether it needs the fields that a write does not name.
+    pub(crate) whole_rows: bool,
+    /// Whether it deletes only single rows, and repeats DDL by itself.
+    pub(crate) is_postgres: bool,
+}
+
+/// Chooses the tables of a reader.
+pub(crate) type Selection = Arc<dyn Fn(&Catalog, &TableSchema) -> Option<Wanted> + Send + Sync>;
+
+pub(crate) struct Change {
+    pub(crate) table: Arc<Table>,
+    /// The number of its first row within its cut. Numbers ascend with holes, alike on every read.
+    pub(crate) seq: u64,
+    pub(crate) action: Action,
+}
+
+pub(crate) enum Action {
+    Rows(Rows),
+    DeleteRange(RangeDelete),
+}
+
+/// Rows with at least the columns of their key.
+#[derive(Clone)]
+pub(crate) struct Rows {
+    pub(crate) operation: RowOperation,
+    pub(crate) batch: RecordBatch,
+    /// Whether the table certainly had no row with its key.
+    pub(crate) is_new: Vec<bool>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RowOperation {
+    Insert,
+    Update,
+    /// Sets the named fields of a row that may exist.
+    Upsert,
+    Copy,
+    Delete,
+    /// The two halves of an update that changes a key.
+    MoveOut,
+    MoveIn,
+}
+
+/// Deletes the rows that have some values and times.
+// FORMAT: docs/formats/feeds.md, v1
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RangeDelete {
+    /// The values that each of these columns may have.
+    pub(crate) terms: BTreeMap<String, Vec<Option<String>>>,
+    /// Empty for an ordinary table.
+    pub(crate) times: Vec<TimeRange>,
+    /// Whether it has emptied the table here.
+    #[serde(skip)]
+    pub(crate) is_truncate: bool,
+}
+
+impl Table {
+    /// Returns `None` unless a selection has it.
+    pub(crate) fn select(
+        catalog: &Catalog,
+        schema: &Arc<TableSchema>,
+        selection: &Selection,
+    ) -> Option<Arc<Self>> {
+        let wanted = selection(catalog, schema).filter(|_| !is_being_filled(schema))?;
+        let database = catalog.database_by_id(schema.database)?.name.clone();
+        Some(Arc::new(Self {
+            schema: Arc::clone(schema),
+            database,
+            shape: TableShape::of(schema),
+            wanted,
+        }))
+    }
+}
+
+impl Rows {
+    pub(crate) fn new(operation: RowOperation, batch: RecordBatch) -> Self {
+        let is_new =
+            matches!(operation, RowOperation::Insert | RowOperation::MoveIn | RowOperation::Copy);
+        Self { operation, is_new: vec![is_new; batch.num_rows()], batch }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.batch.num_rows()
+    }
+
+    pub(crate) fn slice(&self, start: usize, len: usize) -> Self {
+        Self {
+            operation: self.operation,
+            batch: self.batch.slice(start, len),
+            is_new: self.is_new[start..start + len].to_vec(),
+        }
+    }
+}
+
+impl RowOperation {
+    pub(crate) fn deletes(self) -> bool {
+        matches!(self, Self::Delete | Self::MoveOut)
+    }
+}
+
+/// Returns whether a table has a provisional name, under which a rewrite or RESTORE TABLE fills it.
+pub(crate) fn is_being_filled(table: &TableSchema) -> bool {
+    let is_restored =
+        table.name.strip_prefix("restoring_").is_some_and(|rest| rest.parse::<u64>().is_ok());
+    is_restored
+        || table.copied_by().is_some()
+        || table.name.starts_with(statements::ddl::KEYED_COPY_PREFIX)
+}
+
+/// Returns the tables whose foreign keys refer to one.
+pub(crate) fn children<'a>(
+    catalog: &'a Catalog,
+    parent: &'a TableSchema,
+) -> impl Iterator<Item = &'a Arc<TableSchema>> {
+    catalog.relations(parent.database).filter(move |table| {
+        table
+            .definition()
+            .is_some_and(|it| it.foreign_keys.iter().any(|key| key.parent == parent.id))
+    })
+}
+
+pub(crate) fn column<'a>(batch: &'a RecordBatch, name: &str) -> Result<&'a ArrayRef> {
+    batch
+        .column_by_name(name)
+        .ok_or_else(|| Error::internal(format!("rows lack the column \"{name}\"")))
+}
+
+/// Returns those columns of a batch that are chosen by their name.
+pub(crate) fn project(
+    batch: &RecordBatch,
+    is_chosen: impl Fn(&String) -> bool,
+) -> Result<RecordBatch> {
+    let places: Vec<_> = (0..batch.num_columns())
+        .filter(|at| is_chosen(batch.schema_ref().field(*at).name()))
+        .collect();
+    Ok(batch.project(&places)?)
+}
+
+pub(crate) fn take_rows(batch: &RecordBatch, rows: Vec<u32>) -> Result<RecordBatch> {
+    Ok(take_record_batch(batch, &UInt32Array::from(rows))?)
+}
+
+/// Returns the times of rows in nanoseconds; none for an ordinary table.
+pub(crate) fn times(shape: &TableShape, batch: &RecordBatch) -> Result<Vec<i64>> {
+    let Some(time) = shape.time() else { return Ok(Vec::new()) };
+    let stored = to_stored(column(batch, &time.name)?, &time_type())?;
+    Ok(stored.as_primitive::<TimestampNanosecondType>().values().to_vec())
+}
+
+/// Sorts ranges, and joins those that touch.
+pub(crate) fn joined(mut ranges: Vec<TimeRange>) -> Vec<TimeRange> {
+    ranges.retain(|range| !range.is_empty());
+    ranges.sort_unstable_by_key(|range| range.min);
+    ranges.dedup_by(|next, last| {
+        let touches = next.min <= last.max.saturating_add(1);
+        *last = if touches { last.hull(next) } else { *last };
+        touches
+    });
+    ranges
+}

@@ -1,0 +1,213 @@
+//! The changes of a cut that name no rows: deletes by time and tags, the values of new columns, and DDL.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use cluster::RecordedChange;
+use datafusion::arrow::array::UInt32Array;
+use datafusion::arrow::compute::take;
+use model::points::PointsColumn;
+use model::{ColumnId, Points, ReplicaSetId, TableId, TimeRange, series_key};
+use session::write::change::keys;
+use session::write::change::published::is_retention;
+use values::error::Result;
+
+use super::tables::CutTables;
+use crate::change::{Action, Change, RangeDelete, Table, joined};
+
+#[derive(Default)]
+pub(super) struct Outline {
+    records_count: usize,
+    /// Counts deletes and redefined tables, whether or not they are wanted.
+    seqs_count: u64,
+    written: HashSet<TableId>,
+    /// The number of each delete, and its times within the buckets that it has reached.
+    deletes: HashMap<Arc<Matching>, (u64, Vec<TimeRange>)>,
+    /// What becomes of the rows of records before some index.
+    later: HashMap<(ReplicaSetId, TableId), Vec<(usize, Effect)>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+struct Matching {
+    table: TableId,
+    terms: Vec<(ColumnId, Vec<Option<String>>)>,
+    times: TimeRange,
+}
+
+enum Effect {
+    Delete(Arc<Matching>),
+    Fill(PointsColumn),
+}
+
+impl Outline {
+    /// Takes the next record of the cut.
+    pub(super) fn note(
+        &mut self,
+        set: ReplicaSetId,
+        change: &RecordedChange,
+        time_ns: i64,
+        tables: &mut CutTables,
+    ) {
+        let index = self.records_count;
+        self.records_count += 1;
+        match change {
+            RecordedChange::Write { points, .. } => _ = self.written.insert(points.table),
+            // Without their fields, nothing tells how many rows these were.
+            RecordedChange::DeleteRows(points) if points.fields.is_empty() => {
+                if tables.get(points.table).is_some_and(|it| {
+                    it.schema.keyless && it.wanted.is_postgres && it.wanted.deletes_rows
+                }) {
+                    tables.mark_stale(points.table);
+                }
+            }
+            RecordedChange::DeleteRows(_) => {}
+            RecordedChange::Keys(keys) => {
+                let control =
+                    keys.iter().take_while(|one| one.key.starts_with(&[0; size_of::<TableId>()]));
+                self.written.extend(control.filter(|one| one.former.is_none()).filter_map(|one| {
+                    Some(TableId(u32::from_be_bytes(*one.key.last_chunk()?)))
+                        .filter(|id| one.key == cluster::fence_key(*id))
+                }));
+            }
+            RecordedChange::Fill { table, fill } => {
+                self.later
+                    .entry((set, *table))
+                    .or_default()
+                    .push((index, Effect::Fill(fill.0.clone())));
+                if tables.get(*table).is_some_and(|it| !it.wanted.is_postgres) {
+                    tables.mark_redefined(*table);
+                }
+            }
+            RecordedChange::DeleteMatching { table, filter, times } => {
+                self.seqs_count += 1;
+                let matching = Arc::new(Matching {
+                    table: *table,
+                    terms: filter.terms.clone(),
+                    times: *times,
+                });
+                let is_sent = tables.get(*table).is_some_and(|it| match matching.is_all() {
+                    true => it.wanted.truncates,
+                    false => {
+                        it.wanted.deletes_ranges
+                            && !is_retention(&it.schema, filter, *times, time_ns)
+                    }
+                });
+                if is_sent {
+                    let bucket = tables.catalog.replica_set(set).or(tables.before.replica_set(set));
+                    let (_, reached) = self
+                        .deletes
+                        .entry(Arc::clone(&matching))
+                        .or_insert((self.seqs_count - 1, Vec::new()));
+                    reached
+                        .push(bucket.map_or(*times, |(bucket, _)| bucket.times.intersect(times)));
+                    self.later
+                        .entry((set, *table))
+                        .or_default()
+                        .push((index, Effect::Delete(matching)));
+                }
+            }
+        }
+    }
+
+    /// Returns the changes that come before all rows, and marks the tables that are stale.
+    pub(super) fn finish(&mut self, tables: &mut CutTables) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for id in tables.redefined() {
+            if let Some(table) = tables.get(id)
+                && tables.compare(&table, self.written.contains(&id))
+                && table.wanted.truncates
+            {
+                let action = Action::DeleteRange(RangeDelete {
+                    is_truncate: true,
+                    ..RangeDelete::default()
+                });
+                changes.push(Change { table, seq: self.seqs_count, action });
+            }
+            self.seqs_count += 1;
+        }
+        for (matching, (seq, reached)) in self.deletes.drain() {
+            let Some(table) = tables.get(matching.table) else { continue };
+            match matching.named(&table, joined(reached), tables) {
+                Some(delete) if delete.times.is_empty() => {}
+                Some(delete) if delete.is_truncate || !table.wanted.is_postgres => {
+                    changes.push(Change { table, seq, action: Action::DeleteRange(delete) })
+                }
+                _ => tables.mark_stale(matching.table),
+            }
+        }
+        changes.sort_unstable_by_key(|change| change.seq);
+        changes
+    }
+
+    pub(super) fn first_row_seq(&self) -> u64 {
+        self.seqs_count
+    }
+
+    /// Does to the rows of the record at an index what later deletes and fills of its set do.
+    pub(super) fn anticipate(
+        &self,
+        set: ReplicaSetId,
+        index: usize,
+        points: &mut Points,
+        is_new: &mut Vec<bool>,
+    ) -> Result<()> {
+        for (_, effect) in
+            self.later.get(&(set, points.table)).into_iter().flatten().filter(|(at, _)| *at > index)
+        {
+            match effect {
+                Effect::Delete(matching) if matching.times.overlaps(&points.time_range()) => {
+                    let staying = (0..)
+                        .zip(keys(points))
+                        .filter(|(_, (series, time))| !matching.has(series, *time));
+                    let rows: Vec<u32> = staying.map(|(row, _)| row).collect();
+                    *is_new = rows.iter().map(|row| is_new[*row as usize]).collect();
+                    *points = points.select(&rows);
+                }
+                Effect::Delete(_) => {}
+                Effect::Fill(field) => {
+                    let values =
+                        take(&field.values, &UInt32Array::from_value(0, points.rows()), None)?;
+                    points.fields.push(PointsColumn { values, ..field.clone() });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Matching {
+    fn is_all(&self) -> bool {
+        self.terms.is_empty() && self.times == TimeRange::ALL
+    }
+
+    fn has(&self, series: &[u8], time: i64) -> bool {
+        self.times.contains(time)
+            && self.terms.iter().all(|(tag, values)| {
+                let own = series_key::tag(series, *tag);
+                values.iter().any(|value| value.as_deref() == own)
+            })
+    }
+
+    /// Returns `None` if one of its tags is gone.
+    fn named(
+        &self,
+        table: &Table,
+        times: Vec<TimeRange>,
+        tables: &CutTables,
+    ) -> Option<RangeDelete> {
+        // A bucket that came while the statement ran has kept its rows.
+        let buckets = tables.before.buckets(table.schema.database, TimeRange::ALL);
+        let is_truncate = self.is_all()
+            && buckets.iter().all(|bucket| times.iter().any(|range| range.overlaps(&bucket.times)));
+        let mut delete = RangeDelete { times, is_truncate, ..RangeDelete::default() };
+        for (id, values) in &self.terms {
+            let name = &table.schema.tags().find(|tag| tag.id == *id)?.name;
+            delete
+                .terms
+                .entry(name.clone())
+                .or_insert_with(|| values.clone())
+                .retain(|value| values.contains(value));
+        }
+        Some(delete)
+    }
+}

@@ -1,0 +1,214 @@
+//! Stores a body of changes exactly once: its rows, its rejects and its position are one transaction,
+//! which requires that the sender's row has the serial before the body's.
+
+mod apply;
+pub(crate) mod senders;
+mod tables;
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use datafusion::arrow::array::RecordBatch;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use feeds::definition::Subscription;
+use futures::future::BoxFuture;
+use futures::{FutureExt, TryStreamExt};
+use model::sqlstate;
+use runtime::access::{Need, Object};
+use runtime::database::threads::{beside_the_network, caught};
+use session::Session;
+use sql::fragment::Fragment;
+use statements::execute::execute;
+use statements::output::Output;
+use values::error::{Error, Result};
+
+use self::apply::Destination;
+use crate::body::{Body, Receipt, Step};
+use crate::rejects::{self, Reject};
+use crate::texts::Texts;
+
+const SETTINGS: [(&str, &str); 4] = [
+    ("cnosdb.dialect", "postgresql"),
+    ("timezone", "UTC"),
+    ("statement_timeout", "0"),
+    ("consistency", "quorum"),
+];
+/// Into how many parts rows are split after a refusal.
+const PARTS: usize = 16;
+/// So many rejects are stored at a time.
+const REJECTS_MAX: usize = 4_096;
+const TABLE_SAVEPOINT: &str = "table";
+const STEP_SAVEPOINT: &str = "step";
+
+/// Stores a body in the session's database, unless it is out of turn. Returns the answer in JSON.
+pub fn receive<'a>(
+    session: &'a Arc<Session>,
+    bytes: &'a [u8],
+) -> BoxFuture<'a, Result<serde_json::Value>> {
+    Box::pin(async move {
+        let outcome = caught(accept(session, bytes).boxed()).await;
+        session.roll_back().await;
+        session.take_notices();
+        outcome.map(|receipt| serde_json::json!(receipt))
+    })
+}
+
+async fn accept(session: &Arc<Session>, bytes: &[u8]) -> Result<Receipt> {
+    let database = session.user_database(&session.database_name())?;
+    session.check_password()?;
+    session.check(Need::Define(Object::database(database.id)))?;
+    SETTINGS.iter().try_for_each(|(name, value)| session.set(name, Some(value)))?;
+    let memory = MemoryConsumer::new("changes").register(&session.runtime().memory_pool);
+    let body = beside_the_network(|| Body::decode(bytes, &memory))?;
+    refuse_circle(session, &database, &body.sender.chain)?;
+    let stored = senders::enter(session, &body.sender).await?;
+    if Some(body.receipt.serial) != stored.serial.checked_add(1) {
+        return Ok(stored);
+    }
+    let mut tables = Vec::new();
+    for changes in &body.tables {
+        tables::prepare(session, &database, &changes.shape).boxed().await?;
+    }
+    for changes in &body.tables {
+        // The steps of an ordinary table have different keys, so foreign keys may choose their order.
+        let are_apart = changes.shape.time().is_none()
+            && changes.steps.iter().all(|step| step.rows().is_some());
+        for steps in changes.steps.chunks(if are_apart { 1 } else { usize::MAX }) {
+            tables.push((Destination::find(session, &database, &changes.shape)?, steps));
+        }
+    }
+    run(session, Fragment::sql("BEGIN")).await?;
+    session.start_holding().await?;
+    // At COMMIT nobody could tell which row has violated one.
+    run(session, Fragment::sql("SET CONSTRAINTS ALL IMMEDIATE")).await?;
+    let mut rejects_count = 0;
+    for (destination, steps) in apply_whole(session, tables).boxed().await? {
+        rejects_count += apply_parts(&destination, steps, &body.sender.name).boxed().await?;
+    }
+    senders::advance(session, &body, rejects_count).await?;
+    run(session, Fragment::sql("COMMIT")).await?;
+    Ok(Receipt { rejects: stored.rejects + rejects_count, ..body.receipt })
+}
+
+fn refuse_circle(session: &Session, database: &meta::Database, chain: &[u64]) -> Result<()> {
+    let catalog = session.catalog();
+    let mut own = catalog
+        .subscriptions()
+        .map(|one| &one.definition)
+        .filter(|one| one.database == Some(database.id));
+    own.find(|one| Subscription::of(one).is_ok_and(|it| chain.contains(&it.id))).map_or(Ok(()), |found| {
+        let message = format!("the changes would go in a circle: subscription \"{}\" of \"{}\" feeds their sender", found.name, database.name);
+        Err(Error::new(sqlstate::INVALID_OBJECT_DEFINITION, message).hint("drop one of the subscriptions"))
+    })
+}
+
+/// Applies the tables that take all their changes, and returns the others. Those are tried again while
+/// any table succeeds, because it may be the parent of their foreign key.
+async fn apply_whole<'a>(
+    session: &Session,
+    mut tables: Vec<(Destination<'a>, &'a [Step])>,
+) -> Result<Vec<(Destination<'a>, &'a [Step])>> {
+    loop {
+        let count = tables.len();
+        for (destination, steps) in std::mem::take(&mut tables) {
+            let waits = tables.iter().any(|(earlier, _)| {
+                earlier.sent.name == destination.sent.name
+                    && !std::ptr::eq(earlier.sent, destination.sent)
+            });
+            if waits || attempt(session, TABLE_SAVEPOINT, destination.apply(steps)).await?.is_some()
+            {
+                tables.push((destination, steps));
+            }
+        }
+        if tables.len() == count {
+            return Ok(tables);
+        }
+    }
+}
+
+/// Applies smaller and smaller parts, down to the rows that are refused. Returns their number.
+async fn apply_parts(destination: &Destination<'_>, steps: &[Step], sender: &str) -> Result<u64> {
+    let (session, mut count, mut rejects) = (destination.session, 0, Vec::new());
+    let mut left: Vec<Step> = steps.iter().rev().cloned().collect();
+    while let Some(step) = left.pop() {
+        tokio::task::coop::consume_budget().await;
+        let Some(error) =
+            attempt(session, STEP_SAVEPOINT, destination.apply(std::slice::from_ref(&step)))
+                .await?
+        else {
+            continue;
+        };
+        if let Some(rows @ 2..) = step.rows().map(RecordBatch::num_rows) {
+            let len = rows.div_ceil(PARTS);
+            for start in (0..rows).step_by(len).rev() {
+                left.push(
+                    step.clone().try_map(|batch| Ok(batch.slice(start, len.min(rows - start))))?,
+                );
+            }
+            continue;
+        }
+        rejects.push(Reject {
+            table: destination.sent.name.clone(),
+            error,
+            message: as_json(step)?.into(),
+        });
+        count += 1;
+        if rejects.len() >= REJECTS_MAX {
+            rejects::store(session, sender, std::mem::take(&mut rejects)).await?;
+        }
+    }
+    rejects::store(session, sender, rejects).await.map(|()| count)
+}
+
+/// Returns the refusal, if the fault lies with the rows. The work is undone then.
+async fn attempt(
+    session: &Session,
+    savepoint: &str,
+    work: BoxFuture<'_, Result<()>>,
+) -> Result<Option<Error>> {
+    session.set_savepoint(savepoint)?;
+    let refusal = work.await.err();
+    if let Some(error) = &refusal {
+        let others = [sqlstate::CARDINALITY_VIOLATION, sqlstate::FEATURE_NOT_SUPPORTED];
+        // P0 is the class of what a trigger raises.
+        if !(error.is_of_rows()
+            || others.contains(&error.sqlstate)
+            || error.sqlstate.starts_with("P0"))
+        {
+            return Err(error.clone());
+        }
+        session.roll_back_to(savepoint).await?;
+    }
+    session.release_savepoint(savepoint).map(|()| refusal)
+}
+
+fn as_json(step: Step) -> Result<String> {
+    let step = step.try_map(|row| {
+        let mut text = BytesMut::new();
+        Texts::of(&row)?.put_json(0, &mut text)?;
+        serde_json::from_slice::<serde_json::Value>(&text).map_err(Error::internal)
+    })?;
+    Ok(serde_json::json!(step).to_string())
+}
+
+/// Runs a statement. Returns its rows as texts, with NULL as an empty one.
+fn run(session: &Arc<Session>, sql: Fragment) -> BoxFuture<'_, Result<Vec<Vec<String>>>> {
+    Box::pin(async move {
+        let mut rows = Vec::new();
+        if let Output::Rows(mut batches) | Output::Returned(_, mut batches) =
+            execute(session, &sql.statement()?, &[]).await?
+        {
+            while let Some(batch) = batches.try_next().await? {
+                let mut texts = Texts::of(&batch)?;
+                for row in 0..batch.num_rows() {
+                    rows.push(
+                        (0..batch.num_columns())
+                            .map(|at| Ok(texts.get(at, row)?.unwrap_or_default().to_owned()))
+                            .collect::<Result<_>>()?,
+                    );
+                }
+            }
+        }
+        Ok(rows)
+    })
+}

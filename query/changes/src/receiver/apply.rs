@@ -1,0 +1,299 @@
+//! Adds the steps of one table to the open transaction. Rows of series go to storage as they are,
+//! unless the table has constraints or defaults to apply; everything else becomes statements.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, RecordBatch};
+use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
+use futures::future::BoxFuture;
+use meta::Database;
+use model::ordinary::ColumnType;
+use model::time::{DAY_NS, MICROSECOND_NS};
+use model::{Points, TableSchema, TimeRange, sqlstate};
+use session::Session;
+use session::write::change::hold_deletes;
+use session::write::change::published::is_published;
+use session::write::hypertable::has_row_constraints;
+use session::write::insert::convert;
+use session::write::points::{Target, WriteContext, admit, store};
+use sql::fragment::Fragment;
+use values::error::{Error, Result};
+
+use super::run;
+use crate::body::Step;
+use crate::change::{RangeDelete, project};
+use crate::shape::TableShape;
+use crate::texts::Texts;
+
+/// The most values of an INSERT, and the most keys of a DELETE.
+const VALUES_MAX: usize = 4_096;
+const KEYS_MAX: usize = 1_000;
+/// Keys that differ in several columns become a chain of operators.
+const COMPARISONS_MAX: usize = 200;
+
+/// A table of the receiver.
+pub(super) struct Destination<'a> {
+    pub(super) session: &'a Arc<Session>,
+    database: Arc<Database>,
+    table: Arc<TableSchema>,
+    name: Fragment,
+    here: TableShape,
+    pub(super) sent: &'a TableShape,
+}
+
+impl<'a> Destination<'a> {
+    pub(super) fn find(
+        session: &'a Arc<Session>,
+        database: &Arc<Database>,
+        sent: &'a TableShape,
+    ) -> Result<Self> {
+        let dropped = || {
+            Error::new(sqlstate::UNDEFINED_TABLE, format!("table \"{}\" was dropped", sent.name))
+        };
+        let table =
+            session.catalog().relation(database.id, &sent.name).cloned().ok_or_else(dropped)?;
+        let (name, here) =
+            (Fragment::dotted([&database.name, &table.name]), TableShape::of(&table));
+        Ok(Self { session, database: Arc::clone(database), table, name, here, sent })
+    }
+
+    pub(super) fn apply<'b>(&'b self, steps: &'b [Step]) -> BoxFuture<'b, Result<()>> {
+        Box::pin(async move {
+            for step in steps {
+                match step {
+                    Step::Write(rows) => self.write(rows).await?,
+                    Step::Delete(keys) => self.delete(keys).await?,
+                    Step::DeleteRange(range) => {
+                        _ = self.run_within("DELETE FROM {0} {1}", range).await?
+                    }
+                    Step::ExpectEmpty(range) => {
+                        if self.run_within("SELECT 1 FROM {0} {1} LIMIT 1", range).await? {
+                            let message = format!(
+                                "table \"{}\" has no key and must be copied again, which would double its rows",
+                                self.table.name
+                            );
+                            return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                                .hint("set the subscription's option deletes = true, or rename the table at the destination"));
+                        }
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    async fn write(&self, rows: &RecordBatch) -> Result<()> {
+        if self.takes_points(rows) {
+            let (target, mut points) = self.points(rows)?;
+            points.iter_mut().try_for_each(|points| admit(&self.table, points))?;
+            return Box::pin(store(self.session.database(), &target, points)).await;
+        }
+        let generated = |name: &str| self.table.definition()?.column(name)?.1.generated();
+        let rows = project(rows, |name| generated(name).is_none())?;
+        for part in parts(&rows, VALUES_MAX / rows.num_columns().max(1)) {
+            run(self.session, self.upsert(&part)?).await?;
+        }
+        Ok(())
+    }
+
+    fn takes_points(&self, rows: &RecordBatch) -> bool {
+        let table = &self.table;
+        let mut omitted =
+            table.columns.iter().filter(|column| rows.column_by_name(&column.name).is_none());
+        table.is_series()
+            && !has_row_constraints(table)
+            && match table.hypertable() {
+                None => omitted.all(|column| column.default.is_none() && !column.not_null),
+                Some(it) => {
+                    it.definition.triggers.is_empty()
+                        && (it.has_only_stored_key() || it.unique_indexes().next().is_none())
+                        && omitted.all(|column| {
+                            it.column(column.id)
+                                .is_some_and(|one| one.default.is_none() && !one.not_null)
+                        })
+                }
+            }
+    }
+
+    fn points(&self, rows: &RecordBatch) -> Result<(Target, Vec<Points>)> {
+        let target = Target::new(
+            Arc::clone(&self.database),
+            Arc::clone(&self.table),
+            &names(rows),
+            WriteContext::of(self.session),
+        )?;
+        let arrays = rows.columns().iter().zip(&target.columns).map(|(values, column)| {
+            if values.data_type().is_floating()
+                && values::declared::field(column).data_type().is_integer()
+                && values.null_count() < values.len()
+            {
+                return Err(Error::new(
+                    sqlstate::DATATYPE_MISMATCH,
+                    format!("column \"{}\" takes only integers", column.name),
+                ));
+            }
+            convert(values, column, &target)
+        });
+        let points =
+            target.points(&arrays.collect::<Result<Vec<ArrayRef>>>()?, self.session.now_ns())?;
+        Ok((target, points))
+    }
+
+    fn upsert(&self, rows: &RecordBatch) -> Result<Fragment> {
+        let names = names(rows);
+        let others: Vec<_> = names
+            .iter()
+            .filter(|name| !self.here.key.contains(name))
+            .map(|name| Fragment::name(name).clause("{0} = excluded.{0}"))
+            .collect();
+        let template = match self.table.definition() {
+            None => "INSERT INTO {0} ({1}) VALUES {2}",
+            Some(_) if self.here.is_keyless => {
+                "INSERT INTO {0} ({1}) OVERRIDING SYSTEM VALUE VALUES {2}"
+            }
+            Some(_) if others.is_empty() => {
+                "INSERT INTO {0} ({1}) OVERRIDING SYSTEM VALUE VALUES {2} ON CONFLICT ({3}) DO NOTHING"
+            }
+            Some(_) => {
+                "INSERT INTO {0} ({1}) OVERRIDING SYSTEM VALUE VALUES {2} ON CONFLICT ({3}) DO UPDATE SET {4}"
+            }
+        };
+        let literal =
+            |value: Option<String>| value.as_deref().map_or(Fragment::sql("NULL"), Fragment::text);
+        let values = texts_of(rows)?
+            .into_iter()
+            .map(|row| Fragment::join(", ", row.into_iter().map(literal)).clause("({0})"));
+        let parts = [
+            &self.name,
+            &Fragment::names(&names),
+            &Fragment::join(", ", values),
+            &Fragment::names(&self.here.key),
+            &Fragment::join(", ", others),
+        ];
+        Ok(Fragment::fill(template, &parts))
+    }
+
+    async fn delete(&self, keys: &RecordBatch) -> Result<()> {
+        let (names, own) = (names(keys), &self.here.key);
+        let is_exact = !self.here.is_keyless
+            || (names.len() == own.len() && !is_published(self.session, &self.table));
+        if self.table.is_series() && is_exact && names.iter().all(|name| own.contains(name)) {
+            let (target, points) = self.points(keys)?;
+            return hold_deletes(self.session, &target, points);
+        }
+        for part in parts(keys, KEYS_MAX) {
+            for condition in key_conditions(&names, &texts_of(&part)?) {
+                run(
+                    self.session,
+                    Fragment::fill("DELETE FROM {0} WHERE {1}", &[&self.name, &condition]),
+                )
+                .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a statement with the WHERE of each of a delete's times. Returns whether any has a row.
+    async fn run_within(&self, template: &'static str, range: &RangeDelete) -> Result<bool> {
+        let terms: Vec<_> =
+            range.terms.iter().map(|(name, values)| is_among(name, values)).collect();
+        let mut has_rows = false;
+        for times in if range.times.is_empty() { &[TimeRange::ALL][..] } else { &range.times } {
+            let condition =
+                Fragment::join(" AND ", terms.iter().cloned().chain(self.bounds(*times)))
+                    .clause("WHERE {0}");
+            has_rows |= !run(self.session, Fragment::fill(template, &[&self.name, &condition]))
+                .await?
+                .is_empty();
+        }
+        Ok(has_rows)
+    }
+
+    fn bounds(&self, times: TimeRange) -> Vec<Fragment> {
+        let Some(time) = self.sent.time().and_then(|time| self.here.column(&time.name)) else {
+            return Vec::new();
+        };
+        let grain_ns = match time.exact_type {
+            None => 1,
+            Some(ColumnType::Date) => DAY_NS,
+            Some(_) => MICROSECOND_NS,
+        };
+        let bounds =
+            [("{0} >= {1}", times.min.saturating_add(grain_ns - 1)), ("{0} <= {1}", times.max)];
+        let is_set = [times.min > i64::MIN, times.max < i64::MAX];
+        let bound = |(template, ns): (&'static str, i64)| {
+            let rounded = timestamp_ns_to_datetime(ns.saturating_sub(ns.rem_euclid(grain_ns)))
+                .unwrap_or_default();
+            Fragment::fill(
+                template,
+                &[&Fragment::name(&time.name), &Fragment::text(&format!("{rounded}+00"))],
+            )
+        };
+        bounds
+            .into_iter()
+            .zip(is_set)
+            .filter(|(_, is_set)| *is_set)
+            .map(|(one, _)| bound(one))
+            .collect()
+    }
+}
+
+fn names(rows: &RecordBatch) -> Vec<String> {
+    rows.schema_ref().fields().iter().map(|field| field.name().clone()).collect()
+}
+
+fn parts(rows: &RecordBatch, len: usize) -> Vec<RecordBatch> {
+    let (count, len) = (rows.num_rows(), len.max(1));
+    (0..count).step_by(len).map(|start| rows.slice(start, len.min(count - start))).collect()
+}
+
+fn texts_of(rows: &RecordBatch) -> Result<Vec<Vec<Option<String>>>> {
+    let mut texts = Texts::of(rows)?;
+    (0..rows.num_rows())
+        .map(|row| {
+            (0..rows.num_columns()).map(|at| Ok(texts.get(at, row)?.map(str::to_owned))).collect()
+        })
+        .collect()
+}
+
+/// The list for each single column is what an index or a range of times can use.
+fn key_conditions(names: &[String], keys: &[Vec<Option<String>>]) -> Vec<Fragment> {
+    let lists = |keys: &[Vec<Option<String>>]| {
+        Fragment::join(
+            " AND ",
+            names
+                .iter()
+                .enumerate()
+                .map(|(at, name)| is_among(name, keys.iter().map(|key| &key[at]))),
+        )
+    };
+    if (0..names.len()).filter(|at| keys.iter().any(|key| key[*at] != keys[0][*at])).count() <= 1 {
+        return vec![lists(keys)];
+    }
+    let condition = |keys: &[Vec<Option<String>>]| {
+        Fragment::fill(
+            "{0} AND ({1})",
+            &[&lists(keys), &Fragment::join(" OR ", keys.chunks(1).map(lists))],
+        )
+    };
+    keys.chunks(COMPARISONS_MAX.div_ceil(names.len())).map(condition).collect()
+}
+
+fn is_among<'v>(column: &str, values: impl IntoIterator<Item = &'v Option<String>>) -> Fragment {
+    let values: BTreeSet<_> = values.into_iter().map(Option::as_deref).collect();
+    let template = match (values.contains(&None), values.len()) {
+        (_, 0) => "false",
+        (true, 1) => "{0} IS NULL",
+        (true, _) => "({0} IN ({1}) OR {0} IS NULL)",
+        (false, 1) => "{0} = {1}",
+        (false, _) => "{0} IN ({1})",
+    };
+    Fragment::fill(
+        template,
+        &[
+            &Fragment::name(column),
+            &Fragment::join(", ", values.into_iter().flatten().map(Fragment::text)),
+        ],
+    )
+}

@@ -1,0 +1,251 @@
+//! The columns and rows of a change that a subscription asks for, with its tags added.
+//! A row that no longer passes the filter is sent as a delete.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, StringArray};
+use datafusion::arrow::datatypes::{Field, Int64Type, Schema};
+use datafusion::sql::sqlparser::ast::{self, Expr, Ident, SelectItem};
+use feeds::definition::{Options, Subscription};
+use model::TableId;
+use session::Session;
+use session::write::returned::NamedRows;
+use values::error::Result;
+
+use crate::body::Step;
+use crate::change::{
+    Action, Change, RangeDelete, RowOperation, Rows, Table, project, take_rows, times,
+};
+use crate::shape::{TableKind, TableShape};
+
+/// Numbers the rows for a filter, whose results may come in any order.
+const ROW: &str = "?row?";
+const SHAPES_MAX: usize = 4_096;
+
+/// A change as it is sent.
+pub(super) struct Item {
+    pub(super) shape: Arc<TableShape>,
+    pub(super) step: Step,
+    pub(super) operation: RowOperation,
+    /// The number of each row within its cut.
+    pub(super) seqs: Vec<u64>,
+}
+
+pub(super) struct Choice {
+    columns: Vec<String>,
+    filter: Option<Box<Expr>>,
+    /// The columns that the filter reads.
+    tested: Vec<String>,
+    tags: BTreeMap<String, String>,
+    shapes: HashMap<TableId, (Arc<Table>, Arc<TableShape>)>,
+}
+
+impl Choice {
+    pub(super) fn new(subscription: &Subscription, options: &Options) -> Result<Self> {
+        let (filter, mut tested) = (
+            subscription.filter.as_deref().map(sql::written::read_expression).transpose()?,
+            Vec::new(),
+        );
+        let ControlFlow::Continue(()) = ast::visit_expressions(&filter, |expression| {
+            match expression {
+                Expr::Identifier(name) => tested.push(sql::parser::fold(name)),
+                Expr::CompoundIdentifier(parts) => {
+                    tested.extend(parts.last().map(sql::parser::fold))
+                }
+                _ => {}
+            }
+            ControlFlow::<std::convert::Infallible>::Continue(())
+        });
+        Ok(Self {
+            columns: subscription.columns.clone(),
+            filter: filter.map(Box::new),
+            tested,
+            tags: options.tags.clone(),
+            shapes: HashMap::new(),
+        })
+    }
+
+    /// Returns what is sent of a change. Rows from `uncopied_from` on are not written.
+    pub(super) async fn items(
+        &mut self,
+        session: &Arc<Session>,
+        change: Change,
+        uncopied_from: Option<i64>,
+    ) -> Result<Vec<Item>> {
+        let Change { table, seq, action } = change;
+        let rows = match action {
+            Action::DeleteRange(delete) => {
+                return Ok(vec![self.range_item(&table, seq, delete, Step::DeleteRange)]);
+            }
+            Action::Rows(rows) => rows,
+        };
+        let shape = self.shape(&table);
+        let mut chosen = self.choose(session, &table, &rows).await?;
+        if let Some(from_ns) = uncopied_from {
+            let times = times(&table.shape, &rows.batch)?;
+            chosen.retain(|(row, operation)| {
+                operation.deletes() || times.get(*row as usize).is_some_and(|time| *time < from_ns)
+            });
+        }
+        chosen.retain(|(_, operation)| table.wanted.deletes_rows || !operation.deletes());
+        let mut items = Vec::new();
+        for run in chosen.chunk_by(|a, b| a.1 == b.1) {
+            let operation = run[0].1;
+            let is_sent = |name: &String| {
+                shape.key.contains(&self.sent_name(name))
+                    || (!operation.deletes() && self.lists(name))
+            };
+            let mut batch = project(&rows.batch, is_sent)?;
+            // A write of only other fields changes nothing there.
+            if operation == RowOperation::Upsert
+                && batch.num_columns() == table.shape.key.len()
+                && shape.columns.len() > shape.key.len()
+                && batch.num_columns() < rows.batch.num_columns()
+            {
+                continue;
+            }
+            if run.len() < rows.len() {
+                batch = take_rows(&batch, run.iter().map(|(row, _)| *row).collect())?;
+            }
+            let fields = batch
+                .schema_ref()
+                .fields()
+                .iter()
+                .map(|field| Field::clone(field).with_name(self.sent_name(field.name())));
+            let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+            batch = RecordBatch::try_new(schema, batch.columns().to_vec())?;
+            for (name, value) in &self.tags {
+                batch = with_column(
+                    &batch,
+                    name,
+                    Arc::new(StringArray::from(vec![value.as_str(); run.len()])),
+                )?;
+            }
+            let step = if operation.deletes() { Step::Delete(batch) } else { Step::Write(batch) };
+            items.push(Item {
+                shape: Arc::clone(&shape),
+                step,
+                operation,
+                seqs: run.iter().map(|(row, _)| seq + u64::from(*row)).collect(),
+            });
+        }
+        Ok(items)
+    }
+
+    /// Confines a step to the rows with the subscription's tags.
+    pub(super) fn range_item(
+        &mut self,
+        table: &Arc<Table>,
+        seq: u64,
+        mut range: RangeDelete,
+        step: fn(RangeDelete) -> Step,
+    ) -> Item {
+        range.terms =
+            range.terms.into_iter().map(|(name, values)| (self.sent_name(&name), values)).collect();
+        range.terms.extend(
+            self.tags.iter().map(|(name, value)| (name.clone(), vec![Some(value.clone())])),
+        );
+        Item {
+            shape: self.shape(table),
+            step: step(range),
+            operation: RowOperation::Delete,
+            seqs: vec![seq],
+        }
+    }
+
+    /// Returns the name of a column at the destination. It gives way to an added tag by one more underscore.
+    fn sent_name(&self, column: &str) -> String {
+        let clashes = self.tags.contains_key(column.trim_end_matches('_'));
+        [column, if clashes { "_" } else { "" }].concat()
+    }
+
+    fn lists(&self, column: &String) -> bool {
+        self.columns.is_empty() || self.columns.contains(column)
+    }
+
+    fn shape(&mut self, table: &Arc<Table>) -> Arc<TableShape> {
+        if let Some((_, shape)) =
+            self.shapes.get(&table.schema.id).filter(|(known, _)| Arc::ptr_eq(known, table))
+        {
+            return Arc::clone(shape);
+        }
+        let mut shape = table.shape.clone();
+        if shape.kind == TableKind::Ordinary && shape.is_keyless {
+            shape.key.retain(|name| self.lists(name));
+        }
+        shape.columns.retain(|column| self.lists(&column.name) || shape.key.contains(&column.name));
+        for name in shape.columns.iter_mut().map(|column| &mut column.name).chain(&mut shape.key) {
+            *name = self.sent_name(name);
+        }
+        self.tags.keys().for_each(|name| shape.add_tag(name));
+        if self.shapes.len() >= SHAPES_MAX {
+            self.shapes.clear();
+        }
+        let shape = Arc::new(shape);
+        self.shapes.insert(table.schema.id, (Arc::clone(table), Arc::clone(&shape)));
+        shape
+    }
+
+    /// Returns the rows that are sent, each with what it is sent as.
+    async fn choose(
+        &self,
+        session: &Arc<Session>,
+        table: &Table,
+        rows: &Rows,
+    ) -> Result<Vec<(u32, RowOperation)>> {
+        // The row is gone here, and with it a field that the filter needs.
+        if self.tested.iter().any(|name| {
+            table.shape.column(name).is_some() && rows.batch.column_by_name(name).is_none()
+        }) {
+            return Ok(Vec::new());
+        }
+        let tests_only_key = self.tested.iter().all(|name| table.shape.key.contains(name));
+        // The delete of a series row has no fields to test.
+        let can_test = !rows.operation.deletes() || tests_only_key || !table.schema.is_series();
+        let mut passes = vec![true; rows.len()];
+        if let Some(filter) = self.filter.as_ref().filter(|_| can_test) {
+            let numbered = with_column(
+                &rows.batch,
+                ROW,
+                Arc::new(Int64Array::from_iter_values(0..rows.len() as i64)),
+            )?;
+            let items = [
+                Expr::Identifier(Ident::with_quote('"', ROW)),
+                Expr::IsTrue(Box::new(Expr::Nested(filter.clone()))),
+            ];
+            let items = Vec::from(items.map(SelectItem::UnnamedExpr));
+            let relation =
+                NamedRows { name: Ident::with_quote('"', &table.shape.name), rows: numbered };
+            let results = Box::pin(session.returned(vec![relation], &items, &[])).await?;
+            for (row, result) in results
+                .column(0)
+                .as_primitive::<Int64Type>()
+                .values()
+                .iter()
+                .zip(results.column(1).as_boolean().values())
+            {
+                passes[*row as usize] = result;
+            }
+        }
+        let may_have_passed =
+            |row: usize| !(rows.is_new[row] || tests_only_key || rows.operation.deletes());
+        let operation = |row: usize| {
+            if passes[row] {
+                Some(rows.operation)
+            } else {
+                may_have_passed(row).then_some(RowOperation::Delete)
+            }
+        };
+        Ok((0..rows.len()).filter_map(|row| Some((row as u32, operation(row)?))).collect())
+    }
+}
+
+fn with_column(batch: &RecordBatch, name: &str, values: ArrayRef) -> Result<RecordBatch> {
+    let (mut fields, mut columns) =
+        (batch.schema_ref().fields().to_vec(), batch.columns().to_vec());
+    fields.push(Arc::new(Field::new(name, values.data_type().clone(), true)));
+    columns.push(values);
+    Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?)
+}

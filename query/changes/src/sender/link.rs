@@ -1,0 +1,163 @@
+//! The way to the destinations of a route. It stays with one until that fails, and then takes the next.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use connectors::{Connection, HttpClient, KeyedMessage, Producer, System};
+use feeds::definition::Options;
+use meta::{Catalog, Database};
+use model::sqlstate;
+use model::time::MILLISECOND_NS;
+use statements::sources::error;
+use tokio::time::Instant;
+use values::error::{Error, Result};
+
+use crate::body::Receipt;
+use crate::rejects::Reject;
+
+/// A request with lines ends at this size. If it is refused, it is one reject.
+const LINES_BYTES: usize = 1 << 20;
+/// A client is made again after so long, and so finds new partitions and certificates.
+const CLIENT_AGE_MAX: Duration = Duration::from_secs(300);
+
+pub(super) enum Payload {
+    Body(Bytes),
+    Messages(Vec<KeyedMessage>),
+}
+
+#[derive(Default)]
+pub(super) struct Answer {
+    pub(super) receipt: Option<Receipt>,
+    pub(super) rejects: Vec<Reject>,
+}
+
+pub(super) struct Link {
+    /// The first is in use.
+    connections: Vec<Arc<Connection>>,
+    topic: String,
+    database: String,
+    /// The database and the retention policy that it is to InfluxDB.
+    policy: Option<(String, String)>,
+    open: Option<(Client, Instant)>,
+}
+
+enum Client {
+    Http(HttpClient),
+    Broker(Producer),
+}
+
+impl Payload {
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Body(body) => body.len(),
+            Self::Messages(messages) => messages.iter().map(|message| message.value.len()).sum(),
+        }
+    }
+}
+
+impl Link {
+    pub(super) fn new(
+        connections: Vec<Arc<Connection>>,
+        options: &Options,
+        catalog: &Catalog,
+        database: &Database,
+    ) -> Self {
+        let parent = catalog.parent_database(database).map_or(database, AsRef::as_ref);
+        let own = catalog
+            .retention_policies(parent)
+            .into_iter()
+            .find(|one| one.database.id == database.id);
+        let policy = own.map(|own| (parent.name.clone(), own.name.to_owned()));
+        Self {
+            connections,
+            topic: options.topic.clone(),
+            database: database.name.clone(),
+            policy,
+            open: None,
+        }
+    }
+
+    pub(super) async fn send(&mut self, payload: &Payload, now_ns: i64) -> Result<Answer> {
+        let answer = self.send_to_first(payload, now_ns).await;
+        if answer.is_err() {
+            self.connections.rotate_left(1);
+        }
+        answer
+    }
+
+    async fn send_to_first(&mut self, payload: &Payload, now_ns: i64) -> Result<Answer> {
+        let (mut client, opened_at) =
+            match self.open.take().filter(|(_, at)| at.elapsed() < CLIENT_AGE_MAX) {
+                Some(open) => open,
+                None => (self.connect().await.map_err(error)?, Instant::now()),
+            };
+        let mut answer = Answer::default();
+        match (&mut client, payload) {
+            (Client::Http(client), Payload::Body(body)) => {
+                let said = client.post(body).await.map_err(error)?;
+                let receipt = serde_json::from_str(&said.text).ok().filter(|_| said.status == 200);
+                answer.receipt = Some(receipt.ok_or_else(|| error(said.refusal()))?);
+            }
+            (Client::Http(client), Payload::Messages(lines)) => {
+                answer.rejects = post_lines(client, lines).await?
+            }
+            (Client::Broker(producer), Payload::Messages(messages)) => {
+                producer.send(messages, now_ns / MILLISECOND_NS).await.map_err(error)?
+            }
+            (Client::Broker(_), Payload::Body(_)) => {
+                return Err(Error::internal("a broker takes messages"));
+            }
+        }
+        self.open = Some((client, opened_at));
+        Ok(answer)
+    }
+
+    async fn connect(&self) -> connectors::Result<Client> {
+        let connection = &self.connections[0];
+        if !matches!(connection.system, System::Cnosdb | System::Http) {
+            return Producer::open(connection, &self.topic).await.map(Client::Broker);
+        }
+        let mut client = HttpClient::new(Arc::clone(connection)).await?;
+        if connection.system == System::Cnosdb {
+            let named = std::mem::replace(&mut client.path, "api/v1/changes".to_owned());
+            client.set_default("db", if named.is_empty() { &self.database } else { &named });
+        } else if client.path.is_empty() {
+            "write".clone_into(&mut client.path);
+            if let Some((database, policy)) = &self.policy
+                && client.parameters.is_empty()
+            {
+                client.set_default("db", database);
+                client.set_default("rp", policy);
+            }
+            client.set_default("db", &self.database);
+        }
+        Ok(Client::Http(client))
+    }
+}
+
+async fn post_lines(client: &HttpClient, lines: &[KeyedMessage]) -> Result<Vec<Reject>> {
+    let (mut text, mut rejects) = (Vec::new(), Vec::new());
+    if lines.is_empty() {
+        // It only shows that the destination is there: some refuse an empty body.
+        client.post(&Bytes::new()).await.map_err(error)?;
+    }
+    for (at, line) in lines.iter().enumerate() {
+        text.extend_from_slice(&line.value);
+        if text.len() < LINES_BYTES && at + 1 < lines.len() {
+            continue;
+        }
+        let message = Bytes::from(std::mem::take(&mut text));
+        let said = client.post(&message).await.map_err(error)?;
+        match said.status {
+            200..300 => {}
+            400 | 422 => rejects.push(Reject {
+                table: String::new(),
+                error: Error::new(sqlstate::DATA_EXCEPTION, said.refusal().message),
+                message,
+            }),
+            _ => return Err(error(said.refusal())),
+        }
+    }
+    Ok(rejects)
+}

@@ -1,0 +1,240 @@
+//! The reader of a route, and its note. A run goes on where the destination says that it is, if the log
+//! still continues from there. Otherwise there is a gap, and the days that may have changed are copied.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::{ChangeLog, CutSnapshot, ReadMark};
+use execution::storage_error::storage_error;
+use feeds::definition::Route;
+use feeds::position::{Checkpoint, CopyReason, Note, Position, last_table};
+use meta::{Catalog, NewReader, Reader, ReaderState, ReaderUpdate, Schedule};
+use model::series_key::hash_bytes;
+use model::{DatabaseId, TableId};
+use runtime::database::QueryRuntime;
+use session::Session;
+use tokio::time::{Instant, sleep};
+use values::error::{Error, Result};
+
+use crate::body::Receipt;
+
+const STORE_EVERY: Duration = Duration::from_secs(1);
+/// A checkpoint wakes all replica sets of the database.
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(3_600);
+/// A larger one does not fit the note.
+const CHECKPOINT_BYTES_MAX: usize = 40 << 10;
+/// How long CREATE SUBSCRIPTION may take to create a reader, and how often a run looks for it.
+const CREATION_TIME_MAX: Duration = Duration::from_secs(20);
+const CREATION_POLL: Duration = Duration::from_millis(100);
+
+pub(super) struct Progress {
+    runtime: Arc<QueryRuntime>,
+    log: ChangeLog,
+    database: DatabaseId,
+    pub(super) reader: Reader,
+    note: Note,
+    stored_at: Instant,
+    /// A checkpoint that counts once this cut is delivered.
+    next_checkpoint: Option<(u64, Checkpoint)>,
+    /// When the last one was taken, and at which serial.
+    checkpointed: Option<(Instant, i64)>,
+}
+
+impl Progress {
+    /// Finds the reader. After a restore or a promotion there is none, and one without a position is created.
+    pub(super) async fn load(session: &Session, record: &Schedule, route: &Route) -> Result<Self> {
+        let (log, database) = (feeds::log(session), record.definition.database.unwrap_or_default());
+        let age = Duration::from_nanos(session.now_ns().abs_diff(record.progress.passed));
+        let deadline = Instant::now() + CREATION_TIME_MAX.saturating_sub(age);
+        let reader = loop {
+            match log.reader(&route.reader).await.map_err(storage_error)? {
+                Some(reader) if !reader.note.is_empty() => break reader,
+                _ if Instant::now() < deadline => sleep(CREATION_POLL).await,
+                Some(reader) => break reader,
+                None => {
+                    let new = NewReader {
+                        name: route.reader.clone(),
+                        databases: Some([database].into()),
+                        note: String::new(),
+                    };
+                    break log.create_reader(new).await.map_err(storage_error)?;
+                }
+            }
+        };
+        let runtime = Arc::clone(session.database());
+        Ok(Self {
+            runtime,
+            log,
+            database,
+            reader,
+            note: Note::default(),
+            stored_at: Instant::now(),
+            next_checkpoint: None,
+            checkpointed: None,
+        })
+    }
+
+    /// Returns where to go on. `receipt` is what a CnosDB has stored.
+    pub(super) async fn resume(&mut self, receipt: Option<Receipt>) -> Result<Position> {
+        let all = self.log.readers().await.map_err(storage_error)?;
+        let found = all.readers.into_iter().find(|it| it.reader.name == self.reader.name);
+        self.reader = found
+            .ok_or_else(|| Error::new(model::sqlstate::UNDEFINED_OBJECT, "the reader was dropped"))?
+            .reader;
+        self.note = Note::of(&self.reader);
+        let (mut position, mut is_continuous) =
+            (self.note.position.clone().unwrap_or_default(), true);
+        if let Some(receipt) = receipt.filter(|receipt| receipt.serial != position.serial) {
+            // Otherwise the destination has lost what it had acknowledged.
+            is_continuous = receipt.serial > position.serial;
+            let stored: Position = serde_json::from_str(&receipt.position).unwrap_or_default();
+            position = Position {
+                serial: receipt.serial,
+                gaps: position.gaps.max(stored.gaps),
+                rejects: receipt.rejects,
+                oldest_ns: position.oldest_ns.into_iter().chain(stored.oldest_ns).min(),
+                ..stored
+            };
+        }
+        let is_active = self.reader.state == ReaderState::Active;
+        let is_readable =
+            is_active && position.reader == self.reader.id && position.cut >= self.reader.position;
+        is_continuous = is_continuous
+            && position.history == all.history
+            && position.cut <= all.last_cut
+            && !(is_readable && Box::pin(self.has_diverged(&position)).await?);
+        if is_continuous && is_readable {
+            return Ok(position);
+        }
+        tracing::warn!(
+            reader = self.reader.name.name,
+            "a subscription has a gap, and copies rows again"
+        );
+        self.reader = self.log.restart_reader(&self.reader.name).await.map_err(storage_error)?;
+        let history = self.log.readers().await.map_err(storage_error)?.history;
+        self.note.checkpoint.take_if(|_| !is_continuous);
+        let Position { serial, oldest_ns, copies, gaps, rejects, .. } = position;
+        let mut position = Position {
+            serial,
+            oldest_ns,
+            copies,
+            gaps: gaps + 1,
+            rejects,
+            ..Position::of(&self.reader, history)
+        };
+        if serial == 0 {
+            position.copies.retain(|copy| copy.reason == CopyReason::First);
+        }
+        let reason = if serial == 0 && !position.copies.is_empty() {
+            CopyReason::First
+        } else {
+            CopyReason::Gap
+        };
+        self.runtime.meta().wait_for_majority().await.map_err(storage_error)?;
+        self.runtime.meta().catch_up().await;
+        position.copy_all(&self.runtime.catalog(), self.database, reason);
+        self.store(&position).await.map(|()| position)
+    }
+
+    /// Returns whether the cuts that the destination is ahead by are others than it got. That happens if
+    /// an older copy of the data directory was put back.
+    async fn has_diverged(&self, position: &Position) -> Result<bool> {
+        let last = position.within.map_or(position.cut, |(cut, _)| cut);
+        let mut stream =
+            self.log.read(&self.reader, self.reader.position).await.map_err(storage_error)?;
+        while stream.reached() < last
+            && let Some(cut) = stream.next_cut(CREATION_POLL).await.map_err(storage_error)?
+        {
+            if cut.number <= last && cut.time_ns > position.cut_ns {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    pub(super) async fn snapshot(&self) -> Result<CutSnapshot> {
+        let snapshot = self.log.snapshot(&[self.database]).await.map_err(storage_error)?;
+        let update = ReaderUpdate { ahead: Some(snapshot.cut), ..ReaderUpdate::default() };
+        self.log.update_reader(&self.reader, update).await.map_err(storage_error).map(|()| snapshot)
+    }
+
+    /// Stores a position up to which everything is delivered, and clears the last error.
+    pub(super) async fn store_if_due(&mut self, position: &Position) -> Result<()> {
+        let is_news = self.note.position.as_ref() != Some(position)
+            || self.next_checkpoint.is_some()
+            || self.reader.last_error.is_some();
+        if is_news && self.stored_at.elapsed() >= STORE_EVERY {
+            self.store(position).await
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn store(&mut self, position: &Position) -> Result<()> {
+        if let Some((_, checkpoint)) = self.next_checkpoint.take_if(|(cut, _)| *cut <= position.cut)
+        {
+            self.note.checkpoint = Some(checkpoint);
+        }
+        self.note.position = Some(position.clone());
+        let update = ReaderUpdate {
+            position: Some(position.cut),
+            note: Some(self.note.encode()),
+            last_error: Some(None),
+            ..ReaderUpdate::default()
+        };
+        self.log.update_reader(&self.reader, update).await.map_err(storage_error)?;
+        (self.reader.position, self.reader.last_error, self.stored_at) =
+            (position.cut, None, Instant::now());
+        Ok(())
+    }
+
+    /// Takes a checkpoint if one is due. No copy may be pending.
+    pub(super) async fn renew_checkpoint(&mut self, position: &Position) -> Result<()> {
+        if self.checkpointed.is_some_and(|(at, serial)| {
+            at.elapsed() < CHECKPOINT_EVERY || serial == position.serial
+        }) {
+            return Ok(());
+        }
+        let catalog = self.runtime.catalog();
+        let Some(table) = catalog.tables(self.database).next().map(|table| table.id) else {
+            return Ok(());
+        };
+        self.checkpointed = Some((Instant::now(), position.serial));
+        // Without it a gap only costs more, so a replica set that is down must not stop the others.
+        let Ok(mark) = self.runtime.cluster().mark(self.database, table).await else {
+            return Ok(());
+        };
+        if serde_json::json!(mark).to_string().len() <= CHECKPOINT_BYTES_MAX {
+            let cut = self.log.cut_now(&[self.database]).await.map_err(storage_error)?;
+            let last_table = last_table(&catalog, self.database);
+            self.next_checkpoint = Some((
+                cut,
+                Checkpoint { mark, last_table, names_hash: self.names_hash(&catalog, last_table) },
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the mark after which the changes of a gap lie, if it says all about a table.
+    pub(super) fn mark(&self, catalog: &Catalog, table: TableId) -> Option<ReadMark> {
+        let it = self.note.checkpoint.as_ref()?;
+        (table <= it.last_table && it.names_hash == self.names_hash(catalog, it.last_table))
+            .then(|| it.mark.of_table(table))
+    }
+
+    /// A new column raises both numbers of its table, and so leaves the hash as it is. Other DDL does not.
+    fn names_hash(&self, catalog: &Catalog, last: TableId) -> u64 {
+        let tables = catalog.tables(self.database).filter(|table| table.id <= last);
+        tables.fold(0, |hash, table| {
+            hash ^ hash_bytes(
+                format!(
+                    "{} {} {}",
+                    table.id,
+                    table.name,
+                    table.version.wrapping_sub(table.next_column)
+                )
+                .as_bytes(),
+            )
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! Defines what sends changes out. The crate `changes` does the sending.
+//!
+//! | module          | holds                                                    |
+//! |-----------------|----------------------------------------------------------|
+//! | `publications`  | CREATE, ALTER and DROP PUBLICATION                       |
+//! | `slots`         | replication slots, which are readers of the log          |
+//! | `subscriptions` | CREATE, ALTER and DROP SUBSCRIPTION with DESTINATIONS    |
+//! | `definition`    | a subscription as the catalog has it, and its options    |
+//! | `position`      | how far a subscription has come                          |
+//! | `listing`       | SHOW SUBSCRIPTIONS, and the statements of SHOW DDL       |
+//!
+//! Change a stored struct: also touch docs/formats/feeds.md.
+
+pub mod definition;
+pub mod listing;
+pub mod position;
+mod publications;
+pub mod slots;
+mod subscriptions;
+
+use std::sync::Arc;
+
+use cluster::ChangeLog;
+use futures::future::BoxFuture;
+use meta::Formats;
+use model::sqlstate;
+use session::Session;
+use sql::statement::feeds::FeedStatement;
+use values::error::{Error, Result};
+
+/// Runs a statement.
+pub fn define<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a FeedStatement,
+) -> BoxFuture<'a, Result<()>> {
+    match statement {
+        FeedStatement::CreatePublication { name, if_not_exists, objects, options } => {
+            Box::pin(async move {
+                match publications::create(session, name, objects, options).await {
+                    Err(error)
+                        if *if_not_exists && error.sqlstate == sqlstate::DUPLICATE_OBJECT =>
+                    {
+                        skip(session, &error);
+                        Ok(())
+                    }
+                    outcome => outcome,
+                }
+            })
+        }
+        FeedStatement::AlterPublication { name, action } => {
+            Box::pin(publications::alter(session, name, action))
+        }
+        FeedStatement::DropPublications { names, if_exists } => {
+            Box::pin(publications::remove(session, names, *if_exists))
+        }
+        FeedStatement::Subscription { name, database, action } => {
+            Box::pin(subscriptions::define(session, name, database, action))
+        }
+    }
+}
+
+/// Returns the log of a session's cluster.
+pub fn log(session: &Session) -> ChangeLog {
+    ChangeLog::new(session.database().cluster())
+}
+
+async fn require_formats(session: &Session, feature: &str) -> Result<()> {
+    if session.database().cluster().enable_formats(Formats::CHANGES).await {
+        return Ok(());
+    }
+    let message = format!("{feature} needs all nodes to run this version");
+    Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint("upgrade all nodes"))
+}
+
+fn invalid(message: impl Into<String>) -> Error {
+    Error::new(sqlstate::INVALID_PARAMETER_VALUE, message)
+}
+
+fn missing(kind: &str, name: &str) -> Error {
+    Error::new(sqlstate::UNDEFINED_OBJECT, format!("{kind} \"{name}\" does not exist"))
+}
+
+fn duplicate(kind: &str, name: &str) -> Error {
+    Error::new(sqlstate::DUPLICATE_OBJECT, format!("{kind} \"{name}\" already exists"))
+}
+
+/// Tells the client of an error that IF EXISTS or IF NOT EXISTS excuses.
+fn skip(session: &Session, error: &Error) {
+    session.notice(session::state::notice::Notice::plain(format!("{}, skipping", error.message)));
+}

@@ -1,0 +1,198 @@
+//! CREATE, ALTER and DROP PUBLICATION. A publication grants nothing: a slot reads as its user.
+
+use std::collections::BTreeSet;
+
+use meta::{Command, Operation, Publication, PublicationChange, TenantChange};
+use model::sqlstate;
+use runtime::access::{Need, Object};
+use session::Session;
+use sql::statement::feeds::{PublicationAction, PublishedObject};
+use values::error::{Error, Result};
+
+use crate::{duplicate, invalid, missing, require_formats, skip};
+
+const KIND: &str = "publication";
+
+pub(crate) async fn create(
+    session: &Session,
+    name: &str,
+    objects: &[PublishedObject],
+    options: &[(String, String)],
+) -> Result<()> {
+    if objects.is_empty() {
+        session.check(Need::Govern)?;
+    }
+    let mut new = Publication {
+        created_ns: session.database().now_ns(),
+        owner: session.identity().user,
+        has_all_tables: false,
+        databases: BTreeSet::new(),
+        tables: BTreeSet::new(),
+        operations: Operation::ALL.into(),
+    };
+    objects.iter().try_for_each(|object| add(session, &mut new, object).map(drop))?;
+    set_options(&mut new, options)?;
+    let command = creation(session, name, new)?;
+    require_formats(session, "a publication").await?;
+    session.submit_all(vec![command]).await
+}
+
+pub(crate) async fn alter(session: &Session, name: &str, action: &PublicationAction) -> Result<()> {
+    use PublicationAction::{Add, Owner, Remove, Rename, Replace, Set};
+    let old = owned(session, name)?.ok_or_else(|| missing(KIND, name))?;
+    let (mut new, catalog) = (old.clone(), session.catalog());
+    new.tables.retain(|id| catalog.table_by_id(*id).is_some());
+    match action {
+        Add(_) | Replace(_) | Remove(_) if old.has_all_tables => {
+            let message = format!("publication \"{name}\" is defined as FOR ALL TABLES");
+            return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        Add(objects) => {
+            for object in objects {
+                if !add(session, &mut new, object)? {
+                    let message =
+                        format!("{} is already member of publication \"{name}\"", in_words(object));
+                    return Err(Error::new(sqlstate::DUPLICATE_OBJECT, message));
+                }
+            }
+        }
+        Replace(objects) => {
+            (new.databases, new.tables) = Default::default();
+            objects.iter().try_for_each(|object| add(session, &mut new, object).map(drop))?;
+        }
+        Remove(objects) => objects.iter().try_for_each(|object| take(session, &mut new, object))?,
+        Set(options) => set_options(&mut new, options)?,
+        Owner(user) => {
+            let user = user.as_deref().unwrap_or(session.user_name());
+            new.owner = catalog.user(user).ok_or_else(|| missing("role", user))?.id;
+        }
+        Rename(to) => {
+            return session
+                .submit_all(vec![
+                    change(session, name, Some(old), None),
+                    creation(session, to, new)?,
+                ])
+                .await;
+        }
+    }
+    session.submit_all(vec![change(session, name, Some(old), Some(new))]).await
+}
+
+pub(crate) async fn remove(session: &Session, names: &[String], if_exists: bool) -> Result<()> {
+    let mut commands = Vec::new();
+    for name in BTreeSet::from_iter(names) {
+        match owned(session, name)? {
+            None if if_exists => skip(session, &missing(KIND, name)),
+            None => return Err(missing(KIND, name)),
+            old => commands.push(change(session, name, old, None)),
+        }
+    }
+    session.submit_all(commands).await
+}
+
+fn find(session: &Session, name: &str) -> Option<Publication> {
+    session.catalog().tenant_by_id(session.identity().tenant)?.publications.get(name).cloned()
+}
+
+/// Finds a publication, and checks that the user may change it.
+fn owned(session: &Session, name: &str) -> Result<Option<Publication>> {
+    let found = find(session, name);
+    let is_own = found.as_ref().is_none_or(|one| one.owner == session.identity().user);
+    session.check(if is_own { Need::See } else { Need::Govern }).map(|()| found)
+}
+
+fn creation(session: &Session, name: &str, new: Publication) -> Result<Command> {
+    match find(session, name) {
+        Some(_) => Err(duplicate(KIND, name)),
+        None => Ok(change(session, name, None, Some(new))),
+    }
+}
+
+fn change(
+    session: &Session,
+    name: &str,
+    old: Option<Publication>,
+    new: Option<Publication>,
+) -> Command {
+    let change =
+        TenantChange::Publication(Box::new(PublicationChange { name: name.to_owned(), old, new }));
+    Command::AlterTenant { tenant: session.identity().tenant, change }
+}
+
+/// Returns whether the object is new to the publication.
+fn add(session: &Session, publication: &mut Publication, object: &PublishedObject) -> Result<bool> {
+    let found = resolve(session, object)?;
+    session.check(found.map_or(Need::Govern, Need::Define))?;
+    Ok(match found {
+        None => !std::mem::replace(&mut publication.has_all_tables, true),
+        Some(Object { table: Some(table), .. }) => publication.tables.insert(table),
+        Some(Object { database, .. }) => publication.databases.insert(database),
+    })
+}
+
+fn take(session: &Session, publication: &mut Publication, object: &PublishedObject) -> Result<()> {
+    let was_there = resolve(session, object)?.is_some_and(|found| match found.table {
+        Some(table) => publication.tables.remove(&table),
+        None => publication.databases.remove(&found.database),
+    });
+    let message = format!("{} is not part of the publication", in_words(object));
+    if was_there { Ok(()) } else { Err(Error::new(sqlstate::UNDEFINED_OBJECT, message)) }
+}
+
+/// Returns `None` for all tables.
+fn resolve(session: &Session, object: &PublishedObject) -> Result<Option<Object>> {
+    let name = match object {
+        PublishedObject::AllTables => return Ok(None),
+        PublishedObject::Database(name) => {
+            let name = name.clone().unwrap_or_else(|| session.database_name());
+            return Ok(Some(Object::database(session.user_database(&name)?.id)));
+        }
+        PublishedObject::Table(name) => name,
+    };
+    let table = match session.relation_named(name) {
+        Some(table) => table,
+        None => session.user_table(name)?.1,
+    };
+    if table.sequence().is_some()
+        || session.database().catalog().database_by_id(table.database).is_none()
+    {
+        return Err(invalid(format!("cannot add {} to publication", in_words(object)))
+            .hint("it takes only permanent tables"));
+    }
+    Ok(Some(Object::table(table.database, table.id)))
+}
+
+fn in_words(object: &PublishedObject) -> String {
+    match object {
+        PublishedObject::Table(name) => format!("relation \"{}\"", name.join(".")),
+        PublishedObject::Database(Some(name)) => format!("schema \"{name}\""),
+        _ => "the current schema".to_owned(),
+    }
+}
+
+fn set_options(publication: &mut Publication, options: &[(String, String)]) -> Result<()> {
+    let operation = |word: &str| {
+        let found = Operation::ALL.into_iter().find(|one| one.name().eq_ignore_ascii_case(word));
+        found.ok_or_else(|| {
+            Error::syntax(format!(
+                "unrecognized value for publication option \"publish\": \"{word}\""
+            ))
+        })
+    };
+    for (name, value) in options {
+        match name.as_str() {
+            "publish" => {
+                let words = value.split(',').map(str::trim).filter(|word| !word.is_empty());
+                publication.operations = words.map(operation).collect::<Result<_>>()?;
+            }
+            // No table has partitions, so both values mean the same.
+            "publish_via_partition_root" => _ = intake::options::switch(name, value)?,
+            _ => {
+                return Err(Error::syntax(format!(
+                    "unrecognized publication parameter: \"{name}\""
+                )));
+            }
+        }
+    }
+    Ok(())
+}

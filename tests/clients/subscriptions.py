@@ -1,0 +1,444 @@
+"""Subscriptions send changes to CnosDB, InfluxDB, Kafka and Pulsar: subscriptions.py CNOSDB_BINARY [TEST…]
+
+`make test` runs the class Quick. CNOSDB_FEED_KILLS sets how often `Kills` kills a node (10).
+"""
+
+import datetime
+import json
+import os
+import pathlib
+import random
+import sys
+import unittest
+from urllib.parse import urlsplit
+
+import brokers
+import clusters
+import confluent_kafka
+import feed_kit
+import pulsar
+import requests
+import servers
+import zstandard
+from feed_kit import (
+    HYPERTABLE,
+    SESSION,
+    TABLES,
+    TYPED,
+    TYPES,
+    Relay,
+    change,
+    contents,
+    create_tables,
+    eventually,
+)
+from node import refusal
+
+FIXTURE = pathlib.Path(__file__).parent / "fixtures/changes_v1.bin"
+COLUMNS = "time, k, n, s"
+
+
+def bulk(table, first, count, start="2023-12-18"):
+    """Returns an INSERT of rows a second apart, which compress badly."""
+    values = f"timestamptz '{start}' + i * interval '1 second', 'k' || i % 7, i, md5(i::text)"
+    return f"INSERT INTO {table} ({COLUMNS}) SELECT {values} FROM generate_series({first}, {first + count - 1}) i"
+
+
+class Servers(unittest.TestCase):
+    node_count, settings = 1, ""
+
+    @classmethod
+    def setUpClass(cls):
+        cloud = cls.enterClassContext(clusters.Cluster(sys.argv[1]))
+        cls.cloud_node = cloud.add(settings=f'[stores.backups]\nurl = "{cloud.folder}/backups"\n')
+        cls.stack, cls.relay = cloud.stack, Relay(cloud.stack, lambda: [cls.cloud_node.http])
+        cls.kafka, keys = brokers.Kafka(cls.stack), cloud.folder / "keys"
+        cls.cloud_node.connect().execute("CREATE USER edge PASSWORD 'secret'; GRANT owner TO edge")
+        keys.write_text('user = "edge"\npassword = "secret"')
+        cls.connections = brokers.connection("cloud", f"cnosdb://127.0.0.1:{cls.relay.port}", keys_file=keys)
+        cls.connections += brokers.connection("bus", cls.kafka.url) + f'[connections.closed]\nurl = "{cls.kafka.url}"\n'
+        edge = cls.enterClassContext(clusters.Cluster(sys.argv[1]))
+        store = f'[stores.backups]\nurl = "{edge.folder}/backups"\n'
+        cls.nodes = [edge.add(settings=cls.connections + store + cls.settings) for _ in range(cls.node_count)]
+
+    def setUp(self):
+        self.nodes[0].connect().execute("DROP DATABASE IF EXISTS d")
+        self.nodes[0].connect().execute(f"CREATE DATABASE d WITH SHARD 2 REPLICA {self.node_count}")
+        self.cloud_node.connect().execute("DROP DATABASE IF EXISTS d; CREATE DATABASE d")
+        self.connect()
+
+    def connect(self):
+        self.db, self.cloud = (node.connect(options=SESSION) for node in (self.nodes[-1], self.cloud_node))
+
+    def subscribe(self, rest="'cloud' WITH (tags = 'site=a')"):
+        self.db.execute(f"CREATE SUBSCRIPTION up ON d DESTINATIONS ALL {rest}")
+
+    def shown(self):
+        return clusters.rows(self.db, "SHOW SUBSCRIPTIONS ON d")[0]
+
+    def wait(self, ask, wanted=True):
+        eventually(ask, wanted, lambda: (self.shown(), list(contents(self.cloud, ["cnosdb_changes_rejects"]))[:3]))
+
+    def wait_for_error(self, text):
+        self.wait(lambda: text in self.shown()["last_error"])
+
+    def assert_arrives(self, tables=TABLES, columns=COLUMNS, where="true"):
+        self.wait(lambda: contents(self.cloud, tables, columns, where), contents(self.db, tables, columns))
+
+    def consume(self, topic, count, partitions=1):
+        consumer = confluent_kafka.Consumer({"bootstrap.servers": self.kafka.addresses, "group.id": "g", "check.crcs": True})
+        self.addCleanup(consumer.close)
+        consumer.assign([confluent_kafka.TopicPartition(topic, index, 0) for index in range(partitions)])
+        messages = consumer.consume(count, 60)
+        self.assertEqual(len(messages), count, self.shown())
+        return messages
+
+
+class Quick(Servers):
+    def test_tables_of_every_kind_arrive_once_although_answers_are_lost(self):
+        create_tables(self.db)
+        change(self.db, 1, 10)
+        self.subscribe()
+        self.assert_arrives()
+        self.relay.answers_to_lose = 2
+        change(self.db, 2, 40)
+        self.assert_arrives()
+
+    def test_values_of_every_type_arrive_unchanged(self):
+        self.db.execute(f"CREATE TABLE a ({TYPED}) USING heap; CREATE TABLE b ({TYPED}) {HYPERTABLE}")
+        for key in 1, 2:
+            for table in "ab":
+                feed_kit.insert_typed(self.db, table, key)
+            self.db.execute("CREATE SUBSCRIPTION IF NOT EXISTS up ON d DESTINATIONS ALL 'cloud'")
+            self.assert_arrives("ab", "*")
+
+    def test_a_body_of_version_1_is_stored_once_and_damaged_ones_are_refused(self):
+        def post(body):
+            return requests.post(f"{self.cloud_node.http}/api/v1/changes?db=d", body)
+
+        body, chance = FIXTURE.read_bytes(), random.Random(1)
+        self.assertEqual([post(body).json()["serial"] for _ in range(2)], [1, 1])
+        self.assertEqual(self.cloud.execute("SELECT k, n, site FROM keyless").fetchall(), [("b", 2, "a")])
+        self.assertEqual(self.cloud.execute("SELECT k, n, s FROM series").fetchall(), [("b", 2, "x")])
+        same = " AND ".join(f"c{at} = '{value}'" for at, value in enumerate(TYPES.values()))
+        self.assertEqual(self.cloud.execute(f"SELECT k FROM typed WHERE {same}").fetchall(), [(1,)])
+        for _ in range(60):
+            plain = bytearray(zstandard.decompress(body[5:]))
+            plain[-chance.randrange(chance.choice([600, len(plain)]))] ^= 1 << chance.randrange(8)
+            answer = post(body[:5] + zstandard.compress(plain))
+            self.assertLess(answer.status_code, 500, answer.text)
+        self.assertEqual([post(bad).status_code for bad in (b"", body[:-9], b"CNCH\2" + body[5:])], [400] * 3)
+
+    def test_kafka_gets_the_filtered_rows_in_the_partitions_of_javas_client(self):
+        self.kafka.create("hot", 5)
+        self.db.execute("CREATE TABLE air (degrees double, other double, TAGS(station))")
+        self.subscribe("'bus' ON air (degrees) FILTER_BY degrees > 30 WITH (topic = 'hot', copy_data = false)")
+        self.db.execute("INSERT INTO air SELECT '2024-01-01', repeat('s', i), 28 + i, 0 FROM generate_series(1, 12) i")
+        self.db.execute("UPDATE air SET degrees = 0 WHERE station = 'sss'")
+        messages = self.consume("hot", 11, 5)
+        own = [json.loads(message.value()) for message in messages if message.key() == b"air,station=sss"]
+        key = {"time": "2024-01-01T00:00:00Z", "station": "sss"}
+        self.assertEqual([(one["op"], one["row"]) for one in own], [("upsert", {**key, "degrees": 31}), ("delete", key)])
+        self.assertLess(*((one["cut"], one["seq"]) for one in own))
+        judge, chosen = confluent_kafka.Producer({"bootstrap.servers": self.kafka.addresses, "partitioner": "murmur2"}), {}
+        for message in messages:
+            judge.produce("hot", b"", message.key(), on_delivery=lambda _, sent: chosen.update({sent.key(): sent.partition()}))
+        judge.flush()
+        self.assertEqual({message.key(): message.partition() for message in messages}, chosen)
+
+    def test_nothing_is_sent_after_a_revoke_and_nothing_is_missing_after_a_grant(self):
+        self.db.execute("CREATE TABLE t (n int PRIMARY KEY); CREATE USER ann PASSWORD 'p'; CREATE ROLE r; GRANT r TO ann")
+        ann, create = self.nodes[0].connect(user="ann", password="p"), "CREATE SUBSCRIPTION up ON d DESTINATIONS ALL "
+        self.assertEqual(refusal(ann, create + "'cloud'"), "42501")
+        self.db.execute("GRANT ALL ON DATABASE d TO r; INSERT INTO t VALUES (1)")
+        self.assertEqual([refusal(ann, create + one) for one in ("'closed'", f"'{self.cloud_node.http}'")], ["42704", "42501"])
+        ann.execute(create + "'cloud'")
+        self.assert_arrives("t", "n")
+        self.db.execute("REVOKE ALL ON DATABASE d FROM r; INSERT INTO t VALUES (2)")
+        self.wait_for_error("42501")
+        self.assertEqual(self.cloud.execute("SELECT n FROM t").fetchall(), [(1,)])
+        self.db.execute("GRANT ALL ON DATABASE d TO r")
+        self.assert_arrives("t", "n")
+
+    def test_bad_definitions_are_refused_and_good_ones_are_dumped(self):
+        self.db.execute("CREATE TABLE t (v double, TAGS(k)); CREATE TABLE heap (n int) USING heap")
+        for rest, sqlstate in {
+            "'nowhere'": "42704",
+            "'bus'": "22023",
+            "'cloud', 'cloud'": "22023",
+            "'cloud' WITH (tags = 'a')": "22023",
+            "'cloud' WITH (colour = 'red')": "22023",
+            f"'{self.cloud_node.http}/write?p=secret'": "22023",
+            "'cloud' ON missing": "42P01",
+            "'cloud' ON heap": "42809",
+            "'cloud' ON t (missing)": "42703",
+            "'cloud' ON t FILTER_BY v + 1": "42804",
+        }.items():
+            self.assertEqual(refusal(self.db, f"CREATE SUBSCRIPTION up ON d DESTINATIONS ALL {rest}"), sqlstate, rest)
+        self.subscribe('"cloud" WITH (enabled = false)')
+        self.assertEqual([self.shown()[key] for key in ("state", "skipped_tables")], ["disabled", "heap"])
+        self.db.execute("ALTER SUBSCRIPTION up ON d DESTINATIONS ALL 'cloud' ON t (v) FILTER_BY WHERE k = 'it''s'")
+        definition = self.shown()["definition"]
+        self.assertIn(definition, "".join(line for (line,) in self.db.execute("SHOW DDL")))
+        self.db.execute("DROP SUBSCRIPTION up ON d")
+        self.assertEqual(self.db.execute("SHOW READERS").fetchall(), [])
+        self.db.execute(definition)
+        self.assertEqual(self.shown()["definition"], definition)
+
+
+class Thorough(Servers):
+    def test_refused_rows_are_kept_and_hold_up_no_others(self):
+        self.cloud.execute("CREATE TABLE p (n int PRIMARY KEY); CREATE TABLE c (n int PRIMARY KEY REFERENCES p CHECK (n <> 7))")
+        self.db.execute("CREATE TABLE c (n int PRIMARY KEY); CREATE TABLE p (n int PRIMARY KEY)")
+        self.subscribe("'cloud'")
+        self.db.execute("INSERT INTO c SELECT generate_series(1, 40); INSERT INTO p SELECT n FROM c")
+        self.wait(lambda: len(contents(self.cloud, "c")), 39)
+        rejects = self.cloud.execute("SELECT topic, sqlstate, message FROM cnosdb_changes_rejects").fetchall()
+        self.assertEqual(rejects, [("c", "23514", b'{"Write":{"n":7}}')])
+        self.wait(lambda: self.shown()["rejects"], "1")
+        self.db.execute("INSERT INTO p VALUES (41); UPDATE c SET n = 41 WHERE n = 1; DELETE FROM p WHERE n = 1")
+        self.assert_arrives("pc", "min(n), max(n)")
+
+    def test_values_that_only_the_cloud_still_has_stay_there(self):
+        create_tables(self.db)
+        self.db.execute(bulk("hyper", 1, 1))
+        self.subscribe()
+        self.assert_arrives()
+        self.db.execute("ALTER SUBSCRIPTION up ON d DISABLE")
+        for statement in "UPDATE hyper SET n = 5", "DROP TABLE hyper", "ALTER SUBSCRIPTION up ON d ENABLE":
+            self.db.execute(statement)
+        self.db.execute("CREATE TABLE hyper ({}) {}; ".format(*TABLES["hyper"]) + bulk("hyper", 2, 1))
+        self.wait(lambda: sorted(contents(self.cloud, ["hyper"], "n, length(s)")), ["hyper (2, 32)", "hyper (5, 32)"])
+        self.db.execute("ALTER TABLE hyper ADD extra int DEFAULT 77777")
+        self.wait(lambda: "77777" in str(contents(self.cloud, ["hyper"])))
+        self.assertEqual(len(contents(self.cloud, ["hyper"])), 2)
+
+    def test_a_row_without_fields_and_a_column_with_the_name_of_a_tag_arrive(self):
+        self.subscribe("'cloud' WITH (tags = 'site=a', copy_data = false)")
+        self.db.execute("CREATE TABLE t (n bigint, TAGS(site)); INSERT INTO t (time, site) VALUES (now(), 'own')")
+        self.wait(lambda: list(contents(self.cloud, "t", "site, site_")), ["t ('a', 'own')"])
+
+    def test_a_renamed_table_is_waited_for(self):
+        self.db.execute("CREATE TABLE t (n int PRIMARY KEY)")
+        self.subscribe("'cloud' ON t")
+        self.db.execute("INSERT INTO t VALUES (1); ALTER TABLE t RENAME TO u")
+        self.wait_for_error("42704")
+        self.db.execute("ALTER SUBSCRIPTION up ON d DESTINATIONS ALL 'cloud' ON u")
+        self.assert_arrives("u", "n")
+
+    def test_restored_tables_arrive(self):
+        create_tables(self.db)
+        self.db.execute(f"{bulk('plain', 1, 9_000)}; {bulk('series', 1, 9_000)}")
+        self.db.execute("BACKUP DATABASE d TO 'backups'")
+        self.subscribe("'cloud' WITH (copy_data = false)")
+        for old, new in ("plain", "a"), ("series", "b"):
+            self.db.execute(f"RESTORE TABLE d.{old} AS d.{new} FROM 'backups'")
+        self.assert_arrives("ab", "count(*)")
+        self.assertEqual(sorted(self.cloud.execute("SHOW TABLES")), [("a",), ("b",), ("cnosdb_senders",)])
+
+    def test_a_table_with_another_key_stops_the_subscription_until_it_is_gone(self):
+        for db in self.db, self.cloud:
+            db.execute("CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (1)")
+        self.subscribe()
+        self.wait_for_error("the key (n, site)")
+        self.cloud.execute("DROP TABLE t")
+        self.assert_arrives("t", "n")
+        self.wait(lambda: self.shown()["state"], "running")
+
+    def test_new_columns_renames_and_rewrites_follow_but_drops_do_not(self):
+        create_tables(self.db)
+        self.subscribe()
+        change(self.db, 3, 30)
+        for table in TABLES:
+            self.db.execute(f"ALTER TABLE {table} ADD COLUMN extra bigint DEFAULT 7")
+        change(self.db, 4, 10)
+        self.db.execute("ALTER TABLE events SET (timescaledb.compress_segmentby = 'k')")
+        self.db.execute("ALTER TABLE hyper ALTER n TYPE bigint USING n + 1; ALTER TABLE plain ALTER n TYPE bigint USING n + 1")
+        change(self.db, 5, 20)
+        self.db.execute("ALTER TABLE plain RENAME TO renamed")
+        self.assert_arrives(["renamed"])
+        self.assert_arrives([*TABLES.keys() - {"plain"}, "renamed"], f"{COLUMNS}, extra")
+        self.db.execute(bulk("series", 1, 3))
+        last = contents(self.db, ["series"], COLUMNS)
+        self.db.execute("DROP TABLE series")
+        self.wait(lambda: contents(self.cloud, ["series"], COLUMNS), last)
+
+    def test_without_tags_a_truncate_leaves_the_clouds_rows(self):
+        create_tables(self.db)
+        self.subscribe("'cloud' WITH (copy_data = false)")
+        for table in TABLES:
+            for statement in bulk(table, 1, 3), f"TRUNCATE {table}", bulk(table, 4, 1):
+                self.db.execute(statement)
+        self.wait(lambda: contents(self.cloud, TABLES).total(), 4 * len(TABLES))
+
+    def test_a_retention_policy_deletes_only_at_the_edge(self):
+        create_tables(self.db)
+        self.subscribe("'cloud' WITH (tags = 'site=a', copy_data = false)")
+        self.db.execute(bulk("hyper", 1, 3))
+        self.db.execute("SELECT add_retention_policy('hyper', INTERVAL '7 days', schedule_interval => INTERVAL '1 second')")
+        self.wait(lambda: len(contents(self.db, ["hyper"])), 0)
+        self.db.execute("INSERT INTO hyper VALUES (now(), 'a', 1)")
+        self.wait(lambda: len(contents(self.cloud, ["hyper"])), 4)
+
+    def test_a_chain_passes_rows_on_and_a_circle_is_refused(self):
+        self.db.execute("CREATE DATABASE far; CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (1)")
+        self.subscribe()
+        self.assert_arrives("t", "n")
+        edge = f"cnosdb://{urlsplit(self.nodes[0].http).netloc}"
+        self.cloud.execute(f"CREATE SUBSCRIPTION onward ON d DESTINATIONS ALL '{edge}/d', '{edge}/far'")
+        self.wait(lambda: list(contents(self.db, ["far.t"])), ["far.t (1, 'a')"])
+        self.wait(lambda: "circle" in clusters.rows(self.cloud, "SHOW SUBSCRIPTIONS ON d")[0]["last_error"])
+
+    def test_a_cloud_that_is_restored_from_a_backup_gets_what_it_has_lost(self):
+        create_tables(self.db)
+        self.subscribe()
+        change(self.db, 6, 15)
+        self.assert_arrives()
+        self.cloud.execute("BACKUP DATABASE d TO 'backups'")
+        change(self.db, 7, 15)
+        self.assert_arrives()
+        self.db.execute("ALTER SUBSCRIPTION up ON d SET (flush_interval = '1ms')")
+        self.wait(lambda: self.shown()["kept_bytes"], "0")
+        self.cloud.execute("DROP DATABASE d")
+        self.cloud.execute("RESTORE DATABASE d FROM 'backups'")
+        change(self.db, 8, 3)
+        self.assert_arrives()
+
+    def test_a_large_copy_and_a_large_transaction_go_on_after_a_kill(self):
+        create_tables(self.db)
+        for first in 0, 400_000:
+            with self.relay.offline(after_bytes=5_500_000):
+                self.db.execute(bulk("keyless", first, 400_000))
+                self.db.execute("CREATE SUBSCRIPTION IF NOT EXISTS up ON d DESTINATIONS ALL 'cloud'")
+                self.wait_for_error("does not answer")
+                self.assertIn(self.cloud.execute("SELECT count(*) FROM keyless").fetchone()[0] - first, range(1, 400_000))
+                self.nodes[0].stop()
+            self.nodes[0].start()
+            self.connect()
+            self.assert_arrives(["keyless"], "count(*), sum(n)")
+            self.wait(lambda: self.shown()["state"], "running")
+
+    def test_influxdb_gets_lines_by_influxqls_spelling_from_whichever_address_answers(self):
+        def ask(url, text):
+            (result,) = requests.post(f"{url}/query", {"db": "d", "q": text}).json()["results"]
+            self.assertNotIn("error", result)
+            return result.get("series")
+
+        influx, own, down = self.enterContext(servers.influxdb()), self.nodes[0].http, Relay(self.stack, list).port
+        ask(influx, "CREATE DATABASE d")
+        requests.post(f"{influx}/write?db=d", 'clash v="text" 1')
+        ask(own, f"CREATE SUBSCRIPTION up ON d.autogen DESTINATIONS ANY 'http://127.0.0.1:{down}', '{influx}'")
+        self.assertEqual(ask(own, "SHOW SUBSCRIPTIONS")[0]["values"], [["autogen", "up", "ANY", [f"http://127.0.0.1:{down}", influx]]])
+        requests.post(f"{own}/write?db=d", 'm,a\\ b=c\\,d f=1e300,i=2i,b=t,s="q\\"\\\\" 1\nm f=2 2\nclash v=1 2')
+        self.wait(lambda: ask(influx, "SELECT * FROM m"), ask(own, "SELECT * FROM m"))
+        self.wait(lambda: "field type conflict" in str(contents(self.db, ["cnosdb_changes_rejects"])))
+        ask(own, "DROP SUBSCRIPTION up ON d.autogen")
+        self.assertIsNone(ask(own, "SHOW SUBSCRIPTIONS"))
+
+    def test_pulsar_gets_the_changes_of_a_key_in_order(self):
+        broker = brokers.Pulsar(self.stack, partitions=2)
+        consumer = broker.client.subscribe("out", "test", initial_position=pulsar.InitialPosition.Earliest)
+        self.db.execute("CREATE TABLE t (k int PRIMARY KEY, n int)")
+        self.subscribe(f"'{broker.url}' WITH (topic = 'out', copy_data = false)")
+        for statement in "INSERT INTO t VALUES (1, 0), (2, 0)", "UPDATE t SET n = 1", "DELETE FROM t":
+            self.db.execute(statement)
+        seen = {}
+
+        def receive():
+            broker.nudge("out")
+            for message in filter(pulsar.Message.data, consumer.batch_receive()):
+                seen.setdefault(message.partition_key(), []).append(json.loads(message.data())["op"])
+            return seen
+
+        self.wait(receive, {f"t,k={key}": ["insert", "update", "delete"] for key in (1, 2)})
+
+    def test_kafkas_messages_rebuild_the_tables_although_its_leader_moves(self):
+        self.kafka.create("all")
+        create_tables(self.db)
+        change(self.db, 9, 10)
+        self.subscribe("'bus' WITH (topic = 'all')")
+        for leader in 1, 2, 3:
+            self.kafka.control("partition_set_leader", "all", 0, leader)
+            change(self.db, 9 + leader, 20)
+        consumer = confluent_kafka.Consumer({"bootstrap.servers": self.kafka.addresses, "group.id": "g"})
+        self.addCleanup(consumer.close)
+        consumer.assign([confluent_kafka.TopicPartition("all", 0, 0)])
+        tables = {name: {} for name in ("series", "hyper", "plain")}
+
+        def rebuild():
+            for message in consumer.consume(10_000, 0.2):
+                event = json.loads(message.value())
+                rows, row = tables.get(event["table"], {}), event.get("row")
+                for time, k in [] if row else list(rows):
+                    is_within = any(one["min"] <= int(time.timestamp()) * 10**9 <= one["max"] for one in event["times"])
+                    if event["op"] == "truncate" or (is_within and k in event["where"].get("k", [k])):
+                        del rows[time, k]
+                if row:
+                    key = datetime.datetime.fromisoformat(row.pop("time")), row.pop("k", None)
+                    rows.setdefault(key, {"n": None, "s": None}).update(row)
+                    if event["op"] == "delete":
+                        del rows[key]
+            return tables
+
+        stored = {name: self.db.execute(f"SELECT {COLUMNS} FROM {name}") for name in tables}
+        self.wait(rebuild, {name: {(t, k): {"n": n, "s": s} for t, k, n, s in rows} for name, rows in stored.items()})
+
+
+class Edges(Servers):
+    settings = "[changes]\nbytes_max = 500000\n"
+
+    def test_the_cloud_has_the_union_of_two_edges_after_three_days_offline_and_an_overflow(self):
+        other_node = self.enterContext(clusters.Cluster(sys.argv[1])).add(settings=self.connections)
+        other_node.connect().execute("CREATE DATABASE d")
+        edges = {"a": self.db, "b": other_node.connect(options=SESSION)}
+        for site, self.db in edges.items():
+            create_tables(self.db)
+            self.db.execute("CREATE TABLE load (n bigint, s text, TAGS(k))")
+            self.db.execute(bulk("load", 0, 20_000, "2023-11-01"))
+            change(self.db, site, 20)
+            self.subscribe(f"'cloud' WITH (tags = 'site={site}')")
+            self.wait(lambda: self.shown()["state"], "running")
+        with self.relay.offline():
+            for day in range(3):
+                for site, db in edges.items():
+                    db.execute(bulk("load", day * 86_400, 20_000))
+                    change(db, f"{site}{day}", 20)
+                    db.execute("COMPACT DATABASE d")
+            self.db = edges["a"]
+            self.wait(lambda: self.shown()["state"], "lost")
+            change(self.db, "unrecorded", 20)
+            other_node.stop()
+            other_node.start()
+            edges["b"] = other_node.connect(options=SESSION)
+        for site, self.db in edges.items():
+            self.assert_arrives(["load"], "count(*), sum(n)", f"site = '{site}'")
+            self.assert_arrives(where=f"site = '{site}'")
+            self.assertEqual(self.shown()["gaps"], str(int(site == "a")))
+        # The rows of November were sent once.
+        self.assertLess(self.cloud.execute("SELECT max(changes) FROM cnosdb_senders").fetchone()[0], 90_000)
+
+
+class Kills(Servers):
+    node_count = 3
+
+    def test_no_row_is_lost_or_doubled_while_nodes_of_both_sides_are_killed(self):
+        create_tables(self.db)
+        self.db.execute("CREATE TABLE ticks (time timestamptz NOT NULL, n bigint) USING series")
+        chance = random.Random(1)
+        with feed_kit.writing(self.nodes):
+            self.subscribe()
+            for number in range(int(os.environ.get("CNOSDB_FEED_KILLS", "10"))):
+                self.db.execute(f"INSERT INTO ticks VALUES ('2023-12-20', {number})")
+                sent = self.relay.bytes
+                self.wait(lambda sent=sent: self.relay.bytes > sent + 2_000)
+                victim = chance.choice([*self.nodes, self.cloud_node])
+                victim.stop()
+                victim.start()
+                self.connect()
+        self.assert_arrives()
+        self.assert_arrives(["ticks"], "n")
+        self.assertEqual(self.shown()["gaps"], "0")
+
+
+if __name__ == "__main__":
+    feed_kit.main()
