@@ -10,7 +10,6 @@ pub(crate) mod select;
 mod set_operations;
 pub(crate) mod set_returning;
 mod ties;
-mod traversals;
 mod windows;
 pub(crate) mod with;
 

@@ -93,9 +93,10 @@ pub fn index_prefixes(
     values: &[ArrayRef],
 ) -> Result<Vec<IndexPrefix>> {
     let values = values.iter().map(widened).collect::<Result<Vec<_>>>()?;
+    let bytes_max = if table.is_temporary() { usize::MAX } else { INDEX_KEY_BYTES_MAX };
     let prefix = |row| {
         let mut bytes = key(table, space, &[]);
-        let has_null = put_row(&values, row, &mut bytes)?;
+        let has_null = put_row(&values, row, bytes_max, &mut bytes)?;
         Ok(IndexPrefix { bytes: bytes.into_boxed_slice().into(), has_null })
     };
     (0..values.first().map_or(0, |column| column.len())).map(prefix).collect()
@@ -111,7 +112,7 @@ pub fn key_bytes(values: &[ArrayRef]) -> Result<LargeBinaryArray> {
     let (mut keys, mut bytes) = (LargeBinaryBuilder::with_capacity(count, 0), Vec::new());
     for row in 0..count {
         bytes.clear();
-        let has_null = put_row(&values, row, &mut bytes)?;
+        let has_null = put_row(&values, row, INDEX_KEY_BYTES_MAX, &mut bytes)?;
         keys.append_option((!has_null).then_some(&bytes));
     }
     Ok(keys.finish())
@@ -140,10 +141,10 @@ pub fn surely_differ(values: &[ArrayRef]) -> bool {
 }
 
 /// Appends the [`widened`] values of a row. Returns whether one of them is NULL.
-fn put_row(values: &[ArrayRef], row: usize, out: &mut Vec<u8>) -> Result<bool> {
+fn put_row(values: &[ArrayRef], row: usize, bytes_max: usize, out: &mut Vec<u8>) -> Result<bool> {
     values.iter().try_for_each(|column| put(column, row, out))?;
-    if out.len() > INDEX_KEY_BYTES_MAX {
-        let message = format!("an index entry has more than {INDEX_KEY_BYTES_MAX} bytes");
+    if out.len() > bytes_max {
+        let message = format!("an index entry has more than {bytes_max} bytes");
         return Err(Error::new("54000", message).hint("index a hash of the value, such as md5(…)"));
     }
     Ok(values.iter().any(|column| column.is_null(row)))

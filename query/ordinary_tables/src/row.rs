@@ -102,6 +102,14 @@ fn damaged(error: impl std::fmt::Display) -> Error {
 /// # Errors
 /// 54000 for a row that is too large.
 pub fn encode_rows(table: &OrdinaryTable, rows: &RecordBatch) -> Result<Vec<Bytes>> {
+    encode_within(table, rows, ROW_BYTES_MAX)
+}
+
+pub(crate) fn encode_within(
+    table: &OrdinaryTable,
+    rows: &RecordBatch,
+    bytes_max: usize,
+) -> Result<Vec<Bytes>> {
     let mut columns = Vec::with_capacity(table.columns.len());
     for (column, values) in table.columns.iter().zip(rows.columns()) {
         if !values.data_type().equals_datatype(&arrow_type(&column.column_type)) {
@@ -124,10 +132,10 @@ pub fn encode_rows(table: &OrdinaryTable, rows: &RecordBatch) -> Result<Vec<Byte
                 all.put_bytes(&[]);
             }
         }
-        if all.len() - ends[row] > ROW_BYTES_MAX {
+        if all.len() - ends[row] > bytes_max {
             return Err(Error::new(
                 "54000",
-                format!("a row has more than {} MiB", ROW_BYTES_MAX >> 20),
+                format!("a row has more than {} MiB", bytes_max >> 20),
             ));
         }
         ends.push(all.len());

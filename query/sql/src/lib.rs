@@ -20,6 +20,7 @@
 //! | `view_sources` | a stored query, with the present names of what it reads                   |
 //! | `windowed`     | queries that sum up each window of time by itself                         |
 //! | `fragment`     | statements put together from constant SQL and users' names and strings    |
+//! | `traversal`    | SEARCH and CYCLE as plain recursive queries                               |
 //! | `written`      | a query as text that is read as the same query again                      |
 //!
 //! Nothing here knows sessions or storage, and nothing waits.
@@ -40,6 +41,7 @@ pub mod position;
 pub mod relations;
 pub mod statement;
 pub mod time_bounds;
+pub mod traversal;
 pub mod view_dialect;
 pub mod view_sources;
 pub mod visit;

@@ -69,7 +69,11 @@ async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
 fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
     let columns = schema.fields().iter().map(|field| NewColumn {
         name: field.name().clone(),
-        column_type: temporary_type(field, session.dialect()),
+        // A `regclass` or the like keeps its name.
+        column_type: match values::named::reads_otherwise(values::pg_type::type_oid(field)) {
+            true => ColumnType::Text,
+            false => temporary_type(field, session.dialect()),
+        },
         second_digits: None,
         not_null: false,
         default: None,
@@ -135,7 +139,7 @@ async fn like(session: &Session, name: &[String], like: &TableLike) -> Result<Ve
             .columns
             .iter_mut()
             .zip(&defined.columns)
-            .for_each(|(new, old)| new.not_null = old.not_null);
+            .for_each(|(new, old)| new.not_null = old.not_null && !old.is_lenient);
         return Ok(vec![Ddl::CreateTable(table)]);
     }
     for (new, old) in table.columns.iter_mut().zip(&other.columns) {

@@ -102,7 +102,11 @@ impl Analyzer<'_> {
             let (own, fields) = names.split_at(length);
             let Some((name, qualifier)) = own.split_last() else { break };
             let found = if qualifier.is_empty() {
-                self.unqualified(name)?
+                match self.unqualified(name) {
+                    // In `a.x`, an ambiguous column `a` yields to the relation `a`.
+                    Err(_) if !fields.is_empty() && self.is_alias(name) => None,
+                    found => found?,
+                }
             } else {
                 self.qualified(qualifier, name)?
             };

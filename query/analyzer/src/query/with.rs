@@ -12,13 +12,13 @@ use expressions::rules::random_once::ONCE_PREFIX;
 use expressions::rules::walk::for_each_expression;
 use model::sqlstate::{DATATYPE_MISMATCH, INVALID_COLUMN_REFERENCE, STATEMENT_TOO_COMPLEX};
 use sql::parser::{fold, is_copied};
+use sql::traversal::Traversal;
 use typing::SqlType;
 use values::error::{Error, Result};
 use values::moment::{is_wide, wide_form};
 use values::pg_type::{NUMERIC, TEXT};
 
 use super::set_operations::{renamed, values_of};
-use super::traversals::Traversal;
 use super::{Rows, opaque, order};
 use crate::analyzer::Analyzer;
 use crate::errors::{DUPLICATE_ALIAS, INVALID_RECURSION, Located, refuse};
@@ -167,6 +167,10 @@ impl Analyzer<'_> {
     }
 
     fn traversed(&mut self, alias: &ast::TableAlias, traversal: &Traversal<'_>) -> Result<Rows> {
+        if !self.is_postgresql() {
+            return Err(Error::unsupported("SEARCH or CYCLE in the dialect cnosdb")
+                .hint("SET cnosdb.dialect = 'postgresql'"));
+        }
         self.repeated_terms += 1;
         if self.repeated_terms > REPEATED_TERMS_MAX {
             return Err(Error::new(STATEMENT_TOO_COMPLEX, "too many queries with SEARCH or CYCLE"));

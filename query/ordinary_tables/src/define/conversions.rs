@@ -29,6 +29,7 @@ pub fn temporary_type(field: &Field, dialect: meta::Dialect) -> ColumnType {
     let (form, is_postgresql) = (field.data_type(), dialect == meta::Dialect::Postgresql);
     match (type_of(field), form) {
         (_, DataType::Null) => ColumnType::Text,
+        (_, DataType::Int32) => ColumnType::I32,
         (_, DataType::Utf8) if !is_postgresql => ColumnType::Text,
         (Ok(usual), DataType::Timestamp(TimeUnit::Nanosecond, _)) => usual,
         (_, DataType::Timestamp(TimeUnit::Microsecond, None)) => ColumnType::WideTimestamp,

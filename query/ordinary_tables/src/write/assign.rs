@@ -81,6 +81,11 @@ fn as_by_cast(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<
                 .try_unary::<_, Int64Type, _>(i64::try_from);
             Some(cast(&ns.map_err(|_| out_of_range(to))?, &wanted)?)
         }
+        (_, To::WideTimestamp | To::WideTimestampTz) if from.is_numeric() => {
+            let narrow = if *to == To::WideTimestamp { To::Timestamp } else { To::TimestampTz };
+            return as_by_cast(values, &narrow, zone)?
+                .map_or(Ok(None), |times| convert(&times, to, zone));
+        }
         (_, To::Time) if from.is_integer() => {
             Some(cast(&cast(values, &DataType::Int64)?, &wanted)?)
         }
@@ -216,6 +221,9 @@ fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<Arr
     let wanted = arrow_type(to);
     Ok(Some(match (values.data_type(), to) {
         (From::Null, _) => new_null_array(&wanted, values.len()),
+        (form, _) if values::named::is_named(form) => {
+            return convert(values.as_struct().column(usize::from(is_text(to))), to, zone);
+        }
         (_, To::Native(form)) => native(values, form, zone)?,
         (From::Dictionary(_, plain), _) => return convert(&cast(values, plain)?, to, zone),
         (From::Utf8 | From::LargeUtf8 | From::Utf8View, _) => {

@@ -292,9 +292,15 @@ impl Context<'_> {
         let mut writer = Writer::open(self, table.schema.database).await?;
         for foreign_key in changed {
             let keys = table.project(rows, &foreign_key.columns)?;
-            let keys = taken(&keys, &distinct_rows(&keys)?)?;
-            writer.mark(foreign_key, &keys)?;
-            writer.note_keys(table, foreign_key, keys, None)?;
+            let distinct = taken(&keys, &distinct_rows(&keys)?)?;
+            writer.mark(foreign_key, &distinct)?;
+            // MATCH FULL must see the keys with NULL too.
+            writer.note_keys(
+                table,
+                foreign_key,
+                if foreign_key.is_full { keys } else { distinct },
+                None,
+            )?;
         }
         writer.finish().await
     }

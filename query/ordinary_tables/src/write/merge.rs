@@ -217,6 +217,20 @@ impl<'a> Merge<'a> {
         Ok((replaced, concat_batches(&table.columns, &inserted)?))
     }
 
+    /// Takes the relations of the source out of a query's rows, without the columns whose names are ambiguous.
+    fn source_rows(&self, found: &RecordBatch) -> Result<Vec<Relation>> {
+        let mut relations = divided(found, self.sources.clone())?;
+        for (_, rows) in &mut relations {
+            let schema = rows.schema();
+            let is_unique = |at: &usize| {
+                schema.fields().iter().filter(|one| one.name() == schema.field(*at).name()).count()
+                    == 1
+            };
+            *rows = rows.project(&(0..rows.num_columns()).filter(is_unique).collect::<Vec<_>>())?;
+        }
+        Ok(relations)
+    }
+
     /// Returns what a clause sees of some rows of the join. The table comes first, if they are matched.
     fn relations(
         &self,
@@ -225,7 +239,7 @@ impl<'a> Merge<'a> {
         rows: &[usize],
     ) -> Result<(Vec<StoredRow>, Vec<Relation>)> {
         let found = take_rows(found, rows.iter().copied())?;
-        let (mut stored, mut relations) = (Vec::new(), divided(&found, self.sources.clone())?);
+        let (mut stored, mut relations) = (Vec::new(), self.source_rows(&found)?);
         if clause.is_matched {
             let own = if self.table.schema.is_series() {
                 in_schema(&self.table.columns, &found.columns()[1..], rows.len())?

@@ -250,7 +250,10 @@ impl<'a> Writer<'a> {
         ids: &[RowId],
         rows: &RecordBatch,
     ) -> Result<()> {
-        let values = encode_rows(table.definition, rows)?;
+        let values = match table.schema.id.is_temporary() {
+            true => crate::row::encode_within(table.definition, rows, crate::temporary::BYTES_MAX)?,
+            false => encode_rows(table.definition, rows)?,
+        };
         let stored_count = if table.schema.id.is_temporary() { 0 } else { ids.len() };
         self.ctx.host.account(stored_count, values.iter().map(Bytes::len).sum()).await?;
         let mut entries = table.row_keys(ids).into_iter().zip(values);

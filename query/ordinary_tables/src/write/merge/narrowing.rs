@@ -14,7 +14,7 @@ use values::error::Result;
 
 use super::Merge;
 use crate::write::Context;
-use crate::write::change::{carried_items, divided, with_parameter_types};
+use crate::write::change::{carried_items, with_parameter_types};
 use crate::write::hypertable::distinct_rows;
 
 /// More keys are named by their range.
@@ -36,7 +36,7 @@ impl<'a> Merge<'a> {
         }
         let all = select_from(self.source.clone(), None, carried_items(&self.sources).collect());
         let (alias, rows) =
-            divided(&ctx.collect(&typed(all), params).await?, self.sources.clone())?.swap_remove(0);
+            self.source_rows(&ctx.collect(&typed(all), params).await?)?.swap_remove(0);
         let (mut on, mut values) = (Expr::Nested(Box::new(self.on.clone())), params.to_vec());
         for (column, at, name) in pairs {
             if let Some(keys) =

@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
+use crate::ast::{name_of, parts, quoted, template};
+use crate::fragment::Fragment;
+use crate::parser::fold;
+use crate::parser::traversals::{BREADTH, CYCLE, DEPTH};
+use crate::visit::visit_mut;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, SetExpr, TableFactor};
-use sql::ast::{name_of, parts, quoted, template};
-use sql::fragment::Fragment;
-use sql::parser::fold;
-use sql::parser::traversals::{BREADTH, CYCLE, DEPTH};
-use sql::visit::visit_mut;
 use values::error::{Error, Result};
 
 /// A column in the first term and in a step. `{0}` is the row of the keys, and `{1}` the clause's
@@ -19,13 +19,14 @@ const MARK: Formulas =
     ["$2", "CASE WHEN array_position({1}, ROW({0})) IS NULL THEN $2 ELSE $1 END"];
 
 /// A query with SEARCH or CYCLE.
-pub(super) struct Traversal<'q> {
+pub struct Traversal<'q> {
     clauses: &'q [ast::Cte],
     query: &'q ast::Query,
 }
 
 impl<'q> Traversal<'q> {
-    pub(super) fn of(written: &'q ast::Query) -> Option<Self> {
+    /// Returns `None` for a query without such clauses.
+    pub fn of(written: &'q ast::Query) -> Option<Self> {
         let (clauses, SetExpr::Query(query)) =
             (&written.with.as_ref()?.cte_tables, written.body.as_ref())
         else {
@@ -37,7 +38,11 @@ impl<'q> Traversal<'q> {
             .then_some(Self { clauses, query })
     }
 
-    pub(super) fn first_term(&self) -> Result<ast::Query> {
+    /// Returns the term that names the columns.
+    ///
+    /// # Errors
+    /// 42601 without a UNION.
+    pub fn first_term(&self) -> Result<ast::Query> {
         let SetExpr::SetOperation { left, .. } = self.query.body.as_ref() else {
             return Err(not_recursive());
         };
@@ -45,7 +50,10 @@ impl<'q> Traversal<'q> {
     }
 
     /// Returns the plain recursive query, given its name and those of its columns.
-    pub(super) fn expanded(&self, name: &str, columns: &[String]) -> Result<ast::Query> {
+    ///
+    /// # Errors
+    /// 42601 for columns that are missing or taken.
+    pub fn expanded(&self, name: &str, columns: &[String]) -> Result<ast::Query> {
         let (mut lists, mut added) = ([(); 2].map(|()| vec![Fragment::names(columns)]), Vec::new());
         let (mut condition, mut marks) = (Fragment::default(), Vec::new());
         for clause in self.clauses {
