@@ -9,6 +9,7 @@ use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Visitor, VisitorMut};
+use values::moment::Moment;
 use values::parameter::{PARAMETERS_MAX, placeholder};
 use values::time_zone::{Zone, parse_zoned_timestamp};
 
@@ -32,6 +33,7 @@ pub enum Constant {
 impl Constant {
     /// Returns the constant as a value of a type; `None` where it is not exactly one.
     pub fn value(&self, data_type: &DataType, zone: &Zone, now_ns: i64) -> Option<ScalarValue> {
+        let now_ns = zone.now_ns().unwrap_or(now_ns);
         let instant = |ns, zone: &Arc<str>| {
             ScalarValue::TimestampNanosecond(Some(ns), Some(Arc::clone(zone)))
         };
@@ -52,6 +54,11 @@ impl Constant {
             (Self::Text(text), DataType::Utf8) => Some(text.as_str().into()),
             (Self::Text(text), DataType::Timestamp(TimeUnit::Nanosecond, Some(of))) => {
                 Some(instant(parse_zoned_timestamp(text, zone, now_ns)?, of))
+            }
+            (Self::Text(text), DataType::Timestamp(TimeUnit::Microsecond, Some(_)))
+                if zone.is_strict() =>
+            {
+                Moment::parse(text, data_type, zone, now_ns).ok()?.scalar(data_type).ok()
             }
             (Self::Now, DataType::Timestamp(TimeUnit::Nanosecond, Some(of))) => {
                 Some(instant(now_ns, of))

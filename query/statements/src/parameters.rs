@@ -10,9 +10,10 @@ use sql::dialect::Postgres;
 use values::array::parse_array;
 use values::error::{Error, Result};
 use values::interval::in_words;
+use values::moment::Moment;
 use values::numeric::Numeric;
 use values::numeric::arrays::{is_free, scalar};
-use values::time_zone::{Zone, parse_date, parse_wall, parse_zoned_timestamp};
+use values::time_zone::{Zone, parse_any_date, parse_wall, parse_zoned_timestamp};
 
 /// The longest query whose placeholders are numbered.
 const QUERY_BYTES_MAX: usize = 1 << 20;
@@ -84,6 +85,9 @@ pub fn parameter_of_text(
             })?;
             Ok(ScalarValue::TimestampNanosecond(Some(ns), None))
         }
+        DataType::Timestamp(TimeUnit::Microsecond, _) => {
+            Moment::parse(text, wanted, session_zone, now_ns)?.scalar(wanted)
+        }
         DataType::List(item) => {
             let elements = parse_array(text).ok_or_else(|| {
                 Error::new(
@@ -99,7 +103,7 @@ pub fn parameter_of_text(
             Ok(ScalarValue::List(ScalarValue::new_list_nullable(&elements, item.data_type())))
         }
         DataType::Date32 => {
-            let days = parse_date(text, session_zone, now_ns);
+            let days = parse_any_date(text, session_zone, now_ns);
             Ok(ScalarValue::Date32(Some(days.map_err(|fault| fault.error(text, "date"))?)))
         }
         DataType::Interval(_) => {

@@ -2,25 +2,23 @@
 
 use std::sync::Arc;
 
-use chrono::DateTime;
 use datafusion::arrow::compute::cast_with_options;
-use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
-use model::schema::TIME_ZONE;
 use sql::ast::{cast_to, select_values};
 use sql::ast::{element_type, literal_text};
 use sql::statement::{FetchCount, Statement};
 use tokio::sync::Mutex;
 use values::error::{Error, Result};
-use values::time_zone::{parse_wall, parse_zoned_timestamp};
+use values::moment::{self, wide_form};
 use values::types::sql_type;
 
 use crate::output::Output;
+use crate::parameters::parameter_of_text;
 use crate::prepare;
-use model::time::SECOND_NS;
 use session::Session;
 use session::planning;
 use session::state::prepared::{CURSORS_MAX, Cursor, CursorRows, PreparedBy, taken};
@@ -75,8 +73,12 @@ pub(crate) async fn to_execute(
     let options = datafusion::arrow::compute::CastOptions { safe: false, ..Default::default() };
     let intake = WriteContext::of(session);
     let value = |(array, wanted): (&Arc<dyn datafusion::arrow::array::Array>, &DataType)| {
-        if let DataType::Timestamp(TimeUnit::Nanosecond, of) = wanted {
-            return instant(&ScalarValue::try_from_array(array, 0)?, of.is_some(), &intake);
+        if matches!(wanted, DataType::Timestamp(..)) {
+            let value = ScalarValue::try_from_array(array, 0)?;
+            return match timestamp(&value, wanted, &intake) {
+                Err(_) if intake.zone.is_strict() => timestamp(&value, &wide_form(wanted), &intake),
+                other => other,
+            };
         }
         let array = cast_with_options(array, wanted, &options)?;
         Ok(ScalarValue::try_from_array(&array, 0)?)
@@ -219,30 +221,13 @@ fn arrow_type(sql_type: &ast::DataType) -> Result<DataType> {
 }
 
 /// Makes an argument an instant, or a wall time: what has no zone is meant in the session's.
-fn instant(value: &ScalarValue, zoned: bool, intake: &WriteContext) -> Result<ScalarValue> {
-    let zone = zoned.then(|| TIME_ZONE.into());
-    let wall = |ns: i64| intake.zone.instant(&DateTime::from_timestamp_nanos(ns).naive_utc());
-    let shown = |ns: i64| ns.checked_add(i64::from(intake.zone.offset_at(ns)) * SECOND_NS);
-    let ns = match value {
-        value if value.is_null() => return Ok(ScalarValue::TimestampNanosecond(None, zone)),
-        ScalarValue::Utf8(Some(text)) if zoned => {
-            parse_zoned_timestamp(text, &intake.zone, intake.now_ns)
-        }
-        ScalarValue::Utf8(Some(text)) => parse_wall(text, &intake.zone, intake.now_ns),
-        ScalarValue::TimestampNanosecond(Some(ns), Some(_)) if zoned => Some(*ns),
-        ScalarValue::TimestampNanosecond(Some(ns), Some(_)) => shown(*ns),
-        ScalarValue::TimestampNanosecond(Some(ns), None) if zoned => wall(*ns),
-        ScalarValue::TimestampNanosecond(Some(ns), None) => Some(*ns),
-        ScalarValue::Date32(Some(days)) => {
-            let ns = i64::from(*days) * 86_400 * SECOND_NS;
-            if zoned { wall(ns) } else { Some(ns) }
-        }
-        _ => None,
-    };
-    let ns = ns.ok_or_else(|| {
-        let message =
-            format!("invalid input syntax for type timestamp with time zone: \"{value}\"");
-        Error::new("22007", message)
-    })?;
-    Ok(ScalarValue::TimestampNanosecond(Some(ns), zone))
+fn timestamp(value: &ScalarValue, wanted: &DataType, intake: &WriteContext) -> Result<ScalarValue> {
+    match value.data_type() {
+        _ if value.is_null() => Ok(ScalarValue::try_new_null(wanted)?),
+        DataType::Timestamp(..) | DataType::Date32 => Ok(ScalarValue::try_from_array(
+            &moment::convert(&value.to_array()?, wanted, &intake.zone)?,
+            0,
+        )?),
+        _ => parameter_of_text(&value.to_string(), wanted, &intake.zone, intake.now_ns),
+    }
 }

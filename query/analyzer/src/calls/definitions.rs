@@ -69,7 +69,7 @@ const EXPRESSIONS: [(&str, usize, &str); 22] = [
     ("localtimestamp", 1, "now()::timestamp"),
     ("make_timestamptz", 6, "make_timestamp($1, $2, $3, $4, $5, $6)::timestamptz"),
     // Here `+02` is east of Greenwich; for `timezone` it is west.
-    ("make_timestamptz", 7, "timezone(CASE WHEN $7 ~ '^[-+]' THEN translate($7, '+-', '-+') ELSE $7 END, make_timestamp($1, $2, $3, $4, $5, $6))"),
+    ("make_timestamptz", 7, "timezone((CASE WHEN $7 ~ '^[-+]' THEN translate($7, '+-', '-+') ELSE $7 END)::text, make_timestamp($1, $2, $3, $4, $5, $6))"),
     ("to_timestamp", 2, "__wall_by_pattern($1, $2)::timestamptz"),
     ("trim_array", 2, "array_slice($1, 1, own.cardinality($1)::bigint - $2)"),
     ("pg_current_wal_lsn", 0, "(SELECT lsn FROM pg_catalog.pg_current_wal_lsn)"),

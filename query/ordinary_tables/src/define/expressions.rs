@@ -139,7 +139,9 @@ impl Draft<'_> {
             let mut parts = Vec::new();
             each_part(&expression, &mut |part| {
                 use Expr::{AtTimeZone, Cast, Function, TypedString};
-                if matches!(part, AtTimeZone { .. } | Cast { .. } | Function(_) | TypedString(_)) {
+                if matches!(part, AtTimeZone { .. } | Cast { .. } | Function(_) | TypedString(_))
+                    && !is_infinity(part)
+                {
                     parts.push(part.clone());
                 }
             });
@@ -267,7 +269,7 @@ fn depends_on_clock(table: &Table, expression: &Expr) -> bool {
         has_word |= words.any(|word| ["now", "today", "tomorrow", "yesterday"].contains(&word));
         let column = column_named(part).and_then(|name| table.definition.column(&name));
         has_time |= column.is_some_and(|(_, one)| {
-            matches!(one.column_type, Date | Time | Timestamp | TimestampTz)
+            matches!(one.column_type.narrow(), Date | Time | Timestamp | TimestampTz)
         });
         has_time |= match part {
             Expr::Cast { data_type, .. } => {
@@ -279,11 +281,25 @@ fn depends_on_clock(table: &Table, expression: &Expr) -> bool {
     has_word && has_time
 }
 
+/// Returns whether an expression is `'infinity'` or `'-infinity'`, which is the same in all zones.
+fn is_infinity(part: &Expr) -> bool {
+    match unnested(part) {
+        Expr::Cast { expr, .. } => is_infinity(expr),
+        Expr::Value(value) => value
+            .value
+            .clone()
+            .into_string()
+            .is_some_and(|text| values::infinity::infinity(&text).is_some()),
+        _ => false,
+    }
+}
+
 /// Returns whether sessions in different time zones might compute different values.
 fn depends_on_zone(table: &Table, expression: &Expr) -> bool {
+    use datafusion::sql::sqlparser::ast::BinaryOperator::{Eq, Gt, Lt, NotEq};
     let is_instant = |part: &Expr| {
         let column = column_named(part).and_then(|name| table.definition.column(&name));
-        column.is_some_and(|(_, column)| match &column.column_type {
+        column.is_some_and(|(_, column)| match &column.column_type.narrow() {
             ColumnType::Array(element) => **element == ColumnType::TimestampTz,
             other => *other == ColumnType::TimestampTz,
         })
@@ -294,6 +310,9 @@ fn depends_on_zone(table: &Table, expression: &Expr) -> bool {
         | Expr::IsNotNull(inner)
         | Expr::AtTimeZone { timestamp: inner, .. } => {
             unsafe_uses -= i32::from(is_instant(unnested(inner)));
+        }
+        Expr::BinaryOp { left, op: Eq | NotEq | Lt | Gt, right } if is_infinity(right) => {
+            unsafe_uses -= i32::from(is_instant(unnested(left)))
         }
         _ => unsafe_uses += i32::from(is_instant(part)),
     });

@@ -43,6 +43,9 @@ impl Draft<'_> {
 
     fn convert(&mut self, id: TableId, options: &HypertableOptions) -> Result<()> {
         let mut table = self.table(id)?;
+        for column in &mut table.definition.columns {
+            column.column_type = column.column_type.narrow();
+        }
         let at = time_column(&table, options.time.as_deref())?;
         table.definition.columns[at].not_null = true;
         let time = table.definition.columns[at].id;

@@ -8,7 +8,7 @@ use meta::Catalog;
 use model::hypertable::Hypertable;
 use model::ordinary::{ColumnDefault, IndexKind, OrdinaryColumn, OrdinaryTable, Sequence};
 use model::{DatabaseId, TableId, TableSchema};
-use sql::statement::ordinary::FREE_NUMERIC;
+use sql::statement::ordinary::{FREE_NUMERIC, WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ};
 use values::column_types::arrow_type;
 use values::numeric::arrays::has_free;
 use values::quoting;
@@ -137,7 +137,15 @@ fn column_type(catalog: &Catalog, table: &OrdinaryTable, column: &OrdinaryColumn
     });
     let not_null = if column.not_null { " NOT NULL" } else { "" };
     // A dump is restored in the dialect `cnosdb`, whose `numeric` would round.
-    let written = column.type_sql();
+    let mut written = column.type_sql();
+    if column.column_type != column.column_type.narrow() {
+        let (zone, name) = if written.contains("without") {
+            (" without time zone", WIDE_TIMESTAMP)
+        } else {
+            (" with time zone", WIDE_TIMESTAMPTZ)
+        };
+        written = written.replace(zone, "").replace("timestamp", name);
+    }
     let is_free = has_free(&arrow_type(&column.column_type)) && !written.contains('(');
     let written = if is_free { written.replace("numeric", FREE_NUMERIC) } else { written };
     format!("{written}{not_null}{}", default.unwrap_or_default())

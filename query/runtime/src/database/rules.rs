@@ -30,6 +30,8 @@ pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
         Arc::new(ResolveGroupingFunction::new()),
         Arc::new(rules::random_once::RandomOnce),
         Arc::new(rules::nullable_subqueries::NullableSubqueries),
+        // Before the next one, which would compute those casts in nanoseconds.
+        Arc::new(wide_times::ReplaceWideCasts),
         Arc::new(rules::timestamps::TimestampLiterals),
         Arc::new(rules::correlated_keys::CorrelatedKeys),
         Arc::new(rules::null_lists::NullLists),

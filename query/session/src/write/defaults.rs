@@ -187,7 +187,7 @@ async fn value(session: &Session, text: &str, column: &Column, target: &Target) 
     if column.kind == ColumnKind::Time && is_now(&expression) {
         let zone = Some(model::schema::TIME_ZONE.into());
         // As finely as PostgreSQL's clock.
-        let now = target.intake.now_ns / 1_000 * 1_000;
+        let now = target.intake.zone.now_ns().unwrap_or(target.intake.now_ns) / 1_000 * 1_000;
         return Ok(Value::Constant(ScalarValue::TimestampNanosecond(Some(now), zone)));
     }
     let query = sql::ast::select_values(&[expression]);
@@ -209,12 +209,11 @@ fn evaluated(expression: &Arc<dyn PhysicalExpr>, rows: usize) -> Result<ArrayRef
     Ok(expression.evaluate(&batch)?.into_array(rows)?)
 }
 
-/// Returns whether an expression is the time of the statement.
+/// Returns whether an expression is `now()`.
 fn is_now(expression: &ast::Expr) -> bool {
     let ast::Expr::Function(function) = expression else { return false };
     let name = function.name.to_string().to_ascii_lowercase();
-    ["now", "current_timestamp", "transaction_timestamp", "statement_timestamp"]
-        .contains(&name.as_str())
+    ["now", "current_timestamp", "transaction_timestamp"].contains(&name.as_str())
         && match &function.args {
             ast::FunctionArguments::None => true,
             ast::FunctionArguments::List(list) => list.args.is_empty(),

@@ -179,6 +179,11 @@ impl SkippingQuery {
             .map(|count| count.unwrap_or_else(|| Expr::value(ast::Value::Null)))
     }
 
+    /// Returns whether it has `FETCH … WITH TIES`.
+    pub fn keeps_ties(&self) -> bool {
+        self.query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties)
+    }
+
     /// Returns the query of its first rows out of other tables. Its last columns are `column` of each of those.
     pub fn rows(&self, tables: &[Replacement], column: &str, limit: usize) -> Statement {
         let mut query = ast::Query { locks: Vec::new(), fetch: None, ..self.query.clone() };
