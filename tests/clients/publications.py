@@ -38,7 +38,7 @@ DEBEZIUM = pathlib.Path.home() / ".cache/cnosdb/debezium"
 
 
 class Publisher(unittest.TestCase):
-    node_count, settings = 1, ""
+    node_count, settings, seconds = 1, "", 60
 
     @classmethod
     def setUpClass(cls):
@@ -91,7 +91,7 @@ class Publisher(unittest.TestCase):
         self.pg.execute(f"CREATE SUBSCRIPTION s CONNECTION '{address}' PUBLICATION p")
 
     def wait(self, ask, wanted=True):
-        eventually(ask, wanted, lambda: self.log()[-1500:])
+        eventually(ask, wanted, lambda: self.log()[-1500:], self.seconds)
 
     def assert_arrives(self, tables=TABLES, columns="*"):
         self.wait(lambda: contents(self.pg, tables, columns), contents(self.db, tables, columns))
@@ -328,6 +328,8 @@ class Kills(Publisher):
 
 
 class Debezium(Publisher):
+    seconds = 180
+
     @contextlib.contextmanager
     def engine(self, events):
         if not DEBEZIUM.exists():

@@ -398,6 +398,7 @@ class Edges(Servers):
             change(self.db, site, 20)
             self.subscribe(f"'cloud' WITH (tags = 'site={site}')")
             self.wait(lambda: self.shown()["state"], "running")
+        self.cloud.execute("UPDATE load SET s = 'marked' WHERE n = 1")
         with self.relay.offline():
             for day in range(3):
                 for site, db in edges.items():
@@ -415,7 +416,7 @@ class Edges(Servers):
             self.assert_arrives(where=f"site = '{site}'")
             self.assertEqual(self.shown()["gaps"], str(int(site == "a")))
         # The rows of November were sent once.
-        self.assertLess(self.cloud.execute("SELECT max(changes) FROM cnosdb_senders").fetchone()[0], 90_000)
+        self.assertEqual(len(contents(self.cloud, ["load"], where="s = 'marked'")), 2)
 
 
 class Kills(Servers):

@@ -160,10 +160,11 @@ impl Progress {
 
     /// Stores a position up to which everything is delivered, and clears the last error.
     pub(super) async fn store_if_due(&mut self, position: &Position) -> Result<()> {
-        let is_news = self.note.position.as_ref() != Some(position)
-            || self.next_checkpoint.is_some()
-            || self.reader.last_error.is_some();
-        if is_news && self.stored_at.elapsed() >= STORE_EVERY {
+        let is_news =
+            self.note.position.as_ref() != Some(position) || self.reader.last_error.is_some();
+        let has_checkpoint =
+            self.next_checkpoint.as_ref().is_some_and(|(cut, _)| *cut <= position.cut);
+        if has_checkpoint || (is_news && self.stored_at.elapsed() >= STORE_EVERY) {
             self.store(position).await
         } else {
             Ok(())
@@ -222,19 +223,17 @@ impl Progress {
             .then(|| it.mark.of_table(table))
     }
 
-    /// A new column raises both numbers of its table, and so leaves the hash as it is. Other DDL does not.
     fn names_hash(&self, catalog: &Catalog, last: TableId) -> u64 {
         let tables = catalog.tables(self.database).filter(|table| table.id <= last);
         tables.fold(0, |hash, table| {
-            hash ^ hash_bytes(
-                format!(
-                    "{} {} {}",
-                    table.id,
-                    table.name,
-                    table.version.wrapping_sub(table.next_column)
-                )
-                .as_bytes(),
-            )
+            let columns: String = match table.hypertable() {
+                Some(_) => {
+                    table.columns.iter().flat_map(|column| [column.name.as_str(), "\0"]).collect()
+                }
+                // Line protocol adds columns often. That raises both numbers, and other DDL only one.
+                None => table.version.wrapping_sub(table.next_column).to_string(),
+            };
+            hash ^ hash_bytes(format!("{} {} {columns}", table.id, table.name).as_bytes())
         })
     }
 }
