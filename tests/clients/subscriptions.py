@@ -1,6 +1,7 @@
 """Subscriptions send changes to CnosDB, InfluxDB, Kafka and Pulsar: subscriptions.py CNOSDB_BINARY [TEST…]
 
 `make test` runs the class Quick. CNOSDB_FEED_KILLS sets how often `Kills` kills a node (10).
+CNOSDB_FEED_CUTS sets the length of a backlog (1,200); beyond 11,000 the log merges its cuts.
 """
 
 import datetime
@@ -225,6 +226,19 @@ class Thorough(Servers):
         self.wait_for_error("42704")
         self.db.execute("ALTER SUBSCRIPTION up ON d DESTINATIONS ALL 'cloud' ON u")
         self.assert_arrives("u", "n")
+
+    def test_a_backlog_of_more_cuts_than_a_reader_may_run_ahead_arrives(self):
+        create_tables(self.db)
+        self.subscribe("'cloud' WITH (tags = 'site=a', copy_data = false, enabled = false)")
+        # While there is a slot, asking for the LSN makes a cut.
+        self.db.execute("SELECT pg_create_logical_replication_slot('cuts', 'pgoutput')")
+        for number in range(int(os.environ.get("CNOSDB_FEED_CUTS", "1200"))):
+            self.db.execute(f"INSERT INTO keyless (time, n) VALUES ('2023-12-18', {number})")
+            self.db.execute(feed_kit.random_statement(random.Random(number), "series") if number % 20 == 0 else "")
+            self.db.execute("SELECT pg_current_wal_lsn()")
+        self.db.execute("SELECT pg_drop_replication_slot('cuts')")
+        self.db.execute("ALTER SUBSCRIPTION up ON d ENABLE")
+        self.assert_arrives()
 
     def test_restored_tables_arrive(self):
         create_tables(self.db)
