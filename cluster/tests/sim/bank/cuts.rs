@@ -148,7 +148,7 @@ impl Subscriber {
     }
 }
 
-/// Returns the number of cuts.
+/// Returns the number of commits.
 async fn run(seeds: Range<u64>) -> usize {
     let bank = Bank::open(seeds.start).await;
     let watched = async {
@@ -182,7 +182,7 @@ async fn run(seeds: Range<u64>) -> usize {
         subscriber.copies.len(),
         snapshots.len()
     );
-    subscriber.copies.len()
+    seen.len()
 }
 
 #[test]
