@@ -65,7 +65,7 @@ def psql(url, script):
     return run("psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-f", "-", url, given=script)
 
 
-def tenant(url, name, dialect):
+def tenant(url, name, dialect="cnosdb"):
     psql(url, f"CREATE TENANT {name}; ALTER TENANT {name} SET cnosdb.dialect = '{dialect}'")
     url = url.replace("/cnosdb", f"/{name}")
     psql(url, "CREATE DATABASE IF NOT EXISTS public")
