@@ -74,7 +74,8 @@ fn as_by_cast(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<
         (DataType::Utf8, To::Time | To::Timestamp | To::TimestampTz | To::Interval) => {
             Some(text_input::read(values.as_string(), &wanted, zone)?)
         }
-        (_, To::Timestamp | To::TimestampTz) if from.is_numeric() => {
+        // A `numeric` counts nanoseconds.
+        (_, To::Timestamp | To::TimestampTz) if from.is_integer() || from.is_floating() => {
             let seconds = numerics::cast(values, &DataType::Decimal128(DIGITS_MAX as u8, 9))?;
             let ns = seconds
                 .as_primitive::<Decimal128Type>()
