@@ -1,7 +1,7 @@
 //! Makes a value one of another type. Callers decide whether that may happen without a written cast.
 
 use bigdecimal::RoundingMode;
-use values::moment::is_wide;
+use values::moment::{is_wide, narrow_form};
 use values::numeric::arrays::{can_cast, has_free};
 
 use datafusion::arrow::datatypes::DataType;
@@ -88,6 +88,11 @@ impl Analyzer<'_> {
             return Err(no_cast(&value.ty, to));
         }
         let mut value = value;
+        // As a number, a timestamp counts nanoseconds in either form.
+        if self.is_postgresql() && is_wide(&value.ty.form) && to.form.is_numeric() {
+            let narrow = narrow_form(&value.ty.form);
+            value = Typed::of_form(plain_cast(value, &narrow), narrow);
+        }
         // Arrow would round the binary fraction of a float, and read fewer texts.
         if self.is_postgresql()
             && to.form.is_decimal()

@@ -522,6 +522,22 @@ fn converted_to(
     if array.data_type() == &DataType::Null {
         return Ok(new_null_array(&wanted, array.len()));
     }
+    // As a number, a timestamp counts nanoseconds in either form.
+    if wanted.is_numeric()
+        && target.intake.zone.is_strict()
+        && values::moment::is_wide(array.data_type())
+    {
+        return converted_to(
+            &values::moment::convert(
+                array,
+                &values::moment::narrow_form(array.data_type()),
+                &target.intake.zone,
+            )?,
+            column,
+            wanted,
+            target,
+        );
+    }
     if values::numeric::arrays::is_free(array.data_type()) {
         return values::numeric::arrays::cast(array, &wanted);
     }
