@@ -31,6 +31,7 @@ pub(super) struct Changed<'a> {
     pub(super) table: Arc<TableSchema>,
     /// In which assigned times are read.
     pub(super) zone: Zone,
+    pub(super) dialect: meta::Dialect,
 }
 
 /// What an UPDATE assigns.
@@ -97,7 +98,8 @@ impl Session {
             let what = format!("FROM or USING, as table \"{}\" has no key", table.name);
             return Err(Error::unsupported(what).hint(hint));
         }
-        Ok(Changed { relation, others, selection, returning, database, table, zone: self.zone() })
+        let (zone, dialect) = (self.zone(), self.dialect());
+        Ok(Changed { relation, others, selection, returning, database, table, zone, dialect })
     }
 }
 
@@ -153,7 +155,11 @@ impl Changed<'_> {
             Arc::clone(&self.database),
             Arc::clone(&self.table),
             names,
-            WriteContext { zone: self.zone.clone(), ..WriteContext::default() },
+            WriteContext {
+                zone: self.zone.clone(),
+                dialect: self.dialect,
+                ..WriteContext::default()
+            },
         )
     }
 
