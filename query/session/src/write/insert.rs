@@ -541,15 +541,6 @@ fn converted_to(
     if values::numeric::arrays::is_free(array.data_type()) {
         return values::numeric::arrays::cast(array, &wanted);
     }
-    if wanted.is_numeric()
-        && values::moment::is_wide(array.data_type())
-        && target.intake.dialect == meta::Dialect::Postgresql
-    {
-        // As a number, a time counts nanoseconds in either form.
-        let narrow = values::moment::narrow_form(array.data_type());
-        let times = values::moment::convert(array, &narrow, &target.intake.zone)?;
-        return Ok(cast_with_options(&times, &wanted, &options)?);
-    }
     if wanted.is_integer() && array.data_type().is_floating() {
         return Ok(cast_with_options(&round_double(array), &wanted, &options)?);
     }

@@ -57,7 +57,6 @@ pub struct Target {
 #[derive(Clone, Debug, Default)]
 pub struct WriteContext {
     pub zone: Zone,
-    pub dialect: meta::Dialect,
     pub now_ns: i64,
     pub usage: Arc<Counters>,
     /// Whose limits hold; nobody's where nothing is stored.
@@ -331,7 +330,6 @@ impl WriteContext {
     pub fn of(session: &Session) -> Self {
         Self {
             zone: session.zone(),
-            dialect: session.dialect(),
             now_ns: session.now_ns(),
             usage: session.usage(),
             admission: Some(session.admission()),

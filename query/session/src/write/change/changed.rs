@@ -31,7 +31,6 @@ pub(super) struct Changed<'a> {
     pub(super) table: Arc<TableSchema>,
     /// In which assigned times are read.
     pub(super) zone: Zone,
-    pub(super) dialect: meta::Dialect,
 }
 
 /// What an UPDATE assigns.
@@ -98,8 +97,7 @@ impl Session {
             let what = format!("FROM or USING, as table \"{}\" has no key", table.name);
             return Err(Error::unsupported(what).hint(hint));
         }
-        let (zone, dialect) = (self.zone(), self.dialect());
-        Ok(Changed { relation, others, selection, returning, database, table, zone, dialect })
+        Ok(Changed { relation, others, selection, returning, database, table, zone: self.zone() })
     }
 }
 
@@ -155,11 +153,7 @@ impl Changed<'_> {
             Arc::clone(&self.database),
             Arc::clone(&self.table),
             names,
-            WriteContext {
-                zone: self.zone.clone(),
-                dialect: self.dialect,
-                ..WriteContext::default()
-            },
+            WriteContext { zone: self.zone.clone(), ..WriteContext::default() },
         )
     }
 
