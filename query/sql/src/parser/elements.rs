@@ -29,7 +29,10 @@ pub fn whole_columns(written: &[Assignment]) -> Result<Cow<'_, [Assignment]>> {
         0 => return Ok(written.into()),
         1..=PARTS_MAX => {}
         _ => {
-            return Err(Error::new("54001", format!("more than {PARTS_MAX} elements are assigned")));
+            return Err(Error::new(
+                "54001",
+                format!("more than {PARTS_MAX} elements are assigned"),
+            ));
         }
     }
     let column = |one: &Assignment| match &one.target {
