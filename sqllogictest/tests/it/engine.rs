@@ -177,16 +177,17 @@ fn text_of(data_type: &Type, bytes: &[u8]) -> String {
             format!("\\x{}", digits.collect::<String>())
         }
         Type::FLOAT8 => float(f64::from_be_bytes(array(bytes)), 1e15),
-        Type::TIMESTAMPTZ => format!("{}+00", time(bytes)),
-        Type::TIMESTAMP => time(bytes),
-        Type::DATE => {
-            let days = i64::from(i32::from_be_bytes(array(bytes))) + EPOCH_2000_US / 86_400_000_000;
-            date(days)
-        }
+        Type::TIMESTAMPTZ => time(bytes, "+00"),
+        Type::TIMESTAMP => time(bytes, ""),
+        Type::DATE => match i32::from_be_bytes(array(bytes)) {
+            i32::MAX => "infinity".to_owned(),
+            i32::MIN => "-infinity".to_owned(),
+            days => date(i64::from(days) + EPOCH_2000_US / 86_400_000_000, ""),
+        },
         // The epoch's date is left out.
         Type::TIME => {
             let us = i64::from_be_bytes(array(bytes)) - EPOCH_2000_US;
-            time(&us.to_be_bytes()).split_off("1970-01-01 ".len())
+            time(&us.to_be_bytes(), "").split_off("1970-01-01 ".len())
         }
         Type::UUID => uuid(bytes),
         Type::JSONB => String::from_utf8_lossy(&bytes[1..]).into_owned(),
@@ -225,7 +226,8 @@ fn short_float(value: f32) -> String {
     float(value.to_string().parse().unwrap_or(f64::NAN), 1e6)
 }
 
-fn date(days: i64) -> String {
+/// The text of the clock stands before the era.
+fn date(days: i64, clock: &str) -> String {
     // Counted from 0000-03-01, as years then end with the leap day.
     let (mut year, mut left) = (1970, days);
     let leap = |year: i64| (year % 4 == 0 && year % 100 != 0) || year % 400 == 0;
@@ -243,11 +245,16 @@ fn date(days: i64) -> String {
         left -= lengths[month];
         month += 1;
     }
-    format!("{year:04}-{:02}-{:02}", month + 1, left + 1)
+    let (year, era) = if year > 0 { (year, "") } else { (1 - year, " BC") };
+    format!("{year:04}-{:02}-{:02}{clock}{era}", month + 1, left + 1)
 }
 
-fn time(bytes: &[u8]) -> String {
-    let us = i64::from_be_bytes(array(bytes)) + EPOCH_2000_US;
+fn time(bytes: &[u8], zone: &str) -> String {
+    let us = match i64::from_be_bytes(array(bytes)) {
+        i64::MAX => return "infinity".to_owned(),
+        i64::MIN => return "-infinity".to_owned(),
+        us => us + EPOCH_2000_US,
+    };
     let of_day = us.rem_euclid(86_400_000_000);
     let seconds = of_day / 1_000_000;
     let fraction = of_day % 1_000_000;
@@ -256,8 +263,11 @@ fn time(bytes: &[u8]) -> String {
     } else {
         format!(".{fraction:06}").trim_end_matches('0').to_owned()
     };
-    let day = date(us.div_euclid(86_400_000_000));
-    format!("{day} {:02}:{:02}:{:02}{fraction}", seconds / 3_600, seconds / 60 % 60, seconds % 60)
+    let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
+    date(
+        us.div_euclid(86_400_000_000),
+        &format!(" {hour:02}:{minute:02}:{second:02}{fraction}{zone}"),
+    )
 }
 
 fn numeric(bytes: &[u8]) -> String {
