@@ -60,7 +60,7 @@ pub fn is_reg(type_oid: i32) -> bool {
 
 /// Returns whether values of a type read otherwise than they are held.
 pub fn reads_otherwise(type_oid: i32) -> bool {
-    is_reg(type_oid) || matches!(type_oid, pg::INT2VECTOR | pg::OIDVECTOR)
+    is_reg(type_oid) || matches!(type_oid, pg::INT2VECTOR | pg::OIDVECTOR | pg::REGTYPE_ARRAY)
 }
 
 /// Returns whether a type is that of a column with texts beside its values.
@@ -157,6 +157,19 @@ pub fn readable(batch: RecordBatch) -> Result<RecordBatch, Error> {
     Ok(RecordBatch::try_new(schema, columns.collect::<Result<_, _>>()?)?)
 }
 
+/// Writes an array of `regtype`.
+fn type_names(types: &ArrayRef, objects: Option<&dyn ObjectNames>) -> Result<String, Error> {
+    let is_nested = types.data_type().is_nested();
+    let is_plain = |c: char| c.is_alphanumeric() || "_.[]-".contains(c);
+    let names = texts(types, if is_nested { pg::REGTYPE_ARRAY } else { pg::REGTYPE }, objects)?;
+    let items = names.iter().map(|name| match name {
+        Some(name) if is_nested || name.chars().all(is_plain) => name.to_owned(),
+        Some(name) => format!("\"{}\"", name.replace('\\', "\\\\").replace('"', "\\\"")),
+        None => "NULL".to_owned(),
+    });
+    Ok(format!("{{{}}}", items.collect::<Vec<_>>().join(",")))
+}
+
 /// Returns how values of a type read.
 ///
 /// # Errors
@@ -173,6 +186,10 @@ pub fn texts(
                 texts.append_null();
                 continue;
             };
+            if type_oid == pg::REGTYPE_ARRAY {
+                texts.append_value(type_names(&list, objects)?);
+                continue;
+            }
             let numbers = cast(&list, &DataType::Int32)?;
             for (at, number) in numbers.as_primitive::<Int32Type>().iter().flatten().enumerate() {
                 let space = if at > 0 { " " } else { "" };

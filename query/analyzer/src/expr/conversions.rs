@@ -149,7 +149,7 @@ impl Analyzer<'_> {
         let (from, all) = (&value.ty, || value.clone());
         Ok(Some(match (from.oid(), to.form == DataType::Utf8) {
             (oid, true) if reads_otherwise(oid) => {
-                Typed::new(TextOfObject::function(from.base).call(vec![all().expr]), to.clone())
+                Typed::new(TextOfObject::function(oid).call(vec![all().expr]), to.clone())
             }
             (_, true) if self.is_written_as_record(from) => {
                 Typed::new(plain_cast(self.record_text(all()), &to.form), to.clone())

@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::pg_catalog::exported::Exported;
-use crate::pg_catalog::rows::{Rows, text_array};
+use crate::pg_catalog::rows::{Cell, Rows};
 use crate::pg_catalog::server::instant;
-use crate::pg_catalog::types::written;
 
 /// A prepared statement as the client sent it.
 #[derive(Debug)]
@@ -38,15 +36,14 @@ impl PreparedTexts {
         }
     }
 
-    pub(super) fn add_to(&self, rows: &mut Rows<'_>, exported: &Exported) {
+    pub(super) fn add_to(&self, rows: &mut Rows<'_>) {
         let all = self.0.lock();
         for (name, one) in all.iter() {
-            let types = one.parameter_oids.iter().filter_map(|oid| written(exported, *oid, None));
             rows.add([
                 ("name", name.into()),
                 ("statement", (&*one.text).into()),
                 ("prepare_time", instant(one.prepared_ns).into()),
-                ("parameter_types", text_array(types).into()),
+                ("parameter_types", Cell::array(&one.parameter_oids)),
                 ("from_sql", one.is_from_sql.into()),
             ]);
         }

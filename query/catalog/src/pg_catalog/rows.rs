@@ -30,11 +30,7 @@ pub struct SystemTable {
 }
 
 impl SystemTable {
-    pub(crate) fn new(name: &str, mut columns: Vec<SystemColumn>) -> Self {
-        // An array of `regtype` would be sent as numbers, so it holds the names.
-        for column in columns.iter_mut().filter(|one| one.name == "parameter_types") {
-            column.type_oid = values::pg_type::TEXT_ARRAY;
-        }
+    pub(crate) fn new(name: &str, columns: Vec<SystemColumn>) -> Self {
         let places = columns.iter().enumerate().map(|(at, one)| (one.name.clone(), at)).collect();
         // NULLs of outer joins and the like need room: no column is declared to have none.
         let field = |one: &SystemColumn| pg_field(&one.name, one.type_oid, true);

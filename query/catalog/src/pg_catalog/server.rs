@@ -31,7 +31,7 @@ pub(super) fn add(
 ) -> bool {
     match name {
         "pg_settings" => settings(rows, system, exported),
-        "pg_prepared_statements" => system.prepared.add_to(rows, exported),
+        "pg_prepared_statements" => system.prepared.add_to(rows),
         _ if name.starts_with("pg_publication") => {
             super::replication::publications(rows, name, system)
         }
