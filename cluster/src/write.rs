@@ -414,7 +414,7 @@ impl Cluster {
 
     /// Wakes upkeep where a vnode, or all of them together, hold much in memory.
     pub(crate) fn flush_if_full(&self, hosted: &HostedVnode) {
-        if hosted.replica.vnode.memcache_bytes() >= self.config.flush_bytes
+        if hosted.replica.vnode.bytes_toward_flush() >= self.config.flush_bytes
             || self.gauge.bytes() >= self.config.memcache_bytes_max / 2
         {
             self.signals.flush_wanted();

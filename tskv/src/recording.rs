@@ -36,6 +36,14 @@ impl Vnode {
         self.state.lock().recorder.log.gauge()
     }
 
+    /// Returns the bytes that make a flush due: those of its rows or of its records, whichever are
+    /// more. Their sum would halve the files of a database with readers, and add compactions.
+    pub fn bytes_toward_flush(&self) -> usize {
+        let state = self.state.lock();
+        let frozen = state.frozen.as_ref().map_or(0, |frozen| frozen.bytes());
+        (state.mutable.bytes() + frozen).max(state.recorder.log.memory_bytes())
+    }
+
     /// Returns how far its records go, for a cut that ends with a commit. Blocks on the disk.
     pub fn record_bounds(&self, commit: u64) -> Result<Bounds> {
         let (bounds, source) = self.state.lock().recorder.log.bounds(commit);

@@ -229,7 +229,7 @@ impl Cluster {
         let short = short || self.space.gains_by_flush(largest);
         due.retain(|(member, hosted)| {
             let bytes = size(hosted);
-            self.is_full(VnodeId(*member), bytes)
+            self.is_full(VnodeId(*member), hosted.replica.vnode.bytes_toward_flush())
                 || (short && bytes > 0 && bytes == largest)
                 || holders.contains(&VnodeId(*member))
         });

@@ -5,6 +5,7 @@
 //! | module     | holds                                              |
 //! |------------|----------------------------------------------------|
 //! | `record`   | a record, and the bytes of lists and blocks        |
+//! | `stripes`  | how numbers are rearranged for compression         |
 //! | `file`     | the records of one flush                           |
 //! | `log`      | the records that a vnode keeps, in files or memory |
 //! | `new_rows` | which written rows cannot have existed before      |
@@ -16,6 +17,7 @@ mod file;
 mod log;
 mod new_rows;
 mod record;
+mod stripes;
 
 pub use file::{RecordFile, file_path, has_files, read_all};
 pub use log::{Bounds, Extent, FlushedLog, LogGauge, LogSwitch, RecordLog, Source};

@@ -6,6 +6,8 @@ use std::io;
 use bytes::Bytes;
 use model::wire::{Decoded, Malformed, Reader, Write, malformed};
 
+use crate::stripes::{self, STRIPE_BYTES};
+
 /// Zstandard's level. Records are compressed as fast as they are written.
 const LEVEL: i32 = 1;
 /// No block is larger before compression.
@@ -63,8 +65,11 @@ pub fn decode_list(bytes: &Bytes) -> Decoded<Vec<Record>> {
 
 /// Compresses records, and appends a checksum.
 pub fn encode_block(records: &[Record]) -> io::Result<Vec<u8>> {
-    let (list, mut out) = (encode_list(records), Vec::new());
+    let (mut list, mut out) = (encode_list(records), Vec::new());
     out.put_varint(list.len() as u64);
+    let flags = stripes::transpose(&mut list);
+    list.reserve_exact(flags.len());
+    list.extend(flags);
     out.extend_from_slice(&zstd::bulk::compress(&list, LEVEL)?);
     out.put_u32(crc32fast::hash(&out));
     Ok(out)
@@ -77,8 +82,12 @@ pub fn decode_block(block: &[u8]) -> Decoded<Vec<Record>> {
     if len > BLOCK_BYTES_MAX {
         return malformed(format!("a block of {len} bytes"));
     }
-    let list = zstd::bulk::decompress(reader.take(reader.remaining())?, len as usize);
-    decode_list(&list.map_err(|error| Malformed(error.to_string()))?.into())
+    let len = len as usize;
+    let list = zstd::bulk::decompress(reader.take(reader.remaining())?, len + len / STRIPE_BYTES);
+    let mut list = list.map_err(|error| Malformed(error.to_string()))?;
+    let flags = list.split_off(len.min(list.len()));
+    stripes::restore(&mut list, &flags);
+    decode_list(&list.into())
 }
 
 /// Returns the bytes before a checksum, if it is theirs.

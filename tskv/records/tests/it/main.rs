@@ -8,7 +8,10 @@ use bytes::Bytes;
 use disk::error::Error;
 use disk::{Disk, SimDisk, write_new_file};
 use model::wire::Reader;
-use records::{LogSwitch, NewRows, Record, RecordFile, RecordLog, decode_marks, read_all};
+use records::{
+    LogSwitch, NewRows, Record, RecordFile, RecordLog, decode_block, decode_marks, encode_block,
+    read_all,
+};
 
 const FIXTURE: &[u8] = include_bytes!("../fixtures/two.changes");
 
@@ -72,6 +75,19 @@ fn records_are_found_in_blocks_files_and_memory_until_they_are_released() {
         (next(&log, 24), log.memory_bytes(), log.gauge().extent().releasable_at),
         (None, 0, None)
     );
+}
+
+#[test]
+fn numbers_between_texts_survive_a_block_at_any_offset_and_shrink() {
+    let times = (0..10_000_u64).flat_map(|n| ((1 << 60) + n * 1_000_000).to_le_bytes());
+    for offset in 0..8 {
+        let text = "some text".bytes().cycle().take(20_000 + offset);
+        let command = text.clone().chain(times.clone()).chain(text).collect();
+        let records = [Record { number: 1, index: 1, commit: 0, command, notes: Bytes::new() }];
+        let block = encode_block(&records).unwrap();
+        assert_eq!(decode_block(&block).unwrap(), records);
+        assert!(block.len() < 20_000, "{} bytes", block.len());
+    }
 }
 
 #[test]
