@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, try_join_all};
 use meta::{Command, Commit, ReplicaSet, Reply, VnodePlace};
-use model::{DatabaseId, ErrorKind, NodeId, TableId, TransactionId, VnodeId};
+use model::{DatabaseId, ErrorKind, NodeId, TableId, TableSchema, TransactionId, VnodeId};
 use parking_lot::Mutex;
 use rowstore::{RowChanges, fence_key};
 use serde::{Deserialize, Serialize};
@@ -253,9 +253,9 @@ impl Cluster {
 }
 
 impl Staging {
-    /// Returns a number that no other restore has.
-    pub fn number(&self) -> u64 {
-        self.session
+    /// Returns the name under which a series table is filled unseen.
+    pub fn provisional_name(&self, table: TableId) -> String {
+        TableSchema::copy_name(table, self.cluster.node(), self.cluster.row_session())
     }
 
     /// Writes bytes to a file of each vnode of a replica set that the catalog does not have yet.

@@ -163,8 +163,8 @@ pub struct TableSchema {
 impl TableSchema {
     const COPY_PREFIX: &str = "__rewrite_";
 
-    /// Returns the name of a *copy*: a hypertable that is filled ahead of the transaction in which
-    /// it replaces another table. The name tells the node that fills it, and which start of that node.
+    /// Returns the name of a *copy*: a series table that a rewrite or a restore fills ahead of the
+    /// commit that names it. The name tells the node that fills it, and which start of that node.
     pub fn copy_name(id: TableId, node: NodeId, start: u64) -> String {
         format!("{}{}_{}_{start}", Self::COPY_PREFIX, id.0, node.0)
     }
@@ -173,7 +173,7 @@ impl TableSchema {
     pub fn copied_by(&self) -> Option<NodeId> {
         let (id, rest) = self.name.strip_prefix(Self::COPY_PREFIX)?.split_once('_')?;
         let node = NodeId(rest.split_once('_')?.0.parse().ok()?);
-        (id.parse() == Ok(self.id.0) && self.hypertable().is_some()).then_some(node)
+        (id.parse() == Ok(self.id.0) && self.is_series()).then_some(node)
     }
 
     /// Returns whether its rows are series.

@@ -91,7 +91,7 @@ fn restore_bucket(catalog: &Catalog, mut bucket: Bucket, changes: &mut Changes) 
 
 fn is_empty(catalog: &Catalog, database: &Database) -> bool {
     database.drop_at.is_none()
-        && catalog.relations(database.id).next().is_none()
+        && catalog.relations_and_copies(database.id).next().is_none()
         && catalog.views(database.id).next().is_none()
         && catalog.policy_databases(database).next().is_none()
 }

@@ -1,7 +1,7 @@
 //! Restores one table into a living database. Its buckets are not those of the backup, so the rows are copied: each vnode
 //! of the backup is opened on this node in turn.
 //!
-//! A series table is filled under a provisional name, because compaction removes rows of a table that the catalog lacks.
+//! A series table is filled as a hidden copy, because compaction removes rows of a table that the catalog lacks.
 
 mod ordinary;
 
@@ -94,13 +94,13 @@ impl Fetching<'_> {
         notices: &mut Vec<String>,
     ) -> Result<Vec<Command>> {
         let Job { meta, cluster, .. } = self.job;
-        let provisional = format!("restoring_{}", self.staging.number());
         let (id, create) = if old.hypertable().is_some() {
-            self.create_hypertable(old, new, provisional, notices).await?
+            self.create_hypertable(old, new, notices).await?
         } else {
             let Reply::Table(id) = meta.submit(&Command::ReserveTable).await? else {
                 return Err(Error::internal("an id was asked for"));
             };
+            let provisional = self.staging.provisional_name(id);
             (id, Command::WithId { id, create: Box::new(create(old, new.database, provisional)) })
         };
         self.staging.note_table(StagedTable::Series(id)).await?;

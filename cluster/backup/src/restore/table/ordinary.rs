@@ -58,13 +58,11 @@ impl Fetching<'_> {
         Ok(commands)
     }
 
-    /// Copies those keys of a table that belong to one of `ids`.
     /// Returns the id of the copy of a hypertable, and the command that creates it under a provisional name.
     pub(super) async fn create_hypertable(
         &self,
         old: &Table,
         new: &NewTable,
-        name: String,
         notices: &mut Vec<String>,
     ) -> Result<(TableId, Command)> {
         let mut excerpt = definitions(self.backup, old, &new.name, notices);
@@ -89,9 +87,11 @@ impl Fetching<'_> {
         excerpt.renumber(&ids).map_err(|error| Error::damaged(&self.backup.list.name, error))?;
         let Table { id, relation, .. } = excerpt.tables.swap_remove(0);
         let relation = relation.ok_or_else(|| Error::internal("a hypertable is defined"))?;
+        let name = self.staging.provisional_name(id);
         Ok((id, Command::CreateRelation { id, database: new.database, name, relation }))
     }
 
+    /// Copies those keys of a table that belong to one of `ids`.
     async fn copy_keys(
         &self,
         map: &Arc<RowSnapshot>,
