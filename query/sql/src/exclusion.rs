@@ -26,7 +26,7 @@ impl Exclusion {
         })
     }
 
-    fn words(self) -> &'static str {
+    pub(crate) fn words(self) -> &'static str {
         match self {
             Self::CurrentRow => "EXCLUDE CURRENT ROW",
             Self::Group => "EXCLUDE GROUP",

@@ -25,12 +25,14 @@ pub fn unmarked(definition: &str) -> (Dialect, &str) {
 /// Returns the dialect that a comment before the next token names.
 pub(crate) fn named_ahead(parser: &Parser<'_>) -> Option<Dialect> {
     (0..)
-        .map_while(|at| match parser.peek_nth_token_no_skip(at).token {
-            Token::Whitespace(blank) => Some(blank),
-            _ => None,
-        })
-        .any(|blank| {
-            matches!(blank, Whitespace::MultiLineComment(_)) && blank.to_string() == MARK.trim_end()
-        })
+        .map(|at| parser.peek_nth_token_no_skip(at).token)
+        .take_while(|token| matches!(token, Token::Whitespace(_)))
+        .any(|token| is_mark(&token))
         .then_some(Dialect::Postgresql)
+}
+
+/// Returns whether a token is the comment that names a dialect.
+pub(crate) fn is_mark(token: &Token) -> bool {
+    matches!(token, Token::Whitespace(Whitespace::MultiLineComment(_)))
+        && token.to_string() == MARK.trim_end()
 }

@@ -3,6 +3,7 @@
 //! Use this instead of sqlparser's `Display` wherever the text is stored or compared: `escapes` says why.
 
 mod escapes;
+mod standard;
 
 use std::fmt::Display;
 
@@ -36,11 +37,11 @@ pub fn query_text(query: &DfStatement) -> Option<String> {
 /// # Errors
 /// 0A000 where what is written would be read as another query.
 pub fn written(query: &ast::Query) -> Result<String> {
-    let text = exact_text(query);
-    if read(&text).is_some_and(|read| read == *query) {
-        return Ok(text);
-    }
-    Err(Error::unsupported("a query that cannot be kept as text"))
+    let exact = exact_text(query);
+    let mut texts = standard::text(&exact).into_iter().chain([exact]);
+    texts
+        .find(|text| read(text).is_some_and(|read| read == *query))
+        .ok_or_else(|| Error::unsupported("a query that cannot be kept as text"))
 }
 
 /// Writes an expression.
@@ -91,6 +92,20 @@ mod tests {
             let query = read(&query).expect("a query");
             let text = written(&query).expect("it is written");
             assert_eq!(read(&text), Some(query), "{text}");
+        }
+    }
+
+    #[test]
+    fn clauses_that_the_tree_lacks_are_written_as_sql_has_them() {
+        for text in [
+            "SELECT 'ä\n(', sum(x) OVER (ORDER BY x ROWS 1 PRECEDING EXCLUDE TIES) FROM t",
+            r#"SELECT sum(x) OVER ("w" ROWS 1 PRECEDING EXCLUDE GROUP) FROM t WINDOW w AS (ORDER BY x)"#,
+            r#"SELECT (f(x)).* FROM a JOIN b USING(x, y) AS "j""#,
+            "WITH RECURSIVE r AS (SELECT 1 UNION SELECT a FROM r) SEARCH DEPTH FIRST BY a, b SET o \
+             CYCLE a SET m TO 'y' DEFAULT 'n' USING p SELECT 1",
+            r#"SELECT f(a, "?alias?b"), g("EXCLUDE TIES") FROM t"#,
+        ] {
+            assert_eq!(written(&read(text).expect("a query")).expect("it is written"), text);
         }
     }
 

@@ -19,8 +19,13 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> 
     if !tokens.iter().any(|token| is_word(token, "latest")) {
         return Ok(tokens);
     }
-    let mut tokens: Vec<TokenWithSpan> =
-        tokens.into_iter().filter(|token| !matches!(&token.token, Token::Whitespace(_))).collect();
+    let mut tokens: Vec<TokenWithSpan> = tokens
+        .into_iter()
+        .filter(|token| {
+            !matches!(&token.token, Token::Whitespace(_))
+                || crate::view_dialect::is_mark(&token.token)
+        })
+        .collect();
     // From the end, so that what is inside is found after what is around it has moved.
     let mut at = tokens.len();
     while at > 0 {

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::parser::insert::is;
+use crate::view_dialect::is_mark;
 
 /// The name that stands for SEARCH DEPTH FIRST.
 pub const DEPTH: &str = "?depth?";
@@ -24,7 +25,7 @@ pub(super) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if !(has("RECURSIVE") && has("SET") && (has("SEARCH") || has("CYCLE"))) {
         return tokens;
     }
-    tokens.retain(|one| !matches!(one.token, Token::Whitespace(_)));
+    tokens.retain(|one| !matches!(one.token, Token::Whitespace(_)) || is_mark(&one.token));
     let (mut rest, mut written, mut open, mut added) =
         (&tokens[..], Vec::new(), Vec::new(), HashMap::new());
     while let Some(first) = rest.split_off_first() {

@@ -1,0 +1,126 @@
+//! Writes as SQL has them the clauses that the syntax tree carries in quoted names, so that PostgreSQL reads our views.
+//!
+//! It undoes what [`crate::exclusion`], [`traversals`], [`from_items`] and `parser::spellings` do to tokens.
+
+use datafusion::sql::sqlparser::ast::Ident;
+use datafusion::sql::sqlparser::tokenizer::{Location, Token, Tokenizer};
+use values::quoting;
+
+use crate::dialect::DIALECT;
+use crate::exclusion::Exclusion;
+use crate::parser::{from_items, traversals};
+
+/// A token, or a pair of parentheses with what they hold.
+struct Part {
+    token: Token,
+    /// With the blanks before it.
+    text: String,
+    within: Vec<Part>,
+}
+
+impl Part {
+    fn quoted_name(&self) -> Option<&str> {
+        match &self.token {
+            Token::Word(word) if word.quote_style.is_some() => Some(&word.value),
+            _ => None,
+        }
+    }
+}
+
+/// Returns `None` if the text has no such clause. A user's name may look like one, so the caller checks the result.
+pub(super) fn text(exact: &str) -> Option<String> {
+    if !["\"?", "\"EXCLUDE ", ").\"*\""].iter().any(|mark| exact.contains(mark)) {
+        return None;
+    }
+    let (mut around, mut parts) = (Vec::new(), Vec::<Part>::new());
+    for mut part in tokens(exact)? {
+        match part.token {
+            Token::LParen => {
+                around.push((std::mem::take(&mut parts), part));
+                continue;
+            }
+            Token::RParen => {
+                let within = parts;
+                (parts, part) = around.pop()?;
+                part.text += &closed(&within);
+                part.within = within;
+            }
+            _ if part.quoted_name() == Some("*")
+                && matches!(&parts[..], [.., record, dot] if record.token == Token::LParen && dot.token == Token::Period) =>
+            {
+                part.text = "*".to_owned();
+            }
+            _ => {}
+        }
+        parts.push(part);
+    }
+    Some(joined(&parts))
+}
+
+fn tokens(text: &str) -> Option<Vec<Part>> {
+    let tokens = Tokenizer::new(&DIALECT, text).tokenize_with_location().ok()?;
+    let (mut characters, mut at, mut parts) = (text.chars(), Location::new(1, 1), Vec::new());
+    for one in tokens.into_iter().filter(|one| !matches!(one.token, Token::Whitespace(_))) {
+        let mut text = String::new();
+        while at < one.span.end {
+            text.push(characters.next()?);
+            at = match text.ends_with('\n') {
+                true => Location::new(at.line + 1, 1),
+                false => Location::new(at.line, at.column + 1),
+            };
+        }
+        parts.push(Part { token: one.token, text, within: Vec::new() });
+    }
+    Some(parts)
+}
+
+fn joined(parts: &[Part]) -> String {
+    parts.iter().map(|part| part.text.as_str()).collect::<String>().trim_start().to_owned()
+}
+
+fn items(parts: &[Part]) -> Vec<String> {
+    parts.split(|part| part.token == Token::Comma).map(joined).collect()
+}
+
+/// Writes what follows an opening parenthesis.
+fn closed(within: &[Part]) -> String {
+    let clause = [window, using, recursion].iter().find_map(|write| write(within));
+    clause.unwrap_or_else(|| joined(within) + ")")
+}
+
+fn window(parts: &[Part]) -> Option<String> {
+    let (first, rest) = parts.split_first()?;
+    let (exclusion, base) = Exclusion::in_name(&Ident::new(first.quoted_name()?))?;
+    let base = base.map(|base| quoting::name(&base.value) + " ").unwrap_or_default();
+    Some(format!("{base}{} {})", joined(rest), exclusion.words()))
+}
+
+fn using(parts: &[Part]) -> Option<String> {
+    let [columns @ .., _comma, last] = parts else { return None };
+    let alias = last.quoted_name()?.strip_prefix(from_items::USING_ALIAS)?;
+    Some(format!("{}) AS {}", joined(columns), quoting::name(alias)))
+}
+
+fn recursion(parts: &[Part]) -> Option<String> {
+    let [_with, clauses @ .., query] = parts else { return None };
+    let clauses: Option<Vec<_>> =
+        clauses.split(|part| part.token == Token::Comma).map(traversal).collect();
+    clauses.map(|clauses| format!("{}) {}", joined(&query.within), clauses.join(" ")))
+}
+
+fn traversal(parts: &[Part]) -> Option<String> {
+    let [name, columns, _as, marks] = parts else { return None };
+    let (name, columns, marks) =
+        (name.quoted_name()?, items(&columns.within), items(&marks.within.last()?.within));
+    let search = |order, keys: &[String], place| {
+        format!("SEARCH {order} FIRST BY {} SET {place}", keys.join(", "))
+    };
+    match (name, &columns[..], &marks[..]) {
+        (traversals::DEPTH, [keys @ .., place], _) => Some(search("DEPTH", keys, place)),
+        (traversals::BREADTH, [keys @ .., place], _) => Some(search("BREADTH", keys, place)),
+        (traversals::CYCLE, [keys @ .., mark, path], [yes, no]) => {
+            Some(format!("CYCLE {} SET {mark} TO {yes} DEFAULT {no} USING {path}", keys.join(", ")))
+        }
+        _ => None,
+    }
+}
