@@ -1,6 +1,7 @@
 //! information_schema: the views of the SQL standard (`standard`), and what is CnosDB's own.
 
 mod constraints;
+mod routines;
 mod standard;
 
 use std::sync::Arc;
@@ -114,26 +115,25 @@ impl InformationSchema {
         let mut rows = Rows::new(&table);
         if name == "routines" {
             self.routines(&mut rows);
-        } else {
-            let catalog = self.0.system.catalog();
-            let user = catalog.user_by_id(self.0.identity.user);
-            let source = Source {
-                system: &self.0.system,
-                names: &CatalogNames {
-                    system: Arc::clone(&self.0.system),
-                    schema: self.0.system.search_path(),
-                },
-                objects: &self.0.system.objects(),
-                exported,
-                user: user.map_or("", |user| &user.name),
-                own: &OWN,
-            };
-            source.add(&mut rows, name);
         }
+        let catalog = self.0.system.catalog();
+        let user = catalog.user_by_id(self.0.identity.user);
+        let source = Source {
+            system: &self.0.system,
+            names: &CatalogNames {
+                system: Arc::clone(&self.0.system),
+                schema: self.0.system.search_path(),
+            },
+            objects: &self.0.system.objects(),
+            exported,
+            user: user.map_or("", |user| &user.name),
+            own: &OWN,
+        };
+        source.add(&mut rows, name);
         Ok(Some(vec![rows.finish()?]))
     }
 
-    /// The functions, but for those that only stand for other SQL.
+    /// The built-in functions, but for those that only stand for other SQL.
     fn routines(&self, rows: &mut Rows<'_>) {
         let state = self.0.database.template();
         let mut found: Vec<(&String, &str, Option<&Documentation>)> = Vec::new();

@@ -5,7 +5,7 @@ use values::pg_type as pg;
 
 use crate::INFORMATION_SCHEMA;
 use crate::pg_catalog::SystemCatalog;
-use crate::pg_catalog::enums::default_label;
+use crate::pg_catalog::enums::{self, default_label};
 use crate::pg_catalog::exported::Exported;
 use crate::pg_catalog::listings::{OWNER, schema_of};
 use crate::pg_catalog::names::CatalogNames;
@@ -40,6 +40,9 @@ impl Source<'_> {
             "schemata" => self.schemata(rows),
             "tables" => self.tables(rows),
             "columns" => self.columns(rows),
+            "routines" => self.routines(rows),
+            "parameters" => self.parameters(rows),
+            "triggers" => self.triggers(rows),
             "views" => self.views(rows),
             "table_privileges" | "role_table_grants" => self.table_privileges(rows),
             "column_privileges" | "role_column_grants" => self.column_privileges(rows),
@@ -172,6 +175,7 @@ impl Source<'_> {
         let own = self.objects.enum_by_oid(column.type_oid);
         let data_type = match found {
             Some(found) if found.is_array => Some("ARRAY".to_owned()),
+            _ if enums::is_array(column.type_oid) => Some("ARRAY".to_owned()),
             _ if own.is_some() => Some("USER-DEFINED".to_owned()),
             _ => types::written(self.exported, column.type_oid, None),
         };

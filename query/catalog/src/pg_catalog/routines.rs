@@ -7,7 +7,7 @@ use values::quoting;
 use crate::pg_catalog::exported::Exported;
 use crate::pg_catalog::names::{is_plain, quoted};
 use crate::pg_catalog::objects::{OWNER_OID, Objects, place, relation_oid, schema_oid};
-use crate::pg_catalog::rows::{Cell, Rows};
+use crate::pg_catalog::rows::{Cell, Rows, text_array};
 use crate::pg_catalog::types;
 
 /// Where their OIDs begin. Each of the two tables counts by itself.
@@ -19,7 +19,7 @@ pub struct Function {
     pub(crate) oid: i32,
     schema: i32,
     pub(crate) schema_name: String,
-    defined: Routine,
+    pub(crate) defined: Routine,
 }
 
 /// A trigger of a tenant.
@@ -27,10 +27,10 @@ pub struct Function {
 pub(crate) struct TableTrigger {
     pub(crate) oid: i32,
     pub(crate) statement: String,
-    table: i32,
+    pub(crate) table: i32,
     function: i32,
     places: Vec<i16>,
-    defined: Trigger,
+    pub(crate) defined: Trigger,
 }
 
 fn oid_of(number: i64) -> i32 {
@@ -129,7 +129,7 @@ impl Function {
         )
     }
 
-    fn language(&self) -> &'static str {
+    pub(crate) fn language(&self) -> &'static str {
         if self.defined.language == Language::Sql { "sql" } else { "plpgsql" }
     }
 
@@ -149,6 +149,17 @@ pub(super) fn add_functions(rows: &mut Rows<'_>, objects: &Objects, exported: &E
             &one.defined,
             exported.fields("pg_language", [0, 1]).find(|[_, name]| name == one.language()),
         );
+        let all = || defined.arguments.iter();
+        let names =
+            all().any(|one| !one.name.is_empty()).then(|| text_array(all().map(|one| &one.name)));
+        let with_outputs =
+            |cell| if defined.outputs().next().is_some() { cell } else { Cell::NULL };
+        let modes = all().map(|one| match one.mode {
+            Mode::In => 'i',
+            Mode::Out => 'o',
+            Mode::InOut => 'b',
+            Mode::Table => 't',
+        });
         rows.add([
             ("oid", one.oid.into()),
             ("proname", (&defined.name).into()),
@@ -165,6 +176,13 @@ pub(super) fn add_functions(rows: &mut Rows<'_>, objects: &Objects, exported: &E
             ("pronargs", defined.inputs().count().into()),
             ("prorettype", type_oid(&defined.returns).into()),
             ("proargtypes", Cell::vector(defined.input_types().into_iter().map(type_oid))),
+            ("pronargdefaults", all().filter(|one| one.default.is_some()).count().into()),
+            (
+                "proallargtypes",
+                with_outputs(Cell::array(all().map(|one| type_oid(&one.type_name)))),
+            ),
+            ("proargmodes", with_outputs(Cell::array(modes))),
+            ("proargnames", names.into()),
             ("prosrc", (&defined.body).into()),
         ]);
     }
