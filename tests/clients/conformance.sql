@@ -144,6 +144,7 @@ CREATE VIEW falling AS SELECT host, n FROM m ORDER BY time DESC
 SELECT * FROM falling
 SELECT n FROM falling WHERE n > 0 LIMIT 2
 SELECT n, row_number() OVER () FROM falling
+SELECT n, lag(n) OVER w, row_number() OVER w, rank() OVER w, array_agg(n) OVER w, count(n) OVER (w ROWS 1 PRECEDING), row_number() OVER () FROM (SELECT * FROM m ORDER BY host, time DESC) t WINDOW w AS (PARTITION BY host) ORDER BY host, time
 SELECT json_agg(t.*), array_agg(n), string_agg(host, ','), count(*) FROM falling t
 SELECT host, array_agg(n) FROM falling GROUP BY host ORDER BY host
 SELECT host, count(n) FROM (SELECT * FROM m ORDER BY v) t GROUP BY host ORDER BY host

@@ -6,6 +6,7 @@ pub mod correlated_keys;
 mod effects;
 pub mod float_join_keys;
 pub mod float_matches;
+pub mod guarded;
 pub mod newer_zones;
 pub mod null_lists;
 pub mod null_safe_joins;

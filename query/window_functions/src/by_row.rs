@@ -87,13 +87,21 @@ impl WindowUDFImpl for Function {
             }
             _ => None,
         };
-        Ok(Box::new(Evaluator { call: self.call.clone(), blocks, row: 0, peers: Vec::new() }))
+        Ok(Box::new(Evaluator {
+            call: self.call.clone(),
+            width: args.input_exprs().len(),
+            blocks,
+            row: 0,
+            peers: Vec::new(),
+        }))
     }
 }
 
 #[derive(Debug)]
 struct Evaluator {
     call: ByRow,
+    /// How many of the values that it gets are those of the call. DataFusion adds the keys of its sort.
+    width: usize,
     blocks: Option<Blocks>,
     row: usize,
     peers: Vec<Range<usize>>,
@@ -123,7 +131,8 @@ impl PartitionEvaluator for Evaluator {
     }
 
     fn evaluate(&mut self, values: &[ArrayRef], frame: &Range<usize>) -> Result<ScalarValue> {
-        let ((arguments, keys), row) = (values.split_at(self.call.argument_count + 1), self.row);
+        let ((arguments, keys), row) =
+            (values[..self.width].split_at(self.call.argument_count + 1), self.row);
         if row == 0 && self.call.excludes_ties && !keys.is_empty() {
             self.peers = partition(keys)?.ranges();
         }

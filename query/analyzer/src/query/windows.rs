@@ -4,7 +4,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Window, ident};
+use datafusion::logical_expr::expr::WindowFunction;
+use datafusion::logical_expr::{
+    Expr, LogicalPlan, LogicalPlanBuilder, Window, WindowFrameUnits, WindowFunctionDefinition,
+    ident,
+};
+use expressions::rules::ordered_inputs::with_keys;
 use values::error::Result;
 
 use crate::analyzer::Analyzer;
@@ -14,8 +19,9 @@ impl Analyzer<'_> {
     pub(super) fn windowed(
         &mut self,
         mut plan: LogicalPlan,
-        exprs: Vec<&mut Expr>,
+        mut exprs: Vec<&mut Expr>,
     ) -> Result<(LogicalPlan, bool)> {
+        order_as_input(&mut plan, &mut exprs)?;
         // Each call, the name of its column, and whether that is DataFusion's own name for it.
         let mut calls: Vec<(Expr, String, bool)> = Vec::new();
         let mut names = HashSet::new();
@@ -51,6 +57,50 @@ impl Analyzer<'_> {
         }
         Ok((plan, has_any))
     }
+}
+
+/// Gives partitions without ORDER BY the order of a sorted subquery, which sorting the rows into partitions would lose.
+fn order_as_input(plan: &mut LogicalPlan, exprs: &mut [&mut Expr]) -> Result<()> {
+    let is_unordered =
+        |part: &Expr| Ok(matches!(part, Expr::WindowFunction(call) if lacks_order(call)));
+    let sorts = |part: &Expr| {
+        Ok(matches!(part, Expr::WindowFunction(call) if !call.params.partition_by.is_empty()))
+    };
+    let has = |test: fn(&Expr) -> datafusion::common::Result<bool>| {
+        exprs.iter().any(|expr| expr.exists(test).unwrap_or(false))
+    };
+    if !has(is_unordered) || !has(sorts) {
+        return Ok(());
+    }
+    let Some((keyed, order)) = with_keys(plan)? else { return Ok(()) };
+    *plan = keyed;
+    for expr in exprs {
+        let ordered = std::mem::take(*expr).transform_down(|part| match part {
+            Expr::WindowFunction(mut call) if lacks_order(&call) => {
+                call.params.order_by.clone_from(&order);
+                Ok(Transformed::yes(Expr::WindowFunction(call)))
+            }
+            other => Ok(Transformed::no(other)),
+        });
+        **expr = ordered?.data;
+    }
+    Ok(())
+}
+
+/// Returns whether a call depends on an order that it does not name. Ranks do not: all their rows are peers.
+fn lacks_order(WindowFunction { fun, params }: &WindowFunction) -> bool {
+    let frame = &params.window_frame;
+    let needs_order = match fun {
+        WindowFunctionDefinition::WindowUDF(_) => {
+            !matches!(fun.name(), "rank" | "dense_rank" | "percent_rank" | "cume_dist")
+        }
+        WindowFunctionDefinition::AggregateUDF(_) => {
+            matches!(fun.name(), "array_agg" | "string_agg")
+                || !frame.start_bound.is_unbounded()
+                || !frame.end_bound.is_unbounded()
+        }
+    };
+    needs_order && params.order_by.is_empty() && frame.units == WindowFrameUnits::Rows
 }
 
 /// Names the calls that share a computed key. The optimizer rewrites a key within an alias otherwise than one outside,

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use datafusion::common::JoinType;
+use datafusion::common::{Column, JoinType};
 use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::split_conjunction;
@@ -24,6 +24,15 @@ pub(super) enum Place {
     Item,
     /// Another node has it.
     Elsewhere,
+}
+
+/// What a query takes from a subquery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wanted {
+    /// It is an expression.
+    Value,
+    /// It stands in FROM.
+    Rows,
 }
 
 /// Returns whether DataFusion plans a subquery rightly in its place, over the rows of `input`.
@@ -76,10 +85,14 @@ fn is_planned(expr: &Expr, place: Place) -> bool {
             let plan = subquery.subquery.as_ref();
             !is_correlated(plan) || place != Place::Elsewhere && aggregates_matches(plan)
         }
-        Expr::Exists(Exists { subquery, .. }) => in_filter && is_joined(&subquery.subquery),
+        Expr::Exists(Exists { subquery, .. }) => {
+            in_filter && is_joined(&subquery.subquery, Wanted::Value)
+        }
         Expr::InSubquery(InSubquery { subquery, negated, .. }) => {
             let plan = &subquery.subquery;
-            place == Place::Condition && is_joined(plan) && !(*negated && is_correlated(plan))
+            place == Place::Condition
+                && is_joined(plan, Wanted::Value)
+                && !(*negated && is_correlated(plan))
         }
         Expr::SetComparison(comparison) => {
             in_filter && !is_correlated(&comparison.subquery.subquery)
@@ -93,24 +106,46 @@ pub(super) fn is_correlated(plan: &LogicalPlan) -> bool {
 }
 
 /// Returns whether all that a plan compares with outer columns can be conditions of a join with it.
-pub(super) fn is_joined(plan: &LogicalPlan) -> bool {
+pub(super) fn is_joined(plan: &LogicalPlan, wanted: Wanted) -> bool {
     match plan {
-        LogicalPlan::Filter(filter) => is_joined(&filter.input),
+        LogicalPlan::Filter(filter) => is_joined(&filter.input, wanted),
         // DataFusion loses a compared column that it must add to the select list below an alias.
-        LogicalPlan::SubqueryAlias(alias) => {
-            is_joined(&alias.input) && (selects_all(&alias.input) || !is_correlated(&alias.input))
+        // In FROM it loses one of `SELECT *` too.
+        LogicalPlan::SubqueryAlias(alias)
+            if wanted == Wanted::Value && selects_all(&alias.input) =>
+        {
+            is_joined(&alias.input, wanted)
         }
         LogicalPlan::Projection(projection) => {
-            !projection.expr.iter().any(Expr::contains_outer) && is_joined(&projection.input)
+            !projection.expr.iter().any(Expr::contains_outer)
+                && is_joined(&projection.input, wanted)
+                && !compares_a_namesake(plan)
         }
         LogicalPlan::Join(join) if join.join_type == JoinType::Inner => {
             let on = join.on.iter().flat_map(|(left, right)| [left, right]);
             !on.chain(&join.filter).any(Expr::contains_outer)
-                && is_joined(&join.left)
-                && is_joined(&join.right)
+                && is_joined(&join.left, wanted)
+                && is_joined(&join.right, wanted)
         }
         other => !is_correlated(other),
     }
+}
+
+/// Returns whether a column that is compared with outer ones has the name of another such column, or of a result. The
+/// join would know them by their names alone, and compare the wrong one.
+fn compares_a_namesake(plan: &LogicalPlan) -> bool {
+    let (compared, results) = (compared_columns(plan), plan.schema().columns());
+    let mut all = compared.iter().copied().chain(&results);
+    all.any(|one| compared.iter().any(|other| other.name == one.name && *other != one))
+}
+
+fn compared_columns(plan: &LogicalPlan) -> Vec<&Column> {
+    let mut columns: Vec<_> = plan.inputs().into_iter().flat_map(compared_columns).collect();
+    if let LogicalPlan::Filter(filter) = plan {
+        let parts = split_conjunction(&filter.predicate).into_iter();
+        columns.extend(parts.filter(|part| part.contains_outer()).flat_map(Expr::column_refs));
+    }
+    columns
 }
 
 /// Returns whether a plan is `SELECT *`.
@@ -124,11 +159,12 @@ fn aggregates_matches(plan: &LogicalPlan) -> bool {
         LogicalPlan::Projection(projection) => {
             !projection.expr.iter().any(Expr::contains_outer)
                 && aggregates_matches(&projection.input)
+                && !compares_a_namesake(plan)
         }
         LogicalPlan::Aggregate(Aggregate { input, group_expr, aggr_expr, .. }) => {
             group_expr.is_empty()
                 && !aggr_expr.iter().any(Expr::contains_outer)
-                && is_joined(input)
+                && is_joined(input, Wanted::Value)
                 && compares_columns(input)
         }
         _ => false,

@@ -136,6 +136,7 @@ struct Lowering {
 impl Lowering {
     fn conditions(&mut self, predicate: Expr) -> Result<Expr> {
         let parts = split_conjunction_owned(predicate).into_iter().map(|part| {
+            let part = self.with_lowered_operand(part)?;
             let is_subquery = matches!(part, Expr::Exists(_) | Expr::InSubquery(_));
             if is_subquery && is_left(&part, Place::Condition, &self.input) {
                 Ok(part)
@@ -149,6 +150,17 @@ impl Lowering {
 
     fn expr(&mut self, expr: Expr) -> Result<Expr> {
         expr.transform_down(|expr| self.subquery(expr)).data()
+    }
+
+    /// Lowers the subqueries in a value that is compared with a subquery.
+    fn with_lowered_operand(&mut self, expr: Expr) -> Result<Expr> {
+        if !matches!(expr, Expr::InSubquery(_) | Expr::SetComparison(_)) {
+            return Ok(expr);
+        }
+        let place = std::mem::replace(&mut self.place, Place::Elsewhere);
+        let lowered = expr.map_children(|operand| self.expr(operand).map(Transformed::yes));
+        self.place = place;
+        lowered.data()
     }
 
     /// Lowers a CASE so that a subquery in a result runs only for the rows that take this result.
@@ -186,6 +198,7 @@ impl Lowering {
         {
             return Ok(Transformed::new(self.case(case.clone())?, true, TreeNodeRecursion::Jump));
         }
+        let expr = self.with_lowered_operand(expr)?;
         if is_left(&expr, self.place, &self.input) && array_of(&expr).is_none() {
             return Ok(Transformed::no(expr));
         }

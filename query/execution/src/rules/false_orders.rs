@@ -5,6 +5,8 @@
 //! and equal to what it was equal to, though it is NULL in some groups (its issue 24421). Who relied on that left out sorts, and made several groups of one.
 //! An outer join passes on that a column equals a constant, though it is NULL beside rows without a match.
 //! So what such a node reads is put below one that hides its order.
+//!
+//! So is an OFFSET below a sort. DataFusion would move the sort below it, and there keep only as many rows as LIMIT says.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,6 +22,8 @@ use datafusion::physical_plan::filter_pushdown::{
     ChildPushdownResult, FilterDescription, FilterPushdownPhase, FilterPushdownPropagation,
 };
 use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
     ReplaceChildrenOptions,
@@ -37,26 +41,28 @@ impl PhysicalOptimizerRule for FalseOrders {
         plan: Arc<dyn ExecutionPlan>,
         _: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        plan.transform_up(|plan| {
-            let mut children: Vec<_> = plan.children().into_iter().map(Arc::clone).collect();
-            let mut hidden = false;
-            for (child, misread) in children.iter_mut().zip(misread(&plan)) {
-                let claims = child.equivalence_properties();
-                let claims_equality =
-                    !claims.constants().is_empty() || !claims.eq_group().is_empty();
-                if misread.order && child.output_ordering().is_some()
-                    || misread.equality && claims_equality
-                {
-                    *child = Arc::new(AnyOrderExec::new(Arc::clone(child)));
-                    hidden = true;
+        hide_offsets(plan, false)?
+            .data
+            .transform_up(|plan| {
+                let mut children: Vec<_> = plan.children().into_iter().map(Arc::clone).collect();
+                let mut hidden = false;
+                for (child, misread) in children.iter_mut().zip(misread(&plan)) {
+                    let claims = child.equivalence_properties();
+                    let claims_equality =
+                        !claims.constants().is_empty() || !claims.eq_group().is_empty();
+                    if misread.order && child.output_ordering().is_some()
+                        || misread.equality && claims_equality
+                    {
+                        *child = Arc::new(AnyOrderExec::new(Arc::clone(child)));
+                        hidden = true;
+                    }
                 }
-            }
-            if !hidden {
-                return Ok(Transformed::no(plan));
-            }
-            Ok(Transformed::yes(plan.replace_children(children, recomputed())?))
-        })
-        .data()
+                if !hidden {
+                    return Ok(Transformed::no(plan));
+                }
+                Ok(Transformed::yes(plan.replace_children(children, recomputed())?))
+            })
+            .data()
     }
 
     fn name(&self) -> &'static str {
@@ -66,6 +72,20 @@ impl PhysicalOptimizerRule for FalseOrders {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+fn hide_offsets(
+    plan: Arc<dyn ExecutionPlan>,
+    is_sorted_above: bool,
+) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+    let sorts = plan.is::<SortExec>() || plan.required_input_ordering().iter().any(Option::is_some);
+    let skips = plan.downcast_ref::<GlobalLimitExec>().is_some_and(|limit| limit.skip() > 0);
+    let plan = plan.map_children(|child| hide_offsets(child, is_sorted_above || sorts))?;
+    Ok(if skips && is_sorted_above {
+        Transformed::yes(Arc::new(AnyOrderExec::new(plan.data)))
+    } else {
+        plan
+    })
 }
 
 /// What a node would pass on of a child though its own rows do not keep it.
@@ -133,6 +153,10 @@ impl ExecutionPlan for AnyOrderExec {
 
     fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
         vec![&self.input]
+    }
+
+    fn benefits_from_input_partitioning(&self) -> Vec<bool> {
+        vec![!self.input.is::<GlobalLimitExec>()]
     }
 
     fn apply_expressions(

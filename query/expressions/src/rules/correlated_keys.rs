@@ -31,6 +31,12 @@ impl AnalyzerRule for CorrelatedKeys {
 }
 
 fn rewrite(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    // A window passes the new columns on.
+    if let LogicalPlan::Window(node) = &plan
+        && node.schema.fields().len() < node.input.schema().fields().len() + node.window_expr.len()
+    {
+        return plan.recompute_schema().map(Transformed::yes);
+    }
     let LogicalPlan::Filter(filter) = plan else { return Ok(Transformed::no(plan)) };
     if !filter.predicate.contains_outer() {
         return Ok(Transformed::no(LogicalPlan::Filter(filter)));

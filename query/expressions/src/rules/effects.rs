@@ -14,8 +14,8 @@ use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, Filter, LogicalPlan, Operator, Projection, SubqueryAlias, cast, ident, lit,
-    when,
+    BinaryExpr, Expr, FetchType, Filter, LogicalPlan, Operator, Projection, SkipType, Sort,
+    SubqueryAlias, cast, ident, lit, when,
 };
 
 use crate::rules::walk::rewrite_expressions;
@@ -98,6 +98,49 @@ pub(super) fn kept(mut node: SubqueryAlias) -> Result<Transformed<LogicalPlan>> 
     Ok(Transformed::yes(LogicalPlan::SubqueryAlias(node)))
 }
 
+/// Makes the calls of a select list run in the order of ORDER BY, and for no row beyond LIMIT.
+pub(super) fn after_sort(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    match &plan {
+        LogicalPlan::Sort(_) => sorted_first(plan, None),
+        LogicalPlan::Limit(limit)
+            if let (Ok(SkipType::Literal(skip)), Ok(FetchType::Literal(Some(fetch @ 1..)))) =
+                (limit.get_skip_type(), limit.get_fetch_type()) =>
+        {
+            plan.map_children(|input| sorted_first(input, skip.checked_add(fetch)))
+        }
+        _ => Ok(Transformed::no(plan)),
+    }
+}
+
+/// Repeats a sort below its select list, if no key needs the calls.
+fn sorted_first(plan: LogicalPlan, fetch: Option<usize>) -> Result<Transformed<LogicalPlan>> {
+    let sort = match &plan {
+        LogicalPlan::Projection(_) => return plan.map_children(|input| sorted_first(input, fetch)),
+        LogicalPlan::Sort(sort) => sort,
+        _ => return Ok(Transformed::no(plan)),
+    };
+    let mut list = match sort.input.as_ref() {
+        LogicalPlan::Projection(list) if list.expr.iter().any(has_effect) => list.clone(),
+        _ => return Ok(Transformed::no(plan)),
+    };
+    let inline = |part: Expr| match &part {
+        Expr::Column(column) => {
+            Ok(Transformed::yes(list.expr[list.schema.index_of_column(column)?].clone().unalias()))
+        }
+        _ => Ok(Transformed::no(part)),
+    };
+    let mut expr = sort.expr.clone();
+    for key in &mut expr {
+        key.expr = take(&mut key.expr).transform_up(inline)?.data;
+    }
+    if expr.iter().any(|key| key.expr.is_volatile() || has_effect(&key.expr)) {
+        return Ok(Transformed::no(plan));
+    }
+    list.input = Arc::new(LogicalPlan::Sort(Sort { expr, input: list.input, fetch }));
+    let input = Arc::new(LogicalPlan::Projection(list));
+    Ok(Transformed::yes(LogicalPlan::Sort(Sort { input, ..sort.clone() })))
+}
+
 /// Returns a condition that always holds, and needs a column.
 fn reading(column: Expr) -> Expr {
     cast(column.is_null(), DataType::Int32).gt_eq(lit(0_i32))
@@ -109,7 +152,7 @@ fn is_effect(expr: &Expr) -> bool {
         && (call.func.as_async().is_some() || call.name().starts_with("pg_advisory_unlock"))
 }
 
-fn has_effect(expr: &Expr) -> bool {
+pub(super) fn has_effect(expr: &Expr) -> bool {
     expr.exists(|expr| Ok(is_effect(expr))).unwrap_or(false)
 }
 

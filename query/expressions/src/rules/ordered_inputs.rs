@@ -19,6 +19,8 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
+use crate::rules::effects;
+
 const STRING_AGG: &str = "string_agg";
 
 /// Gives aggregates the order of their input.
@@ -28,7 +30,10 @@ pub struct OrderedInputs;
 impl AnalyzerRule for OrderedInputs {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let rewrite = |plan: LogicalPlan| {
-            order_aggregates(plan)?.transform_data(order_distinct)?.transform_data(unsort_inputs)
+            order_aggregates(plan)?
+                .transform_data(order_distinct)?
+                .transform_data(unsort_inputs)?
+                .transform_data(effects::after_sort)
         };
         plan.transform_up_with_subqueries(rewrite).data()
     }
@@ -68,6 +73,9 @@ fn unsorted(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         }
         LogicalPlan::Sort(sort) if sort.fetch.is_none() => {
             Ok(Transformed::yes(unsorted(Arc::unwrap_or_clone(sort.input))?.data))
+        }
+        LogicalPlan::Projection(ref list) if list.expr.iter().any(effects::has_effect) => {
+            Ok(Transformed::no(plan))
         }
         LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Filter(_) => {
             plan.map_children(unsorted)
@@ -136,7 +144,7 @@ fn order_distinct(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 }
 
 /// Returns a plan whose rows are sorted with its sort keys as further columns, and the order by those.
-fn with_keys(plan: &LogicalPlan) -> Result<Option<(LogicalPlan, Vec<SortExpr>)>> {
+pub fn with_keys(plan: &LogicalPlan) -> Result<Option<(LogicalPlan, Vec<SortExpr>)>> {
     let input = match plan {
         LogicalPlan::Sort(sort) => {
             let name = |at: usize| format!("__order_{at}");

@@ -9,8 +9,13 @@ use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingF
 use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
-use execution::rules::same_names::{PUSHES_FILTERS, PUSHES_PROJECTIONS, WhereNamesDiffer};
+use execution::rules::guarded::{
+    PUSHES_FILTERS, PUSHES_PROJECTIONS, READS_STATISTICS, Unless, filters_an_aggregation,
+    repeats_a_name,
+};
+use execution::rules::requirements::{KeepSortsBelowCalls, RestoreRequirements};
 use expressions::rules;
+use expressions::rules::guarded::guarded;
 
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
@@ -37,6 +42,7 @@ pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
         Arc::new(rules::null_lists::NullLists),
         Arc::new(rules::array_orders::ArrayOrders),
         Arc::new(rules::checked_arithmetic::CheckedArithmetic),
+        Arc::new(numeric::AllowZeroDivisors),
         Arc::new(rules::text_casts::TextCasts),
         Arc::new(expressions::functions::time_window::SlidingWindows),
         Arc::new(window_functions::FiltersAsArguments),
@@ -53,7 +59,7 @@ pub(super) fn optimizer_rules() -> Vec<LogicalRule> {
     // It takes the place of DataFusion's rule of the same name.
     let sort_keys: LogicalRule = Arc::new(rules::sort_keys::DuplicatedExpressions::default());
     let replace = |rule: LogicalRule| {
-        if rule.name() == sort_keys.name() { Arc::clone(&sort_keys) } else { rule }
+        if rule.name() == sort_keys.name() { Arc::clone(&sort_keys) } else { guarded(rule) }
     };
     let own: [LogicalRule; 5] = [
         // Before the next one, which looks at keys.
@@ -81,6 +87,7 @@ pub(super) fn physical_rules() -> Vec<PhysicalRule> {
     let first: PhysicalRule = Arc::new(execution::window_states::WindowStates);
     // After DataFusion's rules, because they match the final sorts, limits and partial aggregates.
     let last: Vec<PhysicalRule> = vec![
+        Arc::new(execution::rules::generated_order::GeneratedOrder),
         Arc::new(execution::rules::last_rows::LastRows),
         Arc::new(execution::rules::float_keys::FloatKeys),
         Arc::new(execution::rules::far_pages::FarPages),
@@ -96,6 +103,8 @@ pub(super) fn physical_rules() -> Vec<PhysicalRule> {
         Arc::new(execution::rules::retained_batches::RetainedBatches),
         Arc::new(execution::rules::early_rows::EarlyRows),
         Arc::new(execution::widening::Widening),
+        // After all rules that change partitions.
+        Arc::new(execution::rules::keyed_recursion::DeduplicateRecursionByKey),
     ];
     std::iter::once(first).chain(datafusion_physical_rules()).chain(last).collect()
 }
@@ -110,13 +119,21 @@ fn datafusion_physical_rules() -> Vec<PhysicalRule> {
         execution::rules::join_order::JoinOrder(ordinary_tables::read::RowScanExec::is_unique);
     rules.insert(selection.unwrap_or(0), Arc::new(order));
     rules.insert(selection.unwrap_or(0), Arc::new(execution::rules::slot_estimates::SlotEstimates));
+    rules.insert(selection.unwrap_or(0), Arc::new(KeepSortsBelowCalls));
+    let check: PhysicalRule = Arc::new(RestoreRequirements::default());
     let last_projections = rules.iter().rposition(|rule| rule.name() == PUSHES_PROJECTIONS);
     for (place, rule) in rules.iter_mut().enumerate() {
+        if rule.name() == check.name() {
+            *rule = Arc::clone(&check);
+        }
         if rule.name() == PUSHES_PROJECTIONS {
             *rule = Arc::new(execution::rules::filters_first::FiltersFirst(Arc::clone(rule)));
         }
         if rule.name().starts_with(PUSHES_FILTERS) || Some(place) == last_projections {
-            *rule = Arc::new(WhereNamesDiffer(Arc::clone(rule)));
+            *rule = Arc::new(Unless(Arc::clone(rule), repeats_a_name));
+        }
+        if rule.name() == READS_STATISTICS {
+            *rule = Arc::new(Unless(Arc::clone(rule), filters_an_aggregation));
         }
     }
     rules
