@@ -18,7 +18,7 @@ use crate::index::SeriesFilter;
 use crate::sessions::WriteId;
 pub(crate) use recorded::recorded_form;
 pub use recorded::{RecordedChange, encode_log_switch, recorded_changes};
-pub use rows::{RowCommit, encode_rows, row_commit};
+pub use rows::{RowCommit, encode_rows, row_bytes, row_commit};
 pub(crate) use transaction::changes_of;
 pub use transaction::{Prepare, Resolve, encode_prepare, encode_resolve, encode_transaction};
 

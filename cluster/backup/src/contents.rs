@@ -1,11 +1,11 @@
 //! The contents of a backup: rows of the catalog, and the files of each replica set as chunks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use cluster::SpooledQueue;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{CatalogRow, Database, Excerpt, Table};
 use model::{ReplicaSetId, VnodeId};
@@ -15,7 +15,7 @@ use crate::chunks::{CHUNKS_AT_ONCE, Checksum, Chunk};
 use crate::error::{Error, Result};
 use crate::list::{List, Scope, list_names, not_found, read_list};
 use crate::log::ranges::RestorePoint;
-use crate::log::recovery::{self, ReplayBlock};
+use crate::log::recovery;
 use crate::progress::Progress;
 use crate::store::Store;
 
@@ -42,7 +42,7 @@ pub(crate) struct SetImage {
     pub(crate) files: Vec<StoredFile>,
     /// What a recovery applies to them.
     #[serde(skip)]
-    pub(crate) replay: Arc<Vec<ReplayBlock>>,
+    pub(crate) replay: SpooledQueue,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -110,6 +110,10 @@ impl Cluster {
     /// # Errors
     /// What the disk says.
     pub async fn spill_file(&self) -> Result<Arc<SpillFile>> {
+        Ok(Arc::new(SpillFile { file: self.unnamed_file().await?, end: AtomicU64::new(0) }))
+    }
+
+    pub(crate) async fn unnamed_file(&self) -> Result<Arc<dyn DiskFile>> {
         let (disk, folder) = (Arc::clone(&self.disk), self.config.data_dir.join(FOLDER));
         let number = self.spill_files.fetch_add(1, Ordering::Relaxed);
         let path = folder.join(format!("transaction-{}-{number}", self.vnodes.session()));
@@ -118,7 +122,7 @@ impl Cluster {
             let file = disk.create(&path)?;
             disk.remove(&path).map(|()| file)
         });
-        Ok(Arc::new(SpillFile { file: created.await?, end: AtomicU64::new(0) }))
+        created.await
     }
 
     /// Writes rows to the file of their transaction, creating the buckets that they need.
@@ -162,9 +166,9 @@ impl Cluster {
     }
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T> {
     let done = tokio::task::spawn_blocking(work).await.map_err(Error::internal)?;
-    done.map_err(|error| Error::internal(format!("spill the rows of a transaction: {error}")))
+    done.map_err(|error| Error::internal(format!("spill rows: {error}")))
 }

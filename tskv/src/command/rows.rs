@@ -42,6 +42,15 @@ pub fn row_commit(command: &[u8]) -> Option<RowCommit> {
     Some(if flags & CHANGES_TABLES == 0 { RowCommit::ControlKeys } else { RowCommit::Tables })
 }
 
+/// Returns the bytes that a change writes to ordinary tables, before their compression.
+pub fn row_bytes(change: &[u8]) -> usize {
+    let of_writes = || {
+        let mut sections = Reader::new(flags(change).and(change.get(HEAD_BYTES + 1..))?);
+        sections.varint().and(sections.bytes()).and(sections.varint()).ok()
+    };
+    of_writes().map_or(0, |bytes| bytes.min(u32::MAX.into()) as usize)
+}
+
 pub(super) fn adds_rows(change: &[u8]) -> bool {
     flags(change).is_some_and(|flags| flags & ADDS_ROWS != 0)
 }

@@ -19,7 +19,7 @@ const PIECE_BYTES: usize = 8 << 20;
 /// A smaller last piece is stored within the object.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 /// An object ends with the cut that reaches one of these. A standby commits it as a whole.
-const RECORD_BYTES_MAX: u64 = 64 << 20;
+const RECORD_BYTES_MAX: usize = 64 << 20;
 const ROWS_MAX: usize = 4_096;
 /// The most events that are named for one cut.
 const EVENTS_MAX: usize = 16;
@@ -32,7 +32,7 @@ pub(super) struct Draft {
     /// The piece that is being filled.
     blocks: Vec<Block>,
     packed: Vec<u8>,
-    record_bytes: u64,
+    record_bytes: usize,
     rows: usize,
 }
 
@@ -81,7 +81,6 @@ impl Draft {
             incomplete,
         });
         self.object.until_ns = self.object.until_ns.max(time_ns);
-        self.record_bytes += cut.bytes;
         self.rows += cut.rows.len();
         Ok(())
     }
@@ -112,6 +111,7 @@ impl Draft {
             // A copy, because a slice would keep all that was fetched with it.
             let command = Bytes::copy_from_slice(&record.command);
             self.plain_bytes += record.bytes();
+            self.record_bytes += size_of::<Record>() + command.len().max(tskv::row_bytes(&command));
             kept.push(Record { command, notes: Bytes::new(), ..record });
         }
         Ok(())

@@ -4,20 +4,20 @@
 //! in the cluster changes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use cluster::{Spool, SpooledBytes};
+use cluster::{Spool, SpooledQueue};
 use futures::TryStreamExt;
 use meta::{Catalog, Excerpt};
 use model::BucketId;
+use model::wire::Write;
 
 use super::ranges::{RangeEnd, RestorePoint, RestoreRange, restore_ranges};
 use super::{History, Log, LogStart, name_of};
 use crate::contents::{Backup, SetImage};
 use crate::error::{Error, Result};
-use crate::list::List;
+use crate::list::{List, Scope};
 use crate::{Job, Progress};
 
 /// The most ranges that an error names.
@@ -46,13 +46,6 @@ pub struct Recovery {
     pub(super) last_object: u64,
     /// For each bucket that lacks records, the last point at which it is whole.
     incomplete: BTreeMap<BucketId, RestorePoint>,
-}
-
-/// A block of the log, of which the first records are replayed.
-#[derive(Clone, Debug)]
-pub(crate) struct ReplayBlock {
-    pub(crate) bytes: SpooledBytes,
-    pub(crate) records: usize,
 }
 
 impl Target {
@@ -88,7 +81,10 @@ impl Recovery {
         let fitting = ranges.iter().filter(|range| target.is_within(range));
         let chosen = fitting.clone().max_by_key(|range| {
             let is_whole = target != Target::Latest || range.end != RangeEnd::Promotion;
-            (is_whole && own.contains(&range.log.history), range.last().time_ns)
+            let is_own = is_whole && own.contains(&range.log.history);
+            // The log of all databases has no cuts from the times in which any of them held it up.
+            let is_finer = is_own && target != Target::Latest && *range.scope() != Scope::All;
+            (is_own, is_finer, range.last().time_ns)
         });
         if let Some(range) = chosen.filter(|range| !own.contains(&range.log.history)) {
             range.check_has_no_rival(fitting)?;
@@ -145,7 +141,7 @@ impl Recovery {
                         ));
                     }
                 };
-                image.replay = Arc::new(blocks.remove(&(bucket.id, shard)).unwrap_or_default());
+                image.replay = blocks.remove(&(bucket.id, shard)).unwrap_or_default();
                 sets.insert(set.id, image);
             }
         }
@@ -213,13 +209,14 @@ impl Recovery {
         Ok(())
     }
 
+    /// Queues the blocks of each shard, each after the count of its records that are replayed.
     async fn spool(
         &self,
         job: &Job,
         wanted: &BTreeSet<BucketId>,
         reached: &mut RestorePoint,
-    ) -> Result<BTreeMap<(BucketId, usize), Vec<ReplayBlock>>> {
-        let (mut spool, mut found) = (Spool::new(&job.cluster), BTreeMap::<_, Vec<_>>::new());
+    ) -> Result<BTreeMap<(BucketId, usize), SpooledQueue>> {
+        let (mut spool, mut found) = (Spool::new(&job.cluster).await?, BTreeMap::new());
         let mut objects =
             self.log.read_span(self.start.reader, self.start.object + 1..=self.last_object);
         while let Some(object) = objects.try_next().await? {
@@ -234,11 +231,12 @@ impl Recovery {
                     let records = cuts.fold(0_usize, |sum, (_, count)| sum.saturating_add(*count));
                     job.progress.add(bytes.len() as u64);
                     if records > 0 && wanted.contains(&block.bucket) {
-                        let bytes = spool.push(bytes).await?;
-                        found
-                            .entry((block.bucket, block.shard))
-                            .or_default()
-                            .push(ReplayBlock { bytes, records });
+                        let mut entry = Vec::new();
+                        entry.put_varint(records as u64);
+                        entry.put_bytes(&bytes);
+                        spool
+                            .push(found.entry((block.bucket, block.shard)).or_default(), entry)
+                            .await?;
                     }
                 }
             }

@@ -188,6 +188,20 @@ async fn reload(job: &Job, log: &Log, standby: &Standby, reason: &str) -> Result
     stage(job, &range).await?.commit().await
 }
 
+/// Passes an object that is too large for a commit as a restore does, which applies it in steps.
+async fn restore_past(job: &Job, log: &Log, object: &LogObject) -> Result<()> {
+    let is_of_span = |list: &List| {
+        list.log.is_some_and(|start| (start.history, start.reader) == (log.history, object.reader))
+    };
+    let range = restore_ranges(&log.store, &is_of_span).await?.pop();
+    let range = range.ok_or_else(|| log.damaged(&name_of(object.number), "has no backup"))?;
+    tracing::warn!(
+        object = object.number,
+        "changes exceed storage.memcache_bytes: the standby loads them with a backup"
+    );
+    stage(job, &range).await?.commit().await
+}
+
 async fn apply(job: &Job, log: &Log, standby: &Standby, object: &LogObject) -> Result<()> {
     let (catalog, from) = (job.meta.catalog(), ClusterRole::Standby(standby.clone()));
     let mut rows = CatalogRow::latest(object.cuts.iter().flat_map(|cut| cut.rows.clone()));
@@ -208,6 +222,10 @@ async fn apply(job: &Job, log: &Log, standby: &Standby, object: &LogObject) -> R
                 let records = records
                     .map_err(|_| log.damaged(&name_of(object.number), "has a malformed block"))?;
                 commit.push(block.bucket, block.shard, records).await?;
+            }
+            if commit.is_too_large() {
+                drop(commit);
+                return Box::pin(restore_past(job, log, object)).await;
             }
         }
     }

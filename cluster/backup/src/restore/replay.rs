@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use meta::ReplicaSet;
+use model::wire::Reader;
 use tskv::records::decode_block;
 use tskv::{CompactionRequest, Outcome, PIECE_BYTES_MAX, Progress, TableIds, Vnode, WriteId};
 
@@ -29,10 +30,10 @@ impl Fetching<'_> {
         self.fetch_files(image, &scratch, None).await?;
         let vnode = Arc::new(self.staging.open_scratch(scratch.vnodes[0].id).await?);
         let image_index = applied(&vnode);
-        for block in image.replay.iter() {
-            let (vnode, bytes, count) =
-                (Arc::clone(&vnode), block.bytes.read().await?, block.records);
-            blocking(move || replay(&vnode, &bytes, count, image_index)).await??;
+        let mut queue = image.replay.clone();
+        while let Some(entry) = queue.pop().await? {
+            let vnode = Arc::clone(&vnode);
+            blocking(move || replay(&vnode, &entry, image_index)).await??;
         }
         Ok(vnode)
     }
@@ -64,9 +65,11 @@ fn applied(vnode: &Vnode) -> u64 {
     vnode.progress().map_or(0, |progress| progress.applied)
 }
 
-fn replay(vnode: &Vnode, block: &[u8], count: usize, image_index: u64) -> Result<()> {
+fn replay(vnode: &Vnode, entry: &[u8], image_index: u64) -> Result<()> {
     let malformed = |error| Error::LogDamaged(format!("the log has a malformed block: {error}"));
-    let records = decode_block(block).map_err(malformed)?;
+    let mut entry = Reader::new(entry);
+    let count = entry.varint().map_err(malformed)? as usize;
+    let records = entry.bytes().and_then(decode_block).map_err(malformed)?;
     for record in records.iter().take(count).filter(|record| record.index > image_index) {
         // A cut may take a commit before earlier records, so their own indexes do not ascend.
         let applied = applied(vnode) + 1;
@@ -79,7 +82,12 @@ fn replay(vnode: &Vnode, block: &[u8], count: usize, image_index: u64) -> Result
                 record.number
             )));
         }
+        flush_if_full(vnode)?;
     }
+    Ok(())
+}
+
+fn flush_if_full(vnode: &Vnode) -> Result<()> {
     if vnode.memcache_bytes() >= FLUSH_BYTES {
         vnode.flush()?;
         if vnode.size().files > FILES_MAX {
