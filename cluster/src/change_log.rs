@@ -5,15 +5,19 @@
 //! - `stream`: the cuts after a position, with their records
 //! - `snapshot`: the state of some databases at a cut
 //! - `retention`: releasing what was read, and the limit on the rest
+//! - `expiry`: when the TTL and retention policies wait for a reader
 //! - `replay`: the records of another cluster as one commit
+//! - `spool`: the records of a restore, on disk
 //!
 //! Invariant: a reader gets every change after its position, or is told that it is lost.
 
+pub(crate) mod expiry;
 pub(crate) mod host;
 pub(crate) mod replay;
 pub(crate) mod retention;
 pub(crate) mod rounds;
 pub(crate) mod snapshot;
+pub(crate) mod spool;
 pub(crate) mod stream;
 
 use std::collections::BTreeSet;
@@ -190,7 +194,8 @@ impl ChangeLog {
             }
             let sets = sets_of(&catalog, |id| catalog.is_recorded(id) && is_meant(&catalog, id));
             let probes = rounds::probe_all(&self.cluster, &sets, u64::MAX).await?;
-            round.covering(&self.cluster, &probes).await
+            let spared = databases_of(&catalog).filter(|id| !is_meant(&catalog, *id)).collect();
+            Round { spared, ..round }.covering(&self.cluster, &probes).await
         })
     }
 
@@ -211,6 +216,17 @@ pub(crate) fn check_writable(catalog: &Catalog) -> Result<()> {
 fn sets_of(catalog: &Catalog, is_meant: impl Fn(DatabaseId) -> bool) -> BTreeSet<ReplicaSetId> {
     let sets = catalog.replica_sets().filter(|(bucket, _)| is_meant(bucket.database));
     sets.map(|(_, set)| set.id).collect()
+}
+
+fn databases_of(catalog: &Catalog) -> impl Iterator<Item = DatabaseId> {
+    catalog.all_databases().map(|database| database.id)
+}
+
+/// Tells users what a reader waits for.
+fn describe_wait(catalog: &Catalog, id: ReplicaSetId) -> String {
+    let places = catalog.replica_set(id).into_iter().flat_map(|(_, set)| &set.vnodes);
+    let nodes: Vec<_> = places.map(|place| format!("node {}", place.node)).collect();
+    format!("replica set {id} on {} does not answer", nodes.join(", "))
 }
 
 async fn submit(cluster: &Cluster, command: JournalCommand) -> meta::Result<Reply> {

@@ -8,6 +8,7 @@
 mod cuts;
 mod queries;
 mod readers;
+mod removals;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,7 @@ pub use cuts::{CutEntry, CutPart, NewCut, SetBounds};
 pub(crate) use queries::{JournalAnswer, JournalQuery};
 pub use queries::{JournalHead, ReaderReport, Readers};
 pub use readers::{NewReader, Reader, ReaderKind, ReaderName, ReaderState, ReaderUpdate};
+pub use removals::{ExpiringRows, Removals};
 
 /// Cuts and readers that a restored catalog leaves out: they may have been made after its dump.
 const NUMBERS_SKIPPED: u64 = 1 << 24;
@@ -41,8 +43,10 @@ pub enum JournalCommand {
     LoseReadersOf(BTreeSet<DatabaseId>, String),
     /// Removes the reader with this id.
     DropReader(u64),
-    /// Notes why cuts lack acknowledged changes, or that they no longer do.
-    NoteStall(Option<String>),
+    /// Notes why cuts lack acknowledged changes of some databases. Without any, they no longer do.
+    NoteStall(BTreeSet<DatabaseId>, String),
+    /// Tells the readers of a database that rows are about to expire.
+    NoteExpiry(ExpiringRows),
     /// Adds a cut.
     Cut(NewCut),
 }
@@ -84,6 +88,12 @@ pub(crate) struct Head {
     committed: BTreeMap<ReplicaSetId, u64>,
     /// Since when and why cuts lack acknowledged changes.
     stall: Option<(i64, String)>,
+    /// The databases of those changes.
+    #[serde(default)]
+    stalled: BTreeSet<DatabaseId>,
+    /// The sets that the last cut lacks although they have part of a commit.
+    #[serde(default)]
+    lacking: BTreeSet<ReplicaSetId>,
 }
 
 #[derive(Debug, Default)]
@@ -131,11 +141,13 @@ impl Journal {
             JournalCommand::LoseReadersOf(databases, reason) => {
                 self.lose_readers_of(catalog, &databases, &reason)
             }
-            JournalCommand::NoteStall(reason) => {
+            JournalCommand::NoteStall(databases, reason) => {
                 let head = self.head_mut();
                 let since_ns = head.stall.take().map_or(head.last_cut_ns, |(since_ns, _)| since_ns);
-                head.stall = reason.map(|reason| (since_ns, reason));
+                head.stall = (!databases.is_empty()).then_some((since_ns, reason));
+                head.stalled = databases;
             }
+            JournalCommand::NoteExpiry(rows) => self.note_expiry(catalog, rows),
             JournalCommand::DropReader(id) => self.remove_readers(|one| one.id == id),
         }
         Ok(Reply::Done)
@@ -214,6 +226,7 @@ impl JournalRow {
                 head.last_reader += NUMBERS_SKIPPED;
             }
             Self::Reader(reader) => {
+                reader.removals.losses += 1;
                 reader.state = ReaderState::Lost("the catalog was restored from a dump".to_owned())
             }
             Self::Cut(_) | Self::Frontier(..) | Self::Former(_) => {}

@@ -7,9 +7,7 @@ import contextlib
 import os
 import pathlib
 import random
-import signal
 import subprocess
-import sys
 import tarfile
 import time
 import unittest
@@ -20,6 +18,7 @@ import psycopg
 from clusters import rows
 from log_kit import (
     ARCHIVE,
+    OLD_BINARY,
     Bank,
     LogTest,
     archive,
@@ -31,7 +30,6 @@ from log_kit import (
 )
 from pods import eventually, main
 
-OLD_BINARY = os.environ.get("CNOSDB_OLD_BINARY")
 FIXTURE = pathlib.Path(__file__).parent / "fixtures/log-1.tar.gz"
 FOLLOW = "RESTORE ALL FROM 'archive' FOLLOW"
 BACKUPS = "SHOW BACKUPS FROM 'archive'"
@@ -270,6 +268,8 @@ class Gaps(LogTest):
         needed = max(self.store.glob("log/*/*"))
         eventually(lambda: not needed.exists())
         self.refused(db, f"RESTORE DATABASE d AS e FROM 'archive' TO TIME '{early}'", "55000")
+        first = points(db, "first")[0]["time"]
+        self.assertTrue(one(db, f"SELECT '{first}'::timestamptz < now() - interval '6s'"), "all of KEEP can be restored")
         pod.start()
         self.wait_until_equal(pod.connect(), db, "d")
 
@@ -304,6 +304,12 @@ class Endings(LogTest):
         run(self.old, [CHANGES[0], "ALTER SYSTEM DEMOTE"])
         self.refused(self.old, FOLLOW, "55000", "no standby has taken over")
 
+    def test_an_archive_replaces_its_only_backup_when_that_is_dropped(self):
+        run(self.old, [f"DROP BACKUP '{one(self.old, BACKUPS)}' FROM 'archive'", CHANGES[0]])
+        eventually(lambda: points(self.old, "first"), 120)
+        self.old.execute("RESTORE DATABASE d AS e FROM 'archive' TO LATEST")
+        self.assertEqual(contents(self.old, "e"), contents(self.old, "d"))
+
 
 class Rivals(LogTest):
     def test_the_log_of_a_trial_restore_is_not_taken_for_that_of_the_original(self):
@@ -318,12 +324,53 @@ class Rivals(LogTest):
         self.wait_until_equal(new, db, "d")
 
 
-class Tiers(LogTest):
-    def test_cold_downsampled_and_expired_rows_reach_a_standby_and_a_restore_through_s3(self):
+class InBucket(LogTest):
+    def setUp(self):
         import buckets
 
-        bucket = buckets.Bucket(self.enterContext(contextlib.ExitStack()))
-        self.store_settings = bucket.store("archive") + bucket.store("cold")
+        super().setUp()
+        self.bucket = buckets.Bucket(self.enterContext(contextlib.ExitStack()))
+        # moto keeps its objects for as long as the process runs.
+        for key in self.bucket.sizes(""):
+            self.bucket.s3.delete_object(Bucket="bucket", Key=key)
+        self.store_settings = self.bucket.store("archive") + self.bucket.store("cold")
+
+    def test_a_promotion_fences_a_primary_that_is_still_written(self):
+        (pod,), new = self.cluster(), self.cluster()[0].connect()
+        old = pod.connect()
+        with Bank([pod], 2) as bank:
+            archive(old)
+            new.execute(FOLLOW)
+            bank.go_on()
+            early = set(bank.acknowledged)
+            eventually(lambda: early <= Bank.audit(new))
+            new.execute("ALTER SYSTEM PROMOTE")
+            eventually(lambda: reader(old)["state"] == "fenced")
+        self.refused(old, "INSERT INTO bank.ledger VALUES (0)", "25006", "fenced")
+        self.assertLessEqual(set(bank.acknowledged), Bank.audit(old))
+        new.execute(f"RESTORE DATABASE bank AS fenced FROM 'archive' BACKUP '{one(old, BACKUPS)}' TO LATEST")
+        self.assertEqual(Bank.audit(new, "fenced"), Bank.audit(new))
+
+    def test_a_table_is_seen_by_nobody_while_it_is_restored(self):
+        (pod,), seen = self.cluster(), set()
+        db, other = pod.connect(), pod.connect()
+        run(db, SETUP)
+        archive(db)
+
+        def look(method, path):
+            if method == "GET" and "/chunks/" in path:
+                seen.update(other.execute("SELECT tablename FROM pg_tables WHERE schemaname = 'public'"))
+
+        with self.bucket.intercepted(look):
+            db.execute("RESTORE TABLE d.m AS public.m FROM 'archive' TO LATEST")
+        self.assertEqual((seen, contents(db, "public")), (set(), {"m": contents(db, "d")["m"]}))
+        db.execute("ALTER SYSTEM DEMOTE")
+        (named,) = points(db, "ddl")
+        self.assertEqual(named["description"], "create table public.m")
+        run(db, ["ALTER SYSTEM PROMOTE", f"RESTORE DATABASE public AS e FROM 'archive' TO CUT {int(named['cut']) - 1}"])
+        self.assertEqual(contents(db, "e"), {})
+
+    def test_cold_downsampled_and_expired_rows_reach_a_standby_and_a_restore_through_s3(self):
         db, standby = (self.cluster()[0].connect() for _ in range(2))
         run(db, [*SETUP, FILL.format(100, 16_000), "ALTER DATABASE d SET COLD_STORE 'cold'", "ALTER DATABASE d SET COLD_AFTER '30d'", "COMPACT DATABASE d"])
         archive(db)
@@ -347,21 +394,35 @@ class Tiers(LogTest):
 
 
 class Stalls(LogTest):
-    def test_a_set_without_a_majority_shows_as_an_error_and_loses_nothing(self):
+    def test_a_set_without_a_majority_shows_as_an_error_holds_up_no_archive_of_another_database_and_loses_nothing(self):
         pods = self.cluster(3)
         db = pods[0].connect()
         run(db, [SETUP[0].replace("SHARD 2", "SHARD 3 REPLICA 1"), *SETUP[1:]])
+        run(db, ["CREATE DATABASE other WITH REPLICA 3", "CREATE TABLE other.t (n INT PRIMARY KEY)"])
         archive(db)
+        archive(db, ARCHIVE.replace("ALL", "DATABASE other"))
 
-        def is_held_up():
+        def cut_while_held_up():
             db.execute(f"BEGIN; {FILL.format(1, 60).replace('% 7', '% 60')}; COMMIT")
-            with pods[2].paused(), contextlib.suppress(AssertionError):
-                # The archive may have been faster than the pause.
-                eventually(lambda: reader(db)["last_error"], 45)
-                return float(reader(db)["lag_seconds"]) > 5
+            with pods[2].paused():
+                try:
+                    eventually(lambda: "does not answer" in reader(db)["last_error"], 45)
+                except AssertionError:
+                    # The archive was faster than the pause.
+                    return None
+                before = int(rows(db, "SHOW READERS")[1]["cut"])
+                db.execute("INSERT INTO other.t VALUES (1)")
+                eventually(lambda: int(rows(db, "SHOW READERS")[1]["cut"]) > before)
+                eventually(lambda: not rows(db, "SHOW READERS")[1]["last_error"])
+                eventually(lambda: float(reader(db)["lag_seconds"]) > 5)
+                return rows(db, "SHOW READERS")[1]["cut"]
 
-        self.assertTrue(any(is_held_up() for _ in range(5)))
+        cut = next(filter(None, (cut_while_held_up() for _ in range(5))))
         eventually(lambda: not reader(db)["last_error"])
+        db.execute(FILL.format(61, 62))
+        eventually(lambda: int(reader(db)["cut"]) > int(cut))
+        db.execute(f"RESTORE TABLE other.t AS public.t FROM 'archive' TO CUT {cut}")
+        self.assertEqual(contents(db, "public"), {"t": ["(1,)"]})
         db.execute("RESTORE DATABASE d AS e FROM 'archive' TO LATEST")
         self.assertEqual(contents(db, "e"), contents(db, "d"))
 
@@ -382,6 +443,17 @@ class Large(LogTest):
         found = standby.execute(summary.format("public")).fetchone()
         db.execute("RESTORE DATABASE public AS e FROM 'archive' TO LATEST")
         self.assertEqual([db.execute(summary.format(name)).fetchone() for name in ("public", "e")], [found, found])
+
+    def test_a_standby_passes_more_ordinary_rows_than_its_memory_holds_and_is_promoted(self):
+        db, (pod,) = self.cluster()[0].connect(), self.cluster(settings="[storage]\nmemcache_bytes = 33554432")
+        db.execute("CREATE TABLE t (n INT PRIMARY KEY, s TEXT)")
+        archive(db)
+        standby = pod.connect()
+        standby.execute(FOLLOW)
+        run(db, ["INSERT INTO t SELECT n, repeat(md5(n::text), 1000) FROM generate_series(1, 4500) g(n)", "ALTER SYSTEM DEMOTE"])
+        standby.execute("ALTER SYSTEM PROMOTE")
+        self.assertIn("changes exceed storage.memcache_bytes", pod.log())
+        self.assertEqual(one(standby, "SELECT sum(length(s)) FROM t"), 4500 * 32_000)
 
 
 class Kills(LogTest):
@@ -434,20 +506,34 @@ class Kills(LogTest):
         db.execute("INSERT INTO bank.ledger VALUES (0)")
 
 
+class Privileges(LogTest):
+    def test_neither_a_standby_nor_a_restore_shows_rows_after_a_revoke(self):
+        (primary,), (standby,) = self.cluster(), self.cluster()
+        db, copy = primary.connect(), standby.connect()
+        run(db, [*SETUP, "CREATE USER ann PASSWORD 'long-enough'; CREATE ROLE r; GRANT r TO ann; GRANT READ ON d.m TO r"])
+        archive(db)
+        copy.execute(FOLLOW)
+        self.wait_until_equal(copy, db, "d")
+        here, there = (pod.connect(user="ann", password="long-enough") for pod in (primary, standby))
+        self.assertEqual(one(there, "SELECT count(*) FROM d.m"), 50)
+        self.refused(there, "SELECT * FROM d.site", "42501")
+        run(db, ["REVOKE READ ON d.m FROM r", FILL.format(51, 52)])
+        self.wait_until_equal(copy, db, "d")
+        self.refused(there, "SELECT count(*) FROM d.m", "42501")
+        for what, table in ("TABLE d.m AS d.n", "d.n"), ("DATABASE d AS e", "e.m"):
+            self.refused(here, f"RESTORE {what} FROM 'archive' TO LATEST", "42501")
+            db.execute(f"RESTORE {what} FROM 'archive'")
+            self.refused(here, f"SELECT * FROM {table}", "42501")
+
+
 @unittest.skipUnless(OLD_BINARY, "needs CNOSDB_OLD_BINARY")
 class Upgrade(LogTest):
     def test_the_log_begins_after_a_rolling_upgrade_under_writers_and_has_the_old_rows(self):
         pods = self.cluster(3, binary=OLD_BINARY)
         with Bank(pods, 3) as bank:
-            for pod in pods:
-                bank.go_on()
-                pod.stop(signal.SIGTERM)
-                pod.binary = os.path.abspath(sys.argv[1])
-                pod.start()
-                if pod is not pods[-1]:
-                    self.refused(pod.connect(), ARCHIVE, "55000", "upgraded")
-                    self.assertEqual(rows(pod.connect(), "SHOW READERS"), [])
-            eventually(lambda: any("EnableFormats" in pod.log() for pod in pods))
+            for mixed in self.upgrade(pods, bank):
+                self.refused(mixed, ARCHIVE, "55000", "upgraded")
+                self.assertEqual(rows(mixed, "SHOW READERS"), [])
             db, standby = pods[0].connect(), self.cluster()[0].connect()
             archive(db)
             standby.execute(FOLLOW)

@@ -3,7 +3,7 @@
 //! The catalog's leader runs one every 200 ms, and any node may run one more. The journal refuses
 //! a round that another has overtaken.
 //!
-//! Invariant: a cut has all records of its commits. For that, each set of such a commit must answer.
+//! Invariant: each set of the commits in a cut has answered, or the cut names it as lacking.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{JournalCommand, NewCut, Reply};
-use model::{ErrorKind, ReplicaSetId};
+use meta::{JournalCommand, JournalHead, NewCut, Reply};
+use model::{DatabaseId, ErrorKind, ReplicaSetId};
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 
 use super::host::{self, LogRequest, Probe};
-use super::{submit, unavailable};
+use super::{databases_of, describe_wait, submit, unavailable};
 use crate::Cluster;
 use crate::error::Result;
 use crate::replicas::vnodes::HostedVnode;
@@ -27,6 +27,7 @@ const ROUND_EVERY: Duration = Duration::from_millis(200);
 const SHORT_WAIT: Duration = Duration::from_millis(250);
 /// One round in so many waits longer, so that a slow set is not left out for ever.
 const LONG_WAIT_ROUNDS: u64 = 16;
+/// Also how long a set with part of a commit holds up the readers of other databases.
 const LONG_WAIT: Duration = Duration::from_secs(3);
 /// How long a round that somebody waits for is repeated.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,10 +43,14 @@ pub(super) struct Round {
     /// For some sets, a record that the cut must reach.
     pub(super) required: BTreeMap<ReplicaSetId, u64>,
     pub(super) is_urgent: bool,
-    /// A set with uncut records that did not answer the last attempt.
-    pub(super) left_out: Option<ReplicaSetId>,
-    /// Whether the journal knew of a stall then.
-    pub(super) was_stalled: bool,
+    /// The databases whose readers need not get this cut.
+    pub(super) spared: BTreeSet<DatabaseId>,
+    /// The sets with uncut changes that did not answer the last attempt.
+    pub(super) left_out: BTreeSet<ReplicaSetId>,
+    /// The databases that the journal knew as stalled then.
+    pub(super) stalled: BTreeSet<DatabaseId>,
+    /// A later cut than this will do, whoever makes it, if it has the required records.
+    pub(super) accepts_after: Option<u64>,
 }
 
 enum Attempt {
@@ -59,6 +64,7 @@ enum Attempt {
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let mut ticks = tokio::time::interval(ROUND_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut noted = String::new();
     for number in 1_u64.. {
         ticks.tick().await;
         if !cluster.catalog().has_readers() {
@@ -68,26 +74,30 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             continue;
         }
         let wait = if number.is_multiple_of(LONG_WAIT_ROUNDS) { LONG_WAIT } else { SHORT_WAIT };
-        let mut round = Round::default();
-        let stall = match (round.run(&cluster, Some(wait)).await, round.left_out) {
-            (Ok(Some(_)), None) => None,
-            (Err(error), _) => Some(format!("no cuts are made: {error}")),
+        let mut round =
+            Round { spared: databases_of(&cluster.catalog()).collect(), ..Round::default() };
+        let (outcome, catalog) = (round.run(&cluster, Some(wait)).await, cluster.catalog());
+        let (stalled, reason) = match (outcome, round.left_out.first()) {
+            (Ok(Some(_)), None) => (BTreeSet::new(), String::new()),
+            (Err(error), _) => (round.spared, format!("no cuts are made: {error}")),
             (Ok(_), Some(set)) if wait == LONG_WAIT => {
-                Some(format!("cuts lack replica set {set}, which does not answer"))
+                let found = round.left_out.iter().filter_map(|set| catalog.replica_set(*set));
+                (found.map(|(bucket, _)| bucket.database).collect(), describe_wait(&catalog, *set))
             }
             (Ok(_), _) => continue,
         };
-        if stall.is_some() != round.was_stalled {
-            note_stall(&cluster, stall).await;
+        if stalled != round.stalled || reason != noted {
+            noted.clone_from(&reason);
+            note_stall(&cluster, stalled, reason).await;
         }
     }
 }
 
-async fn note_stall(cluster: &Cluster, stall: Option<String>) {
-    if let Some(reason) = &stall {
+async fn note_stall(cluster: &Cluster, databases: BTreeSet<DatabaseId>, reason: String) {
+    if !databases.is_empty() {
         tracing::warn!(reason, "the change log is held up");
     }
-    if let Err(error) = submit(cluster, JournalCommand::NoteStall(stall)).await {
+    if let Err(error) = submit(cluster, JournalCommand::NoteStall(databases, reason)).await {
         tracing::debug!(%error, "readers hear of a stall later");
     }
 }
@@ -118,7 +128,11 @@ impl Round {
     pub(super) async fn covering(mut self, cluster: &Cluster, probes: &Probes) -> Result<u64> {
         self.required = probes.iter().map(|(set, probe)| (*set, probe.bounds.last)).collect();
         let (start, mut wait) = (Instant::now(), Some(SHORT_WAIT));
+        let before = cluster.meta.journal_head(&BTreeMap::new()).await?.last_cut;
         while start.elapsed() < ROUND_TIMEOUT {
+            // A slow node may never be faster than the leader, whose cuts are not urgent.
+            self.accepts_after =
+                (!self.is_urgent || start.elapsed() > LONG_WAIT).then_some(before + 1);
             // Waiting for other sets each time could lose against the leader's rounds for ever.
             match self.run(cluster, wait.take()).await? {
                 Some(cut) => return Ok(cut),
@@ -131,12 +145,10 @@ impl Round {
     /// Returns the last cut; `None` if each attempt was overtaken. With `wait`, the cut also has the
     /// sets that are not required, if they answer within that time.
     async fn run(&mut self, cluster: &Cluster, mut wait: Option<Duration>) -> Result<Option<u64>> {
-        let stretch =
-            |wait| cluster.peers.as_ref().map_or(wait, |peers| peers.0.round_trip().stretch(wait));
         for attempt in 1..=ATTEMPTS_MAX {
             // DDL during a round could be cut before the writes that it followed.
             let version = (attempt < ATTEMPTS_MAX).then(|| cluster.catalog().version());
-            match self.attempt(cluster, wait.map(stretch), version).await? {
+            match self.attempt(cluster, wait.map(|wait| stretch(cluster, wait)), version).await? {
                 Attempt::Cut(number) => return Ok(Some(number)),
                 Attempt::Overtaken => {}
                 Attempt::TooHasty => wait = Some(LONG_WAIT),
@@ -158,30 +170,32 @@ impl Round {
                 None => false,
             };
             let head = cluster.meta.journal_head(&reported).await?;
-            self.was_stalled = head.is_stalled;
-            let (commit, mut needed) = (head.last_commit, head.committed);
-            needed.extend(head.uncut.iter().filter(|set| self.required.contains_key(set)));
-            let (probes, others) = tokio::join!(
-                probe_all(cluster, &needed, commit),
-                probe_within(cluster, &head.uncut - &needed, commit, wait.unwrap_or_default())
-            );
-            let probes = probes?;
-            self.left_out =
-                head.uncut.difference(&needed).find(|set| !others.contains_key(set)).copied();
-            let may_lack_writes = is_any_slow || (self.left_out.is_some() && !head.is_stalled);
+            self.stalled.clone_from(&head.stalled);
+            if self.accepts_after.is_some_and(|before| head.last_cut > before)
+                && head.lacking.iter().all(|set| self.spares(cluster, *set))
+                && !head.uncut.iter().any(|set| self.required.contains_key(set))
+            {
+                return Ok(Attempt::Cut(head.last_cut));
+            }
+            let probes = self.probe_changed(cluster, &head, wait.unwrap_or_default()).await?;
+            let lacking = &self.left_out & &head.committed;
+            let may_lack_writes =
+                is_any_slow || (self.left_out != lacking && head.stalled.is_empty());
             if head.has_rows && may_lack_writes && wait < Some(LONG_WAIT) {
                 return Ok(Attempt::TooHasty);
             }
-            if needed.is_empty() && others.is_empty() && !head.has_rows && !self.is_urgent {
+            let has_commits = lacking != head.committed || lacking != head.lacking;
+            if probes.is_empty() && !has_commits && !head.has_rows && !self.is_urgent {
                 return Ok(Attempt::Cut(head.last_cut));
             }
-            let sets = probes.into_iter().chain(others).map(|(set, probe)| (set, probe.bounds));
+            let sets = probes.into_iter().map(|(set, probe)| (set, probe.bounds));
             let cut = NewCut {
                 previous: head.last_cut,
-                commit,
+                commit: head.last_commit,
                 time_ns: cluster.clock.now_ns(),
                 catalog_version,
                 sets: sets.collect(),
+                lacking,
                 is_urgent: self.is_urgent,
             };
             match submit(cluster, JournalCommand::Cut(cut)).await {
@@ -191,6 +205,46 @@ impl Round {
             }
         })
     }
+
+    /// Asks the sets with uncut changes, and notes those that are left out.
+    async fn probe_changed(
+        &mut self,
+        cluster: &Cluster,
+        head: &JournalHead,
+        wait: Duration,
+    ) -> Result<Probes> {
+        let (changed, commit) = (&head.committed | &head.uncut, head.last_commit);
+        let mut needed = changed.clone();
+        needed.retain(|set| {
+            self.required.contains_key(set)
+                || (head.committed.contains(set) && !self.spares(cluster, *set))
+        });
+        let (awaited, optional): (BTreeSet<_>, _) = (&changed - &needed)
+            .into_iter()
+            .partition(|set| head.committed.contains(set) && !head.lacking.contains(set));
+        let (probes, awaited, optional) = tokio::join!(
+            probe_all(cluster, &needed, commit),
+            probe_within(cluster, awaited, commit, stretch(cluster, LONG_WAIT)),
+            probe_within(cluster, optional, commit, wait)
+        );
+        let (mut probes, catalog) = (probes?, cluster.catalog());
+        probes.extend(awaited.into_iter().chain(optional));
+        self.left_out = changed;
+        self.left_out
+            .retain(|set| !probes.contains_key(set) && catalog.replica_set(*set).is_some());
+        Ok(probes)
+    }
+
+    pub(super) fn spares(&self, cluster: &Cluster, set: ReplicaSetId) -> bool {
+        cluster
+            .catalog()
+            .replica_set(set)
+            .is_some_and(|(bucket, _)| self.spared.contains(&bucket.database))
+    }
+}
+
+fn stretch(cluster: &Cluster, wait: Duration) -> Duration {
+    cluster.peers.as_ref().map_or(wait, |peers| peers.0.round_trip().stretch(wait))
 }
 
 /// Returns the answers of those sets that give one in time.

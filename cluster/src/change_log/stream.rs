@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use tskv::records::{Record, decode_list};
 
 use super::host::{self, LogRequest};
-use super::{ChangeLog, POLL, reader_error, submit, unavailable};
+use super::{ChangeLog, POLL, describe_wait, reader_error, submit, unavailable};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::rpc::client::Response;
@@ -208,7 +208,10 @@ impl CutStream {
                     }
                 }
                 match failure {
-                    Some(error) if start.elapsed() >= FETCH_TIMEOUT => return Err(error),
+                    Some(error) if start.elapsed() >= FETCH_TIMEOUT => {
+                        let wait = describe_wait(&cluster.catalog(), set);
+                        return Err(unavailable(format!("{wait}: {error}")));
+                    }
                     Some(_) => sleep(POLL).await,
                     None => return self.check_dropped(set).await.map(|()| None),
                 }

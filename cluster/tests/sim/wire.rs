@@ -64,6 +64,10 @@ impl Weather {
         Self { delay_max: Duration::from_millis(2), lost: 0.0, doubled: 0.0 };
 }
 
+/// Stands between the wires and the services of each node. It gets the name of the service.
+pub(crate) type Interceptor =
+    Arc<dyn Fn(NodeId, Services, &'static str, Bytes) -> BoxFuture<'static, Answer> + Send + Sync>;
+
 /// All wires between nodes.
 pub(crate) struct Wires {
     trace: Arc<Trace>,
@@ -76,6 +80,7 @@ struct State {
     cut: BTreeSet<(NodeId, NodeId)>,
     held_until: BTreeMap<NodeId, Instant>,
     weather: Weather,
+    interceptor: Option<Interceptor>,
 }
 
 /// What becomes of one message.
@@ -93,6 +98,7 @@ impl Wires {
             cut: BTreeSet::new(),
             held_until: BTreeMap::new(),
             weather: Weather::FAIR,
+            interceptor: None,
         };
         Self { trace, state: Mutex::new(state) }
     }
@@ -117,6 +123,10 @@ impl Wires {
 
     pub(crate) fn set_weather(&self, weather: Weather) {
         self.state.lock().weather = weather;
+    }
+
+    pub(crate) fn intercept(&self, interceptor: Option<Interceptor>) {
+        self.state.lock().interceptor = interceptor;
     }
 
     /// Mends all wires.
@@ -185,7 +195,11 @@ impl Wire {
             });
         }
         // Nobody there knows whether anybody still waits.
-        let answer = tokio::spawn(async move { services.call(service, request).await });
+        let interceptor = self.wires.state.lock().interceptor.clone();
+        let answer = match interceptor {
+            Some(interceptor) => tokio::spawn(interceptor(node, services, service, request)),
+            None => tokio::spawn(async move { services.call(service, request).await }),
+        };
         let answer = tokio::select! {
             answer = answer => answer.unwrap(),
             () = power.is_off() => return never_heard_of(node).await,

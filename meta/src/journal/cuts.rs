@@ -1,4 +1,7 @@
 //! Cuts: which records and which changes of the catalog belong together. Old ones are merged.
+//!
+//! Invariant: a cut that lacks a set of one of its commits is hidden from the readers of that set's
+//! database. They get it as a part of the next cut that is whole for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -44,6 +47,9 @@ pub struct NewCut {
     pub catalog_version: Option<u64>,
     /// The answers.
     pub sets: BTreeMap<ReplicaSetId, SetBounds>,
+    /// The sets that have part of a commit, and gave no answer.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lacking: BTreeSet<ReplicaSetId>,
     /// Whether somebody waits until it is archived.
     pub is_urgent: bool,
 }
@@ -66,6 +72,9 @@ pub struct CutEntry {
     pub is_urgent: bool,
     /// The same rows before it.
     pub(super) former: Vec<CatalogRow>,
+    /// The readers for which it ends within a transaction.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) hidden_from: BTreeSet<u64>,
 }
 
 /// The records of a cut in one replica set.
@@ -81,6 +90,12 @@ pub struct CutPart {
     pub last: u64,
     /// About how large they are.
     pub bytes: u64,
+}
+
+impl CutEntry {
+    pub(super) fn is_shown_to(&self, reader: &Reader) -> bool {
+        !self.hidden_from.contains(&reader.id)
+    }
 }
 
 impl Journal {
@@ -101,9 +116,14 @@ impl Journal {
             self.keep_frontiers(|set| recorded_database(catalog, set).is_some());
         }
         let rows = former.iter().map(|row| catalog.row(row.0.key())).collect();
+        let torn = new.lacking.iter().filter_map(|set| recorded_database(catalog, *set)).collect();
+        let waiting = self.live_readers().filter(|one| one.reads_any(catalog, &torn));
+        let hidden_from = waiting.map(|one| one.id).collect();
         let head = self.head_mut();
+        head.lacking = new.lacking;
+        head.lacking.retain(|set| recorded_database(catalog, *set).is_some());
         let commits = head.cut_commit + 1..new.commit + 1;
-        head.committed.retain(|_, commit| *commit > new.commit);
+        head.committed.retain(|set, commit| *commit > new.commit || head.lacking.contains(set));
         (head.last_cut, head.cut_commit) = (head.last_cut + 1, new.commit);
         head.last_cut_ns = head.last_cut_ns.max(new.time_ns);
         let (number, time_ns, is_urgent) = (head.last_cut, head.last_cut_ns, new.is_urgent);
@@ -115,6 +135,7 @@ impl Journal {
             rows,
             is_urgent,
             former,
+            hidden_from,
         }));
         self.merge_into(number.saturating_sub(UNMERGED_CUTS));
         if self.cuts.len() > CUTS_MAX {
@@ -153,6 +174,7 @@ impl Journal {
     /// Returns the first cut that a reader may not see yet, because it may still be merged.
     pub(super) fn window_end(&self, reader: &Reader) -> u64 {
         self.cuts_after(reader.position.max(reader.ahead))
+            .filter(|cut| cut.is_shown_to(reader))
             .nth(WINDOW_CUTS)
             .map_or(u64::MAX, |cut| cut.number)
     }
@@ -170,6 +192,7 @@ impl Journal {
             self.keep_frontiers(|_| false);
             if !self.head.committed.is_empty() {
                 self.head_mut().committed.clear();
+                self.head_mut().lacking.clear();
             }
         }
     }
@@ -217,8 +240,10 @@ impl Journal {
     fn merge_into(&mut self, number: u64) {
         let mut older = self.cuts.range(..=number).rev().map(|(_, cut)| cut);
         let (Some(second), Some(first)) = (older.next(), older.next()) else { return };
-        let may_be_seen =
-            |reader: &Reader| (reader.position..self.window_end(reader)).contains(&first.number);
+        let may_be_seen = |reader: &Reader| {
+            first.is_shown_to(reader)
+                && (reader.position..self.window_end(reader)).contains(&first.number)
+        };
         // Records are decoded with the definitions at the end of their cut.
         let redefines = |row: &CatalogRow| matches!(row.0.key(), Key::Table(_) | Key::Tenant(_));
         let bytes: u64 =
@@ -238,7 +263,7 @@ impl Journal {
     }
 }
 
-fn merged(first: &CutEntry, second: &CutEntry) -> CutEntry {
+pub(super) fn merged(first: &CutEntry, second: &CutEntry) -> CutEntry {
     let mut sets = first.sets.clone();
     for (set, part) in &second.sets {
         let extend = |old: &mut CutPart| {
@@ -251,6 +276,7 @@ fn merged(first: &CutEntry, second: &CutEntry) -> CutEntry {
         sets,
         rows: CatalogRow::latest(first.rows.iter().chain(&second.rows).cloned()),
         former: CatalogRow::latest(second.former.iter().chain(&first.former).cloned()),
+        hidden_from: second.hidden_from.clone(),
         ..*second
     }
 }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::ReplicaSetId;
+use model::{DatabaseId, ReplicaSetId};
 use serde::{Deserialize, Serialize};
 
+use super::cuts::merged;
 use super::{CutEntry, Journal, Reader};
 use crate::catalog::{Catalog, CatalogRow};
 use crate::client::MetaClient;
@@ -29,8 +30,10 @@ pub struct JournalHead {
     pub uncut: BTreeSet<ReplicaSetId>,
     /// Whether the catalog was changed since the last cut.
     pub has_rows: bool,
-    /// Whether cuts are known to lack acknowledged changes.
-    pub is_stalled: bool,
+    /// Those of the committed sets that did not answer for the last cut.
+    pub lacking: BTreeSet<ReplicaSetId>,
+    /// The databases of which cuts are known to lack acknowledged changes.
+    pub stalled: BTreeSet<DatabaseId>,
     /// A version of the catalog that knows all these sets.
     pub catalog_version: u64,
 }
@@ -117,7 +120,8 @@ impl Journal {
             last_commit: self.head.last_commit,
             committed: self.head.committed.keys().copied().collect(),
             uncut: reported.keys().copied().filter(is_uncut).collect(),
-            is_stalled: self.head.stall.is_some(),
+            lacking: self.head.lacking.clone(),
+            stalled: self.head.stalled.clone(),
             has_rows: !self.former.is_empty(),
             catalog_version: catalog.version(),
         }
@@ -126,13 +130,20 @@ impl Journal {
     fn page(&self, reader: u64, after: u64) -> Result<Vec<CutEntry>> {
         let (reader, mut items) = (self.live_reader(reader)?, 0);
         self.check_boundary(reader, after)?;
-        let end = self.window_end(reader);
-        let page = self.cuts_after(after).take_while(|cut| cut.number < end).take_while(|cut| {
-            let has_room = items < PAGE_ITEMS;
-            items += 1 + cut.sets.len() + cut.rows.len();
-            has_room
-        });
-        Ok(page.map(|cut| CutEntry { former: Vec::new(), ..cut.clone() }).collect())
+        let (end, mut page, mut hidden) = (self.window_end(reader), Vec::new(), Vec::new());
+        for cut in self.cuts_after(after).take_while(|cut| cut.number < end) {
+            if !cut.is_shown_to(reader) {
+                hidden.push(cut);
+                continue;
+            }
+            let whole = hidden.drain(..).rfold(cut.clone(), |later, cut| merged(cut, &later));
+            items += 1 + whole.sets.len() + whole.rows.len();
+            page.push(CutEntry { former: Vec::new(), ..whole });
+            if items >= PAGE_ITEMS {
+                break;
+            }
+        }
+        Ok(page)
     }
 
     fn report(&self, catalog: &Catalog, reader: &Reader) -> ReaderReport {
@@ -144,7 +155,8 @@ impl Journal {
             }
         }
         let mut reader = reader.clone();
-        if let Some((since_ns, reason)) = self.head.stall.as_ref().filter(|_| !reader.is_lost()) {
+        let is_stalled = !reader.is_lost() && reader.reads_any(catalog, &self.head.stalled);
+        if let Some((since_ns, reason)) = self.head.stall.as_ref().filter(|_| is_stalled) {
             reader.last_error.get_or_insert_with(|| reason.clone());
             oldest_unread_ns = oldest_unread_ns.into_iter().chain([*since_ns]).min();
         }

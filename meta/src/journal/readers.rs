@@ -6,7 +6,7 @@ use model::schema::NAME_BYTES_MAX;
 use model::{DatabaseId, ErrorKind, TenantId};
 use serde::{Deserialize, Serialize};
 
-use super::{Journal, JournalKey, JournalRow};
+use super::{Journal, JournalKey, JournalRow, Removals};
 use crate::catalog::{Catalog, LogScope};
 use crate::command::Reply;
 use crate::error::{Error, Result};
@@ -86,6 +86,12 @@ pub struct Reader {
     pub state: ReaderState,
     /// Why its owner does not go on.
     pub last_error: Option<String>,
+    /// Whether its owner has said, since its start, that no copy of stored rows is pending.
+    #[serde(default)]
+    pub has_copied: bool,
+    /// What has expired or was lost. It outlasts a restart.
+    #[serde(default)]
+    pub removals: Box<Removals>,
 }
 
 /// A change of a reader. What is `None` stays.
@@ -95,6 +101,8 @@ pub struct ReaderUpdate {
     pub position: Option<u64>,
     /// A later cut that it may reach.
     pub ahead: Option<u64>,
+    /// Whether no copy is pending.
+    pub has_copied: Option<bool>,
     /// Another note.
     pub note: Option<String>,
     /// Another error, or none.
@@ -144,6 +152,10 @@ impl Reader {
         matches!(self.state, ReaderState::Lost(_))
     }
 
+    pub(super) fn reads_any(&self, catalog: &Catalog, databases: &BTreeSet<DatabaseId>) -> bool {
+        databases.iter().any(|id| self.scope().covers(catalog, *id))
+    }
+
     fn widen(&self, scope: &mut LogScope) {
         match (&self.databases, self.name.tenant) {
             (None, None) => scope.is_all = true,
@@ -185,7 +197,9 @@ impl Journal {
         databases: &BTreeSet<DatabaseId>,
         reason: &str,
     ) {
-        self.lose(|one| databases.iter().any(|id| one.scope().covers(catalog, *id)), reason);
+        let is_meant = |one: &Reader| one.reads_any(catalog, databases);
+        self.note_loss(is_meant);
+        self.lose(is_meant, reason);
     }
 
     pub(super) fn live_readers(&self) -> impl Iterator<Item = &Reader> {
@@ -228,14 +242,15 @@ impl Journal {
         if self.head.history == 0 {
             self.head_mut().history = history.max(1);
         }
-        Ok(self.start(catalog, new))
+        Ok(self.start(catalog, new, Box::default()))
     }
 
     pub(super) fn restart_reader(&mut self, catalog: &Catalog, name: &ReaderName) -> Result<Reply> {
         let found = self.readers.values().find(|one| one.name == *name).cloned();
-        let Reader { name, databases, note, .. } =
+        let Reader { name, databases, note, position, mut removals, .. } =
             found.ok_or_else(|| Error::not_found(name.kind.name(), &name.name))?;
-        Ok(self.start(catalog, NewReader { name, databases, note }))
+        removals.give_up_records(position);
+        Ok(self.start(catalog, NewReader { name, databases, note }, removals))
     }
 
     pub(super) fn update_reader(&mut self, id: u64, update: ReaderUpdate) -> Result<()> {
@@ -245,6 +260,7 @@ impl Journal {
             reader.state = ReaderState::Active;
         }
         reader.ahead = reader.ahead.max(update.ahead.unwrap_or(0).min(self.head.last_cut));
+        reader.has_copied = update.has_copied.unwrap_or(reader.has_copied);
         if let Some(note) = update.note {
             check_length("note", &note, NOTE_BYTES_MAX)?;
             reader.note = note;
@@ -258,7 +274,8 @@ impl Journal {
 
     /// Returns the number of a cut after which a reader can go on.
     pub(super) fn check_boundary(&self, reader: &Reader, cut: u64) -> Result<u64> {
-        if cut == reader.position || (cut > reader.position && self.cuts.contains_key(&cut)) {
+        let is_shown = self.cuts.get(&cut).is_some_and(|cut| cut.is_shown_to(reader));
+        if cut == reader.position || (cut > reader.position && is_shown) {
             return Ok(cut);
         }
         let Reader { name: ReaderName { kind, name, .. }, position, .. } = reader;
@@ -285,6 +302,7 @@ impl Journal {
         &mut self,
         catalog: &Catalog,
         NewReader { name, databases, note }: NewReader,
+        removals: Box<Removals>,
     ) -> Reply {
         self.remove_readers(|one| one.name == name);
         if !self.is_in_use() {
@@ -307,6 +325,8 @@ impl Journal {
             state,
             ahead: 0,
             last_error: None,
+            has_copied: false,
+            removals,
         }));
         Reply::Reader(id)
     }

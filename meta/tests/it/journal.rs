@@ -43,6 +43,7 @@ fn cut(reader: &Reader, nth: u64) -> Command {
         time_ns: 0,
         catalog_version: None,
         sets: [(SET, SetBounds { upto: nth, last: nth, total_bytes: nth })].into(),
+        lacking: [].into(),
         is_urgent: false,
     }))
 }

@@ -37,6 +37,10 @@ fn stores_of_the_clouds_get_the_requests_and_credentials_that_they_need() {
 }
 
 #[test]
-fn the_log_restores_to_a_time_and_feeds_a_standby_that_takes_over() {
-    crate::guarantees::run_script("recovery.py", &["Recovery", "Switch"]);
+fn a_log_in_a_store_restores_to_a_time_and_feeds_a_standby_that_takes_over() {
+    let on_minio = std::env::var_os("CNOSDB_MINIO").is_some();
+    crate::guarantees::run_script(
+        "recovery.py",
+        if on_minio { &["InBucket"] } else { &["Recovery", "Switch"] },
+    );
 }

@@ -254,7 +254,9 @@ impl Writer<'_> {
         draft.object.last_cut = stream.reached();
         let now_ns = self.job.cluster.now_ns();
         let head = self.job.meta.journal_head(&BTreeMap::new()).await?;
-        if head.last_cut == stream.reached() && head.committed.is_empty() && !head.is_stalled {
+        let is_stalled = head.stalled.iter().any(|id| scope.covers(&stream.catalog(), *id));
+        // A reader does not reach a cut that lacks a set of its own.
+        if head.last_cut == stream.reached() && head.committed == head.lacking && !is_stalled {
             draft.object.until_ns = draft.object.until_ns.max(now_ns);
         }
         draft.finish(log).await

@@ -1,6 +1,8 @@
 //! A reader of the bank's change log, which moves between nodes. Its copy must balance after every cut.
 
+mod messages;
 mod planted;
+mod slow_nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,7 +20,7 @@ use futures::future::join_all;
 use meta::{Catalog, NewReader, Reader, ReaderKind, ReaderName, ReaderUpdate};
 use model::{ColumnId, series_key};
 use rand::Rng;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::nodes::ALL;
 use super::{
@@ -27,8 +29,10 @@ use super::{
 };
 use crate::rows::Rows;
 
+const SILENCE: Duration = Duration::from_secs(5);
+
 /// The series and the ordinary tables.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 struct Contents {
     rows: Rows,
     keys: BTreeMap<Bytes, Bytes>,
@@ -45,6 +49,11 @@ fn new_reader() -> NewReader {
     NewReader { name, databases: Some([DATABASE].into()), note: String::new() }
 }
 
+/// A snapshot does not hold the control table still.
+fn is_row(key: &[u8]) -> bool {
+    key.starts_with(&ordinary::TABLE.0.to_be_bytes())
+}
+
 impl Contents {
     async fn at_a_cut(bank: &Bank, cluster: &Arc<Cluster>) -> cluster::Result<(u64, Self)> {
         let snapshot = ChangeLog::new(cluster).snapshot(&[DATABASE]).await?;
@@ -54,7 +63,10 @@ impl Contents {
         let rows = bank.read(cluster, ReadOptions { view, ..ReadOptions::default() }).await?.0;
         let page =
             cluster.table_snapshot(DATABASE, view).await?.scan(&KeyRange::ALL, 100_000).await?;
-        Ok((snapshot.cut, Self { rows, keys: page.entries.into_iter().collect() }))
+        let keys = page.entries.into_iter().filter(|(key, _)| is_row(key)).collect();
+        let contents = Self { rows, keys };
+        contents.audit(&snapshot.catalog);
+        Ok((snapshot.cut, contents))
     }
 
     fn apply(&mut self, change: RecordedChange) {
@@ -69,7 +81,7 @@ impl Contents {
                 }
             }
             RecordedChange::Keys(keys) => {
-                for one in keys {
+                for one in keys.into_iter().filter(|one| is_row(&one.key)) {
                     assert_eq!(self.keys.insert(one.key, one.value.unwrap()), one.former);
                 }
             }
@@ -129,6 +141,14 @@ impl Subscriber {
             (random_of(bank.seed.load(Ordering::Relaxed), 9), Vec::new());
         while bank.seed.load(Ordering::Relaxed) > 0 {
             sleep(Duration::from_millis(random.random_range(1..3_000))).await;
+            if random.random_bool(0.1) {
+                // So long that cuts go on without some sets of their commits.
+                let (until, some) = (Instant::now() + SILENCE, random.random_range(0..2));
+                bank.nodes.wires.intercept(Some(messages::delay(SILENCE, move |head| {
+                    Instant::now() < until
+                        && messages::probed(head).is_some_and(|id| id.0 % 2 == some)
+                })));
+            }
             let Some((cluster, power)) = bank.nodes.get(ALL[random.random_range(0..3)]) else {
                 continue;
             };

@@ -52,7 +52,7 @@ pub(super) async fn transfer(
 pub(super) async fn audit(
     snapshot: &TableSnapshot,
 ) -> cluster::Result<(BTreeSet<i64>, BTreeSet<i64>)> {
-    let (mut range, mut keys) = (KeyRange::ALL, BTreeMap::new());
+    let (mut range, mut keys) = (KeyRange::prefix(&TABLE.0.to_be_bytes()), BTreeMap::new());
     loop {
         let page = snapshot.scan(&range, 30).await?;
         for (key, value) in page.entries {

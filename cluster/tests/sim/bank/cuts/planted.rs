@@ -1,19 +1,24 @@
-//! Rounds that leave out one rule each, beside the real ones. The subscriber must notice each.
+//! The real rounds, with answers that are falsified on the network so that one rule is left out.
+//! The subscriber must notice each.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use cluster::Cluster;
-use futures::future::{join_all, try_join_all};
-use meta::{Command, JournalCommand, NewCut, ReplicaSet, SetBounds};
-use model::ReplicaSetId;
+use bytes::Bytes;
+use cluster::{ChangeLog, Cluster};
+use futures::future::join_all;
+use replication::transport::{Answer, Services};
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::Subscriber;
+use super::messages::{head_of, message_of, probed};
 use crate::bank::nodes::ALL;
 use crate::bank::{Bank, simulate};
-use crate::wire::Weather;
+
+/// Widens the time in which a commit overlaps a round.
+const DELAY: Duration = Duration::from_millis(40);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Omission {
@@ -22,70 +27,64 @@ enum Omission {
     Wait,
     /// A set does not tell where later commits begin.
     Upto,
-    /// A set that no node reports is not asked, although a commit has changed it.
+    /// The journal does not tell which sets the commits have changed.
     SetsOfCommits,
 }
 
-async fn probe(
-    cluster: &Cluster,
-    set: &ReplicaSet,
-    commit: u64,
-    omitted: Omission,
-) -> cluster::Result<(ReplicaSetId, SetBounds)> {
-    let vnode = set.vnodes.iter().find(|place| place.node == cluster.node()).unwrap().id;
-    let index = cluster.acknowledged_index(set.id).await?;
-    loop {
-        let answer = cluster.with_vnode(vnode, move |vnode| {
-            let is_ready = vnode.progress().is_some_and(|progress| progress.applied >= index)
-                && (omitted == Omission::Wait || vnode.all_in_doubt().is_empty());
-            is_ready.then(|| vnode.record_bounds(commit)).transpose()
-        });
-        if let Some(bounds) = answer.await? {
-            let upto = if omitted == Omission::Upto { bounds.last } else { bounds.upto };
-            return Ok((
-                set.id,
-                SetBounds { upto, last: bounds.last, total_bytes: bounds.total_bytes },
-            ));
+impl Omission {
+    async fn answer(
+        self,
+        node: Weak<Cluster>,
+        services: Services,
+        service: &str,
+        request: Bytes,
+    ) -> Answer {
+        let (head, mut at_arrival) = (head_of(service, &request), None);
+        if let Some((vnode, node)) = probed(&head).zip(node.upgrade()) {
+            let commit = head["Log"]["Probe"]["commit"].as_u64().unwrap();
+            at_arrival =
+                node.with_vnode(vnode, move |vnode| vnode.record_bounds(commit)).await.ok();
         }
-        sleep(Duration::from_millis(5)).await;
+        if head["Log"].get("Probe").is_some() || head["Log"] == "Survey" {
+            sleep(DELAY).await;
+        }
+        let answer = services.call(service, request).await?;
+        if self == Self::SetsOfCommits && service == "meta" {
+            let mut answer: Value = serde_json::from_slice(&answer).unwrap();
+            if let Some(committed) = answer.pointer_mut("/Journal/Ok/Head/committed") {
+                *committed = json!([]);
+            }
+            return Ok(answer.to_string().into());
+        }
+        let mut head = head_of(service, &answer);
+        match (self, head.pointer_mut("/Probed/bounds"), at_arrival) {
+            (Self::Wait, Some(bounds), Some(early)) => {
+                (bounds["upto"], bounds["last"]) = (early.upto.into(), early.last.into());
+            }
+            (Self::Upto, Some(bounds), _) => bounds["upto"] = bounds["last"].clone(),
+            _ => return Ok(answer),
+        }
+        Ok(message_of(&head))
     }
-}
-
-async fn round(bank: &Bank, cluster: &Cluster, omitted: Omission) -> cluster::Result<()> {
-    let meta = bank.nodes.meta();
-    let (head, catalog) = (meta.journal_head(&BTreeMap::new()).await?, meta.catalog());
-    if head.committed.is_empty() && omitted != Omission::Upto {
-        return Ok(());
-    }
-    let sets = catalog.replica_sets().skip((omitted == Omission::SetsOfCommits).into());
-    let sets =
-        try_join_all(sets.map(|(_, set)| probe(cluster, set, head.last_commit, omitted))).await?;
-    let (previous, commit, sets) = (head.last_cut, head.last_commit, sets.into_iter().collect());
-    let cut =
-        NewCut { previous, commit, time_ns: 0, catalog_version: None, sets, is_urgent: false };
-    meta.submit(&Command::Journal(JournalCommand::Cut(cut))).await?;
-    Ok(())
 }
 
 async fn splits_a_transaction(omitted: Omission, patience: Duration) -> bool {
     let bank = Bank::open(1).await;
     let (mut subscriber, start) = (Box::pin(Subscriber::begin(&bank)).await, Instant::now());
-    let (cluster, _) = bank.nodes.get(ALL[0]).unwrap();
-    bank.nodes.wires.set_weather(Weather {
-        delay_max: Duration::from_millis(10),
-        lost: 0.0,
-        doubled: 0.0,
-    });
+    let node = |id| bank.nodes.get(id).unwrap().0;
+    let nodes = BTreeMap::from(ALL.map(|id| (id, Arc::downgrade(&node(id)))));
+    bank.nodes.wires.intercept(Some(Arc::new(move |id, services, service, request| {
+        Box::pin(omitted.answer(Weak::clone(&nodes[&id]), services, service, request))
+    })));
+    // Only the rounds of other nodes than its leader read the journal over the network.
     let rounds = async {
-        while bank.seed.load(Ordering::Relaxed) > 0 {
-            // A real round may be first.
-            drop(round(&bank, &cluster, omitted).await);
-            sleep(Duration::from_millis(2)).await;
+        for id in ALL.into_iter().cycle() {
+            drop(ChangeLog::new(&node(id)).cut_now(&[]).await);
         }
     };
     let reading = async {
         while start.elapsed() < patience {
-            if matches!(subscriber.catch_up(&cluster).await, Ok(false)) {
+            if matches!(subscriber.catch_up(&node(ALL[0])).await, Ok(false)) {
                 return true;
             }
             sleep(Duration::from_millis(200)).await;
@@ -95,7 +94,7 @@ async fn splits_a_transaction(omitted: Omission, patience: Duration) -> bool {
     tokio::select! {
         is_split = Box::pin(reading) => is_split,
         _ = join_all((1..6).map(|client| bank.client(client))) => unreachable!("the seed stays"),
-        () = Box::pin(rounds) => unreachable!("the seed stays"),
+        () = Box::pin(rounds) => unreachable!("they have no end"),
     }
 }
 
