@@ -48,7 +48,7 @@ pub fn row_bytes(change: &[u8]) -> usize {
         let mut sections = Reader::new(flags(change).and(change.get(HEAD_BYTES + 1..))?);
         sections.varint().and(sections.bytes()).and(sections.varint()).ok()
     };
-    of_writes().map_or(0, |bytes| bytes.min(u32::MAX.into()) as usize)
+    of_writes().map_or(0, |bytes| u32::try_from(bytes).unwrap_or(u32::MAX) as usize)
 }
 
 pub(super) fn adds_rows(change: &[u8]) -> bool {
