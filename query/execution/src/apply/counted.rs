@@ -18,7 +18,7 @@ use datafusion::optimizer::AnalyzerRule;
 use expressions::rules::walk::{for_each_expression, rewrite_expressions};
 
 use crate::apply::is_volatile;
-use crate::apply::joined::{compares_columns, is_correlated, is_joined};
+use crate::apply::joined::{Wanted, compares_columns, is_correlated, is_joined};
 use crate::apply::lower::holds_subquery;
 
 /// The alias of the rows in which a value is looked for.
@@ -92,7 +92,7 @@ fn counted_exists(exists: Exists) -> Result<Transformed<Expr>> {
     match exists.subquery.subquery.as_ref() {
         LogicalPlan::Projection(list)
             if is_correlated(&list.input)
-                && is_joined(&list.input)
+                && is_joined(&list.input, Wanted::Value)
                 && compares_columns(&list.input)
                 && !is_volatile(&list.input) =>
         {

@@ -12,7 +12,7 @@ use datafusion::logical_expr::{
 use expressions::rules::walk::for_each_expression;
 use values::error::Error;
 
-use crate::apply::joined::{is_correlated, is_joined};
+use crate::apply::joined::{Wanted, is_joined};
 use crate::apply::lower::lower_expressions;
 use crate::apply::newest::{NewestRows, newest_rows};
 use crate::apply::parameters::Parameters;
@@ -35,8 +35,7 @@ pub(super) fn lower(join: Join) -> Result<Transformed<LogicalPlan>> {
     // Others are those of a query further out.
     let is_within = |column: &Column| join.left.schema().has_column(column);
     if outer_columns(lateral).iter().all(is_within)
-        && is_joined(&lateral.subquery)
-        && !hides_comparison(&lateral.subquery)?
+        && is_joined(&lateral.subquery, Wanted::Rows)
         && !is_volatile(&lateral.subquery)
         && !(keeps_all && has_condition)
     {
@@ -66,11 +65,6 @@ pub(super) fn lower(join: Join) -> Result<Transformed<LogicalPlan>> {
     let Some(condition) = condition else { return Ok(Transformed::yes(applied)) };
     let filter = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(applied))?);
     lower_expressions(filter).map(|lowered| Transformed::yes(lowered.data))
-}
-
-/// Returns whether a relation with an alias reads outer columns. DataFusion loses what is compared with them.
-fn hides_comparison(plan: &LogicalPlan) -> Result<bool> {
-    plan.exists(|node| Ok(matches!(node, LogicalPlan::SubqueryAlias(_)) && is_correlated(node)))
 }
 
 /// Returns a join with the newest row that belongs to each row, where a subquery asks for that.
