@@ -372,7 +372,7 @@ impl Cluster {
             is_new && (has_several_sets || seen.catalog_version > shared.catalog.version())
         };
         let is_late = shared.has_late_moments.load(Ordering::Acquire)
-            && shared.fixed(wanted.database).is_none();
+            && !shared.has_whole(wanted.database, wanted.request.table);
         Ok(Some(scans).filter(|scans| !is_late || !scans.parts.iter().any(may_be_torn)))
     }
 

@@ -57,6 +57,8 @@ pub(crate) struct Shared {
     pub(crate) has_late_moments: AtomicBool,
     /// The databases that were pinned as a whole, each with its ordinary tables.
     fixed: OnceLock<Vec<(DatabaseId, TableSnapshot)>>,
+    /// The tables that were pinned for all times before the confirmation.
+    whole_tables: OnceLock<Vec<TableId>>,
     /// Keeps the moments of other nodes while the statement runs. It ends with the view.
     renewal: Mutex<JoinSet<()>>,
 }
@@ -69,12 +71,19 @@ impl Shared {
             began: Instant::now(),
             has_late_moments: AtomicBool::new(false),
             fixed: OnceLock::new(),
+            whole_tables: OnceLock::new(),
             renewal: Mutex::default(),
         })
     }
 
     pub(crate) fn fixed(&self, database: DatabaseId) -> Option<&TableSnapshot> {
         self.fixed.get()?.iter().find(|(id, _)| *id == database).map(|(_, tables)| tables)
+    }
+
+    /// Returns whether all moments of a table are known to agree.
+    pub(crate) fn has_whole(&self, database: DatabaseId, table: TableId) -> bool {
+        self.fixed(database).is_some()
+            || self.whole_tables.get().is_some_and(|all| all.contains(&table))
     }
 
     fn start_renewal(self: &Arc<Self>) {
@@ -169,6 +178,35 @@ impl ReadView {
         view.shared().fixed.get_or_init(|| fixed);
         view.shared().start_renewal();
         Ok(view)
+    }
+
+    /// Returns a confirmed view of some series tables for several queries, and the snapshots of the
+    /// ordinary tables of some databases that agree with it.
+    ///
+    /// # Errors
+    /// A replica set without a leader; too many attempts.
+    pub async fn of_tables(
+        cluster: &Cluster,
+        series: &[(DatabaseId, TableId)],
+        ordinary: &[DatabaseId],
+    ) -> Result<(Self, Vec<(DatabaseId, TableSnapshot)>)> {
+        let (view, times, from) = (cluster.read_view(), TimeRange::ALL, ReadFrom::Leader);
+        // The view limits the attempts.
+        loop {
+            let mut snapshots = Vec::new();
+            for &database in ordinary {
+                snapshots.push((database, cluster.table_snapshot(database, Some(&view)).await?));
+            }
+            for &(database, table) in series {
+                view.expect(ExpectedScan { database, table, times, from });
+            }
+            if view.confirm().await? {
+                view.shared()
+                    .whole_tables
+                    .get_or_init(|| series.iter().map(|(_, id)| *id).collect());
+                return Ok((view, snapshots));
+            }
+        }
     }
 
     /// Returns whether the scans opened so far see the same transactions. If not, all must be opened again.

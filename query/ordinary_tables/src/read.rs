@@ -96,8 +96,8 @@ pub struct Moment {
 
 impl Moment {
     /// Starts a statement. If it `locks` rows, it must see what their last holders have committed.
-    pub fn new(position: usize, locks: bool) -> Self {
-        Self { position, snapshots: (!locks).then(Mutex::default) }
+    pub fn new(position: usize, locks: bool, pinned: Vec<(DatabaseId, TableSnapshot)>) -> Self {
+        Self { position, snapshots: (!locks).then(|| Mutex::new(pinned.into_iter().collect())) }
     }
 }
 

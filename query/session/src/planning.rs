@@ -309,6 +309,7 @@ impl Session {
 
     fn scan_context(&self, transaction: Option<TransactionScans>) -> Arc<ScanContext> {
         let snapshot = self.transaction.lock().snapshot.clone();
+        let snapshot = snapshot.or_else(|| self.compound()?.view.clone());
         Arc::new(ScanContext {
             view: snapshot.unwrap_or_else(|| self.database().cluster().read_view().into()),
             transaction,

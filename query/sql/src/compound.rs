@@ -3,6 +3,8 @@
 //! A part is a change, a WITH query that several others read, or the main statement. Once it has run,
 //! its name stands for its rows. The other WITH queries are copied into the part that reads them.
 
+pub mod shared_columns;
+
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
@@ -35,6 +37,11 @@ pub fn is_change(query: &ast::Query) -> bool {
         *query.body,
         SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_)
     )
+}
+
+/// Returns whether a query has changes within its WITH.
+pub fn has_changes(query: &ast::Query) -> bool {
+    query.with.iter().flat_map(|with| &with.cte_tables).any(|cte| is_change(&cte.query))
 }
 
 /// Returns the first word of a statement's command tag.

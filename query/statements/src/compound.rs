@@ -24,7 +24,8 @@ use session::write::ordinary::{self, atomically};
 use session::write::returned::ChangedRows;
 use session::{Session, planning};
 use sql::ast::parts;
-use sql::compound::{Part, Parts, has_locks, is_change, tag, target, targets};
+use sql::compound::shared_columns::spell_shared_columns;
+use sql::compound::{Part, Parts, is_change, tag, target, targets};
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
@@ -51,8 +52,9 @@ async fn run_parts(
     session.check(Need::See)?;
     session.start_holding().await?;
     let (mut all, mut held, mut output) = (Parts::of(query)?, Vec::new(), Output::Empty);
-    let whole = Compound::begin(session, has_locks(query))?;
-    for at in all.order()? {
+    let order = all.order()?;
+    let whole = Compound::begin(session, query, order.len()).await?;
+    for at in order {
         let is_main = at == all.main();
         let changed = match all.part(at)? {
             Part::Merge(statement) => {
@@ -124,9 +126,11 @@ async fn merge(
     if lacks_time(&table) {
         Box::pin(decide(session, &name, &table)).await?;
     }
-    ordinary::merge(session, &*defined(session, &name)?, statement, params)
-        .await
-        .map(ChangedRows::counted)
+    let (table, mut statement) = (defined(session, &name)?, Box::new(statement.clone()));
+    spell_shared_columns(&mut statement, |name| {
+        table.definition().is_some_and(|own| own.column(name).is_some())
+    })?;
+    ordinary::merge(session, &table, &statement, params).await.map(ChangedRows::counted)
 }
 
 fn merge_target(session: &Session, query: &ast::Query) -> Result<(Vec<String>, Arc<TableSchema>)> {

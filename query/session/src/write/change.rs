@@ -37,7 +37,7 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
-use crate::state::transaction::checks::{Expected, Matched, Reading, ReadingLeaders};
+use crate::state::transaction::checks::{Check, Expected, Matched, Reading, ReadingLeaders};
 use crate::state::transaction::held::{deletes, writes};
 use crate::write::change::changed::{Assignments, Changed};
 use crate::write::change::downsampled::History;
@@ -110,15 +110,16 @@ pub async fn backfill(session: &Arc<Session>, update: &Statement) -> Result<()> 
         return change(session, update, &[]).await.map(drop);
     }
     let reading = Reading::begin(session);
-    let changes = compute_unlocked(session, update, &[]).await?.changes;
+    let changes = compute_unlocked(session, update, &[], None).await?.changes;
     reading.finish((update, &[]), Expected::Backfill, changes, false).map(drop)
 }
 
-/// Computes the changes of an UPDATE or DELETE in a transaction.
+/// Computes the changes of an UPDATE or DELETE in a transaction. COMMIT gives its `first` run.
 pub(super) fn compute_unlocked<'a>(
     session: &'a Arc<Session>,
     statement: &'a Statement,
     params: &'a [ScalarValue],
+    first: Option<&'a Check>,
 ) -> BoxFuture<'a, Result<Computed>> {
     Box::pin(async move {
         let (changed, assignments) = session.writable(statement)?;
@@ -126,7 +127,14 @@ pub(super) fn compute_unlocked<'a>(
         {
             return history.compute(session, (&changed, assignments.as_ref()), params).await;
         }
-        if assignments.is_none() && !changed.needs_whole_rows() {
+        // A tombstone would also take rows that the other parts of the statement have not seen.
+        let names_rows = match first {
+            Some(first) => {
+                first.shares_view && !matches!(first.expected, Expected::Matched(Matched::Count(_)))
+            }
+            None => session.compound().is_some_and(|whole| whole.rereads(changed.table.id)),
+        };
+        if assignments.is_none() && !changed.needs_whole_rows() && !names_rows {
             let rows = changed.rows(&[]);
             let count = session.count(&rows, params).await?;
             if count > NAMED_ROWS_MAX
@@ -200,7 +208,8 @@ impl Session {
         params: &[ScalarValue],
     ) -> Result<ChangedRows> {
         let reading = Reading::begin(self);
-        let Computed { changes, rows, matched } = compute_unlocked(self, statement, params).await?;
+        let Computed { changes, rows, matched } =
+            compute_unlocked(self, statement, params, None).await?;
         let is_strict = self.settings.lock().is_serializable();
         let check =
             reading.finish((statement, params), Expected::Matched(matched), changes, is_strict)?;

@@ -56,6 +56,8 @@ pub(crate) struct Check {
     pub(crate) expected: Expected,
     /// Whether rows that have come to match are a conflict too.
     pub(crate) is_strict: bool,
+    /// Whether other parts of its statement rely on the rows that it saw.
+    pub(crate) shares_view: bool,
     /// The rows that it returned.
     pub rows: Mutex<Digest>,
     queries_count: u64,
@@ -259,6 +261,7 @@ impl<'a> Reading<'a> {
             }
         }
         let (changes, scope) = (start..position(), session.scope());
+        let shares_view = session.compound().is_some_and(|whole| whole.view.is_some());
         let pool = Arc::clone(&session.runtime().memory_pool);
         let checks = &mut session.transaction.lock().checks;
         let last = checks.all.last();
@@ -284,6 +287,7 @@ impl<'a> Reading<'a> {
             changes,
             expected,
             is_strict,
+            shares_view,
             rows: Mutex::new(digest),
             queries_count: checks.queries_count,
             memory,

@@ -4,10 +4,15 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use cluster::UncommittedChange;
+use cluster::{ReadView, UncommittedChange};
+use datafusion::sql::sqlparser::ast;
+use execution::storage_error::storage_error;
+use model::{TableId, TableSchema};
 use ordinary_tables::read::Moment;
 use ordinary_tables::temporary::TemporaryRows;
 use ordinary_tables::write::Unfinished;
+use sql::compound::has_locks;
+use sql::relations::{RELATIONS_MAX, each_table, tables_of, too_many_relations};
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -17,6 +22,10 @@ use crate::state::transaction::checks::Expected;
 #[derive(Debug)]
 pub struct Compound {
     pub(crate) moment: Arc<Moment>,
+    /// The series that all parts read. `None` if the view of a single query is enough.
+    pub(crate) view: Option<Arc<ReadView>>,
+    /// The tables that its parts read, as often as they name them.
+    tables: Vec<Arc<TableSchema>>,
     /// The transaction's changes of series at its start.
     pub(crate) held: Arc<Vec<UncommittedChange>>,
     pub(crate) temporary_rows: Arc<TemporaryRows>,
@@ -36,21 +45,46 @@ impl Drop for Entered<'_> {
 }
 
 impl Compound {
-    /// Starts a statement in the open transaction. `locks` tells whether it has FOR UPDATE or the like.
+    /// Starts a statement in the open transaction.
     ///
     /// # Errors
     /// 0A000 while some nodes have no transactions.
-    pub fn begin(session: &Session, locks: bool) -> Result<Arc<Self>> {
+    pub async fn begin(
+        session: &Session,
+        query: &ast::Query,
+        parts_count: usize,
+    ) -> Result<Arc<Self>> {
         let Some((held, rows)) = session.held().zip(session.row_changes()) else {
             return Err(Error::unsupported("this statement while the cluster has no transactions")
                 .hint("look at SHOW NODES"));
         };
+        let tables = if parts_count > 1 { tables_read(session, query)? } else { Vec::new() };
+        let (mut series, mut ordinary) = (Vec::new(), Vec::new());
+        for table in &tables {
+            match table.is_series() {
+                true => series.push((table.database, table.id)),
+                false => ordinary.push(table.database),
+            }
+        }
+        let (mut view, mut snapshots) = (None, Vec::new());
+        if tables.len() > 1 && !series.is_empty() {
+            let pinned = ReadView::of_tables(session.database().cluster(), &series, &ordinary);
+            let pinned = Box::pin(pinned).await.map_err(storage_error)?;
+            (view, snapshots) = (Some(Arc::new(pinned.0)), pinned.1);
+        }
         Ok(Arc::new(Self {
-            moment: Arc::new(Moment::new(rows.position(), locks)),
+            moment: Arc::new(Moment::new(rows.position(), has_locks(query), snapshots)),
+            view,
+            tables,
             held: held.changes(),
             temporary_rows: session.temporary.rows.snapshot(),
             unfinished: Arc::default(),
         }))
+    }
+
+    /// Returns whether the statement reads a table in several places.
+    pub(crate) fn rereads(&self, table: TableId) -> bool {
+        self.tables.iter().filter(|one| one.id == table).count() > 1
     }
 
     /// Runs a part.
@@ -97,4 +131,25 @@ impl Session {
             before: std::mem::replace(&mut self.transaction.lock().compound, compound),
         }
     }
+}
+
+/// Returns the shared tables that a statement reads, also through views, once for each mention.
+fn tables_read(session: &Session, query: &ast::Query) -> Result<Vec<Arc<TableSchema>>> {
+    let (mut names, mut tables) = (Vec::new(), Vec::new());
+    each_table(&mut query.clone(), |name, _| {
+        names.push(name.to_vec());
+        Ok(())
+    })?;
+    for _ in 0..=RELATIONS_MAX {
+        let Some(name) = names.pop() else { return Ok(tables) };
+        match session.view_named(&name) {
+            Some(view) => {
+                names.extend(tables_of(&sql::view_sources::definition(&session.catalog(), &view)))
+            }
+            None => {
+                tables.extend(session.relation_named(&name).filter(|one| !one.id.is_temporary()))
+            }
+        }
+    }
+    Err(too_many_relations())
 }

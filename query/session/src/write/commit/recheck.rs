@@ -191,7 +191,7 @@ impl Session {
         let mut rows = if is_strict { Digest::default() } else { Digest::of_each_row() };
         let changes = match (&check.expected, statement) {
             (Expected::Backfill, _) => {
-                Some(compute_unlocked(self, statement, params).await?.changes)
+                Some(compute_unlocked(self, statement, params, None).await?.changes)
             }
             (Expected::FreeKeys(keys), _) => {
                 (keys.are_free(self).await?.false_count() == 0).then(Vec::new)
@@ -209,10 +209,11 @@ impl Session {
                 (new.rows.count == *count).then_some(new.changes)
             }
             (Expected::Matched(matched), _) => {
-                let new = compute_unlocked(self, statement, params).await?;
+                let new = compute_unlocked(self, statement, params, Some(check)).await?;
                 new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
                 // A client without BEGIN expects no 40001 because rows keep coming in.
                 let takes_new_rows = !is_strict
+                    && !check.shares_view
                     && new.rows.returned.is_none()
                     && self.transaction_state() == TransactionState::Implicit;
                 let grown = Matched::Count(new.rows.count);
