@@ -19,7 +19,7 @@ use meta::Dialect;
 use sql::statement::{ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, READ_ONLY_DEFAULT};
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
-use values::time_zone::Zone;
+use values::time_zone::{Zone, offset_hours};
 
 use model::calendar::DateOrder;
 use parking_lot::Mutex;
@@ -142,7 +142,7 @@ impl Settings {
     /// Makes the settings of a user who connects.
     pub fn of(user: &str, is_admin: bool) -> Self {
         let admin = if is_admin { "on" } else { "off" };
-        let facts = [(SESSION_USER, user), ("is_superuser", admin)];
+        let facts = [(SESSION_USER, user), (role::IS_SUPERUSER, admin)];
         let facts = facts.map(|(name, value)| (name.into(), value.to_owned()));
         Self { facts: Values::from(facts), ..Self::default() }
     }
@@ -193,10 +193,12 @@ impl Settings {
             // Drivers send this. It says nothing about day and month.
             return Ok(self.changed.get(DATE_STYLE).cloned());
         }
+        // A number counts hours ahead of UTC, but `+02:00` is a zone of POSIX, which is behind it.
         if known.name == TIME_ZONE
             && self.dialect() == Some(Dialect::Postgresql)
-            && value.parse::<f64>().is_ok()
-            && let Some(zone) = Zone::named(value)
+            && let Some(hours) =
+                value.parse::<f64>().ok().or_else(|| offset_hours(value).map(|west| -west))
+            && let Some(zone) = Zone::named(&hours.to_string())
         {
             return Ok(Some(zone.posix_name()));
         }
@@ -345,6 +347,11 @@ impl Settings {
     fn value<'a>(&'a self, known: &'a Definition) -> &'a str {
         if self.is_hot_standby && [READ_ONLY, "in_hot_standby"].contains(&known.name) {
             return "on";
+        }
+        if known.name == role::IS_SUPERUSER
+            && let Some(value) = self.superuser_of_role()
+        {
+            return value;
         }
         let set = |name: &str| self.changed.get(name).or_else(|| self.facts.get(name));
         let inherited = Modes::SETTINGS.iter().find(|mode| mode.0 == known.name).map(|mode| mode.1);

@@ -4,13 +4,15 @@ use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use runtime::access::assumed_role::{RoleKey, check_may_assume};
+use runtime::access::Identity;
+use runtime::access::assumed_role::{RoleKey, acts_as_admin, check_may_assume};
 use values::error::{Error, Result};
 
 use crate::SystemCatalog;
 use crate::settings::Settings;
 
 pub(super) const ROLE: &str = "role";
+pub(super) const IS_SUPERUSER: &str = "is_superuser";
 
 /// The role that a session has assumed.
 #[derive(Debug, Default)]
@@ -31,6 +33,13 @@ impl Settings {
     /// Returns the name that SET ROLE has chosen.
     pub fn role(&self) -> Option<&str> {
         self.changed.get(ROLE).map(String::as_str)
+    }
+
+    /// Returns the value of `is_superuser` after SET ROLE.
+    pub(super) fn superuser_of_role(&self) -> Option<&'static str> {
+        let (role, system) = (Some(RoleKey::of(self.role()?)), self.system.upgrade()?);
+        let is_admin = acts_as_admin(&system.catalog(), Identity { role, ..system.identity });
+        Some(if is_admin { "on" } else { "off" })
     }
 
     pub(super) fn check_role(&self, name: &str) -> Result<()> {

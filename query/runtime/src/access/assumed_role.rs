@@ -47,6 +47,11 @@ pub fn check_may_assume(catalog: &Catalog, who: Identity, name: &str) -> Result<
     }
 }
 
+/// Returns whether a session has the privileges of an administrator in its present role.
+pub fn acts_as_admin(catalog: &Catalog, who: Identity) -> bool {
+    catalog.user_by_id(who.user).is_some_and(|user| standing(catalog, user, who).is_admin)
+}
+
 pub(super) fn standing<'a>(catalog: &'a Catalog, user: &User, who: Identity) -> Standing<'a> {
     match (catalog.tenant_by_id(who.tenant), who.role) {
         (Some(tenant), Some(key)) => assumed(catalog, user, tenant, key).unwrap_or_default(),
