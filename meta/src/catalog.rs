@@ -136,6 +136,9 @@ pub struct CustomRole {
     pub inherits: SystemRole,
     /// What it may do beyond, one for each object.
     pub grants: Vec<Grant>,
+    /// The tables on which it had a grant when they were dropped, the last one first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dropped_tables: Vec<TableId>,
 }
 
 /// What a role may do with an object.

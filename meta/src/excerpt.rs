@@ -162,6 +162,7 @@ impl Excerpt {
             }
         }
         for role in self.tenants.iter_mut().flat_map(|tenant| tenant.roles.values_mut()) {
+            role.dropped_tables.clear();
             role.grants.retain_mut(|grant| match &mut grant.object {
                 GrantObject::Table(id) => renumber(id).is_ok(),
                 GrantObject::Database(_) => true,

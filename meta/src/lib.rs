@@ -80,8 +80,8 @@ pub use discovery::{Discovery, Newcomer, Start};
 pub use error::{Error, Result};
 pub use excerpt::Excerpt;
 pub use journal::{
-    CutEntry, CutPart, JournalCommand, JournalHead, NewCut, NewReader, Reader, ReaderKind,
-    ReaderName, ReaderReport, ReaderState, ReaderUpdate, Readers, SetBounds,
+    CutEntry, CutPart, ExpiringRows, JournalCommand, JournalHead, NewCut, NewReader, Reader,
+    ReaderKind, ReaderName, ReaderReport, ReaderState, ReaderUpdate, Readers, Removals, SetBounds,
 };
 pub use limits::{ObjectLimits, Rate, RateGroup, Rates};
 pub use machine::MetaMachine;

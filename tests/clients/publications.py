@@ -2,6 +2,7 @@
 
 `make test` runs the class Quick. CNOSDB_FEED_KILLS sets how often `Kills` kills (10). With CNOSDB_SUBSCRIBER=18,
 micromamba installs that version of PostgreSQL. `Debezium` installs its jars by pip.
+`Upgrade` needs CNOSDB_OLD_BINARY, the binary of 0.2.0.
 """
 
 import collections
@@ -32,6 +33,7 @@ from feed_kit import (
     create_tables,
     eventually,
 )
+from log_kit import OLD_BINARY, Bank, LogTest
 from node import refusal
 
 DEBEZIUM = pathlib.Path.home() / ".cache/cnosdb/debezium"
@@ -96,6 +98,22 @@ class Publisher(unittest.TestCase):
     def assert_arrives(self, tables=TABLES, columns="*"):
         self.wait(lambda: contents(self.pg, tables, columns), contents(self.db, tables, columns))
         self.assertNotRegex(self.log(), "duplicate key|insert_exists|update_missing|update_exists")
+
+    def wait_for_copies(self):
+        self.wait(lambda: self.pg.execute("SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel").fetchone()[0])
+
+    @contextlib.contextmanager
+    def paused(self):
+        self.wait_for_copies()
+        self.pg.execute("ALTER SUBSCRIPTION s DISABLE")
+        self.wait(lambda: self.db.execute("SELECT active FROM pg_replication_slots").fetchall(), [(False,)])
+        yield
+        self.pg.execute("ALTER SUBSCRIPTION s ENABLE")
+
+    def run_in_cuts(self, *statements):
+        for statement in statements:
+            self.db.execute(statement)
+            self.db.execute("SELECT pg_current_wal_lsn()")
 
     def recvlogical(self, *arguments):
         command = [f"{self.programs}/pg_recvlogical", "-d", self.nodes[0].url, "-S", "tail", "--no-loop", *arguments]
@@ -214,6 +232,76 @@ class Thorough(Publisher):
         self.wait(lambda: list(contents(self.pg, "t", "k, n")), ["t ('', 2)"])
         self.db.execute("INSERT INTO t (time, n) VALUES (2001, 3), (2999, 4)")
         self.wait(lambda: sorted(contents(self.pg, "t", "k, n")), ["t ('', 2)", "t ('', 4)"])
+        self.db.execute("DELETE FROM t WHERE n IN (1, 2, 4)")
+        self.wait(lambda: list(contents(self.pg, "t", "k, n")), ["t ('', 3)"])
+
+    def test_a_row_in_the_microsecond_of_an_earlier_deleted_one_is_no_duplicate(self):
+        self.pg.execute("CREATE TABLE t (time timestamptz, k text, n bigint, PRIMARY KEY (time, k))")
+        self.db.execute("CREATE TABLE t (n bigint, TAGS(k)); INSERT INTO t VALUES (1001, 'a', 1)")
+        self.subscribe()
+        with self.paused():
+            self.run_in_cuts("DELETE FROM t WHERE n = 1", "COMPACT DATABASE d")
+            self.nodes[0].stop(signal.SIGTERM)
+            self.nodes[0].start()
+            self.connect()
+            self.run_in_cuts("INSERT INTO t VALUES (1002, 'a', 2)", "INSERT INTO t VALUES (5000, 'a', 3)")
+        self.assert_arrives("t", "n")
+
+    def test_a_row_without_a_key_that_is_deleted_just_before_a_new_default_is_found(self):
+        self.create_tables()
+        self.subscribe()
+        self.wait_for_copies()
+        for table in "keyless", "events":
+            self.db.execute(f"INSERT INTO {table} (time, n) VALUES ('2024-01-01', 1), ('2024-01-02', 2)")
+            self.assert_arrives()
+            self.pg.execute(add := f"ALTER TABLE {table} ADD extra bigint DEFAULT 7")
+            self.db.execute(f"DELETE FROM {table} WHERE n = 1; {add}")
+            self.assert_arrives()
+
+    def test_a_dropped_table_sends_its_last_rows_to_whoever_could_read_it_then(self):
+        self.db.execute("CREATE USER dora PASSWORD 'p' REPLICATION; CREATE ROLE r; GRANT r TO dora")
+        for table in "abc":
+            self.both(f"CREATE TABLE {table} (n int PRIMARY KEY)")
+            self.db.execute(f"GRANT READ ON {table} TO r")
+        self.subscribe("FOR TABLE a, b, c", "user=dora password=p")
+        with self.paused():
+            self.run_in_cuts("INSERT INTO a VALUES (1)", "DROP TABLE a", "INSERT INTO b VALUES (2)")
+            self.run_in_cuts("REVOKE READ ON b FROM r; DROP TABLE b", "INSERT INTO c VALUES (3)")
+        self.wait(lambda: 'permission denied for the dropped table "b"' in self.log())
+        self.db.execute("ALTER PUBLICATION p SET TABLE c")
+        self.wait(lambda: list(contents(self.pg, "abc")), ["a (1,)", "c (3,)"])
+
+    def test_rows_between_a_rewrite_and_a_drop_arrive(self):
+        self.create_tables()
+        self.db.execute("INSERT INTO hyper VALUES ('2024-01-01', 'a', 1)")
+        self.subscribe()
+        with self.paused():
+            self.run_in_cuts("ALTER TABLE hyper ALTER n TYPE bigint USING n + 0")
+            self.run_in_cuts("INSERT INTO hyper VALUES ('2024-01-02', 'a', 2)", "DROP TABLE hyper")
+        self.wait(lambda: len(contents(self.pg, ["hyper"])), 2)
+
+    def test_a_rewrite_keeps_the_subscribers_rows_that_have_expired_here(self):
+        self.create_tables()
+        self.subscribe("FOR TABLE hyper, events")
+        with self.paused():
+            for table in "hyper", "events":
+                self.db.execute(f"INSERT INTO {table} VALUES ('2020-01-01', 'a', 1), (now(), 'a', 2)")
+                self.db.execute(f"SELECT add_retention_policy('{table}', INTERVAL '7 days', schedule_interval => INTERVAL '1s')")
+            self.wait(lambda: len(contents(self.db, TABLES)), 2)
+        self.db.execute("ALTER TABLE hyper ALTER n TYPE bigint USING n + 1")
+        self.wait(lambda: sorted(contents(self.pg, ["hyper"], "n")), ["hyper (1,)", "hyper (3,)"])
+        self.assertIn("without TRUNCATE", self.log())
+        self.db.execute("ALTER TABLE events ALTER n TYPE bigint USING n + 1")
+        self.wait(lambda: '"events" has no key' in self.log())
+        self.db.execute("ALTER PUBLICATION p DROP TABLE events; INSERT INTO hyper VALUES (now(), 'b', 4)")
+        self.wait(lambda: contents(self.pg, TABLES).total(), 5)
+
+    def test_a_publication_that_came_late_and_a_dropped_database_give_warnings(self):
+        self.db.execute("CREATE DATABASE gone; CREATE TABLE gone.t (n int)")
+        self.recvlogical("--create-slot", "-P", "pgoutput")
+        insert = "INSERT INTO gone.t VALUES (1)"
+        self.run_in_cuts(insert, "CREATE PUBLICATION p FOR ALL TABLES", insert, "DROP DATABASE gone")
+        self.assertRegex(self.tail().stderr.decode(), '(?s)before it was created.*"gone" was dropped')
 
     def test_exchanged_keys_equal_rows_enums_and_foreign_keys_cause_no_conflict(self):
         self.both("CREATE TYPE mood AS ENUM ('ok')")
@@ -232,8 +320,9 @@ class Thorough(Publisher):
         self.create_tables()
         self.subscribe(f"FOR TABLE {', '.join(TABLES)}")
         change(self.db, 1, 30)
-        self.assert_arrives()
         for table in TABLES:
+            # PostgreSQL would not find a row without a key by a delete that lacks the new column.
+            self.assert_arrives()
             self.both(f"ALTER TABLE {table} ADD COLUMN extra bigint DEFAULT 7")
             change(self.db, table, 5)
         with feed_kit.writing(self.nodes):
@@ -320,11 +409,45 @@ class Kills(Publisher):
                     victim.stop()
                     victim.start()
                 else:
+                    # PostgreSQL drops the slot of a table's copy before the end of that copy is on its disk.
+                    self.wait_for_copies()
+                    self.pg.execute("CREATE TABLE flushed (); DROP TABLE flushed")
                     # PostgreSQL then ends all its processes, and recovers as after a crash.
                     os.kill(self.pg.info.backend_pid, signal.SIGKILL)
                     self.wait(self.has_crashed)
                 self.wait(self.reconnects)
         self.assert_arrives([*TABLES, "ticks"])
+
+
+@unittest.skipUnless(OLD_BINARY, "needs CNOSDB_OLD_BINARY")
+class Upgrade(LogTest):
+    def test_postgresql_and_a_cloud_get_old_and_new_rows_after_a_rolling_upgrade_under_writers(self):
+        pods, (cloud_pod,) = self.cluster(3, binary=OLD_BINARY), self.cluster()
+        pg = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True))
+        pg.execute("CREATE SCHEMA bank; CREATE TABLE bank.ledger (n bigint PRIMARY KEY)")
+        pg.execute("CREATE TABLE bank.moves (time timestamptz, account text, n bigint, amount bigint, PRIMARY KEY (time, account))")
+        cloud = cloud_pod.connect()
+        cloud.execute("CREATE DATABASE bank")
+        address = cloud_pod.http.replace("http", "cnosdb")
+        feeds = ["CREATE PUBLICATION p FOR TABLES IN SCHEMA bank", f"CREATE SUBSCRIPTION up ON bank DESTINATIONS ALL '{address}'"]
+        with Bank(pods, 3) as bank:
+            for mixed in self.upgrade(pods, bank):
+                for statement in *feeds, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')":
+                    self.refused(mixed, statement, "55000", "upgrade all nodes")
+            db = pods[0].connect()
+            for statement in feeds:
+                db.execute(statement)
+            pg.execute(f"CREATE SUBSCRIPTION s CONNECTION '{pods[1].url}' PUBLICATION p")
+            eventually(lambda: all(contents(copy, [table]) for copy in (pg, cloud) for table in ("bank.moves", "bank.ledger")))
+            bank.go_on()
+        self.assertLessEqual(set(bank.acknowledged), Bank.audit(db))
+        db.execute("UPDATE bank.moves SET amount = 7 WHERE n < 9; DELETE FROM bank.moves WHERE n < 5; DELETE FROM bank.ledger WHERE n < 5")
+
+        def rows_of(side):
+            return contents(side, ["bank.moves"], "time, account, n, amount") + contents(side, ["bank.ledger"])
+
+        for copy in pg, cloud:
+            eventually(lambda copy=copy: rows_of(copy), rows_of(db))
 
 
 class Debezium(Publisher):

@@ -4,12 +4,15 @@
 CNOSDB_FEED_CUTS sets the length of a backlog (1,200); beyond 11,000 the log merges its cuts.
 """
 
+import contextlib
 import datetime
+import itertools
 import json
 import os
 import pathlib
 import random
 import sys
+import tempfile
 import unittest
 from urllib.parse import urlsplit
 
@@ -21,6 +24,7 @@ import pulsar
 import requests
 import servers
 import zstandard
+from authorities import Authority
 from feed_kit import (
     HYPERTABLE,
     SESSION,
@@ -37,6 +41,8 @@ from node import refusal
 
 FIXTURE = pathlib.Path(__file__).parent / "fixtures/changes_v1.bin"
 COLUMNS = "time, k, n, s"
+MARKS = itertools.count()
+RETAIN = "SELECT add_retention_policy('{}', INTERVAL '7 days', schedule_interval => INTERVAL '1 second')"
 
 
 def bulk(table, first, count, start="2023-12-18"):
@@ -70,6 +76,26 @@ class Servers(unittest.TestCase):
 
     def connect(self):
         self.db, self.cloud = (node.connect(options=SESSION) for node in (self.nodes[-1], self.cloud_node))
+
+    @contextlib.contextmanager
+    def disabled(self):
+        self.db.execute("ALTER SUBSCRIPTION up ON d DISABLE")
+        yield
+        self.db.execute("ALTER SUBSCRIPTION up ON d ENABLE")
+
+    def drain(self):
+        """Waits until all changes and copies so far have arrived."""
+        self.db.execute("CREATE TABLE IF NOT EXISTS marks (n int PRIMARY KEY)")
+        for _ in range(2):
+            self.db.execute(f"INSERT INTO marks VALUES ({(mark := next(MARKS))})")
+            self.wait(lambda mark=mark: bool(contents(self.cloud, ["marks"], where=f"n = {mark}")))
+            self.wait(lambda: self.shown()["state"], "running")
+
+    def numbers(self, table):
+        return [n for (n,) in self.cloud.execute(f"SELECT n FROM {table} ORDER BY n", prepare=False)]
+
+    def rejects(self):
+        return str(list(contents(self.cloud, ["cnosdb_changes_rejects"], "topic, error")))
 
     def subscribe(self, rest="'cloud' WITH (tags = 'site=a')"):
         self.db.execute(f"CREATE SUBSCRIPTION up ON d DESTINATIONS ALL {rest}")
@@ -219,6 +245,184 @@ class Thorough(Servers):
         self.db.execute("CREATE TABLE t (n bigint, TAGS(site)); INSERT INTO t (time, site) VALUES (now(), 'own')")
         self.wait(lambda: list(contents(self.cloud, "t", "site, site_")), ["t ('a', 'own')"])
 
+    def test_a_key_that_is_renamed_on_either_side_doubles_no_row(self):
+        create_tables(self.db)
+        self.subscribe("'cloud'")
+        for table in TABLES:
+            self.db.execute(bulk(table, 1, 3))
+        self.drain()
+        keyed = "series", "hyper", "plain"
+        for step, (db, name) in enumerate([(self.db, "machine"), (self.cloud, "device")]):
+            for table in keyed:
+                db.execute(f"ALTER TABLE {table} RENAME COLUMN k TO {name}")
+                self.db.execute(f"UPDATE {table} SET n = n * 10; DELETE FROM {table} WHERE machine = 'k{step + 1}'")
+            self.assert_arrives(keyed, "*")
+
+    def test_the_cloud_may_rename_the_added_tag_and_the_edge_may_rewrite_a_renamed_key(self):
+        create_tables(self.db)
+        self.db.execute(f"{bulk('series', 1, 2)}; {bulk('hyper', 1, 2)}")
+        self.subscribe()
+        self.drain()
+        self.cloud.execute("ALTER TABLE series RENAME COLUMN site TO plant")
+        self.db.execute("ALTER TABLE hyper RENAME COLUMN k TO host; UPDATE series SET n = n + 5")
+        self.drain()
+        self.db.execute("ALTER TABLE hyper ALTER n TYPE bigint USING n + 1")
+        self.assert_arrives(columns="n")
+
+    def test_a_delete_just_before_a_rewrite_arrives_without_tags(self):
+        self.db.execute("CREATE TABLE t (n int PRIMARY KEY, u int); INSERT INTO t VALUES (1, 1), (2, 2)")
+        self.subscribe("'cloud'")
+        self.drain()
+        self.db.execute("DELETE FROM t WHERE n = 1; ALTER TABLE t ALTER u TYPE bigint USING u + 1")
+        self.assert_arrives("t", "*")
+        self.assertIn("deleted rows may stay", self.shown()["last_warning"])
+
+    def test_a_delete_frees_its_unique_value_although_another_delete_is_refused(self):
+        self.db.execute("CREATE TABLE p (n int PRIMARY KEY, u text); INSERT INTO p VALUES (1, 'a'), (2, 'b')")
+        self.subscribe("'cloud'")
+        self.drain()
+        self.cloud.execute("CREATE UNIQUE INDEX ON p (u); CREATE TABLE c (n int PRIMARY KEY REFERENCES p); INSERT INTO c VALUES (1)")
+        self.db.execute("DELETE FROM p WHERE n < 3; INSERT INTO p VALUES (3, 'b')")
+        self.wait(lambda: self.numbers("p"), [1, 3])
+
+    def test_a_new_tag_with_the_old_name_of_another_stops_until_that_is_renamed_there(self):
+        self.db.execute("CREATE TABLE t (n bigint, TAGS(k)); INSERT INTO t VALUES (0, 'a', 1)")
+        self.subscribe()
+        self.drain()
+        for statement in "ALTER TABLE t RENAME COLUMN k TO host", "ALTER TABLE t ADD TAG k", "UPDATE t SET n = 2":
+            self.db.execute(statement)
+        self.wait_for_error("rename it at the destination")
+        self.cloud.execute("ALTER TABLE t RENAME COLUMN k TO host")
+        self.assert_arrives("t", "host, n")
+
+    def test_lines_are_not_sent_twice_after_a_tag_is_renamed(self):
+        self.db.execute("CREATE TABLE t (n bigint, TAGS(k)); INSERT INTO t VALUES (0, 'a', 1)")
+        self.subscribe(f"'{self.cloud_node.http}/write?db=d'")
+        self.assert_arrives("t", "n")
+        self.db.execute("ALTER TABLE t RENAME COLUMN k TO host")
+        self.wait(lambda: "keep the old name" in self.shown()["last_warning"])
+        self.db.execute("INSERT INTO t VALUES (1, 'a', 2)")
+        self.assert_arrives("t", "n")
+
+    def test_a_table_that_gets_its_name_back_has_missed_no_delete(self):
+        self.db.execute("CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
+        self.subscribe()
+        for statement in "ALTER TABLE t RENAME TO u", "DELETE FROM u WHERE n = 1", "ALTER TABLE u RENAME TO t":
+            self.drain()
+            self.db.execute(statement)
+        self.assert_arrives("t", "n")
+
+    def test_the_last_rows_of_the_one_table_arrive_after_it_is_dropped(self):
+        self.db.execute("CREATE TABLE t (n int PRIMARY KEY)")
+        self.subscribe("'cloud' ON t WITH (copy_data = false, enabled = false)")
+        for statement in "INSERT INTO t VALUES (1)", "DROP TABLE t", "ALTER SUBSCRIPTION up ON d ENABLE":
+            self.db.execute(statement)
+        self.wait(lambda: list(contents(self.cloud, "t")), ["t (1,)"])
+
+    def test_a_table_that_is_dropped_before_its_copy_sends_its_new_rows_and_a_warning(self):
+        create_tables(self.db)
+        self.db.execute(bulk("keyless", 1, 1))
+        self.subscribe("'cloud' WITH (enabled = false)")
+        for statement in bulk("keyless", 2, 1), "DROP TABLE keyless", "ALTER SUBSCRIPTION up ON d ENABLE":
+            self.db.execute(statement)
+        self.drain()
+        self.assertEqual(self.numbers("keyless"), [2])
+        self.assertIn('"keyless" were removed', self.shown()["last_warning"])
+
+    def test_a_table_that_the_cloud_has_lost_is_reported_with_a_remedy_that_works(self):
+        self.db.execute("CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (1)")
+        self.subscribe()
+        self.drain()
+        self.cloud.execute("DROP TABLE t")
+        self.db.execute("INSERT INTO t VALUES (2)")
+        self.wait(lambda: self.shown()["rejects"], "1")
+        self.assertIn("delete the sender", self.rejects())
+        self.cloud.execute("DELETE FROM cnosdb_senders")
+        self.db.execute("INSERT INTO t VALUES (3)")
+        self.assert_arrives("t", "n")
+
+    def test_a_subscription_that_replaces_another_doubles_no_row(self):
+        create_tables(self.db)
+        self.db.execute("; ".join(bulk(table, 1, 3) for table in TABLES))
+        self.subscribe()
+        self.drain()
+        self.db.execute("ALTER TABLE series RENAME COLUMN k TO host")
+        self.drain()
+        old = self.shown()["reader"]
+        self.db.execute("DROP SUBSCRIPTION up ON d")
+        self.subscribe()
+        self.wait_for_error(old)
+        self.cloud.execute("DELETE FROM cnosdb_senders WHERE sender = %s", [old])
+        self.drain()
+        self.assert_arrives(columns="n")
+
+    def test_a_copy_deletes_the_old_keys_of_a_table_that_has_more_than_fit_a_body(self):
+        edge = self.enterContext(clusters.Cluster(sys.argv[1])).add(settings=f"{self.connections}[query]\nmemory_bytes = 8000000\n")
+        edge.connect().execute("CREATE DATABASE d")
+        self.db = edge.connect(options=SESSION)
+        self.db.execute("CREATE TABLE t (n int PRIMARY KEY)")
+        for first in range(0, 18_000, 2_000):
+            self.db.execute(f"INSERT INTO t SELECT generate_series({first}, {first + 1_999})")
+        self.subscribe()
+        self.drain()
+        self.cloud.execute("INSERT INTO t SELECT -i, 'a' FROM generate_series(1, 100) i; DELETE FROM cnosdb_senders")
+        self.drain()
+        self.assert_arrives("t", "count(*), sum(n)::text")
+
+    def test_a_destination_with_tls_needs_a_certificate_of_the_connections_authority(self):
+        folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        own, other = (Authority(folder, name) for name in ("own", "other"))
+        file, clouds, edges = own.issue("cloud"), *(self.enterContext(clusters.Cluster(sys.argv[1])) for _ in range(2))
+        cloud = clouds.add(settings=f'[security]\ncertificate = "{file}"\nprivate_key = "{file}"\n')
+        address, trusted = urlsplit(cloud.http).netloc, folder / "trusted"
+        trusted.write_bytes(other.file.read_bytes())
+        settings = brokers.connection("lines", f"https://{address}/write?db=public", ca_file=trusted)
+        edge = edges.add(settings=settings + brokers.connection("cloud", f"cnosdb://{address}", ca_file=trusted) + "tls = true\n")
+        for node in edge, cloud:
+            node.connect().execute("CREATE DATABASE d")
+        self.db, self.cloud = (node.connect(options=SESSION) for node in (edge, cloud))
+        self.db.execute("CREATE TABLE t (n bigint, TAGS(k)); INSERT INTO t VALUES (0, 'a', 1)")
+        self.subscribe("'cloud', 'lines'")
+        self.wait(lambda: all("certificate" in one["last_error"] for one in clusters.rows(self.db, "SHOW SUBSCRIPTIONS ON d")))
+        self.assertFalse(contents(self.cloud, ["t", "public.t"]))
+        trusted.write_bytes(own.file.read_bytes())
+        self.wait(lambda: list(contents(self.cloud, ["t", "public.t"], "n")), ["t (1,)", "public.t (1,)"])
+
+    def test_no_kind_of_destination_gets_a_copy_or_a_change_after_a_revoke(self):
+        broker = brokers.Pulsar(self.stack, partitions=2)
+        consumer = broker.client.subscribe("secret", "test", initial_position=pulsar.InitialPosition.Earliest)
+        self.kafka.create("secret")
+        kafka = confluent_kafka.Consumer({"bootstrap.servers": self.kafka.addresses, "group.id": "g"})
+        self.addCleanup(kafka.close)
+        settings = brokers.connection("lines", f"{self.cloud_node.http}/write?db=public") + brokers.connection("pulsar", broker.url)
+        edge, messages = self.enterContext(clusters.Cluster(sys.argv[1])).add(settings=self.connections + settings), []
+        edge.connect().execute("CREATE DATABASE d; CREATE USER eve PASSWORD 'p'; CREATE ROLE r; GRANT r TO eve")
+        self.db, grant = edge.connect(options=SESSION), "GRANT ALL ON DATABASE d TO r"
+        self.db.execute(f"CREATE TABLE secret (n bigint, TAGS(k)); {grant}")
+        rest = "'cloud', 'lines', 'bus', 'pulsar' WITH (topic = 'secret', enabled = false)"
+        edge.connect(user="eve", password="p").execute(f"CREATE SUBSCRIPTION up ON d DESTINATIONS ALL {rest}")
+        kafka.assign([confluent_kafka.TopicPartition("secret", 0, 0)])
+
+        def counts():
+            broker.nudge("secret")
+            messages.extend(("pulsar", one.data()) for one in consumer.batch_receive() if one.data())
+            messages.extend(("kafka", one.value()) for one in kafka.consume(10, 0.5))
+            sets = [{json.loads(text)["row"]["n"] for way, text in messages if way == own} for own in ("pulsar", "kafka")]
+            return list(map(len, [*sets, contents(self.cloud, ["secret"]), contents(self.cloud, ["public.secret"])]))
+
+        def errors():
+            return {one["last_error"][:5] for one in clusters.rows(self.db, "SHOW SUBSCRIPTIONS ON d")}
+
+        for number in 0, 1:
+            self.db.execute(f"REVOKE ALL ON DATABASE d FROM r; INSERT INTO secret VALUES ({number}, 'a', {number})")
+            if number == 0:
+                self.db.execute("ALTER SUBSCRIPTION up ON d ENABLE")
+            self.wait(errors, {"42501"})
+            self.assertEqual(counts(), [number] * 4)
+            self.db.execute(grant)
+            self.wait(counts, [number + 1] * 4)
+            self.wait(errors, {""})
+
     def test_a_renamed_table_is_waited_for(self):
         self.db.execute("CREATE TABLE t (n int PRIMARY KEY)")
         self.subscribe("'cloud' ON t")
@@ -248,7 +452,7 @@ class Thorough(Servers):
         for old, new in ("plain", "a"), ("series", "b"):
             self.db.execute(f"RESTORE TABLE d.{old} AS d.{new} FROM 'backups'")
         self.assert_arrives("ab", "count(*)")
-        self.assertEqual(sorted(self.cloud.execute("SHOW TABLES")), [("a",), ("b",), ("cnosdb_senders",)])
+        self.assertEqual(sorted(self.cloud.execute("SHOW TABLES")), [("a",), ("b",), ("cnosdb_sender_tables",), ("cnosdb_senders",)])
 
     def test_a_table_with_another_key_stops_the_subscription_until_it_is_gone(self):
         for db in self.db, self.cloud:
@@ -289,10 +493,21 @@ class Thorough(Servers):
         create_tables(self.db)
         self.subscribe("'cloud' WITH (tags = 'site=a', copy_data = false)")
         self.db.execute(bulk("hyper", 1, 3))
-        self.db.execute("SELECT add_retention_policy('hyper', INTERVAL '7 days', schedule_interval => INTERVAL '1 second')")
+        self.db.execute(RETAIN.format("hyper"))
         self.wait(lambda: len(contents(self.db, ["hyper"])), 0)
         self.db.execute("INSERT INTO hyper VALUES (now(), 'a', 1)")
         self.wait(lambda: len(contents(self.cloud, ["hyper"])), 4)
+
+    def test_a_retention_policy_that_is_removed_as_it_runs_deletes_only_at_the_edge(self):
+        create_tables(self.db)
+        self.subscribe()
+        self.db.execute("SELECT add_retention_policy('hyper', INTERVAL '7 days')")
+        self.drain()
+        self.db.execute(bulk("hyper", 1, 1))
+        self.drain()
+        self.db.execute("SELECT drop_chunks('hyper', INTERVAL '7 days'); SELECT remove_retention_policy('hyper')")
+        self.drain()
+        self.assertEqual(self.numbers("hyper"), [1])
 
     def test_a_chain_passes_rows_on_and_a_circle_is_refused(self):
         self.db.execute("CREATE DATABASE far; CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (1)")
@@ -396,6 +611,188 @@ class Thorough(Servers):
 
         stored = {name: self.db.execute(f"SELECT {COLUMNS} FROM {name}") for name in tables}
         self.wait(rebuild, {name: {(t, k): {"n": n, "s": s} for t, k, n, s in rows} for name, rows in stored.items()})
+
+
+class Gaps(Servers):
+    settings = "[changes]\nbytes_max = 100000\n"
+
+    def overflow(self):
+        self.db.execute("CREATE TABLE filler (s text, TAGS(k))")
+        self.db.execute("INSERT INTO filler (time, s) SELECT now(), md5(i::text) FROM generate_series(1, 15000) i")
+        self.db.execute("COMPACT DATABASE d")
+        self.wait(lambda: {one["state"] for one in clusters.rows(self.db, "SHOW READERS")}, {"lost"})
+        self.db.execute("DROP TABLE filler")
+
+    @contextlib.contextmanager
+    def gap(self):
+        self.drain()
+        with self.relay.offline():
+            self.overflow()
+            yield
+        self.drain()
+
+    def fill(self, *numbers):
+        self.db.execute("; ".join(bulk(table, number, 1) for table in TABLES for number in numbers))
+
+    def assert_numbers(self, numbers, tables=TABLES):
+        self.assertEqual({table: self.numbers(table) for table in tables}, dict.fromkeys(tables, numbers), self.rejects())
+
+    def expire(self):
+        self.db.execute("ALTER DATABASE d SET TTL '7d'")
+        self.db.execute("COMPACT DATABASE d")
+
+    def test_the_ttl_waits_for_a_first_copy_and_for_one_after_a_gap(self):
+        create_tables(self.db)
+        self.fill(1)
+        with self.relay.offline():
+            self.subscribe()
+            self.expire()
+        self.drain()
+        self.assert_numbers([1])
+        self.db.execute("ALTER DATABASE d SET TTL 'INF'")
+        with self.gap():
+            self.fill(2)
+            self.expire()
+        self.assert_numbers([1, 2])
+        self.assertEqual(self.shown()["expired_before"], "")
+
+    def test_a_retention_policy_waits_for_a_copy(self):
+        create_tables(self.db)
+        self.subscribe()
+        with self.gap():
+            self.fill(1)
+            self.db.execute(f"{RETAIN.format('hyper')}; {RETAIN.format('events')}")
+            runs = set()
+            self.wait(lambda: runs.add(str(self.db.execute("SHOW SCHEDULES").fetchall())) or len(runs) > 4)
+        self.assert_numbers([1])
+        self.wait(lambda: len(contents(self.db, ["hyper", "events"])), 0)
+
+    def test_expired_rows_whose_records_then_overflow_are_reported(self):
+        create_tables(self.db)
+        self.subscribe()
+        self.drain()
+        with self.relay.offline(), self.disabled():
+            self.fill(1)
+            self.db.execute(RETAIN.format("hyper"))
+            self.wait(lambda: len(contents(self.db, ["hyper"])), 0)
+            self.overflow()
+        self.wait(lambda: bool(self.shown()["expired_before"]))
+
+    def test_a_copy_keeps_what_an_earlier_policy_or_ttl_has_removed(self):
+        create_tables(self.db)
+        self.fill(2)
+        self.subscribe()
+        self.drain()
+        self.db.execute(RETAIN.format("events"))
+        self.wait(lambda: len(contents(self.db, ["events"])), 0)
+        self.db.execute("SELECT remove_retention_policy('events')")
+        with self.gap():
+            self.fill(1, 3)
+        self.assert_numbers([1, 2, 3])
+        self.wait(lambda: self.shown()["kept_bytes"], "0")
+        self.expire()
+        self.db.execute("ALTER DATABASE d SET TTL 'INF'")
+        self.assertFalse(contents(self.db, ["series"]))
+        with self.gap():
+            self.fill(0, 4)
+        self.assert_numbers([0, 1, 2, 3, 4])
+
+    def test_a_copy_keeps_the_rows_of_a_dropped_table_and_deletes_later_ones(self):
+        create_tables(self.db)
+        self.fill(1)
+        self.subscribe()
+        self.drain()
+        self.db.execute(f"DROP TABLE {', '.join(TABLES)}")
+        create_tables(self.db)
+        self.fill(0, 2, 3)
+        with self.gap():
+            self.db.execute("; ".join(f"DELETE FROM {table} WHERE n = 2" for table in TABLES))
+        self.assert_numbers([0, 1, 3], TABLES.keys() - {"plain"})
+        self.assert_numbers([0, 1, 2, 3], ["plain"])
+        self.assertRegex(self.rejects(), r"plain\W+a copy keeps")
+        self.assertRegex(self.rejects(), r"keyless\W+a copy without a key")
+
+    def test_an_edge_that_is_put_back_to_an_older_state_deletes_nothing_in_the_cloud(self):
+        create_tables(self.db)
+        self.fill(1)
+        self.subscribe()
+        self.drain()
+        self.db.execute("BACKUP ALL TO 'backups'")
+        self.fill(2)
+        self.drain()
+        self.db.execute("DROP DATABASE d")
+        store = f'[stores.backups]\nurl = "{self.nodes[0].cluster.folder}/backups"\n'
+        edge = self.enterContext(clusters.Cluster(sys.argv[1])).add(settings=self.connections + store + self.settings)
+        edge.connect().execute("RESTORE ALL FROM 'backups'")
+        self.db = edge.connect(options=SESSION)
+        with self.gap():
+            self.fill(3)
+        self.assert_numbers([1, 2, 3])
+
+    def test_without_tags_a_copy_keeps_the_clouds_own_rows_and_says_so(self):
+        create_tables(self.db)
+        self.fill(1)
+        self.subscribe("'cloud' WITH (deletes = true)")
+        with self.gap():
+            self.cloud.execute("; ".join(bulk(table, 2, 1) for table in TABLES))
+            self.fill(3)
+        self.assert_numbers([1, 2, 3])
+        self.assertIn("no tags", self.rejects())
+
+    def test_a_copy_keeps_the_rows_of_another_sender_with_its_tags(self):
+        self.db.execute("CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (1)")
+        self.subscribe()
+        self.drain()
+        self.db.execute("CREATE SUBSCRIPTION wing ON d DESTINATIONS ALL 'cloud' ON t WITH (tags = 'site=a')")
+        self.wait(lambda: len(contents(self.cloud, ["cnosdb_senders"], where="serial > 0")), 2)
+        self.db.execute("DROP SUBSCRIPTION wing ON d")
+        with self.gap():
+            self.cloud.execute("INSERT INTO t VALUES (2, 'a')")
+        self.assert_numbers([1, 2], "t")
+        self.assertIn("wing_", self.rejects())
+
+    def test_only_parents_that_are_really_deleted_cascade(self):
+        create = "CREATE TABLE {} (n int PRIMARY KEY, up int)"
+        self.db.execute("; ".join(f"{create.format(t)}; INSERT INTO {t} VALUES (1, 1), (2, 2), (3, 3)" for t in "pc"))
+        self.subscribe()
+        self.drain()
+        self.cloud.execute("CREATE TABLE notes (n int PRIMARY KEY, up int, site text); INSERT INTO notes SELECT * FROM c")
+        for child, parent in ("c", "p"), ("notes", "c"):
+            self.cloud.execute(f"ALTER TABLE {child} ADD FOREIGN KEY (up, site) REFERENCES {parent} ON DELETE CASCADE")
+        with self.gap():
+            self.db.execute("DELETE FROM p WHERE n = 3; DELETE FROM c WHERE n = 3")
+        for statement in [
+            "UPDATE c SET up = 1; DELETE FROM p WHERE n = 2",
+            "ALTER TABLE p ALTER up TYPE int USING up + 1",
+            "ALTER TABLE p ALTER n TYPE bigint USING n + 0",
+        ]:
+            self.db.execute(statement)
+            self.drain()
+            self.assertEqual((self.numbers("notes"), self.rejects()), ([1, 2], "[]"), statement)
+        self.assert_arrives("pc", "n, up")
+
+    def test_keys_of_every_type_are_told_apart_from_deleted_ones(self):
+        self.db.execute("CREATE TYPE mood AS ENUM ('ok')")
+        types = {**TYPES, "mood": "ok", "char(3)": "a"}
+        tables = [f"t{at}" for at in range(len(types))]
+        for table, (name, value) in zip(tables, types.items()):
+            self.db.execute(f"CREATE TABLE {table} (k {name}, n int, PRIMARY KEY (k, n)) USING heap")
+            self.db.execute(f"INSERT INTO {table} VALUES ('{value}', 1), ('{value}', 2)")
+        self.subscribe()
+        with self.gap():
+            self.db.execute("; ".join(f"DELETE FROM {table} WHERE n = 2" for table in tables))
+        self.assert_numbers([1], tables)
+
+    def test_a_tag_that_is_renamed_within_a_gap_doubles_no_row(self):
+        self.db.execute("CREATE TABLE t (n bigint, TAGS(k)); INSERT INTO t VALUES (0, 'a', 1)")
+        self.subscribe("'cloud'")
+        with self.gap():
+            self.db.execute("ALTER TABLE t RENAME COLUMN k TO host")
+        self.assert_numbers([1], "t")
+
+
+class GapsOnThreeNodes(Gaps):
+    node_count = 3
 
 
 class Edges(Servers):

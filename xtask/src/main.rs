@@ -94,7 +94,7 @@ fn long() -> bool {
                 && script("tests/clients/recovery.py", &[])
                 && test("money_is_conserved", &[("CNOSDB_BANK_KILLS", "30")])
                 && test("a_first_message_without", &[])
-                && test("feeds_reach", &[("CNOSDB_FEED_KILLS", "100")])
+                && test("feeds_reach", &[("CNOSDB_FEED_KILLS", "100"), ("CNOSDB_FEED_CUTS", "12000")])
                 && test("the_subscribers_of", &[("CNOSDB_FEED_KILLS", "100"), ("CNOSDB_SUBSCRIBER", "18")])
                 && test("definitions_are_seen", &[("CNOSDB_DDL_ROUNDS", "1000")])
                 && test("a_large_write_crosses", &[("CNOSDB_LARGE_WRITE_MIB", "60")])
@@ -129,6 +129,7 @@ fn long() -> bool {
                 && test("the_scripts_of_native", &[])
                 && script("tests/clients/native_histograms.py", &["Nodes"])
                 && script("tests/clients/alerts.py", &["Nodes", "BesidePrometheus"])
+                && script("tests/clients/random_shapes.py", &["10000"])
                 && test("windows_bars_and", &[("CNOSDB_OPERATOR_ROUNDS", "1000")])
                 && script("tests/clients/series_operators.py", &["Nodes"])
                 && test("formulas_cached_columns", &[("CNOSDB_SHORTCUT_ROUNDS", "200")])
@@ -137,10 +138,11 @@ fn long() -> bool {
                 && script("tests/clients/scale.py", &["Throttle", "RandomShuffles"])
                 && script("tests/clients/moving_in.py", &[])
                 && script("tests/clients/frameworks.py", &[])
-                // These three skip themselves without CNOSDB_OLD_BINARY.
+                // These skip themselves without CNOSDB_OLD_BINARY.
                 && script("tests/clients/guarantees.py", &["RollingUpgrade"])
                 && script("tests/clients/encryption.py", &["Upgrade"])
                 && script("tests/clients/logins.py", &["Upgrade"])
+                && script("tests/clients/released_temporary.py", &[])
                 && script("tests/kubernetes/chart.py", &[])
 }
 

@@ -6,14 +6,14 @@
 
 use std::collections::HashMap;
 
-use meta::{Bucket, Command, ReplicaSet};
+use meta::{Bucket, Command, ExpiringRows, ReplicaSet};
 use model::time::Span;
 use model::windows::KeptStates;
 use model::{DatabaseId, TimeRange, VnodeId};
 use parking_lot::Mutex;
 
 use crate::Cluster;
-use crate::change_log::check_writable;
+use crate::change_log::{self, check_writable};
 use crate::error::{Error, Result};
 use crate::rpc::server::APPLY_TIMEOUT;
 
@@ -28,11 +28,7 @@ impl Cluster {
     /// Has the catalog drop or downsample the buckets of a database whose time is over. Those within the grace
     /// period of a shortened TTL stay, unless they take space on this node and its disk is filling.
     pub(crate) async fn expire_buckets(&self, database: DatabaseId) -> Result<()> {
-        let needs_space = |bucket: &Bucket| {
-            let mut places = bucket.replica_sets.iter().flat_map(|set| &set.vnodes);
-            places.any(|place| place.node == self.config.node) && self.space.is_filling()
-        };
-        self.expire(database, &needs_space).await
+        self.expire(database, &|bucket| takes_scarce_space(self, bucket)).await
     }
 
     async fn expire(
@@ -44,9 +40,20 @@ impl Cluster {
         let Some(found) = catalog.database_by_id(database) else { return Ok(()) };
         let Span::Ns(ttl) = found.options.ttl else { return Ok(()) };
         let old = TimeRange { min: i64::MIN, max: now.saturating_sub(ttl) };
+        // A subscription that holds a bucket holds the later ones too.
+        let mut is_held = false;
         for bucket in catalog.buckets(database, old) {
             let Some(expiry) = catalog.expiry(&bucket, now) else { continue };
             if found.is_recoverable(&bucket, now) && !ends_grace(&bucket) {
+                continue;
+            }
+            let rows = ExpiringRows { database, table: None, before_ns: bucket.times.max + 1 };
+            let needs_space = takes_scarce_space(self, &bucket);
+            if bucket.thin.is_none()
+                && ((is_held && !needs_space)
+                    || !Box::pin(change_log::expiry::admit(self, rows, needs_space)).await?)
+            {
+                is_held = true;
                 continue;
             }
             tracing::info!(target: LOG_TARGET, %database, bucket = %bucket.id, ?expiry, "bucket expired");
@@ -125,4 +132,10 @@ impl Cluster {
         let id = self.vnodes.next_write(set.1.id);
         Box::pin(self.propose(set, tskv::encode_close(id, self.clock.now_ns(), kept))).await
     }
+}
+
+/// Returns whether a bucket is on this node, and its disk is filling.
+fn takes_scarce_space(cluster: &Cluster, bucket: &Bucket) -> bool {
+    let mut places = bucket.replica_sets.iter().flat_map(|set| &set.vnodes);
+    places.any(|place| place.node == cluster.config.node) && cluster.space.is_filling()
 }

@@ -44,7 +44,9 @@ fn add_role(tenant: &mut Tenant, name: String, inherits: SystemRole) -> Result<(
         let message = format!("tenant \"{}\" has {ROLES_MAX} roles", tenant.name);
         return Err(Error::refused(ErrorKind::LimitReached, message));
     }
-    tenant.roles.insert(name, CustomRole { inherits, grants: Vec::new() });
+    tenant
+        .roles
+        .insert(name, CustomRole { inherits, grants: Vec::new(), dropped_tables: Vec::new() });
     Ok(())
 }
 
@@ -74,6 +76,11 @@ pub(super) fn forget_objects(catalog: &Catalog, objects: &[GrantObject], changes
     let granted = |role: &CustomRole| role.grants.iter().any(|one| objects.contains(&one.object));
     for tenant in catalog.tenants().filter(|tenant| tenant.roles.values().any(granted)) {
         let mut tenant = Tenant::clone(tenant);
+        for object in objects {
+            if let GrantObject::Table(table) = object {
+                tenant.note_dropped(*table);
+            }
+        }
         for role in tenant.roles.values_mut() {
             role.grants.retain(|grant| !objects.contains(&grant.object));
         }

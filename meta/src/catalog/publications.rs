@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use model::{DatabaseId, TableId, TableSchema, UserId};
 use serde::{Deserialize, Serialize};
 
-use super::Tenant;
+use super::{GrantObject, Tenant};
 
 /// How many replacements of tables a tenant remembers. One cut must not have more.
 const REPLACEMENTS_MAX: usize = 256;
+/// How many dropped tables a role remembers. A slot stops at an earlier one.
+const DROPPED_TABLES_MAX: usize = 256;
 
 /// What `CREATE PUBLICATION` has said.
 // FORMAT: docs/formats/feeds.md, v1
@@ -84,6 +86,24 @@ impl Tenant {
             table = Some(old).filter(|_| new == table)?;
             Some(old)
         })
+    }
+
+    /// Returns the table that has taken the place of one, or else that one.
+    pub fn successor(&self, table: TableId) -> TableId {
+        self.replacements.iter().fold(table, |id, &(old, new)| if old == id { new } else { id })
+    }
+
+    /// Notes which roles may read a table that is being dropped, if slots may still have to send it.
+    pub(crate) fn note_dropped(&mut self, table: TableId) {
+        if self.publications.is_empty() {
+            return;
+        }
+        for role in self.roles.values_mut() {
+            if role.grants.iter().any(|grant| grant.object == GrantObject::Table(table)) {
+                role.dropped_tables.insert(0, table);
+                role.dropped_tables.truncate(DROPPED_TABLES_MAX);
+            }
+        }
     }
 
     /// Notes that a rewritten table takes the place of its original, also in publications.

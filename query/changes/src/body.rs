@@ -73,6 +73,10 @@ pub(crate) enum Step<R = RecordBatch> {
     DeleteRange(RangeDelete),
     /// Fails if there are such rows: a copy would double them.
     ExpectEmpty(RangeDelete),
+    /// Before a copy: deletes those of the rows that can only be outdated ones of this table.
+    Clear(RangeDelete),
+    /// Before a copy of a table without a key: deletes the rows that it is going to write again.
+    Displace(R),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -142,13 +146,15 @@ impl<R> Step<R> {
             Self::Delete(rows) => Step::Delete(convert(rows)?),
             Self::DeleteRange(range) => Step::DeleteRange(range),
             Self::ExpectEmpty(range) => Step::ExpectEmpty(range),
+            Self::Clear(range) => Step::Clear(range),
+            Self::Displace(rows) => Step::Displace(convert(rows)?),
         })
     }
 
     pub(crate) fn rows(&self) -> Option<&R> {
         match self {
-            Self::Write(rows) | Self::Delete(rows) => Some(rows),
-            Self::DeleteRange(_) | Self::ExpectEmpty(_) => None,
+            Self::Write(rows) | Self::Delete(rows) | Self::Displace(rows) => Some(rows),
+            Self::DeleteRange(_) | Self::ExpectEmpty(_) | Self::Clear(_) => None,
         }
     }
 }

@@ -5,19 +5,23 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch, UInt32Array};
 use datafusion::arrow::compute::take_record_batch;
-use datafusion::arrow::datatypes::TimestampNanosecondType;
+use datafusion::arrow::datatypes::{Field, Schema, TimestampNanosecondType};
 use expressions::functions::stored::to_stored;
 use meta::Catalog;
 use model::schema::time_type;
-use model::{TableSchema, TimeRange};
+use model::time::Span;
+use model::{TableId, TableSchema, TimeRange};
 use serde::{Deserialize, Serialize};
 use values::error::{Error, Result};
 
+use crate::key_set::KeySet;
 use crate::shape::TableShape;
 
 /// A table that a reader wants, as it was at the end of a cut.
 pub(crate) struct Table {
     pub(crate) schema: Arc<TableSchema>,
+    /// Its id, and those that it had before rewrites.
+    pub(crate) ids: Vec<TableId>,
     pub(crate) database: String,
     pub(crate) shape: TableShape,
     pub(crate) wanted: Wanted,
@@ -82,6 +86,9 @@ pub(crate) struct RangeDelete {
     pub(crate) terms: BTreeMap<String, Vec<Option<String>>>,
     /// Empty for an ordinary table.
     pub(crate) times: Vec<TimeRange>,
+    /// The keys that stay, if a copy clears an ordinary table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) spared: Option<KeySet>,
     /// Whether it has emptied the table here.
     #[serde(skip)]
     pub(crate) is_truncate: bool,
@@ -95,10 +102,12 @@ impl Table {
         selection: &Selection,
     ) -> Option<Arc<Self>> {
         let wanted = selection(catalog, schema).filter(|_| !is_being_filled(schema))?;
-        let database = catalog.database_by_id(schema.database)?.name.clone();
+        let database = catalog.database_by_id(schema.database)?;
+        let earlier = catalog.tenant_by_id(database.tenant)?.predecessors(schema.id);
         Some(Arc::new(Self {
             schema: Arc::clone(schema),
-            database,
+            ids: [schema.id].into_iter().chain(earlier).collect(),
+            database: database.name.clone(),
             shape: TableShape::of(schema),
             wanted,
         }))
@@ -133,11 +142,31 @@ impl RowOperation {
 
 /// Returns whether a table has a provisional name, under which a rewrite or RESTORE TABLE fills it.
 pub(crate) fn is_being_filled(table: &TableSchema) -> bool {
-    let is_restored =
-        table.name.strip_prefix("restoring_").is_some_and(|rest| rest.parse::<u64>().is_ok());
-    is_restored
-        || table.copied_by().is_some()
-        || table.name.starts_with(statements::ddl::KEYED_COPY_PREFIX)
+    table.copied_by().is_some() || table.name.starts_with(statements::ddl::KEYED_COPY_PREFIX)
+}
+
+/// Returns what a table of an earlier catalog has become; `None` if it was dropped.
+pub(crate) fn successor<'a>(
+    catalog: &'a Catalog,
+    table: &TableSchema,
+) -> Option<&'a Arc<TableSchema>> {
+    let tenant = catalog.tenant_by_id(catalog.database_by_id(table.database)?.tenant)?;
+    catalog.table_by_id(table.id).or_else(|| catalog.table_by_id(tenant.successor(table.id)))
+}
+
+/// Returns the time before which the TTL hides the rows of a table.
+pub(crate) fn hidden_before(catalog: &Catalog, table: &TableSchema, now_ns: i64) -> Option<i64> {
+    match catalog.database_by_id(table.database)?.options.ttl {
+        Span::Ns(ttl_ns) if table.is_series() => Some(now_ns.saturating_sub(ttl_ns)),
+        _ => None,
+    }
+}
+
+/// Returns whether a table may store such rows. A rewrite leaves them out.
+pub(crate) fn has_hidden_rows(catalog: &Catalog, table: &TableSchema, now_ns: i64) -> bool {
+    hidden_before(catalog, table, now_ns).is_some_and(|max| {
+        !catalog.buckets(table.database, TimeRange { min: i64::MIN, max }).is_empty()
+    })
 }
 
 /// Returns the tables whose foreign keys refer to one.
@@ -169,6 +198,16 @@ pub(crate) fn project(
     Ok(batch.project(&places)?)
 }
 
+pub(crate) fn rename_columns(
+    batch: &RecordBatch,
+    new_name: impl Fn(&str) -> String,
+) -> Result<RecordBatch> {
+    let fields = batch.schema_ref().fields().iter();
+    let fields: Vec<_> =
+        fields.map(|field| Field::clone(field).with_name(new_name(field.name()))).collect();
+    Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), batch.columns().to_vec())?)
+}
+
 pub(crate) fn take_rows(batch: &RecordBatch, rows: Vec<u32>) -> Result<RecordBatch> {
     Ok(take_record_batch(batch, &UInt32Array::from(rows))?)
 }
@@ -178,6 +217,17 @@ pub(crate) fn times(shape: &TableShape, batch: &RecordBatch) -> Result<Vec<i64>>
     let Some(time) = shape.time() else { return Ok(Vec::new()) };
     let stored = to_stored(column(batch, &time.name)?, &time_type())?;
     Ok(stored.as_primitive::<TimestampNanosecondType>().values().to_vec())
+}
+
+/// Returns the smallest range that has the times of some rows.
+pub(crate) fn time_range<'a>(
+    shape: &TableShape,
+    batches: impl IntoIterator<Item = &'a RecordBatch>,
+) -> Result<TimeRange> {
+    batches.into_iter().try_fold(TimeRange::EMPTY, |all, batch| {
+        let times = times(shape, batch)?.into_iter();
+        Ok(times.fold(all, |all, time| all.hull(&TimeRange { min: time, max: time })))
+    })
 }
 
 /// Sorts ranges, and joins those that touch.

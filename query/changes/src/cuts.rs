@@ -9,23 +9,23 @@ mod ordinary;
 mod outline;
 mod tables;
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{ChangeLog, Cluster, Cut, CutStream, RecordedChange, changes_of};
 use execution::storage_error::storage_error;
-use feeds::position::CopyReason;
-use meta::Reader;
+use meta::{Catalog, Reader, ReaderUpdate};
 use model::time::Span;
-use model::{Points, ReplicaSetId, TableId};
+use model::{Points, ReplicaSetId};
 use session::write::returned::rows_of;
 use values::error::{Error, Result};
 
 use self::outline::Outline;
-use self::tables::CutTables;
+use self::tables::{CutTables, Findings};
 use crate::change::{Action, Change, RowOperation, Rows, Selection, Table, project};
-use crate::scan::complete;
+use crate::scan::{complete, neighbours};
+use crate::shape::TableKind;
 
 /// The largest cut that is read only once.
 const HELD_BYTES_MAX: u64 = 16 << 20;
@@ -34,8 +34,9 @@ const HELD_BYTES_MAX: u64 = 16 << 20;
 pub(crate) struct OpenCut {
     pub(crate) number: u64,
     pub(crate) time_ns: i64,
-    /// The tables that must be copied from a later snapshot.
-    pub(crate) stale: BTreeMap<TableId, CopyReason>,
+    pub(crate) before: Arc<Catalog>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) findings: Findings,
 }
 
 /// After an error, or a dropped future, it must not be used again.
@@ -85,6 +86,11 @@ impl CutReader {
         self.reached
     }
 
+    /// Returns the catalog at that cut.
+    pub(crate) fn catalog(&self) -> &Catalog {
+        &self.tables.catalog
+    }
+
     /// Opens the next cut, unless it is after `last` or takes longer than `wait`. All changes of the
     /// previous one must have been read.
     pub(crate) async fn next_cut(&mut self, last: u64, wait: Duration) -> Result<Option<OpenCut>> {
@@ -99,6 +105,11 @@ impl CutReader {
         (self.outline, self.records_count, self.has_more) =
             (Outline::default(), 0, cut.bytes > HELD_BYTES_MAX);
         while let Some(records) = self.fetch().await? {
+            if records.iter().any(|(_, change)| deletes_oldest_rows(change)) {
+                let log = ChangeLog::new(&self.cluster);
+                let now = Box::pin(log.reader(&self.reader.name)).await.map_err(storage_error)?;
+                self.tables.removals = now.map(|reader| reader.removals).unwrap_or_default();
+            }
             records.iter().for_each(|(set, change)| {
                 self.outline.note(*set, change, cut.time_ns, &mut self.tables)
             });
@@ -114,7 +125,9 @@ impl CutReader {
         Ok(Some(OpenCut {
             number: cut.number,
             time_ns: cut.time_ns,
-            stale: self.tables.take_stale(),
+            before: cut.before,
+            catalog: cut.catalog,
+            findings: std::mem::take(&mut self.tables.findings),
         }))
     }
 
@@ -171,27 +184,78 @@ impl CutReader {
                 self.next_seq += ordinary::SEQS_PER_KEY * keys.len() as u64;
                 self.ready.extend(ordinary::changes(&keys, seq, &mut self.tables)?);
             }
-            RecordedChange::DeleteRows(points) => {
+            RecordedChange::DeleteRows(mut points) => {
                 self.next_seq += points.rows() as u64;
                 let Some(table) = self.tables.get(points.table) else { return Ok(()) };
-                let rows = Rows::new(RowOperation::Delete, rows_of(&table.schema, &[points])?);
-                self.ready.push_back(Change { table, seq, action: Action::Rows(rows) });
+                self.outline.fill_deleted(set, self.records_count, &mut points)?;
+                let runs = Box::pin(deleted(&self.cluster, &table, points)).await?;
+                if runs.iter().any(|(_, rows)| !rows.operation.deletes()) {
+                    Box::pin(self.note_look_ahead(&table)).await?;
+                }
+                self.push_runs(&table, seq, runs);
             }
             RecordedChange::Write { mut points, mut is_new } => {
                 self.next_seq += points.rows() as u64;
                 let Some(table) = self.tables.get(points.table) else { return Ok(()) };
                 self.outline.anticipate(set, self.records_count, &mut points, &mut is_new)?;
-                for (start, rows) in
-                    Box::pin(written(&self.cluster, &table, points, is_new)).await?
-                {
-                    let (table, seq) = (Arc::clone(&table), seq + start as u64);
-                    self.ready.push_back(Change { table, seq, action: Action::Rows(rows) });
+                let mut runs = Box::pin(written(&self.cluster, &table, points, is_new)).await?;
+                if merges_rows(&table) && self.reached <= self.reader.ahead {
+                    runs.iter_mut().for_each(|(_, rows)| rows.is_new.fill(false));
                 }
+                self.push_runs(&table, seq, runs);
             }
             RecordedChange::DeleteMatching { .. } | RecordedChange::Fill { .. } => {}
         }
         Ok(())
     }
+
+    /// Stores that a row of the present was sent early, so that no row up to now counts as new.
+    async fn note_look_ahead(&mut self, table: &Table) -> Result<()> {
+        let log = ChangeLog::new(&self.cluster);
+        self.reader.ahead = log.cut_now(&[table.schema.database]).await.map_err(storage_error)?;
+        let update = ReaderUpdate { ahead: Some(self.reader.ahead), ..ReaderUpdate::default() };
+        log.update_reader(&self.reader, update).await.map_err(storage_error)
+    }
+
+    fn push_runs(&mut self, table: &Arc<Table>, first_seq: u64, runs: Vec<(usize, Rows)>) {
+        self.ready.extend(runs.into_iter().map(|(start, rows)| Change {
+            table: Arc::clone(table),
+            seq: first_seq + start as u64,
+            action: Action::Rows(rows),
+        }));
+    }
+}
+
+fn deletes_oldest_rows(change: &RecordedChange) -> bool {
+    matches!(change, RecordedChange::DeleteMatching { times, .. } if times.min == i64::MIN && times.max < i64::MAX)
+}
+
+/// Returns whether the reader inserts and deletes one row for all of a series in a microsecond.
+fn merges_rows(Table { wanted, shape, .. }: &Table) -> bool {
+    wanted.is_postgres
+        && wanted.inserts
+        && wanted.deletes_rows
+        && shape.kind == TableKind::Series
+        && !shape.is_keyless
+}
+
+/// Returns deleted rows in runs, each after the index of its first. PostgreSQL has one row for all
+/// of a microsecond, so that is replaced if another of them is left.
+async fn deleted(cluster: &Cluster, table: &Table, points: Points) -> Result<Vec<(usize, Rows)>> {
+    let left = if merges_rows(table) {
+        neighbours(cluster, &table.schema, &points).await?
+    } else {
+        Vec::new()
+    };
+    let all = Rows::new(RowOperation::Delete, rows_of(&table.schema, &[points])?);
+    let (mut runs, mut start) = (Vec::new(), 0);
+    for (row, batch) in left {
+        runs.push((start, all.slice(start, row - start)));
+        runs.push((row, Rows::new(RowOperation::Upsert, batch)));
+        start = row + 1;
+    }
+    runs.push((start, all.slice(start, all.len() - start)));
+    Ok(runs)
 }
 
 /// Returns the rows of a write in runs, each after the index of its first.

@@ -5,6 +5,7 @@
 //! | `change`, `shape`  | changes of rows by column name, and what their table is like |
 //! | `cuts`             | the changes of a cut, in an order that can be applied        |
 //! | `scan`             | stored rows: for copies, and for fields that a write omits   |
+//! | `key_set`          | the keys that a copy of an ordinary table must not delete    |
 //! | `body`             | the bytes of `POST /api/v1/changes`                          |
 //! | `sender`           | runs a subscription                                          |
 //! | `receiver`         | stores what another server's subscription sends              |
@@ -17,6 +18,7 @@
 mod body;
 mod change;
 mod cuts;
+mod key_set;
 pub mod receiver;
 mod rejects;
 pub mod replication;

@@ -2,6 +2,8 @@
 //! which requires that the sender's row has the serial before the body's.
 
 mod apply;
+mod copies;
+mod origins;
 pub(crate) mod senders;
 mod tables;
 
@@ -9,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use datafusion::arrow::array::RecordBatch;
-use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use feeds::definition::Subscription;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
@@ -23,7 +25,9 @@ use statements::output::Output;
 use values::error::{Error, Result};
 
 use self::apply::Destination;
-use crate::body::{Body, Receipt, Step};
+use self::copies::CopyGuard;
+use self::origins::Origins;
+use crate::body::{Body, Receipt, Step, TableChanges};
 use crate::rejects::{self, Reject};
 use crate::texts::Texts;
 
@@ -59,35 +63,69 @@ async fn accept(session: &Arc<Session>, bytes: &[u8]) -> Result<Receipt> {
     session.check(Need::Define(Object::database(database.id)))?;
     SETTINGS.iter().try_for_each(|(name, value)| session.set(name, Some(value)))?;
     let memory = MemoryConsumer::new("changes").register(&session.runtime().memory_pool);
-    let body = beside_the_network(|| Body::decode(bytes, &memory))?;
+    let mut body = beside_the_network(|| Body::decode(bytes, &memory))?;
     refuse_circle(session, &database, &body.sender.chain)?;
     let stored = senders::enter(session, &body.sender).await?;
     if Some(body.receipt.serial) != stored.serial.checked_add(1) {
         return Ok(stored);
     }
-    let mut tables = Vec::new();
-    for changes in &body.tables {
-        tables::prepare(session, &database, &changes.shape).boxed().await?;
-    }
-    for changes in &body.tables {
+    let (mut rejects_count, warnings) =
+        prepare(session, &database, &mut body, &memory).boxed().await?;
+    let (mut tables, mut deletes) = (Vec::new(), Vec::new());
+    for (at, TableChanges { shape, steps }) in body.tables.iter().enumerate() {
         // The steps of an ordinary table have different keys, so foreign keys may choose their order.
-        let are_apart = changes.shape.time().is_none()
-            && changes.steps.iter().all(|step| step.rows().is_some());
-        for steps in changes.steps.chunks(if are_apart { 1 } else { usize::MAX }) {
-            tables.push((Destination::find(session, &database, &changes.shape)?, steps));
+        let are_apart = shape.time().is_none() && steps.iter().all(|step| step.rows().is_some());
+        for steps in steps.chunks(if are_apart { 1 } else { usize::MAX }) {
+            // A delete must not cascade to the rows that this body gives another parent.
+            let waits = are_apart
+                && matches!(steps, [Step::Delete(_)])
+                && body.tables[at + 1..].iter().all(|later| later.shape.name != shape.name);
+            let list = if waits { &mut deletes } else { &mut tables };
+            list.push((Destination::find(session, &database, shape)?, steps));
         }
     }
     run(session, Fragment::sql("BEGIN")).await?;
     session.start_holding().await?;
     // At COMMIT nobody could tell which row has violated one.
     run(session, Fragment::sql("SET CONSTRAINTS ALL IMMEDIATE")).await?;
-    let mut rejects_count = 0;
-    for (destination, steps) in apply_whole(session, tables).boxed().await? {
+    let mut tables = apply_whole(session, tables).boxed().await?;
+    tables.extend(deletes);
+    let mut refused = apply_whole(session, tables).boxed().await?;
+    // Back in the body's order, a delete frees unique values for the writes after it.
+    refused.sort_by_cached_key(|(destination, steps)| {
+        let at = body.tables.iter().position(|one| std::ptr::eq(&one.shape, destination.sent));
+        (at, !matches!(steps, [Step::Delete(_)]))
+    });
+    for (destination, steps) in refused {
         rejects_count += apply_parts(&destination, steps, &body.sender.name).boxed().await?;
     }
+    rejects::store(session, &body.sender.name, warnings).boxed().await?;
     senders::advance(session, &body, rejects_count).await?;
     run(session, Fragment::sql("COMMIT")).await?;
     Ok(Receipt { rejects: stored.rejects + rejects_count, ..body.receipt })
+}
+
+/// Makes a body and the tables here fit each other. Returns the number of warnings, and those that
+/// are to be stored with the body.
+async fn prepare(
+    session: &Arc<Session>,
+    database: &Arc<meta::Database>,
+    body: &mut Body,
+    memory: &MemoryReservation,
+) -> Result<(u64, Vec<Reject>)> {
+    let mut origins = Origins::load(session, &body.sender.name, &body.tables).boxed().await?;
+    for mut changes in std::mem::take(&mut body.tables) {
+        origins.prepare(database, &mut changes, &body.tables).boxed().await?;
+        let TableChanges { shape, mut steps } = changes;
+        let destination = Destination::find(session, database, &shape)?;
+        let mut guard = CopyGuard { destination, origins: &mut origins, memory };
+        if body.tables.iter().all(|earlier| earlier.shape.name != shape.name) {
+            guard.spare_rewritten(&mut steps).boxed().await?;
+        }
+        let steps = guard.resolve(steps).boxed().await?;
+        body.tables.push(TableChanges { shape, steps });
+    }
+    Ok((origins.stored_count + origins.reports.len() as u64, origins.reports))
 }
 
 fn refuse_circle(session: &Session, database: &meta::Database, chain: &[u64]) -> Result<()> {

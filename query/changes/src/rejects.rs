@@ -23,6 +23,14 @@ pub(crate) struct Reject {
     pub(crate) message: Bytes,
 }
 
+impl Reject {
+    /// Returns one without a row, which says why a table may differ from the sender's.
+    pub(crate) fn warning(table: &str, reason: String) -> Self {
+        let error = Error::new(model::sqlstate::WARNING, reason);
+        Self { table: table.to_owned(), error, message: Bytes::new() }
+    }
+}
+
 /// Stores the rejects of a sender, in the session's transaction if it has one.
 pub(crate) async fn store(
     session: &Arc<Session>,

@@ -4,10 +4,12 @@
 //! |------------|------------------------------------------------------------|
 //! | `command`  | their syntax                                               |
 //! | `stream`   | cuts as transactions, and the positions that are confirmed |
+//! | `copies`   | which tables are sent again, and which are emptied first   |
 //! | `pgoutput` | the bytes of the messages                                  |
 //! | `keys`     | the keys of series rows, as PostgreSQL can store them      |
 
 mod command;
+mod copies;
 mod keys;
 mod pgoutput;
 pub mod stream;

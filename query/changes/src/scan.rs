@@ -1,7 +1,7 @@
 //! Reads stored rows by the ids of their table and columns, so that later DDL does not matter.
 //! The caller checks privileges.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use cluster::{
@@ -14,6 +14,7 @@ use datafusion::arrow::datatypes::TimestampNanosecondType;
 use execution::storage_error::storage_error;
 use expressions::functions::stored::from_stored;
 use model::points::PointsColumn;
+use model::time::MICROSECOND_NS;
 use model::{Column, ColumnKind, Points, SeriesKey, TableSchema, TimeRange, series_key};
 use ordinary_tables::key::space_prefix;
 use ordinary_tables::row::{StoredRow, decode_rows};
@@ -24,6 +25,9 @@ use values::error::Result;
 use crate::change::{column, take_rows};
 
 const PAGE_ROWS: usize = 8_192;
+
+/// The batch and the row of each series and time. Batch 0 means that there is none.
+type Places = HashMap<(Vec<u8>, i64), (usize, usize)>;
 
 /// The rows of a table in a snapshot. Those of a series come together, in the order of time.
 pub(crate) struct TableScan {
@@ -66,15 +70,7 @@ impl TableScan {
                 page.entries.into_iter().map(StoredRow::of_entry).collect::<Result<Vec<_>>>()?;
             return decode_rows(definition, &rows).map(Some);
         }
-        let Some(stored) = next_stored(&mut self.series).await? else { return Ok(None) };
-        let schema = values::declared::schema(&self.table);
-        let columns = stored
-            .columns()
-            .iter()
-            .zip(schema.fields())
-            .map(|(values, field)| Ok(from_stored(values, field.data_type())?));
-        let columns = columns.collect::<Result<_>>()?;
-        Ok(Some(RecordBatch::try_new(schema, columns)?))
+        next_stored(&mut self.series).await?.map(|rows| declared(&self.table, &rows)).transpose()
     }
 }
 
@@ -98,19 +94,14 @@ pub(crate) async fn complete(
             .map(|(row, _)| row)
             .collect::<Vec<u32>>(),
     );
-    // The batch and the row of each key. Batch 0 is a NULL.
-    let mut places: HashMap<_, _> =
+    let mut places: Places =
         keys(&old).map(|(series, time)| ((series.to_vec(), time), (0, 0))).collect();
-    let terms = table.tags().map(|tag| {
-        let values: BTreeSet<_> =
-            old.series.iter().map(|key| series_key::tag(key, tag.id).map(str::to_owned)).collect();
-        (tag.id, values.into_iter().collect())
-    });
-    let filter = SeriesFilter { terms: terms.collect(), tests: Vec::new() };
-    let (mut scans, mut found) =
-        (open_series(cluster, None, table, old.time_range(), filter).await?, Vec::new());
+    let (mut scans, mut found) = (
+        open_series(cluster, None, table, old.time_range(), filter_of(table, &old)).await?,
+        Vec::new(),
+    );
     while let Some(batch) = next_stored(&mut scans).await? {
-        found.extend(pick(table, &batch, found.len() + 1, &mut places)?);
+        found.extend(pick(table, &batch, found.len() + 1, &mut places, |_, time| Some(time))?);
     }
     let places: Vec<_> = keys(points)
         .map(|(series, time)| places.get(&(series.to_vec(), time)).copied().unwrap_or_default())
@@ -130,12 +121,68 @@ pub(crate) async fn complete(
     Ok(places.iter().zip(is_new).map(|((batch, _), is_new)| *batch == 0 && !is_new).collect())
 }
 
+/// Returns the indexes of those deleted rows whose series has another row in their microsecond now,
+/// each with the last such row.
+pub(crate) async fn neighbours(
+    cluster: &Cluster,
+    table: &TableSchema,
+    deleted: &Points,
+) -> Result<Vec<(usize, RecordBatch)>> {
+    let start = |time: i64| time.saturating_sub(time.rem_euclid(MICROSECOND_NS));
+    let own: HashSet<_> = keys(deleted).collect();
+    let mut places: Places =
+        keys(deleted).map(|(series, time)| ((series.to_vec(), start(time)), (0, 0))).collect();
+    let TimeRange { min, max } = deleted.time_range();
+    let times = TimeRange { min: start(min), max: max.saturating_add(MICROSECOND_NS) };
+    let (mut scans, mut found) =
+        (open_series(cluster, None, table, times, filter_of(table, deleted)).await?, Vec::new());
+    while let Some(batch) = next_stored(&mut scans).await? {
+        // A row with a deleted key was written later, and comes with its own cut.
+        let time_of_key =
+            |series: &[u8], time| (!own.contains(&(series, time))).then(|| start(time));
+        if let Some(rows) = pick(table, &batch, found.len() + 1, &mut places, time_of_key)? {
+            found.push(declared(table, &rows)?);
+        }
+    }
+    let rows = keys(deleted).enumerate().filter_map(|(at, (series, time))| {
+        let (batch, row) = *places.get(&(series.to_vec(), start(time)))?;
+        Some((at, found[batch.checked_sub(1)?].slice(row, 1)))
+    });
+    Ok(rows.collect())
+}
+
+/// Gives stored rows the types that queries give.
+fn declared(table: &TableSchema, stored: &RecordBatch) -> Result<RecordBatch> {
+    let schema = values::declared::schema(table);
+    let columns = stored
+        .columns()
+        .iter()
+        .zip(schema.fields())
+        .map(|(values, field)| Ok(from_stored(values, field.data_type())?));
+    let columns = columns.collect::<Result<_>>()?;
+    Ok(RecordBatch::try_new(schema, columns)?)
+}
+
+/// Returns a filter that passes at least the series of some rows.
+fn filter_of(table: &TableSchema, points: &Points) -> SeriesFilter {
+    let terms = table.tags().map(|tag| {
+        let values: BTreeSet<_> = points
+            .series
+            .iter()
+            .map(|key| series_key::tag(key, tag.id).map(str::to_owned))
+            .collect();
+        (tag.id, values.into_iter().collect())
+    });
+    SeriesFilter { terms: terms.collect(), tests: Vec::new() }
+}
+
 /// Returns the stored rows whose keys are wanted, and notes their places.
 fn pick(
     table: &TableSchema,
     batch: &RecordBatch,
     number: usize,
-    places: &mut HashMap<(Vec<u8>, i64), (usize, usize)>,
+    places: &mut Places,
+    time_of_key: impl Fn(&[u8], i64) -> Option<i64>,
 ) -> Result<Option<RecordBatch>> {
     let tags = table.tags().map(|tag| Ok((tag.id, column(batch, &tag.name)?.as_string::<i32>())));
     let mut tags = tags.collect::<Result<Vec<_>>>()?;
@@ -144,12 +191,13 @@ fn pick(
     let (mut key, mut rows) = ((Vec::new(), 0), Vec::new());
     for (row, time) in times.values().iter().enumerate() {
         key.0.clear();
-        key.1 = *time;
         SeriesKey::encode_into(
             &mut key.0,
             table.id,
             tags.iter().map(|(id, texts)| (*id, texts.is_valid(row).then(|| texts.value(row)))),
         );
+        let Some(time) = time_of_key(&key.0, *time) else { continue };
+        key.1 = time;
         if let Some(place) = places.get_mut(&key) {
             *place = (number, rows.len());
             rows.push(row as u32);

@@ -4,6 +4,7 @@
 //! |-------------|-----------------------------------------------------------------|
 //! | `progress`  | the reader and its note; where a run begins, also after a gap   |
 //! | `copy`      | tables from a snapshot                                          |
+//! | `ddl`       | the copies, warnings and stops that DDL causes                  |
 //! | `choice`    | the columns and rows that the subscription asks for; its tags   |
 //! | `batch`, `messages` | what is gathered for CnosDB, and for the others         |
 //! | `link`      | the way to the destination                                      |
@@ -13,6 +14,7 @@
 mod batch;
 mod choice;
 mod copy;
+mod ddl;
 mod link;
 mod messages;
 mod progress;
@@ -20,6 +22,7 @@ mod progress;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::CutSnapshot;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryReservation};
 use execution::storage_error::storage_error;
 use feeds::definition::{Format, Options, Route, Subscription};
@@ -43,11 +46,10 @@ use self::link::{Link, Payload};
 use self::messages::Messages;
 use self::progress::Progress;
 use crate::body::{self, Body, Receipt, Step};
-use crate::change::{Action, Change, Selection, Wanted, times};
+use crate::change::{Action, Change, Selection, Wanted, successor, times};
 use crate::cuts::{CutReader, OpenCut};
 use crate::receiver::senders::upstream;
 use crate::rejects;
-use crate::shape::TableShape;
 
 /// A cut is sent in parts beyond this size, or this share of a small pool of memory.
 const BATCH_BYTES_MAX: usize = 16 << 20;
@@ -67,6 +69,8 @@ struct Sender {
     session: Arc<Session>,
     database: DatabaseId,
     subscription: Subscription,
+    /// The last table in the log that had the name after `ON`.
+    named_table: Option<Arc<TableSchema>>,
     route: Route,
     options: Options,
     selection: Selection,
@@ -174,6 +178,7 @@ impl Sender {
         let mut sender = Box::new(Self {
             database: database.id,
             subscription: subscription.clone(),
+            named_table: None,
             route: route.clone(),
             selection: selection(&subscription, database.id, &options),
             choice: Choice::new(&subscription, &options)?,
@@ -196,6 +201,8 @@ impl Sender {
         // A lost reader starts again only once the destination answers, or it would overflow again.
         let receipt = sender.deliver(Receipt::default()).boxed().await?;
         sender.position = sender.progress.resume(receipt).boxed().await?;
+        let losses = sender.progress.reader.removals.losses;
+        sender.choice.epoch = losses.wrapping_add_signed(sender.position.restored_ns);
         Ok(sender)
     }
 
@@ -204,29 +211,35 @@ impl Sender {
             (Arc::clone(self.session.database().cluster()), Arc::clone(&self.selection));
         let mut cuts =
             CutReader::open(&cluster, &self.progress.reader, self.position.cut, selection).await?;
+        self.find_named_table(cuts.catalog());
         loop {
             if self.position.copies.is_empty() {
                 self.progress.renew_checkpoint(&self.position).boxed().await?;
-                self.advance(&mut cuts, u64::MAX).boxed().await?;
+                self.advance(&mut cuts, None).boxed().await?;
                 continue;
             }
             let snapshot = self.progress.snapshot().boxed().await?;
             while cuts.reached() < snapshot.cut {
-                self.advance(&mut cuts, snapshot.cut).boxed().await?;
+                self.advance(&mut cuts, Some(&snapshot)).boxed().await?;
             }
             copy::copy_all(self, &snapshot).boxed().await?;
         }
     }
 
-    /// Gathers the next cut up to `last`, and sends what is due.
-    async fn advance(&mut self, cuts: &mut CutReader, last: u64) -> Result<()> {
+    /// Gathers the next cut up to a snapshot, and sends what is due.
+    async fn advance(
+        &mut self,
+        cuts: &mut CutReader,
+        snapshot: Option<&CutSnapshot>,
+    ) -> Result<()> {
         let due = self.gathered_at.map(|at| at + self.options.flush_interval);
-        let wait_max = if last == u64::MAX { IDLE_WAIT } else { PAUSE_MIN };
+        let (last, wait_max) = snapshot.map_or((u64::MAX, IDLE_WAIT), |it| (it.cut, PAUSE_MIN));
         let wait =
             due.map_or(wait_max, |due| due.saturating_duration_since(Instant::now()).min(wait_max));
         let cut = cuts.next_cut(last, wait).await?;
         if let Some(cut) = &cut {
-            self.gather_cut(cuts, cut).boxed().await?;
+            self.find_named_table(&cut.catalog);
+            self.gather_cut(cuts, cut, snapshot).boxed().await?;
         }
         self.position.cut = cuts.reached();
         // While cuts are waiting, a batch grows a little longer.
@@ -241,20 +254,26 @@ impl Sender {
         Ok(())
     }
 
-    async fn gather_cut(&mut self, cuts: &mut CutReader, cut: &OpenCut) -> Result<()> {
+    async fn gather_cut(
+        &mut self,
+        cuts: &mut CutReader,
+        cut: &OpenCut,
+        snapshot: Option<&CutSnapshot>,
+    ) -> Result<()> {
         let sent_seq = self
             .position
             .within
             .filter(|(number, _)| *number == cut.number)
             .map_or(0, |(_, seq)| seq);
         self.position.cut_ns = self.position.cut_ns.max(cut.time_ns);
-        cut.stale.iter().for_each(|(table, reason)| self.position.copy_table(*table, *reason));
+        self.plan_copies(cut).boxed().await?;
         while let Some(change) = cuts.next_change().await? {
             // Without a key, rows that a copy will bring would be there twice.
-            let uncopied_from = self
-                .position
-                .uncopied_from(change.table.schema.id)
-                .filter(|_| change.table.shape.is_keyless);
+            let table = &change.table;
+            let uncopied_from = self.position.uncopied_from(table.schema.id).filter(|_| {
+                table.shape.is_keyless
+                    && snapshot.is_none_or(|it| successor(&it.catalog, &table.schema).is_some())
+            });
             for part in self.parts(change, sent_seq) {
                 if self.bytes() >= self.bytes_max {
                     self.position.within = Some((cut.number, part.seq));
@@ -306,21 +325,6 @@ impl Sender {
 
     fn is_full(&self) -> bool {
         self.bytes() >= self.bytes_max / USUAL_SHARE
-    }
-
-    /// Fails while the table or a column of the subscription is missing: it may have been renamed.
-    fn check_names(&self) -> Result<()> {
-        let Some(name) = &self.subscription.table else { return Ok(()) };
-        let shape =
-            self.session.catalog().relation(self.database, name).map(|table| TableShape::of(table));
-        if shape.is_some_and(|shape| {
-            self.subscription.columns.iter().all(|name| shape.column(name).is_some())
-        }) {
-            return Ok(());
-        }
-        let message = format!("table \"{name}\" or one of the listed columns does not exist");
-        Err(Error::new(sqlstate::UNDEFINED_OBJECT, message)
-            .hint("give the new name by ALTER SUBSCRIPTION"))
     }
 
     /// Delivers what is gathered, and stores the position from time to time.

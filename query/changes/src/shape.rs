@@ -1,9 +1,11 @@
 //! What a receiver must know of a table: its columns, their types, and its key.
 // FORMAT: docs/formats/feeds.md, v1
 
+use std::collections::{BTreeMap, HashMap};
+
 use datafusion::arrow::datatypes::Field;
 use model::ordinary::{ColumnType, OrdinaryColumn};
-use model::{Codec, Column, ColumnId, ColumnKind, DeclaredType, TableSchema, ValueType};
+use model::{Codec, Column, ColumnId, ColumnKind, DeclaredType, TableId, TableSchema, ValueType};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +17,22 @@ pub(crate) struct TableShape {
     pub(crate) key: Vec<String>,
     /// Whether several rows may be equal in those.
     pub(crate) is_keyless: bool,
+    /// Only in a body.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Origin>,
+}
+
+/// What a table is at its sender, whatever it and its columns are called.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// It changes when the sender's database is restored or loses rows.
+    pub(crate) epoch: u64,
+    /// The table's id, and those that it had before rewrites.
+    pub(crate) ids: Vec<TableId>,
+    /// The columns of the key, up to the tags.
+    pub(crate) key: Vec<ColumnId>,
+    /// What the subscription adds to each row.
+    pub(crate) tags: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +71,7 @@ impl TableShape {
                 columns,
                 key,
                 is_keyless: ordinary.primary_key().is_none(),
+                origin: None,
             };
         }
         let columns: Vec<_> = table.columns.iter().map(ColumnShape::of_series).collect();
@@ -60,7 +79,7 @@ impl TableShape {
             columns.iter().filter(|one| !one.is_field()).map(|one| one.name.clone()).collect();
         let kind =
             if table.hypertable().is_some() { TableKind::Hypertable } else { TableKind::Series };
-        Self { name, kind, columns, key, is_keyless: table.keyless }
+        Self { name, kind, columns, key, is_keyless: table.keyless, origin: None }
     }
 
     pub(crate) fn column(&self, name: &str) -> Option<&ColumnShape> {
@@ -151,6 +170,18 @@ impl ColumnShape {
         );
         Self { name: column.name.clone(), kind, declared: None, exact_type, geometry: None }
     }
+}
+
+pub(crate) fn column_names(table: &TableSchema) -> HashMap<ColumnId, &str> {
+    match table.ordinary() {
+        Some(it) => it.columns.iter().map(|one| (one.id, one.name.as_str())).collect(),
+        None => table.columns.iter().map(|one| (one.id, one.name.as_str())).collect(),
+    }
+}
+
+pub(crate) fn column_ids(table: &TableSchema, names: &[String]) -> Vec<ColumnId> {
+    let ids: HashMap<_, _> = column_names(table).into_iter().map(|(id, name)| (name, id)).collect();
+    names.iter().map_while(|name| ids.get(name.as_str()).copied()).collect()
 }
 
 /// Returns a type that every database has.

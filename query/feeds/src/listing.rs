@@ -1,5 +1,6 @@
 //! SHOW SUBSCRIPTIONS ON, and the statements that create publications and subscriptions again.
 
+use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::{Catalog, Publication, ReaderReport, ReaderState, ScheduleDefinition, Tenant};
@@ -15,7 +16,7 @@ use crate::log;
 use crate::position::Note;
 
 /// Columns of SHOW SUBSCRIPTIONS ON.
-pub const COLUMNS: [&str; 13] = [
+pub const COLUMNS: [&str; 15] = [
     "subscription",
     "destinations",
     "mode",
@@ -25,6 +26,8 @@ pub const COLUMNS: [&str; 13] = [
     "gaps",
     "rejects",
     "last_error",
+    "last_warning",
+    "expired_before",
     "skipped_tables",
     "reader",
     "owner",
@@ -83,6 +86,11 @@ pub fn lines<'a>(
     })
 }
 
+/// Returns a time for people, in UTC.
+pub fn time_text(time_ns: i64) -> String {
+    format!("{}+00", timestamp_ns_to_datetime(time_ns).unwrap_or_default())
+}
+
 /// Returns ALL or ANY.
 pub fn mode(subscription: &Subscription) -> &'static str {
     if subscription.is_any { "ANY" } else { "ALL" }
@@ -114,8 +122,8 @@ fn progress(
     subscription: &Subscription,
     report: Option<&ReaderReport>,
     now_ns: i64,
-) -> [Option<String>; 6] {
-    let position = report.and_then(|it| Note::of(&it.reader).position);
+) -> [Option<String>; 8] {
+    let Note { position, warning, .. } = report.map(|it| Note::of(&it.reader)).unwrap_or_default();
     let state = match (report.map(|it| &it.reader), &position) {
         _ if !subscription.is_enabled() => "disabled",
         (Some(reader), _) if matches!(reader.state, ReaderState::Lost(_)) => "lost",
@@ -134,6 +142,8 @@ fn progress(
         position.as_ref().map(|it| it.gaps.to_string()),
         position.map(|it| it.rejects.to_string()),
         report.and_then(|it| it.reader.last_error.clone()),
+        warning,
+        report.and_then(|it| it.reader.removals.uncopied_before_ns).map(time_text),
     ]
 }
 

@@ -32,6 +32,9 @@ pub struct Position {
     /// How many rejects it has caused.
     #[serde(default)]
     pub rejects: u64,
+    /// When its own database was last found to be restored or promoted; 0 if never.
+    #[serde(default)]
+    pub restored_ns: i64,
 }
 
 /// Tables that are to be copied in the order of their ids.
@@ -63,6 +66,8 @@ pub struct Note {
     /// `None` until the creator of the reader has set it.
     pub position: Option<Position>,
     pub checkpoint: Option<Checkpoint>,
+    /// The last reason why the destination may differ.
+    pub warning: Option<String>,
 }
 
 /// A moment before which all changes were delivered.
@@ -106,6 +111,11 @@ impl Position {
             }
         }
         self.copies.push(copy);
+    }
+
+    /// Returns whether a pending copy has a table.
+    pub fn will_copy(&self, table: TableId) -> bool {
+        self.copies.iter().any(|copy| (copy.next..=copy.last).contains(&table))
     }
 
     /// Returns the time from which a pending copy sends all rows of a table.

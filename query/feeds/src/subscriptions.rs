@@ -263,8 +263,9 @@ async fn start_reader(session: &Session, record: &ScheduleDefinition, route: &Ro
         session.database().meta().catch_up().await;
         position.copy_all(&session.catalog(), database, CopyReason::First);
     }
-    let note = Some(Note { position: Some(position), checkpoint: None }.encode());
-    log.update_reader(&reader, ReaderUpdate { note, ..ReaderUpdate::default() })
+    let note = Some(Note { position: Some(position), ..Note::default() }.encode());
+    let has_copied = Some(!options.copies_data);
+    log.update_reader(&reader, ReaderUpdate { note, has_copied, ..ReaderUpdate::default() })
         .await
         .map_err(storage_error)
 }

@@ -104,6 +104,14 @@ pub fn check(catalog: &Catalog, who: Identity, need: Need) -> Result<()> {
     if allowed { Ok(()) } else { Err(denied(catalog, need)) }
 }
 
+/// Returns whether a user's role had a grant on a table when that was dropped.
+pub fn was_granted(catalog: &Catalog, who: Identity, table: TableId) -> bool {
+    let role = catalog.user_by_id(who.user).and_then(|user| standing(catalog, user, who).role);
+    let Some(Role::Custom(name)) = role.as_deref() else { return false };
+    let role = catalog.tenant_by_id(who.tenant).and_then(|tenant| tenant.roles.get(name));
+    role.is_some_and(|role| role.dropped_tables.contains(&table))
+}
+
 /// Returns the same need for the database of a retention policy: what is granted there covers its policies.
 fn on_parent(catalog: &Catalog, need: Need) -> Option<Need> {
     let parent = |object: Object| {

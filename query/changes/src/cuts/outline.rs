@@ -9,7 +9,6 @@ use datafusion::arrow::compute::take;
 use model::points::PointsColumn;
 use model::{ColumnId, Points, ReplicaSetId, TableId, TimeRange, series_key};
 use session::write::change::keys;
-use session::write::change::published::is_retention;
 use values::error::Result;
 
 use super::tables::CutTables;
@@ -52,15 +51,18 @@ impl Outline {
         self.records_count += 1;
         match change {
             RecordedChange::Write { points, .. } => _ = self.written.insert(points.table),
-            // Without their fields, nothing tells how many rows these were.
-            RecordedChange::DeleteRows(points) if points.fields.is_empty() => {
-                if tables.get(points.table).is_some_and(|it| {
-                    it.schema.keyless && it.wanted.is_postgres && it.wanted.deletes_rows
-                }) {
+            RecordedChange::DeleteRows(points) => {
+                let Some(table) = tables.get(points.table) else { return };
+                if !table.wanted.deletes_rows {
+                    tables.findings.trimmed.insert(points.table);
+                } else if points.fields.is_empty()
+                    && table.schema.keyless
+                    && table.wanted.is_postgres
+                {
+                    // Without their fields, nothing tells how many rows these were.
                     tables.mark_stale(points.table);
                 }
             }
-            RecordedChange::DeleteRows(_) => {}
             RecordedChange::Keys(keys) => {
                 let control =
                     keys.iter().take_while(|one| one.key.starts_with(&[0; size_of::<TableId>()]));
@@ -89,7 +91,7 @@ impl Outline {
                     true => it.wanted.truncates,
                     false => {
                         it.wanted.deletes_ranges
-                            && !is_retention(&it.schema, filter, *times, time_ns)
+                            && !tables.is_retention(&it, filter, *times, time_ns)
                     }
                 });
                 if is_sent {
@@ -104,6 +106,8 @@ impl Outline {
                         .entry((set, *table))
                         .or_default()
                         .push((index, Effect::Delete(matching)));
+                } else {
+                    tables.findings.trimmed.insert(*table);
                 }
             }
         }
@@ -164,11 +168,25 @@ impl Outline {
                     *points = points.select(&rows);
                 }
                 Effect::Delete(_) => {}
-                Effect::Fill(field) => {
-                    let values =
-                        take(&field.values, &UInt32Array::from_value(0, points.rows()), None)?;
-                    points.fields.push(PointsColumn { values, ..field.clone() });
-                }
+                Effect::Fill(field) => fill(points, field)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives deleted rows the values of the columns that are added later in the cut. A subscriber has
+    /// filled those already, and finds a row without a key by all its values.
+    pub(super) fn fill_deleted(
+        &self,
+        set: ReplicaSetId,
+        index: usize,
+        points: &mut Points,
+    ) -> Result<()> {
+        for (at, effect) in self.later.get(&(set, points.table)).into_iter().flatten() {
+            if let Effect::Fill(field) = effect
+                && *at > index
+            {
+                fill(points, field)?;
             }
         }
         Ok(())
@@ -210,4 +228,10 @@ impl Matching {
         }
         Some(delete)
     }
+}
+
+fn fill(points: &mut Points, field: &PointsColumn) -> Result<()> {
+    let values = take(&field.values, &UInt32Array::from_value(0, points.rows()), None)?;
+    points.fields.push(PointsColumn { values, ..field.clone() });
+    Ok(())
 }

@@ -1,22 +1,38 @@
 //! The tables of a cut that a reader wants, and what the cut's DDL means for their rows.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use cluster::Cut;
+use cluster::{Cut, SeriesFilter};
 use feeds::position::CopyReason;
-use meta::Catalog;
+use meta::{Catalog, Removals};
 use model::ordinary::OrdinaryTable;
-use model::{ColumnId, TableId, TableSchema};
+use model::time::MICROSECOND_NS;
+use model::{ColumnId, TableId, TableSchema, TimeRange};
+use session::write::change::published::is_retention;
 
 use crate::change::{Selection, Table, children, is_being_filled};
+use crate::shape::column_names;
+
+/// What a cut does to tables, beyond the changes that are sent.
+#[derive(Default)]
+pub(crate) struct Findings {
+    /// Those that must be copied from a later snapshot.
+    pub(crate) stale: BTreeMap<TableId, CopyReason>,
+    /// Those of which a column of the key has a new name.
+    pub(crate) renamed_keys: BTreeSet<TableId>,
+    /// Those that lose rows which the reader would keep.
+    pub(crate) trimmed: BTreeSet<TableId>,
+}
 
 pub(super) struct CutTables {
     pub(super) before: Arc<Catalog>,
     pub(super) catalog: Arc<Catalog>,
     selection: Selection,
     known: HashMap<TableId, Option<Arc<Table>>>,
-    stale: BTreeMap<TableId, CopyReason>,
+    pub(super) findings: Findings,
+    /// Those of the reader, at its last delete of all rows up to a time.
+    pub(super) removals: Box<Removals>,
 }
 
 impl CutTables {
@@ -26,7 +42,8 @@ impl CutTables {
             catalog,
             selection,
             known: HashMap::new(),
-            stale: BTreeMap::new(),
+            findings: Findings::default(),
+            removals: Box::default(),
         }
     }
 
@@ -48,16 +65,32 @@ impl CutTables {
         self.known.entry(id).or_insert_with(find).clone()
     }
 
+    /// Returns whether a retention policy has made a delete. It may have been removed while it ran.
+    pub(super) fn is_retention(
+        &self,
+        table: &Table,
+        filter: &SeriesFilter,
+        times: TimeRange,
+        now_ns: i64,
+    ) -> bool {
+        let mut definitions =
+            self.before.table_by_id(table.schema.id).into_iter().chain([&table.schema]);
+        let last_end_ns = self.removals.expired_before(table.schema.database, &table.ids);
+        let ends_there = last_end_ns
+            .is_some_and(|end| (1..=MICROSECOND_NS).contains(&end.saturating_sub(times.max)));
+        definitions.any(|schema| is_retention(schema, filter, times, now_ns))
+            || (table.schema.hypertable().is_some()
+                && filter.is_empty()
+                && times.min == i64::MIN
+                && ends_there)
+    }
+
     pub(super) fn mark_stale(&mut self, id: TableId) {
-        self.stale.insert(id, CopyReason::Stale);
+        self.findings.stale.insert(id, CopyReason::Stale);
     }
 
     pub(super) fn mark_redefined(&mut self, id: TableId) {
-        self.stale.entry(id).or_insert(CopyReason::Redefined);
-    }
-
-    pub(super) fn take_stale(&mut self) -> BTreeMap<TableId, CopyReason> {
-        std::mem::take(&mut self.stale)
+        self.findings.stale.entry(id).or_insert(CopyReason::Redefined);
     }
 
     /// Returns the tables that the cut creates or alters, wanted or not.
@@ -94,17 +127,22 @@ impl CutTables {
             return false;
         };
         let follows_ddl = !table.wanted.is_postgres;
-        if follows_ddl && is_renamed(old, new) {
-            self.mark_redefined(new.id);
+        if follows_ddl {
+            self.note_renames(old, table);
         }
         let Some((was, is)) = old.ordinary().zip(new.ordinary()) else { return false };
         // A space that was reserved before has got rows in earlier cuts. A reader without truncates
         // misses the old rows of this cut, unless they can still be decoded.
-        let needs_copy = (table.wanted.is_postgres && self.has_staying_child(new))
+        // A rewrite is no TRUNCATE, which could reach the rows of others.
+        let needs_copy = self.has_staying_child(new)
             || is.rows.0 < was.next_space
-            || (!table.wanted.truncates && is.columns != was.columns);
+            || ((follows_ddl || !table.wanted.truncates) && is.columns != was.columns);
         if (is.rows != was.rows && needs_copy) || (follows_ddl && key_of(was) != key_of(is)) {
             self.replace_by_copy(new.id);
+            if follows_ddl && is.rows != was.rows {
+                // The changes before the rewrite are sent, because its copy may delete nothing.
+                self.known.insert(new.id, Table::select(&self.before, old, &self.selection));
+            }
             return false;
         }
         if follows_ddl
@@ -115,7 +153,24 @@ impl CutTables {
         {
             self.mark_redefined(new.id);
         }
+        if is.rows != was.rows && !table.wanted.truncates {
+            self.findings.trimmed.insert(new.id);
+        }
         is.rows != was.rows
+    }
+
+    fn note_renames(&mut self, old: &TableSchema, table: &Table) {
+        let (id, columns) = (table.schema.id, renamed_columns(old, &table.schema));
+        let has_new_name = old.name != table.schema.name;
+        if has_new_name && table.wanted.deletes_ranges {
+            // It may have had this name before, and the deletes since are missing there.
+            self.mark_stale(id);
+        } else if has_new_name || columns.iter().any(|name| !table.shape.key.contains(name)) {
+            self.mark_redefined(id);
+        }
+        if !has_new_name && columns.iter().any(|name| table.shape.key.contains(name)) {
+            self.findings.renamed_keys.insert(id);
+        }
     }
 
     /// Returns whether a table refers to this one, and is not emptied with it. PostgreSQL would refuse the TRUNCATE.
@@ -136,16 +191,9 @@ fn key_of(table: &OrdinaryTable) -> Option<Vec<ColumnId>> {
     table.primary_key().map(|key| key.leading_columns().collect())
 }
 
-fn is_renamed(old: &TableSchema, new: &TableSchema) -> bool {
+/// Returns the new names of the columns that have one.
+fn renamed_columns(old: &TableSchema, new: &TableSchema) -> Vec<String> {
     let (was, is) = (column_names(old), column_names(new));
-    old.name != new.name || was.iter().any(|(id, name)| is.get(id).is_some_and(|now| now != name))
-}
-
-fn column_names(table: &TableSchema) -> HashMap<ColumnId, &str> {
-    let ordinary = table
-        .ordinary()
-        .into_iter()
-        .flat_map(|table| &table.columns)
-        .map(|column| (column.id, column.name.as_str()));
-    ordinary.chain(table.columns.iter().map(|column| (column.id, column.name.as_str()))).collect()
+    let renamed = is.into_iter().filter(|(id, name)| was.get(id).is_some_and(|old| old != name));
+    renamed.map(|(_, name)| name.to_owned()).collect()
 }

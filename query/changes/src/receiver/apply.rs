@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
+use datafusion::execution::SendableRecordBatchStream;
+use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::Database;
 use model::ordinary::ColumnType;
@@ -18,11 +20,13 @@ use session::write::hypertable::has_row_constraints;
 use session::write::insert::convert;
 use session::write::points::{Target, WriteContext, admit, store};
 use sql::fragment::Fragment;
+use statements::execute::execute;
+use statements::output::Output;
 use values::error::{Error, Result};
 
 use super::run;
 use crate::body::Step;
-use crate::change::{RangeDelete, project};
+use crate::change::{RangeDelete, project, time_range, times};
 use crate::shape::TableShape;
 use crate::texts::Texts;
 
@@ -36,9 +40,9 @@ const COMPARISONS_MAX: usize = 200;
 pub(super) struct Destination<'a> {
     pub(super) session: &'a Arc<Session>,
     database: Arc<Database>,
-    table: Arc<TableSchema>,
+    pub(super) table: Arc<TableSchema>,
     name: Fragment,
-    here: TableShape,
+    pub(super) here: TableShape,
     pub(super) sent: &'a TableShape,
 }
 
@@ -67,8 +71,14 @@ impl<'a> Destination<'a> {
                     Step::DeleteRange(range) => {
                         _ = self.run_within("DELETE FROM {0} {1}", range).await?
                     }
+                    Step::Displace(keys) => {
+                        if self.has_rows_among(keys).await? {
+                            self.delete(keys).await?;
+                        }
+                    }
+                    Step::Clear(_) => return Err(Error::internal("a copy's deletes are resolved")),
                     Step::ExpectEmpty(range) => {
-                        if self.run_within("SELECT 1 FROM {0} {1} LIMIT 1", range).await? {
+                        if self.has_rows(range).await? {
                             let message = format!(
                                 "table \"{}\" has no key and must be copied again, which would double its rows",
                                 self.table.name
@@ -81,6 +91,48 @@ impl<'a> Destination<'a> {
             }
             Ok(())
         })
+    }
+
+    pub(super) async fn has_rows(&self, range: &RangeDelete) -> Result<bool> {
+        self.run_within("SELECT 1 FROM {0} {1} LIMIT 1", range).await
+    }
+
+    /// Returns whether rows with the sender's tags lie between the first and the last of some rows.
+    pub(super) async fn has_rows_among(&self, rows: &RecordBatch) -> Result<bool> {
+        let times = vec![time_range(self.sent, [rows])?];
+        self.has_rows(&RangeDelete { times, ..self.tagged_rows() }).await
+    }
+
+    /// Returns the last time of the rows with the sender's tags; the greatest if that is not known.
+    pub(super) async fn last_time(&self) -> Result<Option<i64>> {
+        let own = self.tagged_rows();
+        if !self.has_rows(&own).await? {
+            return Ok(None);
+        }
+        let Some(time) = self.sent.time() else { return Ok(Some(i64::MAX)) };
+        let last = Fragment::name(&time.name).clause("max({0}) AS {0}");
+        let found = self.select(&last, &own).await?.try_next().await?;
+        Ok(found.and_then(|row| times(self.sent, &row).ok()?.pop()).or(Some(i64::MAX)))
+    }
+
+    /// Queries the rows with the values of a range, at all times.
+    pub(super) async fn select(
+        &self,
+        items: &Fragment,
+        range: &RangeDelete,
+    ) -> Result<SendableRecordBatchStream> {
+        let parts = [items, &self.name, &self.condition(range, TimeRange::ALL)];
+        let query = Fragment::fill("SELECT {0} FROM {1} {2}", &parts).statement()?;
+        match Box::pin(execute(self.session, &query, &[])).await? {
+            Output::Rows(batches) => Ok(batches),
+            _ => Err(Error::internal("a query gives rows")),
+        }
+    }
+
+    fn tagged_rows(&self) -> RangeDelete {
+        let tags = self.sent.origin.iter().flat_map(|origin| &origin.tags);
+        let terms = tags.map(|(name, value)| (name.clone(), vec![Some(value.clone())])).collect();
+        RangeDelete { terms, ..RangeDelete::default() }
     }
 
     async fn write(&self, rows: &RecordBatch) -> Result<()> {
@@ -196,18 +248,19 @@ impl<'a> Destination<'a> {
 
     /// Runs a statement with the WHERE of each of a delete's times. Returns whether any has a row.
     async fn run_within(&self, template: &'static str, range: &RangeDelete) -> Result<bool> {
-        let terms: Vec<_> =
-            range.terms.iter().map(|(name, values)| is_among(name, values)).collect();
         let mut has_rows = false;
         for times in if range.times.is_empty() { &[TimeRange::ALL][..] } else { &range.times } {
-            let condition =
-                Fragment::join(" AND ", terms.iter().cloned().chain(self.bounds(*times)))
-                    .clause("WHERE {0}");
+            let condition = self.condition(range, *times);
             has_rows |= !run(self.session, Fragment::fill(template, &[&self.name, &condition]))
                 .await?
                 .is_empty();
         }
         Ok(has_rows)
+    }
+
+    fn condition(&self, range: &RangeDelete, times: TimeRange) -> Fragment {
+        let terms = range.terms.iter().map(|(name, values)| is_among(name, values));
+        Fragment::join(" AND ", terms.chain(self.bounds(times))).clause("WHERE {0}")
     }
 
     fn bounds(&self, times: TimeRange) -> Vec<Fragment> {

@@ -11,7 +11,7 @@ use sql::fragment::Fragment;
 use values::error::{Error, Result};
 
 use super::run;
-use crate::body::{Body, Receipt, Sender};
+use crate::body::{Body, Receipt, Sender, Step};
 
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS {0} (sender text PRIMARY KEY, serial bigint NOT NULL DEFAULT 0, \
     changes bigint NOT NULL DEFAULT 0, rejects bigint NOT NULL DEFAULT 0, committed_at timestamptz, \
@@ -74,6 +74,7 @@ pub(super) async fn advance(session: &Arc<Session>, body: &Body, rejects_count: 
         .tables
         .iter()
         .flat_map(|table| &table.steps)
+        .filter(|step| !matches!(step, Step::Displace(_)))
         .map(|step| step.rows().map_or(1, |rows| rows.num_rows()))
         .sum();
     let values = [

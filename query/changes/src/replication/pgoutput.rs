@@ -4,10 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use catalog::pg_catalog::enums::enum_oid;
+use catalog::pg_catalog::enums::column_oid;
 use catalog::pg_catalog::objects::relation_oid;
 use model::TableId;
-use model::ordinary::ColumnType;
 use model::time::{EPOCH_2000_NS, MICROSECOND_NS};
 use runtime::database::slots::Lsn;
 use values::error::Result;
@@ -68,6 +67,15 @@ impl Encoder {
             self.out.put_i64(pg_time(self.transaction.time_ns));
             self.close(start);
         }
+    }
+
+    /// Writes a NoticeResponse, which the subscriber logs.
+    pub(super) fn warning(&mut self, message: &str) {
+        let (code, message) = (model::sqlstate::WARNING, message.replace('\0', ""));
+        let fields = format!("SWARNING\0VWARNING\0C{code}\0M{message}\0\0");
+        self.out.put_u8(b'N');
+        self.out.put_u32((size_of::<u32>() + fields.len()) as u32);
+        self.out.put_slice(fields.as_bytes());
     }
 
     /// Empties tables by one message, which their foreign keys need.
@@ -189,12 +197,11 @@ impl Encoder {
             let column = &table.shape.columns[at];
             self.out.put_u8(is_identity(table, at).into());
             self.put_name(&column.name);
-            self.out.put_i32(
-                match table.schema.definition().map(|it| &it.columns[at].column_type) {
-                    Some(ColumnType::Enum(own)) => enum_oid(table.schema.database, own),
-                    _ => pg_type::type_oid(&column.field()),
-                },
-            );
+            let own = table
+                .schema
+                .definition()
+                .and_then(|it| column_oid(table.schema.database, &it.columns[at].column_type));
+            self.out.put_i32(own.unwrap_or_else(|| pg_type::type_oid(&column.field())));
             let digits = table
                 .schema
                 .definition()

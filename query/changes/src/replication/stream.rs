@@ -4,7 +4,6 @@
 //! rows there. So a client that has any position has everything before it, and the slot keeps no more state.
 //! A change that the user may not read ends the stream: skipping it would leave a gap.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +13,8 @@ use execution::storage_error::storage_error;
 use feeds::slots::{self, LockedSlot, RELEASE_WAIT};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meta::{Catalog, Operation, RateGroup, Reader, ReaderState, ReaderUpdate, Tenant};
-use model::{TableId, TableSchema, sqlstate};
+use meta::{Catalog, Operation, Publication, RateGroup, Reader, ReaderState, ReaderUpdate, Tenant};
+use model::{TableSchema, TenantId, sqlstate};
 use runtime::access::{self, Need, Object};
 use runtime::database::slots::Lsn;
 use runtime::database::threads::{AbortOnDrop, caught};
@@ -23,9 +22,10 @@ use session::Session;
 use tokio::sync::mpsc;
 use values::error::{Error, Result};
 
+use super::copies::Copies;
 use super::keys::DistinctScan;
 use super::pgoutput::{Encoder, Transaction, keepalive};
-use crate::change::{Action, RowOperation, Rows, Selection, Table, Wanted, children};
+use crate::change::{Action, RowOperation, Rows, Selection, Table, Wanted, successor};
 use crate::cuts::{CutReader, OpenCut};
 
 /// Messages are handed to the connection in pieces of about this size, of which so many may wait.
@@ -57,10 +57,19 @@ struct Piece {
     ends: Option<u64>,
 }
 
+/// A publication that the client has asked for.
+#[derive(Clone)]
+struct Subscribed {
+    name: String,
+    created_ns: i64,
+}
+
 struct Decoder {
     session: Arc<Session>,
     reader: Reader,
-    publications: Vec<String>,
+    publications: Vec<Subscribed>,
+    /// Whether one of them did not exist at the last cut.
+    lacks_publication: bool,
     selection: Selection,
     cuts: Box<CutReader>,
     encoder: Encoder,
@@ -89,8 +98,11 @@ impl SlotStream {
         if after > feeds::log(&session).readers().await.map_err(storage_error)?.last_cut {
             return Err(refusal(format!("the start at {lsn} is beyond the log of this server")));
         }
-        let selection =
-            selection(&*check_publications(&session, &publications)?, publications.clone());
+        let publications = publications
+            .iter()
+            .map(|name| Subscribed::of(&session, name))
+            .collect::<Result<Vec<_>>>()?;
+        let selection = selection(session.identity().tenant, publications.clone());
         let cuts = CutReader::open(
             session.database().cluster(),
             &slot.reader,
@@ -103,6 +115,7 @@ impl SlotStream {
             session: Arc::clone(&session),
             reader: slot.reader.clone(),
             publications,
+            lacks_publication: false,
             selection,
             cuts,
             encoder: Encoder::default(),
@@ -175,7 +188,7 @@ impl SlotStream {
                     position: Some(self.confirmed),
                     ahead: Some(self.sent),
                     last_error: Some(last_error.clone()),
-                    note: None,
+                    ..ReaderUpdate::default()
                 };
                 feeds::log(&self.session)
                     .update_reader(reader, update)
@@ -195,13 +208,13 @@ impl Decoder {
         loop {
             if let Some(cut) = self.cuts.next_cut(u64::MAX, IDLE_WAIT).boxed().await? {
                 self.check().await?;
-                if cut.stale.is_empty() {
+                if cut.findings.stale.is_empty() {
                     self.encoder.begin(Transaction {
                         cut: cut.number,
                         time_ns: cut.time_ns,
                         is_detached: false,
                     });
-                    self.put_cut(&BTreeSet::new()).boxed().await?;
+                    self.put_cut(&cut, None).boxed().await?;
                 } else {
                     self.put_with_copies(cut).boxed().await?;
                 }
@@ -217,42 +230,95 @@ impl Decoder {
         self.session.confirm_catalog().await?;
         self.session.take_notices();
         slots::check(&self.session)?;
-        check_publications(&self.session, &self.publications).map(drop)
+        self.publications
+            .iter()
+            .try_for_each(|one| Subscribed::of(&self.session, &one.name).map(drop))
     }
 
-    /// Refuses a table that the user may not read now. Returns false if it is no longer published either.
+    /// Refuses a table that the user may not read now, or might not when it was dropped.
+    /// Returns false if it is no longer published either.
     fn may_send(&self, table: &Table) -> Result<bool> {
-        let (catalog, schema) = (self.session.database().catalog(), &table.schema);
+        let (catalog, who) = (self.session.database().catalog(), self.session.identity());
         // Grants have followed the table if it was rewritten since.
-        let now = catalog.table_by_id(schema.id).or_else(|| {
-            let tenant = catalog.tenant_by_id(self.session.identity().tenant)?;
-            catalog
-                .relations(schema.database)
-                .find(|one| tenant.predecessors(one.id).any(|id| id == schema.id))
-        });
-        match access::check(
-            &catalog,
-            self.session.identity(),
-            Need::Read(Object::table(schema.database, now.unwrap_or(schema).id)),
-        ) {
-            Ok(()) => Ok(true),
-            Err(_) if now.is_none_or(|now| (self.selection)(&catalog, now).is_none()) => Ok(false),
-            Err(error) => Err(error.hint(
+        let now = successor(&catalog, &table.schema);
+        let schema = now.unwrap_or(&table.schema);
+        let Err(error) =
+            access::check(&catalog, who, Need::Read(Object::table(schema.database, schema.id)))
+        else {
+            return Ok(true);
+        };
+        let last_id =
+            catalog.tenant_by_id(who.tenant).map_or(schema.id, |it| it.successor(schema.id));
+        match now {
+            None if access::was_granted(&catalog, who, last_id) => Ok(true),
+            _ if (self.selection)(&catalog, schema).is_none() => Ok(false),
+            Some(_) => Err(error.hint(
                 "grant READ on it, or take it out of the publication; the slot keeps its changes",
             )),
+            None => {
+                let message =
+                    format!("permission denied for the dropped table \"{}\"", schema.name);
+                Err(Error::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
+                    .hint("grant READ on its database, or publish only the other tables"))
+            }
         }
     }
 
-    /// Writes the changes of the open cut.
-    async fn put_cut(&mut self, stale: &BTreeSet<TableId>) -> Result<()> {
+    fn warn(&mut self, message: &str) {
+        tracing::warn!(slot = self.reader.name.name, "{message}");
+        self.encoder.warning(message);
+    }
+
+    /// Warns of the changes up to a cut that cannot be sent.
+    fn warn_of_gaps(&mut self, cut: &OpenCut) {
+        let (before, tenant) = (&cut.before, self.session.identity().tenant);
+        let missing = cut.catalog.tenant_by_id(tenant).and_then(|tenant| {
+            self.publications
+                .iter()
+                .find(|one| one.find(tenant).next().is_none())
+                .map(|one| one.name.clone())
+        });
+        if !std::mem::replace(&mut self.lacks_publication, missing.is_some())
+            && let Some(name) = missing
+        {
+            self.warn(&format!(
+                "publication \"{name}\" sends no changes from before it was created"
+            ));
+        }
+        if Arc::ptr_eq(before, &cut.catalog) {
+            return;
+        }
+        for database in
+            before.all_databases().filter(|one| cut.catalog.database_by_id(one.id).is_none())
+        {
+            if before.relations(database.id).any(|table| (self.selection)(before, table).is_some())
+            {
+                self.warn(&format!(
+                    "database \"{}\" was dropped, with any changes that were not sent yet",
+                    database.name
+                ));
+            }
+        }
+    }
+
+    /// Writes the changes of the open cut, except those that a copy is going to replace.
+    async fn put_cut(&mut self, cut: &OpenCut, copies: Option<&Copies>) -> Result<()> {
+        self.warn_of_gaps(cut);
         let mut emptied = Vec::new();
         while let Some(change) = self.cuts.next_change().await? {
-            if stale.contains(&change.table.schema.id) || !self.may_send(&change.table)? {
+            let copies = copies.filter(|copies| copies.is_stale(&change.table));
+            if copies.is_some_and(|it| it.empties(&change.table.schema))
+                || !self.may_send(&change.table)?
+            {
                 continue;
             }
             match change.action {
                 Action::DeleteRange(_) => emptied.push(change.table),
-                Action::Rows(rows) => {
+                Action::Rows(mut rows) => {
+                    // The subscriber may have missed the delete of such a key.
+                    if copies.is_some() && !change.table.shape.is_keyless {
+                        rows.is_new.fill(false);
+                    }
                     self.encoder.truncate(&std::mem::take(&mut emptied));
                     self.put_rows(&change.table, change.seq, &rows).await?;
                 }
@@ -284,19 +350,46 @@ impl Decoder {
             time_ns: self.session.now_ns(),
             is_detached: true,
         });
-        let mut stale = BTreeSet::from_iter(first.stale.into_keys());
-        self.put_cut(&stale).await?;
+        let reader = log.reader(&self.reader.name).await.map_err(storage_error)?;
+        let mut copies = Copies {
+            catalog: Arc::clone(&snapshot.catalog),
+            selection: Arc::clone(&self.selection),
+            removals: reader.map(|reader| reader.removals).unwrap_or_default(),
+            now_ns: self.session.now_ns(),
+            stale: first.findings.stale.keys().copied().collect(),
+        };
+        self.put_cut(&first, Some(&copies)).await?;
         while self.cuts.reached() < snapshot.cut {
             if let Some(cut) = self.cuts.next_cut(snapshot.cut, IDLE_WAIT).await? {
-                stale.extend(cut.stale.into_keys());
-                self.put_cut(&stale).await?;
+                copies.stale.extend(cut.findings.stale.keys());
+                self.put_cut(&cut, Some(&copies)).await?;
             }
         }
-        let tables = self.tables_to_copy(&snapshot, &stale)?;
-        self.encoder.truncate(
-            &tables.iter().filter(|table| is_mirrored(table)).cloned().collect::<Vec<_>>(),
-        );
-        for table in tables {
+        self.put_copies(&snapshot, &copies).boxed().await
+    }
+
+    async fn put_copies(&mut self, snapshot: &CutSnapshot, copies: &Copies) -> Result<()> {
+        let (mut tables, mut emptied) = (Vec::new(), Vec::new());
+        for table in copies.tables() {
+            if !self.may_send(&table)? {
+                continue;
+            }
+            let (name, is_emptied) = (&table.shape.name, copies.empties(&table.schema));
+            if is_emptied {
+                emptied.push(Arc::clone(&table));
+            } else if table.shape.is_keyless {
+                let message = format!(
+                    "table \"{name}\" has no key and must be sent again, which would double its rows or remove those that only the subscriber has"
+                );
+                return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .hint("alter or recreate the publication without it, and add it again later"));
+            } else if table.wanted.deletes_rows {
+                self.warn(&format!("table \"{name}\" is sent again without TRUNCATE, so rows that were deleted may stay at the subscriber"));
+            }
+            tables.push((table, is_emptied));
+        }
+        self.encoder.truncate(&emptied);
+        for (table, is_emptied) in tables {
             tracing::info!(
                 slot = self.reader.name.name,
                 table = table.shape.name,
@@ -304,47 +397,12 @@ impl Decoder {
             );
             let mut scan = DistinctScan::open(&self.session, &snapshot.view, &table.schema).await?;
             while let Some(batch) = scan.next().await? {
-                let is_new = vec![is_mirrored(&table); batch.num_rows()];
+                let is_new = vec![is_emptied; batch.num_rows()];
                 self.put_rows(&table, 0, &Rows { operation: RowOperation::Copy, batch, is_new })
                     .await?;
             }
         }
         Ok(())
-    }
-
-    fn tables_to_copy(
-        &self,
-        snapshot: &CutSnapshot,
-        stale: &BTreeSet<TableId>,
-    ) -> Result<Vec<Arc<Table>>> {
-        let (catalog, mut tables) = (&snapshot.catalog, Vec::new());
-        let Some(tenant) = catalog.tenant_by_id(self.session.identity().tenant) else {
-            return Ok(tables);
-        };
-        let all = catalog.databases(tenant.id).flat_map(|database| catalog.relations(database.id));
-        let chosen = all.filter(|table| {
-            tenant.predecessors(table.id).chain([table.id]).any(|id| stale.contains(&id))
-        });
-        let (mut left, mut seen): (Vec<_>, _) = (chosen.collect(), BTreeSet::new());
-        while let Some(schema) = left.pop() {
-            let Some(table) =
-                Table::select(catalog, schema, &self.selection).filter(|_| seen.insert(schema.id))
-            else {
-                continue;
-            };
-            // PostgreSQL empties a table only together with those that refer to it.
-            left.extend(children(catalog, schema).filter(|_| is_mirrored(&table)));
-            if table.shape.is_keyless && !is_mirrored(&table) {
-                let message = format!(
-                    "table \"{}\" was rewritten and has no key, so sending it again would double its rows",
-                    table.shape.name
-                );
-                return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                    .hint("publish its deletes too, or take it out of the publication"));
-            }
-            tables.extend(self.may_send(&table)?.then_some(table));
-        }
-        Ok(tables)
     }
 
     async fn put_rows(&mut self, table: &Table, seq: u64, rows: &Rows) -> Result<()> {
@@ -368,35 +426,29 @@ impl Decoder {
     }
 }
 
-/// Returns whether the subscriber is meant to lose the rows that are deleted here.
-fn is_mirrored(table: &Table) -> bool {
-    table.wanted.deletes_rows
-}
+impl Subscribed {
+    fn of(session: &Session, name: &str) -> Result<Self> {
+        let tenant = statements::roles::own_tenant(session)?;
+        let found = tenant.publications.get(name).ok_or_else(|| {
+            Error::new(sqlstate::UNDEFINED_OBJECT, format!("publication \"{name}\" does not exist"))
+        })?;
+        Ok(Self { name: name.to_owned(), created_ns: found.created_ns })
+    }
 
-fn check_publications(session: &Session, names: &[String]) -> Result<Arc<Tenant>> {
-    let tenant = statements::roles::own_tenant(session)?;
-    match names.iter().find(|name| !tenant.publications.contains_key(*name)) {
-        Some(name) => Err(Error::new(
-            sqlstate::UNDEFINED_OBJECT,
-            format!("publication \"{name}\" does not exist"),
-        )),
-        None => Ok(tenant),
+    /// Finds it at an earlier time, when it may have had another name.
+    fn find<'a>(&'a self, tenant: &'a Tenant) -> impl Iterator<Item = &'a Publication> {
+        tenant.publications.iter().filter_map(|(name, one)| {
+            (*name == self.name || one.created_ns == self.created_ns).then_some(one)
+        })
     }
 }
 
-fn selection(tenant: &Tenant, names: Vec<String>) -> Selection {
-    let created: Vec<_> =
-        names.iter().filter_map(|name| Some(tenant.publications.get(name)?.created_ns)).collect();
-    let tenant = tenant.id;
+fn selection(tenant: TenantId, publications: Vec<Subscribed>) -> Selection {
     Arc::new(move |catalog: &Catalog, table: &TableSchema| {
         catalog.database_by_id(table.database).filter(|database| database.tenant == tenant)?;
-        let all = &catalog.tenant_by_id(tenant)?.publications;
-        let having = || {
-            all.iter()
-                .filter(|(name, one)| names.contains(name) || created.contains(&one.created_ns))
-                .map(|(_, one)| one)
-                .filter(|one| one.has(table))
-        };
+        let tenant = catalog.tenant_by_id(tenant)?;
+        let having =
+            || publications.iter().flat_map(|one| one.find(tenant)).filter(|one| one.has(table));
         having().next()?;
         let [inserts, updates, deletes, truncates] =
             Operation::ALL.map(|it| having().any(|one| one.operations.contains(&it)));

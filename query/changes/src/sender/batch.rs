@@ -14,7 +14,7 @@ use values::error::Result;
 
 use super::choice::Item;
 use crate::body::{Step, TableChanges};
-use crate::change::{project, take_rows};
+use crate::change::{RangeDelete, project, take_rows};
 use crate::shape::{TableKind, TableShape};
 
 /// About what an array takes besides its values.
@@ -40,16 +40,14 @@ impl Batch {
         self.bytes += step.rows().map_or(RANGE_BYTES, |rows| {
             batch_bytes(rows) + rows.num_columns() * ARRAY_BYTES + rows.num_rows() * row_bytes
         });
-        let known = self.places.get(&shape.name).copied().filter(|at| self.tables[*at].0 == shape);
-        let at = known.unwrap_or_else(|| {
-            self.places.insert(shape.name.clone(), self.tables.len());
-            self.tables.push((shape, Vec::new()));
-            self.tables.len() - 1
-        });
-        let steps = &mut self.tables[at].1;
+        if let Step::Clear(RangeDelete { spared: Some(keys), .. }) = &step {
+            self.bytes += keys.bytes();
+        }
+        let steps = self.enter(shape);
         match (steps.last_mut(), step) {
             (Some(Step::Write(parts)), Step::Write(rows))
             | (Some(Step::Delete(parts)), Step::Delete(rows))
+            | (Some(Step::Displace(parts)), Step::Displace(rows))
                 if parts[0].schema_ref() == rows.schema_ref() =>
             {
                 parts.push(rows)
@@ -57,6 +55,21 @@ impl Batch {
             (_, step) => steps.push(step.try_map(|rows| Ok(vec![rows]))?),
         }
         Ok(())
+    }
+
+    /// Returns the steps of a table. Its shape is sent even if it gets none.
+    pub(super) fn enter(&mut self, shape: Arc<TableShape>) -> &mut Vec<Step<Parts>> {
+        let known = self.places.get(&shape.name).copied().filter(|at| self.tables[*at].0 == shape);
+        let at = known.unwrap_or_else(|| {
+            self.places.insert(shape.name.clone(), self.tables.len());
+            self.tables.push((shape, Vec::new()));
+            self.tables.len() - 1
+        });
+        &mut self.tables[at].1
+    }
+
+    pub(super) fn has(&self, table: &str) -> bool {
+        self.places.contains_key(table)
     }
 
     pub(super) fn finish(self) -> Result<Vec<TableChanges>> {
@@ -108,7 +121,7 @@ fn net_effect(shape: &TableShape, steps: Vec<Step<Parts>>) -> Result<Vec<Step>> 
     for step in steps.into_iter().rev() {
         let step = step.try_map(|parts| together(&parts))?;
         let Some(rows) = step.rows() else {
-            // It has emptied the table.
+            // It has emptied the table, or it is the first step.
             net.push(step);
             break;
         };

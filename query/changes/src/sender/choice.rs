@@ -16,9 +16,10 @@ use values::error::Result;
 
 use crate::body::Step;
 use crate::change::{
-    Action, Change, RangeDelete, RowOperation, Rows, Table, project, take_rows, times,
+    Action, Change, RangeDelete, RowOperation, Rows, Table, project, rename_columns, take_rows,
+    times,
 };
-use crate::shape::{TableKind, TableShape};
+use crate::shape::{Origin, TableKind, TableShape, column_ids};
 
 /// Numbers the rows for a filter, whose results may come in any order.
 const ROW: &str = "?row?";
@@ -39,6 +40,8 @@ pub(super) struct Choice {
     /// The columns that the filter reads.
     tested: Vec<String>,
     tags: BTreeMap<String, String>,
+    /// That of each [`Origin`]. It is set before the first change.
+    pub(super) epoch: u64,
     shapes: HashMap<TableId, (Arc<Table>, Arc<TableShape>)>,
 }
 
@@ -63,6 +66,7 @@ impl Choice {
             filter: filter.map(Box::new),
             tested,
             tags: options.tags.clone(),
+            epoch: 0,
             shapes: HashMap::new(),
         })
     }
@@ -109,13 +113,7 @@ impl Choice {
             if run.len() < rows.len() {
                 batch = take_rows(&batch, run.iter().map(|(row, _)| *row).collect())?;
             }
-            let fields = batch
-                .schema_ref()
-                .fields()
-                .iter()
-                .map(|field| Field::clone(field).with_name(self.sent_name(field.name())));
-            let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-            batch = RecordBatch::try_new(schema, batch.columns().to_vec())?;
+            batch = rename_columns(&batch, |name| self.sent_name(name))?;
             for (name, value) in &self.tags {
                 batch = with_column(
                     &batch,
@@ -165,7 +163,7 @@ impl Choice {
         self.columns.is_empty() || self.columns.contains(column)
     }
 
-    fn shape(&mut self, table: &Arc<Table>) -> Arc<TableShape> {
+    pub(super) fn shape(&mut self, table: &Arc<Table>) -> Arc<TableShape> {
         if let Some((_, shape)) =
             self.shapes.get(&table.schema.id).filter(|(known, _)| Arc::ptr_eq(known, table))
         {
@@ -175,6 +173,12 @@ impl Choice {
         if shape.kind == TableKind::Ordinary && shape.is_keyless {
             shape.key.retain(|name| self.lists(name));
         }
+        shape.origin = Some(Origin {
+            epoch: self.epoch,
+            ids: table.ids.clone(),
+            key: column_ids(&table.schema, &shape.key),
+            tags: self.tags.clone(),
+        });
         shape.columns.retain(|column| self.lists(&column.name) || shape.key.contains(&column.name));
         for name in shape.columns.iter_mut().map(|column| &mut column.name).chain(&mut shape.key) {
             *name = self.sent_name(name);

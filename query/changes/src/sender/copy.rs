@@ -9,17 +9,23 @@ use std::sync::Arc;
 use cluster::CutSnapshot;
 use datafusion::arrow::array::RecordBatch;
 use execution::storage_error::storage_error;
+use feeds::definition::Format;
 use feeds::position::{CopyReason, PendingCopy};
 use futures::FutureExt;
 use model::points::batch_bytes;
-use model::time::{DAY_NS, Span};
+use model::time::DAY_NS;
 use model::{TableId, TimeRange};
 use session::write::change::published::retained_from;
 use values::error::Result;
 
 use super::Sender;
+use super::choice::Item;
 use crate::body::Step;
-use crate::change::{Action, Change, RangeDelete, RowOperation, Rows, Table, joined, times};
+use crate::change::{
+    Action, Change, RangeDelete, RowOperation, Rows, Table, hidden_before, joined, time_range,
+    times,
+};
+use crate::key_set::{HASH_BYTES, KeySet, key_hashes};
 use crate::scan::TableScan;
 
 /// The numbers of copied rows follow those of any cut.
@@ -58,26 +64,18 @@ impl Copier<'_> {
     }
 
     async fn copy_table(&mut self, table: &Arc<Table>, pending: PendingCopy) -> Result<()> {
-        let (kept, sent_from) = (self.kept_times(table), self.sender.position.oldest_ns);
-        let mut wanted = TimeRange { min: pending.from_ns, max: i64::MAX };
-        if matches!(pending.reason, CopyReason::Stale | CopyReason::Gap) && table.schema.keyless {
-            wanted = wanted.intersect(&kept);
-        }
-        // The destination may have older rows than this database, which must stay.
-        let cleared = sent_from
-            .map_or(TimeRange::EMPTY, |min| kept.intersect(&TimeRange { min, max: i64::MAX }));
+        let wanted = TimeRange { min: pending.from_ns, max: i64::MAX };
+        let sent = self
+            .sender
+            .position
+            .oldest_ns
+            .map_or(TimeRange::EMPTY, |min| TimeRange { min, max: i64::MAX });
+        let may_lack_deletes = matches!(pending.reason, CopyReason::Stale | CopyReason::Gap);
         let mut left = self.ranges(table, pending.reason, wanted).await?;
         left.reverse();
         while let Some(range) = left.pop() {
-            let mut scan = TableScan::open(
-                self.sender.session.database().cluster(),
-                &self.snapshot.view,
-                &table.schema,
-                range,
-            )
-            .await?;
-            let (first_rows, split) =
-                read_ahead(table, &mut scan, range, self.sender.bytes_max / 2).await?;
+            let mut scan = self.scan(table, range).await?;
+            let (first_rows, split) = self.read_ahead(table, &mut scan, range).await?;
             if let Some(middle) = split {
                 left.extend([
                     TimeRange { min: middle + 1, ..range },
@@ -85,15 +83,11 @@ impl Copier<'_> {
                 ]);
                 continue;
             }
-            match pending.reason {
-                CopyReason::Stale | CopyReason::Gap => {
-                    self.clear(table, range.intersect(&cleared))?
-                }
-                // Only so that these rows are not there twice.
-                CopyReason::Redefined if table.shape.is_keyless => {
-                    self.clear(table, times_of(table, &first_rows)?)?
-                }
-                CopyReason::Redefined | CopyReason::First => {}
+            if may_lack_deletes && table.wanted.deletes_ranges {
+                self.clear(table, range.intersect(&sent)).boxed().await?;
+            }
+            if table.shape.is_keyless {
+                self.avoid_doubles(table, pending.reason, &first_rows, sent).boxed().await?;
             }
             for batch in first_rows {
                 self.send(table, batch).await?;
@@ -114,22 +108,20 @@ impl Copier<'_> {
         Ok(())
     }
 
-    /// Returns the times of which neither the TTL nor a retention policy has removed rows.
+    async fn scan(&mut self, table: &Table, range: TimeRange) -> Result<TableScan> {
+        let cluster = self.sender.session.database().cluster();
+        TableScan::open(cluster, &self.snapshot.view, &table.schema, range).await
+    }
+
+    /// Returns the times that no TTL or retention policy has reached, present or past.
     fn kept_times(&self, table: &Table) -> TimeRange {
-        let now_ns = self.sender.session.now_ns();
-        let by_ttl = match self
-            .snapshot
-            .catalog
-            .database_by_id(self.sender.database)
-            .map(|it| it.options.ttl)
-        {
-            Some(Span::Ns(ttl)) => now_ns.saturating_sub(ttl),
-            _ => i64::MIN,
-        };
-        TimeRange {
-            min: retained_from(&table.schema, now_ns).map_or(by_ttl, |time| time.max(by_ttl)),
-            max: i64::MAX,
-        }
+        let (now_ns, removals) =
+            (self.sender.session.now_ns(), &self.sender.progress.reader.removals);
+        let min = removals
+            .expired_before(self.sender.database, &table.ids)
+            .max(hidden_before(&self.snapshot.catalog, &table.schema, now_ns))
+            .max(retained_from(&table.schema, now_ns));
+        TimeRange { min: min.unwrap_or(i64::MIN), max: i64::MAX }
     }
 
     /// Returns the times to copy, in order. None spans two buckets.
@@ -174,30 +166,109 @@ impl Copier<'_> {
         Ok(ranges)
     }
 
-    /// Removes what the destination has of some times, if the subscription may.
-    fn clear(&mut self, table: &Arc<Table>, range: TimeRange) -> Result<()> {
+    /// Removes the rows of some times whose deletes the destination may have missed.
+    async fn clear(&mut self, table: &Arc<Table>, range: TimeRange) -> Result<()> {
+        if table.schema.is_series() || !self.is_for_cnosdb() {
+            return self.add_range(table, range.intersect(&self.kept_times(table)), Step::Clear);
+        }
+        // Deleting a row that comes again would cascade to others that do not.
+        let mut next = Some(KeySet::first());
+        while let Some(mut keys) = next {
+            let mut scan = self.scan(table, TimeRange::ALL).await?;
+            while let Some(batch) = scan.next().await? {
+                for item in self.items(table, Rows::new(RowOperation::Copy, batch)).await? {
+                    if let Step::Write(rows) = &item.step {
+                        keys.add(
+                            key_hashes(&item.shape, rows)?,
+                            self.sender.bytes_max / HASH_BYTES,
+                        );
+                    }
+                }
+            }
+            // The receiver compares the keys with the rows that it has committed.
+            if self.sender.batch.has(&table.shape.name) {
+                self.sender.flush().await?;
+            }
+            next = keys.following();
+            let delete = RangeDelete { spared: Some(keys), ..RangeDelete::default() };
+            self.add_step(table, delete, Step::Clear)?;
+        }
+        Ok(())
+    }
+
+    /// Keeps rows without a key from being there twice. Those of the times `sent` may be there.
+    async fn avoid_doubles(
+        &mut self,
+        table: &Arc<Table>,
+        reason: CopyReason,
+        rows: &[RecordBatch],
+        sent: TimeRange,
+    ) -> Result<()> {
+        let may_displace = table.wanted.deletes_ranges && self.is_for_cnosdb();
+        // An earlier subscription may have sent them. Only tags tell its rows from those of others.
+        let owns_tags =
+            !self.sender.options.tags.is_empty() && self.sender.subscription.filter.is_none();
+        if may_displace && (reason != CopyReason::First || owns_tags) {
+            for batch in rows {
+                for item in
+                    self.items(table, Rows::new(RowOperation::Delete, batch.clone())).await?
+                {
+                    if let Step::Delete(keys) = item.step {
+                        self.sender
+                            .add(self.snapshot.cut, Item { step: Step::Displace(keys), ..item })?;
+                    }
+                }
+            }
+        } else if reason != CopyReason::First {
+            let step = if table.wanted.deletes_ranges { Step::Clear } else { Step::ExpectEmpty };
+            self.add_range(table, time_range(&table.shape, rows)?.intersect(&sent), step)?;
+        }
+        Ok(())
+    }
+
+    async fn items(&mut self, table: &Arc<Table>, rows: Rows) -> Result<Vec<Item>> {
+        let change = Change { table: Arc::clone(table), seq: 0, action: Action::Rows(rows) };
+        self.sender.choice.items(&self.sender.session, change, None).boxed().await
+    }
+
+    /// Adds a step for some times, or for all of an ordinary table.
+    fn add_range(
+        &mut self,
+        table: &Arc<Table>,
+        range: TimeRange,
+        step: fn(RangeDelete) -> Step,
+    ) -> Result<()> {
         let is_series = table.schema.is_series();
-        let step = match table.wanted.deletes_ranges {
-            _ if is_series && range.is_empty() => return Ok(()),
-            true => Step::DeleteRange,
-            false if table.shape.is_keyless => Step::ExpectEmpty,
-            false => return Ok(()),
-        };
+        if is_series && range.is_empty() {
+            return Ok(());
+        }
         let delete = RangeDelete {
             times: Vec::from_iter(is_series.then_some(range)),
             is_truncate: !is_series,
             ..RangeDelete::default()
         };
+        self.add_step(table, delete, step)
+    }
+
+    fn add_step(
+        &mut self,
+        table: &Arc<Table>,
+        delete: RangeDelete,
+        step: fn(RangeDelete) -> Step,
+    ) -> Result<()> {
         let item = self.sender.choice.range_item(table, self.next_seq, delete, step);
         self.next_seq += 1;
         self.sender.add(self.snapshot.cut, item)
     }
 
+    fn is_for_cnosdb(&self) -> bool {
+        self.sender.options.format == Format::Body
+    }
+
     async fn send(&mut self, table: &Arc<Table>, batch: RecordBatch) -> Result<()> {
         let (seq, rows) = (self.next_seq, Rows::new(RowOperation::Copy, batch));
         self.next_seq += rows.len() as u64;
-        let must_be_whole =
-            table.schema.keyless && self.sender.options.format == feeds::definition::Format::Body;
+        let must_be_whole = table.schema.keyless && self.is_for_cnosdb();
         for part in self
             .sender
             .parts(Change { table: Arc::clone(table), seq, action: Action::Rows(rows) }, 0)
@@ -209,37 +280,32 @@ impl Copier<'_> {
         }
         Ok(())
     }
-}
 
-/// Reads the rows of a table without a key. If they are too many, returns the time after which to split them.
-async fn read_ahead(
-    table: &Table,
-    scan: &mut TableScan,
-    range: TimeRange,
-    bytes_max: usize,
-) -> Result<(Vec<RecordBatch>, Option<i64>)> {
-    let (mut batches, mut bytes, mut seen) = (Vec::new(), 0, Vec::new());
-    while table.schema.keyless
-        && let Some(batch) = scan.next().await?
-    {
-        bytes += batch_bytes(&batch);
-        seen.extend(times(&table.shape, &batch)?);
-        batches.push(batch);
-        if range.min == range.max && !seen.is_empty() {
-            break;
+    /// Reads the rows of a table without a key. If they are too many, returns the time after which to split them.
+    async fn read_ahead(
+        &mut self,
+        table: &Table,
+        scan: &mut TableScan,
+        range: TimeRange,
+    ) -> Result<(Vec<RecordBatch>, Option<i64>)> {
+        let (mut batches, mut bytes, mut seen) = (Vec::new(), 0, Vec::new());
+        while table.schema.keyless
+            && let Some(batch) = scan.next().await?
+        {
+            bytes += batch_bytes(&batch);
+            seen.extend(times(&table.shape, &batch)?);
+            batches.push(batch);
+            if range.min == range.max && !seen.is_empty() && !self.is_for_cnosdb() {
+                break;
+            }
+            if range.min < range.max && bytes > self.sender.bytes_max / 2 {
+                let half = seen.len() / 2;
+                return Ok((
+                    Vec::new(),
+                    Some((range.max - 1).min(*seen.select_nth_unstable(half).1)),
+                ));
+            }
         }
-        if bytes > bytes_max {
-            let half = seen.len() / 2;
-            return Ok((Vec::new(), Some((range.max - 1).min(*seen.select_nth_unstable(half).1))));
-        }
+        Ok((batches, None))
     }
-    Ok((batches, None))
-}
-
-fn times_of(table: &Table, batches: &[RecordBatch]) -> Result<TimeRange> {
-    batches.iter().try_fold(TimeRange::EMPTY, |all, batch| {
-        Ok(times(&table.shape, batch)?
-            .into_iter()
-            .fold(all, |all, time| TimeRange { min: all.min.min(time), max: all.max.max(time) }))
-    })
 }

@@ -51,7 +51,7 @@ impl Messages {
         let table = &item.shape.name;
         match (&item.step, self.format) {
             (Step::Write(rows), Format::LineProtocol) => self.add_lines(&item.shape, rows)?,
-            (_, Format::LineProtocol) | (Step::ExpectEmpty(_), _) => {}
+            (_, Format::LineProtocol) | (Step::ExpectEmpty(_) | Step::Displace(_), _) => {}
             (Step::Write(rows) | Step::Delete(rows), _) => {
                 let operation = match item.operation {
                     RowOperation::Insert | RowOperation::MoveIn => "insert",
@@ -81,7 +81,7 @@ impl Messages {
                     );
                 }
             }
-            (Step::DeleteRange(range), _) => {
+            (Step::DeleteRange(range) | Step::Clear(range), _) => {
                 let operation = if range.is_truncate { "truncate" } else { "delete_range" };
                 let value = json!({"database": self.database, "table": table, "op": operation, "cut": cut, "seq": item.seqs[0], "where": range.terms, "times": range.times});
                 self.push(

@@ -7,6 +7,7 @@ use std::time::Duration;
 use cluster::{ChangeLog, CutSnapshot, ReadMark};
 use execution::storage_error::storage_error;
 use feeds::definition::Route;
+use feeds::listing::time_text;
 use feeds::position::{Checkpoint, CopyReason, Note, Position, last_table};
 use meta::{Catalog, NewReader, Reader, ReaderState, ReaderUpdate, Schedule};
 use model::series_key::hash_bytes;
@@ -82,44 +83,45 @@ impl Progress {
             .ok_or_else(|| Error::new(model::sqlstate::UNDEFINED_OBJECT, "the reader was dropped"))?
             .reader;
         self.note = Note::of(&self.reader);
-        let (mut position, mut is_continuous) =
-            (self.note.position.clone().unwrap_or_default(), true);
-        if let Some(receipt) = receipt.filter(|receipt| receipt.serial != position.serial) {
-            // Otherwise the destination has lost what it had acknowledged.
-            is_continuous = receipt.serial > position.serial;
-            let stored: Position = serde_json::from_str(&receipt.position).unwrap_or_default();
-            position = Position {
-                serial: receipt.serial,
-                gaps: position.gaps.max(stored.gaps),
-                rejects: receipt.rejects,
-                oldest_ns: position.oldest_ns.into_iter().chain(stored.oldest_ns).min(),
-                ..stored
-            };
+        let mut position = self.note.position.clone().unwrap_or_default();
+        let receipt = receipt.filter(|receipt| receipt.serial != position.serial);
+        // Then the destination has lost what it had acknowledged.
+        let is_behind = receipt.as_ref().is_some_and(|it| it.serial < position.serial);
+        if let Some(receipt) = receipt {
+            position = position_of(&receipt, &position);
         }
         let is_active = self.reader.state == ReaderState::Active;
         let is_readable =
             is_active && position.reader == self.reader.id && position.cut >= self.reader.position;
-        is_continuous = is_continuous
-            && position.history == all.history
-            && position.cut <= all.last_cut
-            && !(is_readable && Box::pin(self.has_diverged(&position)).await?);
-        if is_continuous && is_readable {
+        let is_restored = !is_behind
+            && (self.note.position.is_none()
+                || position.history != all.history
+                || position.cut > all.last_cut
+                || position.reader > self.reader.id
+                || (is_readable && Box::pin(self.has_diverged(&position)).await?));
+        if is_readable && !is_behind && !is_restored {
             return Ok(position);
         }
-        tracing::warn!(
-            reader = self.reader.name.name,
-            "a subscription has a gap, and copies rows again"
-        );
+        if is_restored {
+            position.restored_ns = self.runtime.now_ns();
+        }
+        self.note.checkpoint.take_if(|_| is_behind || is_restored);
+        Box::pin(self.restart(position)).await
+    }
+
+    /// Starts the reader again after a gap, with a copy of all tables.
+    async fn restart(&mut self, position: Position) -> Result<Position> {
+        self.set_warning("the log has a gap, so rows are copied again; deletes may be missing");
         self.reader = self.log.restart_reader(&self.reader.name).await.map_err(storage_error)?;
         let history = self.log.readers().await.map_err(storage_error)?.history;
-        self.note.checkpoint.take_if(|_| !is_continuous);
-        let Position { serial, oldest_ns, copies, gaps, rejects, .. } = position;
+        let Position { serial, oldest_ns, copies, gaps, rejects, restored_ns, .. } = position;
         let mut position = Position {
             serial,
             oldest_ns,
             copies,
             gaps: gaps + 1,
             rejects,
+            restored_ns,
             ..Position::of(&self.reader, history)
         };
         if serial == 0 {
@@ -152,10 +154,29 @@ impl Progress {
         Ok(false)
     }
 
-    pub(super) async fn snapshot(&self) -> Result<CutSnapshot> {
+    pub(super) async fn snapshot(&mut self) -> Result<CutSnapshot> {
         let snapshot = self.log.snapshot(&[self.database]).await.map_err(storage_error)?;
-        let update = ReaderUpdate { ahead: Some(snapshot.cut), ..ReaderUpdate::default() };
+        if let Some(now) = self.log.reader(&self.reader.name).await.map_err(storage_error)? {
+            self.reader.removals = now.removals;
+        }
+        let update = ReaderUpdate {
+            ahead: Some(snapshot.cut),
+            has_copied: Some(false),
+            ..ReaderUpdate::default()
+        };
         self.log.update_reader(&self.reader, update).await.map_err(storage_error).map(|()| snapshot)
+    }
+
+    /// Tells the log and SHOW SUBSCRIPTIONS why the destination may differ.
+    pub(super) async fn warn(&mut self, message: &str) -> Result<()> {
+        self.set_warning(message);
+        let update = ReaderUpdate { note: Some(self.note.encode()), ..ReaderUpdate::default() };
+        self.log.update_reader(&self.reader, update).await.map_err(storage_error)
+    }
+
+    fn set_warning(&mut self, message: &str) {
+        tracing::warn!(reader = self.reader.name.name, "{message}");
+        self.note.warning = Some(format!("{}: {message}", time_text(self.runtime.now_ns())));
     }
 
     /// Stores a position up to which everything is delivered, and clears the last error.
@@ -181,6 +202,7 @@ impl Progress {
             position: Some(position.cut),
             note: Some(self.note.encode()),
             last_error: Some(None),
+            has_copied: Some(position.copies.is_empty()),
             ..ReaderUpdate::default()
         };
         self.log.update_reader(&self.reader, update).await.map_err(storage_error)?;
@@ -235,5 +257,18 @@ impl Progress {
             };
             hash ^ hash_bytes(format!("{} {} {columns}", table.id, table.name).as_bytes())
         })
+    }
+}
+
+/// Returns the position in a receipt, with what only grows from the one in the note.
+fn position_of(receipt: &Receipt, noted: &Position) -> Position {
+    let stored: Position = serde_json::from_str(&receipt.position).unwrap_or_default();
+    Position {
+        serial: receipt.serial,
+        gaps: noted.gaps.max(stored.gaps),
+        rejects: receipt.rejects,
+        oldest_ns: noted.oldest_ns.into_iter().chain(stored.oldest_ns).min(),
+        restored_ns: noted.restored_ns.max(stored.restored_ns),
+        ..stored
     }
 }

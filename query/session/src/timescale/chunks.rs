@@ -8,6 +8,7 @@ use catalog::timescale::{Chunk, RETENTION, chunks};
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::TimestampNanosecondType;
 use datafusion::common::ScalarValue;
+use execution::storage_error::storage_error;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{ScheduleDefinition, ScheduleKind};
@@ -122,6 +123,23 @@ impl Selection {
             atomically(session, self.database.id, work).await?;
         }
         Ok(names)
+    }
+
+    /// Drops them for a retention policy, unless a subscription still needs them.
+    async fn expire(self, session: &Arc<Session>) -> Result<()> {
+        let rows = meta::ExpiringRows {
+            database: self.database.id,
+            table: Some(self.table.id),
+            before_ns: self.start_of(self.older_than.unwrap_or(i64::MAX)),
+        };
+        let log = cluster::ChangeLog::new(session.database().cluster());
+        if session.catalog().log_epoch() > 0
+            && !self.names(session).await?.is_empty()
+            && !Box::pin(log.admit_expiry(rows)).await.map_err(storage_error)?
+        {
+            return Ok(());
+        }
+        self.drop_rows(session).await.map(drop)
     }
 
     fn length(&self) -> i64 {
@@ -246,10 +264,10 @@ pub async fn apply_retention(session: &Arc<Session>) -> Result<()> {
         let dropped = async {
             Selection::of(session, Arc::clone(table), [Some(age), None])
                 .await?
-                .drop_rows(session)
+                .expire(session)
                 .await
         };
-        outcome = outcome.and(dropped.await.map(drop));
+        outcome = outcome.and(dropped.await);
     }
     outcome
 }
