@@ -89,10 +89,9 @@ impl Matcher {
                         if tree.root.is_lazy() == Some(true) { first.end() } else { text.len() };
                     search(tree).within(first.start()..limit)?
                 }
-                Engine::Tree(tree) => starts[starts.partition_point(|start| *start < at)..]
-                    .iter()
-                    .find_map(|start| search(tree).within(*start..text.len()).transpose())
-                    .transpose()?,
+                Engine::Tree(tree) => {
+                    search(tree).first(&starts[starts.partition_point(|start| *start < at)..])?
+                }
             };
             let Some(whole) = next.as_ref().and_then(|groups| groups[0].clone()) else { break };
             let letter = text[whole.end..].chars().next().map_or(1, char::len_utf8);

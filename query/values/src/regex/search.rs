@@ -83,11 +83,41 @@ impl Search<'_> {
         Ok(None)
     }
 
+    /// Returns the first match that begins at one of some places.
+    pub(super) fn first(&self, starts: &[usize]) -> Result<Option<Groups>> {
+        for (tried, &start) in starts.iter().enumerate() {
+            if let Some(groups) = self.within(start..self.text.len())? {
+                return Ok((start < self.text.len() || self.tries_end(&starts[..tried])?)
+                    .then_some(groups));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns where matches may begin, by one pass from the end of the text.
     pub(super) fn starts(&self) -> Result<Places> {
         let all = self.text.char_indices().map(|(at, _)| at).chain([self.text.len()]);
         // Look-around is left to `within`: here it would be tested at each place.
         self.ends(&self.tree.root, all.collect(), Course { is_copy: true, ..Course::back_to(0) })
+    }
+
+    /// Returns whether PostgreSQL tries a pattern at the very end of the text, after all `failed` starts.
+    ///
+    /// With back references it searches in rounds. Each finds the first place where a match may end, and tries the starts
+    /// up to there. The next round begins one character later, unless that is the end.
+    fn tries_end(&self, failed: &[usize]) -> Result<bool> {
+        let root = &self.tree.root;
+        if !root.any(&mut |node| matches!(node, Node::BackReference(..))) {
+            return Ok(true);
+        }
+        let mut round_end: Option<usize> = None;
+        for &start in failed {
+            if let Some(&end) = self.ends_within(root, &(start..self.text.len()))?.first() {
+                round_end =
+                    Some(round_end.filter(|open| start <= *open).map_or(end, |open| open.min(end)));
+            }
+        }
+        Ok(round_end.is_none_or(|end| self.text[end..].chars().count() != 1))
     }
 
     fn charge(&self, steps: usize) -> Result<()> {
