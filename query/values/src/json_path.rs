@@ -5,6 +5,7 @@
 
 mod evaluate;
 mod numbers;
+mod text;
 mod times;
 
 use std::borrow::Cow;
@@ -231,7 +232,7 @@ impl<'a> Reader<'a> {
         if self.word("like_regex") {
             let pattern = self.quoted()?;
             let flags = if self.word("flag") { self.quoted()? } else { String::new() };
-            return Ok(Node::LikeRegex(Box::new(left), pattern, regex_flags(&flags)));
+            return Ok(Node::LikeRegex(Box::new(left), pattern, flags));
         }
         const SIGNS: [(&str, &str); 7] = [
             ("==", "=="),
@@ -439,8 +440,18 @@ impl<'a> Reader<'a> {
         let rest = &self.text[self.at..];
         let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
         let mut end = digits(rest);
-        if rest[end..].starts_with('.') && digits(&rest[end + 1..]) > 0 {
-            end += 1 + digits(&rest[end + 1..]);
+        // The point of `1.` and `1.e3` belongs to the number, and that of `1.type()` to a step.
+        let is_step = |after: &str| {
+            let exponent =
+                after.strip_prefix(['e', 'E']).unwrap_or_default().trim_start_matches(['+', '-']);
+            digits(exponent) == 0
+                && after.starts_with(|c: char| c.is_alphabetic() || "_\"*".contains(c))
+        };
+        if let Some(after) = rest[end..].strip_prefix('.')
+            && end + digits(after) > 0
+            && !is_step(after)
+        {
+            end += 1 + digits(after);
         }
         if let Some(exponent) = rest[end..].strip_prefix(['e', 'E']) {
             let sign = usize::from(exponent.starts_with(['+', '-']));
@@ -451,7 +462,7 @@ impl<'a> Reader<'a> {
             return Err(self.invalid());
         }
         self.at += end;
-        Ok(rest[..end].to_owned())
+        Ok(rest[..end].to_ascii_lowercase().replace(".e", "e").trim_end_matches('.').to_owned())
     }
 }
 

@@ -345,7 +345,10 @@ impl<'a> Scope<'_, 'a> {
             }
             Node::LikeRegex(left, pattern, flags) => self.any(&self.operands(left)?, |value| {
                 let Json::Text(text) = value else { return Ok(None) };
-                let matcher = Matcher::new(&format!("{}{pattern}", self.walk.regex_prefix), flags);
+                let matcher = Matcher::new(
+                    &format!("{}{pattern}", self.walk.regex_prefix),
+                    &super::regex_flags(flags),
+                );
                 matcher
                     .map_err(|error| Error::new("2201B", error.message))?
                     .is_match(text)

@@ -8,6 +8,11 @@ use values::json_path::{Path, Value, Walk, is_mismatch, parse};
 use values::time_zone::Zone;
 
 pub(super) const ALL: &[Definition] = &[
+    Definition {
+        name: "__jsonpath",
+        takes: Takes::Texts(1, 1),
+        make: Make::Text(|row| Ok(Some(parse(row.text(0))?.to_string()))),
+    },
     of_path("jsonb_path_exists", Make::Bool(|row| exists(row, Caller::Function))),
     of_path(IS_AT_PATH, Make::Bool(|row| exists(row, Caller::Operator))),
     of_path("jsonb_path_match", Make::Bool(|row| holds(row, Caller::Function))),
