@@ -96,7 +96,7 @@ pub(crate) async fn enter(
         session.confirm_catalog().await?;
     }
     if reads_headers && let Some(zone) = header_text(&head.headers, "timezone") {
-        session.set("timezone", Some(&zone))?;
+        session.set("timezone", Some(&query::iso_zone_setting(&zone)))?;
     }
     Ok((peer, parameters, session))
 }

@@ -138,7 +138,7 @@ fn begin(
         ));
     }
     if let Some(zone) = &parameters.timezone {
-        session.set("timezone", Some(zone))?;
+        session.set("timezone", Some(&query::iso_zone_setting(zone)))?;
     }
     let (options, table) = (parameters.options.clone(), parameters.table.as_deref());
     Ok(Upload::begin(session, &parameters.name, options, table)?)

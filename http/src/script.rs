@@ -30,7 +30,7 @@ pub(crate) async fn run(uri: Uri, call: AuthenticatedRequest) -> Result<Response
     let Query(parameters) = Query::<ScriptParameters>::try_from_uri(&uri)
         .map_err(|error| Failure::bad_request(error.body_text()))?;
     if let Some(zone) = &parameters.timezone {
-        call.session.set("timezone", Some(zone))?;
+        call.session.set("timezone", Some(&query::iso_zone_setting(zone)))?;
     }
     call.text()?;
     Ok(JsonLines::respond(|lines| async move {

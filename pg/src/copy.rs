@@ -12,12 +12,11 @@ use pgwire::api::results::{CopyResponse, FieldFormat, Tag};
 use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyFail, CopyOutResponse};
-use query::{CopyFormat, CopyIn, CopyOut, Encoding, Error, TypedColumn, Zone, typed_columns};
+use query::{CopyFormat, CopyIn, CopyOut, Encoding, Error, Session, TypedColumn, typed_columns};
 
 use crate::connection::{Connection, wire_error};
-use crate::encode::{Form, encode_from, put_field, put_value};
+use crate::encode::{Form, encode_from, put_field};
 use crate::simple::copying;
-use crate::types::field_info;
 
 /// Tells the client to send rows.
 pub(crate) async fn begin<C>(client: &mut C, rows: &CopyIn, extended: bool) -> PgWireResult<()>
@@ -73,7 +72,7 @@ impl CopyHandler for Connection {
 }
 
 /// Sends rows in the format that was asked for.
-pub(crate) async fn send<C>(client: &mut C, mut out: CopyOut, zone: &Zone) -> PgWireResult<()>
+pub(crate) async fn send<C>(client: &mut C, mut out: CopyOut, session: &Session) -> PgWireResult<()>
 where
     C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
     C::Error: Debug,
@@ -95,8 +94,12 @@ where
         client.feed(PgWireBackendMessage::CopyData(data)).await?;
     }
     let schema = out.schema();
-    let fields = schema.fields().iter().map(|field| field_info(field, FieldFormat::Binary));
-    let forms: Vec<Form> = fields.map(|field| Form::of(&field)).collect();
+    let forms: Vec<Form> = schema
+        .fields()
+        .iter()
+        .map(|column| Form::of(session, column, FieldFormat::Binary))
+        .collect();
+    let zone = &session.zone();
     let mut sent = 0;
     while let Some(batch) = out.rows.next().await {
         let batch = batch.map_err(wire_error)?;
@@ -151,19 +154,6 @@ fn put_separator(at: usize, delimiter: u8, out: &mut BytesMut) {
     }
 }
 
-/// Writes the text of a value. Returns whether it has one.
-fn put_plain(
-    column: &TypedColumn,
-    row: usize,
-    binary_form: Form,
-    out: &mut BytesMut,
-) -> Result<bool, Error> {
-    match binary_form {
-        Form::BinaryTid => Ok(put_value(column, row, (Form::Tid, Encoding::Utf8), out)? >= 0),
-        _ => column.put_text(row, out),
-    }
-}
-
 fn put_row(
     out_of: &CopyOut,
     (columns, binary_forms): (&[TypedColumn], &[Form]),
@@ -185,7 +175,7 @@ fn put_row(
             for (at, column) in columns.iter().enumerate() {
                 put_separator(at, *delimiter, out);
                 value.clear();
-                if put_plain(column, row, binary_forms[at], &mut value)? {
+                if column.put_text(row, &mut value)? {
                     put_text(&value, *delimiter, out);
                 } else {
                     out.put_slice(null.as_bytes());
@@ -196,7 +186,7 @@ fn put_row(
             for (at, column) in columns.iter().enumerate() {
                 put_separator(at, *delimiter, out);
                 value.clear();
-                if put_plain(column, row, binary_forms[at], &mut value)? {
+                if column.put_text(row, &mut value)? {
                     let is_quoted = quoted.get(at).copied().unwrap_or(false);
                     put_csv(&value, (*delimiter, *quote, *escape), null, is_quoted, out);
                 } else {

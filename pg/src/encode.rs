@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, StructArray};
+use arrow::datatypes::Field;
 use arrow::record_batch::RecordBatch;
 use bytes::{BufMut, BytesMut};
 use model::time::EPOCH_2000_NS;
 use pgwire::api::Type;
-use pgwire::api::results::{FieldFormat, FieldInfo};
+use pgwire::api::results::FieldFormat;
 use query::{
     Encoding, NULL_LENGTH, Session, TypedColumn, Zone, time_of_day, typed_column, typed_columns,
     wire_count,
 };
+
+use crate::types::wire_type;
 
 /// How the values of a column are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,21 +25,30 @@ pub(crate) enum Form {
     BinaryUuid,
     /// Behind a byte that says which version it is, of a text.
     BinaryJsonb,
-    /// Without the leading zeros that queries hold it with.
-    Tid,
+    /// As its two numbers, of a text.
     BinaryTid,
+    /// With the OID of elements whose form does not tell it.
+    BinaryArray(u32),
 }
 
 impl Form {
     /// Returns how the values of a column are written that a client was told of.
-    pub(crate) fn of(field: &FieldInfo) -> Self {
-        match (field.format(), field.datatype()) {
-            (FieldFormat::Text, &Type::TID) => Self::Tid,
-            (FieldFormat::Binary, &Type::TID) => Self::BinaryTid,
-            (FieldFormat::Text, _) => Self::Text,
-            (FieldFormat::Binary, &Type::UUID) => Self::BinaryUuid,
-            (FieldFormat::Binary, &Type::JSONB) => Self::BinaryJsonb,
-            (FieldFormat::Binary, _) => Self::Binary,
+    pub(crate) fn of(session: &Session, column: &Field, format: FieldFormat) -> Self {
+        if format == FieldFormat::Text {
+            return Self::Text;
+        }
+        match session.array_oids(column) {
+            Some(array) => Self::BinaryArray(array.element.unsigned_abs()),
+            None => Self::binary(wire_type(column).oid()),
+        }
+    }
+
+    fn binary(type_oid: u32) -> Self {
+        match Type::from_oid(type_oid) {
+            Some(Type::TID) => Self::BinaryTid,
+            Some(Type::UUID) => Self::BinaryUuid,
+            Some(Type::JSONB) => Self::BinaryJsonb,
+            _ => Self::Binary,
         }
     }
 }
@@ -78,13 +90,13 @@ impl Style {
 }
 
 /// Fills the values of a stored `char(n)` up with blanks.
-fn pad(column: &mut TypedColumn, field: &arrow::datatypes::Field) {
+fn pad(column: &mut TypedColumn, field: &Field) {
     /// What a type modifier counts from.
     const HEADER: usize = 4;
     /// Longer ones stay as they are: a batch of them would take too much memory.
     const LENGTH_MAX: usize = 4_096;
     if let (TypedColumn::Text(texts), Some(modifier)) = (column, query::modifier(field))
-        && crate::types::wire_type(field) == Type::BPCHAR
+        && wire_type(field) == Type::BPCHAR
         && let width @ ..=LENGTH_MAX = (modifier as usize).saturating_sub(HEADER)
     {
         *texts = texts.iter().map(|text| text.map(|text| format!("{text:width$}"))).collect();
@@ -127,16 +139,20 @@ pub(crate) fn put_value(
             column.put_text(row, out)?;
         }
         Form::Binary => put_binary(column, row, encoding, out)?,
-        Form::Tid | Form::BinaryTid => {
+        Form::BinaryArray(element) => {
+            let values =
+                if let TypedColumn::Named(values, _) = column { values.as_ref() } else { column };
+            let TypedColumn::List(lists, zone) = values else {
+                return Err(query::Error::internal("an array is a list"));
+            };
+            binary_list(&lists.value(row), Some(element), zone, encoding, out)?;
+        }
+        Form::BinaryTid => {
             column.put_text(row, out)?;
             let tid = query::Tid::parse(&String::from_utf8_lossy(&out[start..]))?;
             out.truncate(start);
-            if form == Form::Tid {
-                out.put_slice(tid.to_string().as_bytes());
-            } else {
-                out.put_u32(tid.block);
-                out.put_u16(tid.offset);
-            }
+            out.put_u32(tid.block);
+            out.put_u16(tid.offset);
             return Ok((out.len() - start) as i32);
         }
         Form::BinaryUuid => return put_uuid(column, row, out),
@@ -234,7 +250,7 @@ fn put_binary(
             out.put_i64(time_of_day(array.value(row))?.div_euclid(1_000));
         }
         TypedColumn::List(array, zone) => {
-            return binary_list(&array.value(row), zone, encoding, out);
+            return binary_list(&array.value(row), None, zone, encoding, out);
         }
         // Sent as text, which is its own binary form.
         TypedColumn::Text(_) | TypedColumn::Other(_) => {
@@ -253,12 +269,12 @@ fn binary_record(
 ) -> Result<(), query::Error> {
     out.put_i32(records.num_columns() as i32);
     for (field, values) in records.fields().iter().zip(records.columns()) {
-        let described = crate::types::field_info(field, FieldFormat::Binary);
-        out.put_u32(described.datatype().oid());
+        let type_oid = wire_type(field).oid();
+        out.put_u32(type_oid);
         put_field(
             &typed_column(&values.slice(row, 1), &Zone::default())?,
             0,
-            (Form::of(&described), encoding),
+            (Form::binary(type_oid), encoding),
             out,
         )?;
     }
@@ -268,6 +284,7 @@ fn binary_record(
 /// Writes an array of any number of dimensions; those of one dimension must have one length.
 fn binary_list(
     items: &ArrayRef,
+    element: Option<u32>,
     zone: &Zone,
     encoding: Encoding,
     out: &mut BytesMut,
@@ -284,16 +301,17 @@ fn binary_list(
         items = lists.values().slice(first, lists.len() * length as usize);
     }
     let column = typed_column(&items, zone)?;
-    let field = arrow::datatypes::Field::new("item", items.data_type().clone(), true);
+    let field = Field::new("item", items.data_type().clone(), true);
     let lengths = if items.is_empty() { Vec::new() } else { lengths };
     out.put_i32(lengths.len() as i32);
     out.put_i32(i32::from(items.null_count() > 0));
-    out.put_u32(crate::types::wire_type(&field).oid());
+    let element = element.unwrap_or_else(|| wire_type(&field).oid());
+    out.put_u32(element);
     for length in lengths {
         out.put_i32(length as i32);
         out.put_i32(1);
     }
-    let form = (Form::Binary, encoding);
+    let form = (Form::binary(element), encoding);
     (0..items.len()).try_for_each(|row| put_field(&column, row, form, out))
 }
 

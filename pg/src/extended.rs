@@ -535,7 +535,11 @@ impl Connection {
             Output::Rows(rows) | Output::Fetched(rows) | Output::Returned(_, rows) => {
                 let fields = fields(&rows.schema(), &portal.result_column_format);
                 check_described(prepared, &fields, &portal.result_column_format)?;
-                let forms = fields.iter().map(Form::of).collect();
+                let (session, schema) = (self.session()?, rows.schema());
+                let columns = schema.fields().iter().zip(fields.iter());
+                let forms = columns
+                    .map(|(column, told)| Form::of(session, column, told.format()))
+                    .collect();
                 // What was set by the statement itself holds for its rows.
                 let style = Style::of(self.session()?);
                 Ok(Some(QueryResponse::new(fields, data_rows(rows, forms, style))))
@@ -547,7 +551,7 @@ impl Connection {
                 Ok(None)
             }
             Output::CopyOut(rows) => {
-                copy::send(client, rows, &self.session()?.zone()).await?;
+                copy::send(client, rows, self.session()?).await?;
                 Ok(None)
             }
             other => {

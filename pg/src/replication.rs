@@ -91,7 +91,7 @@ async fn send_row(session: &Session, row: RecordBatch, socket: &mut Socket) -> P
         .await?;
     let rows = data_rows(
         stream::iter([Ok::<_, Error>(row)]),
-        fields.iter().map(Form::of).collect(),
+        vec![Form::Text; fields.len()],
         Style::of(session),
     );
     for row in rows.try_collect::<Vec<_>>().await? {

@@ -140,7 +140,7 @@ impl Connection {
                 let fields = fields(&rows.schema(), &Format::UnifiedText);
                 let described = row_description(self.session()?, &rows.schema(), &fields);
                 client.feed(PgWireBackendMessage::RowDescription(described)).await?;
-                let forms = fields.iter().map(Form::of).collect();
+                let forms = vec![Form::Text; fields.len()];
                 let rows = data_rows(rows, forms, Style::of(self.session()?));
                 let mut rows = std::pin::pin!(rows);
                 let mut sent = 0;
@@ -151,7 +151,7 @@ impl Connection {
                 Ok(Some(tag_of_rows(self.session()?, statement, sent)))
             }
             Output::CopyOut(rows) => {
-                copy::send(client, rows, &self.session()?.zone()).await?;
+                copy::send(client, rows, self.session()?).await?;
                 Ok(None)
             }
             other => Ok(tag(&other)),
@@ -226,6 +226,8 @@ pub(crate) fn row_description(
     for (told, column) in described.iter_mut().zip(schema.fields()) {
         if let Some(oid) = session.enum_oid(column) {
             (told.type_id, told.type_size) = (oid.unsigned_abs(), 4);
+        } else if let Some(oids) = session.array_oids(column) {
+            told.type_id = oids.array.unsigned_abs();
         }
     }
     RowDescription::new(described)

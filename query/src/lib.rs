@@ -84,5 +84,5 @@ pub use values::pg_type::{PG_TYPE, modifier, origin, type_oid};
 pub use values::quoting;
 pub use values::text::{NULL_LENGTH, TypedColumn, time_of_day, typed_column, typed_columns};
 pub use values::tid::Tid;
-pub use values::time_zone::{Zone, parse_zoned_timestamp};
+pub use values::time_zone::{Zone, iso_zone_setting, parse_zoned_timestamp};
 pub use values::types::{NUMERIC, pg_name};

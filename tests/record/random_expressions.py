@@ -227,9 +227,6 @@ def ask(server, steps):
     for at in [at for at, column in enumerate(answer.sent) if column[1] == FLOAT4]:
         for row in answer.rows:
             row[at] = row[at] and repr(ctypes.c_float(float(row[at])).value)
-    # Either zero may stand for the group of both, and is their least and greatest.
-    if re.search(" UNION SELECT | GROUP BY |least|greatest", steps[0]):
-        answer.rows = [[{"-0": "0", "-0.0": "0.0"}.get(value, value) for value in row] for row in answer.rows]
     # The OIDs from 16384 on are those of enums, which each server numbers by itself.
     return Answer(sent=[["", min(oid, 16384), -1] for _, oid, _ in answer.sent], rows=sorted(answer.rows, key=repr))
 

@@ -225,6 +225,9 @@ pub struct Index {
     /// The orders that were asked for, unless the keys tell them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub orders: Vec<KeyOrder>,
+    /// The columns of `INCLUDE`. Entries do not hold them: each scan reads the row.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub included: Vec<ColumnId>,
 }
 
 /// What follows a key in `CREATE INDEX`.
@@ -368,6 +371,11 @@ impl OrdinaryTable {
         self.columns.iter().position(|column| column.id == id)
     }
 
+    /// Returns whether it is a temporary table of the dialect `cnosdb`, which takes what those of 0.2.0 took.
+    pub fn is_lenient(&self) -> bool {
+        self.columns.first().is_some_and(|column| column.is_lenient)
+    }
+
     /// Returns the primary key.
     pub fn primary_key(&self) -> Option<&Index> {
         self.indexes.iter().find(|index| index.kind == IndexKind::PrimaryKey)
@@ -391,27 +399,28 @@ impl OrdinaryTable {
     /// The name of a type that is not among them.
     pub fn resolve_enums(&mut self, types: &[EnumType]) -> Result<(), String> {
         for column in &mut self.columns {
-            if let ColumnType::Enum(own) = &mut column.column_type {
+            if let Some(own) = column.column_type.enum_type_mut() {
                 let found = types.iter().find(|one| one.name == own.name);
-                **own = found.cloned().ok_or_else(|| own.name.clone())?;
+                *own = found.cloned().ok_or_else(|| own.name.clone())?;
             }
         }
         Ok(())
     }
 
-    /// Gives the columns of an enum its new name. A default that casts a label becomes the bare label.
+    /// Gives the columns of an enum its new name. A default that casts a literal becomes the bare literal.
     pub fn rename_enum(&mut self, from: &str, to: &str) {
         for column in &mut self.columns {
-            let ColumnType::Enum(own) = &mut column.column_type else { continue };
+            let Some(own) = column.column_type.enum_type_mut() else { continue };
             if own.name != from {
                 continue;
             }
             to.clone_into(&mut own.name);
-            let quoted = |label: &String| format!("'{}'", label.replace('\'', "''"));
             if let Some(ColumnDefault::Expression(text)) = &mut column.default
                 && let Some((label, cast)) = text.rsplit_once("::")
                 && !cast.contains(' ')
-                && own.labels.iter().any(|one| quoted(one) == label)
+                && let Some(inner) =
+                    label.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''))
+                && !inner.replace("''", "").contains('\'')
             {
                 *text = label.to_owned();
             }
@@ -436,7 +445,7 @@ impl OrdinaryTable {
     pub fn column_of_enum(&self, name: &str) -> Option<&OrdinaryColumn> {
         self.columns
             .iter()
-            .find(|column| matches!(&column.column_type, ColumnType::Enum(own) if own.name == name))
+            .find(|column| column.column_type.enum_type().is_some_and(|own| own.name == name))
     }
 
     /// Returns the ids of the checks and foreign keys that all its rows satisfy.
@@ -529,6 +538,23 @@ impl ColumnType {
             Self::WideTimestampTz => Self::TimestampTz,
             Self::Array(element) => Self::Array(Box::new(element.narrow())),
             other => other.clone(),
+        }
+    }
+
+    /// Returns the enum that it is, or that its elements are.
+    pub fn enum_type(&self) -> Option<&EnumType> {
+        match self {
+            Self::Enum(own) => Some(own),
+            Self::Array(element) => element.enum_type(),
+            _ => None,
+        }
+    }
+
+    fn enum_type_mut(&mut self) -> Option<&mut EnumType> {
+        match self {
+            Self::Enum(own) => Some(own),
+            Self::Array(element) => element.enum_type_mut(),
+            _ => None,
         }
     }
 

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use model::ordinary::ColumnType;
+use model::ordinary::{ColumnType, EnumType, OrdinaryTable, Relation};
 use model::routine::{Routine, TRIGGER};
 use model::{DatabaseId, TableId, TableSchema, TenantId};
 
+use super::Changes;
 use super::databases::{default_options, new_database};
-use super::{Changes, enums};
 use crate::catalog::{Catalog, Change, Counters, Database, Entity, View};
 use crate::command::Command;
 use crate::error::Result;
@@ -48,7 +48,7 @@ impl TemporaryObjects {
     pub fn move_to(&mut self, home: DatabaseId) {
         let is_bound = self.relations.iter().filter_map(|one| one.ordinary()).any(|table| {
             !table.triggers.is_empty()
-                || table.columns.iter().any(|one| matches!(one.column_type, ColumnType::Enum(_)))
+                || table.columns.iter().any(|one| one.column_type.enum_type().is_some())
         });
         if !is_bound {
             self.home = home;
@@ -64,8 +64,9 @@ impl TemporaryObjects {
             catalog.database_by_id(self.home).map(|home| home.enums.clone()).unwrap_or_default();
         for relation in &self.relations {
             let mut current = TableSchema::clone(relation);
-            // A column of a dropped enum keeps its labels.
-            enums::resolve(&mut current, &enums).ok();
+            if let Some(Relation::Table(table)) = current.relation.as_deref_mut() {
+                follow_enums(table, &enums);
+            }
             all.put(Entity::Table(current));
         }
         self.views.iter().for_each(|view| all.put(Entity::View(View::clone(view))));
@@ -141,4 +142,26 @@ impl Command {
             _ => false,
         }
     }
+}
+
+/// Gives columns the present definitions of their enums. Other sessions rename and drop types without
+/// knowing of this table, so a type is found by its number. A column of a dropped one keeps its labels.
+fn follow_enums(table: &mut OrdinaryTable, types: &[EnumType]) {
+    let mut renamed = Vec::new();
+    for column in &mut table.columns {
+        let element = match &mut column.column_type {
+            ColumnType::Array(element) => element.as_mut(),
+            other => other,
+        };
+        let ColumnType::Enum(own) = element else { continue };
+        let Some(now) = types.iter().find(|one| one.number == own.number) else { continue };
+        // The number of a dropped type is used again.
+        let mut labels = now.labels.iter();
+        if own.labels.iter().all(|label| labels.any(|other| other == label)) {
+            renamed.extend((own.name != now.name).then_some(&now.name));
+            **own = now.clone();
+        }
+    }
+    // This takes the casts to the old names out of defaults.
+    renamed.into_iter().for_each(|name| table.rename_enum(name, name));
 }

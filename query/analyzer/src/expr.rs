@@ -7,6 +7,7 @@ mod choices;
 mod columns;
 mod comparisons;
 mod conversions;
+mod elements;
 mod input;
 mod intervals;
 pub(crate) mod keys;

@@ -260,7 +260,7 @@ impl Analyzer<'_> {
                 },
                 also: None,
                 column,
-                ty: SqlType::of_field(field),
+                ty: SqlType::of_column(field, self.context.dialect),
             })
             .collect();
         entry.ctid = entry

@@ -128,7 +128,13 @@ impl Analyzer<'_> {
         if found.form.is_none() && !wanted.is_unknown() {
             // The value of a `regclass` is a name, and that of a record its text.
             let is_name = is_reg(wanted.oid()) || wanted.fields.is_some();
-            found.form = Some(if is_name { DataType::Utf8 } else { wanted.form.clone() });
+            found.form = Some(match is_name {
+                true => DataType::Utf8,
+                false if is_postgresql && is_reg(wanted.base) => {
+                    DataType::new_list(DataType::Utf8, true)
+                }
+                false => wanted.form.clone(),
+            });
             found.told = match wanted.oid() {
                 pg::OID => Some("oid"),
                 pg::UUID if is_postgresql => Some("uuid"),

@@ -29,6 +29,7 @@
 //! | `arrays`          | `array_remove`                                                           |
 //! | `array_search`    | `&&`, `@>` and `= ANY` of arrays; keys of their order                    |
 //! | `keys`            | equality and order of records, and of arrays of `jsonb` or intervals     |
+//! | `each_element`    | an expression of each element of an array                                |
 //! | `moving`          | `avg`, `stddev` and the like over frames that move                       |
 //! | `variance`        | `stddev` and `variance` that keep the digits of large values             |
 //! | `shifts`          | `lead` and `lag` that ignore NULLs                                       |
@@ -70,6 +71,7 @@ mod degrees;
 pub mod distinct;
 pub mod domains;
 mod downsample;
+pub mod each_element;
 pub mod enums;
 pub mod epoch;
 pub mod extremes;

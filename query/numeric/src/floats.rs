@@ -1,27 +1,111 @@
-//! Products of floats that fail outside of their range, as those of the dialect `postgresql` do.
+//! Floats as the dialect `postgresql` computes them: a result beyond their range is an error, there is one NaN, above
+//! all numbers, and -0 equals 0.
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray};
-use datafusion::arrow::compute::cast;
-use datafusion::arrow::compute::kernels::numeric::mul;
-use datafusion::arrow::datatypes::{DataType, Float64Type};
-use model::sqlstate::NUMERIC_VALUE_OUT_OF_RANGE;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array};
+use datafusion::arrow::compute::kernels::numeric::{add, div, mul, sub};
+use datafusion::arrow::compute::kernels::zip::zip;
+use datafusion::arrow::compute::{cast, nullif};
+use datafusion::arrow::datatypes::DataType;
+use model::sqlstate::{DIVISION_BY_ZERO, NUMERIC_VALUE_OUT_OF_RANGE};
 use values::error::{Error, Result};
+use values::floats::with_one_nan;
 
-pub(crate) fn multiply(left: &ArrayRef, right: &ArrayRef) -> Result<ArrayRef> {
-    let products = mul(left, right)?;
-    let doubles = |array: &ArrayRef| {
-        cast(array, &DataType::Float64)
-            .map(|wide| wide.as_primitive::<Float64Type>().values().clone())
-    };
-    let (left, right, results) = (doubles(left)?, doubles(right)?, doubles(&products)?);
-    let is_ordinary = |value: f64| value.is_finite() && value != 0.0;
-    let is_lost = |row: usize| {
-        !is_ordinary(results[row])
-            && is_ordinary(left[row])
-            && is_ordinary(right[row])
-            && products.is_valid(row)
-    };
-    let Some(row) = (0..products.len()).position(is_lost) else { return Ok(products) };
-    let fault = if results[row] == 0.0 { "underflow" } else { "overflow" };
-    Err(Error::new(NUMERIC_VALUE_OUT_OF_RANGE, format!("value out of range: {fault}")))
+/// What is computed of two floats of one form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum FloatOperation {
+    /// `+`.
+    Add,
+    /// `-`.
+    Subtract,
+    /// `*`.
+    Multiply,
+    /// `/`.
+    Divide,
+    /// `/` that takes a divisor of zero, because both sides of `y <> 0 AND x / y > 1` are computed of all rows.
+    DivideInCondition,
+    /// `least`.
+    Least,
+    /// `greatest`.
+    Greatest,
+    /// `nullif`.
+    NullIf,
+}
+
+impl FloatOperation {
+    pub(crate) const ALL: [Self; 8] = [
+        Self::Add,
+        Self::Subtract,
+        Self::Multiply,
+        Self::Divide,
+        Self::DivideInCondition,
+        Self::Least,
+        Self::Greatest,
+        Self::NullIf,
+    ];
+
+    /// Finds a function that returns one of so many arguments.
+    pub fn choice(name: &str, count: usize) -> Option<Self> {
+        match (name, count) {
+            ("least", _) => Some(Self::Least),
+            ("greatest", _) => Some(Self::Greatest),
+            ("nullif", 2) => Some(Self::NullIf),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn compute(self, left: &ArrayRef, right: &ArrayRef) -> Result<ArrayRef> {
+        let results = match self {
+            Self::Add => add(left, right)?,
+            Self::Subtract => sub(left, right)?,
+            Self::Multiply => mul(left, right)?,
+            Self::Divide | Self::DivideInCondition => div(left, right)?,
+            Self::Least | Self::Greatest | Self::NullIf => return self.choose(left, right),
+        };
+        let wide = doubles(&results)?;
+        let may_underflow = !matches!(self, Self::Add | Self::Subtract);
+        let is_suspect = |value: f64| !value.is_finite() | (may_underflow & (value == 0.0));
+        // Counting has vector instructions; stopping at the first has not.
+        if wide.values().iter().filter(|value| is_suspect(**value)).count() == 0 {
+            return Ok(results);
+        }
+        let (left, right) = (doubles(left)?, doubles(right)?);
+        for row in (0..wide.len()).filter(|row| is_suspect(wide.value(*row)) && wide.is_valid(*row))
+        {
+            let (left, right) = (left.value(row), right.value(row));
+            if self == Self::Divide && right == 0.0 && !left.is_nan() {
+                return Err(Error::new(DIVISION_BY_ZERO, "division by zero"));
+            }
+            if [left, right].iter().all(|value| value.is_finite() && *value != 0.0) {
+                let fault = if wide.value(row) == 0.0 { "underflow" } else { "overflow" };
+                return Err(Error::new(
+                    NUMERIC_VALUE_OUT_OF_RANGE,
+                    format!("value out of range: {fault}"),
+                ));
+            }
+        }
+        Ok(with_one_nan(&results))
+    }
+
+    /// Of two equal values, the left one stays.
+    fn choose(self, left: &ArrayRef, right: &ArrayRef) -> Result<ArrayRef> {
+        let is_below = |one: f64, other: f64| one < other || (other.is_nan() && !one.is_nan());
+        let gives_way = |pair: (Option<f64>, Option<f64>)| match (self, pair) {
+            (Self::Least, (Some(own), Some(other))) => is_below(other, own),
+            (Self::Greatest, (Some(own), Some(other))) => is_below(own, other),
+            (_, (Some(own), Some(other))) => !is_below(own, other) && !is_below(other, own),
+            (_, (own, _)) => own.is_none(),
+        };
+        let replaced = BooleanArray::from(
+            doubles(left)?.iter().zip(&doubles(right)?).map(gives_way).collect::<Vec<bool>>(),
+        );
+        Ok(if self == Self::NullIf {
+            nullif(left, &replaced)?
+        } else {
+            zip(&replaced, right, left)?
+        })
+    }
+}
+
+fn doubles(floats: &ArrayRef) -> Result<Float64Array> {
+    Ok(cast(floats, &DataType::Float64)?.as_primitive().clone())
 }

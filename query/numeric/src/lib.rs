@@ -4,7 +4,8 @@
 //! |--------------|---------------------------------------------------------|
 //! | `arithmetic` | the operators, rounding and divisors                    |
 //! | `powers`     | roots, powers and logarithms                            |
-//! | `floats`     | products of floats that fail on overflow                |
+//! | `floats`     | operators of floats that fail on overflow               |
+//! | `conditions` | the rule that lets conditions divide floats by zero     |
 //! | `scaled`     | integers times a constant of the fixed form             |
 //! | `scalars`    | those as functions of a plan, with casts and keys       |
 //! | `lists`      | series, and arrays whose equal elements differ in scale |
@@ -13,6 +14,7 @@
 //! `values::numeric` has the values, and the analyzer decides where they are used.
 
 mod arithmetic;
+mod conditions;
 mod floats;
 mod lists;
 mod moments;
@@ -20,5 +22,7 @@ mod powers;
 mod scalars;
 mod scaled;
 
+pub use conditions::AllowZeroDivisors;
+pub use floats::FloatOperation;
 pub use moments::{aggregate_name, aggregates};
 pub use scalars::{Kernel, function, scalars};

@@ -15,7 +15,8 @@ use values::numeric::Numeric;
 use values::numeric::arrays::{self, free_form, is_free, replace_free};
 
 use crate::arithmetic::{self, integer, round};
-use crate::{floats, lists, powers, scaled};
+use crate::floats::FloatOperation;
+use crate::{lists, powers, scaled};
 
 /// A function of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -38,8 +39,8 @@ pub enum Kernel {
     Unique,
     /// Computes the aggregate that its second argument names of the elements of an array.
     Summary,
-    /// Multiplies two floats of one form.
-    FloatProduct,
+    /// Computes an operation of floats of one form, from the left.
+    Float(FloatOperation),
     /// Multiplies integers by a constant that has the fixed form of the result.
     Scaled,
 }
@@ -96,12 +97,9 @@ pub fn function(name: &str) -> Option<Kernel> {
 
 /// Returns the functions for the registry of a session.
 pub fn scalars() -> Vec<Arc<ScalarUDF>> {
-    use Kernel::{
-        Align, Cast, FloatProduct, FromBytes, Key, Listed, Series, Summary, ToBytes, Unique,
-    };
-    let all = (0..LISTED.len()).map(Listed).chain([
+    use Kernel::{Align, Cast, Float, FromBytes, Key, Listed, Series, Summary, ToBytes, Unique};
+    let all = (0..LISTED.len()).map(Listed).chain(FloatOperation::ALL.map(Float)).chain([
         Kernel::Scaled,
-        FloatProduct,
         Cast,
         Key,
         ToBytes,
@@ -120,9 +118,31 @@ impl Kernel {
         self.function().call(arguments)
     }
 
+    /// Calls an operator. The end of a long `a + b + c …` becomes one call, because nested calls take the cube of their
+    /// depth to plan. Its start stays nested, so that GROUP BY finds `a + b` in it.
+    pub fn chain(self, mut left: Expr, right: Expr) -> Expr {
+        const NESTED_MAX: usize = 8;
+        let starts = std::iter::successors(Some(&left), |&expr| match expr {
+            Expr::ScalarFunction(call) if self.is(&call.func) => call.args.first(),
+            _ => None,
+        });
+        if starts.count() > NESTED_MAX
+            && let Expr::ScalarFunction(call) = &mut left
+        {
+            call.args.push(right);
+            return left;
+        }
+        self.call(vec![left, right])
+    }
+
+    pub(crate) fn is(self, function: &ScalarUDF) -> bool {
+        function.inner().downcast_ref::<Function>().is_some_and(|own| own.kernel == self)
+    }
+
     fn function(self) -> ScalarUDF {
         let name = match self {
             Self::Listed(at) => format!("__numeric_{}", LISTED[at].0),
+            Self::Float(operation) => format!("__float_{operation:?}").to_lowercase(),
             Self::Key => arrays::KEY_FUNCTION.to_owned(),
             other => format!("__numeric_{other:?}").to_lowercase(),
         };
@@ -134,7 +154,9 @@ impl Kernel {
         match (self, arguments) {
             (Self::Listed(at), _) => LISTED[at].1.rows(arguments),
             (Self::Cast, [values, like]) => arrays::cast(values, like.data_type()),
-            (Self::FloatProduct, [left, right]) => floats::multiply(left, right),
+            (Self::Float(operation), [first, rest @ ..]) => rest
+                .iter()
+                .try_fold(Arc::clone(first), |left, right| operation.compute(&left, right)),
             (Self::Key, [values]) => arrays::keys(values),
             (Self::ToBytes, [values]) => Ok(Arc::new(arrays::to_bytes(values)?)),
             (Self::FromBytes, [bytes]) => {
@@ -220,7 +242,9 @@ impl ScalarUDFImpl for Function {
             (Kernel::Series | Kernel::Align | Kernel::Unique, _) => {
                 DataType::new_list(free_form(), true)
             }
-            (Kernel::Cast | Kernel::FloatProduct | Kernel::Scaled, [_, like]) => like.clone(),
+            (Kernel::Cast | Kernel::Scaled, [_, like]) | (Kernel::Float(_), [like, ..]) => {
+                like.clone()
+            }
             (Kernel::Key, [form]) => replace_free(form, &DataType::Binary),
             (Kernel::ToBytes, [form]) if is_free(form) => DataType::Binary,
             _ => return Err(unfit().into()),

@@ -3,8 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::arrow::array::ArrayRef;
-use datafusion::arrow::array::{BooleanArray, Int32Array, StringArray};
+use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, Int32Array, StringArray};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -19,6 +18,8 @@ use sql::statement::routines::{UNLESS_COLUMN, VARIABLE, read_type};
 use sql::visit::visit_mut;
 use typing::SqlType;
 use values::error::{Error, Result};
+use values::named::{is_named, reads_otherwise};
+use values::pg_type::type_oid;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Value {
@@ -103,10 +104,14 @@ impl Value {
 fn type_of(field: &Field) -> Option<ast::DataType> {
     let ty = SqlType::of_field(field);
     match ty.base {
-        typing::ENUM if !ty.is_array() => {
-            Some(ast::DataType::Custom(vec![quoted(&ty.name())].into(), Vec::new()))
+        typing::ENUM => {
+            let own = ast::DataType::Custom(vec![quoted(&ty.element().name())].into(), Vec::new());
+            let array = |own| {
+                ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(Box::new(own), None))
+            };
+            Some(if ty.is_array() { array(own) } else { own })
         }
-        typing::UNKNOWN | typing::RECORD | typing::ENUM => None,
+        typing::UNKNOWN | typing::RECORD => None,
         // Its name would mean one character.
         typing::BPCHAR => (ty.form == DataType::Utf8).then_some(ast::DataType::Text),
         _ => read_type(&ty.name()).ok(),
@@ -116,7 +121,17 @@ fn type_of(field: &Field) -> Option<ast::DataType> {
 /// Returns a row of a result; NULLs if there is no such row.
 pub(crate) fn fields_of(rows: &RecordBatch, row: usize) -> Fields {
     let field = |(field, values): (&Arc<Field>, &ArrayRef)| {
-        let ty = type_of(field);
+        let (ty, values) = match values
+            .as_struct_opt()
+            .filter(|_| is_named(field.data_type()) && reads_otherwise(type_oid(field)))
+        {
+            // A `regclass`, a `tid` or the like is kept as its text, which its type reads again.
+            Some(both) => (
+                type_of(&Field::clone(field).with_data_type(both.column(0).data_type().clone())),
+                both.column(1),
+            ),
+            None => (type_of(field), values),
+        };
         (
             field.name().clone(),
             if row < values.len() {

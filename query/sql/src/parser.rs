@@ -577,7 +577,7 @@ fn setting(set: ast::Set) -> Parsed<Statement> {
         ast::Expr::Identifier(ident) => fold(ident),
         // `SET TIME ZONE INTERVAL '+02:00' HOUR TO MINUTE`.
         ast::Expr::Interval(interval) => match literal_text(&interval.value) {
-            Some(text) => text.to_owned(),
+            Some(text) => values::time_zone::iso_zone_setting(text),
             None => interval.to_string(),
         },
         other => other.to_string(),

@@ -1,5 +1,7 @@
 //! CREATE TEMP TABLE. It makes an ordinary table in `pg_temp`; no other statement needs code of its own.
 
+mod released_keys;
+
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::Schema;
@@ -12,7 +14,7 @@ use session::Session;
 use sql::ast::select_all;
 use sql::fragment::Fragment;
 use sql::statement::ordinary::{Constraint, Ddl, NewColumn, NewDefault, NewTable, Rule};
-use sql::statement::{NewTemporary, Statement, TableLike, TemporaryContents};
+use sql::statement::{NewTemporary, TableLike, TemporaryContents};
 use values::error::{Error, Result};
 
 use crate::ddl::ordinary::{apply_ddl, in_transaction};
@@ -30,9 +32,18 @@ pub(crate) async fn create(session: &Arc<Session>, new: &NewTemporary) -> Result
 
 async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
     let (mut insert, mut output) = (None, Output::Done("CREATE TABLE"));
+    released_keys::free_name(session, &new.name[1]).await?;
     let statements = match &new.contents {
-        TemporaryContents::Columns(table, written) => {
-            vec![Ddl::CreateTable(with_types(session, table.clone(), written).await?)]
+        TemporaryContents::Loose(.., error) if session.dialect() == Dialect::Postgresql => {
+            return Err(Error::clone(error));
+        }
+        TemporaryContents::Columns(table, written)
+        | TemporaryContents::Loose(table, written, _) => {
+            let mut table = with_types(session, table.clone(), written).await?;
+            if session.dialect() == Dialect::Cnosdb {
+                released_keys::settle(session, &mut table);
+            }
+            vec![Ddl::CreateTable(table)]
         }
         TemporaryContents::Like(other) => like(session, &new.name, other).await?,
         TemporaryContents::Query(table) => {
@@ -41,10 +52,7 @@ async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
             // The new table is about to hide the one that the query may read.
             views::qualify_name(session, &mut table.query, &new.name[1])?;
             if table.with_data {
-                insert = Some(Statement::Insert(views::insert_of(
-                    &Fragment::dotted(&new.name),
-                    &table,
-                )?));
+                insert = Some(views::insert_of(&Fragment::dotted(&new.name), &table)?);
             }
             vec![Ddl::CreateTable(of_columns(
                 session,
@@ -60,10 +68,7 @@ async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
         session.temporary.set_on_commit(table.id, new.on_commit);
     }
     let Some(insert) = insert else { return Ok(output) };
-    Ok(Output::Affected(
-        "SELECT",
-        session::write::ordinary::change(session, &insert, &[]).await?.count,
-    ))
+    views::run_insert(session, &insert).await
 }
 
 fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
@@ -98,7 +103,8 @@ async fn with_types(
             (ColumnType::Native(_), ast::DataType::Interval { .. }) => {
                 return Err(sql::statement::ordinary::unknown_type(written));
             }
-            (ColumnType::Native(_) | ColumnType::Enum(_), _) => true,
+            (ColumnType::Native(_), _) => true,
+            (named, _) if named.enum_type().is_some() => true,
             (
                 ColumnType::Char(length),
                 ast::DataType::Char(Some(_)) | ast::DataType::Character(Some(_)),
@@ -131,6 +137,7 @@ async fn like(session: &Session, name: &[String], like: &TableLike) -> Result<Ve
             || like.key
             || like.checks
             || like.identity
+            || (like.generated && defined.columns.iter().any(|one| one.generated().is_some()))
             || session.dialect() == Dialect::Postgresql
         {
             return like_ordinary(&session.catalog(), defined, name, like);
@@ -148,11 +155,9 @@ async fn like(session: &Session, name: &[String], like: &TableLike) -> Result<Ve
     }
     if like.key && other.is_series() && !other.keyless {
         let key = [other.time_name()].into_iter().chain(other.tags().map(|tag| tag.name.as_str()));
-        table.constraints.push(Constraint {
-            name: None,
-            rule: Rule::Unique(key.map(str::to_owned).collect()),
-            is_unvalidated: false,
-        });
+        table
+            .constraints
+            .push(Constraint::new(None, Rule::Unique(key.map(str::to_owned).collect())));
     }
     Ok(vec![Ddl::CreateTable(table)])
 }

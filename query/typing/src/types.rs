@@ -15,7 +15,7 @@ use crate::signatures::SIGNATURES;
 
 /// The type of NULL, of a quoted literal and of a parameter, until their place gives them one.
 pub const UNKNOWN: i32 = 705;
-pub const BPCHAR: i32 = 1042;
+pub const BPCHAR: i32 = pg::BPCHAR;
 pub const RECORD: i32 = 2249;
 /// An argument that may have any type.
 pub const ANY: i32 = 2276;
@@ -88,19 +88,26 @@ impl SqlType {
         Self::new(base, form)
     }
 
-    /// Returns the type of a table's column, or of a function's result.
+    /// Returns the type that a field has in both dialects.
     pub fn of_field(field: &Field) -> Self {
         let plain = Self::of_form(field.data_type().clone());
         if field.metadata().is_empty() {
             return plain;
         }
         if let Some(definition) = enums::definition_of(field) {
-            return Self::of_enum(definition);
+            return Self { form: plain.form, ..Self::of_enum(definition) };
         }
         let oid = type_oid(field);
         let base = SIGNATURES.element(oid).filter(|_| !is_vector(oid)).unwrap_or(oid);
         let is_told = field.metadata().contains_key(pg::PG_TYPE) && base != plain.base;
         if is_told { Self { base, reach: Reach::Stored, ..plain } } else { plain }
+    }
+
+    /// Returns the type of a table's column. Released versions take an array of UUIDs or documents for one of texts.
+    pub fn of_column(field: &Field, dialect: Dialect) -> Self {
+        let ty = Self::of_field(field);
+        let element = pg::element(field).filter(|_| dialect == Dialect::Postgresql);
+        Self { base: element.unwrap_or(ty.base), ..ty }
     }
 
     pub fn of_enum(definition: &str) -> Self {
@@ -217,15 +224,21 @@ impl SqlType {
     /// Returns a field whose metadata has what clients are told beyond the form, and the labels of an enum.
     pub fn field(&self, name: &str, dialect: Dialect) -> Field {
         let field = Field::new(name, self.form.clone(), true);
-        if let Some(definition) = self.labels.as_deref().filter(|_| !self.is_array()) {
+        if let Some(definition) = self.labels.as_deref() {
             return field.with_metadata(enums::metadata(definition.to_owned()));
         }
-        if dialect == Dialect::Cnosdb && self.reach == Reach::Nowhere {
+        if dialect == Dialect::Cnosdb && self.reach == Reach::Nowhere && self.base != pg::TID {
             return field;
         }
         let oid = self.oid();
-        let is_told = oid != UNKNOWN && oid != type_oid(&field) && arrow_type(oid) == self.form;
-        if is_told { field.with_metadata(pg_metadata(oid)) } else { field }
+        let is_told = oid != UNKNOWN && oid != type_oid(&field) && pg::is_held_in(oid, &self.form);
+        match is_told {
+            true => field.with_metadata(pg_metadata(oid)),
+            false if self.is_array() && dialect == Dialect::Postgresql => {
+                pg::with_element(field, self.base)
+            }
+            false => field,
+        }
     }
 
     /// Returns the name that PostgreSQL's messages have for it.

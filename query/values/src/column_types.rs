@@ -14,8 +14,6 @@ use crate::pg_type::{self, pg_metadata};
 
 /// The digits of a `numeric` without a precision: in all, and behind the point.
 pub const NUMERIC_DIGITS: (u8, i8) = (38, 10);
-/// The OID of `character`.
-const BPCHAR: i32 = 1042;
 
 /// Returns the columns of `SELECT *`. All may be NULL to Arrow.
 pub fn schema(table: &OrdinaryTable) -> SchemaRef {
@@ -32,14 +30,21 @@ pub fn field(column: &OrdinaryColumn) -> Field {
 
 pub(crate) fn named_field(name: &str, column_type: &ColumnType) -> Field {
     let field = Field::new(name, arrow_type(column_type), true);
+    if let Some(own) = column_type.enum_type() {
+        return field.with_metadata(enums::metadata(enums::definition(own)));
+    }
     let oid = match column_type {
         ColumnType::Varchar(_) => pg_type::VARCHAR,
-        ColumnType::Char(_) => BPCHAR,
+        // Its values get their blanks by this length when they are sent.
+        ColumnType::Char(_) => {
+            let field = field.with_metadata(pg_metadata(pg_type::BPCHAR));
+            return pg_type::with_modifier(&field, modifier(column_type).unwrap_or(-1));
+        }
         ColumnType::Uuid => pg_type::UUID,
         ColumnType::Json => pg_type::JSON,
         ColumnType::Jsonb => pg_type::JSONB,
-        ColumnType::Enum(own) => {
-            return field.with_metadata(enums::metadata(enums::definition(own)));
+        ColumnType::Array(element) => {
+            return pg_type::with_element(field, pg_type::type_oid(&named_field(name, element)));
         }
         _ => return field,
     };

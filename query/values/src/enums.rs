@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::common::utils::base_type;
 use model::ordinary::EnumType;
 
 use crate::error::{Error, Result};
@@ -25,9 +26,13 @@ pub fn metadata(definition: String) -> HashMap<String, String> {
     HashMap::from([(KEY.to_owned(), definition)])
 }
 
-/// Returns the definition of a field's type, if that is an enum.
+/// Returns the definition of a field's type, if that is an enum or an array of one.
 pub fn definition_of(field: &Field) -> Option<&str> {
-    field.metadata().get(KEY).filter(|_| *field.data_type() == DataType::Utf8).map(String::as_str)
+    field
+        .metadata()
+        .get(KEY)
+        .filter(|_| base_type(field.data_type()) == DataType::Utf8)
+        .map(String::as_str)
 }
 
 /// Returns the name of the type of a definition.

@@ -1,5 +1,5 @@
 //! Values that read otherwise than they are held: a `regclass` is an OID that reads as the name of a table, an
-//! `int2vector` an array that reads as `1 2`.
+//! `int2vector` an array that reads as `1 2`, and a `tid` a text that reads without its leading zeros.
 //!
 //! Within a query such a value is its number or array. A column of the answer holds both ([`NamedColumns`]), for clients ask
 //! for the text or for the binary form.
@@ -7,14 +7,20 @@
 use std::fmt::{Debug, Write};
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder, StructArray};
+use bytes::BytesMut;
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, ListArray, StringArray, StringBuilder, StructArray,
+};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Int32Type, Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 
 use crate::error::Error;
 use crate::numeric::arrays::{self as numerics, has_free, replace_free};
-use crate::pg_type as pg;
+use crate::pg_type::{self as pg, ArrayOids};
+use crate::text::put_list;
+use crate::tid::Tid;
+use crate::time_zone::Zone;
 
 /// The field of such a column that has the values.
 pub const VALUE: &str = "\u{1}value";
@@ -60,7 +66,8 @@ pub fn is_reg(type_oid: i32) -> bool {
 
 /// Returns whether values of a type read otherwise than they are held.
 pub fn reads_otherwise(type_oid: i32) -> bool {
-    is_reg(type_oid) || matches!(type_oid, pg::INT2VECTOR | pg::OIDVECTOR | pg::REGTYPE_ARRAY)
+    let element = ArrayOids::of_array(type_oid).map_or(type_oid, |array| array.element);
+    is_reg(element) || matches!(element, pg::INT2VECTOR | pg::OIDVECTOR | pg::TID)
 }
 
 /// Returns whether a type is that of a column with texts beside its values.
@@ -157,17 +164,24 @@ pub fn readable(batch: RecordBatch) -> Result<RecordBatch, Error> {
     Ok(RecordBatch::try_new(schema, columns.collect::<Result<_, _>>()?)?)
 }
 
-/// Writes an array of `regtype`.
-fn type_names(types: &ArrayRef, objects: Option<&dyn ObjectNames>) -> Result<String, Error> {
-    let is_nested = types.data_type().is_nested();
-    let is_plain = |c: char| c.is_alphanumeric() || "_.[]-".contains(c);
-    let names = texts(types, if is_nested { pg::REGTYPE_ARRAY } else { pg::REGTYPE }, objects)?;
-    let items = names.iter().map(|name| match name {
-        Some(name) if is_nested || name.chars().all(is_plain) => name.to_owned(),
-        Some(name) => format!("\"{}\"", name.replace('\\', "\\\\").replace('"', "\\\"")),
-        None => "NULL".to_owned(),
-    });
-    Ok(format!("{{{}}}", items.collect::<Vec<_>>().join(",")))
+/// Replaces the elements of arrays of any number of dimensions by their texts.
+fn element_texts(
+    values: &ArrayRef,
+    element: i32,
+    objects: Option<&dyn ObjectNames>,
+) -> Result<ArrayRef, Error> {
+    let Some(lists) = values.as_list_opt::<i32>() else {
+        return Ok(Arc::new(texts(values, element, objects)?));
+    };
+    let items = element_texts(lists.values(), element, objects)?;
+    let item = Arc::new(Field::new_list_field(items.data_type().clone(), true));
+    Ok(Arc::new(ListArray::try_new(item, lists.offsets().clone(), items, lists.nulls().cloned())?))
+}
+
+fn array_text(items: ArrayRef) -> Result<String, Error> {
+    let mut text = BytesMut::new();
+    put_list(&items, &Zone::default(), &mut text)?;
+    String::from_utf8(text.to_vec()).map_err(Error::internal)
 }
 
 /// Returns how values of a type read.
@@ -179,6 +193,17 @@ pub fn texts(
     type_oid: i32,
     objects: Option<&dyn ObjectNames>,
 ) -> Result<StringArray, Error> {
+    if let Some(array) = ArrayOids::of_array(type_oid) {
+        let arrays = element_texts(values, array.element, objects)?;
+        let arrays =
+            arrays.as_list_opt::<i32>().ok_or_else(|| Error::internal("an array is a list"))?;
+        return arrays.iter().map(|items| items.map(array_text).transpose()).collect();
+    }
+    if type_oid == pg::TID {
+        let held = cast(values, &DataType::Utf8)?;
+        let short = |text| Tid::parse(text).map(|tid| tid.to_string());
+        return held.as_string::<i32>().iter().map(|text| text.map(short).transpose()).collect();
+    }
     let mut texts = StringBuilder::new();
     if let Some(lists) = values.as_list_opt::<i32>() {
         for list in lists.iter() {
@@ -186,10 +211,6 @@ pub fn texts(
                 texts.append_null();
                 continue;
             };
-            if type_oid == pg::REGTYPE_ARRAY {
-                texts.append_value(type_names(&list, objects)?);
-                continue;
-            }
             let numbers = cast(&list, &DataType::Int32)?;
             for (at, number) in numbers.as_primitive::<Int32Type>().iter().flatten().enumerate() {
                 let space = if at > 0 { " " } else { "" };

@@ -6,13 +6,17 @@
 use std::collections::HashMap;
 
 use datafusion::arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
+use datafusion::common::utils::base_type;
 use model::schema::TIME_ZONE;
 
-use crate::named::is_named;
+use crate::named::{is_named, reads_otherwise};
 use crate::numeric::arrays::is_free;
 
 /// The key of a field's metadata that holds the OID of its type.
 pub const PG_TYPE: &str = "pg.type";
+
+/// The key that holds the OID of the elements of an array. Only the dialect `postgresql` heeds it.
+const ELEMENT: &str = "pg.element";
 
 /// The key that holds the OID of the table that a column comes from, and its number there.
 const ORIGIN: &str = "pg.origin";
@@ -31,18 +35,89 @@ oids! {
     TEXT = 25, OID = 26, XID = 28, CID = 29, OIDVECTOR = 30, FLOAT4 = 700, FLOAT8 = 701, VARCHAR = 1043, DATE = 1082,
     TIME = 1083, TIMESTAMP = 1114, TIMESTAMPTZ = 1184, INTERVAL = 1186, NUMERIC = 1700, REGPROCEDURE = 2202, REGOPER = 2203,
     REGOPERATOR = 2204, REGCLASS = 2205, REGTYPE = 2206, REGCONFIG = 3734, REGDICTIONARY = 3769, REGNAMESPACE = 4089,
-    REGROLE = 4096, TID = 27, UUID = 2950, JSON = 114, JSONB = 3802, REGCOLLATION = 4191, XID8 = 5069,
+    REGROLE = 4096, TID = 27, UUID = 2950, JSON = 114, JSONB = 3802, REGCOLLATION = 4191, XID8 = 5069, BPCHAR = 1042,
     BOOL_ARRAY = 1000, BYTEA_ARRAY = 1001, CHAR_ARRAY = 1002, NAME_ARRAY = 1003, INT2_ARRAY = 1005, INT4_ARRAY = 1007,
     REGPROC_ARRAY = 1008, TEXT_ARRAY = 1009, VARCHAR_ARRAY = 1015, INT8_ARRAY = 1016, FLOAT4_ARRAY = 1021,
     FLOAT8_ARRAY = 1022, OID_ARRAY = 1028, ACLITEM_ARRAY = 1034, TIMESTAMP_ARRAY = 1115, DATE_ARRAY = 1182,
     TIMESTAMPTZ_ARRAY = 1185, INTERVAL_ARRAY = 1187, NUMERIC_ARRAY = 1231, REGCLASS_ARRAY = 2210, REGTYPE_ARRAY = 2211,
 }
 
+/// The types of elements that the form of an array does not tell, and the types of their arrays.
+const ARRAYS: [(i32, i32); 20] = [
+    (BPCHAR, 1014),
+    (JSON, 199),
+    (JSONB, 3807),
+    (NAME, NAME_ARRAY),
+    (OID, OID_ARRAY),
+    (REGCLASS, REGCLASS_ARRAY),
+    (REGCOLLATION, 4192),
+    (REGCONFIG, 3735),
+    (REGDICTIONARY, 3770),
+    (REGNAMESPACE, 4090),
+    (REGOPER, 2208),
+    (REGOPERATOR, 2209),
+    (REGPROC, REGPROC_ARRAY),
+    (REGPROCEDURE, 2207),
+    (REGROLE, 4097),
+    (REGTYPE, REGTYPE_ARRAY),
+    (TID, 1010),
+    (TIME, 1183),
+    (UUID, 2951),
+    (VARCHAR, VARCHAR_ARRAY),
+];
+
+/// A type of arrays whose form does not tell the type of their elements.
+#[derive(Clone, Copy, Debug)]
+pub struct ArrayOids {
+    /// The type of the elements.
+    pub element: i32,
+    /// The type of the arrays.
+    pub array: i32,
+}
+
+impl ArrayOids {
+    /// Finds a built-in one by the type of its elements.
+    pub fn of_element(element: i32) -> Option<Self> {
+        ARRAYS.iter().find(|pair| pair.0 == element).map(|pair| Self { element, array: pair.1 })
+    }
+
+    /// Finds a built-in one by its own OID.
+    pub fn of_array(array: i32) -> Option<Self> {
+        ARRAYS.iter().find(|pair| pair.1 == array).map(|pair| Self { element: pair.0, array })
+    }
+}
+
+/// Notes the type of the elements of an array, unless its form tells it.
+pub fn with_element(mut field: Field, element: i32) -> Field {
+    if ArrayOids::of_element(element).is_some() {
+        field.metadata_mut().insert(ELEMENT.to_owned(), element.to_string());
+    }
+    field
+}
+
+/// Returns what [`with_element`] has noted.
+pub fn element(field: &Field) -> Option<i32> {
+    let noted = field.metadata().get(ELEMENT)?.parse().ok()?;
+    is_array_of(field.data_type(), noted).then_some(noted)
+}
+
+fn is_array_of(form: &DataType, element: i32) -> bool {
+    matches!(form, DataType::List(_)) && base_type(form) == arrow_type(element)
+}
+
+/// Returns whether the values of a type are held in a form.
+pub fn is_held_in(oid: i32, form: &DataType) -> bool {
+    match ArrayOids::of_array(oid).filter(|_| reads_otherwise(oid)) {
+        Some(array) => is_array_of(form, array.element),
+        None => arrow_type(oid) == *form,
+    }
+}
+
 /// Returns the OID of a column's type; what PostgreSQL has no type for is text.
 pub fn type_oid(field: &Field) -> i32 {
     let told = field.metadata().get(PG_TYPE).and_then(|oid| oid.parse().ok());
     // A cast keeps the metadata of what it casts.
-    let holds = |oid: &i32| is_named(field.data_type()) || arrow_type(*oid) == *field.data_type();
+    let holds = |oid: &i32| is_named(field.data_type()) || is_held_in(*oid, field.data_type());
     told.filter(holds).unwrap_or_else(|| oid_of(field.data_type()))
 }
 

@@ -556,7 +556,7 @@ fn put_offset(offset: i32, out: &mut BytesMut) {
     }
 }
 
-fn put_list(items: &ArrayRef, zone: &Zone, out: &mut BytesMut) -> Result<(), Error> {
+pub(crate) fn put_list(items: &ArrayRef, zone: &Zone, out: &mut BytesMut) -> Result<(), Error> {
     let column = typed_column(items, zone)?;
     out.put_u8(b'{');
     let mut item = BytesMut::new();

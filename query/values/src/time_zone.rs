@@ -134,6 +134,15 @@ impl Zone {
         Self::in_database(name).or_else(|| Self::posix(name))
     }
 
+    /// Finds what an abbreviation such as `PST` or `MSK` stands for.
+    pub fn of_abbreviation(text: &str) -> Option<Self> {
+        let mut zone = Self::named(abbreviated(text)?)?;
+        if let Some(rules) = &mut zone.rules {
+            rules.is_abbreviated = true;
+        }
+        Some(zone)
+    }
+
     /// Returns the zone and the styles that a query is planned with.
     pub fn of_query(options: &ConfigOptions) -> Self {
         let zone = options.execution.time_zone.as_deref().and_then(Self::named);
@@ -382,6 +391,19 @@ pub fn abbreviated(text: &str) -> Option<&'static str> {
     ABBREVIATIONS.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, zone)| *zone)
 }
 
+/// Returns the hours of `+05:30` or `5:30`.
+pub fn offset_hours(text: &str) -> Option<f64> {
+    let found =
+        offset(text).or_else(|| offset(&format!("+{text}"))).filter(|_| text.contains(':'))?;
+    Some(f64::from(found.local_minus_utc()) / 3_600.0)
+        .filter(|hours| hours.abs() <= OFFSET_HOURS_MAX)
+}
+
+/// Returns a value of the setting `TimeZone` under which `+02:00` is ahead of UTC in both dialects.
+pub fn iso_zone_setting(zone: &str) -> String {
+    offset_hours(zone).map_or_else(|| zone.to_owned(), |hours| hours.to_string())
+}
+
 /// Finds the zone that is named behind a time: by a name, not by hours.
 pub(crate) fn named_after(text: &str) -> Option<Zone> {
     if !text.starts_with(|c: char| c.is_ascii_alphabetic()) {
@@ -390,7 +412,7 @@ pub(crate) fn named_after(text: &str) -> Option<Zone> {
 
     match text.to_ascii_lowercase().as_str() {
         "local" | "default" => None,
-        _ => Zone::named(abbreviated(text).unwrap_or(text)),
+        _ => Zone::of_abbreviation(text).or_else(|| Zone::named(text)),
     }
 }
 

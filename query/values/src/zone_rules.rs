@@ -30,6 +30,8 @@ pub(super) struct Rules {
     zone: TimeZone,
     /// Whether Arrow has others.
     pub(super) differ: bool,
+    /// Whether the zone was named by its abbreviation. A time that clocks skipped then has the later offset.
+    pub(super) is_abbreviated: bool,
 }
 
 /// Returns the release of the rules in use, and where they come from.
@@ -102,7 +104,7 @@ impl Database {
                 arrows.fix().local_minus_utc() != offset_at(&zone, second)
             })
         };
-        let rules = Rules { differ: WEEKS.into_iter().any(differs), zone };
+        let rules = Rules { differ: WEEKS.into_iter().any(differs), zone, is_abbreviated: false };
         known.insert(name.to_owned(), rules.clone());
         Some(rules)
     }
@@ -125,7 +127,11 @@ impl Rules {
         if name.starts_with(['+', '-']) {
             let offset = arrow.offset_from_utc_datetime(&NaiveDateTime::default());
             let offset = Offset::from_seconds(offset.fix().local_minus_utc()).ok()?;
-            return Some(Self { zone: TimeZone::fixed(offset), differ: false });
+            return Some(Self {
+                zone: TimeZone::fixed(offset),
+                differ: false,
+                is_abbreviated: false,
+            });
         }
         DATABASE.rules(name, arrow)
     }
@@ -160,6 +166,7 @@ impl Rules {
         let wall = date.ok()?.to_datetime(time.ok()?);
         let offset = match self.zone.to_ambiguous_timestamp(wall).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset,
+            AmbiguousOffset::Gap { after, .. } if self.is_abbreviated => after,
             AmbiguousOffset::Gap { before, .. } => before,
             AmbiguousOffset::Fold { after, .. } => after,
         };

@@ -304,7 +304,7 @@ fn by_name<T>(
 }
 
 fn find_zone(name: &str) -> Result<Zone> {
-    let zone = values::time_zone::abbreviated(name).map_or_else(|| zone_named(name), Zone::named);
+    let zone = Zone::of_abbreviation(name).or_else(|| zone_named(name));
     zone.ok_or_else(|| {
         Error::new(INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized"))
     })

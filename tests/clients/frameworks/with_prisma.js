@@ -40,6 +40,7 @@ model Device {
   site Site @relation(fields: [siteId], references: [id], onDelete: Cascade)
   siteId Int
   state State @default(NEW)
+  history State[] @default([NEW])
   price Decimal @default(0)
   seenAt DateTime?
   ${later ? 'settings Json?\nlabels String[] @default([])' : ''}
@@ -62,7 +63,7 @@ const prisma = (...options) => execFileSync('node_modules/.bin/prisma', options,
   const { PrismaClient } = require(`${folder}/client`);
   const db = new PrismaClient({ adapter: new PrismaPg({ connectionString: url }), omit: { site: { createdAt: true } } });
 
-  const create = [{ price: 1.5, labels: ['a'], settings: { radio: { rate: 5 } } }, { state: 'RUNNING', seenAt: new Date('9999-12-31') }];
+  const create = [{ price: 1.5, labels: ['a'], settings: { radio: { rate: 5 } } }, { state: 'RUNNING', history: ['NEW', 'RUNNING'], seenAt: new Date('9999-12-31') }];
   print(await db.site.create({ data: { name: 'Berlin', devices: { create } } }));
   print(await db.site.createManyAndReturn({ data: [{ name: 'Berlin' }, { name: 'Bonn' }], skipDuplicates: true }));
   print(await db.site.upsert({ where: { name: 'Bonn' }, create: { name: 'Bonn' }, update: { name: 'Kiel' } }));
@@ -70,9 +71,9 @@ const prisma = (...options) => execFileSync('node_modules/.bin/prisma', options,
     const include = { devices: { orderBy: { id: 'desc' }, take: 2 }, _count: true };
     print(await db.site.findMany({ relationLoadStrategy, include, cursor: { id: 1 }, orderBy: { name: 'asc' } }));
   }
-  print(await db.device.count({ where: { settings: { path: ['radio', 'rate'], gt: 4 }, labels: { has: 'a' } } }));
+  print(await db.device.count({ where: { settings: { path: ['radio', 'rate'], gt: 4 }, labels: { has: 'a' }, history: { has: 'NEW' } } }));
   print(await db.site.findMany({ where: { name: { contains: 'I', mode: 'insensitive' }, devices: { none: { state: 'NEW' } } } }));
-  await db.$transaction((tx) => tx.device.updateMany({ data: { price: { increment: 2 }, labels: { push: 'b' } } }));
+  await db.$transaction((tx) => tx.device.updateMany({ data: { price: { increment: 2 }, labels: { push: 'b' }, history: { push: 'RUNNING' } } }));
   print(await db.device.groupBy({ by: 'state', _avg: { price: true }, orderBy: { state: 'asc' } }));
   print(await db.site.create({ data: { name: 'Kiel' } }).catch((error) => error.code));
   print(await db.device.create({ data: { siteId: 9 } }).catch((error) => error.code));

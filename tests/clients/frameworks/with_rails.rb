@@ -78,6 +78,14 @@ puts schema.sub("(serial)::text", "serial")
 File.write("#{folder}/schema", schema)
 load "#{folder}/schema"
 
+# The schema dumper of this version knows no enums.
+db.execute("CREATE TYPE duty AS ENUM ('watch', 'repair')")
+db.reload_type_map
+db.create_table(:workers) { |t| t.column :duties, :duty, array: true, default: ["watch"] }
+class Worker < ActiveRecord::Base; end
+Worker.create!([{}, { duties: %w[repair watch] }])
+p Worker.new.duties, Worker.where("? = ANY (duties)", "watch").order(:duties).pluck(:duties)
+
 berlin = Site.create!(name: "Berlin")
 p Site.new(name: "BERLIN").valid?
 berlin.devices.create!(serial: "A-1", factor: "1.5", settings: { rate: 5 }, labels: %w[a b], firmware: "\x00\xff".b,

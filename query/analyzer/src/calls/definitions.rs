@@ -6,9 +6,11 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{Expr, cast};
 use expressions::functions::arrays::WITHOUT;
 use expressions::functions::postgres::DATE_BY_PATTERN;
+use expressions::functions::postgres::quoted_ident;
 use expressions::functions::texts::ESCAPED;
 use expressions::rules::timestamps::INSTANT_OF;
 use model::sqlstate::WRONG_OBJECT_TYPE;
+use numeric::{FloatOperation, Kernel};
 use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type as pg;
@@ -168,6 +170,11 @@ impl Analyzer<'_> {
         }
         if name.starts_with("array_") || name == WITHOUT {
             arguments = self.with_one_time_form(arguments)?;
+        }
+        if let ("array_to_string" | "quote_literal" | "quote_nullable", Some(first)) =
+            (name, arguments.first_mut())
+        {
+            *first = self.with_object_texts(first.clone())?;
         }
         self.with_sought_keys(name, &mut arguments)?;
         self.empty_if_null(name, &mut arguments)?;
@@ -363,6 +370,13 @@ impl Analyzer<'_> {
         {
             return free_call(name, arguments);
         }
+        if self.is_postgresql()
+            && ty.form.is_floating()
+            && let Some(choice) = FloatOperation::choice(name, arguments.len())
+        {
+            let values = arguments.into_iter().map(|argument| argument.expr).collect();
+            return Ok(Typed::new(Kernel::Float(choice).call(values), ty));
+        }
         if let Some(value) = self.chosen_by_key(name, &arguments)? {
             return Ok(value);
         }
@@ -489,10 +503,21 @@ impl Analyzer<'_> {
         if !self.is_postgresql() {
             return self.implementation("pg_typeof", vec![Self::narrowed(value.clone())]);
         }
+        let name =
+            quoted_ident(&value.ty.element().name()) + if value.ty.is_array() { "[]" } else { "" };
+        let regtype = self.usual(pg::REGTYPE);
+        let name = match value.ty.labels.as_deref() {
+            None => Typed::literal(value.ty.oid()).with_type(regtype),
+            Some(own)
+                if self.catalog.enum_type(&[values::enums::name(own).to_owned()]).as_deref()
+                    == Some(own) =>
+            {
+                self.convert(Typed::literal(name), &regtype)?
+            }
+            // Its name would not find an enum of another database.
+            Some(_) => Typed::literal(name),
+        };
         // The value stays in the plan, for it may be an aggregate.
-        self.expand(
-            "CASE WHEN $1 IS NULL THEN $2 ELSE $2 END",
-            vec![value.clone(), Typed::literal(value.ty.name())],
-        )
+        self.expand("CASE WHEN $1 IS NULL THEN $2 ELSE $2 END", vec![value.clone(), name])
     }
 }

@@ -82,6 +82,16 @@ impl Analyzer<'_> {
             }
             ("pg_sleep_for", [pg::INTERVAL]) => "pg_sleep(extract(epoch FROM $1))",
             ("pg_sleep_until", [pg::TIMESTAMPTZ]) => "pg_sleep(extract(epoch FROM $1 - now()))",
+            ("pg_size_pretty", [pg::NUMERIC]) if self.is_postgresql() => {
+                "CASE WHEN abs($1) < 10240 THEN $1::text || ' bytes' ELSE pg_size_pretty(trunc($1)::bigint) END"
+            }
+            ("array_to_json" | "row_to_json", [_, pg::BOOL]) if self.is_postgresql() => {
+                let both =
+                    vec![self.function(name, vec![arguments[0].clone()])?, arguments[1].clone()];
+                return self
+                    .expand("CASE $2 WHEN true THEN __json_lines($1) WHEN false THEN $1 END", both)
+                    .map(Some);
+            }
             ("to_number", [_, _]) if self.is_postgresql() => "__number_by_pattern($1, $2)",
             ("trim_array", [_, _]) if self.is_postgresql() => {
                 "array_slice($1, 1, __kept_elements(coalesce(array_length($1, 1), 0 * cardinality($1)), $2))"
@@ -110,7 +120,10 @@ impl Analyzer<'_> {
         let name = zone.text().filter(|name| {
             !zone.is_parameter() && (self.is_postgresql() || Zone::named(name).is_none())
         });
-        let Some(east) = name.and_then(abbreviated) else { return Ok(None) };
+        let Some(east) = name.and_then(abbreviated).filter(|east| east.starts_with(['+', '-']))
+        else {
+            return Ok(None);
+        };
         let west = east
             .strip_prefix('+')
             .map_or_else(|| east.replace('-', "+"), |hours| format!("-{hours}"));

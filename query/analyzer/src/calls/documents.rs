@@ -7,7 +7,8 @@ use expressions::functions::json;
 use expressions::functions::keys::{ByKey, document_form};
 use typing::SqlType;
 use values::error::Result;
-use values::named::is_reg;
+use values::interval_style::IntervalStyle;
+use values::pg_type as pg;
 
 use super::Clauses;
 use super::implementations::unfit;
@@ -76,11 +77,17 @@ impl Analyzer<'_> {
         if value.ty.is_json() {
             return self.implementation(json::AS_VALUE, vec![value]);
         }
-        if is_reg(value.ty.oid()) {
-            return self.text_of(value);
+        let mut value = self.with_object_texts(value)?;
+        let text = self.usual(pg::TEXT);
+        if self.is_postgresql()
+            && self.zone.interval_style() != IntervalStyle::Postgres
+            && let Some(styled) = replaced(&value.ty.element(), &[pg::INTERVAL], &text)
+        {
+            value = self.each_element(value, &|own, one| own.convert(one, &styled))?;
         }
         if self.is_postgresql()
-            && let Some(marked) = with_marks(&value.ty)
+            && let Some(marked) =
+                replaced(&value.ty, &[pg::JSON, pg::JSONB], &SqlType::of_form(document_form()))
         {
             let like = Typed::null_of(marked)?;
             return Ok(Typed::new(ByKey::Documents.call(vec![value.expr, like.expr]), like.ty));
@@ -140,17 +147,17 @@ impl Analyzer<'_> {
     }
 }
 
-/// Returns a type in which the documents within arrays and records are marked; `None` if it has none.
-fn with_marks(ty: &SqlType) -> Option<SqlType> {
+/// Returns a type that has `by` in the place of some others, also within arrays and records; `None` if it has none.
+fn replaced(ty: &SqlType, others: &[i32], by: &SqlType) -> Option<SqlType> {
     if let Some(item) = ty.item() {
-        return with_marks(&item).map(SqlType::array);
+        return replaced(&item, others, by).map(SqlType::array);
     }
-    if ty.is_json() {
-        return Some(SqlType::of_form(document_form()));
+    if others.contains(&ty.base) {
+        return Some(by.clone());
     }
     let (mut fields, mut has_any) = (ty.record_fields()?, false);
     for (_, field) in &mut fields {
-        if let Some(marked) = with_marks(field) {
+        if let Some(marked) = replaced(field, others, by) {
             (*field, has_any) = (marked, true);
         }
     }

@@ -51,6 +51,14 @@ pub(super) fn check_constants(name: &str, arguments: &[Typed]) -> Result<()> {
         {
             Err(super::implementations::unfit(name))
         }
+        ("make_timestamptz", ..)
+            if arguments
+                .get(6)
+                .and_then(Typed::text)
+                .is_some_and(|zone| zone.starts_with(|c: char| c.is_ascii_digit())) =>
+        {
+            Err(Error::new(INVALID_PARAMETER_VALUE, "a numeric time zone must begin with its sign"))
+        }
         ("nth_value", _, Some(ScalarValue::Int32(Some(..1)))) => {
             Err(Error::new("22016", "argument of nth_value must be greater than zero"))
         }

@@ -143,6 +143,9 @@ impl Analyzer<'_> {
         };
         let text = text.to_ascii_lowercase();
         let is_named = |names: &[&str]| names.contains(&text.as_str());
+        if text == "quarter" && time.ty.oid() == pg::INTERVAL {
+            return self.expand("own.date_part('month', $1) / 3 + 1", vec![time]);
+        }
         match infinite(&time.expr) {
             Some(sign) if is_named(&GROWING) => return self.input(sign, &double),
             Some(_) if is_named(&CYCLING) => return Typed::null_of(double),

@@ -8,6 +8,7 @@ use datafusion::logical_expr::binary::BinaryTypeCoercer;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, cast};
 use expressions::functions::intervals;
 use expressions::rules::checked_arithmetic::{divide_numeric, since};
+use numeric::{FloatOperation, Kernel};
 use typing::{Reach, SqlType};
 use values::error::Result;
 use values::pg_type as pg;
@@ -34,6 +35,16 @@ fn operator_of(symbol: &str) -> Option<Operator> {
         "#" => Operator::BitwiseXor,
         "<<" => Operator::BitwiseShiftLeft,
         ">>" => Operator::BitwiseShiftRight,
+        _ => return None,
+    })
+}
+
+fn float_operation(op: Operator) -> Option<FloatOperation> {
+    Some(match op {
+        Operator::Plus => FloatOperation::Add,
+        Operator::Minus => FloatOperation::Subtract,
+        Operator::Multiply => FloatOperation::Multiply,
+        Operator::Divide => FloatOperation::Divide,
         _ => return None,
     })
 }
@@ -203,7 +214,7 @@ impl Analyzer<'_> {
             };
             return self.scalar(&divide_numeric(), vec![decimal(left), decimal(right)]).map(Some);
         }
-        if op == Operator::Multiply
+        if let Some(operation) = float_operation(op)
             && self.is_postgresql()
             && left.ty.form.is_floating()
             && right.ty.form.is_floating()
@@ -213,8 +224,9 @@ impl Analyzer<'_> {
             } else {
                 DataType::Float64
             };
-            let factors = vec![plain_cast(left, &form), plain_cast(right, &form)];
-            return Ok(Some(Typed::of_form(numeric::Kernel::FloatProduct.call(factors), form)));
+            let call =
+                Kernel::Float(operation).chain(plain_cast(left, &form), plain_cast(right, &form));
+            return Ok(Some(Typed::of_form(call, form)));
         }
         // In 32 bits, `hours * 3600 * 1000000` would overflow for all but 0.
         let product = factor(&left.expr).saturating_mul(factor(&right.expr));

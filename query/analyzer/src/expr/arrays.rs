@@ -250,7 +250,7 @@ impl Analyzer<'_> {
         }
         let mut slice = self.implementation("array_slice", arguments)?;
         (slice.ty.base, slice.ty.labels) = (SqlType::of_form(item.form.clone()).base, None);
-        if item.form == DataType::Utf8 {
+        if item.form == DataType::Utf8 || (item.is_object() && self.is_postgresql()) {
             (slice.ty.base, slice.ty.labels) = (item.base, item.labels);
         }
         slice.ty.fields = item.fields;

@@ -177,15 +177,9 @@ impl Analyzer<'_> {
         {
             return Err(no_cast(&value.ty, &target.ty));
         }
-        if matches!(target.modifier, Modifier::FreeDigits(..))
-            && Self::items(&value).is_none()
-            && !value.is_null()
-        {
-            return Err(Error::unsupported("a cast of a computed array to these digits")
-                .hint("cast it to numeric[]"));
-        }
         // `int[][]` is the type `int[]`: a text has its own dimensions.
-        let mut ty = if value.ty.form.is_string() { element.ty.array() } else { target.ty.clone() };
+        let mut ty =
+            if value.ty.form.is_string() { element.ty.clone().array() } else { target.ty.clone() };
         if target.modifier == Modifier::None
             && ty.base == pg::NUMERIC
             && (self.is_postgresql() || !ty.element().is_free())
@@ -193,7 +187,16 @@ impl Analyzer<'_> {
             ty.form = with_elements(&ty, &self.free_numeric(&value).form);
         }
         let ty = self.wide_enough(ty, &value);
-        self.convert(value, &ty)
+        let array = self.convert(value, &ty)?;
+        let is_modified = match target.modifier {
+            Modifier::None | Modifier::Digits => false,
+            Modifier::FreeDigits(..) => true,
+            _ => self.is_postgresql(),
+        };
+        if !is_modified || array.is_null() {
+            return Ok(array);
+        }
+        self.each_element(array, &|own, one| own.cast_to(one, &element))
     }
 
     /// Returns the type of a cast to `numeric` without digits.
@@ -265,6 +268,9 @@ impl Analyzer<'_> {
                 Ok(super::numerics::freed(value))
             }
             Modifier::None => Ok(value),
+            Modifier::Address if value.is_null() => Ok(value),
+            Modifier::Address => Err(Error::unsupported("a network address").hint("use text")),
+            Modifier::Path => self.implementation("__jsonpath", vec![value]),
             Modifier::Digits => self.convert(value, &ty),
             Modifier::FreeDigits(precision, scale) => super::numerics::free_call(
                 "fit",

@@ -165,8 +165,12 @@ impl Analyzer<'_> {
             typing::RECORD => choice.released_form(&forms),
             _ => Some(ty.form.clone()),
         });
+        // A parameter for an array of UUIDs, documents or labels comes as one of texts.
+        let are_texts =
+            oids.contains(&pg::TEXT_ARRAY) && forms.iter().all(|form| *form == forms[0]);
         // Only a column of the catalog may be a text here and have another type in PostgreSQL.
         let is_strict = self.is_postgresql()
+            && !are_texts
             && (!oids.contains(&pg::TEXT)
                 || oids.iter().any(|oid| matches!(*oid, pg::BOOL | pg::BYTEA | pg::TIME))
                 || matches!(choice, Choice::List("NULLIF" | "GREATEST" | "LEAST")))

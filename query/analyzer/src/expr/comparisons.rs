@@ -101,7 +101,7 @@ impl Analyzer<'_> {
             }
             _ if value.ty.is_unknown() => self.convert(value, beside),
             // Drivers declare their strings as text.
-            _ if [pg::UUID, pg::TID].contains(&beside.oid())
+            _ if beside.oid() == pg::UUID
                 && value.is_constant()
                 && value.ty.form == DataType::Utf8 =>
             {
@@ -195,6 +195,7 @@ impl Analyzer<'_> {
 
     /// Replaces values whose forms do not compare as their types do.
     fn compared_values(&mut self, values: Vec<Typed>, is_equality: bool) -> Result<Vec<Typed>> {
+        let values = self.with_tids(values)?;
         if values.iter().all(|value| {
             self.has_nested_keys(&value.ty) && value.ty.dimensions() == values[0].ty.dimensions()
         }) {

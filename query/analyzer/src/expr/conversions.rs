@@ -76,6 +76,13 @@ impl Analyzer<'_> {
         if to.fields.is_some() && value.ty.form.is_string() && !to.is_array() {
             return self.record_input(value, to);
         }
+        if value.ty.form.is_string()
+            && to.is_array()
+            && self.converts_each(&self.usual(pg::TEXT), &to.element())
+        {
+            let texts = self.convert(value, &self.usual(pg::TEXT).array())?;
+            return self.convert_array(texts, to);
+        }
         if value.ty.is_array() && to.is_array() {
             return self.convert_array(value, to);
         }
@@ -172,14 +179,16 @@ impl Analyzer<'_> {
                     None => self.expand("left($1, 1)::text", vec![all()])?,
                 }
             }
+            // PostgreSQL has no such cast, but PL/pgSQL assigns 20150717 to a date by its text.
+            (pg::INT4 | pg::INT8, false) if to.oid() == pg::DATE && self.is_postgresql() => {
+                let digits = self.text_of(all())?;
+                self.convert(digits, to)?
+            }
             (pg::INTERVAL, false) if to.oid() == pg::TIME => {
                 self.expand("time '00:00' + $1", vec![all()])?
             }
             (pg::JSONB, false) if to.form.is_integer() && self.is_postgresql() => {
                 self.convert(freed(all()), to)?
-            }
-            (pg::TID, true) if [pg::TEXT, pg::VARCHAR].contains(&to.oid()) => {
-                self.implementation("__tid_text", vec![all()])?
             }
             (pg::TIME, false) if to.oid() == pg::INTERVAL => self.since_midnight(all()),
             _ => return Ok(None),
@@ -206,30 +215,6 @@ impl Analyzer<'_> {
         let mut arguments = vec![self.text_of(value.clone())?];
         arguments.extend(to.labels.as_deref().map(Typed::literal));
         self.implementation(name, arguments).map(Some)
-    }
-
-    fn convert_array(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
-        let (from, element) = (value.ty.element(), to.element());
-        let ty = SqlType { form: with_elements(&value.ty, &element.form), ..to.clone() };
-        if from.base == element.base && from.labels == element.labels && from.form == element.form {
-            return Ok(Typed::new(value.expr, SqlType { form: value.ty.form, ..ty }));
-        }
-        if let Some(items) = Self::items(&value).filter(|items| !items.is_empty()) {
-            let item = ty.item().unwrap_or(element);
-            let items =
-                items.into_iter().map(|one| self.convert(one, &item)).collect::<Result<_>>()?;
-            return self.array_of(items, item);
-        }
-        // Arrow writes times otherwise, and no infinite ones.
-        if self.is_postgresql() && from.form.is_temporal() && element.base == pg::TEXT {
-            return Ok(self.record_text(value));
-        }
-        if !can_cast(&value.ty.form, &ty.form) {
-            return Err(no_cast(&value.ty, to));
-        }
-        // Unlike Arrow's cast, ours matches the fields of records by their places.
-        let cast = if ty.fields.is_some() { free_cast } else { plain_cast };
-        Ok(Typed::new(cast(value, &ty.form), ty))
     }
 
     pub(crate) fn text_of(&mut self, value: Typed) -> Result<Typed> {

@@ -75,6 +75,7 @@ impl Analyzer<'_> {
 
     /// Replaces values, and the elements of arrays, by what they are compared by.
     pub(crate) fn element_keys(&mut self, values: Vec<Typed>) -> Result<Vec<Typed>> {
+        let values = self.with_tids(values)?;
         let Some(values) = self.with_keyed_elements(&values)? else {
             let values = self.with_one_time_form(values)?;
             return self.numeric_keys(values);
@@ -87,6 +88,21 @@ impl Analyzer<'_> {
             false => key_of(value),
         };
         Ok(values.into_iter().map(keys).collect())
+    }
+
+    /// Reads the texts beside a `tid` as such. A table that is made of a query holds a `ctid` as a text.
+    pub(super) fn with_tids(&mut self, values: Vec<Typed>) -> Result<Vec<Typed>> {
+        if values.iter().all(|value| value.ty.base != pg::TID) {
+            return Ok(values);
+        }
+        let tid = self.usual(pg::TID);
+        let read = |value: Typed| match value.ty.base {
+            pg::TEXT | pg::VARCHAR => {
+                self.each_element(value, &|own, text| own.convert(text, &tid))
+            }
+            _ => Ok(value),
+        };
+        values.into_iter().map(read).collect()
     }
 
     /// Makes all timestamps and their arrays wide, if one of them is.

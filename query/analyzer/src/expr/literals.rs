@@ -59,6 +59,9 @@ impl Analyzer<'_> {
             | ast::Value::DollarQuotedString(ast::DollarQuotedString { value: text, tag: _ }) => {
                 Ok(Typed::quoted(text))
             }
+            ast::Value::HexStringLiteral(_) if self.is_postgresql() => {
+                Err(Error::unsupported("type bit").hint(r"write bytes as '\x1f'::bytea"))
+            }
             ast::Value::HexStringLiteral(digits) => {
                 let padding = if digits.len().is_multiple_of(2) { "" } else { "0" };
                 let bytes = values::bytes::parse_bytes(&format!("\\x{padding}{digits}"))?;

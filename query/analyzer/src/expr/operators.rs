@@ -58,6 +58,33 @@ fn is_document(value: &Typed) -> bool {
     value.ty.is_json() && (value.ty.base == pg::JSONB || !matches!(value.expr, Expr::Column(_)))
 }
 
+/// Regroups `a ~ b || c` and `a = b ~ c`. The parser binds `~` as it does `=`, and PostgreSQL as it does `||`.
+fn regrouped(left: &ast::Expr, op: &BinaryOperator, right: &ast::Expr) -> Option<ast::Expr> {
+    use BinaryOperator as Op;
+    if !matches!(
+        op,
+        Op::PGRegexMatch | Op::PGRegexIMatch | Op::PGRegexNotMatch | Op::PGRegexNotIMatch
+    ) {
+        return None;
+    }
+    let joined = |left: &ast::Expr, op: &Op, right: &ast::Expr| ast::Expr::BinaryOp {
+        left: Box::new(left.clone()),
+        op: op.clone(),
+        right: Box::new(right.clone()),
+    };
+    match (left, right) {
+        (ast::Expr::BinaryOp { left: first, op: outer, right: text }, _)
+            if comparison(&outer.to_string()).is_some() =>
+        {
+            Some(joined(first, outer, &joined(text, op, right)))
+        }
+        (_, ast::Expr::BinaryOp { left: pattern, op: Op::StringConcat, right: last }) => {
+            Some(joined(&joined(left, op, pattern), &Op::StringConcat, last))
+        }
+        _ => None,
+    }
+}
+
 impl Analyzer<'_> {
     pub(super) fn binary(
         &mut self,
@@ -79,6 +106,11 @@ impl Analyzer<'_> {
             BinaryOperator::Spaceship => return self.distinct(left, right, true),
             BinaryOperator::Overlaps => return self.overlaps(left, right),
             _ => {}
+        }
+        if self.is_postgresql()
+            && let Some(tree) = regrouped(left, op, right)
+        {
+            return self.expr(&tree);
         }
         let symbol = symbol_of(op)?;
         match (comparison(&symbol), super::bare(right)) {
@@ -151,7 +183,7 @@ impl Analyzer<'_> {
         let types = [left.ty.clone(), right.ty.clone()];
         let mut typed = |value: Typed, at: usize| {
             let beside = &types[1 - at];
-            // Released versions append a text that does not look like an array.
+            // Released versions append a text that is no array.
             if symbol == "||"
                 && value.ty.is_unknown()
                 && beside.oid() == pg::TEXT_ARRAY
@@ -159,7 +191,10 @@ impl Analyzer<'_> {
             {
                 self.is_specific |= value.is_parameter();
                 if !value.is_null()
-                    && !value.text().is_some_and(|text| text.trim_start().starts_with('{'))
+                    && !value.text().is_some_and(|text| {
+                        text.trim_start().starts_with('{')
+                            && values::array::parse_nested(text).is_ok()
+                    })
                 {
                     return self.text_of(value);
                 }

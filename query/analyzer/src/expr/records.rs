@@ -60,7 +60,11 @@ impl Analyzer<'_> {
             .iter()
             .filter(|field| !super::rows::HIDDEN.contains(&field.name().as_str()));
         Some(record_type(
-            columns.map(|field| (field.name().clone(), SqlType::of_field(field))).collect(),
+            columns
+                .map(|field| {
+                    (field.name().clone(), SqlType::of_column(field, self.context.dialect))
+                })
+                .collect(),
         ))
     }
 

@@ -10,7 +10,6 @@ use model::sqlstate::{PROGRAM_LIMIT_EXCEEDED, UNDEFINED_COLUMN, WRONG_OBJECT_TYP
 use sql::ast::{ROW_NUMBER, call};
 use typing::{Reach, SqlType};
 use values::error::{Error, Result};
-use values::named::is_reg;
 use values::pg_type::TEXT;
 
 use super::{balanced, bare, negated_if};
@@ -90,9 +89,9 @@ impl Analyzer<'_> {
     pub(crate) fn record(&mut self, fields: Vec<(String, Typed)>) -> Result<Typed> {
         let (mut arguments, mut types) = (Vec::new(), Vec::new());
         for (name, field) in fields {
-            let is_text = is_reg(field.ty.oid())
-                || (self.is_postgresql() && field.ty.is_unknown() && field.ty.form.is_string());
-            let field = if is_text { self.text_of(field)? } else { field };
+            let is_text =
+                self.is_postgresql() && field.ty.is_unknown() && field.ty.form.is_string();
+            let field = if is_text { self.text_of(field)? } else { self.with_object_texts(field)? };
             types.push(field.ty.clone());
             arguments.extend([Typed::literal(name), field]);
         }

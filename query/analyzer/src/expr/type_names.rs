@@ -37,6 +37,10 @@ pub(super) enum Modifier {
     /// The digits of a fraction of a second.
     Precision(u64),
     Interval(Option<ast::IntervalFields>, Option<u64>),
+    /// None, but the text is a `jsonpath`, which is checked and spelled anew.
+    Path,
+    /// None, but the type is `inet` or `cidr`, which as a text would be compared wrongly.
+    Address,
 }
 
 fn length(length: Option<&ast::CharacterLength>, otherwise: Modifier) -> Modifier {
@@ -140,6 +144,12 @@ impl Analyzer<'_> {
             (Some(definition), _) => {
                 self.is_specific = true;
                 Some(SqlType::of_enum(&definition))
+            }
+            (None, Some(_)) if self.is_postgresql() && name == "jsonpath" => {
+                return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::Path });
+            }
+            (None, Some(_)) if self.is_postgresql() && matches!(name, "cidr" | "inet") => {
+                return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::Address });
             }
             (None, Some(_)) if TEXTS.contains(&name) => Some(self.usual(pg::TEXT)),
             (None, Some(oid @ (pg::INT2VECTOR | pg::OIDVECTOR))) => Some(self.usual(oid)),

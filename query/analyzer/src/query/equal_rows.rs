@@ -1,17 +1,21 @@
 //! Groups and distinct rows whose equal values may differ in their bytes, as the numerics 1.0 and 1.00 do, or
 //! one day and 24 hours.
 //!
-//! They are grouped by their keys, and one of the values stands for its group.
+//! They are grouped by their keys, and one of the values stands for its group. Floats are their own keys, but
+//! DataFusion gives 0 for a group of -0.
 
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, IntervalUnit};
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, DFSchema};
+use datafusion::functions::core::expr_fn::r#struct;
 use datafusion::functions_aggregate::expr_fn::first_value;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, ExprSchemable, LogicalPlan, Projection, ident,
+    Aggregate, Distinct, Expr, ExprSchemable, LogicalPlan, Projection, cast, ident,
 };
-use expressions::functions::keys::ByKey;
+use expressions::functions::extremes::greatest;
+use expressions::functions::keys::{ByKey, ROW_KEY};
 use expressions::rules::checked_arithmetic::length_of;
 use numeric::Kernel;
 use typing::SqlType;
@@ -19,8 +23,10 @@ use values::error::Result;
 use values::numeric::arrays::has_free;
 use values::pg_type::JSONB;
 
+use super::{Output, extended};
 use crate::analyzer::Analyzer;
 use crate::expr::keys::by_key;
+use crate::expr::records::record_type;
 
 /// For each of the first columns, its type, if that needs a key which its form does not tell.
 pub(super) type KeyedTypes = [Option<SqlType>];
@@ -28,8 +34,26 @@ pub(super) type KeyedTypes = [Option<SqlType>];
 impl Analyzer<'_> {
     pub(super) fn keyed_type(&self, ty: &SqlType) -> Option<SqlType> {
         let is_document = self.is_postgresql() && ty.oid() == JSONB;
-        (is_document || self.has_nested_keys(ty)).then(|| ty.clone())
+        let is_float = self.is_postgresql() && ty.form.is_floating();
+        (is_document || is_float || self.has_nested_keys(ty)).then(|| ty.clone())
     }
+
+    /// Returns the type by whose keys a recursive UNION tells its rows apart, if their bytes will not do.
+    pub(super) fn keyed_row(&self, columns: &[Output]) -> Option<SqlType> {
+        let is_keyed =
+            |column: &Output| self.keyed_type(&column.ty).is_some() || needs_key(&column.ty.form);
+        let field = |column: &Output| {
+            let plain = || SqlType::of_form(column.ty.form.clone());
+            (column.name.clone(), self.keyed_type(&column.ty).unwrap_or_else(plain))
+        };
+        columns.iter().any(is_keyed).then(|| record_type(columns.iter().map(field).collect()))
+    }
+}
+
+/// Adds the column [`ROW_KEY`] to rows of a type.
+pub(super) fn with_row_key(plan: LogicalPlan, row: &SqlType) -> Result<LogicalPlan> {
+    let columns = plan.schema().columns().into_iter().map(Expr::Column).collect();
+    extended(plan, [by_key(ByKey::Key, vec![r#struct(columns)], row).alias(ROW_KEY)])
 }
 
 /// Returns the key of the column at a place, if it needs one.
@@ -40,6 +64,7 @@ pub(super) fn key_at(
     functions: &KeyedTypes,
 ) -> Option<Expr> {
     match functions.get(at) {
+        Some(Some(ty)) if ty.form.is_floating() => None,
         Some(Some(ty)) => Some(by_key(ByKey::Key, vec![expr.clone().unalias()], ty)),
         _ => key_of(expr, schema),
     }
@@ -68,24 +93,33 @@ pub(super) fn distinct(plan: LogicalPlan, functions: &KeyedTypes) -> Result<Logi
 
 /// Returns a plan with the columns of an aggregation that has no grouping sets.
 pub(super) fn grouped(node: Aggregate, functions: &KeyedTypes) -> Result<LogicalPlan> {
-    if functions.iter().all(Option::is_none)
-        && !node
-            .schema
-            .fields()
-            .iter()
-            .take(node.group_expr.len())
-            .any(|field| needs_key(field.data_type()))
-    {
+    // The rows that fill gaps have the keys of their groups, but no aggregates.
+    let is_gap_fill = |part: &Expr| {
+        Ok(matches!(part, Expr::ScalarFunction(call) if call.name().ends_with("_gapfill")))
+    };
+    let mut groups = node.schema.fields().iter().take(node.group_expr.len());
+    let has_keys =
+        functions.iter().any(Option::is_some) || groups.any(|field| needs_key(field.data_type()));
+    if !has_keys || node.group_expr.iter().any(|group| group.exists(is_gap_fill).unwrap_or(false)) {
         return Ok(LogicalPlan::Aggregate(node));
     }
     let Aggregate { input, mut group_expr, mut aggr_expr, schema, .. } = node;
     let mut columns: Vec<Expr> = schema.columns().into_iter().map(Expr::Column).collect();
     for (at, group) in group_expr.iter_mut().enumerate() {
-        let Some(key) = key_at(at, group, input.schema(), functions) else { continue };
         let (own, name) = (Column::from(schema.qualified_field(at)), format!("?value {at}?"));
-        let value = std::mem::replace(group, key.alias(format!("?key {at}?")));
-        aggr_expr.push(first_value(value.unalias(), Vec::new()).alias(&name));
-        columns[at] = ident(name).alias_qualified(own.relation, own.name);
+        let value = if let Some(key) = key_at(at, group, input.schema(), functions) {
+            let value = std::mem::replace(group, key.alias(format!("?key {at}?")));
+            aggr_expr.push(first_value(value.unalias(), Vec::new()).alias(&name));
+            ident(name)
+        } else if let Some(Some(float)) = functions.get(at) {
+            // It keeps the first of equal values too, and is much faster than `first_value`.
+            let double = cast(group.clone().unalias(), DataType::Float64);
+            aggr_expr.push(greatest().call(vec![double]).alias(&name));
+            cast(ident(name), float.form.clone())
+        } else {
+            continue;
+        };
+        columns[at] = value.alias_qualified(own.relation, own.name);
     }
     let groups = LogicalPlan::Aggregate(Aggregate::try_new(input, group_expr, aggr_expr)?);
     Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(groups))?))

@@ -6,8 +6,11 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::TableReference;
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, RecursiveQuery, Volatility};
+use datafusion::logical_expr::{
+    Expr, LogicalPlan, LogicalPlanBuilder, Projection, RecursiveQuery, Volatility,
+};
 use datafusion::sql::sqlparser::ast;
+use expressions::functions::keys::ROW_KEY;
 use expressions::rules::random_once::ONCE_PREFIX;
 use expressions::rules::walk::for_each_expression;
 use model::sqlstate::{DATATYPE_MISMATCH, INVALID_COLUMN_REFERENCE, STATEMENT_TOO_COMPLEX};
@@ -18,6 +21,7 @@ use values::error::{Error, Result};
 use values::moment::{is_wide, wide_form};
 use values::pg_type::{NUMERIC, TEXT};
 
+use super::equal_rows::with_row_key;
 use super::set_operations::{renamed, values_of};
 use super::{Rows, opaque, order};
 use crate::analyzer::Analyzer;
@@ -70,17 +74,8 @@ fn with_names(mut rows: Rows, alias: &ast::TableAlias) -> Result<Rows> {
     Ok(rows)
 }
 
-fn recursion(
-    table: String,
-    start: LogicalPlan,
-    step: LogicalPlan,
-    quantifier: ast::SetQuantifier,
-) -> Result<LogicalPlan> {
-    let is_distinct =
-        !matches!(quantifier, ast::SetQuantifier::All | ast::SetQuantifier::AllByName);
-    // DataFusion wants the same metadata of both.
-    let (start, step) = (Arc::new(opaque(start)?), Arc::new(opaque(step)?));
-    Ok(LogicalPlan::RecursiveQuery(RecursiveQuery::try_new(table, start, step, is_distinct)?))
+fn is_distinct(quantifier: ast::SetQuantifier) -> bool {
+    !matches!(quantifier, ast::SetQuantifier::All | ast::SetQuantifier::AllByName)
 }
 
 impl Analyzer<'_> {
@@ -203,7 +198,7 @@ impl Analyzer<'_> {
         let first = with_names(first, alias)?;
         let outer_readers = self.readers_of_steps();
         let terms = |own: &mut Self, first: Rows| -> Result<_> {
-            let (table, start, working) = own.working_table(&name, first)?;
+            let (table, start, working) = own.working_table(&name, first, *set_quantifier)?;
             let (next, readers) =
                 own.reading(&name, Some(working.clone()), |own| own.body(right))?;
             Ok((table, start, working, next, readers))
@@ -225,8 +220,7 @@ impl Analyzer<'_> {
             1 => {
                 self.check_step(query, outer_readers)?;
                 let next = self.next_step(&name, next, &working)?;
-                let plan = recursion(table, start, next, *set_quantifier)?;
-                Rows { plan, columns: working.columns }
+                self.recursion(table, Rows { plan: start, ..working }, next, *set_quantifier)?
             }
             _ => {
                 let message = format!(
@@ -237,6 +231,27 @@ impl Analyzer<'_> {
         };
         self.context.with.truncate(known);
         Ok(rows)
+    }
+
+    fn recursion(
+        &self,
+        table: String,
+        start: Rows,
+        step: LogicalPlan,
+        quantifier: ast::SetQuantifier,
+    ) -> Result<Rows> {
+        let Rows { plan: start, columns } = start;
+        let row = self.keyed_row(&columns).filter(|_| is_distinct(quantifier));
+        // DataFusion wants the same metadata of both.
+        let term = |plan| opaque(row.iter().try_fold(plan, with_row_key)?).map(Arc::new);
+        let query =
+            RecursiveQuery::try_new(table, term(start)?, term(step)?, is_distinct(quantifier))?;
+        let mut plan = LogicalPlan::RecursiveQuery(query);
+        if row.is_some() {
+            let own = plan.schema().columns().into_iter().take(columns.len()).map(Expr::Column);
+            plan = LogicalPlan::Projection(Projection::try_new(own.collect(), Arc::new(plan))?);
+        }
+        Ok(Rows { plan, columns })
     }
 
     /// Returns the first rows with all digits of a `numeric`, if a step computes more than they have: 100.0 times 1.05.
@@ -307,7 +322,12 @@ impl Analyzer<'_> {
     }
 
     /// Returns the name of the table that holds the rows of the last step, the plan of its first rows, and its scan.
-    fn working_table(&mut self, name: &str, first: Rows) -> Result<(String, LogicalPlan, Rows)> {
+    fn working_table(
+        &mut self,
+        name: &str,
+        first: Rows,
+        quantifier: ast::SetQuantifier,
+    ) -> Result<(String, LogicalPlan, Rows)> {
         let mut first = first.into_relation();
         let mut values = first.values();
         for (value, column) in
@@ -317,14 +337,17 @@ impl Analyzer<'_> {
             column.ty = value.ty.clone();
         }
         let (table, names) = (self.unique_name(name), self.plan_names(&first.columns));
-        let fields: Vec<Field> = names
+        let mut fields: Vec<Field> = names
             .iter()
             .zip(&values)
             .map(|(name, value)| Field::new(name, value.ty.form.clone(), true))
             .collect();
+        let has_key = is_distinct(quantifier) && self.keyed_row(&first.columns).is_some();
+        let read = has_key.then(|| (0..fields.len()).collect());
+        fields.extend(has_key.then(|| Field::new(ROW_KEY, DataType::Binary, true)));
         let source =
             provider_as_source(Arc::new(CteWorkTable::new(&table, Arc::new(Schema::new(fields)))));
-        let scan = LogicalPlanBuilder::scan(TableReference::bare(table.as_str()), source, None)?
+        let scan = LogicalPlanBuilder::scan(TableReference::bare(table.as_str()), source, read)?
             .build()?;
         Ok((
             table,

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::Field;
+use datafusion::arrow::datatypes::{DataType, Field};
 use meta::Catalog;
 use model::ordinary::{
     self as defined, ColumnDefault, ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable,
@@ -13,9 +13,10 @@ use model::{ColumnId, TableId, TableSchema};
 use ordinary_tables::written::dump::column_kind;
 use ordinary_tables::written::dump::hypertable_options;
 use ordinary_tables::written::{Writer, columns_in, generation, referred_columns};
+use values::column_types::NUMERIC_DIGITS;
 use values::pg_type as pg;
 
-use crate::pg_catalog::enums::enum_oid;
+use crate::pg_catalog::enums::column_oid;
 use crate::pg_catalog::exported::exported;
 use crate::pg_catalog::names::is_plain;
 use crate::pg_catalog::objects::{
@@ -101,12 +102,23 @@ pub(super) fn type_oid(column_type: &ColumnType) -> i32 {
     }
 }
 
+/// Returns the type under which a column is listed. That of a lenient one is the form of its values.
+fn listed_type(column: &OrdinaryColumn) -> ColumnType {
+    match &column.column_type {
+        ColumnType::Varchar(_) if column.is_lenient => ColumnType::Text,
+        ColumnType::Numeric(None) if column.is_lenient => ColumnType::Numeric(Some(NUMERIC_DIGITS)),
+        ColumnType::Native(DataType::UInt64) => ColumnType::Numeric(Some((20, 0))),
+        own => own.clone(),
+    }
+}
+
 fn attribute(
     database: &meta::Database,
     table: &OrdinaryTable,
     column: &OrdinaryColumn,
 ) -> Attribute {
-    let element = match &column.column_type {
+    let listed = listed_type(column);
+    let element = match &listed {
         ColumnType::Array(element) => element.as_ref(),
         other => other,
     };
@@ -114,12 +126,9 @@ fn attribute(
     let writer = Writer { table, is_plain, is_pretty: false };
     Attribute {
         name: column.name.clone(),
-        type_oid: match &column.column_type {
-            ColumnType::Enum(own) if database.id != model::DatabaseId::TEMPORARY => {
-                enum_oid(database.id, own)
-            }
-            other => type_oid(other),
-        },
+        type_oid: column_oid(database.id, &listed)
+            .filter(|_| database.id != model::DatabaseId::TEMPORARY)
+            .unwrap_or_else(|| type_oid(&listed)),
         digits: element.digits(),
         length: match element {
             ColumnType::Varchar(Some(length)) | ColumnType::Char(length) => {
@@ -211,13 +220,16 @@ fn index(table: &OrdinaryTable, index: &defined::Index) -> Index {
         options: i16::from(order.is_descending) + 2 * i16::from(order.has_nulls_first),
         text: text(table, |writer| writer.key(key)),
     };
+    let unordered = defined::KeyOrder { is_descending: false, has_nulls_first: false };
+    let included = index.included.iter().map(|id| key((&IndexKey::Column(*id, false), unordered)));
     let condition = |stored: &String| text(table, |writer| writer.expression(stored));
     Index {
         oid: relation_oid(index.id),
         name: index.name.clone(),
         is_unique: index.is_unique(),
         is_primary: index.kind == IndexKind::PrimaryKey,
-        keys: index.ordered_keys().map(key).collect(),
+        keys: index.ordered_keys().map(key).chain(included).collect(),
+        included_count: index.included.len(),
         body: text(table, |writer| writer.index(index)),
         predicate: index.predicate.as_ref().map(condition),
     }

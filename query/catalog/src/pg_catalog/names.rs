@@ -10,6 +10,7 @@ use values::named::ObjectNames;
 use values::pg_type as pg;
 
 use crate::pg_catalog::SystemCatalog;
+use crate::pg_catalog::enums;
 use crate::pg_catalog::exported::{Exported, FunctionRow, PG_CATALOG_OID, exported};
 use crate::pg_catalog::objects::Relation;
 use crate::pg_catalog::types;
@@ -104,6 +105,11 @@ impl CatalogNames {
         if let Some(found) = types::find(exported()?, text) {
             return Ok(Some(found));
         }
+        if text.ends_with("[]") {
+            let element = self.type_of(text.trim_end_matches("[]"))?;
+            let array = element.and_then(|element| element.checked_add(enums::ARRAY_OFFSET));
+            return Ok(array.filter(|array| enums::is_array(*array)));
+        }
         // A table is a type too, that of its rows.
         let Ok(parts) = parts(text) else { return Ok(None) };
         let (schema, name) = match parts.as_slice() {
@@ -187,6 +193,9 @@ impl CatalogNames {
         if let Some(name) = types::written(exported().ok()?, oid, modifier) {
             return Some(name);
         }
+        if enums::is_array(oid) {
+            return Some(self.type_name(oid - enums::ARRAY_OFFSET, None)? + "[]");
+        }
         let objects = self.system.objects();
         if let Some(found) = objects.enum_by_oid(oid) {
             return Some(self.qualified(&found.schema_name, &found.defined.name));
@@ -208,9 +217,30 @@ impl CatalogNames {
 /// Finds a row of PostgreSQL's own by its name, which is the second field after the OID.
 fn own_row(exported: &Exported, table: &str, name: &str) -> Result<Option<i32>> {
     let parts = parts(name)?;
-    let name = parts.last().map(String::as_str).unwrap_or_default();
+    let name = match parts.as_slice() {
+        [name] => name.as_str(),
+        [schema, name] if schema == PG_CATALOG => name.as_str(),
+        _ => return Ok(None),
+    };
     let mut rows = exported.fields(table, [0, 1]);
     Ok(rows.find(|[_, known]| known == name).and_then(|[oid, _]| oid.parse().ok()))
+}
+
+/// Finds an operator by its symbol, and by the types of its operands if they follow: `+(int4,int4)`.
+fn operator(exported: &Exported, text: &str) -> Option<i32> {
+    let (symbol, operands) = text.split_once('(').unwrap_or((text, ""));
+    let symbol = symbol.trim().trim_start_matches("pg_catalog.");
+    let type_of = |name: &str| {
+        if name.trim().eq_ignore_ascii_case("none") { Some(0) } else { types::find(exported, name) }
+    };
+    let wanted: Vec<i32> =
+        operands.trim_end_matches(')').split_terminator(',').map(type_of).collect::<Option<_>>()?;
+    let mut rows = exported.fields("pg_operator", [0, 1, 7, 8]);
+    let [oid, ..] = rows.find(|[_, known, operands @ ..]| {
+        known == symbol
+            && operands.iter().zip(&wanted).all(|(own, wanted)| own.parse() == Ok(*wanted))
+    })?;
+    oid.parse().ok()
 }
 
 fn own_name(exported: &Exported, table: &str, oid: i32) -> Option<String> {
@@ -248,11 +278,7 @@ impl ObjectNames for CatalogNames {
                 let name = parts(name)?.join(".");
                 Ok(self.system.role_named(&name))
             }
-            pg::REGOPER | pg::REGOPERATOR => {
-                let symbol = name.split('(').next().unwrap_or_default().trim();
-                let mut rows = exported()?.fields("pg_operator", [0, 1]);
-                Ok(rows.find(|[_, known]| known == symbol).and_then(|[oid, _]| oid.parse().ok()))
-            }
+            pg::REGOPER | pg::REGOPERATOR => Ok(operator(exported()?, name)),
             _ => own_row(exported()?, own_table(reg), name),
         }
     }
@@ -297,7 +323,7 @@ impl ObjectNames for CatalogNames {
                 Some(quoted(&found?.1))
             }
             pg::REGROLE => Some(quoted(&self.system.role(oid)?)),
-            _ => own_name(exported, own_table(reg), oid),
+            _ => own_name(exported, own_table(reg), oid).map(|name| quoted(&name)),
         }
     }
 }

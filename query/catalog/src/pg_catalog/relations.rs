@@ -169,8 +169,10 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
         let identity = column.generation.filter(|_| is_own);
         let identity = identity.map(|when| if when == "ALWAYS" { "a" } else { "d" });
         let of_type = exported().ok().and_then(|exported| exported.type_by_oid(column.type_oid));
+        let is_array = of_type.map_or(enums::is_array(column.type_oid), |row| row.is_array);
         // An enum is laid out as an OID.
-        let layout = layouts.get(&column.type_oid).or_else(|| layouts.get(&OID));
+        let like = if is_array { TEXT_ARRAY } else { OID };
+        let layout = layouts.get(&column.type_oid).or_else(|| layouts.get(&like));
         let part = |at: usize| layout.map(|layout| layout[at].as_str()).into();
         rows.add([
             ("attrelid", oid.into()),
@@ -179,7 +181,7 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
             ("attstattarget", (-1_i32).into()),
             ("attlen", part(0)),
             ("attnum", (at + 1).into()),
-            ("attndims", i32::from(is_own && of_type.is_some_and(|row| row.is_array)).into()),
+            ("attndims", i32::from(is_own && is_array).into()),
             ("attcacheoff", (-1_i32).into()),
             ("atttypmod", modifier(column).into()),
             ("attbyval", part(1)),

@@ -16,7 +16,12 @@ use crate::functions::replaced::{Parts, replaced};
 
 /// Returns `min` and `max`.
 pub(super) fn extremes() -> [Arc<AggregateUDF>; 2] {
-    [replaced(min_udaf(), End::Least), replaced(max_udaf(), End::Greatest)]
+    [replaced(min_udaf(), End::Least), greatest()]
+}
+
+/// Returns `max`.
+pub fn greatest() -> Arc<AggregateUDF> {
+    replaced(max_udaf(), End::Greatest)
 }
 
 /// Which extreme is wanted.

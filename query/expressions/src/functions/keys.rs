@@ -33,6 +33,9 @@ use crate::rules::checked_arithmetic::length;
 /// The hint of a document. That of an enum is its definition, and that of other strings is empty.
 pub const DOCUMENT: &str = "{}";
 
+/// The last column of a recursive UNION whose rows are told apart by that column alone.
+pub const ROW_KEY: &str = "?row key?";
+
 /// The first byte of what follows within a key, in ascending order.
 const END: u8 = 0;
 const VALUE: u8 = 1;

@@ -16,12 +16,6 @@ static TID: Definition = Definition {
     make: Make::Text(|row| Ok(Some(Tid::parse(row.text(0))?.sortable()))),
 };
 
-static TID_TEXT: Definition = Definition {
-    name: "__tid_text",
-    takes: Takes::Texts(1, 1),
-    make: Make::Text(|row| Ok(Some(Tid::parse(row.text(0))?.to_string()))),
-};
-
-pub(super) fn scalars() -> [std::sync::Arc<datafusion::logical_expr::ScalarUDF>; 3] {
-    [&UUID, &TID, &TID_TEXT].map(function)
+pub(super) fn scalars() -> [std::sync::Arc<datafusion::logical_expr::ScalarUDF>; 2] {
+    [&UUID, &TID].map(function)
 }

@@ -239,7 +239,7 @@ pub(crate) fn instant_of() -> ScalarUDF {
 
 /// Returns the zone that [`TIMEZONE`] takes a name for.
 pub fn zone_named(name: &str) -> Option<Zone> {
-    Zone::named(&east(name))
+    Zone::named(&east(name)).or_else(|| Zone::of_abbreviation(name))
 }
 
 /// Returns a zone that is an offset as ISO 8601 writes it: here, as in POSIX, `+02` is two hours west.

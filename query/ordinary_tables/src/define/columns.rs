@@ -92,6 +92,10 @@ impl Draft<'_> {
             ColumnType::WideTimestamp | ColumnType::WideTimestampTz if !self.is_upgraded() => {
                 Ok(written.narrow())
             }
+            ColumnType::Array(element) if element.enum_type().is_some() && !self.is_upgraded() => {
+                Err(Error::unsupported("an array of enums while some nodes run an older version")
+                    .hint("upgrade all nodes, or declare text[]"))
+            }
             ColumnType::Array(element) => {
                 Ok(ColumnType::Array(Box::new(self.in_dialect(element)?)))
             }
@@ -318,6 +322,7 @@ impl Draft<'_> {
         let column = dropped.id;
         let uses_column = |index: &mut Index| {
             index.predicate.as_ref().is_some_and(|text| names_column(text, name))
+                || index.included.contains(&column)
                 || index.keys.iter().any(|key| match key {
                     IndexKey::Column(id, _) => *id == column,
                     IndexKey::Expression(text) => names_column(text, name),

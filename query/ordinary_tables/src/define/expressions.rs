@@ -137,14 +137,19 @@ impl Draft<'_> {
             }
             // What else yields a timestamptz only the planner knows.
             let mut parts = Vec::new();
+            let mut bounds = Vec::new();
             each_part(&expression, &mut |part| {
                 use Expr::{AtTimeZone, Cast, Function, TypedString};
-                if matches!(part, AtTimeZone { .. } | Cast { .. } | Function(_) | TypedString(_))
-                    && !is_infinity(part)
-                {
+                bounds.extend(absolute_bound(table, part).cloned());
+                if matches!(part, AtTimeZone { .. } | Cast { .. } | Function(_) | TypedString(_)) {
                     parts.push(part.clone());
                 }
             });
+            for bound in bounds {
+                if let Some(at) = parts.iter().position(|part| *part == bound) {
+                    parts.remove(at);
+                }
+            }
             for part in parts {
                 self.probe(table, &part, (Place::IndexPart, false))?;
             }
@@ -238,7 +243,7 @@ fn type_name(column_type: &ColumnType) -> Result<ast::DataType> {
     if let ColumnType::Enum(own) = column_type {
         return Ok(ast::DataType::Custom(vec![quoted(&own.name)].into(), Vec::new()));
     }
-    // The other types are written with keywords and numbers alone.
+    // The other types are written with keywords, numbers and quoted names alone.
     match read_expression(&format!("CAST(NULL AS {})", column_type.sql()))? {
         Expr::Cast { data_type, .. } => Ok(data_type),
         _ => Err(Error::internal("a cast was expected")),
@@ -281,40 +286,52 @@ fn depends_on_clock(table: &Table, expression: &Expr) -> bool {
     has_word && has_time
 }
 
-/// Returns whether an expression is `'infinity'` or `'-infinity'`, which is the same in all zones.
-fn is_infinity(part: &Expr) -> bool {
+/// Returns whether an expression is a literal that is one instant in all zones: an infinity, or a time with an offset.
+fn is_absolute(part: &Expr) -> bool {
+    use ast::TimezoneInfo::{Tz, WithTimeZone};
+    let has_offset = |text: &str| {
+        let time = text.split_once(':').map_or("", |(_, rest)| rest);
+        let offset = time.trim_start_matches(|c: char| c.is_ascii_digit() || ":. ".contains(c));
+        offset.starts_with(['+', '-']) || matches!(offset, "Z" | "UTC")
+    };
+    let is_infinite = |text: &str| values::infinity::infinity(text).is_some();
     match unnested(part) {
-        Expr::Cast { expr, .. } => is_infinity(expr),
-        Expr::Value(value) => value
-            .value
-            .clone()
-            .into_string()
-            .is_some_and(|text| values::infinity::infinity(&text).is_some()),
-        _ => false,
+        Expr::Cast { expr, data_type: ast::DataType::Timestamp(_, Tz | WithTimeZone), .. } => {
+            is_absolute(expr)
+        }
+        Expr::Cast { expr, .. } => literal_text(unnested(expr)).is_some_and(is_infinite),
+        other => literal_text(other).is_some_and(|text| is_infinite(text) || has_offset(text)),
     }
+}
+
+/// Returns the literal of a comparison of a `timestamptz` column with an absolute time.
+fn absolute_bound<'e>(table: &Table, part: &'e Expr) -> Option<&'e Expr> {
+    use ast::BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right } = part else {
+        return None;
+    };
+    (is_instant(table, unnested(left)) && is_absolute(right)).then(|| unnested(right))
+}
+
+fn is_instant(table: &Table, part: &Expr) -> bool {
+    let column = column_named(part).and_then(|name| table.definition.column(&name));
+    column.is_some_and(|(_, column)| match &column.column_type.narrow() {
+        ColumnType::Array(element) => **element == ColumnType::TimestampTz,
+        other => *other == ColumnType::TimestampTz,
+    })
 }
 
 /// Returns whether sessions in different time zones might compute different values.
 fn depends_on_zone(table: &Table, expression: &Expr) -> bool {
-    use datafusion::sql::sqlparser::ast::BinaryOperator::{Eq, Gt, Lt, NotEq};
-    let is_instant = |part: &Expr| {
-        let column = column_named(part).and_then(|name| table.definition.column(&name));
-        column.is_some_and(|(_, column)| match &column.column_type.narrow() {
-            ColumnType::Array(element) => **element == ColumnType::TimestampTz,
-            other => *other == ColumnType::TimestampTz,
-        })
-    };
     let mut unsafe_uses = 0;
     each_part(expression, &mut |part| match part {
         Expr::IsNull(inner)
         | Expr::IsNotNull(inner)
         | Expr::AtTimeZone { timestamp: inner, .. } => {
-            unsafe_uses -= i32::from(is_instant(unnested(inner)));
+            unsafe_uses -= i32::from(is_instant(table, unnested(inner)));
         }
-        Expr::BinaryOp { left, op: Eq | NotEq | Lt | Gt, right } if is_infinity(right) => {
-            unsafe_uses -= i32::from(is_instant(unnested(left)))
-        }
-        _ => unsafe_uses += i32::from(is_instant(part)),
+        _ if absolute_bound(table, part).is_some() => unsafe_uses -= 1,
+        _ => unsafe_uses += i32::from(is_instant(table, part)),
     });
     unsafe_uses > 0
 }

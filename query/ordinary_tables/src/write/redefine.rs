@@ -336,6 +336,9 @@ impl<'a> Work<'a> {
         rows: &RecordBatch,
     ) -> Result<()> {
         for index in &self.indexes {
+            if index.is_unique() && writer.ctx.clock.zone.is_strict() {
+                Box::pin(writer.ctx.check_unique_documents(&self.new, index, rows)).await?;
+            }
             let keys = writer.ctx.keys(&self.new, index, rows).await?;
             if index.is_unique() && self.follows_parts {
                 let new: Vec<_> =

@@ -119,7 +119,7 @@ impl Context<'_> {
         let mut first =
             first.map(|(row, column)| (row, violations::null(table, column, shown(row))));
         if self.clock.zone.is_strict() {
-            super::documents::check_keys(table, rows)?;
+            Box::pin(self.check_documents(table, rows)).await?;
         }
         let mut checks: Vec<_> = table.definition.checks.iter().collect();
         checks.sort_by_key(|check| &check.name);

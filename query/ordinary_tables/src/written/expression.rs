@@ -42,7 +42,19 @@ pub(super) fn literal(text: &str, column_type: &ColumnType) -> Option<String> {
             Value::SingleQuotedString(text) => text,
             _ => return None,
         },
-        Expr::Cast { expr, .. } if matches!(column_type, ColumnType::Enum(_)) => {
+        Expr::Cast { expr, data_type, .. } if column_type.enum_type().is_some() => {
+            if let Expr::Array(labels) = expr.as_ref() {
+                let element = data_type.to_string();
+                let cast = |label: &Expr| {
+                    Some(format!(
+                        "{}::{}",
+                        quoting::text(sql::ast::literal_text(label)?),
+                        element.strip_suffix("[]")?
+                    ))
+                };
+                let labels: Vec<String> = labels.elem.iter().map(cast).collect::<Option<_>>()?;
+                return (!labels.is_empty()).then(|| format!("ARRAY[{}]", labels.join(", ")));
+            }
             let Expr::Value(value) = *expr else { return None };
             value.into_string()?
         }
@@ -66,7 +78,7 @@ pub(super) fn literal(text: &str, column_type: &ColumnType) -> Option<String> {
             _ => return None,
         },
         // Without the name of its type, which would depend on the search path.
-        ColumnType::Enum(_) => quoting::text(&text),
+        named if named.enum_type().is_some() => quoting::text(&text),
         ColumnType::I32 if text.parse::<i32>().is_ok_and(|number| number >= 0) => text,
         _ => format!("{}::{}", quoting::text(&text), unbounded(column_type)),
     })

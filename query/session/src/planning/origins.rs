@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use catalog::pg_catalog::enums::enum_oid;
-use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use catalog::pg_catalog::enums::{ARRAY_OFFSET, enum_oid};
+use datafusion::arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
+use datafusion::common::Column;
 use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
 use values::enums;
-use values::pg_type::{with_modifier, with_origin};
+use values::pg_type::{self, modifier, type_oid, with_modifier, with_origin};
 
 use crate::state::Session;
 use catalog::pg_catalog::objects::relation_oid;
@@ -15,6 +16,26 @@ use catalog::pg_catalog::objects::relation_oid;
 impl Session {
     /// Returns the OID that clients are told for a column of an enum. The dialect `cnosdb` sends a text.
     pub fn enum_oid(&self, column: &Field) -> Option<i32> {
+        self.labels_oid(column).filter(|_| !column.data_type().is_nested())
+    }
+
+    /// Returns the OIDs that clients are told for an array, if the form of its elements does not tell them.
+    pub fn array_oids(&self, column: &Field) -> Option<pg_type::ArrayOids> {
+        if !column.data_type().is_nested() {
+            return None;
+        }
+        if let Some(element) = self.labels_oid(column) {
+            return Some(pg_type::ArrayOids { element, array: element + ARRAY_OFFSET });
+        }
+        let noted =
+            pg_type::element(column).filter(|_| self.dialect() == meta::Dialect::Postgresql);
+        noted.map_or_else(
+            || pg_type::ArrayOids::of_array(type_oid(column)),
+            pg_type::ArrayOids::of_element,
+        )
+    }
+
+    fn labels_oid(&self, column: &Field) -> Option<i32> {
         let definition =
             enums::definition_of(column).filter(|_| self.dialect() == meta::Dialect::Postgresql)?;
         let (catalog, tenant) = (self.catalog(), self.identity().tenant);
@@ -34,7 +55,7 @@ pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> S
             Some((origin, Some(modifier))) => {
                 Arc::new(with_modifier(&with_origin(field, origin), modifier))
             }
-            None => Arc::clone(field),
+            None => with_length(session, field, plan, at),
         });
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
@@ -44,9 +65,35 @@ pub(super) fn with_modifiers(session: &Session, plan: &LogicalPlan, schema: &Sch
     let fields =
         schema.fields().iter().enumerate().map(|(at, field)| match origin(session, plan, at) {
             Some((_, Some(modifier))) => Arc::new(with_modifier(field, modifier)),
-            _ => Arc::clone(field),
+            _ => with_length(session, field, plan, at),
         });
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+}
+
+/// Gives a `char(n)` without an origin the length that its plan has carried along.
+fn with_length(session: &Session, told: &FieldRef, plan: &LogicalPlan, at: usize) -> FieldRef {
+    let is_padded =
+        type_oid(told) == pg_type::BPCHAR && session.dialect() == meta::Dialect::Postgresql;
+    let length = if is_padded { length(plan, at) } else { None };
+    length.map_or_else(|| Arc::clone(told), |length| Arc::new(with_modifier(told, length)))
+}
+
+/// Returns the modifier of a `char(n)`. A union carries none, so its inputs must agree.
+fn length(plan: &LogicalPlan, at: usize) -> Option<i32> {
+    let (relation, field) = plan.schema().qualified_field(at);
+    let column = match plan {
+        _ if modifier(field).is_some() => return modifier(field),
+        LogicalPlan::Union(node) => {
+            let mut lengths = node.inputs.iter().map(|input| length(input, at));
+            return lengths.next()?.filter(|first| lengths.all(|other| other == Some(*first)));
+        }
+        LogicalPlan::SubqueryAlias(node) => return length(&node.input, at),
+        LogicalPlan::Projection(node) => node.expr.get(at)?.clone().unalias().try_as_col()?.clone(),
+        _ => Column::new(relation.cloned(), field.name()),
+    };
+    plan.inputs()
+        .into_iter()
+        .find_map(|input| length(input, input.schema().maybe_index_of_column(&column)?))
 }
 
 /// Returns the table and the place of a column, and its type modifier. Returns none for the inner side of an outer join:

@@ -147,16 +147,18 @@ pub(super) fn like(p: &mut Parser<'_>) -> Parsed<TableLike> {
         p.advance_token();
         match what.as_str() {
             "ALL" => {
-                let TableLike { defaults, key, checks, identity, comments, .. } = &mut like;
-                [*defaults, *key, *checks, *identity, *comments] = [including; 5];
+                let TableLike { defaults, key, checks, identity, generated, comments, .. } =
+                    &mut like;
+                [*defaults, *key, *checks, *identity, *generated, *comments] = [including; 6];
             }
             "CONSTRAINTS" => like.checks = including,
             "IDENTITY" => like.identity = including,
+            "GENERATED" => like.generated = including,
             "COMMENTS" => like.comments = including,
             "DEFAULTS" => like.defaults = including,
             "INDEXES" => like.key = including,
             // No table has any of these.
-            "COMPRESSION" | "GENERATED" | "STATISTICS" | "STORAGE" => {}
+            "COMPRESSION" | "STATISTICS" | "STORAGE" => {}
             _ => {
                 p.prev_token();
                 let found = p.peek_token();
@@ -277,7 +279,7 @@ fn column(p: &mut Parser<'_>) -> Parsed<(ColumnDefinition, Option<KeyClause>)> {
 fn any_column(name: String, p: &mut Parser<'_>) -> Parsed<ColumnDefinition> {
     let written = p.parse_data_type()?;
     typed_column(name.clone(), &written).or_else(|refusal| {
-        let is_known = |exact: &ExactType| name != "time" && !matches!(exact, ExactType::Enum(_));
+        let is_known = |exact: &ExactType| name != "time" && exact.enum_type().is_none();
         let exact = ordinary::types::converted(&written).ok().filter(is_known).ok_or(refusal)?;
         Ok(ColumnDefinition {
             name,

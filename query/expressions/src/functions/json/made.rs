@@ -8,7 +8,7 @@ use values::numeric::arrays::is_free;
 use crate::functions::by_row::{Definition, Make, Row, Takes, marked};
 use crate::functions::json::{AS_VALUE, BINARY_OF_PAIRS, BINARY_OF_VALUES, OF_PAIRS, OF_VALUES};
 use values::error::{Error, Result};
-use values::json::{canonical, put_text};
+use values::json::{Json, Part, canonical, parse, put_text};
 use values::text::typed_column;
 use values::time_zone::Zone;
 
@@ -19,6 +19,7 @@ pub(super) const ALL: &[Definition] = &[
     of_any("to_jsonb", (1, 1), |row| binary(whole(row, 0)?)),
     of_any("array_to_json", (1, 2), |row| whole(row, 0)),
     of_any("row_to_json", (1, 2), |row| whole(row, 0)),
+    Definition { name: "__json_lines", takes: Takes::Texts(1, 1), make: Make::Document(in_lines) },
     of_any("json_build_array", (0, MANY), |row| built_array(row).map(Some)),
     of_any("jsonb_build_array", (0, MANY), |row| binary(Some(built_array(row)?))),
     of_any("json_build_object", (0, MANY), |row| built_object(row).map(Some)),
@@ -47,6 +48,23 @@ fn binary(document: Option<String>) -> Result<Option<String>> {
 
 fn whole(row: &Row<'_>, at: usize) -> Result<Option<String>> {
     if row.is_null(at) { Ok(None) } else { json_of(&row.arrays[at], row.row).map(Some) }
+}
+
+/// Gives each element or field of a document a line, as the flag `pretty` does.
+fn in_lines(row: &Row<'_>) -> Result<Option<String>> {
+    let field = |name: &str, part: &Part<'_>| {
+        let mut key = String::new();
+        put_text(name, &mut key);
+        format!("{key}:{}", part.text)
+    };
+    let (open, lines, close): (_, Vec<String>, _) = match parse(row.text(0))?.value {
+        Json::Array(parts) => ('[', parts.iter().map(|part| part.text.to_owned()).collect(), ']'),
+        Json::Object(fields) => {
+            ('{', fields.iter().map(|(name, part)| field(name, part)).collect(), '}')
+        }
+        _ => return Ok(Some(row.text(0).to_owned())),
+    };
+    Ok(Some(format!("{open}{}{close}", lines.join(",\n "))))
 }
 
 fn built_array(row: &Row<'_>) -> Result<String> {

@@ -27,7 +27,7 @@ pub(in crate::parser) fn type_or_serial(p: &mut Parser<'_>) -> Parsed<(ColumnTyp
 }
 
 /// Returns the `p` of a `timestamp(p)` or `time(p)` that comes next, without reading it.
-pub(super) fn second_digits(p: &Parser<'_>) -> Option<u8> {
+pub(in crate::parser) fn second_digits(p: &Parser<'_>) -> Option<u8> {
     let name = word(p, 0).to_lowercase();
     let is_time = matches!(
         name.as_str(),
@@ -112,7 +112,6 @@ fn array_of(element: &DataType) -> Result<ColumnType> {
         ColumnType::Array(_) => {
             Err(Error::unsupported("a column of arrays of several dimensions").hint("use jsonb"))
         }
-        ColumnType::Enum(own) => Err(unknown_type(format!("{}[]", own.name))),
         element => Ok(ColumnType::Array(Box::new(element))),
     }
 }
