@@ -1,20 +1,32 @@
-"""Far and infinite times, records and `char(n)` reach drivers, dumps, backups and other nodes as in PostgreSQL 15.
+"""Far and infinite times, records, arrays and `char(n)` reach drivers, dumps, backups and other nodes as in PostgreSQL 15.
 
     wide_values.py CNOSDB_BINARY [CLASS]…
 """
 
 import datetime
+import pathlib
+import shutil
 import sys
 
 import node
 import requests
 from hypertables import Beside
 from pods import PodTest, eventually, main, start
+from psycopg.types.enum import EnumInfo, register_enum
 
 DIALECT = "SET cnosdb.dialect = 'postgresql'"
 COLUMNS = "id int PRIMARY KEY, ends timestamptz UNIQUE, wall timestamp(3), day date, marks timestamp[]"
 TIMES = ["-infinity", "0044-03-15 12:00 BC", "0001-01-01", "2024-07-01 10:00:00.123456", "9999-12-31", "infinity"]
 ROWS = ", ".join(f"({at}, '{time}', '{time}', '{time}', '{{{time}}}')" for at, time in enumerate(TIMES))
+# A backup of the database `wide`, which STORED made in the dialect postgresql.
+FIXTURE = pathlib.Path(__file__).parent / "fixtures" / "wide"
+STORED = [
+    "CREATE TYPE mood AS ENUM ('sad', 'glad')",
+    f"CREATE TABLE t ({COLUMNS}, amount numeric UNIQUE, moods mood[] DEFAULT '{{glad,NULL}}')",
+    "CREATE UNIQUE INDEX ON t (date_trunc('day', wall))",
+    f"INSERT INTO t (id, ends, wall, day, marks) VALUES {ROWS}",
+    "UPDATE t SET amount = ('{-Infinity,-1.50,0.0,1e50,Infinity,NaN}'::numeric[])[id + 1]",
+]
 
 
 def sent(db, statement, params=None, binary=False):
@@ -102,6 +114,37 @@ class Drivers(Beside):
         self.both("CREATE TABLE documents (doc jsonb PRIMARY KEY)", """INSERT INTO documents VALUES ('[10, "1.0"]')""")
         self.assertEqual(node.refusal(self.ours, """INSERT INTO documents VALUES ('[10.0, "1.0"]')"""), "0A000")
 
+    def test_a_document_has_one_spelling_in_each_kind_of_key(self):
+        self.both(
+            "CREATE TABLE keyed (own jsonb UNIQUE, parent jsonb REFERENCES keyed (own), many jsonb[] UNIQUE, doc jsonb)",
+            "CREATE UNIQUE INDEX ON keyed ((doc -> 'a'))", "CREATE UNIQUE INDEX ON keyed ((doc ->> 'b'))",
+            "CREATE UNIQUE INDEX ON keyed (doc) WHERE own IS NOT NULL", """INSERT INTO keyed VALUES ('1', '1', '{1}', '{"a": 1, "b": 1}')""",
+            """INSERT INTO keyed (doc) VALUES ('{"a": "1.0", "b": 1.0}')""",
+        )
+        for column, value in ("parent", "1.0"), ("many", "{1.0}"), ("doc", '{"a": 1.0}'):
+            self.assertEqual(node.refusal(self.ours, f"INSERT INTO keyed ({column}) VALUES ('{value}')"), "0A000")
+        self.assertEqual(node.refusal(self.ours, "CREATE UNIQUE INDEX ON keyed ((doc -> 'b'))"), "0A000")
+
+    def test_arrays_have_their_own_types_only_in_the_dialect_postgresql(self):
+        self.alike("SELECT '{{int},{float8}}'::regtype[], ARRAY['pg_class'::regclass, NULL], '{pg_catalog}'::regnamespace[], ARRAY['(1,2)'::tid], '(1,2)'::tid")
+        self.both("CREATE TABLE listed (id int PRIMARY KEY, a uuid[], b jsonb[], c json[], d varchar[], e time[])")
+        insert = "INSERT INTO listed VALUES (%s, %s, '{1.0,NULL}', '{[]}', '{}', '{10:00}') ON CONFLICT (id) DO UPDATE SET a = excluded.a RETURNING *"
+        statements = [(insert, (1, "{" + "a" * 32 + "}")), ("SELECT * FROM listed WHERE id = %s", (1,))]
+        for statement in statements:
+            self.alike(*statement)
+        self.ours.execute("RESET cnosdb.dialect")
+        for statement in statements:
+            self.assertEqual([column.type_display for column in self.ours.execute(*statement).description[1:]], ["text[]"] * 5)
+
+    def test_a_driver_finds_the_array_of_an_enum_and_sends_it_in_each_format(self):
+        self.both("CREATE TYPE duty AS ENUM ('watch', 'repair')", "CREATE TABLE workers (duties duty[])")
+        found = EnumInfo.fetch(self.ours, "duty")
+        register_enum(found, self.ours)
+        duties = [found.enum.repair, None, found.enum.watch]
+        for mark, binary in ("%t", False), ("%b", True):
+            for statement in f"INSERT INTO workers VALUES ({mark}) RETURNING *", f"SELECT * FROM workers WHERE duties = {mark}":
+                self.assertEqual(self.ours.execute(statement, (duties,), binary=binary).fetchone(), (duties,))
+
     def test_a_float_parameter_rounds_to_even_in_a_bigint(self):
         self.both("CREATE TABLE counted (id serial PRIMARY KEY, n bigint)", "CREATE TABLE measured (time timestamptz, n bigint, PRIMARY KEY (time))")
         for mark in "%t", "%b":
@@ -111,6 +154,17 @@ class Drivers(Beside):
 
 
 class Nodes(PodTest):
+    def test_stored_cells_and_keys_of_wide_values_open(self):
+        with node.started(sys.argv[1], "[stores.old]\nurl = 'FOLDER/old'") as server, server.connect() as db:
+            shutil.copytree(FIXTURE, server.folder / "old", dirs_exist_ok=True)
+            for statement in DIALECT, "RESTORE DATABASE wide FROM 'old'", *STORED:
+                db.execute(statement)
+            rows = "SELECT t::text FROM {}.t ORDER BY ends LIMIT 9"
+            self.assertEqual(sent(db, rows.format("wide")), sent(db, rows.format("public")))
+            for key in "ends", "wall", "amount":
+                again = f"INSERT INTO wide.t (id, {key}) SELECT id + 10, {key} FROM public.t ON CONFLICT DO NOTHING"
+                self.assertEqual(db.execute(again).rowcount, 0, key)
+
     def test_a_backup_and_a_dump_keep_far_times(self):
         with node.started(sys.argv[1], "[stores.kept]\nurl = 'FOLDER/kept'") as server, server.connect() as db:
             for statement in DIALECT, "CREATE DATABASE d", f"CREATE TABLE d.t ({COLUMNS})", f"INSERT INTO d.t VALUES {ROWS}", "RESET cnosdb.dialect":
