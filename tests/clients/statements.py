@@ -8,8 +8,9 @@ import sys
 import unittest
 
 import node
-from hypertables import Beside, outcome
-from pods import PodTest, main, start
+import psycopg
+from hypertables import Beside, notices_of, outcome
+from pods import PodTest, eventually, main, start
 
 
 class BesidePostgres(Beside):
@@ -83,6 +84,113 @@ class BesidePostgres(Beside):
         with self.node.connect() as other:
             self.assertEqual(outcome(other, "SELECT * FROM pg_temp.loaded"), "42P01")
 
+    def test_copy_stores_the_rows_that_pass_its_condition(self):
+        columns = "id serial, ts timestamptz DEFAULT '2026-01-01', v int NOT NULL"
+        self.create("sifted_series", columns)
+        self.both(f"CREATE TABLE sifted ({columns}, g int GENERATED ALWAYS AS (6 / v) STORED)", "CREATE TABLE sifted_bare (v int)")
+
+        def copied(db, statement):
+            try:
+                with db.cursor().copy(statement) as copy:
+                    copy.write("1\n\\N\n0\n3\n")
+            except psycopg.Error as error:
+                return error.sqlstate
+            return copy.cursor.rowcount
+
+        for name, listed in ("sifted", "(v)"), ("sifted_series", "(v)"), ("sifted_bare", ""):
+            for condition in f"{name}.v > 0", "id % 4 = 0", "NULL", "nothing", "v", "v IN (SELECT 1)", "sum(v) > 0":
+                statement = f"COPY {name} {listed} FROM STDIN WHERE {condition}"
+                self.assertEqual(copied(self.ours, statement), copied(self.judge, statement), statement)
+            self.both(f"SELECT * FROM {name} ORDER BY 1")
+        self.ours.execute("CREATE TABLE sifted_plain (v double, TAGS(k))")
+        self.assertEqual(copied(self.ours, "COPY sifted_plain (time) FROM STDIN WHERE false"), "0A000")
+
+    def test_included_columns_are_listed_and_are_no_part_of_the_key(self):
+        listed = """SELECT pg_get_indexdef(indexrelid), pg_get_indexdef(indexrelid, 2, true), indnatts, indnkeyatts, indkey::text, indoption::text
+            FROM pg_index WHERE indrelid IN ('covered'::regclass, 'covered_too'::regclass) ORDER BY indrelid, indkey::text"""
+        self.both(
+            "CREATE TABLE covered (a int, b int, c int, d json, PRIMARY KEY (a) INCLUDE (b), UNIQUE (b) INCLUDE (d))",
+            "CREATE UNIQUE INDEX ON covered (c DESC) INCLUDE (a, d) WHERE a > 0",
+            "CREATE INDEX ON covered (c) INCLUDE (nothing)",
+            *(f"INSERT INTO covered VALUES ({row})" for row in ("1, NULL, 1", "1, 2, 2", "2, 2, 1")),
+            "INSERT INTO covered VALUES (1, 5) ON CONFLICT (a) DO UPDATE SET b = 5 RETURNING b",
+            "CREATE TABLE covered_too (LIKE covered INCLUDING ALL); ALTER TABLE covered RENAME d TO e",
+            "SELECT conname, conkey, pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = 'covered'::regclass ORDER BY 1",
+            listed,
+            "ALTER TABLE covered DROP e",
+            listed,
+            "CREATE INDEX ON covered (b) WITH (fillfactor = 70)",
+        )
+
+    def test_stored_chars_keep_their_blanks_through_any_query(self):
+        self.ours.execute("SET cnosdb.dialect = postgresql")
+        self.create("padded_series", "id int, c char(3), d char(5), ts timestamptz DEFAULT '2026-01-01'")
+        self.both("CREATE TABLE padded (id int, c char(3), d char(5)) USING heap", "CREATE TEMP TABLE padded_own (LIKE padded)")
+        for name in "padded", "padded_own", "padded_series":
+            self.both(
+                f"INSERT INTO {name} VALUES (1, 'a', 'b') RETURNING c",
+                f"UPDATE {name} SET c = 'x' RETURNING c, c::text, c || '.', d",
+                f"SELECT b.c, count(*) FROM {name} a LEFT JOIN {name} b USING (id) GROUP BY 1",
+                f"SELECT c, rank() OVER (ORDER BY id) FROM {name} UNION SELECT c, 1 FROM padded",
+                f"SELECT count(DISTINCT c) FROM (SELECT c FROM {name} UNION ALL SELECT d FROM {name}) u GROUP BY c",
+                f"WITH u AS (UPDATE {name} SET id = 2 RETURNING *) SELECT c, d FROM u",
+            )
+
+    def test_a_temporary_table_follows_the_type_that_another_session_renames(self):
+        self.ours.execute("SET cnosdb.dialect = postgresql")
+        self.both("CREATE TYPE mood AS ENUM ('z', 'a')", "CREATE TEMP TABLE felt (m mood DEFAULT 'a'::mood)")
+        with self.node.connect() as ours, psycopg.connect(self.judge_url, autocommit=True) as judge:
+            for other in ours, judge:
+                other.execute("ALTER TYPE mood RENAME TO was; CREATE TYPE mood AS ENUM ('q', 'z'); ALTER TYPE was ADD VALUE 'b'")
+        self.both("CREATE INDEX ON felt (m)", *(f"INSERT INTO felt VALUES ({value})" for value in ("'q'", "'b'", "DEFAULT", "'z'")))
+        self.both("ALTER TYPE was RENAME TO had", "SELECT m::text AS label, pg_typeof(m)::text FROM felt ORDER BY m")
+
+    def test_a_table_is_made_of_the_rows_that_its_query_deletes(self):
+        self.both("CREATE TABLE pile AS SELECT generate_series(1, 4) AS n")
+        for n, (table, items) in enumerate((("TABLE p1", "n"), ("TEMP TABLE p2", "n"), ("TABLE p3", "to_timestamp(n) AS time, n")), 1):
+            create = f"CREATE {table} AS WITH d AS (DELETE FROM pile WHERE n = {n} RETURNING n) SELECT {items} FROM d"
+            self.both(f"{create} WHERE 1 / (n - {n}) = 1", create, f"TABLE p{n}", with_types=False)
+        self.both("CREATE TABLE p4 AS WITH d AS (DELETE FROM pile RETURNING n) SELECT n FROM d WITH NO DATA", "SELECT n::int FROM pile")
+
+    def test_merge_reads_the_shared_column_of_a_joined_source(self):
+        self.both("CREATE TABLE sums (id int PRIMARY KEY, n int)")
+        for kind in "INNER", "LEFT", "RIGHT", "FULL":
+            self.both(
+                f"""MERGE INTO sums USING (VALUES (1), (2)) a (k) {kind} JOIN (VALUES (2), (3)) b (k) USING (k) ON id = k
+                    WHEN MATCHED AND k > 0 THEN UPDATE SET n = n + k WHEN NOT MATCHED THEN INSERT VALUES (k, 0)""",
+                "SELECT * FROM sums ORDER BY 1",
+            )
+        self.both("MERGE INTO sums USING sums a JOIN sums b USING (n) ON sums.id = a.id WHEN MATCHED THEN UPDATE SET n = n")
+
+    def test_like_copies_generated_columns_only_if_asked(self):
+        self.both("CREATE TABLE doubled (a int, b int GENERATED ALWAYS AS (a * 2) STORED)")
+        for kind in "TABLE", "TEMP TABLE":
+            for what in "GENERATED", "ALL EXCLUDING GENERATED":
+                self.both(f"CREATE {kind} alike (LIKE doubled INCLUDING {what})", "INSERT INTO alike VALUES (1) RETURNING b", "DROP TABLE alike")
+
+    def test_cursors_are_listed_while_they_are_open(self):
+        declared = (f"DECLARE {name} NO SCROLL CURSOR {hold} FOR SELECT 1" for name, hold in (("a", "WITH HOLD"), ("b", "")))
+        for statement in "BEGIN", *declared, "COMMIT", "CLOSE a":
+            self.both(statement, "SELECT name, statement, is_holdable, is_binary, is_scrollable FROM pg_cursors ORDER BY 1")
+
+    def test_a_void_function_in_sql_gives_null_or_no_rows(self):
+        for name, returns in ("no_value", "void"), ("no_rows", "SETOF void"):
+            self.both(f"CREATE FUNCTION {name}() RETURNS {returns} LANGUAGE sql AS 'SELECT 1'", f"SELECT * FROM {name}()", with_types=False)
+
+    def test_a_handler_that_hides_a_refusal_warns(self):
+        notices = notices_of(self.ours)
+        self.ours.execute("DO $$ BEGIN PERFORM to_tsvector('a'); EXCEPTION WHEN others THEN NULL; END $$")
+        self.assertRegex(notices[0], "a handler has caught: .*to_tsvector")
+
+    def test_cascade_drops_the_views_of_a_sequence(self):
+        self.both("CREATE SEQUENCE shown; CREATE VIEW of_shown AS SELECT * FROM shown", "DROP SEQUENCE shown CASCADE", "DROP VIEW of_shown")
+
+    def test_a_view_of_a_temporary_function_ends_with_its_session(self):
+        self.ours.execute("CREATE FUNCTION pg_temp.one() RETURNS int LANGUAGE sql AS 'SELECT 1'")
+        for name, query in ("called", "SELECT pg_temp.one()"), ("scanned", "SELECT * FROM pg_temp.one()"):
+            self.ours.execute(f"CREATE VIEW {name} AS {query}")
+            self.assertEqual(self.ours.execute(f"TABLE pg_temp.{name}").fetchall(), [(1,)])
+
 
 class Rights(unittest.TestCase):
     @classmethod
@@ -150,6 +258,8 @@ class Rights(unittest.TestCase):
         ):
             self.root.execute(statement, prepare=False)
             self.assertEqual(self.root.execute("SELECT current_user, session_user").fetchone(), (role, "root"), statement)
+            shown = self.root.execute("SHOW is_superuser").fetchone()[0], self.root.info.parameter_status("is_superuser")
+            self.assertEqual(shown, ("on", "on") if role == "root" else ("off", "off"), statement)
             self.assertEqual(outcome(self.root, "SELECT * FROM closed WHERE id = 2") == "42501", role in ("clerk", "ann"), statement)
 
 
@@ -179,6 +289,35 @@ class Writers(PodTest):
             list(pool.map(write, range(3)))
         self.assertEqual(db.execute("SELECT count(*), count(DISTINCT n) FROM taken").fetchone(), (3 * rounds, 3 * rounds))
         self.assertEqual(db.execute("SELECT t.n, m.n, each FROM tally t, meter m").fetchall(), [(3 * rounds, 3 * rounds, [rounds] * 3)])
+
+    def test_the_parts_of_a_statement_see_no_row_that_comes_between_them(self):
+        pods = self.pods(3)
+        start(*pods)
+        mover, writer = pods[0].connect(), pods[1].connect()
+        mover.execute("CREATE DATABASE moved WITH SHARD 3 REPLICA 1")
+        mover.execute("USE moved; CREATE TABLE gate (passed text) USING heap")
+        writer.execute("USE moved")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            for name, columns in ("keyed", "v bigint, TAGS(k)"), ("keyless", "time timestamptz, k text, v bigint"):
+                mover.execute(f"CREATE TABLE {name} ({columns}); CREATE TABLE {name}_old ({columns}); CREATE VIEW {name}_all AS SELECT * FROM {name}")
+                insert = f"INSERT INTO {name} SELECT to_timestamp(%s), g::text, g FROM generate_series(1, 6) g"
+                mover.execute(insert, (1_700_000_000,))
+                writer.execute("SELECT pg_advisory_lock(1)")
+                # The INSERT runs first and the DELETE last.
+                moved = pool.submit(
+                    mover.execute,
+                    f"""WITH d AS (DELETE FROM {name}), g AS (INSERT INTO gate SELECT pg_advisory_xact_lock(1)::text)
+                        INSERT INTO {name}_old SELECT * FROM {name}_all""",
+                )
+                try:
+                    eventually(lambda: writer.execute("SELECT 1 FROM pg_locks WHERE NOT granted").fetchone())
+                    for seconds in 1_700_000_001, 1_500_000_000 if name == "keyed" else 1_300_000_000:
+                        with writer.transaction():
+                            writer.execute(insert, (seconds,))
+                finally:
+                    writer.execute("SELECT pg_advisory_unlock(1)")
+                moved.result()
+                self.assertEqual(writer.execute(f"SELECT count(*), (SELECT count(*) FROM {name}_old) FROM {name}").fetchone(), (12, 6), name)
 
 
 if __name__ == "__main__":

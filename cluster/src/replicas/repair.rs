@@ -71,7 +71,7 @@ impl Cluster {
                 tracing::debug!(target: LOG_TARGET, replica_set = %set, "replicas were compared")
             }
             Ok(Some(vnode)) => {
-                tracing::warn!(target: LOG_TARGET, replica_set = %set, %vnode, "a replica is rebuilt")
+                tracing::warn!(target: LOG_TARGET, replica_set = %set, %vnode, "a replica is made anew")
             }
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, replica_set = %set, %error, "replicas are not compared")

@@ -228,6 +228,7 @@ mod tests {
             keys: vec![IndexKey::Column(ColumnId(1), false)],
             predicate: None,
             orders: Vec::new(),
+            included: Vec::new(),
         };
         let indexes = names.iter().map(index).collect();
         Box::new(Relation::Table(OrdinaryTable { indexes, ..OrdinaryTable::default() }))

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use execution::storage_error::storage_error;
 use meta::{Catalog, Command, TEMPORARY_SCHEMA, TemporaryObjects};
+use model::ordinary::IndexKind;
 use model::{DatabaseId, TableId, TableSchema, TenantId};
 use ordinary_tables::sequences::Sequences;
 use ordinary_tables::temporary::TemporaryRows;
@@ -67,9 +68,7 @@ impl Temporary {
     /// Returns whether a table, an index, a sequence or a view has a name.
     pub fn contains(&self, name: &str) -> bool {
         self.objects().is_some_and(|all| {
-            all.relations()
-                .iter()
-                .any(|one| one.name == name || one.index_names().any(|index| index == name))
+            all.relations().iter().any(|one| one.name == name || has_index(one, name))
                 || all.views().iter().any(|view| view.name == name)
         })
     }
@@ -214,6 +213,16 @@ impl Temporary {
     pub fn clear(&self) {
         self.restore(&SavedTemporary(None));
     }
+}
+
+/// The keys of a lenient table do not count, so that they hide no shared table.
+fn has_index(relation: &TableSchema, name: &str) -> bool {
+    let Some(table) = relation.ordinary() else { return false };
+    table.indexes.iter().filter(|index| index.name == name).any(|index| match index.kind {
+        IndexKind::Plain | IndexKind::Unique => true,
+        IndexKind::PrimaryKey | IndexKind::UniqueConstraint => !table.is_lenient(),
+        IndexKind::Hidden => false,
+    })
 }
 
 fn ids_of(relation: &TableSchema) -> Vec<TableId> {

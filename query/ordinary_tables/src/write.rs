@@ -369,6 +369,16 @@ impl<'a> Table<'a> {
         })
     }
 
+    /// Returns the name of a column that is assigned to. A lenient table ignores what qualifies it.
+    fn column_name(&self, written: &ast::ObjectName) -> Result<String> {
+        let mut parts = sql::ast::parts(written)?;
+        Ok(if self.definition.is_lenient() {
+            parts.pop().unwrap_or_default()
+        } else {
+            parts.join(".")
+        })
+    }
+
     /// Returns the positions of the columns that a list names; of all if it is empty.
     fn listed(&self, names: &[String]) -> Result<Vec<usize>> {
         if names.is_empty() {

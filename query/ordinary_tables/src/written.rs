@@ -60,7 +60,13 @@ impl Writer<'_> {
         });
         let keys: Vec<String> = keys.collect();
         let rows = index.predicate.as_ref().map(|text| format!(" WHERE {}", self.expression(text)));
-        format!("USING btree ({}){}", keys.join(", "), rows.unwrap_or_default())
+        let included = self.included(index);
+        format!("USING btree ({}){included}{}", keys.join(", "), rows.unwrap_or_default())
+    }
+
+    fn included(&self, index: &Index) -> String {
+        let names = self.columns(index.included.iter().copied());
+        if names.is_empty() { names } else { format!(" INCLUDE ({names})") }
     }
 
     /// Writes the constraint that an index is, if it is one.
@@ -70,7 +76,7 @@ impl Writer<'_> {
             IndexKind::UniqueConstraint => "UNIQUE",
             IndexKind::Plain | IndexKind::Hidden | IndexKind::Unique => return None,
         };
-        Some(format!("{kind} ({})", self.columns(index.leading_columns())))
+        Some(format!("{kind} ({}){}", self.columns(index.leading_columns()), self.included(index)))
     }
 
     /// Writes a CHECK constraint.

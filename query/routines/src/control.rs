@@ -70,6 +70,16 @@ impl Frame<'_> {
             .find(|(caught, _)| caught.iter().any(|one| catches(one, error.sqlstate)));
         let Some((_, handler)) = found else { return Err(error) };
         self.session.start_again(&savepoint).await;
+        // In PostgreSQL the handler may not have run.
+        if error.sqlstate == sqlstate::FEATURE_NOT_SUPPORTED
+            && self.session.notices_count() < NOTICES_MAX
+            && error.message.len() <= NOTICE_BYTES_MAX
+        {
+            self.session.notice(Notice::warning(
+                "01000",
+                format!("a handler has caught: {}", error.message),
+            ));
+        }
         self.variables.all.truncate(count);
         self.variables.labels.truncate(labels_count);
         let details = error.details.as_deref().cloned().unwrap_or_default();

@@ -143,7 +143,8 @@ async fn calls(
         frame.variables.labels.push((routine.name.clone(), frame.variables.all.len()));
         Box::pin(run_body(&mut frame, &body)).await?;
         if routine.returns == VOID {
-            frame.rows = vec![vec![Some(String::new())]];
+            let value = (routine.language != Language::Sql).then(String::new);
+            frame.rows = Vec::from_iter((!routine.returns_set).then(|| vec![value]));
         }
         memory.try_grow(frame.rows.iter().map(|row| row_bytes(row)).sum())?;
         results.push(frame.rows);

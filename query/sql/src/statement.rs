@@ -110,7 +110,7 @@ pub enum Statement {
     /// Forgets a kept statement, or all.
     Deallocate(Option<String>),
     /// Opens a cursor, WITH HOLD where true.
-    Declare(String, bool, Box<Statement>),
+    Declare(String, bool, Box<Statement>, std::sync::Arc<str>),
     /// Takes rows of a cursor.
     Fetch(String, FetchCount),
     /// Passes over rows of a cursor.
@@ -150,6 +150,8 @@ pub struct Copy {
     pub to: bool,
     /// By name, in lower case, in the order they are given.
     pub options: Vec<(String, CopyOption)>,
+    /// The condition of the rows that COPY FROM stores.
+    pub filter: Option<ast::Expr>,
 }
 
 /// What an option of COPY says.
@@ -271,6 +273,8 @@ pub enum TemporaryContents {
     /// Columns and constraints, and the type of each column as it is written. A type that ordinary
     /// tables lack is `Native`, and still to be resolved.
     Columns(ordinary::NewTable, Vec<ast::DataType>),
+    /// The same in a form that only the dialect `cnosdb` takes, with the error of the other one.
+    Loose(ordinary::NewTable, Vec<ast::DataType>, Box<values::error::Error>),
     /// The rows of a query.
     Query(TableAs),
     /// The columns of another table.

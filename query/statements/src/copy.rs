@@ -42,7 +42,7 @@ pub(crate) async fn copy(
     copy: &Copy,
     params: &[ScalarValue],
 ) -> Result<Output> {
-    let Copy { source, to, options } = copy;
+    let Copy { source, to, options, filter } = copy;
     let options = Options::read(options)?;
     options.check_direction(*to)?;
     if *to {
@@ -68,7 +68,9 @@ pub(crate) async fn copy(
         options.reading.auto_detect.get_or_insert(false);
         let (columns, calendar) =
             (CopiedRows::columns(&table, &names)?, session.zone().calendar(session.now_ns(), 1));
-        let copy = OrdinaryCopy::new(session, table, options.decoder(session, columns, calendar)?)?;
+        let decoder = options.decoder(session, columns, calendar)?;
+        let mut copy = OrdinaryCopy::new(session, table, decoder)?;
+        copy.rows.load().filter.clone_from(filter);
         return Ok(Output::CopyIn(Box::new(CopyIn(Destination::Ordinary(Box::new(copy))))));
     }
     let (database, table) = session.user_table(&name)?;
@@ -86,12 +88,24 @@ pub(crate) async fn copy(
     let decoder = options.decoder(session, target.columns.clone(), target.calendar())?;
     let is_undecided =
         names.is_empty() && ordinary_tables::define::undecided::lacks_time(&target.table);
+    if !is_undecided {
+        check_unfiltered(copy)?;
+    }
     let undecided = is_undecided.then(|| (Vec::new(), first_row::redirect(session, copy, &target)));
     let mut rows = SeriesCopy::new(Arc::clone(session.database()), target, decoder);
     rows.undecided = undecided;
     rows.tell(Remarks::new(session));
     rows.count_in(session.begin_copy(("COPY FROM", "PIPE"), 0));
     Ok(Output::CopyIn(Box::new(CopyIn(Destination::Series(Box::new(rows))))))
+}
+
+/// Refuses WHERE for a plain series table, whose rows are checked while they are read.
+fn check_unfiltered(copy: &Copy) -> Result<()> {
+    if copy.filter.is_some() {
+        return Err(Error::unsupported("COPY … WHERE into a series table that is no hypertable")
+            .hint("copy into a temporary table, and use INSERT … SELECT"));
+    }
+    Ok(())
 }
 
 fn query_of(session: &Session, source: &ast::CopySource) -> Statement {

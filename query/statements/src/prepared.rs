@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use catalog::pg_catalog::prepared::CursorText;
 use datafusion::arrow::compute::cast_with_options;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -102,7 +103,9 @@ fn typed((argument, wanted): (&ast::Expr, &DataType)) -> ast::Expr {
 /// Opens a cursor, takes or passes over its rows, or closes it.
 pub(crate) async fn cursor(session: &Arc<Session>, statement: &Statement) -> Result<Output> {
     match statement {
-        Statement::Declare(name, hold, query) => declare(session, name, *hold, query).await,
+        Statement::Declare(name, hold, query, text) => {
+            declare(session, name, *hold, query, text).await
+        }
         Statement::Fetch(name, count) => fetch(session, name, *count),
         Statement::Move(name, count) => pass(session, name, *count).await,
         Statement::Close(name) => {
@@ -119,6 +122,7 @@ async fn declare(
     name: &str,
     hold: bool,
     query: &Statement,
+    text: &Arc<str>,
 ) -> Result<Output> {
     if !hold && !session.is_in_block() {
         let message = "DECLARE CURSOR can only be used in transaction blocks";
@@ -133,7 +137,10 @@ async fn declare(
     let stream = planning::answer(session, query, &[]).await?;
     let schema = stream.schema();
     let rows = Arc::new(Mutex::new(CursorRows { stream, rest: None }));
-    session.kept.cursors.lock().insert(name.to_owned(), Cursor { schema, hold, rows });
+    let (text, declared_ns) = (Arc::clone(text), session.now_ns());
+    let listed = Arc::new(CursorText { name: name.to_owned(), text, is_held: hold, declared_ns });
+    session.system.prepared.list_cursor(&listed);
+    session.kept.cursors.lock().insert(name.to_owned(), Cursor { schema, listed, rows });
     Ok(Output::Done("DECLARE CURSOR"))
 }
 

@@ -3,6 +3,7 @@
 //! The tables of a view are named with their databases when it is made, so that a search path does not change what it
 //! reads.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -11,6 +12,7 @@ use meta::{Command, NewColumn, TEMPORARY_SCHEMA};
 use model::DeclaredType;
 use model::{Codec, ColumnKind, ValueType};
 use sql::ast::{of_query, quoted};
+use sql::compound::has_changes;
 use sql::early_views;
 use sql::fragment::Fragment;
 use sql::relations::each_source;
@@ -30,7 +32,7 @@ use crate::prepare;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
-use session::write::insert;
+use session::write::{insert, ordinary};
 
 fn exists(name: &str) -> Error {
     Error::new("42P07", format!("relation \"{name}\" already exists"))
@@ -75,8 +77,8 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     let names = Fragment::names(schema.fields().iter().map(|field| field.name()));
     let into =
         Fragment::fill("{0} ({1})", &[&Fragment::dotted([database.name.as_str(), name]), &names]);
-    match async { insert::insert(session, &*insert_of(&into, table)?, &[]).await }.await {
-        Ok(inserted) => Ok(Output::Affected("SELECT", inserted.count)),
+    match async { run_insert(session, &insert_of(&into, table)?).await }.await {
+        Ok(output) => Ok(output),
         Err(error) => {
             // What could not be filled was never there.
             if let Some(table) = session.catalog().table(database.id, name) {
@@ -101,23 +103,43 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
     }
     let (database, name) = session.split_table(&table.name)?;
     let insert = insert_of(&Fragment::dotted([database.as_str(), name]), table)?;
-    let inserted =
-        session::write::ordinary::change(session, &Statement::Insert(insert), &[]).await?;
-    Ok(Output::Affected("SELECT", inserted.count))
+    run_insert(session, &insert).await
 }
 
 /// Returns the INSERT that fills a new table.
-pub(crate) fn insert_of(into: &Fragment, table: &TableAs) -> Result<Box<ast::Insert>> {
+pub(crate) fn insert_of(into: &Fragment, table: &TableAs) -> Result<Statement> {
     let Statement::Insert(mut insert) = into.clause("INSERT INTO {0} SELECT 1").statement()? else {
         return Err(Error::internal("an INSERT was made"));
     };
-    insert.source = Some(table.query.clone());
-    Ok(insert)
+    let source = insert.source.insert(table.query.clone());
+    if !has_changes(source) {
+        return Ok(Statement::Insert(insert));
+    }
+    let with = source.with.take();
+    let body = Box::new(ast::SetExpr::Insert(ast::Statement::Insert(*insert)));
+    Ok(Statement::Compound(Box::new(ast::Query { with, body, ..sql::ast::template() })))
+}
+
+/// Runs the result of [`insert_of`].
+pub(crate) async fn run_insert(session: &Arc<Session>, statement: &Statement) -> Result<Output> {
+    let count = match statement {
+        Statement::Compound(query) => match crate::compound::run(session, query, &[]).await? {
+            Output::Affected(_, count) => count,
+            _ => return Err(Error::internal("an INSERT tells its count")),
+        },
+        Statement::Insert(rows) if ordinary::target(session, statement).is_none() => {
+            Box::pin(insert::insert(session, rows, &[])).await?.count
+        }
+        _ => ordinary::change(session, statement, &[]).await?.count,
+    };
+    Ok(Output::Affected("SELECT", count))
 }
 
 /// Returns the columns of a table that is made of a query.
 pub(crate) async fn named_columns(session: &Session, table: &TableAs) -> Result<Schema> {
-    let mut fields = columns_of(session, table.query.as_ref().clone()).await?.fields().to_vec();
+    let query = table.query.clone();
+    let query = if has_changes(&query) { Statement::Compound(query) } else { of_query(query) };
+    let mut fields = columns_of_statement(session, query).await?.fields().to_vec();
     if table.columns.len() > fields.len() {
         return Err(Error::syntax("too many column names were specified"));
     }
@@ -175,7 +197,7 @@ pub(super) async fn view_commands(
     let mut query = query.clone();
     if qualify(session, &mut query, &session.database_name())? && !is_temporary {
         return Err(
-            Error::unsupported("a lasting view of a temporary table").hint("use CREATE TEMP VIEW")
+            Error::unsupported("a lasting view of a temporary object").hint("use CREATE TEMP VIEW")
         );
     }
     early_views::protect_replacements(&mut query);
@@ -333,7 +355,7 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
 }
 
 /// Names the tables of a query with their database, and without their tenant: a dump may be restored into another.
-/// Returns whether one of them is temporary.
+/// Returns whether one of them, or a function that it calls, is temporary.
 pub(crate) fn qualify(session: &Session, query: &mut ast::Query, database: &str) -> Result<bool> {
     let (tenants, mut has_temporary) = (session.tenant_names(), false);
     each_source(query, |found, factor| {
@@ -353,7 +375,33 @@ pub(crate) fn qualify(session: &Session, query: &mut ast::Query, database: &str)
         }
         Ok(())
     })?;
-    Ok(has_temporary)
+    Ok(has_temporary || sql::visit::visit(&*query, &mut TemporaryCalls).is_break())
+}
+
+/// Stops at a function of `pg_temp`, which is always called with that schema.
+struct TemporaryCalls;
+
+impl ast::Visitor for TemporaryCalls {
+    type Break = ();
+
+    fn pre_visit_relation(&mut self, name: &ast::ObjectName) -> ControlFlow<()> {
+        match sql::ast::parts(name).as_deref() {
+            Ok([.., schema, _]) if schema == TEMPORARY_SCHEMA => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        }
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &ast::TableFactor) -> ControlFlow<()> {
+        let ast::TableFactor::Function { name, .. } = factor else {
+            return ControlFlow::Continue(());
+        };
+        self.pre_visit_relation(name)
+    }
+
+    fn pre_visit_expr(&mut self, expression: &ast::Expr) -> ControlFlow<()> {
+        let ast::Expr::Function(call) = expression else { return ControlFlow::Continue(()) };
+        self.pre_visit_relation(&call.name)
+    }
 }
 
 /// Names one table of a query with the database that it is found in now.

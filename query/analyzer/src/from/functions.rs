@@ -163,6 +163,14 @@ impl Analyzer<'_> {
         arguments: Vec<Typed>,
         (alias, is_numbered): Naming<'_>,
     ) -> Result<Rows> {
+        // Released versions give the four columns of the view. psql names PostgreSQL's three.
+        if called == "pg_available_extensions"
+            && !self.is_postgresql()
+            && alias.is_none_or(|alias| alias.columns.len() != 3)
+        {
+            let text = "SELECT * FROM pg_catalog.pg_available_extensions";
+            return Ok(self.expand_query(text, arguments)?.into_relation());
+        }
         if let Some((.., text)) =
             QUERIES.iter().find(|known| (known.0, known.1) == (called, arguments.len()))
         {

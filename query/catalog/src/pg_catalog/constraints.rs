@@ -26,7 +26,7 @@ pub(super) fn indexes(rows: &mut Rows<'_>, relations: &[Relation], exported: &Ex
     };
     for one in relations {
         for index in &one.parts.indexes {
-            let keys = || index.keys.iter();
+            let keys = || index.keys.iter().take(index.keys.len() - index.included_count);
             let type_of = |key: &Key| one.column(key.place).map_or(pg::TEXT, |own| own.type_oid);
             let expressions: Vec<&str> =
                 keys().filter(|key| key.place == 0).map(|key| key.text.get(true)).collect();
@@ -35,14 +35,14 @@ pub(super) fn indexes(rows: &mut Rows<'_>, relations: &[Relation], exported: &Ex
                 ("indexrelid", index.oid.into()),
                 ("indrelid", one.oid.into()),
                 ("indnatts", index.keys.len().into()),
-                ("indnkeyatts", index.keys.len().into()),
+                ("indnkeyatts", keys().len().into()),
                 ("indisunique", index.is_unique.into()),
                 ("indisprimary", index.is_primary.into()),
                 ("indimmediate", true.into()),
                 ("indisvalid", true.into()),
                 ("indisready", true.into()),
                 ("indislive", true.into()),
-                ("indkey", Cell::vector(keys().map(|key| key.place))),
+                ("indkey", Cell::vector(index.keys.iter().map(|key| key.place))),
                 ("indcollation", Cell::vector(keys().map(type_of).map(collation))),
                 ("indclass", Cell::vector(keys().map(type_of).map(class))),
                 ("indoption", Cell::vector(keys().map(|key| key.options))),

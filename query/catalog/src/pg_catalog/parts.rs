@@ -38,7 +38,9 @@ pub struct Index {
     pub name: String,
     pub(crate) is_unique: bool,
     pub(crate) is_primary: bool,
+    /// The parts of its key, then the columns of INCLUDE.
     pub keys: Vec<Key>,
+    pub(crate) included_count: usize,
     /// What follows the table's name in CREATE INDEX.
     pub body: Text,
     pub predicate: Option<Text>,
@@ -127,7 +129,7 @@ impl Constraint {
 }
 
 impl Parts {
-    /// Returns the key of a series table or of a temporary one as an index and a constraint.
+    /// Returns the key of a series table as an index and a constraint.
     pub(super) fn of_key(one: &Relation) -> Self {
         let names: Vec<String> = one.key_columns().map(|key| quoted(&key.name)).collect();
         let list = names.join(", ");
@@ -141,6 +143,7 @@ impl Parts {
             name: one.key_name.clone(),
             is_unique: true,
             is_primary: true,
+            included_count: 0,
             keys: one.key.iter().zip(names).map(key).collect(),
             body: Text::same(format!("USING btree ({list})")),
             predicate: None,

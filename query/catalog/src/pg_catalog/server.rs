@@ -31,6 +31,7 @@ pub(super) fn add(
 ) -> bool {
     match name {
         "pg_settings" => settings(rows, system, exported),
+        "pg_cursors" => system.prepared.add_cursors_to(rows),
         "pg_prepared_statements" => system.prepared.add_to(rows),
         _ if name.starts_with("pg_publication") => {
             super::replication::publications(rows, name, system)

@@ -24,7 +24,7 @@ impl Draft<'_> {
             Rule::Unique(_) => 2,
             Rule::ForeignKey(_) => 3,
         });
-        for Constraint { name, rule, .. } in without_repeated_keys(all) {
+        for Constraint { name, rule, included, .. } in without_repeated_keys(all) {
             let table = self.table(id)?;
             if let Some(name) = &name {
                 if rule.key().is_some() {
@@ -35,10 +35,10 @@ impl Draft<'_> {
             match rule {
                 Rule::Check(condition) => self.add_check(table, name, &condition)?,
                 Rule::PrimaryKey(key) => {
-                    self.add_key(table, name, (IndexKind::PrimaryKey, &key))?
+                    self.add_key(table, name, (IndexKind::PrimaryKey, &key), &included)?
                 }
                 Rule::Unique(key) => {
-                    self.add_key(table, name, (IndexKind::UniqueConstraint, &key))?;
+                    self.add_key(table, name, (IndexKind::UniqueConstraint, &key), &included)?;
                 }
                 Rule::ForeignKey(reference) => {
                     check_actions(&table, &reference)?;
@@ -175,6 +175,7 @@ impl Draft<'_> {
         mut table: Table,
         name: Option<String>,
         (kind, columns): (IndexKind, &[String]),
+        included: &[String],
     ) -> Result<()> {
         let is_primary = kind == IndexKind::PrimaryKey;
         check_one_primary(&table, is_primary)?;
@@ -191,11 +192,13 @@ impl Draft<'_> {
         }
         let name = name.unwrap_or_else(|| match is_primary {
             true => self.constraint_name(&table, &[], "pkey"),
-            false => self.constraint_name(&table, columns, "key"),
+            false => self.constraint_name(&table, &[columns, included].concat(), "key"),
         });
         let (id, space) = (self.new_id(), table.definition.new_space());
+        let included = column_ids(&table, included)?;
         table.definition.indexes.push(Index {
             id,
+            included,
             name,
             space,
             kind,
@@ -294,6 +297,7 @@ impl Draft<'_> {
                 None => Index {
                     id: self.new_id(),
                     name: key.name,
+                    included: Vec::new(),
                     space: definition.new_space(),
                     kind: IndexKind::Hidden,
                     keys: key.columns.iter().map(|id| IndexKey::Column(*id, false)).collect(),
@@ -421,7 +425,7 @@ impl Draft<'_> {
         let name = match &new.name {
             Some(name) if new.if_not_exists && self.skips(database, name) => return Ok(()),
             Some(name) => self.check_free(database, name).map(|()| name.clone())?,
-            None => choose_name(&table.name, &key_names(&new.keys), "idx", |name| {
+            None => choose_name(&table.name, &key_names(new), "idx", |name| {
                 self.is_taken(database, name)
             }),
         };
@@ -450,7 +454,9 @@ impl Draft<'_> {
         }
         let kind = if new.is_unique { IndexKind::Unique } else { IndexKind::Plain };
         let (id, space) = (self.new_id(), table.definition.new_space());
-        let mut index = Index { id, name, space, kind, keys, predicate, orders: Vec::new() };
+        let included = column_ids(&table, &new.included)?;
+        let mut index =
+            Index { id, name, space, kind, keys, included, predicate, orders: Vec::new() };
         let orders = new.keys.iter().map(|(_, order)| *order);
         if self.scope.catalog.uses_formats(meta::Formats::HYPERTABLES)
             && index.ordered_keys().map(|(_, order)| order).ne(orders.clone())
@@ -469,6 +475,7 @@ fn without_repeated_keys(all: Vec<Constraint>) -> Vec<Constraint> {
         let is_same = |earlier: &&mut Constraint| {
             matches!(constraint.rule, Rule::Unique(_))
                 && earlier.rule.key() == constraint.rule.key()
+                && earlier.included == constraint.included
         };
         match kept.iter_mut().find(is_same) {
             Some(earlier) => earlier.name = earlier.name.take().or(constraint.name),

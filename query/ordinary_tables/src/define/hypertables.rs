@@ -199,11 +199,7 @@ fn definition_of(series: &TableSchema) -> Result<OrdinaryTable> {
 fn key_of(table: &TableSchema) -> Option<Constraint> {
     let key = table.columns.iter().filter(|column| !matches!(column.kind, ColumnKind::Field(_)));
     let rule = Rule::PrimaryKey(key.map(|column| column.name.clone()).collect());
-    (!table.keyless).then(|| Constraint {
-        name: table.key_name.clone(),
-        rule,
-        is_unvalidated: false,
-    })
+    (!table.keyless).then(|| Constraint::new(table.key_name.clone(), rule))
 }
 
 fn is_time(column: &OrdinaryColumn) -> bool {

@@ -38,11 +38,7 @@ pub fn like_ordinary(
     let (mut constraints, mut indexes) = (Vec::new(), Vec::new());
     for check in table.checks.iter().filter(|_| like.checks) {
         let rule = Rule::Check(Box::new(read_expression(&check.condition)?));
-        constraints.push(Constraint {
-            is_unvalidated: false,
-            name: Some(check.name.clone()),
-            rule,
-        });
+        constraints.push(Constraint::new(Some(check.name.clone()), rule));
     }
     for index in table.indexes.iter().filter(|_| like.key) {
         let columns = || index.leading_columns().map(name_of).collect();
@@ -50,20 +46,24 @@ pub fn like_ordinary(
             IndexKey::Column(id, _) => Ok((Expr::Identifier(quoted(&name_of(*id))), order)),
             IndexKey::Expression(text) => read_expression(text).map(|key| (key, order)),
         };
+        let included = index.included.iter().copied().map(name_of).collect();
         match index.kind {
             IndexKind::Hidden => {}
             IndexKind::PrimaryKey => constraints.push(Constraint {
+                included,
                 is_unvalidated: false,
                 name: None,
                 rule: Rule::PrimaryKey(columns()),
             }),
             IndexKind::UniqueConstraint => constraints.push(Constraint {
+                included,
                 is_unvalidated: false,
                 name: None,
                 rule: Rule::Unique(columns()),
             }),
             IndexKind::Plain | IndexKind::Unique => indexes.push(Ddl::CreateIndex(NewIndex {
                 is_concurrent: false,
+                included,
                 method: None,
                 name: None,
                 if_not_exists: false,
@@ -89,10 +89,10 @@ fn default(catalog: &Catalog, own: &ColumnDefault, like: &TableLike) -> Option<N
         ColumnDefault::Expression(text) if like.defaults => {
             Some(NewDefault::Expression(text.clone()))
         }
-        // Both tables draw from it.
-        ColumnDefault::Generated(text) if like.defaults && like.identity => {
+        ColumnDefault::Generated(text) if like.generated => {
             Some(NewDefault::Generated(Box::new(read_expression(text).ok()?)))
         }
+        // Both tables draw from it.
         ColumnDefault::Serial(sequence) if like.defaults => {
             let sequence = catalog.table_by_id(*sequence)?;
             let name =

@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::Expr;
 use sql::parser::fold;
+use sql::statement::ordinary::NewIndex;
 
 use super::expressions::{function_name, unnested};
 
@@ -42,11 +43,10 @@ fn joined(table: &str, columns: &str, label: &str) -> String {
     }
 }
 
-/// Returns what the keys of an index are called in its name.
-pub(super) fn key_names(keys: &[(Expr, model::ordinary::KeyOrder)]) -> Vec<String> {
+/// Returns what the columns of an index are called in its name.
+pub(super) fn key_names(index: &NewIndex) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
-    for (key, _) in keys {
-        let base = key_name(key);
+    for base in index.keys.iter().map(|(key, _)| key_name(key)).chain(index.included.clone()) {
         let (mut name, mut number) = (base.clone(), 0);
         while names.contains(&name) {
             number += 1;

@@ -52,6 +52,11 @@ impl Draft<'_> {
                 found.iter().try_for_each(|(id, name)| self.drop_index(*id, name, cascade))
             }
             ObjectKind::Sequence => {
+                if cascade {
+                    let named = found.iter().flat_map(|(id, _)| self.get(*id));
+                    let named = named.map(|one| (one.database, one.name.clone())).collect();
+                    self.drop_dependent_views(named, cascade)?;
+                }
                 found.iter().try_for_each(|(id, _)| self.drop_sequence(*id, cascade))
             }
         }

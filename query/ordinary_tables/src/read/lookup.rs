@@ -336,6 +336,7 @@ mod tests {
             keys: vec![IndexKey::Column(ColumnId(1), false), IndexKey::Column(ColumnId(2), false)],
             predicate: None,
             orders: Vec::new(),
+            included: Vec::new(),
         };
         OrdinaryTable {
             columns: vec![column(1, "a"), column(2, "b")],

@@ -2,6 +2,8 @@
 //!
 //! Unlike there, a computed text is read like a literal: `uuid`, `json` and untyped parameters are texts to the planner.
 
+pub(super) mod lenient;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -13,8 +15,8 @@ use datafusion::arrow::array::{
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
 use datafusion::arrow::datatypes::{
-    DataType, Decimal128Type, Field, Float64Type, Int64Type, IntervalMonthDayNanoType,
-    Time64NanosecondType, TimeUnit, TimestampNanosecondType,
+    DataType, Field, Float64Type, Int64Type, IntervalMonthDayNanoType, Time64NanosecondType,
+    TimeUnit, TimestampNanosecondType,
 };
 use expressions::functions::text_input;
 use model::ordinary::{ColumnType, OrdinaryColumn};
@@ -30,7 +32,7 @@ use values::text::typed_column;
 use values::time_zone::Zone;
 use values::types::pg_name;
 
-use values::column_types::{NUMERIC_DIGITS, arrow_type};
+use values::column_types::arrow_type;
 
 /// The digits that a decimal holds.
 const DIGITS_MAX: usize = 38;
@@ -53,7 +55,7 @@ struct Scaled {
 /// Converts values to the type of a column.
 pub(super) fn assign(values: &ArrayRef, column: &OrdinaryColumn, zone: &Zone) -> Result<ArrayRef> {
     let converted = match column.is_lenient {
-        true => as_by_cast(values, &column.column_type, zone)?,
+        true => lenient::as_by_cast(values, &column.column_type, zone)?,
         false => convert(values, &column.column_type, zone)?,
     };
     let converted = converted.ok_or_else(|| mismatch(column, &type_name(values.data_type())))?;
@@ -61,69 +63,6 @@ pub(super) fn assign(values: &ArrayRef, column: &OrdinaryColumn, zone: &Zone) ->
         Some(digits) => to_second_digits(&converted, digits),
         None => Ok(converted),
     }
-}
-
-/// Converts as a cast does: it keeps nanoseconds, rounds numerics, and takes seconds for timestamps.
-fn as_by_cast(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<ArrayRef>> {
-    use ColumnType as To;
-    let (from, wanted) = (values.data_type(), arrow_type(to));
-    Ok(match (from, to) {
-        (DataType::Timestamp(..), To::Time | To::Timestamp | To::TimestampTz) => {
-            Some(exact_times(values, &wanted, zone)?)
-        }
-        (DataType::Utf8, To::Time | To::Timestamp | To::TimestampTz | To::Interval) => {
-            Some(text_input::read(values.as_string(), &wanted, zone)?)
-        }
-        // A `numeric` counts nanoseconds.
-        (_, To::Timestamp | To::TimestampTz) if from.is_integer() || from.is_floating() => {
-            let seconds = numerics::cast(values, &DataType::Decimal128(DIGITS_MAX as u8, 9))?;
-            let ns = seconds
-                .as_primitive::<Decimal128Type>()
-                .try_unary::<_, Int64Type, _>(i64::try_from);
-            Some(cast(&ns.map_err(|_| out_of_range(to))?, &wanted)?)
-        }
-        (_, To::WideTimestamp | To::WideTimestampTz) if from.is_numeric() => {
-            let narrow = if *to == To::WideTimestamp { To::Timestamp } else { To::TimestampTz };
-            return as_by_cast(values, &narrow, zone)?
-                .map_or(Ok(None), |times| convert(&times, to, zone));
-        }
-        (_, To::Time) if from.is_integer() => {
-            Some(cast(&cast(values, &DataType::Int64)?, &wanted)?)
-        }
-        _ if *from == wanted && has_nanoseconds(from) => Some(Arc::clone(values)),
-        (_, To::Numeric(None)) => {
-            return as_by_cast(values, &To::Numeric(Some(NUMERIC_DIGITS)), zone);
-        }
-        _ => match convert(values, to, zone)? {
-            None if wanted.is_primitive() || *to == To::Bool => {
-                numerics::cast(values, &wanted).ok()
-            }
-            converted => converted,
-        },
-    })
-}
-
-fn has_nanoseconds(form: &DataType) -> bool {
-    if let DataType::List(item) = form {
-        item.data_type().is_temporal()
-    } else {
-        form.is_temporal()
-    }
-}
-
-/// Converts to a type that only temporary tables have.
-fn native(values: &ArrayRef, form: &DataType, zone: &Zone) -> Result<ArrayRef> {
-    let near = match form {
-        _ if values.data_type() == form => return Ok(Arc::clone(values)),
-        DataType::Timestamp(_, Some(_)) => ColumnType::TimestampTz,
-        DataType::Timestamp(_, None) => ColumnType::Timestamp,
-        _ if form.is_integer() => ColumnType::Numeric(Some((DIGITS_MAX as u8, 0))),
-        _ => return numerics::cast(values, form),
-    };
-    let values = as_by_cast(values, &near, zone)?.unwrap_or_else(|| Arc::clone(values));
-    let options = CastOptions { safe: false, ..CastOptions::default() };
-    cast_with_options(&values, form, &options)
-        .map_err(|_| out_of_range(&ColumnType::Native(form.clone())))
 }
 
 /// Rounds times as PostgreSQL does: halves go away from the year 2000, or from midnight.
@@ -160,7 +99,15 @@ pub(super) fn assign_numbers(
     let to = &column.column_type;
     let as_text = || assign(&(Arc::new(digits.clone()) as ArrayRef), column, zone);
     match to {
-        ColumnType::Native(form) if form.is_numeric() => as_text(),
+        ColumnType::Native(DataType::UInt64) => as_text(),
+        ColumnType::Native(form) if form.is_integer() => {
+            assign(&cast(digits, &DataType::Float64)?, column, zone)
+        }
+        ColumnType::Native(form) if form.is_numeric() => {
+            // Arrow reads no exponents.
+            let plain = texts(&read(digits, &ColumnType::FreeNumeric(None), zone)?, zone)?;
+            assign(&(Arc::new(plain) as ArrayRef), column, zone)
+        }
         ColumnType::Numeric(None) if column.is_lenient => as_text(),
         ColumnType::I16 | ColumnType::I32 | ColumnType::I64 => rounded_integers(digits, to),
         ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => {
@@ -225,7 +172,7 @@ fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<Arr
         (form, _) if values::named::is_named(form) => {
             return convert(values.as_struct().column(usize::from(is_text(to))), to, zone);
         }
-        (_, To::Native(form)) => native(values, form, zone)?,
+        (_, To::Native(form)) => lenient::native(values, form, zone)?,
         (From::Dictionary(_, plain), _) => return convert(&cast(values, plain)?, to, zone),
         (From::Utf8 | From::LargeUtf8 | From::Utf8View, _) => {
             read(cast(values, &From::Utf8)?.as_string(), to, zone)?

@@ -13,7 +13,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor, VisitorMut};
 use model::ordinary::ColumnDefault;
-use sql::ast::{parts, quoted, select_from_all, table_as, template};
+use sql::ast::{quoted, select_from_all, table_as, template};
 use sql::parameters::with_types;
 use sql::parser::elements::whole_columns;
 use sql::parser::fold;
@@ -85,7 +85,7 @@ impl Assignments {
                 }
             };
             for (name, value) in names.iter().zip(values) {
-                let at = table.column(&parts(name)?.join("."))?;
+                let at = table.column(&table.column_name(name)?)?;
                 let column = &table.definition.columns[at];
                 if all.iter().any(|(other, _)| *other == at) {
                     return Err(Error::syntax(format!(
@@ -344,7 +344,12 @@ impl<'a> Change<'a> {
         computed: &[&Expr],
         params: &[ScalarValue],
     ) -> Result<Matches<'a>> {
-        ctx.host.refuse_aggregates(computed, "UPDATE")?;
+        match ctx.host.refuse_aggregates(computed, "UPDATE") {
+            Err(error)
+                if error.sqlstate == model::sqlstate::WINDOWING_ERROR
+                    && self.table.definition.is_lenient() => {}
+            checked => checked?,
+        }
         let carried = self.carried();
         let query = with_parameter_types(self.reading(computed, &carried), params);
         let found = ctx.collect(&query, params).await?;

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;
-use datafusion::arrow::compute::concat_batches;
+use datafusion::arrow::compute::{concat_batches, filter_record_batch};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::sql::sqlparser::ast::Expr;
 use futures::future::BoxFuture;
 use intake::decoder::{BinaryReader, Decoder};
 use intake::input::Input;
@@ -21,6 +22,7 @@ use values::time_zone::Zone;
 
 use crate::write::assign::{assign, is_text};
 use crate::write::binary::text_of;
+use crate::write::compiled::truth_values;
 use crate::write::writer::Writer;
 use crate::write::{Context, PART_ROWS, Table};
 
@@ -37,6 +39,8 @@ pub struct Load {
     parts: Vec<(Vec<Option<ArrayRef>>, usize)>,
     count: u64,
     memory: MemoryReservation,
+    /// The condition of the rows to store.
+    pub filter: Option<Expr>,
 }
 
 /// Reads the rows that a client sends.
@@ -62,7 +66,7 @@ pub struct ObjectRows {
 impl Load {
     /// Starts without rows.
     pub fn new(table: Arc<TableSchema>, zone: Zone, memory: MemoryReservation) -> Self {
-        Self { table, zone, parts: Vec::new(), count: 0, memory }
+        Self { table, zone, parts: Vec::new(), count: 0, memory, filter: None }
     }
 
     /// Returns how many rows it has.
@@ -103,7 +107,7 @@ impl Load {
         self.add(self.converted(&targets, &values)?, rows.num_rows())
     }
 
-    /// Inserts all rows, and returns their number.
+    /// Inserts the rows that it holds, and returns how many were stored.
     ///
     /// # Errors
     /// Violated constraints; 40001 if the table was altered since the load began.
@@ -118,29 +122,50 @@ impl Load {
                     format!("table \"{}\" was altered or dropped during COPY", self.table.name);
                 return Err(Error::new("40001", message).hint("run it again"));
             };
+            let mut written = 0;
             if table.schema.is_series() {
                 // Each append looks for its keys and its parents once.
                 for parts in self.parts.chunks(APPENDED_PARTS) {
                     let mut rows = Vec::with_capacity(parts.len());
                     for (given, count) in parts {
-                        rows.push(ctx.completed(&table, given.clone(), *count).await?);
+                        rows.push(self.kept(ctx, &table, given, *count).await?);
                     }
+                    written += rows.iter().map(RecordBatch::num_rows).sum::<usize>();
                     ctx.append(&table, concat_batches(&table.columns, &rows)?, None).await?;
                 }
-                return Ok(self.count);
+                return Ok(written as u64);
             }
             ctx.announce(&table, Event::Insert, &[]).await?;
             let mut writer = Writer::open(ctx, self.table.database).await?;
-            let mut written = 0;
             for (given, count) in &self.parts {
                 written += writer
-                    .insert_each(&table, ctx.completed(&table, given.clone(), *count).await?)
+                    .insert_each(&table, self.kept(ctx, &table, given, *count).await?)
                     .await?
                     .num_rows();
             }
             writer.finish().await?;
             ctx.end_statement().await.map(|()| written as u64)
         })
+    }
+
+    /// Returns the rows of a part that pass WHERE, which sees their defaults.
+    async fn kept(
+        &self,
+        ctx: &Context<'_>,
+        table: &Table<'_>,
+        given: &[Option<ArrayRef>],
+        count: usize,
+    ) -> Result<RecordBatch> {
+        let mut rows = ctx.with_defaults(table, given.to_vec(), count).await?;
+        if let Some(filter) = &self.filter {
+            let columns = &table.definition.columns;
+            let known: Vec<_> =
+                (0..columns.len()).filter(|at| columns[*at].generated().is_none()).collect();
+            let relation = (sql::ast::quoted(table.name()), rows.project(&known)?);
+            let holds = Box::pin(ctx.evaluate_in_order(vec![relation], &[filter], &[])).await?;
+            rows = filter_record_batch(&rows, &truth_values(&holds[0])?)?;
+        }
+        ctx.generated(table, rows).await
     }
 
     fn converted(&self, targets: &[usize], values: &[ArrayRef]) -> Result<Vec<Option<ArrayRef>>> {

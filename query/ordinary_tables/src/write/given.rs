@@ -18,7 +18,7 @@ use values::error::{Error, Result};
 use values::parameter::placeholder;
 use values::types::short_name;
 
-use crate::write::assign::{assign, assign_numbers, bare_name, is_text};
+use crate::write::assign::{assign, assign_numbers, bare_name, is_text, lenient};
 use crate::write::compiled::evaluated;
 use crate::write::{Context, Table, indices, stale};
 use values::column_types::arrow_type;
@@ -68,7 +68,9 @@ impl Context<'_> {
                     }
                     Some(value) if value.is_null() => Given::Null,
                     Some(ScalarValue::Utf8(Some(text))) => Given::Text(text.into()),
-                    Some(value) => return typed(value),
+                    Some(value) => {
+                        return typed(lenient::parameter(value, column).as_ref().unwrap_or(value));
+                    }
                 },
                 _ => Given::Computed(expression),
             },

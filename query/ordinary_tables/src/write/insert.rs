@@ -11,13 +11,13 @@ use model::ordinary::{ColumnDefault, Index, OrdinaryColumn};
 use model::points::array_bytes;
 use model::routine::Event;
 use sql::ast::{element_type, literal_text};
-use sql::ast::{of_query, parts, quoted, template};
+use sql::ast::{of_query, quoted, template};
 use sql::parser::insert::{Overriding, overriding};
 use sql::statement::Statement;
 use values::array::parse_array;
 use values::error::{Error, Result};
 
-use crate::write::assign::assign;
+use crate::write::assign::{assign, lenient};
 use crate::write::conflict::OnConflict;
 use crate::write::given::{Given, is_own_type};
 use crate::write::returning::numbered_items;
@@ -112,6 +112,16 @@ impl Context<'_> {
         given: Vec<Option<ArrayRef>>,
         count: usize,
     ) -> Result<RecordBatch> {
+        self.generated(table, self.with_defaults(table, given, count).await?).await
+    }
+
+    /// Does [`Self::completed`], but leaves generated columns NULL.
+    pub(super) async fn with_defaults(
+        &self,
+        table: &Table<'_>,
+        given: Vec<Option<ArrayRef>>,
+        count: usize,
+    ) -> Result<RecordBatch> {
         let mut columns = Vec::with_capacity(given.len());
         for (values, column) in given.into_iter().zip(&table.definition.columns) {
             columns.push(match values {
@@ -119,7 +129,7 @@ impl Context<'_> {
                 None => self.defaults(column, count).await?,
             });
         }
-        self.generated(table, table.batch(columns, count)?).await
+        table.batch(columns, count)
     }
 
     /// Waits for the transactions that insert the same keys.
@@ -143,7 +153,7 @@ impl Context<'_> {
 
 impl<'a> Insert<'a> {
     pub(super) fn of(table: &'a Table<'a>, statement: &'a ast::Insert) -> Result<Self> {
-        let name = |name: &ast::ObjectName| Ok(parts(name)?.join("."));
+        let name = |name: &ast::ObjectName| table.column_name(name);
         let targets =
             table.listed(&statement.columns.iter().map(name).collect::<Result<Vec<_>>>()?)?;
         let alias = statement.table_alias.as_ref().map(|alias| alias.alias.clone());
@@ -234,7 +244,10 @@ impl<'a> Insert<'a> {
             }
             return Ok((given, listed.first().map_or(0, Vec::len)));
         }
-        let rows = ctx.collect(&of_query(source.clone()), params).await?;
+        let columns: Vec<_> =
+            self.targets.iter().map(|at| &self.table.definition.columns[*at]).collect();
+        let (query, params) = lenient::source(source, &columns, params);
+        let rows = ctx.collect(&query, &params).await?;
         Ok((self.assigned(ctx, &rows)?, rows.num_rows()))
     }
 

@@ -13,6 +13,7 @@ use sql::ast::{parts, quoted};
 use sql::parameters::cast_parameters;
 use sql::parser::fold;
 use values::error::{Error, Result};
+use values::pg_type;
 
 use crate::write::assign::assign;
 use crate::write::given::Given;
@@ -54,7 +55,11 @@ impl PlainColumns {
                 _ => return None,
             };
             for at in columns {
-                let field = table.columns.field(at);
+                let mut field = table.columns.field(at).clone();
+                // Released versions tell no length of a `char(n)` here.
+                if pg_type::modifier(&field).is_some() {
+                    field.set_metadata(pg_type::pg_metadata(pg_type::BPCHAR));
+                }
                 fields.push(field.clone().with_name(name.as_ref().unwrap_or(field.name())));
                 positions.push(at);
             }
@@ -153,7 +158,11 @@ impl Context<'_> {
         params: &[ScalarValue],
     ) -> Result<RecordBatch> {
         let (alias, rows) = &relations[0];
-        let Some(plain) = PlainColumns::of(table, alias, items, relations.len() > 1) else {
+        let is_padded = |at: &usize| {
+            self.clock.zone.is_strict() && pg_type::modifier(table.columns.field(*at)).is_some()
+        };
+        let plain = PlainColumns::of(table, alias, items, relations.len() > 1);
+        let Some(plain) = plain.filter(|plain| !plain.positions.iter().any(is_padded)) else {
             return self.evaluate(relations, items, params).await;
         };
         let columns = plain.positions.iter().map(|at| Arc::clone(rows.column(*at))).collect();

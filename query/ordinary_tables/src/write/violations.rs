@@ -70,7 +70,12 @@ pub(super) fn existing_check(table: &Table<'_>, check: &Check) -> Error {
 }
 
 pub(super) fn duplicate(table: &Table<'_>, index: &Index, key: Shown<'_>) -> Error {
-    let message = format!("duplicate key value violates unique constraint \"{}\"", index.name);
+    let columns: Vec<_> = index.leading_columns().map(|id| name_of(table, id)).collect();
+    let which = match table.definition.is_lenient() && columns.len() == index.keys.len() {
+        true => format!("on ({}) of relation \"{}\"", columns.join(", "), table.name()),
+        false => format!("\"{}\"", index.name),
+    };
+    let message = format!("duplicate key value violates unique constraint {which}");
     let detail = format!("{} already exists.", index_key(table, index, key));
     Error::new("23505", message).detail(detail).of_constraint(table.name(), &index.name)
 }

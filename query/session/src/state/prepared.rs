@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use catalog::pg_catalog::prepared::PreparedText;
+use catalog::pg_catalog::prepared::{CursorText, PreparedText};
 use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::SendableRecordBatchStream;
@@ -29,7 +29,7 @@ pub struct PreparedStatements {
 #[derive(Clone)]
 pub struct Cursor {
     pub schema: SchemaRef,
-    pub hold: bool,
+    pub listed: Arc<CursorText>,
     pub rows: Arc<Mutex<CursorRows>>,
 }
 
@@ -103,7 +103,7 @@ impl PreparedStatements {
 
     /// Closes the cursors that live as long as the block of statements.
     pub(crate) fn end_block(&self) {
-        self.cursors.lock().retain(|_, cursor| cursor.hold);
+        self.cursors.lock().retain(|_, cursor| cursor.listed.is_held);
     }
 }
 

@@ -3,6 +3,7 @@
 //! A statement that finds its rows or its tables changed starts again within its transaction. One that commits by
 //! itself also starts again if its commit fails, at last while all other writers of the database wait.
 
+mod lenient;
 pub mod load;
 
 use std::hash::{BuildHasher, RandomState};
@@ -134,6 +135,8 @@ pub fn change<'a>(
             let (writing, table) = (Writing { is_alone, ..Writing::of(session) }, table()?);
             session.check(Need::Write(Object::table(table.database, table.id)))?;
             let ctx = writing.context()?;
+            let cast = lenient::with_casts(&table, statement);
+            let statement = cast.as_deref().unwrap_or(statement);
             let outcome = ordinary_tables::write::run(&ctx, &table, statement, params).await?;
             Ok(ChangedRows { count: outcome.count, returned: outcome.returned })
         })

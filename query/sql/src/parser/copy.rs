@@ -49,10 +49,17 @@ pub(super) fn copy(p: &mut Parser<'_>) -> Parsed<Statement> {
     while let Some(option) = old_option(p)? {
         options.push(option);
     }
-    if word(p, 0) == "WHERE" {
-        return Err(Error::unsupported("COPY ... WHERE").into());
+    let filter = if !to && take(p, "WHERE") { Some(p.parse_expr()?) } else { None };
+    let subquery = crate::visit::visit_expressions(&filter, |part| match part {
+        ast::Expr::Subquery(_) | ast::Expr::Exists { .. } | ast::Expr::InSubquery { .. } => {
+            std::ops::ControlFlow::Break(())
+        }
+        _ => std::ops::ControlFlow::Continue(()),
+    });
+    if subquery.is_break() {
+        return Err(Error::unsupported("a subquery in WHERE of COPY").into());
     }
-    Ok(Statement::Copy(Box::new(Copy { source, to, options })))
+    Ok(Statement::Copy(Box::new(Copy { source, to, options, filter })))
 }
 
 fn option(p: &mut Parser<'_>) -> Parsed<(String, CopyOption)> {

@@ -69,10 +69,11 @@ fn constraint_name(p: &mut Parser<'_>) -> Parsed<Option<String>> {
 /// Reads a constraint of a table, if one comes next.
 fn table_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>> {
     let name = constraint_name(p)?;
+    let mut included = Vec::new();
     let rule = if take_all(p, &["PRIMARY", "KEY"]) {
-        Rule::PrimaryKey(key(p, None)?)
+        Rule::PrimaryKey(listed_key(p, &mut included)?)
     } else if take(p, "UNIQUE") {
-        Rule::Unique(key(p, None)?)
+        Rule::Unique(listed_key(p, &mut included)?)
     } else if take(p, "CHECK") {
         check(p)?
     } else if take_all(p, &["FOREIGN", "KEY"]) {
@@ -90,22 +91,30 @@ fn table_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>> {
     if is_unvalidated && rule.key().is_some() {
         return Err(refused("NOT VALID for a key", "leave it out: existing rows are checked"));
     }
-    Ok(Some(Constraint { name, rule, is_unvalidated }))
+    Ok(Some(Constraint { name, rule, included, is_unvalidated }))
 }
 
-/// Reads what follows PRIMARY KEY or UNIQUE. Behind a column there is no list of columns.
-fn key(p: &mut Parser<'_>, column: Option<&str>) -> Parsed<Vec<String>> {
+/// Reads what follows PRIMARY KEY or UNIQUE of a table.
+fn listed_key(p: &mut Parser<'_>, included: &mut Vec<String>) -> Parsed<Vec<String>> {
     indexes::nulls_distinct(p)?;
-    let columns = match column {
-        Some(column) => vec![column.to_owned()],
-        None => names(p)?,
-    };
+    let columns = names(p)?;
+    *included = indexes::included(p)?;
+    key_options(p).map(|()| columns)
+}
+
+/// Reads what follows PRIMARY KEY or UNIQUE of a column.
+fn column_key(p: &mut Parser<'_>, column: &str) -> Parsed<Vec<String>> {
+    indexes::nulls_distinct(p)?;
+    key_options(p).map(|()| vec![column.to_owned()])
+}
+
+fn key_options(p: &mut Parser<'_>) -> Parsed<()> {
     indexes::storage_options(p)?;
     if timing(p)? != Timing::NotDeferrable {
         let hint = "leave DEFERRABLE out: keys are checked at the end of each statement";
         return Err(refused("a deferrable PRIMARY KEY or UNIQUE constraint", hint));
     }
-    Ok(columns)
+    Ok(())
 }
 
 fn check(p: &mut Parser<'_>) -> Parsed<Rule> {
@@ -214,7 +223,7 @@ fn column(
             defaults.push(Some(NewDefault::Identity { is_always, options }));
             nullable.push(false);
         } else if let Some(rule) = column_rule(p, &column)? {
-            constraints.push(Constraint { name, rule, is_unvalidated: false });
+            constraints.push(Constraint::new(name, rule));
         } else if name.is_some() {
             return Err(expected(p, "a constraint"));
         } else if !collation(p)? {
@@ -240,9 +249,9 @@ fn column(
 
 fn column_rule(p: &mut Parser<'_>, column: &str) -> Parsed<Option<Rule>> {
     Ok(Some(if take_all(p, &["PRIMARY", "KEY"]) {
-        Rule::PrimaryKey(key(p, Some(column))?)
+        Rule::PrimaryKey(column_key(p, column)?)
     } else if take(p, "UNIQUE") {
-        Rule::Unique(key(p, Some(column))?)
+        Rule::Unique(column_key(p, column)?)
     } else if take(p, "CHECK") {
         check(p)?
     } else if take(p, "REFERENCES") {

@@ -22,11 +22,11 @@ pub(super) fn prepared(statement: ast::Statement) -> Parsed<Statement> {
     }
 }
 
-/// Gives each PREPARE the whole text that it came in, as `pg_prepared_statements` shows it.
+/// Gives each PREPARE and DECLARE the whole text that it came in, as the catalog shows it.
 pub(super) fn add_text(statements: &mut [Statement], text: &str) {
     let mut shared = None;
     for statement in statements {
-        if let Statement::Prepare(.., own) = statement {
+        if let Statement::Prepare(.., own) | Statement::Declare(.., own) = statement {
             own.clone_from(shared.get_or_insert_with(|| text.into()));
         }
     }
@@ -89,7 +89,7 @@ pub(super) fn declare(p: &mut Parser<'_>) -> Parsed<Statement> {
     expect(p, "FOR")?;
     let query = ast::Statement::Query(p.parse_query()?);
     let query = Statement::Query(Box::new(DfStatement::Statement(Box::new(query))));
-    Ok(Statement::Declare(name, hold, Box::new(query)))
+    Ok(Statement::Declare(name, hold, Box::new(query), "".into()))
 }
 
 /// Reads `FETCH [direction] [FROM | IN] name`, and MOVE, which passes over rows.

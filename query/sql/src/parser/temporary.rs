@@ -8,11 +8,12 @@ use meta::TEMPORARY_SCHEMA;
 use model::ordinary::ColumnType;
 use values::error::{Error, Result};
 
+use crate::dialect::DIALECT;
 use crate::parser::definition::{create_view, if_not_exists};
 use crate::parser::ordinary::{elements_typed_by, sequences, types};
 use crate::parser::table_kind::{self, Reading};
-use crate::parser::{Parsed, expect, object_name, tables, take, take_all, word};
-use crate::statement::ordinary::{Ddl, NewTable, TableKind};
+use crate::parser::{Parsed, expect, fold, object_name, tables, take, take_all, word};
+use crate::statement::ordinary::{Constraint, Ddl, NewColumn, NewTable, Rule, TableKind};
 use crate::statement::{Definition, NewTemporary, OnCommit, Statement, TemporaryContents};
 
 /// Reads what stands behind `CREATE [OR REPLACE] TEMP`.
@@ -84,22 +85,82 @@ fn listed(p: &mut Parser<'_>, name: &[String]) -> Parsed<TemporaryContents> {
     if word(p, 0) == "LIKE" {
         return tables::like(p).map(TemporaryContents::Like);
     }
-    let mut written = Vec::new();
-    let (columns, constraints) = elements_typed_by(p, &mut |p| {
-        let (usual, any) =
-            (Reading::of(p, types::type_or_serial), Reading::of(p, |p| Ok(p.parse_data_type()?)));
-        written.push(any.accept(p)?);
-        match usual.accept(p) {
-            Err(_) if !matches!(written.last(), Some(ast::DataType::Array(_))) => {
-                Ok((ColumnType::Native(DataType::Null), false))
-            }
-            usual => usual,
+    let usual = Reading::of(p, |p| definition(p, name));
+    let loose = Reading::of(p, |p| Ok(loose_definition(p, name)));
+    match usual.accept(p) {
+        Ok((table, written)) => Ok(TemporaryContents::Columns(table, written)),
+        Err(failure) => {
+            let Some((table, written)) = loose.accept(p)? else { return Err(failure) };
+            let mut error = failure.into_error("");
+            error.position = None;
+            Ok(TemporaryContents::Loose(table, written, Box::new(error)))
         }
-    })?;
-    Ok(TemporaryContents::Columns(
-        NewTable { name: name.to_vec(), if_not_exists: false, columns, constraints },
-        written,
-    ))
+    }
+}
+
+fn definition(p: &mut Parser<'_>, name: &[String]) -> Parsed<(NewTable, Vec<ast::DataType>)> {
+    let mut written = Vec::new();
+    let (columns, constraints) = elements_typed_by(p, &mut |p| column_type(p, &mut written))?;
+    Ok((NewTable { name: name.to_vec(), if_not_exists: false, columns, constraints }, written))
+}
+
+fn column_type(p: &mut Parser<'_>, written: &mut Vec<ast::DataType>) -> Parsed<(ColumnType, bool)> {
+    let (usual, any) =
+        (Reading::of(p, types::type_or_serial), Reading::of(p, |p| Ok(p.parse_data_type()?)));
+    written.push(any.accept(p)?);
+    match usual.accept(p) {
+        Err(_) if !matches!(written.last(), Some(ast::DataType::Array(_))) => {
+            Ok((ColumnType::Native(DataType::Null), false))
+        }
+        usual => usual,
+    }
+}
+
+/// Reads a definition in the grammar of 0.2.0: columns, NOT NULL and keys. It ignores the options of a
+/// key, such as DEFERRABLE or DESC.
+fn loose_definition(p: &mut Parser<'_>, name: &[String]) -> Option<(NewTable, Vec<ast::DataType>)> {
+    p.prev_token();
+    let (listed, keys) = p.parse_columns().ok().filter(|(listed, _)| !listed.is_empty())?;
+    let (mut columns, mut rules, mut written) = (Vec::new(), Vec::new(), Vec::new());
+    for column in listed {
+        let (name, mut not_null) = (fold(&column.name), false);
+        for option in column.options {
+            match option.option {
+                ast::ColumnOption::Null => {}
+                ast::ColumnOption::NotNull => not_null = true,
+                ast::ColumnOption::PrimaryKey(_) => {
+                    rules.push(Rule::PrimaryKey(vec![name.clone()]))
+                }
+                ast::ColumnOption::Unique(_) => rules.push(Rule::Unique(vec![name.clone()])),
+                _ => return None,
+            }
+        }
+        let own = &mut Parser::new(&DIALECT).try_with_sql(&column.data_type.to_string()).ok()?;
+        let second_digits = types::second_digits(own);
+        let Ok((column_type, false)) = column_type(own, &mut written) else { return None };
+        columns.push(NewColumn { name, column_type, second_digits, not_null, default: None });
+    }
+    for key in keys {
+        rules.push(match key {
+            ast::TableConstraint::PrimaryKey(key) => Rule::PrimaryKey(key_names(&key.columns)?),
+            ast::TableConstraint::Unique(key)
+                if key.nulls_distinct != ast::NullsDistinctOption::NotDistinct =>
+            {
+                Rule::Unique(key_names(&key.columns)?)
+            }
+            _ => return None,
+        });
+    }
+    let constraints = rules.into_iter().map(|rule| Constraint::new(None, rule)).collect();
+    Some((NewTable { name: name.to_vec(), if_not_exists: false, columns, constraints }, written))
+}
+
+fn key_names(columns: &[ast::IndexColumn]) -> Option<Vec<String>> {
+    let name = |column: &ast::IndexColumn| match &column.column.expr {
+        ast::Expr::Identifier(name) => Some(fold(name)),
+        _ => None,
+    };
+    columns.iter().map(name).collect()
 }
 
 fn on_commit(p: &mut Parser<'_>) -> Parsed<OnCommit> {

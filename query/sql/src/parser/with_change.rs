@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use values::error::{Error, Result};
 
 use crate::ast::{quoted, table_as, template};
-use crate::compound::is_change;
+use crate::compound::{has_changes, is_change};
 use crate::parser::fold;
 use crate::relations::each_table;
 use crate::statement::Statement;
@@ -29,9 +29,7 @@ pub fn is_copied(with: &ast::With) -> bool {
 /// Returns the statement of a query that changes rows, after its WITH or within it.
 pub(super) fn change(query: &ast::Query) -> Result<Option<Statement>> {
     let Some(with) = &query.with else { return Ok(None) };
-    if matches!(*query.body, ast::SetExpr::Merge(_))
-        || with.cte_tables.iter().any(|cte| is_change(&cte.query))
-    {
+    if matches!(*query.body, ast::SetExpr::Merge(_)) || has_changes(query) {
         return Ok(Some(Statement::Compound(Box::new(query.clone()))));
     }
     bare_change(query).map(|statement| within(with, statement)).transpose()

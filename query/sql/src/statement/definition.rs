@@ -440,6 +440,8 @@ pub struct TableLike {
     pub checks: bool,
     /// Whether identity columns stay so, with sequences of their own.
     pub identity: bool,
+    /// Whether generated columns keep their expressions.
+    pub generated: bool,
     /// Whether the columns keep their comments.
     pub comments: bool,
 }

@@ -122,6 +122,8 @@ pub enum NewDefault {
 pub struct Constraint {
     pub name: Option<String>,
     pub rule: Rule,
+    /// The columns of a key's INCLUDE.
+    pub included: Vec<String>,
     /// NOT VALID, which only ALTER TABLE heeds.
     pub is_unvalidated: bool,
 }
@@ -163,6 +165,8 @@ pub struct NewIndex {
     pub is_concurrent: bool,
     /// Columns or expressions.
     pub keys: Vec<(ast::Expr, KeyOrder)>,
+    /// The columns of INCLUDE.
+    pub included: Vec<String>,
     pub predicate: Option<Box<ast::Expr>>,
 }
 
@@ -313,6 +317,13 @@ impl ObjectKind {
             Self::Index => "index",
             Self::Sequence => "sequence",
         }
+    }
+}
+
+impl Constraint {
+    /// Returns one without options.
+    pub fn new(name: Option<String>, rule: Rule) -> Self {
+        Self { name, rule, included: Vec::new(), is_unvalidated: false }
     }
 }
 

@@ -14,7 +14,7 @@ use session::write::points::Target;
 use sql::statement::{Copy, Statement};
 use values::error::Result;
 
-use super::Options;
+use super::{Options, check_unfiltered};
 use crate::ddl::undecided::write_undecided;
 use crate::output::Output;
 
@@ -22,7 +22,12 @@ use crate::output::Output;
 pub(super) fn redirect(session: &Arc<Session>, copy: &Copy, target: &Target) -> Redirect {
     let (session, copy, target) = (Arc::clone(session), copy.clone(), target.clone());
     Box::new(move |first| {
-        Box::pin(async move { as_ordinary(&session, copy, &target, first).await })
+        Box::pin(async move {
+            match as_ordinary(&session, copy.clone(), &target, first).await? {
+                None => check_unfiltered(&copy).map(|()| None),
+                other => Ok(other),
+            }
+        })
     })
 }
 

@@ -1,10 +1,14 @@
 //! CREATE TYPE, ALTER TYPE and DROP TYPE, and the statements that create the types of a database again.
 
-use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+use std::ops::ControlFlow;
+
+use datafusion::sql::parser::Statement as DfStatement;
+use datafusion::sql::sqlparser::ast::{self, Expr};
 use meta::{Command, Database, Formats};
+use sql::statement::Statement;
 use sql::statement::definition::EnumAction;
+use sql::statement::routines::read_type;
+use sql::written::read_expression;
 use values::error::{Error, Result};
 use values::quoting::{self, dotted};
 
@@ -90,47 +94,61 @@ fn rename(session: &Session, database: &Database, from: &str, to: &str) -> Resul
     {
         return Err(Error::new("42710", format!("type \"{to}\" already exists")));
     }
-    let tables = catalog.relations(database.id).filter_map(|table| {
+    let tables =
+        catalog.relations(database.id).chain(catalog.relations(model::DatabaseId::TEMPORARY));
+    let tables = tables.filter_map(|table| {
         let mut defined = table.definition()?.clone();
         defined.rename_enum(from, to);
-        let is_named = defined.expressions().any(|text| casts_to(text, from));
+        let is_named = defined
+            .expressions()
+            .flat_map(|text| read_expression(text))
+            .any(|tree| casts_to(&tree, from));
         is_named.then_some(&table.name)
     });
     let views = catalog.views_of_tenant(database.tenant);
-    let views = views.filter(|view| casts_to(&view.definition, from)).map(|view| &view.name);
-    let temporary = catalog
-        .relations(model::DatabaseId::TEMPORARY)
-        .filter_map(|table| table.definition()?.column_of_enum(from).map(|_| &table.name));
+    let views = views.filter(|view| query_casts_to(&view.definition, from)).map(|view| &view.name);
     let functions = database.routines.iter().filter_map(|one| {
         let mut types = one.arguments.iter().map(|it| &it.type_name).chain([&one.returns]);
-        types.any(|name| casts_to(&format!("::{name}"), from)).then_some(&one.name)
+        types
+            .any(|name| read_type(name).is_ok_and(|read| is_type(&read, from)))
+            .then_some(&one.name)
     });
-    if let Some(other) = tables.chain(views).chain(temporary).chain(functions).next() {
+    if let Some(other) = tables.chain(views).chain(functions).next() {
         let message = format!("cannot rename type {from} because {other} depends on its name");
-        return Err(Error::new("2BP01", message).hint(
-            "drop the view, function, temporary table, check or index, and create it afterwards",
-        ));
+        return Err(Error::new("2BP01", message)
+            .hint("drop the view, function, check or index, and create it afterwards"));
     }
     Ok(Command::RenameEnum(database.id, from.to_owned(), to.to_owned()))
 }
 
-/// Returns whether SQL has `::name`, `AS name)` or `name 'text'`, in any database.
-fn casts_to(sql: &str, name: &str) -> bool {
-    let mut tokens = Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize().unwrap_or_default();
-    tokens.retain(|token| !matches!(token, Token::Whitespace(_)));
-    tokens.iter().enumerate().any(|(at, token)| {
-        let before = match &tokens[..at] {
-            [before @ .., _, Token::Period] | before => before.last(),
-        };
-        let is_type = match (before, tokens.get(at + 1)) {
-            (Some(Token::DoubleColon), _) | (_, Some(Token::SingleQuotedString(_))) => true,
-            (Some(Token::Word(word)), Some(Token::RParen | Token::LBracket)) => {
-                word.keyword == Keyword::AS
-            }
-            _ => false,
-        };
-        is_type && matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case(name))
-    })
+fn query_casts_to(query: &str, name: &str) -> bool {
+    let Ok(Some(Statement::Query(query))) = sql::parser::parse_one(query) else { return false };
+    matches!(&*query, DfStatement::Statement(tree) if casts_to(tree, name))
+}
+
+fn casts_to(tree: &impl ast::Visit, name: &str) -> bool {
+    let walked = sql::visit::visit_expressions(tree, |part| match part {
+        Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. })
+            if is_type(data_type, name) =>
+        {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    walked.is_break()
+}
+
+/// Returns whether a type, or that of its elements, has a name in any database.
+fn is_type(written: &ast::DataType, name: &str) -> bool {
+    match written {
+        ast::DataType::Array(element) => {
+            sql::ast::element_type(element).is_some_and(|element| is_type(element, name))
+        }
+        ast::DataType::Custom(own, _) => {
+            sql::ast::parts(own).is_ok_and(|parts| parts.last().is_some_and(|last| last == name))
+        }
+        _ => false,
+    }
 }
 
 fn check_unused(session: &Session, database: &Database, name: &str) -> Result<()> {

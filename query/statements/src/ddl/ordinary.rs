@@ -319,6 +319,7 @@ pub(super) async fn apply_step(
     if let Some(table) = step.new.as_ref().and_then(|new| new.definition())
         && !is_temporary
         && (table.skips_foreign_keys
+            || table.indexes.iter().any(|index| !index.included.is_empty())
             || table.foreign_keys.iter().any(|key| key.is_full || !key.set_on_delete.is_empty())
             || table.validated().count() < table.checks.len() + table.foreign_keys.len()
             || table.columns.iter().any(|column| column.generated().is_some()))
@@ -326,7 +327,7 @@ pub(super) async fn apply_step(
         crate::nodes::require_formats(
             session,
             meta::Formats::HYPERTABLES,
-            "this option of a constraint, or a generated column",
+            "this option of a constraint or an index, or a generated column",
         )
         .await?;
     }

@@ -39,6 +39,8 @@ struct Loader {
     session: Arc<Session>,
     /// Whether it has begun the open transaction, and so has to end it.
     owns_transaction: bool,
+    /// How many rows have gone into it.
+    stored_count: u64,
 }
 
 /// The rows that a client sends.
@@ -176,7 +178,7 @@ async fn read_text(
 
 impl Loader {
     fn new(session: &Arc<Session>) -> Self {
-        Self { session: Arc::clone(session), owns_transaction: false }
+        Self { session: Arc::clone(session), owns_transaction: false, stored_count: 0 }
     }
 
     /// Moves the rows of a hypertable into the transaction once they are many.
@@ -188,14 +190,14 @@ impl Loader {
             self.session.begin_implicit();
             self.owns_transaction = true;
         }
-        store(&self.session, load).await?;
+        self.stored_count += store(&self.session, load).await?;
         load.clear();
         Ok(())
     }
 
     /// Stores the last rows. Returns the number of all.
     async fn finish(&self, load: &Load) -> Result<u64> {
-        let count = store(&self.session, load).await?;
+        let count = self.stored_count + store(&self.session, load).await?;
         if self.owns_transaction {
             commit(&self.session).await?;
             self.session.end_transaction();

@@ -6,8 +6,8 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use model::ordinary::KeyOrder;
 use values::error::Error;
 
-use super::{collation, is_at_parenthesis, refused};
-use crate::parser::definition::{if_exists, if_not_exists, ordinary};
+use super::{collation, is_at_parenthesis, refused, storage};
+use crate::parser::definition::{if_exists, if_not_exists, names, ordinary};
 use crate::parser::{Parsed, expect, name, object_name, take, take_all, word};
 use crate::statement::Statement;
 use crate::statement::ordinary::{Ddl, NewIndex};
@@ -27,6 +27,7 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
         keys.push(key(p)?);
     }
     p.expect_token(&Token::RParen)?;
+    let included = included(p)?;
     nulls_distinct(p)?;
     storage_options(p)?;
     let predicate = if take(p, "WHERE") { Some(Box::new(p.parse_expr()?)) } else { None };
@@ -38,6 +39,7 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
         is_unique,
         is_concurrent,
         keys,
+        included,
         predicate,
     }))
 }
@@ -84,14 +86,18 @@ pub(super) fn nulls_distinct(p: &mut Parser<'_>) -> Parsed<()> {
     Ok(())
 }
 
-/// Refuses what may follow the columns of an index in PostgreSQL.
-pub(super) fn storage_options(p: &Parser<'_>) -> Parsed<()> {
-    match word(p, 0).as_str() {
-        what @ ("INCLUDE" | "WITH" | "TABLESPACE") => {
-            Err(refused(format!("{what} of an index"), "leave it out"))
-        }
-        _ => Ok(()),
+/// Reads `INCLUDE (column, …)`, if it comes next.
+pub(super) fn included(p: &mut Parser<'_>) -> Parsed<Vec<String>> {
+    if take(p, "INCLUDE") { names(p) } else { Ok(Vec::new()) }
+}
+
+/// Takes the advice for PostgreSQL's storage that may follow the columns of an index.
+pub(super) fn storage_options(p: &mut Parser<'_>) -> Parsed<()> {
+    storage::parameters(p, "WITH")?;
+    if word(p, 0) == "TABLESPACE" {
+        return Err(refused("TABLESPACE of an index", "leave it out"));
     }
+    Ok(())
 }
 
 /// Reads what follows ALTER INDEX.

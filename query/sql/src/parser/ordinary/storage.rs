@@ -7,12 +7,15 @@ use values::error::Error;
 use super::is_at_parenthesis;
 use crate::parser::{Parsed, hypertables, name, object_name, take, take_all, word};
 
-/// What the names of the parameters of tables and columns begin with.
-const PARAMETERS: [&str; 7] = [
+/// What the names of the parameters of tables, columns and indexes begin with.
+const PARAMETERS: [&str; 10] = [
     "autovacuum_",
+    "deduplicate_items",
+    "fastupdate",
     "fillfactor",
     "log_autovacuum_",
     "n_distinct",
+    "pages_per_range",
     "parallel_workers",
     "toast_tuple_target",
     "vacuum_",
