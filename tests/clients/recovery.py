@@ -450,10 +450,10 @@ class Large(LogTest):
         archive(db)
         standby = pod.connect()
         standby.execute(FOLLOW)
-        run(db, ["INSERT INTO t SELECT n, repeat(md5(n::text), 1000) FROM generate_series(1, 4500) g(n)", "ALTER SYSTEM DEMOTE"])
+        run(db, ["INSERT INTO t SELECT n, repeat(md5(n::text), 200) FROM generate_series(1, 22000) g(n)", "ALTER SYSTEM DEMOTE"])
         standby.execute("ALTER SYSTEM PROMOTE")
         self.assertIn("changes exceed storage.memcache_bytes", pod.log())
-        self.assertEqual(one(standby, "SELECT sum(length(s)) FROM t"), 4500 * 32_000)
+        self.assertEqual(one(standby, "SELECT sum(length(s)) FROM t"), 22_000 * 6_400)
 
 
 class Kills(LogTest):
