@@ -8,6 +8,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::output_requirements::OutputRequirements;
 use datafusion::physical_optimizer::sanity_checker::{SanityCheckPlan, check_plan_sanity};
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -69,6 +70,7 @@ impl PhysicalOptimizerRule for RestoreRequirements {
             Ok(()) => Ok(Transformed::no(node)),
             Err(_) => with_required_input(node).map(Transformed::yes),
         };
+        let plan = plan.transform_up(|node| Ok(without_stale_limit(node))).data()?;
         let checked = self.0.optimize(Arc::clone(&plan), options);
         checked.or_else(|_| self.0.optimize(plan.transform_up(restore).data()?, options))
     }
@@ -79,6 +81,20 @@ impl PhysicalOptimizerRule for RestoreRequirements {
 
     fn schema_check(&self) -> bool {
         true
+    }
+}
+
+/// DISTINCT stops at a limit only if its rows have no order, which they may have got since. The limit above remains.
+fn without_stale_limit(node: Plan) -> Transformed<Plan> {
+    match node.downcast_ref::<AggregateExec>() {
+        Some(groups)
+            if groups.limit_options().is_some_and(|limit| limit.descending.is_none())
+                && groups.aggr_expr().is_empty()
+                && !groups.is_unordered_unfiltered_group_by_distinct() =>
+        {
+            Transformed::yes(Arc::new(groups.with_new_limit_options(None)))
+        }
+        _ => Transformed::no(node),
     }
 }
 
