@@ -80,7 +80,7 @@ load "#{folder}/schema"
 
 # The schema dumper of this version knows no enums.
 db.execute("CREATE TYPE duty AS ENUM ('watch', 'repair')")
-db.reload_type_map
+db.send(:reload_type_map)
 db.create_table(:workers) { |t| t.column :duties, :duty, array: true, default: ["watch"] }
 class Worker < ActiveRecord::Base; end
 Worker.create!([{}, { duties: %w[repair watch] }])
