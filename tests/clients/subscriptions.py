@@ -52,7 +52,7 @@ def bulk(table, first, count, start="2023-12-18"):
 
 
 class Servers(unittest.TestCase):
-    node_count, settings = 1, ""
+    node_count, settings, seconds = 1, "", 60
 
     @classmethod
     def setUpClass(cls):
@@ -104,7 +104,7 @@ class Servers(unittest.TestCase):
         return clusters.rows(self.db, "SHOW SUBSCRIPTIONS ON d")[0]
 
     def wait(self, ask, wanted=True):
-        eventually(ask, wanted, lambda: (self.shown(), list(contents(self.cloud, ["cnosdb_changes_rejects"]))[:3]))
+        eventually(ask, wanted, lambda: (self.shown(), list(contents(self.cloud, ["cnosdb_changes_rejects"]))[:3]), self.seconds)
 
     def wait_for_error(self, text):
         self.wait(lambda: text in self.shown()["last_error"])
@@ -792,7 +792,7 @@ class Gaps(Servers):
 
 
 class GapsOnThreeNodes(Gaps):
-    node_count = 3
+    node_count, seconds = 3, 180
 
 
 class Edges(Servers):

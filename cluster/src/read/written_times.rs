@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use futures::future::try_join_all;
 use model::time::DAY_NS;
 use model::{DatabaseId, TableId, TimeRange};
 
@@ -15,6 +16,8 @@ const RANGES_MAX: usize = 16;
 const GRAIN_NS: i64 = 1_000_000_000;
 /// After this many questions about a bucket, its remaining days count as written.
 const PROBES_MAX: usize = 128;
+/// So many of them are asked together, because each waits for the leaders.
+const PROBES_AT_ONCE: usize = 32;
 
 impl Cluster {
     /// Returns the mark that a scan of all rows of a table would get now.
@@ -77,22 +80,28 @@ impl Cluster {
         let mut buckets: Vec<TimeRange> = written.map(|set| set.times).collect();
         buckets.dedup();
         for bucket in buckets {
-            let mut open = VecDeque::from([bucket]);
-            for _ in 0..PROBES_MAX {
-                let Some(times) = open.pop_front() else { break };
-                if !since.is_outdated_by(&self.mark_again(since, times).await?, times) {
-                    continue;
+            let (mut open, mut probes_left) = (VecDeque::from([bucket]), PROBES_MAX);
+            while let count @ 1.. = open.len().min(probes_left).min(PROBES_AT_ONCE) {
+                probes_left -= count;
+                let asked: Vec<TimeRange> = open.drain(..count).collect();
+                let probes: Vec<_> =
+                    asked.iter().map(|times| self.mark_again(since, *times)).collect();
+                let marks = try_join_all(probes).await?;
+                for (times, mark) in asked.into_iter().zip(marks) {
+                    if !since.is_outdated_by(&mark, times) {
+                        continue;
+                    }
+                    let (first, last) = days_of(times).into_inner();
+                    if first == last {
+                        days.insert(first);
+                        continue;
+                    }
+                    let middle = (first + (last - first + 1) / 2) * DAY_NS;
+                    open.extend([
+                        TimeRange { max: middle - 1, ..times },
+                        TimeRange { min: middle, ..times },
+                    ]);
                 }
-                let (first, last) = days_of(times).into_inner();
-                if first == last {
-                    days.insert(first);
-                    continue;
-                }
-                let middle = (first + (last - first + 1) / 2) * DAY_NS;
-                open.extend([
-                    TimeRange { max: middle - 1, ..times },
-                    TimeRange { min: middle, ..times },
-                ]);
             }
             days.extend(open.into_iter().flat_map(days_of));
         }
