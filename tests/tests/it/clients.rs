@@ -241,6 +241,11 @@ fn types_tags_and_errors_on_the_wire_are_those_of_postgresql() {
     assert!(python("conformance.py", &[server.url()]).ends_with("ok\n"));
 }
 
+#[test]
+fn nested_queries_give_the_rows_of_postgresql() {
+    python("random_shapes.py", &[binary("cnosdb").display().to_string()]);
+}
+
 /// Runs a part of `cargo xtask clients`.
 fn matrix(names: &str) {
     let server = binary("cnosdb").display().to_string();
