@@ -710,7 +710,20 @@ class Gaps(Servers):
         self.assert_numbers([0, 1, 3], TABLES.keys() - {"plain"})
         self.assert_numbers([0, 1, 2, 3], ["plain"])
         self.assertRegex(self.rejects(), r"plain\W+a copy keeps")
-        self.assertRegex(self.rejects(), r"keyless\W+a copy without a key")
+        self.assertNotIn("a copy without a key", self.rejects())
+
+    def test_a_protected_row_that_a_copy_without_a_key_replaces_is_kept_among_the_rejects(self):
+        self.subscribe()
+        for word in "former", "present":
+            self.db.execute("DROP TABLE IF EXISTS e")
+            self.db.execute(f"CREATE TABLE e (time timestamptz NOT NULL, word text) {HYPERTABLE}")
+            self.db.execute("INSERT INTO e VALUES ('2024-01-01', %s)", [word])
+            self.drain()
+        with self.gap():
+            pass
+        self.assertEqual(self.cloud.execute("SELECT word FROM e").fetchall(), [("present",)])
+        saved = self.cloud.execute("SELECT message FROM cnosdb_changes_rejects WHERE error ~ 'protected row'")
+        self.assertEqual([b"former" in message for (message,) in saved], [True])
 
     def test_an_edge_that_is_put_back_to_an_older_state_deletes_nothing_in_the_cloud(self):
         create_tables(self.db)

@@ -115,13 +115,14 @@ impl<'a> Destination<'a> {
         Ok(found.and_then(|row| times(self.sent, &row).ok()?.pop()).or(Some(i64::MAX)))
     }
 
-    /// Queries the rows with the values of a range, at all times.
+    /// Queries the rows of a range that has at most one span of time.
     pub(super) async fn select(
         &self,
         items: &Fragment,
         range: &RangeDelete,
     ) -> Result<SendableRecordBatchStream> {
-        let parts = [items, &self.name, &self.condition(range, TimeRange::ALL)];
+        let times = range.times.first().copied().unwrap_or(TimeRange::ALL);
+        let parts = [items, &self.name, &self.condition(range, times)];
         let query = Fragment::fill("SELECT {0} FROM {1} {2}", &parts).statement()?;
         match Box::pin(execute(self.session, &query, &[])).await? {
             Output::Rows(batches) => Ok(batches),
@@ -129,7 +130,7 @@ impl<'a> Destination<'a> {
         }
     }
 
-    fn tagged_rows(&self) -> RangeDelete {
+    pub(super) fn tagged_rows(&self) -> RangeDelete {
         let tags = self.sent.origin.iter().flat_map(|origin| &origin.tags);
         let terms = tags.map(|(name, value)| (name.clone(), vec![Some(value.clone())])).collect();
         RangeDelete { terms, ..RangeDelete::default() }

@@ -3,7 +3,9 @@
 //! Invariant: a row goes only if this sender's present table has sent it. Where that is not certain,
 //! the rows stay and a warning says so. An ordinary row that the sender still has is never deleted,
 //! so nothing cascades from it. The exception is a table without a key, where nothing tells the rows
-//! of one time and series apart: they are replaced together.
+//! of one time and series apart: they are replaced together, and protected ones go to the rejects.
+
+use std::collections::{HashMap, HashSet};
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
@@ -11,16 +13,19 @@ use feeds::definition::{ORIGINS_TABLE, SENDERS_TABLE};
 use futures::TryStreamExt;
 use model::ordinary::ColumnType;
 use model::points::batch_bytes;
+use model::series_key::hash_bytes;
 use model::{TimeRange, sqlstate};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
 
 use super::apply::Destination;
+use super::as_json;
 use super::origins::Origins;
 use crate::body::Step;
 use crate::change::{RangeDelete, children, take_rows, time_range};
 use crate::key_set::{KeySet, key_hashes};
 use crate::rejects::Reject;
+use crate::texts::Texts;
 
 pub(super) struct CopyGuard<'a, 'b> {
     pub(super) destination: Destination<'a>,
@@ -31,13 +36,15 @@ pub(super) struct CopyGuard<'a, 'b> {
 impl CopyGuard<'_, '_> {
     /// Returns steps with plain deletes in the place of each `Clear`.
     pub(super) async fn resolve(&mut self, steps: Vec<Step>) -> Result<Vec<Step>> {
-        let mut resolved = Vec::new();
-        for step in steps {
-            if let Step::Displace(keys) = &step
+        for step in &steps {
+            if let Step::Displace(keys) = step
                 && self.destination.has_rows_among(keys).await?
             {
-                self.check_displaced(keys).await?;
+                self.check_displaced(keys, &steps).await?;
             }
+        }
+        let mut resolved = Vec::new();
+        for step in steps {
             match step {
                 Step::Clear(range) => resolved.extend(self.clear(range).await?),
                 other => resolved.push(other),
@@ -64,7 +71,7 @@ impl CopyGuard<'_, '_> {
     }
 
     /// Looks at rows without a key that are going to replace others.
-    async fn check_displaced(&mut self, keys: &RecordBatch) -> Result<()> {
+    async fn check_displaced(&mut self, keys: &RecordBatch, steps: &[Step]) -> Result<()> {
         let sent = self.destination.sent;
         if let Some(rival) = self.origins.rival(sent).await? {
             let message = format!(
@@ -75,12 +82,56 @@ impl CopyGuard<'_, '_> {
                 format!("delete its row in {SENDERS_TABLE} if it is gone, or use other tags");
             return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(hint));
         }
-        let has_tags = sent.origin.as_ref().is_some_and(|origin| !origin.tags.is_empty());
-        let first_ns = time_range(sent, [keys])?.min;
-        if !has_tags || Some(first_ns) <= self.origins.kept_until_ns(&sent.name) {
+        let times = time_range(sent, [keys])?;
+        if let Some(max) = self.origins.kept_until_ns(&sent.name).filter(|max| times.min <= *max) {
+            self.save_displaced(keys, TimeRange { max: max.min(times.max), ..times }, steps)
+                .await?;
+        }
+        if sent.origin.as_ref().is_none_or(|origin| origin.tags.is_empty()) {
             let message = "a copy without a key replaces all rows with the times of its own, \
                 also any that the sender's present table has not sent";
             self.origins.reports.push(Reject::warning(&sent.name, message.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Keeps the rows of some keys and times among the rejects, unless the steps write them again.
+    async fn save_displaced(
+        &mut self,
+        keys: &RecordBatch,
+        times: TimeRange,
+        steps: &[Step],
+    ) -> Result<()> {
+        let sent = self.destination.sent;
+        let keys: HashSet<u64> = key_hashes(sent, keys)?.into_iter().collect();
+        let mut written = HashMap::<u64, usize>::new();
+        for step in steps {
+            if let Step::Write(rows) = step {
+                row_hashes(rows)?
+                    .into_iter()
+                    .for_each(|hash| *written.entry(hash).or_default() += 1);
+            }
+        }
+        let range = RangeDelete { times: vec![times], ..self.destination.tagged_rows() };
+        let mut batches = self.destination.select(&Fragment::sql("*"), &range).await?;
+        while let Some(batch) = batches.try_next().await? {
+            let hashes = key_hashes(sent, &batch)?;
+            for (row, whole) in row_hashes(&batch)?.into_iter().enumerate() {
+                if !keys.contains(&hashes[row]) {
+                    continue;
+                }
+                if let Some(count) = written.get_mut(&whole).filter(|count| **count > 0) {
+                    *count -= 1;
+                    continue;
+                }
+                let reason = "a copy without a key has replaced this protected row".to_owned();
+                let message = as_json(Step::Write(batch.slice(row, 1)))?;
+                self.memory.try_grow(size_of::<Reject>() + reason.len() + message.len())?;
+                self.origins.reports.push(Reject {
+                    message: message.into(),
+                    ..Reject::warning(&sent.name, reason)
+                });
+            }
         }
         Ok(())
     }
@@ -169,6 +220,19 @@ impl CopyGuard<'_, '_> {
             sent == here
         })
     }
+}
+
+/// Hashes the names and values of each row's columns that are not NULL, in any order.
+fn row_hashes(rows: &RecordBatch) -> Result<Vec<u64>> {
+    let (mut texts, mut hashes) = (Texts::of(rows)?, vec![0; rows.num_rows()]);
+    for (at, field) in rows.schema_ref().fields().iter().enumerate() {
+        for (row, hash) in hashes.iter_mut().enumerate() {
+            if let Some(text) = texts.get(at, row)? {
+                *hash ^= hash_bytes(format!("{}\0{text}", field.name()).as_bytes());
+            }
+        }
+    }
+    Ok(hashes)
 }
 
 /// Returns the part of a delete within some times, if it has one.
