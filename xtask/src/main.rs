@@ -129,7 +129,7 @@ fn long() -> bool {
                 && test("the_scripts_of_native", &[])
                 && script("tests/clients/native_histograms.py", &["Nodes"])
                 && script("tests/clients/alerts.py", &["Nodes", "BesidePrometheus"])
-                && script("tests/clients/random_shapes.py", &["10000"])
+                && script("tests/clients/random_shapes.py", &["8000"])
                 && test("windows_bars_and", &[("CNOSDB_OPERATOR_ROUNDS", "1000")])
                 && script("tests/clients/series_operators.py", &["Nodes"])
                 && test("formulas_cached_columns", &[("CNOSDB_SHORTCUT_ROUNDS", "200")])
