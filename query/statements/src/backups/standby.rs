@@ -147,6 +147,13 @@ async fn wait_for_standby(
 
 /// Waits until the archives of the whole cluster have stored a new cut with all that was acknowledged.
 async fn drain(session: &Session) -> Result<()> {
+    archive_a_cut(session).await?;
+    // A backup that has ended meanwhile joins the log at a later cut, and is of no use without it.
+    archive_a_cut(session).await
+}
+
+/// Makes a cut, and waits until each archive has it and a backup.
+async fn archive_a_cut(session: &Session) -> Result<()> {
     let (cut, mut healthy_at) = (cut_everything(session).await?, Instant::now());
     loop {
         if *session.database().catalog().role() == ClusterRole::Fenced {
