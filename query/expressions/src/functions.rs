@@ -1,4 +1,4 @@
-//! The functions of every session: DataFusion's, the dangerous ones bounded, and those of time series.
+//! The functions of every session: DataFusion's, the dangerous ones bounded, and PostgreSQL's.
 //!
 //! | module            | holds                                                                    |
 //! |-------------------|--------------------------------------------------------------------------|
@@ -11,16 +11,6 @@
 //! | `repeated`        | those functions, once for each distinct text                             |
 //! | `guarded`         | the skeleton of functions whose arguments are looked at first            |
 //! | `epoch`           | `extract(epoch FROM x)`                                                  |
-//! | `time_ordered`    | the skeleton of aggregates that look at rows in order of time            |
-//! | `accessors`       | the skeleton of functions that read the struct another function made     |
-//! | `counters`        | `increase`, `rate`, `irate`, `delta`, `gauge_agg` and what is read of it |
-//! | `states`          | `state_agg`, `compact_state_agg`, `duration_in`, `state_at`              |
-//! | `candlestick`     | `candlestick_agg` and what is read of it                                 |
-//! | `statistics`      | `stats_agg` and what is read of it                                       |
-//! | `downsample`      | `asap_smooth`, `lttb`                                                    |
-//! | `quality`         | `completeness`, `consistency`, `timeliness`, `validity`                  |
-//! | `repair`          | `timestamp_repair`, `value_fill`, `value_repair`                         |
-//! | `selectors`       | `mode`, `sample`                                                         |
 //! | `replaced`        | the skeleton of DataFusion's aggregates of which parts are our own       |
 //! | `sums`            | `sum` of whole numbers, which never wraps                                |
 //! | `extremes`        | `min` and `max`, for which NaN is the greatest number                    |
@@ -33,7 +23,6 @@
 //! | `moving`          | `avg`, `stddev` and the like over frames that move                       |
 //! | `variance`        | `stddev` and `variance` that keep the digits of large values             |
 //! | `shifts`          | `lead` and `lag` that ignore NULLs                                       |
-//! | `histogram`       | `histogram_quantile`                                                     |
 //! | `text_input`      | texts that are cast to other types                                       |
 //! | `record_input`    | the fields in the text of a record                                       |
 //! | `statement_time`  | `statement_timestamp`                                                    |
@@ -56,21 +45,17 @@
 //!
 //! Add a function: also touch docs/sql/functions.md and sqllogictest/cases.
 
-mod accessors;
 pub mod array_of;
 pub mod array_search;
 pub mod arrays;
 pub mod asof_match;
 mod by_row;
 mod byte_strings;
-mod candlestick;
-mod counters;
 mod date_part;
 mod date_trunc;
 mod degrees;
 pub mod distinct;
 pub mod domains;
-mod downsample;
 pub mod each_element;
 pub mod enums;
 pub mod epoch;
@@ -80,7 +65,6 @@ mod format;
 mod geometry;
 mod guarded;
 mod hashes;
-mod histogram;
 mod interval_sums;
 pub mod intervals;
 pub mod json;
@@ -92,24 +76,18 @@ mod of_texts;
 pub mod parts_assigned;
 pub mod percentiles;
 pub mod postgres;
-mod quality;
 pub mod record_input;
 pub mod regex;
-mod repair;
 mod repeated;
 mod replaced;
-mod selectors;
 mod shifts;
 pub mod size_limits;
 pub mod statement_time;
-mod states;
-mod statistics;
 pub mod stored;
 mod sums;
 pub mod text_input;
 pub mod texts;
 pub mod time_bucket;
-pub mod time_ordered;
 pub mod time_window;
 mod uuids;
 mod variance;
@@ -118,12 +96,15 @@ pub(crate) mod xor;
 use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
+use datafusion::arrow::datatypes::{
+    DataType, Field, FieldRef, IntervalMonthDayNano, IntervalUnit, TimeUnit,
+};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::execution::SessionStateDefaults;
 use datafusion::logical_expr::{AggregateUDF, ColumnarValue, ScalarUDF, WindowUDF};
 use model::schema::TIME_ZONE;
+use model::time::DAY_NS;
 
 use values::error::Error;
 
@@ -133,7 +114,6 @@ pub use intervals::OVERLAPS;
 pub use postgres::{DATE_BY_PATTERN, NS_OF_MINUTE, WALL_BY_PATTERN};
 pub use replaced::without_shortcuts;
 pub use size_limits::check;
-pub use time_ordered::interval;
 
 /// Functions that return one of their arguments.
 pub const CHOOSING: [&str; 6] = ["coalesce", "greatest", "ifnull", "least", "nullif", "nvl"];
@@ -141,10 +121,6 @@ pub const CHOOSING: [&str; 6] = ["coalesce", "greatest", "ifnull", "least", "nul
 /// Returns the scalar functions of every session.
 pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     let mut all = size_limits::scalar();
-    all.extend(counters::accessors());
-    all.extend(states::accessors());
-    all.extend(candlestick::accessors());
-    all.extend(statistics::accessors());
     all.extend(time_window::scalar());
     all.extend(postgres::scalar());
     all.extend(intervals::scalar());
@@ -191,18 +167,6 @@ pub fn aggregate() -> Vec<Arc<AggregateUDF>> {
     all.retain(|function| function.name() != distinct::APPROX_DISTINCT);
     all.extend(own);
     all.push(Arc::new(distinct::aggregate()));
-    let collected = counters::AGGREGATES
-        .iter()
-        .chain(&states::AGGREGATES)
-        .chain(&downsample::AGGREGATES)
-        .chain(&quality::AGGREGATES)
-        .chain(&repair::AGGREGATES)
-        .chain(&histogram::AGGREGATES);
-    all.extend(collected.map(time_ordered::aggregate));
-    all.push(Arc::new(candlestick::aggregate()));
-    all.push(Arc::new(statistics::aggregate()));
-    all.push(Arc::new(selectors::mode()));
-    all.push(Arc::new(selectors::sample()));
     all.extend(first_last::aggregates());
     all
 }
@@ -223,7 +187,7 @@ pub fn time_type() -> DataType {
 
 /// Returns the type of instants in the session's zone. A function must declare it before the query is planned: the
 /// nodes above it do not follow a later change of its type.
-pub(crate) fn session_time_type(options: &ConfigOptions) -> DataType {
+pub fn session_time_type(options: &ConfigOptions) -> DataType {
     let zone = options.execution.time_zone.as_deref().unwrap_or(TIME_ZONE);
     DataType::Timestamp(TimeUnit::Nanosecond, Some(zone.into()))
 }
@@ -244,7 +208,7 @@ pub fn scalar_if(args: &[ColumnarValue], array: ArrayRef) -> Result<ColumnarValu
 }
 
 /// Returns the states of an aggregate that are the fields of a struct.
-fn state_fields(name: &str, fields: DataType) -> Vec<FieldRef> {
+pub fn state_fields(name: &str, fields: DataType) -> Vec<FieldRef> {
     let DataType::Struct(fields) = fields else { return Vec::new() };
     let state = |field: &FieldRef| {
         let name = format!("{name}[{}]", field.name());
@@ -254,12 +218,28 @@ fn state_fields(name: &str, fields: DataType) -> Vec<FieldRef> {
 }
 
 /// Returns the type an argument that is to be a number is cast to, if it can be.
-fn as_number(found: &DataType) -> Option<DataType> {
+pub fn as_number(found: &DataType) -> Option<DataType> {
     (found.is_numeric() || *found == DataType::Null).then_some(DataType::Float64)
 }
 
 /// Returns the type an argument that is to be an instant is cast to, if it can be.
-fn as_time(found: &DataType) -> Option<DataType> {
+pub fn as_time(found: &DataType) -> Option<DataType> {
     let is_time = matches!(found, DataType::Timestamp(..) | DataType::Date32 | DataType::Null);
     is_time.then(time_type)
+}
+
+/// Returns the type of a struct.
+pub fn structure_type(fields: &[(&str, DataType)]) -> DataType {
+    let field = |(name, data_type): &(&str, DataType)| Field::new(*name, data_type.clone(), true);
+    DataType::Struct(fields.iter().map(field).collect())
+}
+
+/// Makes a span of time of whole days and a rest, as PostgreSQL subtracts instants.
+pub fn interval(ns: i64) -> IntervalMonthDayNano {
+    IntervalMonthDayNano::new(0, (ns / DAY_NS) as i32, ns % DAY_NS)
+}
+
+/// Returns the type of spans of time.
+pub fn interval_type() -> DataType {
+    DataType::Interval(IntervalUnit::MonthDayNano)
 }

@@ -1,4 +1,4 @@
-//! The functions of SQL and of time series, and rules for expressions.
+//! The functions of SQL, and rules for expressions.
 //!
 //! | module      | holds                                                                      |
 //! |-------------|----------------------------------------------------------------------------|

@@ -411,6 +411,7 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
         .with_scalar_functions(
             [
                 expressions::functions::scalar(),
+                series_functions::scalars(),
                 numeric::scalars(),
                 wide_times::scalars(),
                 vec![sleep::function()],
@@ -418,7 +419,12 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
             .concat(),
         )
         .with_aggregate_functions(
-            [expressions::functions::aggregate(), numeric::aggregates()].concat(),
+            [
+                expressions::functions::aggregate(),
+                series_functions::aggregates(),
+                numeric::aggregates(),
+            ]
+            .concat(),
         )
         .with_window_functions(expressions::functions::window())
         .with_table_function_list(SessionStateDefaults::default_table_functions())

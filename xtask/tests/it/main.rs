@@ -43,6 +43,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("sql", &["model", "meta", "values", "expressions"]),
     ("typing", &["meta", "values"]),
     ("numeric", &["model", "values"]),
+    ("series_functions", &["model", "values", "expressions"]),
     ("wide_times", &["model", "values", "expressions"]),
     ("window_functions", &["model", "values", "expressions"]),
     (
@@ -84,6 +85,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "cold",
             "alerts",
             "window_functions",
+            "series_functions",
             "numeric",
             "wide_times",
             "model",

@@ -25,7 +25,7 @@ use datafusion::logical_expr::{
     Signature, Volatility,
 };
 
-use crate::functions::time_ordered::interval_type;
+use crate::functions::interval_type;
 use crate::functions::{scalar_if, time_type};
 use crate::rules::timestamps::is_utc;
 use model::time::SECOND_NS;

@@ -1,6 +1,5 @@
 //! Functions of numbers that are not defined everywhere: outside they are errors, as PostgreSQL has it, and
-//! no NaN or infinity that spreads through what is computed of it. Only what is computed of rows that were
-//! chosen is checked: of `x > 0 AND ln(x) > 1` both sides are computed of all rows.
+//! no NaN or infinity that spreads through what is computed of it. The dialect `cnosdb` does not check conditions.
 
 use std::sync::Arc;
 

@@ -15,7 +15,7 @@ use datafusion::logical_expr::{
 };
 use model::time::{DAY_SECONDS, SECOND_NS};
 
-use crate::functions::time_ordered::interval_type;
+use crate::functions::interval_type;
 use crate::functions::{no_such_call, scalar_if};
 
 /// What `extract(epoch FROM x)` is planned as.

@@ -14,7 +14,7 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-use crate::functions::time_ordered::interval_type;
+use crate::functions::interval_type;
 use crate::functions::{as_number, as_time, no_such_call, scalar_if};
 use model::time::DAY_NS;
 use values::error::Error;

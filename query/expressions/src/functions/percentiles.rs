@@ -18,8 +18,8 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
+use crate::functions::interval_type;
 use crate::functions::intervals::times;
-use crate::functions::time_ordered::interval_type;
 use crate::functions::{as_number, no_such_call, scalar_if};
 use crate::rules::checked_arithmetic::length;
 use values::error::Error;

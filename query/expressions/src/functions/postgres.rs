@@ -20,7 +20,7 @@ use datafusion::logical_expr::{
 use values::numeric::arrays::{self as numerics, is_free};
 
 use crate::functions::format::formatted;
-use crate::functions::time_ordered::interval_type;
+use crate::functions::interval_type;
 use crate::functions::{as_number, as_time, no_such_call, objects, scalar_if};
 use model::time::DAY_NS;
 use model::time::MINUTE_NS;

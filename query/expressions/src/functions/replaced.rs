@@ -14,7 +14,7 @@ use datafusion::logical_expr::{
 };
 
 use crate::functions::interval_sums::{self, Total};
-use crate::functions::time_ordered::interval_type;
+use crate::functions::interval_type;
 use values::error::Error;
 
 /// The parts that are our own; `None` leaves a call to DataFusion.

@@ -18,7 +18,7 @@ use datafusion::logical_expr::{
 };
 use model::time::EPOCH_2000_NS;
 
-use crate::functions::time_ordered::interval_type;
+use crate::functions::interval_type;
 use crate::functions::{no_such_call, scalar_if, time_type};
 use crate::rules::timestamps;
 use values::error::Error;

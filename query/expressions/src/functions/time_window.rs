@@ -27,8 +27,8 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use model::schema::TIME_ZONE;
 
-use crate::functions::time_ordered::{interval_type, structure_type};
 use crate::functions::{as_time, no_such_call, scalar_if, session_time_type, time_type};
+use crate::functions::{interval_type, structure_type};
 use model::time::DAY_NS;
 use values::error::Error;
 

@@ -75,7 +75,7 @@ fn rewrite_plan(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         }
         other => other,
     };
-    // Of `y <> 0 AND x / y > 1` both sides are computed of all rows: no error may come of the second.
+    // Conditions of the dialect `cnosdb` get infinities and NaN. For `postgresql` the analyzer chose checked kernels.
     let chooses =
         matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Join(_) | LogicalPlan::TableScan(_));
     rewrite_expressions(plan, |expr| match expr {
@@ -499,6 +499,10 @@ impl ScalarUDFImpl for CheckedNumbers {
     }
 
     fn invoke_with_args(&self, mut args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        // The optimizer tries expressions on a column without a type, to learn what they make of NULL.
+        if args.args.iter().any(|arg| arg.data_type().is_null()) {
+            return ScalarValue::try_from(args.return_type()).map(ColumnarValue::Scalar);
+        }
         if self.function == Checked::Concat {
             let sizes = args.args.iter().map(Sizes::of).collect::<Result<Vec<_>>>()?;
             check(args.number_rows, |row| sizes.iter().map(|one| one.bytes(row)).sum())?;
@@ -656,8 +660,7 @@ fn spans_between(left: &dyn Datum, right: &dyn Datum) -> Computed {
     let spans = numeric::sub(left, right)?;
     let spans = cast(&spans, &DataType::Duration(TimeUnit::Nanosecond))?;
     let spans = spans.as_primitive::<DurationNanosecondType>();
-    let spans =
-        spans.unary::<_, IntervalMonthDayNanoType>(crate::functions::time_ordered::interval);
+    let spans = spans.unary::<_, IntervalMonthDayNanoType>(crate::functions::interval);
     Ok(Arc::new(spans))
 }
 

@@ -15,14 +15,14 @@ use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, ScalarUDF, Signature, Volatility,
 };
+use expressions::functions::{as_number, no_such_call, state_fields, structure_type};
 
-use crate::functions::accessors::{self, Accessor, computed, field};
-use crate::functions::time_ordered::{number, structure, structure_type};
-use crate::functions::{as_number, no_such_call, state_fields};
+use crate::accessors::{self, Accessor, computed, field};
+use crate::time_ordered::{number, structure};
 
 const SUMS: [&str; 9] = ["sx", "sx2", "sx3", "sx4", "sy", "sy2", "sy3", "sy4", "sxy"];
 
-pub(super) fn aggregate() -> AggregateUDF {
+pub(crate) fn aggregate() -> AggregateUDF {
     AggregateUDF::from(StatsAgg { signature: Signature::user_defined(Volatility::Immutable) })
 }
 
@@ -32,7 +32,7 @@ fn stats_type() -> DataType {
     structure_type(&fields)
 }
 
-pub(super) fn accessors() -> impl Iterator<Item = Arc<ScalarUDF>> {
+pub(crate) fn accessors() -> impl Iterator<Item = Arc<ScalarUDF>> {
     ACCESSORS.iter().map(accessors::scalar)
 }
 

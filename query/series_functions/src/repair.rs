@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use datafusion::common::{Result, ScalarValue};
 
-use crate::functions::downsample::{points, points_type};
-use crate::functions::quality::{deviation, median};
-use crate::functions::time_ordered::{Definition, Key, Pairs, Value};
+use crate::downsample::{points, points_type};
+use crate::quality::{deviation, median};
+use crate::time_ordered::{Definition, Key, Pairs, Value};
 use values::error::Error;
 
 /// The most cells of the table that times are aligned in.
@@ -20,7 +20,7 @@ const STEPS_MAX: usize = 200_000_000;
 /// Values on each side that a moving average looks at.
 const NEIGHBOURS: usize = 5;
 
-pub(super) static AGGREGATES: [Definition; 3] = [
+pub(crate) static AGGREGATES: [Definition; 3] = [
     repair("timestamp_repair", Value::Number, |pairs, options| {
         Ok(points(&even_times(
             pairs,

@@ -13,12 +13,12 @@ use std::collections::VecDeque;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 
-use crate::functions::time_ordered::{Definition, Key, Pairs, Value, number};
+use crate::time_ordered::{Definition, Key, Pairs, Value, number};
 
 const WINDOW: usize = 10;
 const DEVIATIONS: f64 = 3.0;
 
-pub(super) static AGGREGATES: [Definition; 4] = [
+pub(crate) static AGGREGATES: [Definition; 4] = [
     quality("completeness", |pairs, _| {
         let (found, count) = (TimeFaults::of(pairs.times), pairs.times.len() as f64);
         let special = pairs.values.iter().filter(|value| !value.is_finite()).count() as f64;
@@ -142,7 +142,7 @@ fn differences(values: &[f64]) -> Vec<f64> {
 }
 
 /// Returns the median; 0 of none.
-pub(super) fn median(values: &[f64]) -> f64 {
+pub(crate) fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
     match sorted.len() {
@@ -153,7 +153,7 @@ pub(super) fn median(values: &[f64]) -> f64 {
 }
 
 /// Returns the median distance to the median, scaled to a deviation of normally spread values.
-pub(super) fn deviation(values: &[f64]) -> f64 {
+pub(crate) fn deviation(values: &[f64]) -> f64 {
     let middle = median(values);
     let distances: Vec<f64> = values.iter().map(|value| (value - middle).abs()).collect();
     1.4826 * median(&distances)

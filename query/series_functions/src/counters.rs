@@ -9,18 +9,15 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, IntervalMonthDayNanoArr
 use datafusion::arrow::datatypes::{DataType, TimestampNanosecondType};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::ScalarUDF;
+use expressions::functions::{interval, interval_type, structure_type, time_type};
 use model::time::SECOND_NS;
 
-use crate::functions::accessors::{self, Accessor, field, numbers};
-use crate::functions::time_ordered::{
-    Definition, Key, Pairs, Value, instant, interval, interval_type, number, structure,
-    structure_type,
-};
-use crate::functions::time_type;
+use crate::accessors::{self, Accessor, field, numbers};
+use crate::time_ordered::{Definition, Key, Pairs, Value, instant, number, structure};
 
 const USAGE: &str = "(time, value)";
 
-pub(super) static AGGREGATES: [Definition; 5] = [
+pub(crate) static AGGREGATES: [Definition; 5] = [
     pairs("increase", || DataType::Float64, |pairs, _| Ok(number(increase(pairs.values)))),
     pairs("counter_rate", || DataType::Float64, |pairs, _| Ok(ScalarValue::Float64(rate(pairs)))),
     pairs("irate", || DataType::Float64, |pairs, _| Ok(ScalarValue::Float64(irate(pairs)))),
@@ -110,7 +107,7 @@ static ACCESSORS: [Accessor; 10] = [
     of_gauge("num_elements", || DataType::UInt64, |gauge| field(gauge, "num_elements")),
 ];
 
-pub(super) fn accessors() -> impl Iterator<Item = Arc<ScalarUDF>> {
+pub(crate) fn accessors() -> impl Iterator<Item = Arc<ScalarUDF>> {
     ACCESSORS.iter().map(accessors::scalar)
 }
 

@@ -7,10 +7,10 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 
-use crate::functions::time_ordered::{Definition, Key, Pairs, Value, key_number};
+use crate::time_ordered::{Definition, Key, Pairs, Value, key_number};
 use values::error::Error;
 
-pub(super) static AGGREGATES: [Definition; 1] = [Definition {
+pub(crate) static AGGREGATES: [Definition; 1] = [Definition {
     name: "histogram_quantile",
     key: Key::Number,
     value: Value::Number,

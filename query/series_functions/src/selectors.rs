@@ -12,20 +12,20 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility,
 };
 use datafusion::physical_expr::expressions::Literal;
+use expressions::functions::no_such_call;
 use ring::rand::{SecureRandom, SystemRandom};
 
-use crate::functions::no_such_call;
-use crate::functions::time_ordered::list;
+use crate::time_ordered::list;
 use values::error::Error;
 
 /// The most values `sample` returns.
 const SAMPLE_MAX: usize = 10_000;
 
-pub(super) fn mode() -> AggregateUDF {
+pub(crate) fn mode() -> AggregateUDF {
     AggregateUDF::from(Mode { signature: Signature::any(1, Volatility::Immutable) })
 }
 
-pub(super) fn sample() -> AggregateUDF {
+pub(crate) fn sample() -> AggregateUDF {
     AggregateUDF::from(Sample { signature: Signature::user_defined(Volatility::Volatile) })
 }
 

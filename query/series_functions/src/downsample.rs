@@ -5,18 +5,16 @@ use std::sync::Arc;
 use datafusion::arrow::array::{ArrayRef, Float64Array, StructArray, TimestampNanosecondArray};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::{Result, ScalarValue};
+use expressions::functions::{structure_type, time_type};
 use model::schema::TIME_ZONE;
 
-use crate::functions::time_ordered::{
-    Definition, Key, Pairs, Value, list, structure, structure_type,
-};
-use crate::functions::time_type;
+use crate::time_ordered::{Definition, Key, Pairs, Value, list, structure};
 use values::error::Error;
 
 /// The most points that are asked for.
 const POINTS_MAX: i64 = 10_000;
 
-pub(super) static AGGREGATES: [Definition; 2] = [
+pub(crate) static AGGREGATES: [Definition; 2] = [
     Definition {
         name: "lttb",
         key: Key::Time,
@@ -56,13 +54,13 @@ fn points_wanted(name: &str, options: &[ScalarValue], least: i64) -> Result<usiz
 }
 
 /// Returns the type of a list of pairs of time and value.
-pub(super) fn points_type() -> DataType {
+pub(crate) fn points_type() -> DataType {
     let item = structure_type(&[("time", time_type()), ("value", DataType::Float64)]);
     DataType::List(Arc::new(Field::new_list_field(item, true)))
 }
 
 /// Makes a list of pairs of time and value; NaN stands for NULL.
-pub(super) fn points(pairs: &[(i64, f64)]) -> ScalarValue {
+pub(crate) fn points(pairs: &[(i64, f64)]) -> ScalarValue {
     let (times, values): (Vec<i64>, Vec<f64>) = pairs.iter().copied().unzip();
     let DataType::List(item) = points_type() else { unreachable!("a list") };
     let DataType::Struct(fields) = item.data_type() else { unreachable!("of structs") };

@@ -12,22 +12,22 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use expressions::functions::{no_such_call, scalar_if, session_time_type};
 
-use crate::functions::{no_such_call, scalar_if, session_time_type};
 use values::error::Error;
 
 /// A function that reads a struct.
 #[derive(Debug)]
-pub(super) struct Accessor {
-    pub(super) name: &'static str,
+pub(crate) struct Accessor {
+    pub(crate) name: &'static str,
     /// The name of the aggregate that makes the struct, and its type.
-    pub(super) of: (&'static str, fn() -> DataType),
-    pub(super) returns: fn() -> DataType,
-    pub(super) read: fn(&StructArray) -> Result<ArrayRef>,
+    pub(crate) of: (&'static str, fn() -> DataType),
+    pub(crate) returns: fn() -> DataType,
+    pub(crate) read: fn(&StructArray) -> Result<ArrayRef>,
 }
 
 /// Makes the function of an accessor.
-pub(super) fn scalar(accessor: &'static Accessor) -> Arc<ScalarUDF> {
+pub(crate) fn scalar(accessor: &'static Accessor) -> Arc<ScalarUDF> {
     let signature = Signature::user_defined(Volatility::Immutable);
     Arc::new(ScalarUDF::from(Reading { accessor, returns: (accessor.returns)(), signature }))
 }
@@ -102,7 +102,7 @@ impl ScalarUDFImpl for Reading {
 }
 
 /// Returns a field of a struct, NULL where the struct is.
-pub(super) fn field(structs: &StructArray, name: &str) -> Result<ArrayRef> {
+pub(crate) fn field(structs: &StructArray, name: &str) -> Result<ArrayRef> {
     use datafusion::arrow::array::Array;
     use datafusion::arrow::buffer::NullBuffer;
     let missing = || Error::internal(format!("a struct without {name}"));
@@ -113,13 +113,13 @@ pub(super) fn field(structs: &StructArray, name: &str) -> Result<ArrayRef> {
 }
 
 /// Returns a field of numbers.
-pub(super) fn numbers(structs: &StructArray, name: &str) -> Result<Float64Array> {
+pub(crate) fn numbers(structs: &StructArray, name: &str) -> Result<Float64Array> {
     let numbers = cast(&field(structs, name)?, &DataType::Float64)?;
     Ok(numbers.as_primitive::<Float64Type>().clone())
 }
 
 /// Computes a number of each row from fields of numbers; NULL where one is NULL or it has no value.
-pub(super) fn computed(
+pub(crate) fn computed(
     structs: &StructArray,
     names: &[&str],
     compute: impl Fn(&[f64]) -> Option<f64>,

@@ -11,12 +11,14 @@ use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, ScalarUDF, Signature, Volatility,
 };
+use expressions::functions::{
+    as_number, as_time, no_such_call, state_fields, structure_type, time_type,
+};
 
-use crate::functions::accessors::{self, Accessor, computed, field};
-use crate::functions::time_ordered::{instant, number, structure, structure_type};
-use crate::functions::{as_number, as_time, no_such_call, state_fields, time_type};
+use crate::accessors::{self, Accessor, computed, field};
+use crate::time_ordered::{instant, number, structure};
 
-pub(super) fn aggregate() -> AggregateUDF {
+pub(crate) fn aggregate() -> AggregateUDF {
     AggregateUDF::from(Candlestick { signature: Signature::user_defined(Volatility::Immutable) })
 }
 
@@ -53,7 +55,7 @@ static ACCESSORS: [Accessor; 10] = [
     ),
 ];
 
-pub(super) fn accessors() -> impl Iterator<Item = Arc<ScalarUDF>> {
+pub(crate) fn accessors() -> impl Iterator<Item = Arc<ScalarUDF>> {
     ACCESSORS.iter().map(accessors::scalar)
 }
 

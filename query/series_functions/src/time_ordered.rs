@@ -13,8 +13,7 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::datatypes::{
-    DataType, Field, FieldRef, Float64Type, IntervalMonthDayNano, IntervalUnit,
-    TimestampNanosecondType,
+    DataType, Field, FieldRef, Float64Type, TimestampNanosecondType,
 };
 use datafusion::common::scalar::ScalarStructBuilder;
 use datafusion::common::{Result, ScalarValue};
@@ -25,30 +24,29 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_plan::PhysicalExpr;
+use expressions::functions::{as_number, as_time, no_such_call, time_type};
 use model::schema::TIME_ZONE;
 
-use crate::functions::{as_number, as_time, no_such_call, time_type};
-use model::time::DAY_NS;
 use values::error::Error;
 
 /// An aggregate of pairs of time and value.
 #[derive(Debug)]
-pub(super) struct Definition {
-    pub(super) name: &'static str,
-    pub(super) key: Key,
-    pub(super) value: Value,
+pub(crate) struct Definition {
+    pub(crate) name: &'static str,
+    pub(crate) key: Key,
+    pub(crate) value: Value,
     /// How many literals follow: at least, at most.
-    pub(super) options: (usize, usize),
+    pub(crate) options: (usize, usize),
     /// How it is called, for people.
-    pub(super) usage: &'static str,
-    pub(super) returns: fn() -> DataType,
+    pub(crate) usage: &'static str,
+    pub(crate) returns: fn() -> DataType,
     /// Computes the result of a group; not called for one without pairs.
-    pub(super) finish: fn(&Pairs<'_>, &[ScalarValue]) -> Result<ScalarValue>,
+    pub(crate) finish: fn(&Pairs<'_>, &[ScalarValue]) -> Result<ScalarValue>,
 }
 
 /// What the pairs are sorted by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Key {
+pub(crate) enum Key {
     /// An instant.
     Time,
     /// A number, kept as its bits in the order of numbers.
@@ -57,7 +55,7 @@ pub(super) enum Key {
 
 /// What the second of a pair is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Value {
+pub(crate) enum Value {
     Number,
     /// A number; NULL counts, as NaN.
     NumberOrNull,
@@ -67,13 +65,13 @@ pub(super) enum Value {
 
 /// The pairs of a group, in order of time.
 #[derive(Debug)]
-pub(super) struct Pairs<'a> {
+pub(crate) struct Pairs<'a> {
     /// Nanoseconds since the epoch; where the key is a number, what [`key_number`] reads.
-    pub(super) times: &'a [i64],
+    pub(crate) times: &'a [i64],
     /// Numbers; of texts their places in `texts`.
-    pub(super) values: &'a [f64],
+    pub(crate) values: &'a [f64],
     /// The distinct texts.
-    pub(super) texts: &'a [String],
+    pub(crate) texts: &'a [String],
 }
 
 /// Returns a number as an integer of the same order, and back.
@@ -83,12 +81,12 @@ fn number_key(number: f64) -> i64 {
 }
 
 /// Returns the number of a key.
-pub(super) fn key_number(key: i64) -> f64 {
+pub(crate) fn key_number(key: i64) -> f64 {
     f64::from_bits((key ^ (((key >> 63) as u64) >> 1) as i64) as u64)
 }
 
 /// Makes the aggregate of a definition.
-pub(super) fn aggregate(definition: &'static Definition) -> Arc<AggregateUDF> {
+pub(crate) fn aggregate(definition: &'static Definition) -> Arc<AggregateUDF> {
     let signature = Signature::user_defined(Volatility::Immutable);
     Arc::new(AggregateUDF::from(Collected { definition, signature }))
 }
@@ -300,14 +298,14 @@ impl Accumulator for Collector {
 }
 
 /// Makes a value of a list.
-pub(super) fn list(items: ArrayRef) -> ScalarValue {
+pub(crate) fn list(items: ArrayRef) -> ScalarValue {
     let offsets = OffsetBuffer::from_lengths([items.len()]);
     let field = Arc::new(Field::new_list_field(items.data_type().clone(), true));
     ScalarValue::List(Arc::new(ListArray::new(field, offsets, items, None)))
 }
 
 /// Makes a struct of its fields.
-pub(super) fn structure(fields: &[(&str, ScalarValue)]) -> Result<ScalarValue> {
+pub(crate) fn structure(fields: &[(&str, ScalarValue)]) -> Result<ScalarValue> {
     let mut builder = ScalarStructBuilder::new();
     for (name, value) in fields {
         builder = builder.with_scalar(Field::new(*name, value.data_type(), true), value.clone());
@@ -315,30 +313,14 @@ pub(super) fn structure(fields: &[(&str, ScalarValue)]) -> Result<ScalarValue> {
     builder.build()
 }
 
-/// Returns the type of a struct.
-pub(super) fn structure_type(fields: &[(&str, DataType)]) -> DataType {
-    let field = |(name, data_type): &(&str, DataType)| Field::new(*name, data_type.clone(), true);
-    DataType::Struct(fields.iter().map(field).collect())
-}
-
 /// Makes an instant.
-pub(super) fn instant(ns: i64) -> ScalarValue {
+pub(crate) fn instant(ns: i64) -> ScalarValue {
     ScalarValue::TimestampNanosecond(Some(ns), Some(TIME_ZONE.into()))
 }
 
 /// Makes a number.
-pub(super) fn number(value: f64) -> ScalarValue {
+pub(crate) fn number(value: f64) -> ScalarValue {
     ScalarValue::Float64(Some(value))
-}
-
-/// Makes a span of time of whole days and a rest, as PostgreSQL subtracts instants.
-pub fn interval(ns: i64) -> IntervalMonthDayNano {
-    IntervalMonthDayNano::new(0, (ns / DAY_NS) as i32, ns % DAY_NS)
-}
-
-/// Returns the type of spans of time.
-pub(crate) fn interval_type() -> DataType {
-    DataType::Interval(IntervalUnit::MonthDayNano)
 }
 
 #[cfg(test)]

@@ -16,15 +16,15 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use expressions::functions::{
+    as_time, interval, interval_type, no_such_call, scalar_if, structure_type, time_type,
+};
 use model::schema::TIME_ZONE;
 
-use crate::functions::time_ordered::{
-    Definition, Key, Pairs, Value, interval, interval_type, list, structure_type,
-};
-use crate::functions::{as_time, no_such_call, scalar_if, time_type};
+use crate::time_ordered::{Definition, Key, Pairs, Value, list};
 use values::error::Error;
 
-pub(super) static AGGREGATES: [Definition; 2] = [
+pub(crate) static AGGREGATES: [Definition; 2] = [
     Definition {
         name: "state_agg",
         key: Key::Time,
@@ -45,7 +45,7 @@ pub(super) static AGGREGATES: [Definition; 2] = [
     },
 ];
 
-pub(super) fn accessors() -> Vec<Arc<ScalarUDF>> {
+pub(crate) fn accessors() -> Vec<Arc<ScalarUDF>> {
     let signature = || Signature::user_defined(Volatility::Immutable);
     vec![
         Arc::new(ScalarUDF::from(DurationIn { signature: signature() })),
