@@ -54,7 +54,7 @@ async fn run_all(
     parameters: &ScriptParameters,
     lines: &JsonLines,
 ) -> query::Result<()> {
-    let statements = query::parse(text)?;
+    let statements = query::parse(session, text)?;
     for statement in &statements {
         if matches!(statement, Statement::Copy(_)) {
             let error =

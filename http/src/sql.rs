@@ -71,7 +71,7 @@ pub(crate) async fn run(uri: Uri, call: AuthenticatedRequest) -> Result<Response
         return Err(Failure::new(StatusCode::NOT_ACCEPTABLE, "0A000", message));
     };
     let text = call.text()?;
-    let mut statements = query::parse(text)?;
+    let mut statements = query::parse(&call.session, text)?;
     let (Some(statement), None) = (statements.pop(), statements.pop()) else {
         return Err(Failure::bad_request("the body must hold one statement"));
     };

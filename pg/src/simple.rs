@@ -34,7 +34,7 @@ impl SimpleQueryHandler for Connection {
         PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
     {
         let text = query.query.as_str();
-        let statements = query::parse(text).map_err(wire_error)?;
+        let statements = query::parse(self.session()?, text).map_err(wire_error)?;
         if statements.is_empty() {
             let empty = PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new());
             client.feed(empty).await?;

@@ -57,6 +57,7 @@ pub use session::write::lines::{BatchRows, Written};
 pub use sources::SourceRunner;
 pub use sql::compound::tag as compound_tag;
 pub use sql::fragment::Fragment;
+pub use sql::parser::parse as parse_without_session;
 pub use sql::position::located;
 pub use sql::statement::{ChannelAction, FetchCount, Statement};
 pub use statements::alerts;

@@ -127,7 +127,7 @@ impl InitSql {
 
 fn parse(file: &Path) -> Result<Vec<Statement>, Box<dyn std::error::Error>> {
     let bytes = std::fs::read(file)?;
-    let statements = query::parse(query::utf8(&query::clean_text(&bytes)?)?)?;
+    let statements = query::parse_without_session(query::utf8(&query::clean_text(&bytes)?)?)?;
     if statements.iter().any(|statement| matches!(statement, Statement::Copy(_))) {
         return Err("COPY needs a client; use INSERT or COPY INTO".into());
     }

@@ -152,7 +152,7 @@ impl Handle {
 
     /// Runs the statements of the text in one transaction. Returns how many rows they changed.
     pub(super) async fn run_script(&self, session: &Arc<Session>) -> Result<u64, Failure> {
-        let (statements, mut count) = (query::parse(&self.sql)?, 0);
+        let (statements, mut count) = (query::parse(session, &self.sql)?, 0);
         statements.iter().try_for_each(check_stateless)?;
         for statement in &statements {
             if statements.len() > 1 {

@@ -81,6 +81,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) folds_files: bool,
     /// The keys of GROUP BY that are compared by a function of their values.
     pub(crate) keyed_types: HashMap<Expr, SqlType>,
+    /// The items of FROM that need a mark. The first analysis finds them, and a second one adds it.
+    pub(crate) marked: HashSet<String>,
     names: UniqueNames,
     depths: [usize; 4],
     copied_nodes: usize,
@@ -155,6 +157,7 @@ impl<'a> Analyzer<'a> {
             reads_hypertable: false,
             folds_files: false,
             keyed_types: HashMap::new(),
+            marked: HashSet::new(),
             names: UniqueNames::default(),
             depths: [0; 4],
             copied_nodes: 0,

@@ -5,6 +5,7 @@ mod by_row;
 mod definitions;
 mod derived;
 mod documents;
+mod floats;
 mod frames;
 mod implementations;
 mod keys;
@@ -221,6 +222,11 @@ impl Analyzer<'_> {
                 (Some(name), Ok(tree)) => named.push((name, self.expr(tree)?)),
                 (None, _) if !named.is_empty() => {
                     return Err(Error::syntax("positional argument cannot follow named argument"));
+                }
+                (None, Ok(ast::Expr::Identifier(form)))
+                    if called == "normalize" && values.len() == 1 =>
+                {
+                    values.push(Typed::quoted(&form.value))
                 }
                 (None, Ok(tree)) => values.push(self.argument(called, tree)?),
                 (None, Err(ast::FunctionArgExpr::Wildcard)) => clauses.has_star = true,

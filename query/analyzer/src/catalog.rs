@@ -26,6 +26,16 @@ pub trait Catalog {
         Vec::new()
     }
 
+    /// Returns whether an object has a name that PostgreSQL would truncate.
+    fn has_long_name(&self, _name: &str) -> bool {
+        false
+    }
+
+    /// Returns the dialect of the session, which defaults and views need not have.
+    fn session_dialect(&self) -> Dialect {
+        Dialect::Cnosdb
+    }
+
     /// Returns a table of timestamps, whose rows are made as they are read.
     fn time_steps(&self, steps: TimeSteps) -> Arc<dyn TableProvider>;
 }

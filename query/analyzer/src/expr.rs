@@ -3,6 +3,7 @@
 mod arithmetic;
 mod arrays;
 pub(crate) mod casts;
+mod characters;
 mod choices;
 mod columns;
 mod comparisons;
@@ -36,14 +37,7 @@ use crate::typed::Typed;
 pub(crate) use choices::Choice;
 pub(crate) use conversions::plain_cast;
 use patterns::Pattern;
-
-/// Returns an expression without the parentheses around it.
-pub(crate) fn bare(mut tree: &ast::Expr) -> &ast::Expr {
-    while let ast::Expr::Nested(inner) = tree {
-        tree = inner;
-    }
-    tree
-}
+pub(crate) use sql::ast::bare;
 
 /// Joins conditions by AND or OR, in pairs, so that many are no deep expression.
 pub(crate) fn balanced(mut terms: Vec<Expr>, join: fn(Expr, Expr) -> Expr) -> Option<Expr> {
@@ -191,7 +185,7 @@ impl Analyzer<'_> {
             }
             ast::Expr::Array(ast::Array { elem, named: _ }) => {
                 let elements = self.exprs(elem)?;
-                self.array(elements)
+                self.array(elements).and_then(|array| self.stacked(array))
             }
             ast::Expr::Function(call) => self.written_call(call),
             ast::Expr::AtTimeZone { timestamp, time_zone } => {
@@ -226,7 +220,11 @@ impl Analyzer<'_> {
                 Err(Error::syntax("grouping sets stand only in GROUP BY"))
             }
             ast::Expr::Wildcard(_) => Err(Error::syntax("syntax error at or near \"*\"")),
-            ast::Expr::IsNormalized { .. } => Err(Error::unsupported("IS NORMALIZED")),
+            ast::Expr::IsNormalized { expr, form, negated } => {
+                let form = form.as_ref().map_or_else(|| "NFC".to_owned(), ToString::to_string);
+                let both = vec![self.expr(expr)?, Typed::quoted(&form)];
+                Ok(negated_if(*negated, self.function("is_normalized", both)?.expr))
+            }
             ast::Expr::Convert { .. } => Err(Error::unsupported("CONVERT").hint("use CAST")),
             ast::Expr::RLike { .. } => Err(Error::unsupported("RLIKE").hint("use the operator ~")),
             ast::Expr::JsonAccess { .. }

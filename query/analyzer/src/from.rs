@@ -3,13 +3,14 @@
 mod computed_rows;
 mod functions;
 mod joins;
+mod samples;
 
 use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
 use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate::{INVALID_COLUMN_REFERENCE, UNDEFINED_COLUMN};
 use sql::early_views::selects_all;
@@ -22,7 +23,7 @@ use crate::analyzer::{Analyzer, Context, Nested};
 use crate::catalog::{Relation, View};
 use crate::errors::{Located, refuse};
 use crate::expr::rows::idents;
-use crate::query::{Rows, project};
+use crate::query::{Rows, extended, project};
 use crate::scope::{Clause, Entry, Level, Named, Scope};
 
 /// A part of a FROM clause.
@@ -35,6 +36,10 @@ pub(crate) struct Source {
 fn with_alias(mut entry: Entry, alias: Option<&ast::TableAlias>) -> Result<Entry> {
     let Some(ast::TableAlias { explicit: _, name, columns, at }) = alias else { return Ok(entry) };
     refuse(&[(at.is_some(), "AT behind an alias")])?;
+    // Only tables and views have qualified names.
+    if entry.path.len() > 1 && !columns.is_empty() {
+        entry.type_names = entry.columns.iter().map(|named| named.name.clone()).collect();
+    }
     entry.path = vec![fold(name)];
     if columns.len() > entry.columns.len() {
         let (name, available, specified) = (entry.name(), entry.columns.len(), columns.len());
@@ -76,12 +81,6 @@ fn passed_on(subquery: &ast::Query) -> Option<String> {
     }
 }
 
-fn refuse_sample(sample: Option<&ast::TableSampleKind>) -> Result<()> {
-    sample.map_or(Ok(()), |_| {
-        Err(Error::unsupported("TABLESAMPLE").hint("use sample(column, count)"))
-    })
-}
-
 impl Analyzer<'_> {
     pub(crate) fn count_relations(&mut self, count: usize) -> Result<()> {
         self.relations += count;
@@ -106,8 +105,8 @@ impl Analyzer<'_> {
                 sample,
                 index_hints,
             } => {
-                refuse_sample(sample.as_ref())?;
                 refuse(&[
+                    (sample.is_some() && args.is_some(), "TABLESAMPLE of a function"),
                     (!index_hints.is_empty(), "a hint behind a table"),
                     (version.is_some(), "a version of a table"),
                     (!partitions.is_empty(), "PARTITION behind a table"),
@@ -116,7 +115,9 @@ impl Analyzer<'_> {
                     (*with_ordinality && args.is_none(), "WITH ORDINALITY of a table"),
                 ])?;
                 match args {
-                    None => self.named(&idents(name)?, alias.as_ref()),
+                    None => self
+                        .named(&idents(name)?, alias.as_ref())
+                        .and_then(|table| self.sampled(table, sample.as_ref())),
                     Some(ast::TableFunctionArgs { args, settings: _refused }) => self
                         .function_in_from(
                             lateral(),
@@ -150,7 +151,7 @@ impl Analyzer<'_> {
                 )
             }
             ast::TableFactor::Derived { lateral: is_lateral, subquery, alias, sample } => {
-                refuse_sample(sample.as_ref())?;
+                refuse(&[(sample.is_some(), "TABLESAMPLE of a subquery")])?;
                 let rows = if *is_lateral {
                     self.within(lateral(), |own| own.query(subquery))?.0
                 } else {
@@ -183,6 +184,28 @@ impl Analyzer<'_> {
             ast::TableFactor::SemanticView { .. } => Err(Error::unsupported("SEMANTIC_VIEW")),
         }
         .at(factor)
+    }
+
+    /// Gives an item of FROM its mark, if it needs one.
+    fn with_mark(&mut self, Source { mut plan, mut scope }: Source) -> Result<Source> {
+        if let [entry] = scope.entries.as_mut_slice()
+            && self.marked.contains(entry.name())
+            && self.is_postgresql()
+        {
+            let name = self.unique_name("?found?");
+            let mark = [lit(true).alias(&name)];
+            plan = match plan {
+                LogicalPlan::SubqueryAlias(named) => Rows::aliased(
+                    extended(Arc::unwrap_or_clone(named.input), mark)?,
+                    named.alias.table(),
+                )?,
+                other => extended(other, mark)?,
+            };
+            let ty = self.usual(values::pg_type::BOOL);
+            entry.mark =
+                plan.schema().columns().pop().map(|column| Named { name, also: None, column, ty });
+        }
+        Ok(Source { plan, scope })
     }
 
     /// Makes an item of FROM of the rows of a query.

@@ -10,11 +10,13 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Analyze, Explain, LogicalPlan};
 use datafusion::sql::parser::{ExplainStatement, Statement};
 use datafusion::sql::sqlparser::ast;
+use model::ordinary::ColumnType;
 use model::sqlstate::UNDEFINED_COLUMN;
-use typing::{Dialect, Reach, SqlType};
+use typing::{Detail, Dialect, Reach, SqlType};
+use values::column_types::modifier;
 use values::error::{Error, Result};
 use values::named::is_named;
-use values::pg_type::{INT4, pg_metadata};
+use values::pg_type::{INT4, pg_metadata, with_modifier, with_width};
 
 use crate::analyzer::Analyzer;
 use crate::catalog::Catalog;
@@ -49,7 +51,7 @@ pub fn analyze(
 ) -> Result<Analyzed> {
     let begin = || Analyzer::new(state, catalog, dialect, parameters.into());
     let mut analyzer = begin();
-    let (plan, columns) = match analyzer.statement(statement) {
+    let (mut plan, mut columns) = match analyzer.statement(statement) {
         // `time` may mean the column `Time` of a file. No query that is valid as written changes its meaning.
         Err(error) if error.sqlstate == UNDEFINED_COLUMN && analyzer.reads_files => {
             analyzer = begin();
@@ -58,6 +60,11 @@ pub fn analyze(
         }
         other => other?,
     };
+    if !analyzer.marked.is_empty() {
+        let first = std::mem::replace(&mut analyzer, begin());
+        (analyzer.marked, analyzer.folds_files) = (first.marked, first.folds_files);
+        (plan, columns) = analyzer.statement(statement)?;
+    }
     Ok(Analyzed {
         plan,
         columns,
@@ -111,9 +118,16 @@ impl Analyzer<'_> {
             let written = rows.columns.iter_mut().filter(|column| column.ty.reach < Reach::Stored);
             written.for_each(|column| column.ty.reach = Reach::Nowhere);
         }
-        let Rows { plan, columns } = self.records_as_text(rows)?;
+        let Rows { plan, columns } = self.as_answered(rows)?;
         let field = |name: &str, ty: &SqlType| {
             let mut field = ty.field(name, self.context.dialect);
+            // The blanks are added when the rows are sent.
+            if let (Detail::Width(width), true) = (ty.detail, self.is_postgresql()) {
+                field = with_modifier(
+                    &with_width(field, width),
+                    modifier(&ColumnType::Char(width)).unwrap_or(-1),
+                );
+            }
             if is_named(&ty.form) {
                 field.set_metadata(pg_metadata(typing::RECORD));
             }
@@ -127,15 +141,21 @@ impl Analyzer<'_> {
         Ok((plan, Arc::new(Schema::new(fields))))
     }
 
-    /// Writes the records of an answer as PostgreSQL does.
-    fn records_as_text(&self, mut rows: Rows) -> Result<Rows> {
-        if !rows.columns.iter().any(|column| self.is_written_as_record(&column.ty)) {
+    /// Writes the records of an answer, and its arrays of `char(n)`, as PostgreSQL does.
+    fn as_answered(&mut self, mut rows: Rows) -> Result<Rows> {
+        let lacks_blanks = |ty: &SqlType| ty.is_array() && matches!(ty.detail, Detail::Width(_));
+        if !rows
+            .columns
+            .iter()
+            .any(|column| self.is_written_as_record(&column.ty) || lacks_blanks(&column.ty))
+        {
             return Ok(rows);
         }
         let mut exprs = Vec::new();
         for (value, column) in rows.values().into_iter().zip(&mut rows.columns) {
             let Typed { expr, ty, origin: _ } = match self.is_written_as_record(&value.ty) {
                 true => self.answered_records(value)?,
+                false if lacks_blanks(&value.ty) => self.padded(value)?,
                 false => value,
             };
             column.ty = ty;

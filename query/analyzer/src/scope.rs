@@ -37,6 +37,10 @@ pub(crate) struct Entry {
     pub(crate) key: Vec<Column>,
     /// The address of its rows, which `*` leaves out.
     pub(crate) ctid: Option<Named>,
+    /// A hidden column that is never NULL. It tells a row of NULLs from one that an outer join did not find.
+    pub(crate) mark: Option<Named>,
+    /// The names of the columns of a table or a view that have aliases. Its whole row keeps them.
+    pub(crate) type_names: Vec<String>,
     /// Its name, if it is a table of `pg_catalog` with system columns.
     pub(crate) system_table: Option<String>,
     /// Whether it is a function of one column, for which its name stands.
@@ -151,7 +155,12 @@ impl Scope {
     /// Finds a column of the plan.
     pub(crate) fn find(&self, column: &Column) -> Option<(Option<&Entry>, &Named)> {
         let of_entries = self.entries.iter().flat_map(|entry| {
-            entry.columns.iter().chain(&entry.ctid).map(move |named| (Some(entry), named))
+            entry
+                .columns
+                .iter()
+                .chain(&entry.ctid)
+                .chain(&entry.mark)
+                .map(move |named| (Some(entry), named))
         });
         of_entries
             .chain(self.columns.iter().map(|named| (None, named)))

@@ -24,6 +24,7 @@ use datafusion::logical_expr::{
     UserDefinedLogicalNodeCore,
 };
 use datafusion::optimizer::AnalyzerRule;
+use expressions::functions::keys::FIRST_OF_EQUAL;
 use expressions::functions::time_window::{
     DATE_BIN_GAPFILL, INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL, TIME_WINDOW_GAPFILL,
 };
@@ -216,6 +217,15 @@ fn bounds(plan: &LogicalPlan, column: &Column) -> Vec<Bound> {
         }
         LogicalPlan::SubqueryAlias(alias) => below(&alias.input, at),
         LogicalPlan::Sort(sort) => below(&sort.input, at),
+        LogicalPlan::Window(window)
+            if window
+                .schema
+                .fields()
+                .last()
+                .is_some_and(|last| last.name().starts_with(FIRST_OF_EQUAL)) =>
+        {
+            bounds(&window.input, column)
+        }
         LogicalPlan::Projection(projection) => match projection.expr[at].clone().unalias() {
             Expr::Column(inner) => bounds(&projection.input, &inner),
             _ => Vec::new(),

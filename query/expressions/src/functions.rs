@@ -16,6 +16,7 @@
 //! | `extremes`        | `min` and `max`, for which NaN is the greatest number                    |
 //! | `interval_sums`   | `sum` and `avg` of intervals                                             |
 //! | `percentiles`     | `percentile_cont` and `percentile_disc` of values in order               |
+//! | `array_agg`       | `array_agg` with an order                                                |
 //! | `arrays`          | `array_remove`                                                           |
 //! | `array_search`    | `&&`, `@>` and `= ANY` of arrays; keys of their order                    |
 //! | `keys`            | equality and order of records, and of arrays of `jsonb` or intervals     |
@@ -26,6 +27,11 @@
 //! | `text_input`      | texts that are cast to other types                                       |
 //! | `record_input`    | the fields in the text of a record                                       |
 //! | `statement_time`  | `statement_timestamp`                                                    |
+//! | `clock`           | `clock_timestamp`                                                        |
+//! | `characters`      | blanks of `char(n)`, the length of `name`, `normalize`                   |
+//! | `float_checks`    | overflow of aggregates of doubles; infinite angles                       |
+//! | `pattern_arrays`  | `LIKE ANY` of a computed array                                           |
+//! | `row_count`       | the check of a computed LIMIT                                            |
 //! | `xor`             | `#`, which is NULL of NULLs                                              |
 //! | `intervals`       | `justify_hours` and the like; spans times numbers                        |
 //! | `regex`           | functions of regular expressions                                         |
@@ -45,12 +51,15 @@
 //!
 //! Add a function: also touch docs/sql/functions.md and sqllogictest/cases.
 
+mod array_agg;
 pub mod array_of;
 pub mod array_search;
 pub mod arrays;
 pub mod asof_match;
 mod by_row;
 mod byte_strings;
+pub mod characters;
+pub mod clock;
 mod date_part;
 mod date_trunc;
 mod degrees;
@@ -61,6 +70,7 @@ pub mod enums;
 pub mod epoch;
 pub mod extremes;
 mod first_last;
+pub mod float_checks;
 mod format;
 mod geometry;
 mod guarded;
@@ -74,12 +84,14 @@ pub mod moving;
 pub mod objects;
 mod of_texts;
 pub mod parts_assigned;
+pub mod pattern_arrays;
 pub mod percentiles;
 pub mod postgres;
 pub mod record_input;
 pub mod regex;
 mod repeated;
-mod replaced;
+pub(crate) mod replaced;
+pub mod row_count;
 mod shifts;
 pub mod size_limits;
 pub mod statement_time;
@@ -139,10 +151,21 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(made_times::scalar());
     all.extend(percentiles::scalar());
     all.push(Arc::new(arrays::without()));
-    all.push(by_row::function(&arrays::RECTANGULAR));
+    all.extend(
+        [
+            &arrays::RECTANGULAR,
+            &arrays::STACKED,
+            &format::OF_ARRAY,
+            &pattern_arrays::DEFINITION,
+            &row_count::DEFINITION,
+        ]
+        .map(by_row::function),
+    );
+    all.extend(characters::ALL.iter().map(by_row::function));
+    all.extend(float_checks::scalar());
     all.extend(array_search::scalar());
     all.extend(keys::scalar());
-    all.extend([xor::function(), statement_time::function()].map(Arc::new));
+    all.extend([xor::function(), statement_time::function(), clock::function()].map(Arc::new));
     all.push(by_row::function(&record_input::FIELDS));
     all.push(Arc::new(date_part::function()));
     all.push(Arc::new(date_trunc::function()));
@@ -162,7 +185,10 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
 /// Returns the aggregate functions of every session.
 pub fn aggregate() -> Vec<Arc<AggregateUDF>> {
     let mut all = SessionStateDefaults::default_aggregate_functions();
-    let own: Vec<_> = moving::moving().chain(extremes::extremes()).chain([sums::sum()]).collect();
+    let own: Vec<_> = moving::moving()
+        .chain(extremes::extremes())
+        .chain([sums::sum(), array_agg::aggregate()])
+        .collect();
     all.retain(|function| own.iter().all(|own| own.name() != function.name()));
     all.retain(|function| function.name() != distinct::APPROX_DISTINCT);
     all.extend(own);

@@ -20,6 +20,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use datafusion::sql::sqlparser::ast;
 use execution::plan_template::{lists, slot, with_constants};
+use expressions::functions::characters::PADDED;
 use expressions::rules::float_matches::with_float_matches;
 use model::UserId;
 use sql::normalize::{is_moving, is_still};
@@ -166,6 +167,8 @@ fn is_call_of(node: &Expr, name: &str) -> bool {
 fn can_be_kept(expression: &Expr) -> bool {
     let is_obstacle = |node: &Expr| {
         Ok(match node {
+            // Only the rows of a query lose these blanks before they are written.
+            Expr::ScalarFunction(call) if call.name() == PADDED => true,
             // It may come to `'now'`, which would be read only once.
             Expr::ScalarFunction(call) if call.name() == "value_of_text" => {
                 call.args.iter().any(is_computed_constant)

@@ -23,7 +23,8 @@ pub async fn create(
     new: &Routine,
     may_replace: bool,
 ) -> Result<Command> {
-    let database = database_of(session, name)?;
+    let database = session.schema(&session.split_table(name)?.0)?;
+    session.check(Need::Define(Object::database(database.id)))?;
     let invalid = |message: &str| Err(Error::new(INVALID_FUNCTION_DEFINITION, message));
     if new.returns == TRIGGER && (new.language == Language::Sql || !new.arguments.is_empty()) {
         return invalid("a trigger function is written in PL/pgSQL, and has no arguments");
@@ -33,7 +34,7 @@ pub async fn create(
             Error::unsupported("RETURNS record without OUT arguments").hint("use RETURNS TABLE")
         );
     }
-    Body::of(new)?;
+    Body::of(session, new)?;
     let null =
         |one: &Argument| Ok(cast_to(Expr::value(ast::Value::Null), read_type(&one.type_name)?));
     let nulls = new.arguments.iter().map(null).collect::<Result<Vec<_>>>()?;
@@ -75,14 +76,17 @@ pub async fn create(
 
 /// Finds a function that the user may change.
 pub fn find(session: &Session, signature: &Signature) -> Result<(Arc<Database>, Routine)> {
-    let (database, name) = (database_of(session, &signature.name)?, signature.name.join("."));
-    let fits = |one: &&Routine| {
-        Some(&one.name) == signature.name.last()
-            && signature.inputs.as_ref().is_none_or(|types| *types == one.input_types())
+    let (mut found, name) = (session.routines_named(&signature.name), signature.name.join("."));
+    found.retain(|(_, one)| {
+        signature.inputs.as_ref().is_none_or(|types| *types == one.input_types())
+    });
+    let database = match found.first() {
+        Some((database, _)) => database.id,
+        None => session.schema(&session.locate(&signature.name)?.0)?.id,
     };
-    let found: Vec<Routine> = database.routines.iter().filter(fits).cloned().collect();
-    match <[Routine; 1]>::try_from(found) {
-        Ok([only]) => Ok((database, only)),
+    session.check(Need::Define(Object::database(database)))?;
+    match <[_; 1]>::try_from(found) {
+        Ok([only]) => Ok(only),
         Err(none) if none.is_empty() => {
             Err(Error::new(sqlstate::UNDEFINED_FUNCTION, format!("function {name} does not exist")))
         }
@@ -92,9 +96,4 @@ pub fn find(session: &Session, signature: &Signature) -> Result<(Arc<Database>, 
         )
         .hint("list the types of its arguments")),
     }
-}
-
-fn database_of(session: &Session, name: &[String]) -> Result<Arc<Database>> {
-    let database = session.schema(&session.split_table(name)?.0)?;
-    session.check(Need::Define(Object::database(database.id))).map(|()| database)
 }

@@ -171,7 +171,7 @@ impl<'a> Frame<'a> {
             given.add_value("", self.value(expression, None).await?);
         }
         let mut last = Outcome { rows: None, count: None, _memory: self.rows_memory.new_empty() };
-        for statement in sql::parser::parse(&text)? {
+        for statement in self.session.parse(&text)? {
             last = self.run_statement(&statement, &given, rows_max).await?;
         }
         Ok(last)

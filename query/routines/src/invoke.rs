@@ -34,10 +34,12 @@ pub(crate) enum Body {
 }
 
 impl Body {
-    pub(crate) fn of(routine: &Routine) -> Result<Self> {
+    pub(crate) fn of(session: &Session, routine: &Routine) -> Result<Self> {
         match routine.language {
-            Language::Sql => sql::parser::parse(&routine.body).map(Self::Sql),
-            Language::Plpgsql => parser::parse(&routine.body).map(Self::Plpgsql),
+            Language::Sql => session.parse(&routine.body).map(Self::Sql),
+            Language::Plpgsql => {
+                session.tokens(&routine.body).and_then(parser::parse).map(Self::Plpgsql)
+            }
         }
         .map_err(without_place)
     }
@@ -63,7 +65,7 @@ pub fn run_block<'a>(
     body: &'a str,
 ) -> BoxFuture<'a, Result<()>> {
     with_stack(Box::pin(async move {
-        let block = parser::parse(body).map_err(without_place)?;
+        let block = session.tokens(body).and_then(parser::parse).map_err(without_place)?;
         Frame::new(session, execute, None).block(&block).await.map(drop).map_err(without_place)
     }))
 }
@@ -93,7 +95,7 @@ async fn calls(
     arguments: &[ArrayRef],
 ) -> Result<Vec<Vec<TextRow>>> {
     let (routine, mut results) = (&callee.routine, Vec::new());
-    let body = Body::of(routine)?;
+    let body = Body::of(session, routine)?;
     let types = routine
         .arguments
         .iter()
@@ -244,7 +246,9 @@ async fn fire(
         Value::integer(trigger.arguments.len().try_into().unwrap_or(i32::MAX)),
     );
     frame.volatility = Some(routine.volatility);
-    let Flow::Return(row) = frame.block(&parser::parse(&routine.body)?).await? else {
+    let Flow::Return(row) =
+        frame.block(&session.tokens(&routine.body).and_then(parser::parse)?).await?
+    else {
         return Err(no_return());
     };
     Ok(row.map(|row| row.into_iter().map(|(_, value)| value.array).collect()))

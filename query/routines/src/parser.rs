@@ -29,9 +29,8 @@ struct Reader {
     labels: Vec<(Label, bool)>,
 }
 
-pub(crate) fn parse(body: &str) -> Result<Block> {
-    let tokens =
-        Tokenizer::new(&Postgres, body).tokenize().map_err(|error| failed(error.into()))?;
+pub(crate) fn parse(tokens: Vec<TokenWithSpan>) -> Result<Block> {
+    let tokens = tokens.into_iter().map(|one| one.token).collect();
     let mut reader = Reader {
         p: Parser::new(&Postgres).with_tokens(with_ranges(tokens)),
         depth: 0,

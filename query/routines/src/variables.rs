@@ -113,7 +113,14 @@ fn type_of(field: &Field) -> Option<ast::DataType> {
         }
         typing::UNKNOWN | typing::RECORD => None,
         // Its name would mean one character.
-        typing::BPCHAR => (ty.form == DataType::Utf8).then_some(ast::DataType::Text),
+        typing::BPCHAR if ty.form != DataType::Utf8 => None,
+        typing::BPCHAR => Some(match values::pg_type::width(field) {
+            Some(width) => ast::DataType::Char(Some(ast::CharacterLength::IntegerLength {
+                length: width.into(),
+                unit: None,
+            })),
+            None => ast::DataType::Custom(vec![quoted("bpchar")].into(), Vec::new()),
+        }),
         _ => read_type(&ty.name()).ok(),
     }
 }

@@ -14,6 +14,7 @@
 //!
 //! A plan that is kept takes the place of all between the declared types and the cancellation (`plan_cache`).
 
+pub mod binding;
 pub mod checked;
 mod explained;
 pub mod files;
@@ -44,6 +45,7 @@ use execution::stages;
 use execution::storage_error::storage_error;
 use execution::table::BoundValues;
 use execution::table::context::{ScanContext, ScanNotices, TransactionScans};
+use expressions::functions::characters::without_blanks;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use ordinary_tables::read::with_build_keys;
@@ -98,7 +100,7 @@ pub async fn answer(
     statement: &Statement,
     params: &[ScalarValue],
 ) -> Result<SendableRecordBatchStream> {
-    Ok(integers::narrowed_rows(query(session, statement, params).await?))
+    Ok(integers::narrowed_rows(padded_query(session, statement, params).await?))
 }
 
 /// Runs a query that the server has written, whose reader expects the types of the dialect `cnosdb`.
@@ -114,6 +116,26 @@ pub async fn generated_query(
 /// Runs a query with parameters; what may take long on the threads of queries: one that never yields holds
 /// up other queries, but no connection, no cancel and no write.
 pub fn query<'a>(
+    session: &'a Arc<Session>,
+    query: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
+    let rows = padded_query(session, query, params);
+    match session.dialect() {
+        Dialect::Cnosdb => rows,
+        Dialect::Postgresql => rows.map(|rows| rows.map(trimmed_rows)).boxed(),
+    }
+}
+
+fn trimmed_rows(rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
+    Box::pin(RecordBatchStreamAdapter::new(
+        rows.schema(),
+        rows.map(|batch| Ok(without_blanks(batch?)?)),
+    ))
+}
+
+/// Runs a query, and leaves computed `char` values their blanks.
+pub(crate) fn padded_query<'a>(
     session: &'a Arc<Session>,
     query: &'a Statement,
     params: &'a [ScalarValue],
@@ -206,11 +228,8 @@ impl Session {
     fn names_one_row(&self, query: &DfStatement) -> bool {
         let has_key = || {
             let (name, compared) = sql::point_query::compared_columns(query)?;
-            let (mut parts, catalog) = (sql::ast::parts(name).ok()?, self.catalog());
-            let (name, schema) =
-                (parts.pop()?, parts.pop().unwrap_or_else(|| self.database_name()));
-            let database = catalog.database(self.identity().tenant, &schema)?;
-            let table = catalog.relation(database.id, &name)?.ordinary()?;
+            let relation = self.relation_named(&sql::ast::parts(name).ok()?)?;
+            let table = relation.ordinary()?;
             let is_compared = |at: usize| {
                 compared.iter().any(|one| one.value.eq_ignore_ascii_case(&table.columns[at].name))
             };

@@ -4,6 +4,9 @@ pub(crate) mod advisory;
 mod backend;
 mod confirmed_catalog;
 pub(crate) mod connect;
+pub mod cursor;
+mod identifiers;
+mod lookup;
 pub mod notice;
 pub mod prepared;
 pub mod routines;
@@ -26,15 +29,14 @@ use execution::table::context::ScanNotices;
 use expressions::functions::statement_time::StatementTime;
 use formulas::Formulas;
 use intake::encoding::Encoding;
-use meta::{Catalog, TEMPORARY_SCHEMA};
+use meta::Catalog;
 use metric_scans::Scope;
-use model::TableSchema;
 use model::schema::TIME_ZONE;
 use ordinary_tables::write::Compiled;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use values::date_style::DateStyle;
-use values::error::{Error, Result, nearest};
+use values::error::{Error, Result};
 use values::named::{ObjectNames, SessionObjects};
 use values::time_zone::Zone;
 
@@ -117,6 +119,7 @@ impl Session {
         let mut settings = Settings::of(&user, is_admin);
         settings.set_hot_standby(database.catalog().is_read_only());
         settings.set("search_path", Some(&values::quoting::name(&schema)))?;
+        settings.keep_initial_path();
         let settings = Arc::new(Mutex::new(settings));
         let (shared, shown) = (Arc::clone(&database), Arc::clone(&settings));
         let system = Arc::new(SystemCatalog::new(shared, identity, tenant.clone(), shown));
@@ -335,48 +338,10 @@ impl Session {
         self.tenant.clone()
     }
 
-    /// Returns the name of the database that names without one are looked up in.
-    pub fn database_name(&self) -> String {
-        self.settings.lock().search_path().to_owned()
-    }
-
     pub fn check(&self, need: Need) -> Result<()> {
         check(&self.catalog(), self.identity(), need)?;
         self.transaction.lock().note_need(need);
         Ok(())
-    }
-
-    /// Finds a table of any kind, or a sequence.
-    pub fn relation_named(&self, name: &[String]) -> Option<Arc<TableSchema>> {
-        let ((database, table), catalog) = (self.locate(name).ok()?, self.catalog());
-        catalog.relation(catalog.schema(self.identity.tenant, &database)?.id, table).cloned()
-    }
-
-    /// Splits the name of an existing relation or index. A bare name means a temporary one first.
-    pub fn locate<'a>(&self, name: &'a [String]) -> Result<(String, &'a str)> {
-        match name {
-            [bare] if self.temporary.contains(bare) => Ok((TEMPORARY_SCHEMA.to_owned(), bare)),
-            _ => self.split_table(name),
-        }
-    }
-
-    /// Returns whether a dotted name means a temporary object.
-    pub fn is_temporary(&self, name: &[String]) -> bool {
-        match name {
-            [bare] => self.temporary.contains(bare),
-            _ => name.iter().nth_back(1).is_some_and(|schema| schema == TEMPORARY_SCHEMA),
-        }
-    }
-
-    /// Finds a database of the tenant, or that of the session's temporary objects.
-    pub fn schema(&self, name: &str) -> Result<Arc<meta::Database>> {
-        if name == TEMPORARY_SCHEMA && self.temporary.is_empty() {
-            self.open_temporary();
-        }
-        self.catalog()
-            .schema(self.identity.tenant, name)
-            .cloned()
-            .map_or_else(|| self.user_database(name), Ok)
     }
 
     /// Prepares the session for a definition of a temporary object.
@@ -390,60 +355,6 @@ impl Session {
     /// Makes a table of rows, for further queries of the statement.
     pub fn hold(&self, rows: RecordBatch) -> Result<HeldTable> {
         self.held_rows.hold(rows, &self.runtime().memory_pool)
-    }
-
-    /// Finds a user table by its dotted name.
-    pub fn user_table(&self, name: &[String]) -> Result<(Arc<meta::Database>, Arc<TableSchema>)> {
-        let (database, table) = self.locate(name)?;
-        let database = self.schema(&database)?;
-        let catalog = self.catalog();
-        if let Some(found) = catalog.table(database.id, table) {
-            return Ok((database, Arc::clone(found)));
-        }
-        if let Some(view) = catalog.view(database.id, table) {
-            let what = if view.external { "an external table" } else { "a view" };
-            let message = format!("\"{table}\" is {what}, which is read only");
-            return Err(Error::new("42809", message));
-        }
-        if let Some(other) = catalog.relation(database.id, table) {
-            let what = if other.sequence().is_some() { "a sequence" } else { "an ordinary table" };
-            return Err(Error::new("42809", format!("\"{table}\" is {what}, not a series table")));
-        }
-        let error = Error::new("42P01", format!("relation \"{}\" does not exist", name.join(".")));
-        let names = catalog.relations(database.id).map(|table| table.name.as_str());
-        Err(match nearest(table, names) {
-            Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
-            None => error,
-        })
-    }
-
-    /// Splits a dotted name into database and table; another tenant's does not exist.
-    pub fn split_table<'a>(&self, name: &'a [String]) -> Result<(String, &'a str)> {
-        match name {
-            [table] => Ok((self.database_name(), table)),
-            [database, table] => Ok((database.clone(), table)),
-            [tenant, database, table] if self.tenant_names().contains(tenant) => {
-                Ok((database.clone(), table))
-            }
-            [tenant, _, _] => {
-                Err(Error::new("3D000", format!("tenant \"{tenant}\" does not exist")))
-            }
-            _ => Err(Error::syntax(format!("improper qualified name: {}", name.join(".")))),
-        }
-    }
-
-    /// Finds a database of the tenant.
-    pub fn user_database(&self, name: &str) -> Result<Arc<meta::Database>> {
-        let catalog = self.catalog();
-        if let Some(found) = catalog.database(self.identity.tenant, name) {
-            return Ok(Arc::clone(found));
-        }
-        let error = Error::new("3F000", format!("database \"{name}\" does not exist"));
-        let names = catalog.databases(self.identity.tenant).map(|one| one.name.as_str());
-        Err(match nearest(name, names) {
-            Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
-            None => error,
-        })
     }
 
     pub fn tenant_names(&self) -> Vec<String> {
@@ -484,7 +395,7 @@ impl Session {
 
     /// Returns what finds objects of the catalog by name and by OID.
     pub fn names(&self) -> Arc<CatalogNames> {
-        Arc::new(CatalogNames { system: Arc::clone(&self.system), schema: self.database_name() })
+        Arc::new(CatalogNames { system: Arc::clone(&self.system), path: self.system.search_path() })
     }
 
     /// Returns how the session's queries are run.
@@ -544,7 +455,7 @@ impl Session {
         };
         let names = SessionNames {
             tenant: self.tenant.clone(),
-            database: self.database_name(),
+            schema: self.system.search_path().current().map(str::to_owned),
             user: self.user.clone(),
             settings: Arc::clone(&self.settings),
         };

@@ -4,7 +4,7 @@ use std::any::TypeId;
 
 use datafusion::sql::sqlparser::ast::{BinaryOperator, DateTimeField, Expr, UnaryOperator};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect as Base, Precedence};
-use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::keywords::{Keyword, RESERVED_FOR_TABLE_ALIAS};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
 
@@ -72,6 +72,34 @@ fn is_before_isnull(parser: &Parser<'_>) -> bool {
     word.quote_style.is_none() && word.value.eq_ignore_ascii_case("isnull")
 }
 
+/// Returns whether a word that begins a clause in other dialects is an alias, by what follows it.
+fn is_plain_alias(word: Keyword, parser: &Parser<'_>) -> bool {
+    use Keyword as K;
+    const WORDS: [K; 11] = [
+        K::CLUSTER,
+        K::FORMAT,
+        K::OPEN,
+        K::OUTPUT,
+        K::PARTITION,
+        K::PIVOT,
+        K::SAMPLE,
+        K::SETTINGS,
+        K::SORT,
+        K::START,
+        K::VIEW,
+    ];
+    WORDS.contains(&word)
+        && match &parser.peek_token_ref().token {
+            Token::Word(next) => {
+                RESERVED_FOR_TABLE_ALIAS.contains(&next.keyword) && !WORDS.contains(&next.keyword)
+            }
+            Token::LParen => {
+                word == K::SAMPLE && matches!(parser.peek_nth_token_ref(1).token, Token::Word(_))
+            }
+            next => matches!(next, Token::Comma | Token::RParen | Token::SemiColon | Token::EOF),
+        }
+}
+
 impl Dialect for Postgres {
     /// The parser asks some things of the type alone.
     fn dialect(&self) -> TypeId {
@@ -102,7 +130,11 @@ impl Dialect for Postgres {
         }
         if matches!(token(0), Token::Word(word) if word.keyword == Keyword::VARIADIC)
             && matches!(parser.get_current_token().token, Token::LParen | Token::Comma)
-            && begins_array(token(1))
+            && (begins_array(token(1))
+                || matches!(
+                    (token(1), token(2)),
+                    (Token::Word(_), Token::RParen | Token::Period | Token::DoubleColon)
+                ))
         {
             parser.advance_token();
             return Some(parser.parse_expr().map(|array| Expr::Prefixed {
@@ -195,6 +227,14 @@ impl Dialect for Postgres {
 
     fn is_reserved_for_identifier(&self, kw: Keyword) -> bool {
         Base {}.is_reserved_for_identifier(kw)
+    }
+
+    fn is_table_alias(&self, word: &Keyword, parser: &mut Parser<'_>) -> bool {
+        is_plain_alias(*word, parser) || Base {}.is_table_alias(word, parser)
+    }
+
+    fn is_column_alias(&self, word: &Keyword, parser: &mut Parser<'_>) -> bool {
+        is_plain_alias(*word, parser) || Base {}.is_column_alias(word, parser)
     }
 
     fn is_custom_operator_part(&self, ch: char) -> bool {

@@ -15,6 +15,7 @@ pub mod from_items;
 mod hypertables;
 pub mod insert;
 pub mod latest_on;
+pub mod lexical;
 pub mod limits;
 mod materialized;
 pub mod merge;
@@ -78,7 +79,9 @@ pub fn parse_tokens(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Statem
             break;
         }
         let statement = statement(&mut parser);
-        statements.push(statement.map_err(|failure| failure.into_error(text))?);
+        let statement = statement.map_err(|failure| failure.into_error(text))?;
+        from_items::check_target(&statement)?;
+        statements.push(statement);
         let next = parser.parser.peek_token();
         if !matches!(next.token, Token::SemiColon | Token::EOF) {
             let error = parser.parser.expected::<()>("end of statement", next);
@@ -91,7 +94,11 @@ pub fn parse_tokens(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Statem
 
 /// Reads a text that must hold at most one statement.
 pub fn parse_one(text: &str) -> Result<Option<Statement>> {
-    let mut statements = parse(text)?;
+    at_most_one(parse(text)?)
+}
+
+/// Returns the statement of a text that must not hold several.
+pub fn at_most_one(mut statements: Vec<Statement>) -> Result<Option<Statement>> {
     if statements.len() > 1 {
         let message = "cannot insert multiple commands into a prepared statement";
         return Err(Error::syntax(message));
@@ -99,7 +106,8 @@ pub fn parse_one(text: &str) -> Result<Option<Statement>> {
     Ok(statements.pop())
 }
 
-fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
+/// Splits a text into tokens.
+pub fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
     if text.len() > limits::INSERT_BYTES_MAX {
         return Err(Error::new("54000", "statement is longer than 64 MiB"));
     }
@@ -571,6 +579,11 @@ fn setting(set: ast::Set) -> Parsed<Statement> {
             quoting::name(&name.value)
         }
         ast::Expr::Value(value) => match &value.value {
+            ast::Value::SingleQuotedString(text)
+                if is_path && !text.eq_ignore_ascii_case("default") =>
+            {
+                format!("'{}'", text.replace('\'', "''"))
+            }
             ast::Value::SingleQuotedString(text) => text.clone(),
             other => other.to_string(),
         },

@@ -1,6 +1,7 @@
 //! Parses a client's text without holding up the other tasks of its thread, heartbeats among them.
 
 use runtime::database::threads::beside_the_network;
+use session::state::Session;
 use sql::statement::Statement;
 use values::error::Result;
 
@@ -11,15 +12,15 @@ const LONG_BYTES: usize = 256 << 10;
 ///
 /// # Errors
 /// 42601 with its position, 54000 and 54001 for what is too large.
-pub fn parse(text: &str) -> Result<Vec<Statement>> {
-    run_parser(text, sql::parser::parse)
+pub fn parse(session: &Session, text: &str) -> Result<Vec<Statement>> {
+    if text.len() < LONG_BYTES {
+        session.parse(text)
+    } else {
+        beside_the_network(|| session.parse(text))
+    }
 }
 
 /// Reads a text that has at most one statement.
-pub(super) fn parse_one(text: &str) -> Result<Option<Statement>> {
-    run_parser(text, sql::parser::parse_one)
-}
-
-fn run_parser<T>(text: &str, parser: fn(&str) -> T) -> T {
-    if text.len() < LONG_BYTES { parser(text) } else { beside_the_network(|| parser(text)) }
+pub(super) fn parse_one(session: &Session, text: &str) -> Result<Option<Statement>> {
+    sql::parser::at_most_one(parse(session, text)?)
 }

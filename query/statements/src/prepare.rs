@@ -47,7 +47,7 @@ async fn prepare_text(
     declared: &[Option<DataType>],
     oids: &[u32],
 ) -> Result<Prepared> {
-    let Some(mut statement) = parse_one(text)? else {
+    let Some(mut statement) = parse_one(session, text)? else {
         return Ok(Prepared::default());
     };
     transaction::check_not_failed(session, &statement)?;
@@ -84,6 +84,10 @@ pub(crate) async fn prepare_statement(
     statement: Statement,
     declared: &[Option<DataType>],
 ) -> Result<Prepared> {
+    if let Some(of_table) = crate::views::write_of_table(session, &statement)? {
+        let prepared = Box::pin(prepare_statement(session, of_table, declared)).await?;
+        return Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared });
+    }
     let _preview = undecided::preview_decision(session, &statement)?;
     if let Some(table) = write::ordinary::target(session, &statement) {
         return Box::pin(describe_rows::prepare_ordinary(session, &table, statement, declared))

@@ -18,7 +18,7 @@ use sql::statement::{NewTemporary, TableLike, TemporaryContents};
 use values::error::{Error, Result};
 
 use crate::ddl::ordinary::{apply_ddl, in_transaction};
-use crate::ddl::skip;
+use crate::ddl::{comments, skip};
 use crate::output::Output;
 use crate::views;
 
@@ -33,6 +33,7 @@ pub(crate) async fn create(session: &Arc<Session>, new: &NewTemporary) -> Result
 async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
     let (mut insert, mut output) = (None, Output::Done("CREATE TABLE"));
     released_keys::free_name(session, &new.name[1]).await?;
+    let mut original = None;
     let statements = match &new.contents {
         TemporaryContents::Loose(.., error) if session.dialect() == Dialect::Postgresql => {
             return Err(Error::clone(error));
@@ -45,7 +46,10 @@ async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
             }
             vec![Ddl::CreateTable(table)]
         }
-        TemporaryContents::Like(other) => like(session, &new.name, other).await?,
+        TemporaryContents::Like(other) => {
+            original = session.relation_named(&other.table).map(|table| (other, table));
+            like(session, &new.name, other).await?
+        }
         TemporaryContents::Query(table) => {
             output = Output::Done("CREATE TABLE AS");
             let mut table = table.clone();
@@ -63,6 +67,9 @@ async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
     };
     for ddl in &statements {
         apply_ddl(session, ddl).await?;
+    }
+    if let Some((like, table)) = original {
+        comments::copy(session, like, &table, &new.name).await?;
     }
     if let Some(table) = session.relation_named(&new.name) {
         session.temporary.set_on_commit(table.id, new.on_commit);
@@ -119,6 +126,12 @@ async fn with_types(
         if is_cast {
             let cast = views::fields_of(session, vec![written.clone()]).await?;
             if values::enums::definition_of(cast.field(0)).is_none() {
+                // A column of a table's row type would not follow ALTER TABLE.
+                if let (ast::DataType::Custom(name, _), false) = (written, is_released)
+                    && session.relation_named(&sql::ast::parts(name)?).is_some()
+                {
+                    return Err(Error::unsupported("a column of a row type").hint("use jsonb"));
+                }
                 column.column_type = temporary_type(cast.field(0), session.dialect());
             }
         }

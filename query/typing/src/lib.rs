@@ -23,4 +23,4 @@ pub use meta::Dialect;
 pub use overloads::{Resolved, Unresolved, has_function, resolve_function, resolve_operator};
 pub use released::Reach;
 pub use signatures::type_named;
-pub use types::{ANY, BPCHAR, ENUM, RECORD, SqlType, UNKNOWN};
+pub use types::{ANY, BPCHAR, Detail, ENUM, RECORD, SqlType, UNKNOWN};

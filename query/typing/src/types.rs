@@ -67,11 +67,32 @@ pub struct SqlType {
     pub reach: Reach,
     /// Whether it is a sum of `bigint`. That is a `numeric` in PostgreSQL, so its quotients have fractions.
     pub is_sum: bool,
+    pub detail: Detail,
+}
+
+/// What the dialect `postgresql` must know of values beyond their type and their form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detail {
+    None,
+    /// Values of `char(n)` that are held without their last blanks. Any other `char` has its blanks.
+    Width(u32),
+    /// An array that is cast from a vector, so that its subscripts begin at 0.
+    FromZero,
+    /// A text that is a `pg_lsn`, which sorts as a number.
+    LogPosition,
 }
 
 impl SqlType {
     pub fn new(base: i32, form: DataType) -> Self {
-        Self { base, form, labels: None, fields: None, reach: Reach::Nowhere, is_sum: false }
+        Self {
+            base,
+            form,
+            labels: None,
+            fields: None,
+            reach: Reach::Nowhere,
+            is_sum: false,
+            detail: Detail::None,
+        }
     }
 
     /// Returns the type that an Arrow form has by itself.
@@ -107,7 +128,9 @@ impl SqlType {
     pub fn of_column(field: &Field, dialect: Dialect) -> Self {
         let ty = Self::of_field(field);
         let element = pg::element(field).filter(|_| dialect == Dialect::Postgresql);
-        Self { base: element.unwrap_or(ty.base), ..ty }
+        let base = element.unwrap_or(ty.base);
+        let width = pg::width(field).filter(|_| base == BPCHAR);
+        Self { base, detail: width.map_or(Detail::None, Detail::Width), ..ty }
     }
 
     pub fn of_enum(definition: &str) -> Self {
@@ -169,6 +192,16 @@ impl SqlType {
         is_vector(self.base)
     }
 
+    /// Returns whether it is an array whose subscripts begin at 0.
+    pub fn is_from_zero(&self) -> bool {
+        self.is_vector() || self.detail == Detail::FromZero
+    }
+
+    #[must_use]
+    pub fn with_detail(self, detail: Detail) -> Self {
+        Self { detail, ..self }
+    }
+
     /// Returns the type of arrays of this one.
     #[must_use]
     pub fn array(self) -> Self {
@@ -186,6 +219,7 @@ impl SqlType {
         Some(Self {
             labels: self.labels.clone(),
             fields: self.fields.clone(),
+            detail: if self.detail == Detail::FromZero { Detail::None } else { self.detail },
             ..Self::new(base, form)
         })
     }

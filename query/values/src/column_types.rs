@@ -36,15 +36,18 @@ pub(crate) fn named_field(name: &str, column_type: &ColumnType) -> Field {
     let oid = match column_type {
         ColumnType::Varchar(_) => pg_type::VARCHAR,
         // Its values get their blanks by this length when they are sent.
-        ColumnType::Char(_) => {
-            let field = field.with_metadata(pg_metadata(pg_type::BPCHAR));
+        ColumnType::Char(width) => {
+            let field =
+                pg_type::with_width(field.with_metadata(pg_metadata(pg_type::BPCHAR)), *width);
             return pg_type::with_modifier(&field, modifier(column_type).unwrap_or(-1));
         }
         ColumnType::Uuid => pg_type::UUID,
         ColumnType::Json => pg_type::JSON,
         ColumnType::Jsonb => pg_type::JSONB,
         ColumnType::Array(element) => {
-            return pg_type::with_element(field, pg_type::type_oid(&named_field(name, element)));
+            let element = named_field(name, element);
+            let field = pg_type::width(&element).into_iter().fold(field, pg_type::with_width);
+            return pg_type::with_element(field, pg_type::type_oid(&element));
         }
         _ => return field,
     };

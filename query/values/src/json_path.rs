@@ -15,6 +15,7 @@ use model::sqlstate;
 
 use crate::error::{Error, Result};
 use crate::json::{Json, sorted};
+use crate::regex::{Matcher, STRICT};
 use crate::time_zone::Zone;
 
 /// The most operands, steps and conditions of a path: it is read and followed by recursion.
@@ -105,7 +106,7 @@ pub struct Walk<'a> {
     pub root: &'a Json<'a>,
     /// An object of variables. `null` makes every variable `null`, as the operators `@?` and `@@` do.
     pub variables: &'a Json<'a>,
-    /// What stands before each pattern of `like_regex`: [`crate::regex::STRICT`], or nothing.
+    /// What stands before each pattern of `like_regex`: [`STRICT`], or nothing.
     pub regex_prefix: &'a str,
     /// The zone of times without an offset, and the present time. Only the functions with `_tz` have them.
     pub local: Option<(Zone, i64)>,
@@ -121,7 +122,27 @@ pub fn is_mismatch(error: &Error) -> bool {
 /// # Errors
 /// 42601 for what is none.
 pub fn parse(text: &str) -> Result<Path> {
-    let mut reader = Reader { text, at: 0, parts: 0, filters: 0, subscripts: 0 };
+    read(text, |_, _| Ok(()))
+}
+
+/// Reads a path, and compiles its regular expressions as PostgreSQL does.
+///
+/// # Errors
+/// As [`parse`], and 2201B for an invalid pattern.
+pub fn parse_checked(text: &str) -> Result<Path> {
+    read(text, |pattern, flags| {
+        if let Some(flag) = flags.chars().find(|flag| !"imqsx".contains(*flag)) {
+            return Err(Error::syntax(format!("unrecognized flag \"{flag}\" of like_regex")));
+        }
+        if flags.contains('q') {
+            return Ok(());
+        }
+        Matcher::new(&format!("{STRICT}{pattern}"), &regex_flags(flags)).map(drop)
+    })
+}
+
+fn read(text: &str, check_regex: fn(&str, &str) -> Result<()>) -> Result<Path> {
+    let mut reader = Reader { text, at: 0, parts: 0, filters: 0, subscripts: 0, check_regex };
     let is_strict = reader.word("strict");
     let _lax = !is_strict && reader.word("lax");
     let root = reader.either()?;
@@ -136,6 +157,8 @@ struct Reader<'a> {
     /// How many filters and subscripts are open: `@` and `last` need one.
     filters: usize,
     subscripts: usize,
+    /// Takes a pattern and its flags.
+    check_regex: fn(&str, &str) -> Result<()>,
 }
 
 impl<'a> Reader<'a> {
@@ -232,6 +255,7 @@ impl<'a> Reader<'a> {
         if self.word("like_regex") {
             let pattern = self.quoted()?;
             let flags = if self.word("flag") { self.quoted()? } else { String::new() };
+            (self.check_regex)(&pattern, &flags)?;
             return Ok(Node::LikeRegex(Box::new(left), pattern, flags));
         }
         const SIGNS: [(&str, &str); 7] = [

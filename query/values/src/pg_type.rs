@@ -23,6 +23,8 @@ const ORIGIN: &str = "pg.origin";
 
 /// The key that holds the length or the digits of a result's column, as `atttypmod` has them.
 const MODIFIER: &str = "pg.modifier";
+/// The key that holds `n` of `char(n)`, also for an array of them.
+const WIDTH: &str = "pg.width";
 
 macro_rules! oids {
     ($($name:ident = $oid:literal),+ $(,)?) => {
@@ -157,6 +159,17 @@ pub fn with_modifier(field: &Field, modifier: i32) -> Field {
 /// Returns what [`with_modifier`] has noted.
 pub fn modifier(field: &Field) -> Option<i32> {
     field.metadata().get(MODIFIER)?.parse().ok()
+}
+
+/// Notes `n` of a column of `char(n)`, or of their arrays.
+pub fn with_width(mut field: Field, width: u32) -> Field {
+    field.metadata_mut().insert(WIDTH.to_owned(), width.to_string());
+    field
+}
+
+/// Returns what [`with_width`] has noted.
+pub fn width(field: &Field) -> Option<u32> {
+    field.metadata().get(WIDTH)?.parse().ok()
 }
 
 fn oid_of(data_type: &DataType) -> i32 {

@@ -17,3 +17,11 @@ pub fn text(text: &str) -> String {
 pub fn dotted(parts: &[String]) -> String {
     parts.iter().map(|part| name(part)).collect::<Vec<_>>().join(".")
 }
+
+/// The longest identifier of PostgreSQL.
+pub const IDENTIFIER_BYTES_MAX: usize = 63;
+
+/// Returns as much of an identifier as PostgreSQL keeps.
+pub fn truncated(name: &str) -> &str {
+    &name[..name.floor_char_boundary(IDENTIFIER_BYTES_MAX)]
+}

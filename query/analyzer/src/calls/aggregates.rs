@@ -171,7 +171,7 @@ impl Analyzer<'_> {
             }
             _ => {}
         }
-        self.library_aggregate(name, arguments, clauses)
+        self.checked_aggregate(name, arguments, clauses)
     }
 
     /// `string_agg` of `bytea`, by way of hexadecimal digits.
@@ -428,13 +428,11 @@ impl Analyzer<'_> {
         } else {
             Self::unfreed(share.clone())
         };
-        Ok(Self::inherit(
-            self.implementation(
-                function,
-                vec![values, share, Typed::boolean(lit(!key.is_ascending))],
-            )?,
-            &like,
-        ))
+        let value = self.implementation(
+            function,
+            vec![values, share, Typed::boolean(lit(!key.is_ascending))],
+        )?;
+        self.with_one_nan(Self::inherit(value, &like))
     }
 
     /// An aggregate with WITHIN GROUP, whose value is the last argument.
@@ -477,7 +475,7 @@ impl Analyzer<'_> {
             ("mode", []) => self.aggregate(name, vec![value], &plain),
             ("percentile_disc", [share])
                 if self.has_element_keys(&value.ty)
-                    && value.ty.oid() != pg::INTERVAL
+                    && !matches!(value.ty.oid(), pg::INTERVAL | pg::BPCHAR)
                     && self.is_postgresql() =>
             {
                 self.keyed_percentile(share, key, &plain)

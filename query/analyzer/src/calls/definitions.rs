@@ -411,6 +411,7 @@ impl Analyzer<'_> {
         let first = &arguments[0];
         if !(first.ty.oid() == pg::INTERVAL
             || self.has_document_order(first)
+            || self.has_blanks(&first.ty)
             || self.has_nested_keys(&first.ty))
         {
             return Ok(None);
@@ -433,7 +434,7 @@ impl Analyzer<'_> {
         arguments[1..].iter().try_fold(first.clone(), choose).map(Some)
     }
 
-    /// Joins a volatile argument of `coalesce` with the columns and constants behind it. As a CASE, `coalesce` would
+    /// Joins a volatile argument of `coalesce` with the arguments behind it. As a CASE, `coalesce` would
     /// compute it once to test it, and again for the result.
     fn tested_once(&mut self, mut arguments: Vec<Typed>, ty: &SqlType) -> Result<Vec<Typed>> {
         // The optimizer would compute constants that are never reached, and fail on them.
@@ -463,7 +464,16 @@ impl Analyzer<'_> {
         let is_plain =
             |argument: &Typed| argument.is_constant() || argument.expr.try_as_col().is_some();
         let last = arguments.iter().rposition(|argument| !is_plain(argument));
-        if let Some(at) = last.filter(|at| {
+        // A rule of its own computes asynchronous calls once, and only where they are reached.
+        let waits = |part: &Expr| {
+            Ok(matches!(part, Expr::ScalarFunction(call) if call.func.as_async().is_some()))
+        };
+        let first =
+            arguments.iter().position(|argument| is_null_by_chance(&argument.expr)).filter(|at| {
+                self.is_postgresql()
+                    && !arguments[*at..].iter().any(|one| one.expr.exists(waits).unwrap_or(true))
+            });
+        if let Some(at) = first.or(last).filter(|at| {
             at + 1 < arguments.len() && arguments[*at].expr.is_volatile() && !ty.form.is_nested()
         }) {
             let rest = self.array(arguments.split_off(at))?;
@@ -519,5 +529,22 @@ impl Analyzer<'_> {
         };
         // The value stays in the plan, for it may be an aggregate.
         self.expand("CASE WHEN $1 IS NULL THEN $2 ELSE $2 END", vec![value.clone(), name])
+    }
+}
+
+/// Returns whether an expression may be NULL when it is computed once, and a value the next time.
+fn is_null_by_chance(expr: &Expr) -> bool {
+    match expr {
+        Expr::ScalarFunction(call) if call.args.is_empty() => false,
+        Expr::Cast(cast) => is_null_by_chance(&cast.expr),
+        Expr::Case(case) => {
+            case.expr.as_deref().is_some_and(Expr::is_volatile)
+                || case
+                    .when_then_expr
+                    .iter()
+                    .any(|(test, result)| test.is_volatile() || is_null_by_chance(result))
+                || case.else_expr.as_deref().is_some_and(is_null_by_chance)
+        }
+        other => other.is_volatile(),
     }
 }

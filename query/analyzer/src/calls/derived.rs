@@ -2,6 +2,7 @@
 
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, cast};
+use typing::Dialect;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 use values::time_zone::{Zone, abbreviated};
@@ -9,6 +10,7 @@ use values::time_zone::{Zone, abbreviated};
 use super::Clauses;
 use super::implementations::unfit;
 use crate::analyzer::Analyzer;
+use crate::scope::Clause;
 use crate::typed::Typed;
 
 /// The functions behind operators. JDBC programs call those of `?`, which is their placeholder.
@@ -32,6 +34,11 @@ pub(super) const HYPOTHETICAL: [&str; 4] = ["cume_dist", "dense_rank", "percent_
 const WITH_OFFSET: &str = "coalesce(timezone('UTC', __wall_by_pattern($1, $2)) - __offset_by_pattern($1, $2) * interval '1 minute',
     __wall_by_pattern($1, $2)::timestamptz)";
 
+/// `pg_size_pretty` of a `numeric`. The divisor is half a petabyte.
+const SIZE_PRETTY: &str = "CASE WHEN abs($1) < 10240 THEN $1::text || ' bytes'
+    WHEN abs($1) > 1000000000000000000 THEN div(div($1::cnosdb_numeric, 562949953421312) + sign($1::cnosdb_numeric), 2)::text || ' PB'
+    ELSE pg_size_pretty(trunc($1::cnosdb_numeric % 2000000000000000000)::bigint) END";
+
 impl Analyzer<'_> {
     /// Computes such a function; `None` for any other.
     pub(super) fn derived(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
@@ -51,18 +58,12 @@ impl Analyzer<'_> {
                 return self.of_enum(name, arguments).map(Some);
             }
 
-            ("substr" | "substring", [pg::BYTEA, _]) => "__bytes_part($1, $2)",
-            ("substr" | "substring", [pg::BYTEA, _, _]) => "__bytes_part($1, $2, $3)",
-            ("length" | "octet_length", [pg::BYTEA]) if self.is_postgresql() => {
-                "__bytes_length($1)"
-            }
-            ("bit_length", [pg::BYTEA]) if self.is_postgresql() => "__bytes_length($1) * 8",
-            ("btrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, true, true)",
-            ("ltrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, true, false)",
-            ("rtrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, false, true)",
+            _ if let Some(text) = self.of_bytea(name, &types) => text,
             ("substring", [_, pg::TEXT, pg::TEXT]) if is_pattern(&arguments[1]) => {
                 "(regexp_match($1, __regex_of_part($2, $3)))[1]"
             }
+            ("timezone", [pg::INTERVAL, pg::TIMESTAMPTZ]) => "timezone('UTC', $2) + $1",
+            ("timezone", [pg::INTERVAL, pg::TIMESTAMP]) => "timezone('UTC', $2 - $1)",
             ("timezone", [_, _]) => return self.at_abbreviation(&arguments[0], &arguments[1]),
             ("timestamp", [pg::DATE, pg::TIME]) => "$1 + $2",
             // Released versions take months from a column that the optimizer finds to be constant.
@@ -80,11 +81,15 @@ impl Analyzer<'_> {
             {
                 WITH_OFFSET
             }
-            ("pg_sleep_for", [pg::INTERVAL]) => "pg_sleep(extract(epoch FROM $1))",
-            ("pg_sleep_until", [pg::TIMESTAMPTZ]) => "pg_sleep(extract(epoch FROM $1 - now()))",
-            ("pg_size_pretty", [pg::NUMERIC]) if self.is_postgresql() => {
-                "CASE WHEN abs($1) < 10240 THEN $1::text || ' bytes' ELSE pg_size_pretty(trunc($1)::bigint) END"
+            ("clock_timestamp", []) if self.reads_clock() => "__clock_timestamp()::timestamptz",
+            ("timeofday", []) => {
+                "to_char(__clock_timestamp()::timestamptz, 'Dy Mon DD HH24:MI:SS.US YYYY TZ')"
             }
+            ("pg_sleep_for", [pg::INTERVAL]) => "pg_sleep(extract(epoch FROM $1))",
+            ("pg_sleep_until", [pg::TIMESTAMPTZ]) => {
+                "pg_sleep(extract(epoch FROM $1 - __clock_timestamp()))"
+            }
+            ("pg_size_pretty", [pg::NUMERIC]) if self.is_postgresql() => SIZE_PRETTY,
             ("array_to_json" | "row_to_json", [_, pg::BOOL]) if self.is_postgresql() => {
                 let both =
                     vec![self.function(name, vec![arguments[0].clone()])?, arguments[1].clone()];
@@ -99,6 +104,37 @@ impl Analyzer<'_> {
             _ => return Ok(None),
         };
         self.expand(text, arguments.to_vec()).map(Some)
+    }
+
+    /// Returns whether `clock_timestamp()` advances. As a bound of a series table's time it must
+    /// stand still, for storage, downsampled rows and gap filling.
+    fn reads_clock(&self) -> bool {
+        let may_be_bound = self.context.levels.last().is_some_and(|level| {
+            level.clause == Clause::Where
+                && (self.reads_hypertable
+                    || level.scope.columns.iter().any(|one| one.name == "time"))
+        });
+        !may_be_bound
+            && (self.is_postgresql() || self.catalog.session_dialect() == Dialect::Postgresql)
+    }
+
+    /// Returns the definition of a function of `bytea`.
+    fn of_bytea(&self, name: &str, types: &[i32]) -> Option<&'static str> {
+        Some(match (name, types) {
+            ("substr" | "substring", [pg::BYTEA, _]) => "__bytes_part($1, $2)",
+            ("substr" | "substring", [pg::BYTEA, _, _]) => "__bytes_part($1, $2, $3)",
+            ("length" | "octet_length", [pg::BYTEA]) if self.is_postgresql() => {
+                "__bytes_length($1)"
+            }
+            ("bit_length", [pg::BYTEA]) if self.is_postgresql() => "__bytes_length($1) * 8",
+            ("btrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, true, true)",
+            ("ltrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, true, false)",
+            ("rtrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, false, true)",
+            ("strpos" | "position", [pg::BYTEA, pg::BYTEA]) => {
+                "strpos(__bytes_as_letters($1), __bytes_as_letters($2))"
+            }
+            _ => return None,
+        })
     }
 
     /// `date_bin` with a stride or an origin of each row.

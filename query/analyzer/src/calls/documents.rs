@@ -1,6 +1,7 @@
 //! Functions and aggregates that make JSON of values. A value that is JSON itself is marked, so that it is nested and
 //! not quoted.
 
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::json;
@@ -70,10 +71,26 @@ impl Analyzer<'_> {
         if !MAKERS.contains(&name) {
             return Ok(arguments);
         }
-        arguments.into_iter().map(|argument| self.as_document_value(argument)).collect()
+        let prepare = |(at, argument): (usize, Typed)| match name.ends_with("_object")
+            && at.is_multiple_of(2)
+        {
+            true => self.as_document_key(argument),
+            false => self.as_document_value(argument),
+        };
+        arguments.into_iter().enumerate().map(prepare).collect()
     }
 
-    fn as_document_value(&mut self, value: Typed) -> Result<Typed> {
+    /// As a key, a boolean or a timestamp is spelled as it is as a value.
+    fn as_document_key(&mut self, key: Typed) -> Result<Typed> {
+        match key.ty.oid() {
+            pg::BOOL | pg::TIMESTAMP | pg::TIMESTAMPTZ if self.is_postgresql() => {
+                self.expand("btrim(to_json($1)::text, '\"')::text", vec![key])
+            }
+            _ => self.as_document_value(key),
+        }
+    }
+
+    pub(super) fn as_document_value(&mut self, value: Typed) -> Result<Typed> {
         if value.ty.is_json() {
             return self.implementation(json::AS_VALUE, vec![value]);
         }
@@ -85,10 +102,11 @@ impl Analyzer<'_> {
         {
             value = self.each_element(value, &|own, one| own.convert(one, &styled))?;
         }
-        if self.is_postgresql()
-            && let Some(marked) =
-                replaced(&value.ty, &[pg::JSON, pg::JSONB], &SqlType::of_form(document_form()))
-        {
+        let marked =
+            replaced(&value.ty, &[pg::JSON, pg::JSONB], &SqlType::of_form(document_form()));
+        let mut marked = marked.unwrap_or_else(|| value.ty.clone());
+        marked.form = with_own_names(&marked.form);
+        if self.is_postgresql() && marked.form != value.ty.form {
             let like = Typed::null_of(marked)?;
             return Ok(Typed::new(ByKey::Documents.call(vec![value.expr, like.expr]), like.ty));
         }
@@ -133,7 +151,12 @@ impl Analyzer<'_> {
                 continue;
             }
             let (mut clauses, plain) = (clauses.clone(), argument.expr.clone());
-            let marked = self.as_document_value(argument)?;
+            let is_key = arrays.is_empty() && name.ends_with("_object_agg");
+            let marked = if is_key {
+                self.as_document_key(argument)?
+            } else {
+                self.as_document_value(argument)?
+            };
             if clauses.is_distinct {
                 clauses
                     .order
@@ -162,4 +185,22 @@ fn replaced(ty: &SqlType, others: &[i32], by: &SqlType) -> Option<SqlType> {
         }
     }
     has_any.then(|| record_type(fields))
+}
+
+/// Marks the fields that are called `c0`, as the first of `ROW(…)` is in the dialect `cnosdb`.
+fn with_own_names(form: &DataType) -> DataType {
+    let marked = |field: &Field| {
+        let mut field = field.clone().with_data_type(with_own_names(field.data_type()));
+        if field.name() == "c0" {
+            field.metadata_mut().insert(json::OWN_NAME.to_owned(), String::new());
+        }
+        field
+    };
+    match form {
+        DataType::List(item) => DataType::List(marked(item).into()),
+        DataType::Struct(fields) => {
+            DataType::Struct(fields.iter().map(|one| marked(one)).collect())
+        }
+        other => other.clone(),
+    }
 }

@@ -92,7 +92,11 @@ impl Analyzer<'_> {
     /// Calls a scalar function by its name in the registry.
     pub(crate) fn implementation(&self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
         let function = self.state.scalar_functions().get(name).ok_or_else(|| unfit(name))?;
-        self.scalar(function, arguments)
+        let checked = self
+            .is_postgresql()
+            .then(|| expressions::functions::checked_domain(function))
+            .flatten();
+        self.scalar(checked.as_ref().unwrap_or(function), arguments)
     }
 
     pub(crate) fn scalar(&self, function: &Arc<ScalarUDF>, arguments: Vec<Typed>) -> Result<Typed> {
@@ -133,6 +137,7 @@ impl Analyzer<'_> {
             && (like.form.is_string() || like.is_object() || like.form.is_nested())
         {
             (result.ty.base, result.ty.labels) = (like.base, like.labels);
+            result.ty.detail = like.detail;
             if like.form.is_nested() && !result.ty.is_array() {
                 result.ty.reach = argument.reach;
             }

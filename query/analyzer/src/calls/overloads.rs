@@ -64,14 +64,8 @@ impl Analyzer<'_> {
         mut arguments: Vec<Typed>,
         clauses: &Clauses,
     ) -> Result<Typed> {
-        if let ("array_lower" | "array_upper", [array, _]) = (name, arguments.as_slice())
-            && array.ty.is_vector()
-        {
-            let bound = match name {
-                "array_lower" => "(array_length($1, $2) * 0)::integer",
-                _ => "(array_length($1, $2) - 1)::integer",
-            };
-            return self.expand(bound, arguments);
+        if let Some(value) = self.subscripts_from_zero(name, &arguments)? {
+            return Ok(value);
         }
         if let ("lag" | "lead", Some(value), false) =
             (name, arguments.first_mut(), self.is_postgresql())
@@ -107,7 +101,9 @@ impl Analyzer<'_> {
         let (mut invalid, mut hint) = (None, None);
         for attempt in attempts {
             let fitted = match &resolved {
-                Ok(resolved) => self.fitted(arguments.clone(), resolved, *attempt),
+                Ok(resolved) => self
+                    .fitted(arguments.clone(), resolved, *attempt)
+                    .and_then(|all| self.with_blanks(name, all)),
                 Err(_) => Ok(arguments.clone()),
             };
             match fitted.map(|fitted| self.defined(name, fitted, clauses)) {
@@ -126,6 +122,25 @@ impl Analyzer<'_> {
             return self.cast_as(value.clone(), ty);
         }
         Err(invalid.unwrap_or_else(|| self.no_function(name, &types, resolved.err(), hint)))
+    }
+
+    /// Computes a function that returns subscripts of an array, if those begin at 0.
+    fn subscripts_from_zero(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
+        if !arguments.first().is_some_and(|array| array.ty.is_from_zero()) {
+            return Ok(None);
+        }
+        let text = match (name, arguments.len(), self.is_postgresql()) {
+            ("array_lower", 2, _) => "(array_length($1, $2) * 0)::integer",
+            ("array_upper", 2, _) => "(array_length($1, $2) - 1)::integer",
+            ("array_dims", 1, true) => "'[0:' || array_upper($1, 1) || ']'",
+            ("array_position", 2, true) => "(array_position($1, $2) - 1)::integer",
+            ("array_position", 3, true) => "(array_position($1, $2, $3 + 1) - 1)::integer",
+            ("array_positions", _, true) => {
+                return Err(Error::unsupported("array_positions of a vector"));
+            }
+            _ => return Ok(None),
+        };
+        self.expand(text, arguments.to_vec()).map(Some)
     }
 
     /// Returns whether a default may lose digits in the type of the value that it stands for.

@@ -1,6 +1,7 @@
 //! Functions whose results differ between the dialects, as `postgresql` has them.
 
 use datafusion::common::ScalarValue;
+use expressions::functions::float_checks::ANGLE;
 use model::sqlstate::{DATATYPE_MISMATCH, INVALID_PARAMETER_VALUE};
 
 use values::error::{Error, Result};
@@ -72,11 +73,20 @@ pub(super) fn check_constants(name: &str, arguments: &[Typed]) -> Result<()> {
 }
 
 impl Analyzer<'_> {
-    /// Has patterns, and what they read, checked as PostgreSQL does.
+    /// Has arguments read and checked as PostgreSQL does.
     pub(super) fn read_strictly(&mut self, name: &str, arguments: &mut [Typed]) -> Result<()> {
         match arguments {
             [_, pattern, ..] if name.starts_with("regexp_") => {
                 *pattern = self.in_dialect(pattern.clone())?
+            }
+            [angle]
+                if matches!(name, "cos" | "cot" | "sin" | "tan")
+                    && angle.ty.oid() == pg::FLOAT8 =>
+            {
+                *angle = self.implementation(ANGLE, vec![angle.clone()])?
+            }
+            [number] if name == "to_hex" && number.ty.oid() == pg::INT4 => {
+                *number = self.expand("$1::bigint & 4294967295", vec![number.clone()])?
             }
             [text, pattern]
                 if name == "to_timestamp"
@@ -114,13 +124,16 @@ impl Analyzer<'_> {
                 self.implementation("__float_by_pattern", all)?
             }
             ("format" | "quote_literal" | "quote_nullable", _)
-                if all.iter().any(|one| one.ty.base == typing::RECORD) =>
+                if all.iter().any(|one| matches!(one.ty.base, typing::RECORD | pg::TIME)) =>
             {
-                for record in all.iter_mut().filter(|one| one.ty.base == typing::RECORD) {
-                    *record = self.text_of(record.clone())?;
+                for value in
+                    all.iter_mut().filter(|one| matches!(one.ty.base, typing::RECORD | pg::TIME))
+                {
+                    *value = self.text_of(value.clone())?;
                 }
                 self.implementation(name, all)?
             }
+
             ("current_schema", []) => self.expand(EXISTING_SCHEMA, all)?,
             ("substr", [number, ..]) if number.ty.is_number() => {
                 return Err(super::implementations::unfit(name));

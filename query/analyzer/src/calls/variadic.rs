@@ -10,20 +10,20 @@ use crate::errors::wrong_argument;
 use crate::typed::Typed;
 
 /// Each variadic function, how many arguments come before its array, and what it is of a computed array.
-const FUNCTIONS: [(&str, usize, Option<&str>); 13] = [
-    ("concat", 0, Some("array_to_string($1::text[], '')")),
-    ("concat_ws", 1, Some("array_to_string($2::text[], $1)")),
-    ("format", 1, None),
-    ("json_build_array", 0, None),
-    ("json_build_object", 0, None),
-    ("json_extract_path", 1, Some("$1::json #> $2")),
-    ("json_extract_path_text", 1, Some("$1::json #>> $2")),
-    ("jsonb_build_array", 0, Some("to_jsonb($1)")),
-    ("jsonb_build_object", 0, None),
-    ("jsonb_extract_path", 1, Some("$1::jsonb #> $2")),
-    ("jsonb_extract_path_text", 1, Some("$1::jsonb #>> $2")),
-    ("num_nonnulls", 0, Some("cardinality(array_remove($1, NULL))")),
-    ("num_nulls", 0, Some("(cardinality($1) - cardinality(array_remove($1, NULL)))::integer")),
+const FUNCTIONS: [(&str, usize, &str); 13] = [
+    ("concat", 0, "array_to_string($1::text[], '')"),
+    ("concat_ws", 1, "array_to_string($2::text[], $1)"),
+    ("format", 1, "__format_array($1, $2::text[])"),
+    ("json_build_array", 0, "__json_build_array($1)::json"),
+    ("json_build_object", 0, "__json_build_object($1)::json"),
+    ("json_extract_path", 1, "$1::json #> $2"),
+    ("json_extract_path_text", 1, "$1::json #>> $2"),
+    ("jsonb_build_array", 0, "to_jsonb($1)"),
+    ("jsonb_build_object", 0, "__json_build_object($1)::jsonb"),
+    ("jsonb_extract_path", 1, "$1::jsonb #> $2"),
+    ("jsonb_extract_path_text", 1, "$1::jsonb #>> $2"),
+    ("num_nonnulls", 0, "cardinality(array_remove($1, NULL))"),
+    ("num_nulls", 0, "(cardinality($1) - cardinality(array_remove($1, NULL)))::integer"),
 ];
 
 impl Analyzer<'_> {
@@ -51,13 +51,17 @@ impl Analyzer<'_> {
             return Err(wrong_argument("VARIADIC", "array", &array.ty));
         }
         self.is_specific = true;
-        match (Self::elements(&array), computed) {
-            (Some(elements), _) if !elements.is_empty() || computed.is_none() => {
+        match Self::elements(&array) {
+            Some(elements) if !elements.is_empty() => {
                 self.function(called, [arguments, elements].concat())
             }
-            (_, Some(text)) if array.ty.dimensions() == 1 && array.ty.base != pg::BOOL => {
-                arguments.push(array);
-                self.expand(text, arguments)
+            _ if array.ty.dimensions() == 1 && array.ty.base != pg::BOOL => {
+                arguments.push(if called.contains("_build_") {
+                    self.as_document_value(array)?
+                } else {
+                    self.padded(array)?
+                });
+                self.expand(computed, arguments)
             }
             _ if array.is_null() && called == "format" => self.function(called, arguments),
             _ if array.is_null() => Typed::null_of(self.function(called, arguments)?.ty),

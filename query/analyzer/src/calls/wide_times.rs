@@ -57,10 +57,8 @@ impl Analyzer<'_> {
                 (Kernel::AtZone, vec![time.expr.clone(), text(zone)], wide_form(&other.form))
             }
             _ if !self.is_postgresql() => return Ok(None),
-            ("date_trunc", [unit, time, zone]) if is_far(time) => {
-                let wall = self.function("timezone", vec![zone.clone(), time.clone()])?;
-                let cut = self.function(name, vec![unit.clone(), wall])?;
-                return self.function("timezone", vec![zone.clone(), cut]).map(Some);
+            ("date_trunc", [unit, time, zone]) if is_far(time) || self.is_postgresql() => {
+                return self.truncated_in_zone(unit, time, zone).map(Some);
             }
             ("age", [time]) if is_time(time) => {
                 let today = self.function("current_date", Vec::new())?;
@@ -162,5 +160,19 @@ impl Analyzer<'_> {
             time.expr = plain_cast(narrow, &time.ty.form);
         }
         self.implementation("date_bin", checked)
+    }
+
+    /// `date_trunc` with a zone. Below a day the offset stays, also in the hour that clocks repeat.
+    fn truncated_in_zone(&mut self, unit: &Typed, time: &Typed, zone: &Typed) -> Result<Typed> {
+        let wall = self.function("timezone", vec![zone.clone(), time.clone()])?;
+        let cut = self.function("date_trunc", vec![unit.clone(), wall.clone()])?;
+        let instant = self.function("timezone", vec![zone.clone(), cut.clone()])?;
+        let is_long =
+            unit.text().is_some_and(|unit| Unit::named(unit).is_ok_and(|unit| unit >= Unit::Day));
+        if is_long || time.expr.is_volatile() {
+            return Ok(instant);
+        }
+        let text = "CASE WHEN $1 ~* '^(h|min|s|millis|micro|ms|us)' AND $3 <> $4 THEN $2 - ($3 - $4) WHEN $3 = $4 THEN $2 ELSE $5 END";
+        self.expand(text, vec![unit.clone(), time.clone(), wall, cut, instant])
     }
 }

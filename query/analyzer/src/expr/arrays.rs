@@ -1,9 +1,8 @@
 //! Arrays: their constructor, subscripts and operators, and ANY and ALL of their elements.
 
-use std::sync::Arc;
-
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
+use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::functions_aggregate::nth_value::nth_value_udaf;
 use datafusion::functions_nested::expr_fn::make_array;
 use datafusion::logical_expr::{Expr, lit};
@@ -17,6 +16,7 @@ use values::pg_type as pg;
 
 use super::comparisons::comparison;
 use super::operators::{fitting, part_of, symbol_of};
+use super::patterns::pattern_operator;
 use super::{Choice, balanced, bare, negated_if, plain_cast};
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, no_operator, refuse};
@@ -47,6 +47,22 @@ impl Analyzer<'_> {
         let (elements, ty) = self.unify(elements, Choice::List("ARRAY"))?;
         let reach = if ty.base == pg::INT4 { ty.reach } else { Reach::Nowhere };
         self.array_of(elements, ty.with_reach(reach))
+    }
+
+    /// Checks the lengths of the computed arrays within `ARRAY[…]`.
+    pub(super) fn stacked(&mut self, array: Typed) -> Result<Typed> {
+        let is_computed = |items: Vec<Typed>| {
+            items.iter().any(|one| one.ty.is_array() && Self::items(one).is_none())
+        };
+        if !self.is_postgresql()
+            || array.expr.is_volatile()
+            || !Self::items(&array).is_some_and(is_computed)
+        {
+            return Ok(array);
+        }
+        let (ty, item) = (array.ty.clone(), array.ty.item().unwrap_or_else(|| array.ty.element()));
+        let both = vec![array, self.array_of(Vec::new(), item)?];
+        Ok(self.expand("CASE WHEN __is_stacked($1) THEN $1 ELSE $2 END", both)?.with_type(ty))
     }
 
     /// Makes an array of values that have one type.
@@ -124,7 +140,7 @@ impl Analyzer<'_> {
                 }
                 self.column(&names)?
             }
-            other => self.expr(other)?,
+            other => self.before_field(other)?,
         };
         let slices = chain
             .iter()
@@ -199,14 +215,14 @@ impl Analyzer<'_> {
             };
         };
         let mut index = self.position_in_array(index)?;
-        if value.ty.is_vector() {
+        if value.ty.is_from_zero() {
             index = self.expand("$1 + 1", vec![index])?;
         }
         if self.is_postgresql() {
             // Released versions count from the end.
             index = self.expand("CASE WHEN $1 > 0 THEN $1 END", vec![index])?;
         }
-        if let (Expr::AggregateFunction(call), Some(ScalarValue::Int64(Some(1..)))) =
+        if let (Expr::AggregateFunction(call), Some(&ScalarValue::Int64(Some(place @ 1..)))) =
             (&value.expr, index.expr.as_literal())
             && call.func.name() == "array_agg"
             && !call.params.order_by.is_empty()
@@ -214,8 +230,9 @@ impl Analyzer<'_> {
         {
             // It needs only so many values of each group.
             let mut call = call.clone();
-            call.func = Arc::clone(&nth_value_udaf());
-            call.params.args.push(index.expr);
+            // Calls of `nth_value` must agree on one order; those of `first_value` need not.
+            call.func = if place == 1 { first_value_udaf() } else { nth_value_udaf() };
+            call.params.args.extend((place > 1).then_some(index.expr));
             return Ok(Typed::new(Expr::AggregateFunction(call), item));
         }
         let element = self.implementation("array_element", vec![value, index])?;
@@ -233,13 +250,18 @@ impl Analyzer<'_> {
                 format!("cannot take a slice of type {}", array.ty.name()),
             ));
         };
+        let shifts = array.ty.is_from_zero() && self.is_postgresql();
         let mut arguments = vec![array];
         for (bound, otherwise, least) in
             [(from, 1, 1), (to, i32::MAX.into(), 0), (stride, 1_i64, i64::MIN)]
         {
+            let is_shifted = shifts && bound.is_some() && least >= 0;
             let mut bound =
                 bound.map_or(Ok(Typed::literal(otherwise)), |bound| self.expr(bound))?;
             bound = self.position_in_array(bound)?;
+            if is_shifted {
+                bound = self.expand("$1 + 1", vec![bound])?;
+            }
             if self.is_postgresql() {
                 bound = self.expand(
                     "CASE WHEN $1 < $2 THEN $2 ELSE $1 END",
@@ -253,7 +275,7 @@ impl Analyzer<'_> {
         if item.form == DataType::Utf8 || (item.is_object() && self.is_postgresql()) {
             (slice.ty.base, slice.ty.labels) = (item.base, item.labels);
         }
-        slice.ty.fields = item.fields;
+        (slice.ty.fields, slice.ty.detail) = (item.fields, item.detail);
         Ok(slice)
     }
 
@@ -263,6 +285,7 @@ impl Analyzer<'_> {
         left: Typed,
         right: Typed,
     ) -> Result<Option<Typed>> {
+        let (left, right) = (self.padded(left)?, self.padded(right)?);
         let is_missing =
             |value: &Typed| value.is_null() && (value.ty.is_unknown() || value.ty.is_array());
         let like = if left.ty.is_array() { left.ty.clone() } else { right.ty.clone() };
@@ -448,6 +471,9 @@ impl Analyzer<'_> {
         }
         while array.ty.dimensions() > 1 && !value.ty.is_array() {
             array = self.implementation("flatten", vec![array])?;
+        }
+        if let Some(operator) = pattern_operator(symbol) {
+            return self.matches_array([value, array], operator, is_all);
         }
         if self.is_postgresql()
             && value.ty.is_number()

@@ -267,23 +267,19 @@ impl Analyzer<'_> {
             Modifier::None if ty.is_free() && !self.is_postgresql() => {
                 Ok(super::numerics::freed(value))
             }
-            Modifier::None => Ok(value),
+            Modifier::None => self.padded(value),
             Modifier::Address if value.is_null() => Ok(value),
             Modifier::Address => Err(Error::unsupported("a network address").hint("use text")),
+            Modifier::LogPosition => {
+                Ok(value.with_type(ty.with_detail(typing::Detail::LogPosition)))
+            }
             Modifier::Path => self.implementation("__jsonpath", vec![value]),
             Modifier::Digits => self.convert(value, &ty),
             Modifier::FreeDigits(precision, scale) => super::numerics::free_call(
                 "fit",
                 vec![value, Typed::literal(precision), Typed::literal(scale)],
             ),
-            Modifier::Length(most) => {
-                let most = Typed::literal(i64::try_from(most).unwrap_or(i64::MAX));
-                let mut cut = self.implementation("left", vec![value, most])?;
-                if ty.base == typing::BPCHAR && self.is_postgresql() {
-                    cut = self.implementation("rtrim", vec![cut])?;
-                }
-                Ok(Typed::new(super::plain_cast(cut, &ty.form), ty))
-            }
+            Modifier::Length(most) => self.cut(value, u32::try_from(most).unwrap_or(u32::MAX), ty),
             Modifier::Precision(digits) => self.round_seconds(value, digits),
             Modifier::Interval(fields, digits) => self.cut_to_fields(value, fields, digits),
         }

@@ -8,7 +8,7 @@ use datafusion::logical_expr::binary::{
 use datafusion::logical_expr::{Case, Expr, cast, lit};
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate::{CANNOT_COERCE, DATATYPE_MISMATCH};
-use typing::{Reach, SqlType, common_type};
+use typing::{Detail, Reach, SqlType, common_type};
 use values::error::{Error, Result};
 use values::moment::{is_wide, wide_form};
 use values::named::is_reg;
@@ -117,6 +117,13 @@ impl Choice<'_> {
 fn widest_decimal<'a>(forms: impl Iterator<Item = &'a DataType>) -> Option<DataType> {
     let mut exact = forms.filter(|form| !form.is_floating());
     exact.try_fold(DataType::Decimal128(1, 0), |all, form| binary_numeric_coercion(&all, form))
+}
+
+/// Returns the detail that all values but a written NULL have.
+fn common_detail(values: &[Typed]) -> Detail {
+    let counts = |one: &&Typed| !one.ty.form.is_null() || one.is_parameter();
+    let details = values.iter().filter(counts).map(|one| one.ty.detail);
+    details.reduce(|all, next| if all == next { all } else { Detail::None }).unwrap_or(Detail::None)
 }
 
 /// Returns a constant decimal in another form, if that holds it.
@@ -289,9 +296,10 @@ impl Analyzer<'_> {
             }
             common = self.common_of(&known(&values).iter().collect::<Vec<_>>(), choice)?;
         }
-        common.reach = reach;
+        (common.reach, common.detail) = (reach, common_detail(&values));
         let converted = values.into_iter().map(|value| {
-            match value.ty.form == common.form && !value.ty.is_unknown() {
+            let has_char = value.ty.base == pg::BPCHAR && self.is_postgresql();
+            match value.ty.form == common.form && !value.ty.is_unknown() && !has_char {
                 true => Ok(value.with_type(common.clone())),
                 false => self.convert_exactly(value, &common),
             }
@@ -302,6 +310,7 @@ impl Analyzer<'_> {
     /// Gives a value a type in exactly its form.
     pub(crate) fn convert_exactly(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
         let value = self.convert(value, to)?;
+        let value = self.with_width(value, to)?;
         if value.ty.dimensions() != to.dimensions()
             && !value.is_null()
             && Self::items(&value).is_none_or(|items| !items.is_empty())

@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::ast;
 use expressions::functions::array_search::order_key;
 use expressions::functions::{enums, json};
 use expressions::rules::checked_arithmetic::length_of;
-use typing::{Reach, SqlType};
+use typing::{Detail, Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
@@ -21,6 +21,14 @@ use super::{balanced, negated_if, plain_cast};
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, no_operator};
 use crate::typed::{Origin, Typed};
+
+/// What a `pg_lsn` is sorted by.
+const LOG_POSITION_KEY: &str =
+    "upper(lpad(split_part($1, '/', 1), 8, '0') || lpad(split_part($1, '/', 2), 8, '0'))::text";
+
+fn is_log_position(ty: &SqlType) -> bool {
+    ty.detail == Detail::LogPosition && !ty.is_array()
+}
 
 /// Returns the comparison that a symbol is.
 pub(super) fn comparison(symbol: &str) -> Option<Operator> {
@@ -213,18 +221,14 @@ impl Analyzer<'_> {
             };
             return Ok(values.into_iter().map(span).collect());
         }
-        // Blanks at the end of a `char` do not count, and columns store none.
-        let is_stored =
-            |value: &Typed| value.ty.reach == Reach::Stored && value.expr.try_as_col().is_some();
-        if values.iter().all(|value| value.ty.oid() == typing::BPCHAR)
-            && (self.is_postgresql() || values.iter().any(is_stored))
-        {
-            let trimmed = |value: Typed| match value.text() {
-                Some(text) => Ok(Typed::literal(text.trim_end_matches(' '))),
-                None if is_stored(&value) => Ok(value),
-                None => self.expand("rtrim($1)::text", vec![value]),
-            };
-            return values.into_iter().map(trimmed).collect();
+        if values.iter().any(|value| value.ty.oid() == pg::BPCHAR) {
+            return self.without_blanks(values);
+        }
+        if !is_equality && values.iter().any(|value| is_log_position(&value.ty)) {
+            return values
+                .into_iter()
+                .map(|value| self.expand(LOG_POSITION_KEY, vec![value]))
+                .collect();
         }
         // Only numbers have several texts. Without them, an index can find the document.
         let is_plain = |value: &Typed| {
@@ -239,6 +243,27 @@ impl Analyzer<'_> {
                 .collect();
         }
         self.numeric_keys(values)
+    }
+
+    /// Prepares values of which one is a `char`. Its last blanks do not count, nor do those of a
+    /// `varchar` beside it. A parameter that a client declares as either is a `text` here.
+    fn without_blanks(&self, values: Vec<Typed>) -> Result<Vec<Typed>> {
+        let is_stored =
+            |value: &Typed| value.ty.reach == Reach::Stored && value.expr.try_as_col().is_some();
+        let are_released =
+            values.iter().all(|value| value.ty.oid() == pg::BPCHAR) && values.iter().any(is_stored);
+        let has_blanks = |value: &Typed| match self.is_postgresql() {
+            true => {
+                self.has_blanks(&value.ty)
+                    || value.ty.oid() == pg::VARCHAR
+                    || (value.ty.oid() == pg::TEXT && value.is_parameter())
+            }
+            false => are_released && !is_stored(value),
+        };
+        values
+            .into_iter()
+            .map(|value| if has_blanks(&value) { self.trimmed(value) } else { Ok(value) })
+            .collect()
     }
 
     /// Released versions compare documents as texts.
@@ -313,6 +338,7 @@ impl Analyzer<'_> {
                 self.implementation(json::ORDER_KEY, vec![value])
             }
             _ if self.has_nested_keys(&value.ty) => Ok(key_of(value)),
+            _ if self.has_blanks(&value.ty) => self.trimmed(value),
             _ => Ok(super::numerics::keyed(value)),
         }
     }
@@ -327,6 +353,10 @@ impl Analyzer<'_> {
                 Ok(self.implementation(json::ORDER_KEY, vec![value])?.expr)
             }
             None if self.has_nested_keys(&value.ty) => Ok(key_of(value).expr),
+            None if self.has_blanks(&value.ty) => Ok(self.trimmed(value)?.expr),
+            None if is_log_position(&value.ty) => {
+                Ok(self.expand(LOG_POSITION_KEY, vec![value])?.expr)
+            }
             None => Ok(super::numerics::keyed(value).expr),
         }
     }

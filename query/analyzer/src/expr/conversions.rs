@@ -10,7 +10,7 @@ use datafusion::logical_expr::{Expr, cast};
 use expressions::functions::objects::{self, TextOfObject};
 use expressions::functions::{enums, json};
 use expressions::rules::checked_arithmetic::round_numeric;
-use typing::{BPCHAR, ENUM, Reach, SqlType};
+use typing::{BPCHAR, Detail, ENUM, Reach, SqlType};
 use values::error::Result;
 use values::named::reads_otherwise;
 use values::pg_type as pg;
@@ -59,6 +59,25 @@ pub(super) fn with_elements(array: &SqlType, element: &DataType) -> DataType {
 impl Analyzer<'_> {
     /// Gives a value a type, or one of its kind: a quoted `numeric` keeps its digits, an array its dimensions.
     pub(crate) fn convert(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
+        let from = &value.ty;
+        let detail = match from.detail {
+            Detail::Width(_) if to.base == BPCHAR && from.is_array() == to.is_array() => {
+                from.detail
+            }
+            _ if from.is_from_zero() && to.is_array() && self.is_postgresql() => Detail::FromZero,
+            _ => Detail::None,
+        };
+        let becomes_name = self.is_postgresql() && to.oid() == pg::NAME && from.base != pg::NAME;
+        let value = match (from.is_array(), to.is_array()) {
+            (true, false) => self.padded(value)?,
+            _ if self.has_blanks(from) && to.base != BPCHAR => self.trimmed(value)?,
+            _ => value,
+        };
+        let value = self.convert_form(value, &to.clone().with_detail(detail))?;
+        if becomes_name { self.as_name(value) } else { Ok(value) }
+    }
+
+    fn convert_form(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
         let value = if is_wide(&to.form) { self.far_literal(value)? } else { value };
         let value = self.infer(value, to);
         if let (Origin::Quoted, Some(text)) = (&value.origin, value.text()) {

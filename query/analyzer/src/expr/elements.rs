@@ -52,7 +52,7 @@ impl Analyzer<'_> {
             return true;
         }
         let keeps_values = (from.form.is_integer() && to.is_number())
-            || (is_text && matches!(to.base, pg::TEXT | pg::VARCHAR | pg::NAME));
+            || (is_text && matches!(to.base, pg::TEXT | pg::VARCHAR) && !self.has_blanks(from));
         self.is_postgresql() && !keeps_values && to.base != RECORD
     }
 
@@ -86,11 +86,12 @@ impl Analyzer<'_> {
         Ok(Typed::new(function.call(vec![plain_cast(array, &lists)]), ty))
     }
 
-    /// Replaces a `regclass`, a `tid` or the like by its text, also within an array, for a function that writes it.
+    /// Replaces a `regclass`, a `tid`, a `char(n)` or the like by its text, also within an array, for a
+    /// function that writes it.
     pub(crate) fn with_object_texts(&mut self, value: Typed) -> Result<Typed> {
         match reads_otherwise(value.ty.base) && !value.ty.is_vector() {
             true => self.each_element(value, &Self::text_of),
-            false => Ok(value),
+            false => self.padded(value),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, lit};
-use expressions::functions::keys::{ByKey, DOCUMENT};
+use expressions::functions::keys::{BLANK_PADDED, ByKey, DOCUMENT};
 use typing::{ENUM, RECORD, SqlType};
 use values::error::Result;
 use values::pg_type as pg;
@@ -24,10 +24,10 @@ pub(crate) fn key_of(value: Typed) -> Typed {
 fn add_hints(ty: &SqlType, hints: &mut Vec<Expr>) {
     let ty = ty.element();
     if ty.form == DataType::Utf8 {
-        hints.push(lit(if ty.base == pg::JSONB {
-            DOCUMENT
-        } else {
-            ty.labels.as_deref().unwrap_or_default()
+        hints.push(lit(match ty.base {
+            pg::JSONB => DOCUMENT,
+            pg::BPCHAR => BLANK_PADDED,
+            _ => ty.labels.as_deref().unwrap_or_default(),
         }));
     }
     ty.record_fields().iter().flatten().for_each(|(_, field)| add_hints(field, hints));
@@ -39,7 +39,7 @@ impl Analyzer<'_> {
         match ty.element().form {
             DataType::Interval(_) => true,
             DataType::Utf8 | DataType::Struct(_) => {
-                self.is_postgresql() && matches!(ty.base, pg::JSONB | ENUM | RECORD)
+                self.is_postgresql() && matches!(ty.base, pg::BPCHAR | pg::JSONB | ENUM | RECORD)
             }
             _ => false,
         }
@@ -75,7 +75,16 @@ impl Analyzer<'_> {
 
     /// Replaces values, and the elements of arrays, by what they are compared by.
     pub(crate) fn element_keys(&mut self, values: Vec<Typed>) -> Result<Vec<Typed>> {
-        let values = self.with_tids(values)?;
+        let mut values = self.with_tids(values)?;
+        if values.iter().any(|value| value.ty.base == pg::BPCHAR) && self.is_postgresql() {
+            let texts = |value: Typed| match value.ty.base {
+                pg::BPCHAR | pg::VARCHAR => self.each_element(value, &|own, one| {
+                    Ok(own.trimmed(one)?.with_type(own.usual(pg::TEXT)))
+                }),
+                _ => Ok(value),
+            };
+            values = values.into_iter().map(texts).collect::<Result<_>>()?;
+        }
         let Some(values) = self.with_keyed_elements(&values)? else {
             let values = self.with_one_time_form(values)?;
             return self.numeric_keys(values);

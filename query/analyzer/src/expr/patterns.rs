@@ -3,6 +3,7 @@
 use datafusion::logical_expr::binary::{like_coercion, regex_coercion};
 use datafusion::logical_expr::{Expr, Like, Operator, binary_expr};
 use datafusion::sql::sqlparser::ast;
+use expressions::functions::pattern_arrays::MATCHES_ANY;
 use expressions::functions::texts::{LIKE_OF, REGEX_OF, REGEX_OF_SIMILAR};
 use values::error::{Error, Result};
 use values::pg_type as pg;
@@ -114,7 +115,12 @@ impl Analyzer<'_> {
                 {
                     let flags =
                         Typed::literal(if operator.1 == Pattern::IRegex { "i" } else { "" });
-                    let arguments = vec![self.text_of(value)?, pattern, flags];
+                    let value = self.padded(value)?;
+                    let arguments = vec![
+                        self.text_of(Typed::of_form(value.expr, value.ty.form))?,
+                        pattern,
+                        flags,
+                    ];
                     return Ok(negated_if(
                         operator.2,
                         self.implementation("regexp_like", arguments)?.expr,
@@ -126,6 +132,25 @@ impl Analyzer<'_> {
         self.matches_as_written(value, operator, pattern)
     }
 
+    /// Matches ANY or ALL of the patterns in a computed array.
+    pub(super) fn matches_array(
+        &mut self,
+        [value, array]: [Typed; 2],
+        (symbol, _, negated): Matching,
+        is_all: bool,
+    ) -> Result<Typed> {
+        if !value.ty.form.is_string() || !array.ty.element().form.is_string() {
+            return Err(no_operator(Some(&value.ty), symbol, &array.ty.element()));
+        }
+        let arguments = vec![
+            self.padded(value)?,
+            self.convert(array, &self.usual(pg::TEXT_ARRAY))?,
+            Typed::literal(symbol.trim_start_matches('!')),
+            Typed::literal(negated == is_all),
+        ];
+        Ok(negated_if(is_all, self.implementation(MATCHES_ANY, arguments)?.expr))
+    }
+
     /// Matches a pattern as Arrow reads it.
     fn matches_as_written(
         &mut self,
@@ -133,6 +158,13 @@ impl Analyzer<'_> {
         (symbol, kind, negated): Matching,
         pattern: Typed,
     ) -> Result<Typed> {
+        // Blanks cannot matter to such a pattern, and an index needs the plain column.
+        let is_prefix = kind == Pattern::Like
+            && pattern
+                .text()
+                .is_some_and(|text| text.ends_with('%') && !text.contains([' ', '_', '\\']));
+        let value = if is_prefix { value } else { self.padded(value)? };
+        let pattern = if self.has_blanks(&pattern.ty) { self.text_of(pattern)? } else { pattern };
         let is_of_bytes = kind == Pattern::Like
             && value.ty.oid() == pg::BYTEA
             && (pattern.ty.oid() == pg::BYTEA || (pattern.ty.is_unknown() && self.is_postgresql()));

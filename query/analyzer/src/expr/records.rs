@@ -80,7 +80,10 @@ impl Analyzer<'_> {
             return Typed::null_of(to.clone());
         }
         if record.ty.form == to.form
-            && own.iter().zip(&wanted).all(|(field, (_, ty))| field.ty.base == ty.base)
+            && own
+                .iter()
+                .zip(&wanted)
+                .all(|(field, (_, ty))| (field.ty.base, field.ty.detail) == (ty.base, ty.detail))
         {
             return Ok(record.with_type(to.clone()));
         }
@@ -157,7 +160,9 @@ impl Analyzer<'_> {
             document = self.function(&format!("{prefix}_array_elements"), vec![document])?;
         }
         let mut fields = self.named_fields(base)?;
-        for (name, field) in &mut fields {
+        for ((name, field), (_, declared)) in
+            fields.iter_mut().zip(base.ty.record_fields().unwrap_or_default())
+        {
             let reader = match &field.ty {
                 ty if ty.base == typing::RECORD => {
                     return Err(Error::unsupported(
@@ -170,7 +175,8 @@ impl Analyzer<'_> {
             };
             let place = vec![self.copy(&document)?, Typed::literal(name.as_str())];
             let read =
-                self.convert_exactly(self.implementation(reader, place.clone())?, &field.ty)?.expr;
+                self.convert_exactly(self.implementation(reader, place.clone())?, &declared)?;
+            let read = self.padded(read)?.expr;
             field.expr = if base.is_null() {
                 read
             } else {

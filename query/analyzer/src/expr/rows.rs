@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::ast;
 use expressions::rules::text_casts::record_texts;
 use model::sqlstate::{PROGRAM_LIMIT_EXCEEDED, UNDEFINED_COLUMN, WRONG_OBJECT_TYPE};
 use sql::ast::{ROW_NUMBER, call};
-use typing::{Reach, SqlType};
+use typing::{Detail, Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type::TEXT;
 
@@ -109,23 +109,34 @@ impl Analyzer<'_> {
         self.whole_row_with(name, |_, field| Ok(field))
     }
 
-    /// Returns the row of an item of FROM. It is NULL where an outer join found none, which all its columns then are.
+    /// Returns the row of an item of FROM. It is NULL where an outer join found none.
     pub(crate) fn whole_row_with(
         &mut self,
         name: &[ast::Ident],
         prepare: fn(&mut Self, Typed) -> Result<Typed>,
     ) -> Result<Typed> {
         let (up, entry) = self.required_entry(name)?;
-        let (is_scalar, is_optional) = (entry.is_scalar, entry.is_optional);
+
         let mut columns = self.values_of(entry, up);
-        if is_scalar {
+        if entry.is_scalar {
             return Ok(columns.swap_remove(0).1);
         }
-        let found = columns
-            .iter()
-            .filter(|_| is_optional)
-            .map(|(_, value)| value.expr.clone().is_not_null())
-            .collect();
+        let mark = entry.mark.as_ref().map(|mark| self.reference(mark, up));
+        let known =
+            columns.iter().map(|(_, value)| value).chain(&mark).filter(|_| entry.is_optional);
+        let found = known.map(|value| value.expr.clone().is_not_null()).collect();
+        if self.is_postgresql() {
+            let shown = entry
+                .columns
+                .iter()
+                .zip(&entry.type_names)
+                .filter(|(named, _)| !HIDDEN.contains(&named.name.as_str()));
+            columns.iter_mut().zip(shown).for_each(|((name, _), (_, own))| name.clone_from(own));
+            if entry.is_optional && entry.key.is_empty() {
+                let name = entry.name().to_owned();
+                self.marked.insert(name);
+            }
+        }
         let fields = columns
             .into_iter()
             .map(|(name, value)| Ok((name, prepare(self, value)?)))
@@ -135,6 +146,20 @@ impl Analyzer<'_> {
             row = super::records::only_if(found, row);
         }
         Ok(row)
+    }
+
+    /// Analyzes what a field is read of. There the row of a table has the aliases of its columns.
+    pub(crate) fn before_field(&mut self, tree: &ast::Expr) -> Result<Typed> {
+        let value = self.expr(tree)?;
+        if let (ast::Expr::Identifier(name), Expr::ScalarFunction(_) | Expr::Case(_)) =
+            (bare(tree), &value.expr)
+            && let Some((up, entry)) = self.entry(std::slice::from_ref(name))?
+            && !entry.type_names.is_empty()
+            && self.is_postgresql()
+        {
+            return self.record(self.values_of(entry, up));
+        }
+        Ok(value)
     }
 
     /// `(record).name`.
@@ -148,7 +173,10 @@ impl Analyzer<'_> {
                 let known = record.ty.record_fields().filter(|_| record.ty.fields.is_some());
                 let known = known.into_iter().flatten().find(|(own, _)| own == name);
                 let field = self.implementation("get_field", vec![record, Typed::literal(name)])?;
-                Ok(known.into_iter().fold(field, |field, (_, ty)| field.with_type(ty)))
+                // Within a record, a `char(n)` has its blanks.
+                Ok(known
+                    .into_iter()
+                    .fold(field, |field, (_, ty)| field.with_type(ty.with_detail(Detail::None))))
             }
             // Released versions read a field of a document so.
             DataType::Utf8 => {
@@ -178,7 +206,9 @@ impl Analyzer<'_> {
         {
             let pairs = fields.into_iter().zip(call.args.iter().skip(1).step_by(2));
             return Ok(pairs
-                .map(|((name, ty), value)| (name, Typed::new(value.clone(), ty)))
+                .map(|((name, ty), value)| {
+                    (name, Typed::new(value.clone(), ty.with_detail(Detail::None)))
+                })
                 .collect());
         }
         let names: HashSet<&String> = fields.iter().map(|(name, _)| name).collect();

@@ -39,6 +39,8 @@ pub(super) enum Modifier {
     Interval(Option<ast::IntervalFields>, Option<u64>),
     /// None, but the text is a `jsonpath`, which is checked and spelled anew.
     Path,
+    /// None, but the text is a `pg_lsn`.
+    LogPosition,
     /// None, but the type is `inet` or `cidr`, which as a text would be compared wrongly.
     Address,
 }
@@ -150,6 +152,9 @@ impl Analyzer<'_> {
             }
             (None, Some(_)) if self.is_postgresql() && matches!(name, "cidr" | "inet") => {
                 return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::Address });
+            }
+            (None, Some(_)) if self.is_postgresql() && name == "pg_lsn" => {
+                return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::LogPosition });
             }
             (None, Some(_)) if TEXTS.contains(&name) => Some(self.usual(pg::TEXT)),
             (None, Some(oid @ (pg::INT2VECTOR | pg::OIDVECTOR))) => Some(self.usual(oid)),

@@ -12,7 +12,9 @@ use datafusion::sql::sqlparser::ast;
 use expressions::functions::json;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use sql::ast::parts;
+use sql::column_names::column_name;
 use sql::parser::fold;
+use sql::parser::from_items::ROWS_FROM;
 use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type as pg;
@@ -132,6 +134,9 @@ impl Analyzer<'_> {
             if let Some(rows) = own.routine_rows(name, list, &own_name)? {
                 return Ok(rows);
             }
+            if called == ROWS_FROM {
+                return own.rows_from(list, alias);
+            }
             let mut clauses = Clauses::default();
             let arguments = own.arguments(&called, list, &mut clauses)?;
             refuse(&[(clauses.has_star, "* as an argument of a function in FROM")])?;
@@ -223,6 +228,31 @@ impl Analyzer<'_> {
             }
         }
         Ok(self.without_table(expanded)?.into_relation())
+    }
+
+    /// Returns the rows of functions side by side, as a select list gives them.
+    fn rows_from(
+        &mut self,
+        calls: &[ast::FunctionArg],
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<Rows> {
+        let mut columns = Vec::new();
+        for call in calls {
+            let Some(tree @ ast::Expr::Function(_)) = sql::ast::plain(call) else {
+                return Err(Error::syntax("ROWS FROM takes calls of functions"));
+            };
+            let (name, value) = (column_name(tree), self.expr(tree)?);
+            let is_plain = matches!(value.expr, Expr::Unnest(_) | Expr::Cast(_))
+                && crate::calls::sets::has_set(&value.expr)
+                && value.ty.base != typing::RECORD;
+            refuse(&[(!is_plain, "ROWS FROM of a function that returns no set of single values")])?;
+            let own = name.contains("_array_elements").then(|| "value".to_owned());
+            columns.push((
+                own.or(alias_name(alias).filter(|_| calls.len() == 1)).unwrap_or(name),
+                value,
+            ));
+        }
+        Ok(self.without_table(columns)?.into_relation())
     }
 
     /// Returns the columns of `unnest` of several arrays.

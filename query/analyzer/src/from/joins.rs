@@ -174,11 +174,11 @@ impl Analyzer<'_> {
         before: &[&Scope],
     ) -> Result<Source> {
         let ast::TableWithJoins { relation, joins } = item;
-        let mut all = self.factor(relation, before)?;
+        let mut all = self.factor(relation, before).and_then(|one| self.with_mark(one))?;
         // Every join sees the rows of all nodes.
         for ast::Join { relation, global: _always, join_operator } in joins {
             let next = self.factor(relation, &[before, &[&all.scope]].concat())?;
-            let kind = kind_of(join_operator)?;
+            let (next, kind) = (self.with_mark(next)?, kind_of(join_operator)?);
             all = self.join(all, next, kind).at(relation)?;
             if let JoinConstraint::Using(names) = kind.1
                 && let Some((last, shared)) = names.split_last()

@@ -11,11 +11,13 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, DFSchema};
 use datafusion::functions::core::expr_fn::r#struct;
 use datafusion::functions_aggregate::expr_fn::first_value;
+use datafusion::functions_window::expr_fn as window;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, ExprSchemable, LogicalPlan, Projection, cast, ident,
+    Aggregate, Distinct, Expr, ExprFunctionExt, ExprSchemable, LogicalPlan, Projection, Window,
+    cast, ident,
 };
 use expressions::functions::extremes::greatest;
-use expressions::functions::keys::{ByKey, ROW_KEY};
+use expressions::functions::keys::{ByKey, FIRST_OF_EQUAL, ROW_KEY};
 use expressions::rules::checked_arithmetic::length_of;
 use numeric::Kernel;
 use typing::SqlType;
@@ -35,7 +37,8 @@ impl Analyzer<'_> {
     pub(super) fn keyed_type(&self, ty: &SqlType) -> Option<SqlType> {
         let is_document = self.is_postgresql() && ty.oid() == JSONB;
         let is_float = self.is_postgresql() && ty.form.is_floating();
-        (is_document || is_float || self.has_nested_keys(ty)).then(|| ty.clone())
+        (is_document || is_float || self.has_blanks(ty) || self.has_nested_keys(ty))
+            .then(|| ty.clone())
     }
 
     /// Returns the type by whose keys a recursive UNION tells its rows apart, if their bytes will not do.
@@ -93,20 +96,23 @@ pub(super) fn distinct(plan: LogicalPlan, functions: &KeyedTypes) -> Result<Logi
 
 /// Returns a plan with the columns of an aggregation that has no grouping sets.
 pub(super) fn grouped(node: Aggregate, functions: &KeyedTypes) -> Result<LogicalPlan> {
-    // The rows that fill gaps have the keys of their groups, but no aggregates.
     let is_gap_fill = |part: &Expr| {
         Ok(matches!(part, Expr::ScalarFunction(call) if call.name().ends_with("_gapfill")))
     };
     let mut groups = node.schema.fields().iter().take(node.group_expr.len());
     let has_keys =
         functions.iter().any(Option::is_some) || groups.any(|field| needs_key(field.data_type()));
-    if !has_keys || node.group_expr.iter().any(|group| group.exists(is_gap_fill).unwrap_or(false)) {
+    if !has_keys {
         return Ok(LogicalPlan::Aggregate(node));
+    }
+    if node.group_expr.iter().any(|group| group.exists(is_gap_fill).unwrap_or(false)) {
+        return grouped_by_first(node, functions);
     }
     let Aggregate { input, mut group_expr, mut aggr_expr, schema, .. } = node;
     let mut columns: Vec<Expr> = schema.columns().into_iter().map(Expr::Column).collect();
     for (at, group) in group_expr.iter_mut().enumerate() {
-        let (own, name) = (Column::from(schema.qualified_field(at)), format!("?value {at}?"));
+        let (own, name) =
+            (Column::from(schema.qualified_field(at)), format!("{FIRST_OF_EQUAL}{at}?"));
         let value = if let Some(key) = key_at(at, group, input.schema(), functions) {
             let value = std::mem::replace(group, key.alias(format!("?key {at}?")));
             aggr_expr.push(first_value(value.unalias(), Vec::new()).alias(&name));
@@ -123,4 +129,28 @@ pub(super) fn grouped(node: Aggregate, functions: &KeyedTypes) -> Result<Logical
     }
     let groups = LogicalPlan::Aggregate(Aggregate::try_new(input, group_expr, aggr_expr)?);
     Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(groups))?))
+}
+
+/// Groups by the first of equal values, because the rows that fill gaps have no aggregates.
+fn grouped_by_first(node: Aggregate, functions: &KeyedTypes) -> Result<LogicalPlan> {
+    let Aggregate { mut input, mut group_expr, aggr_expr, schema, .. } = node;
+    for (at, group) in group_expr.iter_mut().enumerate() {
+        let Some(key) = key_at(at, group, input.schema(), functions) else { continue };
+        // What is computed of tags must stay a plain key, or downsampled rows would be left out.
+        let may_be_tag = |column: &Column| {
+            input.schema().qualified_field_from_column(column).is_ok_and(|(_, field)| {
+                let form = field.data_type();
+                form.is_string() || form.is_integer() || *form == DataType::Date32
+            })
+        };
+        if key.column_refs().into_iter().all(may_be_tag) {
+            continue;
+        }
+        let (own, name) =
+            (Column::from(schema.qualified_field(at)), format!("{FIRST_OF_EQUAL}{at}?"));
+        let value = std::mem::replace(group, ident(&name).alias_qualified(own.relation, own.name));
+        let first = window::first_value(value.unalias()).partition_by(vec![key]).build()?;
+        input = Arc::new(LogicalPlan::Window(Window::try_new(vec![first.alias(name)], input)?));
+    }
+    Ok(LogicalPlan::Aggregate(Aggregate::try_new(input, group_expr, aggr_expr)?))
 }

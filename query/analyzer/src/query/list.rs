@@ -4,7 +4,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use sql::ast::{REPAIRS, TOPS, call};
-use sql::column_names::{UNKNOWN, column_name, type_name};
+use sql::column_names::{column_name, postgresql_name};
 use sql::parser::fold;
 use typing::Reach;
 use values::error::{Error, Result};
@@ -15,7 +15,6 @@ use super::released_names::Numbered;
 use super::select::Block;
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, refuse};
-use crate::expr::bare;
 use crate::typed::Typed;
 
 /// The most rows of `topk` and `bottom`.
@@ -59,14 +58,6 @@ fn refuse_options(options: &ast::WildcardAdditionalOptions) -> Result<()> {
     ])
 }
 
-/// Returns whether only casts name an expression. The last one then decides.
-fn is_nameless(tree: &ast::Expr) -> bool {
-    match bare(tree) {
-        ast::Expr::Cast { kind: _, expr, data_type: _, array: _, format: _ } => is_nameless(expr),
-        other => postgresql_name(other).unwrap_or_else(|| column_name(other)) == UNKNOWN,
-    }
-}
-
 /// Returns the name and the arguments of a plain call, or the name of a repair.
 fn called(tree: &ast::Expr) -> Option<(String, Vec<&ast::Expr>)> {
     let ast::Expr::Function(function) = tree else { return None };
@@ -80,54 +71,6 @@ fn called(tree: &ast::Expr) -> Option<(String, Vec<&ast::Expr>)> {
 fn expanded_record(tree: &ast::Expr) -> Option<ast::Expr> {
     let ast::Expr::CompoundFieldAccess { root, access_chain } = tree else { return None };
     matches!(access_chain.as_slice(), [ast::AccessExpr::Dot(ast::Expr::Identifier(name))] if name.value == "*").then(|| root.as_ref().clone())
-}
-
-/// Returns the name that PostgreSQL gives a column, where released versions give another.
-fn postgresql_name(tree: &ast::Expr) -> Option<String> {
-    Some(match bare(tree) {
-        ast::Expr::Tuple(_) => "row".to_owned(),
-        ast::Expr::BinaryOp { left: _, op: ast::BinaryOperator::Overlaps, right: _ } => {
-            "overlaps".to_owned()
-        }
-        ast::Expr::Collate { expr, collation: _ } => {
-            postgresql_name(expr).unwrap_or_else(|| column_name(expr))
-        }
-        ast::Expr::Cast {
-            kind: ast::CastKind::DoubleColon,
-            expr,
-            data_type,
-            array: _,
-            format: _,
-        } if is_nameless(expr) => {
-            let name = type_name(data_type);
-            name.strip_prefix("pg_catalog.").unwrap_or(&name).to_owned()
-        }
-        ast::Expr::Cast { kind: _, expr, data_type: _, array: _, format: _ } => {
-            postgresql_name(expr).filter(|name| name != UNKNOWN)?
-        }
-        ast::Expr::CompoundFieldAccess { root, access_chain } => {
-            let field = access_chain.iter().rev().find_map(|access| match access {
-                ast::AccessExpr::Dot(field) => Some(field),
-                ast::AccessExpr::Subscript(_) => None,
-            });
-            column_name(field.unwrap_or(root))
-        }
-        ast::Expr::Substring {
-            expr: _,
-            substring_from: _,
-            substring_for: _,
-            special: _,
-            shorthand: true,
-        } => "substr".to_owned(),
-        ast::Expr::Trim { trim_where: Some(side), trim_what: _, expr: _, trim_characters: _ } => {
-            match side {
-                ast::TrimWhereField::Leading => "ltrim".to_owned(),
-                ast::TrimWhereField::Trailing => "rtrim".to_owned(),
-                ast::TrimWhereField::Both => "btrim".to_owned(),
-            }
-        }
-        _ => return None,
-    })
 }
 
 impl Analyzer<'_> {
@@ -213,7 +156,7 @@ impl Analyzer<'_> {
         (is_alone, is_ordered): (bool, bool),
     ) -> Result<Vec<(String, Typed)>> {
         if let Some(record) = expanded_record(tree) {
-            return self.expr(&record).and_then(|record| self.named_fields(&record));
+            return self.before_field(&record).and_then(|record| self.named_fields(&record));
         }
         let called = called(tree);
         let value =

@@ -10,10 +10,8 @@ use datafusion::logical_expr::{
     ident,
 };
 use datafusion::sql::sqlparser::ast;
-use model::sqlstate::{
-    AMBIGUOUS_COLUMN, INVALID_COLUMN_REFERENCE, INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
-    INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
-};
+use expressions::functions::row_count::{self, ROW_COUNT};
+use model::sqlstate::{AMBIGUOUS_COLUMN, INVALID_COLUMN_REFERENCE};
 use values::error::{Error, Result};
 use values::pg_type::INT8;
 
@@ -26,7 +24,7 @@ use crate::calls::sets::has_set;
 use crate::errors::{Located, refuse, wrong_argument};
 use crate::expr::bare;
 use crate::expr::numerics::keyed;
-use crate::scope::{Clause, Entry, Level, Scope, means};
+use crate::scope::{Clause, Entry, Level, Scope, means, subquery_of};
 use crate::typed::Typed;
 
 #[derive(Clone)]
@@ -50,6 +48,11 @@ pub(super) fn keys_of(order: Option<&ast::OrderBy>) -> Result<&[ast::OrderByExpr
         ast::OrderByKind::Expressions(keys) => Ok(keys),
         ast::OrderByKind::All(_) => Err(Error::unsupported("ORDER BY ALL")),
     }
+}
+
+/// Returns whether a count is known only while its query runs.
+fn reads_rows(count: &Expr) -> bool {
+    count.contains_outer() || count.exists(|part| Ok(subquery_of(part).is_some())).unwrap_or(true)
 }
 
 fn key_of(written: &ast::OrderByExpr, value: Typed) -> Result<SortKey> {
@@ -443,34 +446,34 @@ impl Analyzer<'_> {
         if count.is_none() && skipped.is_none() {
             return Ok(plan);
         }
-        let skip = skipped
-            .map(|tree| {
-                self.row_count(tree, "OFFSET", INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE).at(tree)
-            })
-            .transpose()?;
-        let fetch = count
-            .map(|tree| self.row_count(tree, "LIMIT", INVALID_ROW_COUNT_IN_LIMIT_CLAUSE).at(tree))
-            .transpose()?;
+        let skip = skipped.map(|tree| self.row_count(tree, "OFFSET").at(tree)).transpose()?;
+        let fetch = count.map(|tree| self.row_count(tree, "LIMIT").at(tree)).transpose()?;
+        if skip.iter().chain(&fetch).any(|count| reads_rows(count)) {
+            refuse(&[(keeps_ties, "WITH TIES with a count that is no constant")])?;
+            return super::ties::numbered(plan, skip.as_deref(), fetch.as_deref());
+        }
         if let (true, Some(count)) = (keeps_ties, &fetch) {
             return super::ties::with_ties(plan, skip, count);
         }
         Ok(LogicalPlan::Limit(Limit { skip, fetch, input: Arc::new(plan) }))
     }
 
-    fn row_count(
-        &mut self,
-        tree: &ast::Expr,
-        clause: &str,
-        negative: &'static str,
-    ) -> Result<Box<Expr>> {
+    fn row_count(&mut self, tree: &ast::Expr, clause: &str) -> Result<Box<Expr>> {
         let (value, _) = self.within(Level::empty(Clause::Limit), |own| own.expr(tree))?;
         if !value.ty.is_number() && !value.ty.is_unknown() {
             return Err(wrong_argument(clause, "bigint", &value.ty));
         }
-        let count = self.convert(value, &self.usual(INT8))?.expr;
+        let count = self.convert(value, &self.usual(INT8))?;
+        if reads_rows(&count.expr) {
+            refuse(&[(count.expr.is_volatile(), &format!("a volatile {clause}"))])?;
+            return Ok(Box::new(
+                self.implementation(ROW_COUNT, vec![count, Typed::literal(clause)])?.expr,
+            ));
+        }
+        let count = count.expr;
         Ok(Box::new(match self.constant(&count)? {
-            Some(ScalarValue::Int64(Some(..0))) => {
-                return Err(Error::new(negative, format!("{clause} must not be negative")));
+            Some(ScalarValue::Int64(count)) => {
+                Expr::Literal(row_count::checked(count, clause)?.into(), None)
             }
             Some(count) => Expr::Literal(count, None),
             None if count.exists(|part| Ok(matches!(part, Expr::Placeholder(_))))? => count,

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use meta::TEMPORARY_SCHEMA;
 use ordinary_tables::written::next_value;
 use values::error::{Error, Result};
 use values::named::ObjectNames;
@@ -14,13 +13,14 @@ use crate::pg_catalog::enums;
 use crate::pg_catalog::exported::{Exported, FunctionRow, PG_CATALOG_OID, exported};
 use crate::pg_catalog::objects::Relation;
 use crate::pg_catalog::types;
+use crate::search_path::SearchPath;
 use crate::{INFORMATION_SCHEMA, PG_CATALOG};
 
-/// The catalog of a tenant, and the database that names without one are looked up in.
+/// The catalog of a tenant, and where names without a schema are looked up.
 #[derive(Clone, Debug)]
 pub struct CatalogNames {
     pub system: Arc<SystemCatalog>,
-    pub schema: String,
+    pub path: SearchPath,
 }
 
 /// Returns whether a name is read as itself without quotes.
@@ -78,7 +78,6 @@ fn parts(text: &str) -> Result<Vec<String>> {
 impl CatalogNames {
     /// Finds a relation of the tenant or of PostgreSQL by its dotted name.
     fn relation(&self, text: &str) -> Result<Option<i32>> {
-        let (objects, exported) = (self.system.objects(), exported()?);
         let parts = parts(text)?;
         let (schema, name) = match parts.as_slice() {
             [name] => (None, name),
@@ -86,19 +85,29 @@ impl CatalogNames {
             [tenant, schema, name] if self.system.is_named(tenant) => (Some(schema.as_str()), name),
             _ => return Ok(None),
         };
-        let of_system = |schema| exported.relation_named(schema, name).map(|found| found.oid);
-        let of_tenant = |schema: &str| objects.oid_of(schema, name);
-        Ok(match schema {
-            None => of_tenant(TEMPORARY_SCHEMA)
-                .or_else(|| of_system(PG_CATALOG_OID))
-                .or_else(|| of_tenant(&self.schema)),
-            Some(PG_CATALOG) => of_system(PG_CATALOG_OID),
-            Some(INFORMATION_SCHEMA) => of_system(exported.information_schema),
-            Some(schema) if !objects.namespaces.iter().any(|one| one.name == schema) => {
-                return Err(Error::new("3F000", format!("schema \"{schema}\" does not exist")));
+        let Some(schema) = schema else {
+            return Ok(self.path.searched().find_map(|schema| self.relation_in(schema, name)));
+        };
+        if ![PG_CATALOG, INFORMATION_SCHEMA].contains(&schema)
+            && self.system.objects().namespaces.iter().all(|one| one.name != schema)
+        {
+            return Err(Error::new("3F000", format!("schema \"{schema}\" does not exist")));
+        }
+        Ok(self.relation_in(schema, name))
+    }
+
+    fn relation_in(&self, schema: &str, name: &str) -> Option<i32> {
+        let exported = exported().ok()?;
+        let schema = match schema {
+            PG_CATALOG => PG_CATALOG_OID,
+            INFORMATION_SCHEMA => exported.information_schema,
+            _ => {
+                // The dialect `postgresql` has truncated a long name.
+                let (objects, short) = (self.system.objects(), values::quoting::truncated(name));
+                return objects.oid_of(schema, name).or_else(|| objects.oid_of(schema, short));
             }
-            Some(schema) => of_tenant(schema),
-        })
+        };
+        exported.relation_named(schema, name).map(|found| found.oid)
     }
 
     fn type_of(&self, text: &str) -> Result<Option<i32>> {
@@ -110,24 +119,52 @@ impl CatalogNames {
             let array = element.and_then(|element| element.checked_add(enums::ARRAY_OFFSET));
             return Ok(array.filter(|array| enums::is_array(*array)));
         }
-        // A table is a type too, that of its rows.
         let Ok(parts) = parts(text) else { return Ok(None) };
-        let (schema, name) = match parts.as_slice() {
-            [name] => (&self.schema, name),
+        Ok(match parts.as_slice() {
+            [name] => self.path.searched().find_map(|schema| self.type_in(schema, name)),
             [schema, name] if schema == PG_CATALOG => {
-                return Ok(types::find(exported()?, &values::quoting::name(name)));
+                types::find(exported()?, &values::quoting::name(name))
             }
-            [schema, name] => (schema, name),
-            _ => return Ok(None),
-        };
+            [schema, name] => self.type_in(schema, name),
+            _ => None,
+        })
+    }
+
+    /// Finds an enum, or the row type of a table.
+    fn type_in(&self, schema: &str, name: &str) -> Option<i32> {
         let objects = self.system.objects();
-        if let Some(found) =
-            objects.enums.iter().find(|one| one.schema_name == *schema && one.defined.name == *name)
-        {
-            return Ok(Some(found.oid));
-        }
+        let found =
+            objects.enums.iter().find(|one| one.schema_name == schema && one.defined.name == name);
         let is_typed = |one: &&Relation| one.parts.sequence.is_none();
-        Ok(objects.relation(schema, name).filter(is_typed).map(Relation::row_type))
+        found
+            .map(|found| found.oid)
+            .or_else(|| objects.relation(schema, name).filter(is_typed).map(Relation::row_type))
+    }
+
+    /// Returns whether a type of the tenant is found by its name alone.
+    pub(crate) fn is_type_visible(&self, schema: &str, name: &str) -> bool {
+        self.is_first(schema, |other| self.type_in(other, name).is_some())
+    }
+
+    /// Returns whether a function is found by its name and its arguments alone.
+    pub(crate) fn is_function_visible(&self, oid: i32) -> bool {
+        let objects = self.system.objects();
+        let Some(own) = objects.functions.iter().find(|one| one.oid == oid) else { return true };
+        let has_it = |schema: &&str| {
+            objects.functions.iter().any(|one| {
+                one.schema_name == *schema
+                    && one.defined.name == own.defined.name
+                    && one.defined.input_types() == own.defined.input_types()
+            })
+        };
+        self.path.lasting().find(has_it) == Some(own.schema_name.as_str())
+    }
+
+    /// Returns whether a schema is searched, and none before it hides a name.
+    fn is_first(&self, schema: &str, hides: impl Fn(&str) -> bool) -> bool {
+        let may_hide = matches!(self.path, SearchPath::List(_));
+        self.path.searched().find(|other| *other == schema || (may_hide && hides(other)))
+            == Some(schema)
     }
 
     /// Finds a function by its name, or by its name and the types of its arguments.
@@ -204,10 +241,13 @@ impl CatalogNames {
         Some(self.qualified(&found.schema_name, &found.name))
     }
 
-    /// Writes a name, with its schema where it is another than the session's.
-    fn qualified(&self, schema: &str, name: &str) -> String {
+    /// Writes the name of a relation or a type, with its schema unless the search path finds it.
+    pub(crate) fn qualified(&self, schema: &str, name: &str) -> String {
+        let hides = |other: &str| {
+            self.relation_in(other, name).or_else(|| self.type_in(other, name)).is_some()
+        };
         let name = quoted(name);
-        if schema == self.schema || schema == PG_CATALOG || schema == TEMPORARY_SCHEMA {
+        if self.is_first(schema, hides) {
             return name;
         }
         format!("{}.{name}", quoted(schema))

@@ -26,6 +26,25 @@ pub(super) static RECTANGULAR: Definition = Definition {
     make: Make::Bool(is_rectangular),
 };
 
+/// Fails unless the arrays in `ARRAY[a, b]` have one length. Returns whether they have elements.
+pub(super) static STACKED: Definition =
+    Definition { name: "__is_stacked", takes: Takes::Any(1, 1), make: Make::Bool(is_stacked) };
+
+fn is_stacked(row: &Row<'_>) -> values::error::Result<Option<bool>> {
+    let all = row.arrays[0].as_list_opt::<i32>().map(|all| all.value(row.row));
+    let Some(arrays) = all.as_ref().and_then(|all| all.as_list_opt::<i32>()) else {
+        return Ok(None);
+    };
+    let mut lengths = arrays.iter().map(|array| array.map_or(0, |items| items.len()));
+    let first = lengths.next().unwrap_or(0);
+    if lengths.any(|length| length != first) {
+        let message =
+            "multidimensional arrays must have array expressions with matching dimensions";
+        return Err(Error::new("2202E", message));
+    }
+    Ok(Some(first > 0))
+}
+
 fn is_rectangular(row: &Row<'_>) -> values::error::Result<Option<bool>> {
     let all =
         row.arrays[0].as_list_opt::<i32>().filter(|_| row.has(0)).map(|all| all.value(row.row));

@@ -6,8 +6,16 @@ use std::str::Chars;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use datafusion::arrow::datatypes::DataType;
 
+use crate::functions::by_row::{Definition, Make, Row, Takes};
 use crate::functions::postgres::{TEXT_BYTES_MAX, quoted_ident, quoted_literal};
 use values::error::{Error, Result};
+
+/// `format(pattern, VARIADIC array)`.
+pub(super) static OF_ARRAY: Definition = Definition {
+    name: "__format_array",
+    takes: Takes::KeyOrNull(2, 2),
+    make: Make::Text(of_array),
+};
 
 /// Formats each row; the first column has the patterns.
 pub(super) fn formatted(arrays: &[ArrayRef]) -> Result<StringArray> {
@@ -19,6 +27,16 @@ pub(super) fn formatted(arrays: &[ArrayRef]) -> Result<StringArray> {
         Formatter { rest: pattern.chars().peekable(), values: &values, next: 1 }.write().map(Some)
     };
     (0..arrays[0].len()).map(row).collect()
+}
+
+fn of_array(row: &Row<'_>) -> Result<Option<String>> {
+    if row.is_null(0) {
+        return Ok(None);
+    }
+    let (pattern, elements) = (row.text(0), if row.has(1) { row.texts(1)? } else { Vec::new() });
+    let values: Vec<_> =
+        std::iter::once(Some(pattern)).chain(elements.iter().map(Option::as_deref)).collect();
+    Formatter { rest: pattern.chars().peekable(), values: &values, next: 1 }.write().map(Some)
 }
 
 /// Booleans are written as clients are sent them.

@@ -42,6 +42,8 @@ pub const HAS_ANY: &str = "__json_has_any";
 pub const HAS_ALL: &str = "__json_has_all";
 /// Marks an argument of `json_build_object` and its like that is JSON itself.
 pub const AS_VALUE: &str = "__json_value";
+/// In the metadata of a field, says that a name such as `c0` is a user's and not DataFusion's.
+pub const OWN_NAME: &str = "json.own_name";
 /// `json_agg(x)` and `json_object_agg(k, x)` are calls of these with arrays.
 pub const OF_VALUES: &str = "__json_of_values";
 pub const BINARY_OF_VALUES: &str = "__jsonb_of_values";

@@ -32,9 +32,14 @@ use crate::rules::checked_arithmetic::length;
 
 /// The hint of a document. That of an enum is its definition, and that of other strings is empty.
 pub const DOCUMENT: &str = "{}";
+/// The hint of a `char(n)`, whose last blanks do not count.
+pub const BLANK_PADDED: &str = " ";
 
 /// The last column of a recursive UNION whose rows are told apart by that column alone.
 pub const ROW_KEY: &str = "?row key?";
+
+/// Begins the name of a column that has the same one of equal values in all rows.
+pub const FIRST_OF_EQUAL: &str = "?value ";
 
 /// The first byte of what follows within a key, in ascending order.
 const END: u8 = 0;
@@ -245,7 +250,8 @@ fn comparable(values: &ArrayRef, hints: &mut std::slice::Iter<'_, &str>) -> Resu
             let Some(&hint) = hints.next().filter(|hint| !hint.is_empty()) else {
                 return Ok(Arc::clone(values));
             };
-            let key = |text| match hint {
+            let key = |text: &str| match hint {
+                BLANK_PADDED => Ok(text.trim_end_matches(' ').as_bytes().to_vec()),
                 DOCUMENT => values::json::order_key(text),
                 _ => Ok(values::enums::position(hint, text)?.to_be_bytes().to_vec()),
             };

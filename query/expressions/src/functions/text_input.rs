@@ -116,11 +116,12 @@ pub fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<Array
         zone.now_ns().or_else(|| chrono::Utc::now().timestamp_nanos_opt()).unwrap_or_default();
     Ok(match wanted {
         DataType::Float32 => Arc::new(each::<Float32Type>(texts, |text| {
-            let number = text.trim().parse::<f32>().map(|number| (number, f64::from(number)));
+            let number =
+                without_sign_of_nan(text).parse::<f32>().map(|number| (number, f64::from(number)));
             checked(text, number.ok(), "real")
         })?),
         DataType::Float64 => Arc::new(each::<Float64Type>(texts, |text| {
-            let number = text.trim().parse::<f64>().map(|number| (number, number));
+            let number = without_sign_of_nan(text).parse::<f64>().map(|number| (number, number));
             checked(text, number.ok(), "double precision")
         })?),
         DataType::Date32 => Arc::new(each::<Date32Type>(texts, |text| {
@@ -191,6 +192,10 @@ fn no_time(text: &str, zone: &Zone, of: &str) -> Error {
     }
 }
 
+/// Trims the text of a float. Arrow would sort `-nan` below all numbers.
+fn without_sign_of_nan(text: &str) -> &str {
+    if text.trim().eq_ignore_ascii_case("-nan") { "nan" } else { text.trim() }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

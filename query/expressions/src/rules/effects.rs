@@ -14,10 +14,11 @@ use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
-    BinaryExpr, Expr, FetchType, Filter, LogicalPlan, Operator, Projection, SkipType, Sort,
-    SubqueryAlias, cast, ident, lit, when,
+    BinaryExpr, Expr, FetchType, Filter, LogicalPlan, LogicalPlanBuilder, Operator, Projection,
+    SkipType, Sort, SubqueryAlias, cast, ident, lit, when,
 };
 
+use crate::functions::clock::CLOCK;
 use crate::rules::walk::rewrite_expressions;
 
 /// What the columns are called, with a number behind it.
@@ -33,7 +34,10 @@ pub(super) fn are_nested_in(plan: &LogicalPlan) -> bool {
         }
     }
     match plan {
-        LogicalPlan::Projection(node) => node.expr.iter().any(is_nested),
+        LogicalPlan::Projection(node) => {
+            node.expr.iter().any(is_nested)
+                || (node.expr.iter().any(has_effect) && node.expr.iter().any(reads_clock))
+        }
         LogicalPlan::Filter(node) => has_effect(&node.predicate),
         LogicalPlan::Aggregate(node) => node.aggr_expr.iter().any(has_effect),
         _ => false,
@@ -61,7 +65,8 @@ pub(super) fn numbered(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 /// Computes the calls of a node in projections below it.
 pub(super) fn computed_first(plan: LogicalPlan) -> Result<LogicalPlan> {
     let input = LogicalPlan::clone(plan.inputs()[0]);
-    let mut below = Below { input, is_filter: matches!(plan, LogicalPlan::Filter(_)) };
+    let mut below =
+        Below { input, shared: Vec::new(), is_filter: matches!(plan, LogicalPlan::Filter(_)) };
     let (names, mut exprs) = (NamePreserver::new(&plan), Vec::new());
     for expr in plan.expressions() {
         let name = names.save(&expr);
@@ -112,7 +117,7 @@ pub(super) fn after_sort(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
     }
 }
 
-/// Repeats a sort below its select list, if no key needs the calls.
+/// Repeats a sort below its select list and a filter that locks, if no key needs the calls.
 fn sorted_first(plan: LogicalPlan, fetch: Option<usize>) -> Result<Transformed<LogicalPlan>> {
     let sort = match &plan {
         LogicalPlan::Projection(_) => return plan.map_children(|input| sorted_first(input, fetch)),
@@ -120,7 +125,11 @@ fn sorted_first(plan: LogicalPlan, fetch: Option<usize>) -> Result<Transformed<L
         _ => return Ok(Transformed::no(plan)),
     };
     let mut list = match sort.input.as_ref() {
-        LogicalPlan::Projection(list) if list.expr.iter().any(has_effect) => list.clone(),
+        LogicalPlan::Projection(list)
+            if list.expr.iter().any(has_effect) || fetch.and(locking(&list.input)).is_some() =>
+        {
+            list.clone()
+        }
         _ => return Ok(Transformed::no(plan)),
     };
     let inline = |part: Expr| match &part {
@@ -136,9 +145,27 @@ fn sorted_first(plan: LogicalPlan, fetch: Option<usize>) -> Result<Transformed<L
     if expr.iter().any(|key| key.expr.is_volatile() || has_effect(&key.expr)) {
         return Ok(Transformed::no(plan));
     }
-    list.input = Arc::new(LogicalPlan::Sort(Sort { expr, input: list.input, fetch }));
+    list.input = Arc::new(match fetch.and(locking(&list.input)) {
+        Some(filter) => {
+            let sorted =
+                LogicalPlan::Sort(Sort { expr, input: Arc::clone(&filter.input), fetch: None });
+            let tried =
+                LogicalPlan::Filter(Filter::try_new(filter.predicate.clone(), Arc::new(sorted))?);
+            LogicalPlanBuilder::from(tried).limit(0, fetch)?.build()?
+        }
+        None => LogicalPlan::Sort(Sort { expr, input: Arc::clone(&list.input), fetch }),
+    });
     let input = Arc::new(LogicalPlan::Projection(list));
     Ok(Transformed::yes(LogicalPlan::Sort(Sort { input, ..sort.clone() })))
+}
+
+/// Returns a node if it is a filter that tries advisory locks.
+fn locking(plan: &LogicalPlan) -> Option<&Filter> {
+    let LogicalPlan::Filter(filter) = plan else { return None };
+    let is_lock = |expr: &Expr| {
+        Ok(matches!(expr, Expr::ScalarFunction(call) if call.name().starts_with("pg_try_advisory")))
+    };
+    filter.predicate.exists(is_lock).ok()?.then_some(filter)
 }
 
 /// Returns a condition that always holds, and needs a column.
@@ -152,6 +179,14 @@ fn is_effect(expr: &Expr) -> bool {
         && (call.func.as_async().is_some() || call.name().starts_with("pg_advisory_unlock"))
 }
 
+fn is_clock(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if call.name() == CLOCK)
+}
+
+fn reads_clock(expr: &Expr) -> bool {
+    expr.exists(|expr| Ok(is_clock(expr))).unwrap_or(false)
+}
+
 pub(super) fn has_effect(expr: &Expr) -> bool {
     expr.exists(|expr| Ok(is_effect(expr))).unwrap_or(false)
 }
@@ -159,6 +194,8 @@ pub(super) fn has_effect(expr: &Expr) -> bool {
 /// The input of a node, with the columns that are computed for it.
 struct Below {
     input: LogicalPlan,
+    /// The calls of users' functions so far, with their columns. Equal ones are copies of one call.
+    shared: Vec<(Expr, Expr)>,
     /// Whether the expression at hand decides about a row, so that NULL is as good as false.
     is_filter: bool,
 }
@@ -166,7 +203,16 @@ struct Below {
 impl Below {
     /// Replaces the calls in an expression that is evaluated for the rows where `reached` holds.
     fn lower(&mut self, mut expr: Expr, reached: &Expr) -> Result<Expr> {
-        if !has_effect(&expr) {
+        // The clock is read before the calls that follow it, such as `pg_sleep`.
+        if is_clock(&expr) {
+            let time = self.column(expr)?;
+            self.input = LogicalPlan::Filter(Filter::try_new(
+                reading(time.clone()),
+                Arc::new(take(&mut self.input)),
+            )?);
+            return Ok(time);
+        }
+        if !has_effect(&expr) && !reads_clock(&expr) {
             return Ok(expr);
         }
         let (is_filter, mut reached) = (take(&mut self.is_filter), reached.clone());
@@ -236,7 +282,15 @@ impl Below {
         if let Expr::ScalarFunction(call) = &mut expr {
             call.args[0] = when(reached, take(&mut call.args[0])).end()?;
         }
-        self.column(expr)
+        if !matches!(&expr, Expr::ScalarFunction(call) if call.name().starts_with("function ")) {
+            return self.column(expr);
+        }
+        if let Some((_, column)) = self.shared.iter().find(|(call, _)| *call == expr) {
+            return Ok(column.clone());
+        }
+        let column = self.column(expr.clone())?;
+        self.shared.push((expr, column.clone()));
+        Ok(column)
     }
 
     /// Lowers a part on which later calls depend, and returns a copy of it that has the same value.

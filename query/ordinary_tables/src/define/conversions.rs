@@ -73,6 +73,7 @@ pub(super) fn type_of(field: &Field) -> Result<ColumnType> {
         (_, pg_type::UUID) => ColumnType::Uuid,
         (_, pg_type::JSON) => ColumnType::Json,
         (_, pg_type::JSONB) => ColumnType::Jsonb,
+        (_, pg_type::BPCHAR) => pg_type::width(field).map_or(ColumnType::Text, ColumnType::Char),
         (_, pg_type::VARCHAR) => ColumnType::Varchar(None),
         _ => ColumnType::Text,
     })

@@ -21,7 +21,7 @@ use super::draft::{Draft, Table};
 /// Functions that are not immutable, although the planner may not say so.
 const SPELLINGS_OF_STATE: &str = "age clock_timestamp current_catalog current_date current_role current_schema current_time \
     current_timestamp current_user localtime localtimestamp session_user statement_timestamp to_char transaction_timestamp user \
-    gen_random_uuid uuid_generate_v4";
+    gen_random_uuid timeofday uuid_generate_v4";
 
 /// Where an expression stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,7 +171,7 @@ impl Draft<'_> {
         let (from, value) = match &place {
             Place::Using => return Ok(text),
             Place::Default(column) if literal_text(expression).is_some() => {
-                (Vec::new(), cast_to(expression.clone(), type_name(&column.column_type)?))
+                (Vec::new(), cast_to(expression.clone(), type_name(database, &column.column_type)?))
             }
             Place::Default(_) => (Vec::new(), expression.clone()),
             _ => {
@@ -239,9 +239,12 @@ impl Draft<'_> {
     }
 }
 
-fn type_name(column_type: &ColumnType) -> Result<ast::DataType> {
+fn type_name(database: &str, column_type: &ColumnType) -> Result<ast::DataType> {
     if let ColumnType::Enum(own) = column_type {
-        return Ok(ast::DataType::Custom(vec![quoted(&own.name)].into(), Vec::new()));
+        return Ok(ast::DataType::Custom(
+            vec![quoted(database), quoted(&own.name)].into(),
+            Vec::new(),
+        ));
     }
     // The other types are written with keywords, numbers and quoted names alone.
     match read_expression(&format!("CAST(NULL AS {})", column_type.sql()))? {

@@ -8,6 +8,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, UInt32Typ
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
+use expressions::functions::characters::without_blanks;
 use model::points::array_bytes;
 use sql::ast::{parts, quoted};
 use sql::parameters::cast_parameters;
@@ -236,7 +237,7 @@ impl Context<'_> {
         *rows = batch_of(Arc::new(Schema::new(fields)), columns, count)?;
         let row = Expr::CompoundIdentifier(vec![name.clone(), quoted(ROW)]);
         let items = numbered_items(expressions.iter().copied().chain([&row]));
-        let result = self.evaluate(relations, &items, params).await?;
+        let result = without_blanks(self.evaluate(relations, &items, params).await?)?;
         if result.num_rows() != count {
             return Err(Error::unsupported("a set-returning function in ON CONFLICT or MERGE"));
         }

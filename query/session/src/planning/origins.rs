@@ -4,11 +4,10 @@
 use std::sync::Arc;
 
 use catalog::pg_catalog::enums::{ARRAY_OFFSET, enum_oid};
-use datafusion::arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
-use datafusion::common::Column;
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
 use values::enums;
-use values::pg_type::{self, modifier, type_oid, with_modifier, with_origin};
+use values::pg_type::{self, type_oid, with_modifier, with_origin};
 
 use crate::state::Session;
 use catalog::pg_catalog::objects::relation_oid;
@@ -39,8 +38,8 @@ impl Session {
         let definition =
             enums::definition_of(column).filter(|_| self.dialect() == meta::Dialect::Postgresql)?;
         let (catalog, tenant) = (self.catalog(), self.identity().tenant);
-        let own = catalog.database(tenant, &self.database_name());
-        own.into_iter().chain(catalog.databases(tenant)).find_map(|database| {
+        let own = self.database_of_enum(&[enums::name(definition).to_owned()]);
+        own.iter().chain(catalog.databases(tenant)).find_map(|database| {
             let found = database.enums.iter().find(|one| enums::definition(one) == definition)?;
             Some(enum_oid(database.id, found))
         })
@@ -55,7 +54,7 @@ pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> S
             Some((origin, Some(modifier))) => {
                 Arc::new(with_modifier(&with_origin(field, origin), modifier))
             }
-            None => with_length(session, field, plan, at),
+            None => Arc::clone(field),
         });
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
@@ -65,35 +64,9 @@ pub(super) fn with_modifiers(session: &Session, plan: &LogicalPlan, schema: &Sch
     let fields =
         schema.fields().iter().enumerate().map(|(at, field)| match origin(session, plan, at) {
             Some((_, Some(modifier))) => Arc::new(with_modifier(field, modifier)),
-            _ => with_length(session, field, plan, at),
+            _ => Arc::clone(field),
         });
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
-}
-
-/// Gives a `char(n)` without an origin the length that its plan has carried along.
-fn with_length(session: &Session, told: &FieldRef, plan: &LogicalPlan, at: usize) -> FieldRef {
-    let is_padded =
-        type_oid(told) == pg_type::BPCHAR && session.dialect() == meta::Dialect::Postgresql;
-    let length = if is_padded { length(plan, at) } else { None };
-    length.map_or_else(|| Arc::clone(told), |length| Arc::new(with_modifier(told, length)))
-}
-
-/// Returns the modifier of a `char(n)`. A union carries none, so its inputs must agree.
-fn length(plan: &LogicalPlan, at: usize) -> Option<i32> {
-    let (relation, field) = plan.schema().qualified_field(at);
-    let column = match plan {
-        _ if modifier(field).is_some() => return modifier(field),
-        LogicalPlan::Union(node) => {
-            let mut lengths = node.inputs.iter().map(|input| length(input, at));
-            return lengths.next()?.filter(|first| lengths.all(|other| other == Some(*first)));
-        }
-        LogicalPlan::SubqueryAlias(node) => return length(&node.input, at),
-        LogicalPlan::Projection(node) => node.expr.get(at)?.clone().unalias().try_as_col()?.clone(),
-        _ => Column::new(relation.cloned(), field.name()),
-    };
-    plan.inputs()
-        .into_iter()
-        .find_map(|input| length(input, input.schema().maybe_index_of_column(&column)?))
 }
 
 /// Returns the table and the place of a column, and its type modifier. Returns none for the inner side of an outer join:
@@ -102,7 +75,7 @@ fn origin(session: &Session, plan: &LogicalPlan, at: usize) -> Option<((i32, i16
     match plan {
         LogicalPlan::TableScan(scan) => {
             let (catalog, parts) = (session.catalog(), scan.table_name.to_vec());
-            let (database, table) = session.split_table(&parts).ok()?;
+            let (database, table) = session.locate(&parts).ok()?;
             let table = catalog.relation(session.user_database(&database).ok()?.id, table)?;
             let name = scan.projected_schema.fields().get(at)?.name();
             let (place, modifier) = match table.definition() {

@@ -127,7 +127,7 @@ impl<'a> Relations<'a> {
     fn named(&self, written: &[String], reader: Option<UserId>) -> Result<Relation> {
         let session = self.session;
         let parts = match written {
-            [table] if session.temporary.contains(table) => {
+            [table] if session.is_temporary(written) => {
                 vec![meta::TEMPORARY_SCHEMA.to_owned(), table.clone()]
             }
             _ => written.to_vec(),
@@ -135,7 +135,7 @@ impl<'a> Relations<'a> {
         let (name, mut path) = match parts.clone().as_slice() {
             [table] => (
                 TableReference::bare(table.as_str()),
-                [session.tenant_name(), session.database_name(), table.clone()],
+                [session.tenant_name(), session.locate(written)?.0, table.clone()],
             ),
             [database, table] => (
                 TableReference::partial(database.as_str(), table.as_str()),
@@ -197,33 +197,46 @@ impl Catalog for Relations<'_> {
         }
     }
 
-    /// Views and defaults name their types without a database, so a name that the session's database lacks means the
+    fn has_long_name(&self, name: &str) -> bool {
+        self.session.long_names().contains(name)
+    }
+
+    fn session_dialect(&self) -> meta::Dialect {
+        self.session.settings.lock().dialect().unwrap_or_default()
+    }
+
+    /// Views and defaults name their types without a database, so a name that the search path lacks means the
     /// only type of the tenant that has it.
     fn enum_type(&self, name: &[String]) -> Option<String> {
         let (catalog, tenant) = (self.session.catalog(), self.session.identity().tenant);
-        let (database, bare) = self.session.split_table(name).ok()?;
+        let bare = name.last()?.as_str();
         let of = |database: &meta::Database| {
             database.enums.iter().find(|one| one.name == bare).map(values::enums::definition)
         };
-        catalog.database(tenant, &database).and_then(|database| of(database)).or_else(|| {
-            let mut all = catalog.databases(tenant).filter_map(|database| of(database));
-            all.next().filter(|_| name.len() == 1 && all.next().is_none())
-        })
+        // With the empty path of a restore, that of `public` comes first.
+        let own = || {
+            catalog
+                .database(tenant, &self.session.database_name())
+                .filter(|_| name.len() == 1)
+                .cloned()
+        };
+        self.session.database_of_enum(name).or_else(own).and_then(|database| of(&database)).or_else(
+            || {
+                let mut all = catalog.databases(tenant).filter_map(|database| of(database));
+                all.next().filter(|_| name.len() == 1 && all.next().is_none())
+            },
+        )
     }
 
     fn routines(&self, name: &[String], is_in_from: bool) -> Vec<Callable> {
         let (session, catalog) = (self.session, self.session.catalog());
-        let found = session
-            .split_table(name)
-            .ok()
-            .and_then(|(database, _)| catalog.schema(session.identity().tenant, &database));
-        let Some(database) = found else { return Vec::new() };
-        let named = database.routines.iter().filter(|one| Some(&one.name) == name.last());
-        named
-            .map(|routine| {
-                let callee = Callee::of(&catalog, database.id, routine);
+        session
+            .routines_named(name)
+            .into_iter()
+            .map(|(database, routine)| {
+                let callee = Callee::of(&catalog, database.id, &routine);
                 Callable {
-                    routine: routine.clone(),
+                    routine,
                     columns: callee.columns.clone(),
                     function: session.routines.calls.function(callee, is_in_from),
                 }

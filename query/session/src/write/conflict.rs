@@ -15,6 +15,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
+use expressions::functions::characters::without_blanks;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use model::{Column, ColumnKind, Points, TimeRange, series_key};
@@ -459,7 +460,8 @@ impl Insertion<'_> {
         let relations = relations.map(|(name, rows)| NamedRows { name, rows }).into();
         let found = session
             .ask(relations, &Asked { items: &items, selection, params: self.params })
-            .await?;
+            .await
+            .and_then(without_blanks)?;
         let numbers = found.column(0).as_primitive::<UInt64Type>().values();
         let numbers = numbers.iter().map(|number| *number as usize).collect();
         Ok(NewValues { numbers, values: found.columns()[1..].to_vec() })

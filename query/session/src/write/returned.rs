@@ -123,7 +123,7 @@ impl Session {
             held.push(table);
         }
         let query = select_from_all(joined(from, ROW_NUMBER), asked.selection.cloned(), items);
-        let mut stream = planning::query(self, &query, asked.params).await?;
+        let mut stream = planning::padded_query(self, &query, asked.params).await?;
         let (schema, mut batches) = (stream.schema(), Vec::new());
         let memory = MemoryConsumer::new("RETURNING").register(&pool);
         while let Some(batch) = stream.next().await {

@@ -4,19 +4,26 @@
 //! |----------------------------------|------------------------------------|
 //! | `a JOIN b JOIN c ON x ON y`      | `a JOIN (b JOIN c ON x) ON y`      |
 //! | `USING (id) AS j`                | `USING (id, "?alias?j")`           |
+//! | `ROWS FROM (f(), g())`           | `rows_from(f(), g())`              |
 //! | `TABLE t`, where a query begins  | `SELECT * FROM t`                  |
 
 use std::collections::HashMap;
 
+use datafusion::sql::sqlparser::ast::{FromTable, TableFactor};
 use datafusion::sql::sqlparser::keywords::Keyword as K;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use values::error::{Error, Result};
 
 use crate::parser::fold;
 use crate::parser::insert::{is, significant};
 use crate::parser::spellings::keyword;
+use crate::statement::Statement;
 
 /// What the name begins with that stands for the alias of USING.
 pub const USING_ALIAS: &str = "?alias?";
+
+/// The function that stands for ROWS FROM.
+pub const ROWS_FROM: &str = "rows_from";
 
 /// The joins within one pair of parentheses, each by the place of its JOIN.
 #[derive(Default)]
@@ -28,10 +35,22 @@ struct Joins {
     is_bare: bool,
     /// Whether the parentheses are those of a join's USING.
     is_using: bool,
+    /// Whether a comma would begin an item of FROM.
+    is_in_from: bool,
+}
+
+impl Joins {
+    fn note_clause(&mut self, before: K, word: K) {
+        match word {
+            K::FROM if before != K::DISTINCT => self.is_in_from = true,
+            K::SELECT | K::SET | K::WHERE => self.is_in_from = false,
+            _ => {}
+        }
+    }
 }
 
 pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    if !tokens.iter().any(|one| matches!(keyword(&one.token), K::JOIN | K::TABLE)) {
+    if !tokens.iter().any(|one| matches!(keyword(&one.token), K::JOIN | K::ROWS | K::TABLE)) {
         return tokens;
     }
     let words: Vec<_> = significant(&tokens).collect();
@@ -40,6 +59,7 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut replaced = HashMap::<usize, Vec<Token>>::new();
     for (at, (place, one)) in words.iter().copied().enumerate() {
         let before = token(at.wrapping_sub(1));
+        joins.note_clause(keyword(before), keyword(&one.token));
         match (keyword(&one.token), &one.token) {
             (_, Token::LParen | Token::LBracket) => around.push(std::mem::replace(
                 &mut joins,
@@ -58,6 +78,14 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 joins = around.pop().unwrap_or_default();
             }
             _ if *before == Token::Period || keyword(before) == K::AS => {}
+            (K::ROWS, _)
+                if joins.is_in_from
+                    && keyword(token(at + 1)) == K::FROM
+                    && *token(at + 2) == Token::LParen =>
+            {
+                replaced.insert(place, vec![Token::make_word(ROWS_FROM, None)]);
+                replaced.insert(words[at + 1].0, Vec::new());
+            }
             (K::CROSS | K::NATURAL, _) => joins.is_bare = true,
             (K::JOIN, _) => {
                 joins.open.extend((!std::mem::take(&mut joins.is_bare)).then_some(place));
@@ -78,7 +106,8 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             }
             (K::SELECT | K::WHERE, _) | (_, Token::Comma | Token::SemiColon) => joins.open.clear(),
             (K::TABLE, _)
-                if is_query([at.wrapping_sub(2), at.wrapping_sub(1), at + 1].map(token)) =>
+                if is_query([at.wrapping_sub(2), at.wrapping_sub(1), at + 1].map(token))
+                    || follows_target(&words[..at]) =>
             {
                 replaced.insert(
                     place,
@@ -88,6 +117,30 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             _ => {}
         }
     }
+    with_replacements(tokens, replaced)
+}
+
+/// Refuses TABLESAMPLE behind the table that a statement changes. The parser takes it there.
+pub(super) fn check_target(statement: &Statement) -> Result<()> {
+    let target = match statement {
+        Statement::Update(update) => Some(&update.table),
+        Statement::Delete(delete) => match &delete.from {
+            FromTable::WithFromKeyword(all) | FromTable::WithoutKeyword(all) => all.first(),
+        },
+        _ => None,
+    };
+    if target
+        .is_some_and(|table| matches!(table.relation, TableFactor::Table { sample: Some(_), .. }))
+    {
+        return Err(Error::syntax("the table of UPDATE or DELETE takes no TABLESAMPLE"));
+    }
+    Ok(())
+}
+
+fn with_replacements(
+    tokens: Vec<TokenWithSpan>,
+    mut replaced: HashMap<usize, Vec<Token>>,
+) -> Vec<TokenWithSpan> {
     if replaced.is_empty() {
         return tokens;
     }
@@ -99,6 +152,22 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             .map(move |token| TokenWithSpan { token, span })
     };
     tokens.into_iter().enumerate().flat_map(written).collect()
+}
+
+/// Returns whether tokens end with `INSERT INTO name [AS alias] [OVERRIDING … VALUE]`.
+fn follows_target(mut words: &[(usize, &TokenWithSpan)]) -> bool {
+    loop {
+        words = match words {
+            [.., (_, first), _, (_, last)] if is(first, "OVERRIDING") && is(last, "VALUE") => {
+                return true;
+            }
+            [.., (_, first), (_, second), _] if is(first, "INSERT") && is(second, "INTO") => {
+                return true;
+            }
+            [rest @ .., (_, link), _] if link.token == Token::Period || is(link, "AS") => rest,
+            _ => return false,
+        };
+    }
 }
 
 /// Returns whether TABLE begins a query, by two tokens before it and the next. A column may have that name.

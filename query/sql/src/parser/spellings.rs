@@ -8,10 +8,13 @@
 //! | `'1 day'::interval PRECEDING`      | `('1 day')::interval PRECEDING`    |
 //! | `EXCLUDE NO OTHERS`                | nothing                            |
 //! | `(record).*`                       | `(record)."*"`                     |
+//! | `EXISTS (SELECT)`                  | `EXISTS (SELECT 1)`                |
+//! | `SELECT top`                       | a name, not the clause `TOP n`     |
+//! | `x LIKE SOME (a)`                  | `x LIKE ANY (a)`                   |
 //! | `x LIKE ALL (a)`                   | `x ~~ ALL (a)`                     |
 
 use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 /// The most tokens that a spelling is recognized by.
 const WINDOW: usize = 4;
@@ -21,7 +24,7 @@ pub(super) fn keyword(token: &Token) -> Keyword {
 }
 
 pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    use Keyword::{ALL, ESCAPE, EXCLUDE, FOLLOWING, PRECEDING, TRIM, USING};
+    use Keyword::{ALL, ESCAPE, EXCLUDE, EXISTS, FOLLOWING, PRECEDING, SOME, TOP, TRIM, USING};
     let has_fields = tokens
         .windows(2)
         .any(|pair| matches!((&pair[0].token, &pair[1].token), (Token::RParen, Token::Period)));
@@ -29,7 +32,7 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         && !tokens.iter().any(|one| {
             matches!(
                 keyword(&one.token),
-                ALL | ESCAPE | EXCLUDE | FOLLOWING | PRECEDING | TRIM | USING
+                ALL | ESCAPE | EXCLUDE | EXISTS | FOLLOWING | PRECEDING | SOME | TOP | TRIM | USING
             )
         })
     {
@@ -77,6 +80,28 @@ fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, 
     Some(match (next.map(keyword), next) {
         (_, [Token::RParen, Token::Period, Token::Mul, _]) => {
             (3, vec![Token::RParen, Token::Period, Token::make_word("*", Some('"'))])
+        }
+        ([K::EXISTS, _, K::SELECT, after], [exists, Token::LParen, select, last])
+            if after == K::WHERE || *last == Token::RParen =>
+        {
+            (
+                3,
+                vec![
+                    exists.clone(),
+                    Token::LParen,
+                    select.clone(),
+                    Token::Number("1".to_owned(), false),
+                ],
+            )
+        }
+        ([K::TOP, ..], [Token::Word(name), after, ..])
+            if !matches!(after, Token::Number(..) | Token::LParen) =>
+        {
+            (1, vec![Token::Word(Word { keyword: K::NoKeyword, ..name.clone() })])
+        }
+
+        ([K::LIKE | K::ILIKE, K::SOME, ..], [like, _, Token::LParen, _]) => {
+            (2, vec![like.clone(), Token::make_keyword("ANY")])
         }
         ([K::USING, ..], [_, Token::Lt, ..]) => (2, word("ASC")),
         ([K::USING, ..], [_, Token::Gt, ..]) => (2, word("DESC")),

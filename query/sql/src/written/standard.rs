@@ -29,13 +29,21 @@ impl Part {
 
 /// Returns `None` if the text has no such clause. A user's name may look like one, so the caller checks the result.
 pub(super) fn text(exact: &str) -> Option<String> {
-    if !["\"?", "\"EXCLUDE ", ").\"*\""].iter().any(|mark| exact.contains(mark)) {
+    if ![from_items::ROWS_FROM, "\"?", "\"EXCLUDE ", ").\"*\""]
+        .iter()
+        .any(|mark| exact.contains(mark))
+    {
         return None;
     }
     let (mut around, mut parts) = (Vec::new(), Vec::<Part>::new());
     for mut part in tokens(exact)? {
         match part.token {
             Token::LParen => {
+                if let Some(called) =
+                    parts.last_mut().filter(|last| last.text.trim_start() == from_items::ROWS_FROM)
+                {
+                    called.text = " ROWS FROM ".to_owned();
+                }
                 around.push((std::mem::take(&mut parts), part));
                 continue;
             }

@@ -6,7 +6,9 @@ use datafusion::arrow::datatypes::{DataType, Fields};
 use values::numeric::arrays::is_free;
 
 use crate::functions::by_row::{Definition, Make, Row, Takes, marked};
-use crate::functions::json::{AS_VALUE, BINARY_OF_PAIRS, BINARY_OF_VALUES, OF_PAIRS, OF_VALUES};
+use crate::functions::json::{
+    AS_VALUE, BINARY_OF_PAIRS, BINARY_OF_VALUES, OF_PAIRS, OF_VALUES, OWN_NAME,
+};
 use values::error::{Error, Result};
 use values::json::{Json, Part, canonical, parse, put_text};
 use values::text::typed_column;
@@ -24,12 +26,14 @@ pub(super) const ALL: &[Definition] = &[
     of_any("jsonb_build_array", (0, MANY), |row| binary(Some(built_array(row)?))),
     of_any("json_build_object", (0, MANY), |row| built_object(row).map(Some)),
     of_any("jsonb_build_object", (0, MANY), |row| binary(Some(built_object(row)?))),
+    of_any("__json_build_array", (1, 1), |row| of_elements(row, built_array)),
+    of_any("__json_build_object", (1, 1), |row| of_elements(row, built_object)),
     of_any(OF_VALUES, (1, 1), of_values),
     of_any(BINARY_OF_VALUES, (1, 1), |row| binary(of_values(row)?)),
     of_any(OF_PAIRS, (2, 2), of_pairs),
     of_any(BINARY_OF_PAIRS, (2, 2), |row| binary(of_pairs(row)?)),
-    of_texts("json_object", |row| object_of_texts(row).map(Some)),
-    of_texts("jsonb_object", |row| binary(Some(object_of_texts(row)?))),
+    of_texts("json_object", object_of_texts),
+    of_texts("jsonb_object", |row| binary(object_of_texts(row)?)),
 ];
 
 type MakeDocument = fn(&Row<'_>) -> Result<Option<String>>;
@@ -65,6 +69,16 @@ fn in_lines(row: &Row<'_>) -> Result<Option<String>> {
         _ => return Ok(Some(row.text(0).to_owned())),
     };
     Ok(Some(format!("{open}{}{close}", lines.join(",\n "))))
+}
+
+/// Builds a document of the elements of an array, as VARIADIC asks for.
+fn of_elements(row: &Row<'_>, build: fn(&Row<'_>) -> Result<String>) -> Result<Option<String>> {
+    let Some(lists) = row.arrays[0].as_list_opt::<i32>().filter(|_| row.has(0)) else {
+        return Ok(None);
+    };
+    let items = lists.value(row.row);
+    let arrays: Vec<_> = (0..items.len()).map(|at| items.slice(at, 1)).collect();
+    build(&Row { arrays: &arrays, row: 0 }).map(Some)
 }
 
 fn built_array(row: &Row<'_>) -> Result<String> {
@@ -147,7 +161,10 @@ fn keys_and_values(row: &Row<'_>) -> Result<Vec<Option<String>>> {
 }
 
 /// `json_object`: of keys and values in turn, or of an array of each.
-fn object_of_texts(row: &Row<'_>) -> Result<String> {
+fn object_of_texts(row: &Row<'_>) -> Result<Option<String>> {
+    if (0..row.arrays.len()).any(|at| row.is_null(at)) {
+        return Ok(None);
+    }
     let first = keys_and_values(row)?;
     let pairs: Vec<(Option<String>, Option<String>)> = if row.arrays.len() == 2 {
         let second = row.texts(1)?;
@@ -172,7 +189,7 @@ fn object_of_texts(row: &Row<'_>) -> Result<String> {
         Ok(field)
     };
     let fields = pairs.into_iter().map(field).collect::<Result<Vec<_>>>()?;
-    Ok(format!("{{{}}}", fields.join(", ")))
+    Ok(Some(format!("{{{}}}", fields.join(", "))))
 }
 
 /// Writes a value as JSON.
@@ -220,7 +237,9 @@ fn json_of(array: &ArrayRef, row: usize) -> Result<String> {
 
 /// Returns the names of a row's fields; those without a name are f1, f2 and so on.
 fn names(fields: &Fields) -> Vec<String> {
-    let is_unnamed = fields.iter().enumerate().all(|(at, field)| *field.name() == format!("c{at}"));
+    let is_unnamed = fields.iter().enumerate().all(|(at, field)| {
+        *field.name() == format!("c{at}") && !field.metadata().contains_key(OWN_NAME)
+    });
     let name = |(at, name): (usize, &String)| {
         if is_unnamed { format!("f{}", at + 1) } else { name.clone() }
     };

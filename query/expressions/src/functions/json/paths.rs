@@ -11,7 +11,9 @@ pub(super) const ALL: &[Definition] = &[
     Definition {
         name: "__jsonpath",
         takes: Takes::Texts(1, 1),
-        make: Make::Text(|row| Ok(Some(parse(row.text(0))?.to_string()))),
+        make: Make::Text(|row| {
+            Ok(Some(values::json_path::parse_checked(row.text(0))?.to_string()))
+        }),
     },
     of_path("jsonb_path_exists", Make::Bool(|row| exists(row, Caller::Function))),
     of_path(IS_AT_PATH, Make::Bool(|row| exists(row, Caller::Operator))),

@@ -1,0 +1,87 @@
+//! Aggregates of floats in the dialect `postgresql`: overflow is an error, and NaN is above all numbers.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::Expr;
+use expressions::functions::float_checks::{ADDED, SQUARED, TOTAL};
+use values::error::Result;
+
+use super::Clauses;
+use crate::analyzer::Analyzer;
+use crate::typed::Typed;
+
+/// The aggregates of one argument that add its values.
+const ADDING: [&str; 7] =
+    ["avg", "stddev", "stddev_pop", "stddev_samp", "sum", "var_pop", "var_samp"];
+
+impl Analyzer<'_> {
+    /// Calls an aggregate, and checks its result if that is a double.
+    pub(super) fn checked_aggregate(
+        &mut self,
+        name: &str,
+        mut arguments: Vec<Typed>,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let is_of_pairs = ["corr", "covar_", "regr_"].iter().any(|start| name.starts_with(start));
+        if !self.is_postgresql() || !(is_of_pairs || ADDING.contains(&name)) {
+            return self.library_aggregate(name, arguments, clauses);
+        }
+        let mut has_extremes = false;
+        for value in arguments.iter_mut().filter(|one| one.ty.form == DataType::Float64) {
+            let column = match &value.expr {
+                Expr::Cast(cast) => cast.expr.try_as_col(),
+                other => other.try_as_col(),
+            };
+            let scope = &self.level()?.scope;
+            let form =
+                column.and_then(|column| scope.find(column)).map(|(_, named)| &named.ty.form);
+            if form.is_some_and(|form| form.is_numeric() && *form != DataType::Float64) {
+                continue;
+            }
+            // Storage aggregates only plain columns, and FILTER may leave the large values out.
+            if clauses.filter.is_some()
+                || (column.is_some() && clauses.window.is_none() && !is_of_pairs)
+            {
+                has_extremes = true;
+            } else {
+                let check = if matches!(name, "avg" | "sum") { ADDED } else { SQUARED };
+                *value = self.implementation(check, vec![value.clone()])?;
+            }
+        }
+        let total = self.library_aggregate(name, arguments.clone(), clauses)?;
+        if name == "avg" && total.ty.oid() == values::pg_type::INTERVAL {
+            // The operator rounds to microseconds.
+            return self.operator(total, "*", Typed::literal(1.0));
+        }
+        if total.ty.form != DataType::Float64 {
+            return Ok(total);
+        }
+        let plain = Clauses { is_distinct: false, order: Vec::new(), ..clauses.clone() };
+        let mut also = |name| self.library_aggregate(name, arguments.clone(), &plain);
+        let is_volatile = total.expr.is_volatile();
+        let total = match (name, arguments.as_slice()) {
+            _ if is_volatile => total,
+            (_, [_]) if has_extremes => {
+                let all = vec![total, also("min")?, also("max")?];
+                return self.implementation(TOTAL, all);
+            }
+            ("corr", _) => {
+                let both = vec![total, also("covar_pop")?];
+                self.expand("CASE WHEN isnan($2) THEN $2 ELSE $1 END", both)?
+            }
+            ("regr_r2", _) => {
+                let all = vec![total, also("regr_sxx")?, also("regr_syy")?];
+                self.expand("CASE WHEN $2 <> 0 AND $3 = 0 THEN 1 ELSE $1 END", all)?
+            }
+            _ => total,
+        };
+        self.with_one_nan(total)
+    }
+
+    /// Removes the sign of a NaN, by which Arrow would sort it below all numbers.
+    pub(super) fn with_one_nan(&self, value: Typed) -> Result<Typed> {
+        if !self.is_postgresql() || value.ty.form != DataType::Float64 {
+            return Ok(value);
+        }
+        self.implementation(TOTAL, vec![value, Typed::null(), Typed::null()])
+    }
+}

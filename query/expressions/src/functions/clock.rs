@@ -1,0 +1,44 @@
+//! `clock_timestamp()` of the dialect `postgresql`, which reads the node's clock for each row.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::TimestampNanosecondArray;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::Result;
+use datafusion::logical_expr::{
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use model::{Clock, SystemClock};
+
+use crate::functions::time_type;
+
+/// The name of the function.
+pub const CLOCK: &str = "__clock_timestamp";
+
+pub(super) fn function() -> ScalarUDF {
+    Function(Signature::nullary(Volatility::Volatile)).into()
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Function(Signature);
+
+impl ScalarUDFImpl for Function {
+    fn name(&self) -> &'static str {
+        CLOCK
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.0
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(time_type())
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        // PostgreSQL's drivers read microseconds.
+        let times = (0..args.number_rows).map(|_| SystemClock.now_ns() / 1_000 * 1_000);
+        let times = TimestampNanosecondArray::from_iter_values(times).with_data_type(time_type());
+        Ok(ColumnarValue::Array(Arc::new(times)))
+    }
+}
