@@ -209,6 +209,7 @@ impl Connection {
                 Err(error) => return Err(user_error(error, "FATAL")),
             }
         }
+        session.settings.lock().keep_initial_path();
         drop(session.take_reports());
         let permit = (permit, self.shared.open_sessions.token());
         let first = self.session.set(Arc::new(session)).is_ok() && self.permit.set(permit).is_ok();

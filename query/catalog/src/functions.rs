@@ -39,7 +39,7 @@ static LOOKUPS: LazyLock<Vec<Arc<ScalarUDF>>> = LazyLock::new(|| {
 /// What a session's own functions answer.
 pub struct SessionNames {
     pub tenant: String,
-    pub database: String,
+    pub schema: Option<String>,
     pub user: String,
     pub settings: Arc<Mutex<Settings>>,
 }
@@ -88,7 +88,6 @@ pub fn register_functions(state: &mut SessionState, names: &SessionNames) -> Res
         ("current_database", &names.tenant),
         ("current_catalog", &names.tenant),
         ("current_tenant", &names.tenant),
-        ("current_schema", &names.database),
         ("current_user", &role),
         ("session_user", &names.user),
         ("current_role", &role),
@@ -97,7 +96,9 @@ pub fn register_functions(state: &mut SessionState, names: &SessionNames) -> Res
     ];
     let constants =
         constants.map(|(name, value)| constant(name, ScalarValue::from(value.as_str())));
-    let own = constants.into_iter().chain(settings::all(&names.settings)).map(Arc::new);
+    let schema = constant("current_schema", ScalarValue::Utf8(names.schema.clone()));
+    let own =
+        constants.into_iter().chain([schema]).chain(settings::all(&names.settings)).map(Arc::new);
     for function in own.chain(LOOKUPS.iter().cloned()) {
         state.register_udf(function)?;
     }

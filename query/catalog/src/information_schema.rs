@@ -3,6 +3,7 @@
 mod constraints;
 mod routines;
 mod standard;
+mod usage;
 
 use std::sync::Arc;
 
@@ -18,8 +19,9 @@ use values::pg_type::VARCHAR;
 use crate::descriptions::{self, OPTIONS, options_in_words};
 use crate::information_schema::standard::Source;
 use crate::pg_catalog::exported::exported;
-use crate::pg_catalog::names::CatalogNames;
-use crate::pg_catalog::rows::Rows;
+use crate::pg_catalog::rows::{Rows, SystemTable};
+use crate::pg_catalog::texts::Texts;
+use crate::pg_catalog::texts::on_demand::{OnDemand, text_columns};
 use crate::{PG_CATALOG, SessionCatalogs};
 use runtime::access::{Need, check};
 use runtime::database::running;
@@ -69,10 +71,7 @@ impl SchemaProvider for InformationSchema {
             "resource_status" => vec![self.resource_status()?],
             "placement_policys" => vec![self.placement_policies()?],
             "database_privileges" => vec![self.database_privileges()?],
-            _ => match self.standard(name)? {
-                Some(batches) => batches,
-                None => return Ok(None),
-            },
+            _ => return self.standard(name),
         };
         let table = MemTable::try_new(batches[0].schema(), vec![batches])?;
         Ok(Some(Arc::new(table)))
@@ -101,8 +100,8 @@ impl InformationSchema {
         self.0.names[0].clone()
     }
 
-    /// Returns the rows of a view of the standard.
-    fn standard(&self, name: &str) -> Result<Option<Vec<RecordBatch>>> {
+    /// Returns a view of the standard.
+    fn standard(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
         let exported = exported()?;
         let Some(table) = exported.table(exported.information_schema, name) else {
             return Ok(None);
@@ -112,7 +111,18 @@ impl InformationSchema {
             Some((_, more)) => Arc::new(table.with(more)),
             None => Arc::clone(table),
         };
-        let mut rows = Rows::new(&table);
+        let (names, schema) = (self.0.system.names(), Arc::clone(&table.schema));
+        let Some(text_columns) = text_columns(&self.0.system, name) else {
+            let rows = self.standard_rows(&table, &Texts::stored(&names))?;
+            return Ok(Some(Arc::new(MemTable::try_new(schema, vec![rows])?)));
+        };
+        let own = Self(self.0.clone());
+        let make_rows = Box::new(move |texts: &Texts<'_>| own.standard_rows(&table, texts));
+        Ok(Some(Arc::new(OnDemand { names, schema, text_columns, cached: None, make_rows })))
+    }
+
+    fn standard_rows(&self, table: &SystemTable, texts: &Texts<'_>) -> Result<Vec<RecordBatch>> {
+        let (mut rows, name, exported) = (Rows::new(table), table.name.as_str(), exported()?);
         if name == "routines" {
             self.routines(&mut rows);
         }
@@ -120,17 +130,14 @@ impl InformationSchema {
         let user = catalog.user_by_id(self.0.identity.user);
         let source = Source {
             system: &self.0.system,
-            names: &CatalogNames {
-                system: Arc::clone(&self.0.system),
-                schema: self.0.system.search_path(),
-            },
+            texts,
             objects: &self.0.system.objects(),
             exported,
             user: user.map_or("", |user| &user.name),
             own: &OWN,
         };
         source.add(&mut rows, name);
-        Ok(Some(vec![rows.finish()?]))
+        Ok(vec![rows.finish()?])
     }
 
     /// The built-in functions, but for those that only stand for other SQL.

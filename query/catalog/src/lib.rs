@@ -13,6 +13,7 @@ pub mod held_rows;
 mod information_schema;
 pub mod pg_catalog;
 pub mod routines;
+pub mod search_path;
 pub mod settings;
 mod system_schemas;
 pub mod temporary;
@@ -56,6 +57,12 @@ pub struct SessionCatalogs {
     pub zone: Zone,
     /// What the parameters of the query stand for.
     pub bound: BoundValues,
+}
+
+impl SessionCatalogs {
+    fn pg_catalog(&self) -> pg_catalog::PgCatalog {
+        pg_catalog::PgCatalog(Arc::clone(&self.system))
+    }
 }
 
 impl CatalogProviderList for SessionCatalogs {
@@ -104,7 +111,7 @@ impl CatalogProvider for TenantCatalog {
             ordinary_tables::STORED_SCHEMA => {
                 Some(Arc::new(database_schema::StoredSchema(self.0.clone())))
             }
-            PG_CATALOG => Some(Arc::clone(&self.0.system) as Arc<dyn SchemaProvider>),
+            PG_CATALOG => Some(Arc::new(self.0.pg_catalog())),
             _ => {
                 let catalog = self.0.system.catalog();
                 // A database of that name hides the views.

@@ -17,6 +17,7 @@
 //! | `sessions`  | advisory locks, idle connections                                         |
 //! | `replication` | publications and replication slots                                     |
 //! | `names`     | objects by name and by OID: what `regclass` and `regtype` mean           |
+//! | `texts`     | the SQL text of views, constraints, indexes, defaults and triggers       |
 //! | `types`     | types and functions as PostgreSQL writes them                            |
 //!
 //! Invariant: a session sees the objects of its own tenant alone. Rows of the catalog are made when a table is first read
@@ -40,6 +41,7 @@ pub mod rows;
 mod sequences;
 mod server;
 mod sessions;
+pub(crate) mod texts;
 pub mod types;
 
 use std::collections::HashMap;
@@ -55,23 +57,38 @@ use model::{DatabaseId, TableId, TableSchema};
 use ordinary_tables::sequences::Sequences;
 use parking_lot::Mutex;
 use values::error::Error;
+use values::time_zone::Zone;
 
 use crate::deferred::Deferred;
 use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
+use crate::pg_catalog::names::CatalogNames;
 use crate::pg_catalog::objects::{Objects, user_oid};
 use crate::pg_catalog::rows::Rows;
+use crate::pg_catalog::texts::Texts;
+use crate::pg_catalog::texts::on_demand::{OnDemand, text_columns};
+use crate::search_path::SearchPath;
 use crate::settings::role::CurrentRole;
 use crate::temporary::Temporary;
 use runtime::access::{Identity, may_enter};
 use runtime::database::QueryRuntime;
+use runtime::database::transaction_ids::CurrentTransaction;
 
 /// The settings of a session, for `pg_settings`.
 pub trait ShownSettings: Debug + Send + Sync {
     /// Returns all settings with their values.
     fn shown(&self) -> Vec<(String, String)>;
 
-    /// Returns the database that names without one are looked up in.
-    fn search_path(&self) -> String;
+    /// Returns the search path, with the schemas that do not exist.
+    fn search_path(&self) -> SearchPath;
+
+    /// Returns whether the dialect is set to `postgresql`.
+    fn is_postgresql(&self) -> bool;
+
+    /// Returns whether the client is `pg_dump`, which turns `synchronize_seqscans` off.
+    fn is_dumping(&self) -> bool;
+
+    /// Returns the zone that instants are read and written in.
+    fn zone(&self) -> Zone;
 }
 
 /// pg_catalog of one tenant, as one session sees it.
@@ -86,7 +103,8 @@ pub struct SystemCatalog {
     pub temporary: Arc<Temporary>,
     pub(crate) role: CurrentRole,
     pub prepared: prepared::PreparedTexts,
-    settings: Arc<dyn ShownSettings>,
+    pub transaction: Mutex<CurrentTransaction>,
+    pub(crate) settings: Arc<dyn ShownSettings>,
     kept: Mutex<CachedCatalog>,
     deferred: Mutex<Option<Arc<Deferred>>>,
     /// The unfinished copies of tables that the session fills.
@@ -99,8 +117,9 @@ struct CachedCatalog {
     version: Option<u64>,
     temporary: Option<Arc<meta::TemporaryObjects>>,
     objects: Option<Arc<Objects>>,
+    /// By name, and by whether the dialect was `postgresql`.
     /// Behind the trait, because a `MemTable` in a session is slow to compile (docs/building.md).
-    tables: HashMap<String, Arc<dyn TableProvider>>,
+    tables: HashMap<(String, bool), Arc<dyn TableProvider>>,
 }
 
 impl SystemCatalog {
@@ -120,6 +139,7 @@ impl SystemCatalog {
             role: CurrentRole::default(),
             prepared: prepared::PreparedTexts::default(),
             settings,
+            transaction: Mutex::default(),
             kept: Mutex::default(),
             deferred: Mutex::default(),
             copies: Mutex::default(),
@@ -169,8 +189,18 @@ impl SystemCatalog {
         found.filter(|table| table.copied_by().is_none() || self.copies.lock().contains(&table.id))
     }
 
-    pub(crate) fn search_path(&self) -> String {
-        self.settings.search_path()
+    /// Returns the search path. A list has only the schemas that exist.
+    pub fn search_path(&self) -> SearchPath {
+        let mut path = self.settings.search_path();
+        if let SearchPath::List(names) = &mut path {
+            let catalog = self.lasting_catalog();
+            names.retain(|name| {
+                catalog.database(self.identity.tenant, name).is_some()
+                    || crate::SYSTEM_SCHEMAS.contains(&name.as_str())
+                    || [meta::TEMPORARY_SCHEMA, crate::timescale::SCHEMA].contains(&name.as_str())
+            });
+        }
+        path
     }
 
     pub fn deferred(&self) -> Option<Arc<Deferred>> {
@@ -241,7 +271,30 @@ impl SystemCatalog {
             || own.is_some_and(|own| own.name == name)
     }
 
-    fn table_of(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, Error> {
+    /// Returns the names of objects by the present search path.
+    pub(crate) fn names(self: &Arc<Self>) -> CatalogNames {
+        CatalogNames { system: Arc::clone(self), path: self.search_path() }
+    }
+
+    /// Returns a table with its texts as the session is shown them.
+    fn shown_table(self: &Arc<Self>, name: &str) -> Result<Option<Arc<dyn TableProvider>>, Error> {
+        let (cached, exported) = (self.table_of(name)?, exported()?);
+        let Some((text_columns, table)) =
+            text_columns(self, name).zip(exported.table(PG_CATALOG_OID, name))
+        else {
+            return Ok(cached);
+        };
+        let objects = self.objects();
+        let make_rows = Box::new(move |texts: &Texts<'_>| -> Result<Vec<RecordBatch>> {
+            let mut rows = Rows::new(table);
+            listings::add(&mut rows, &table.name, &objects, exported, texts);
+            Ok(exported.batch(table)?.into_iter().chain([rows.finish()?]).collect())
+        });
+        let (names, schema) = (self.names(), Arc::clone(&table.schema));
+        Ok(Some(Arc::new(OnDemand { names, schema, text_columns, cached, make_rows })))
+    }
+
+    fn table_of(self: &Arc<Self>, name: &str) -> Result<Option<Arc<dyn TableProvider>>, Error> {
         let exported = exported()?;
         let Some(table) = exported.table(PG_CATALOG_OID, name) else { return Ok(None) };
         let batches = |own: Option<RecordBatch>, made: RecordBatch| {
@@ -254,47 +307,59 @@ impl SystemCatalog {
             return batches(None, rows.finish()?).map(Some);
         }
         let objects = self.objects();
+        let key = (name.to_owned(), self.settings.is_postgresql());
         let of_version = |kept: &CachedCatalog| {
             kept.objects.as_ref().is_some_and(|own| Arc::ptr_eq(own, &objects))
         };
         let kept = self.kept.lock();
-        if let Some(kept) = kept.tables.get(name).filter(|_| of_version(&kept)) {
+        if let Some(kept) = kept.tables.get(&key).filter(|_| of_version(&kept)) {
             return Ok(Some(Arc::clone(kept)));
         }
         drop(kept);
-        if !relations::add(&mut rows, name, &objects, exported)? {
-            listings::add(&mut rows, name, &objects, exported);
+        let names = self.names();
+        let texts = Texts::stored(&names);
+        if !relations::add(&mut rows, name, &objects, exported, &texts)? {
+            listings::add(&mut rows, name, &objects, exported, &texts);
         }
         let made = batches(exported.batch(table)?, rows.finish()?)?;
         let mut kept = self.kept.lock();
         if of_version(&kept) {
-            kept.tables.insert(name.to_owned(), Arc::clone(&made));
+            kept.tables.insert(key, Arc::clone(&made));
         }
         drop(kept);
         Ok(Some(made))
     }
 }
 
+/// Returns whether pg_catalog has a table or a view.
+pub fn has_table(name: &str) -> bool {
+    exported().is_ok_and(|exported| exported.table(PG_CATALOG_OID, name).is_some())
+}
+
+/// The schema of that name.
+#[derive(Debug)]
+pub(crate) struct PgCatalog(pub(crate) Arc<SystemCatalog>);
+
 #[async_trait]
-impl SchemaProvider for SystemCatalog {
+impl SchemaProvider for PgCatalog {
     fn table_names(&self) -> Vec<String> {
         exported().map(|exported| exported.table_names(PG_CATALOG_OID)).unwrap_or_default()
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
         if [replication::SLOTS, replication::CURRENT_LSN].contains(&name) {
-            return Ok(Some(Arc::new(replication::positions(self, name).await?)));
+            return Ok(Some(Arc::new(replication::positions(&self.0, name).await?)));
         }
         if name == sessions::PG_LOCKS {
-            return Ok(Some(Arc::new(sessions::locks(self).await?)));
+            return Ok(Some(Arc::new(sessions::locks(&self.0).await?)));
         }
         if name == sequences::PG_SEQUENCES {
-            return Ok(Some(Arc::new(sequences::listed(self).await?)));
+            return Ok(Some(Arc::new(sequences::listed(&self.0).await?)));
         }
-        Ok(self.table_of(name)?)
+        Ok(self.0.shown_table(name)?)
     }
 
     fn table_exist(&self, name: &str) -> bool {
-        exported().is_ok_and(|exported| exported.table(PG_CATALOG_OID, name).is_some())
+        has_table(name)
     }
 }

@@ -154,7 +154,7 @@ struct Function {
 impl Function {
     fn misplaced(&self) -> Error {
         Error::unsupported(format!("{} at this place", self.name))
-            .hint("call it in the select list or in WHERE, and not in a cursor")
+            .hint("call it in the select list or in WHERE")
     }
 }
 

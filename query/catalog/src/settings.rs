@@ -25,6 +25,7 @@ use model::calendar::DateOrder;
 use parking_lot::Mutex;
 
 use crate::pg_catalog::ShownSettings;
+use crate::search_path::{self, SearchPath};
 use crate::settings::definition::{Definition, unrecognized};
 use crate::settings::role::ROLE;
 use crate::settings::texts::{checked, shown, switch};
@@ -45,7 +46,7 @@ const STALENESS: &str = "max_staleness";
 const TIMESTAMP_PRECISION: &str = "timestamp_precision";
 /// The zone that instants are read and written in.
 const TIME_ZONE: &str = "TimeZone";
-/// The database that names without one are looked up in.
+/// Where names without a database are looked up.
 const SEARCH_PATH: &str = "search_path";
 /// Who the session belongs to.
 const SESSION_USER: &str = "session_authorization";
@@ -72,10 +73,15 @@ pub struct Settings {
     pub reads_leaders: bool,
     /// Whether the cluster refused writes when the last statement began.
     is_hot_standby: bool,
+    /// The search path that the session began with.
+    initial_path: Option<String>,
+    /// The values that a local `set_config` replaced outside of a block.
+    statement_local: Replaced,
     system: Weak<crate::SystemCatalog>,
 }
 
 type Values = BTreeMap<Cow<'static, str>, String>;
+type Replaced = BTreeMap<Cow<'static, str>, Option<String>>;
 
 /// Settings that end with a transaction.
 #[derive(Clone, Debug, Default)]
@@ -83,7 +89,7 @@ struct Block {
     /// When BEGIN ran.
     began_ns: Option<i64>,
     /// The values that SET LOCAL replaced.
-    local: BTreeMap<Cow<'static, str>, Option<String>>,
+    local: Replaced,
 }
 
 /// The settings at one moment, which a rollback returns to.
@@ -113,28 +119,26 @@ fn key(name: &str) -> Result<(Cow<'static, str>, Option<Definition>)> {
     }
 }
 
-/// Returns the first name of a list. In double quotes it may have commas, and `""` for a quote.
-fn first_name(list: &str) -> String {
-    if let Some(mut rest) = list.trim_start().strip_prefix('"') {
-        let mut name = String::new();
-        while let Some((part, after)) = rest.split_once('"') {
-            name.push_str(part);
-            let Some(more) = after.strip_prefix('"') else { return name };
-            name.push('"');
-            rest = more;
-        }
-    }
-    list.split(',').next().unwrap_or_default().trim().trim_matches(['"', '\'']).to_owned()
-}
-
 impl ShownSettings for Mutex<Settings> {
+    fn is_dumping(&self) -> bool {
+        self.lock().changed.get("synchronize_seqscans").is_some_and(|value| value == "off")
+    }
+
+    fn zone(&self) -> Zone {
+        self.lock().zone()
+    }
+
     fn shown(&self) -> Vec<(String, String)> {
         let all = self.lock().all();
         all.into_iter().map(|(known, value)| (known.name.to_owned(), value)).collect()
     }
 
-    fn search_path(&self) -> String {
-        self.lock().search_path().to_owned()
+    fn search_path(&self) -> SearchPath {
+        self.lock().search_path()
+    }
+
+    fn is_postgresql(&self) -> bool {
+        self.lock().is_postgresql()
     }
 }
 
@@ -162,6 +166,17 @@ impl Settings {
 
     /// Changes a setting; `None` gives it its default.
     pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<()> {
+        self.change(name, value)?;
+        // It outlasts an earlier SET LOCAL.
+        if self.is_postgresql()
+            && let Some(block) = &mut self.block
+        {
+            block.local.remove(&key(name)?.0);
+        }
+        Ok(())
+    }
+
+    fn change(&mut self, name: &str, value: Option<&str>) -> Result<()> {
         let (key, known) = key(name)?;
         self.note_told();
         let Some(known) = known else {
@@ -173,7 +188,10 @@ impl Settings {
             return Ok(());
         };
         known.check_changes()?;
-        match value.map(|value| self.checked(&known, value)).transpose()?.flatten() {
+        let checked = value.map(|value| self.checked(&known, value)).transpose()?.flatten();
+        let initial =
+            self.initial_path.as_ref().filter(|_| key == SEARCH_PATH && self.is_postgresql());
+        match checked.or_else(|| initial.cloned()) {
             None => drop(self.changed.remove(&key)),
             Some(value) => drop(self.changed.insert(key, value)),
         }
@@ -184,10 +202,10 @@ impl Settings {
     /// Checks a value of a setting; `None` is its default.
     fn checked(&self, known: &Definition, value: &str) -> Result<Option<String>> {
         if known.name == SEARCH_PATH {
-            // Only the first name counts: one database is searched, then pg_catalog.
-            return Ok(
-                Some(first_name(value)).filter(|first| !first.is_empty() && first != "$user")
-            );
+            if self.is_postgresql() {
+                search_path::check(value)?;
+            }
+            return Ok(Some(value.to_owned()));
         }
         if known.name == DATE_STYLE && value.trim().eq_ignore_ascii_case("ISO") {
             // Drivers send this. It says nothing about day and month.
@@ -195,7 +213,7 @@ impl Settings {
         }
         // A number counts hours ahead of UTC, but `+02:00` is a zone of POSIX, which is behind it.
         if known.name == TIME_ZONE
-            && self.dialect() == Some(Dialect::Postgresql)
+            && self.is_postgresql()
             && let Some(hours) =
                 value.parse::<f64>().ok().or_else(|| offset_hours(value).map(|west| -west))
             && let Some(zone) = Zone::named(&hours.to_string())
@@ -258,7 +276,7 @@ impl Settings {
         }
     }
 
-    /// Changes a setting until the block ends.
+    /// Changes a setting until the block ends, or else the statement.
     pub fn set_local(&mut self, name: &str, value: Option<&str>) -> Result<()> {
         let (key, _) = key(name)?;
         let before = self.changed.get(&key).cloned();
@@ -270,19 +288,32 @@ impl Settings {
                 return Err(Error::new("25001", message));
             }
         }
-        self.set(name, value)?;
-        if let Some(block) = &mut self.block {
-            block.local.entry(key).or_insert(before);
-        }
+        self.change(name, value)?;
+        let local = self.block.as_mut().map_or(&mut self.statement_local, |block| &mut block.local);
+        local.entry(key).or_insert(before);
         Ok(())
     }
 
     /// Ends a transaction, and with it its modes and what SET LOCAL changed.
     pub fn end_block(&mut self) {
         let Some(Block { local, began_ns: _ }) = self.block.take() else { return };
-        if !local.is_empty() {
-            self.note_told();
+        self.put_back(local);
+        for (name, _) in Modes::SETTINGS {
+            self.changed.remove(name);
         }
+    }
+
+    /// Ends what was set for one statement.
+    pub fn end_statement(&mut self) {
+        let local = std::mem::take(&mut self.statement_local);
+        self.put_back(local);
+    }
+
+    fn put_back(&mut self, local: Replaced) {
+        if local.is_empty() {
+            return;
+        }
+        self.note_told();
         for (name, value) in local {
             match value {
                 Some(value) => drop(self.changed.insert(name, value)),
@@ -290,9 +321,6 @@ impl Settings {
             }
         }
         self.publish_role();
-        for (name, _) in Modes::SETTINGS {
-            self.changed.remove(name);
-        }
     }
 
     /// Notes what clients know, as something is about to change.
@@ -325,7 +353,7 @@ impl Settings {
     pub fn zone(&self) -> Zone {
         let zone = self.changed.get(TIME_ZONE).and_then(|name| Zone::named(name));
         let zone = zone.unwrap_or_default().with_date_order(self.date_order());
-        let zone = if self.dialect() == Some(Dialect::Postgresql) {
+        let zone = if self.is_postgresql() {
             zone.strict().with_now(self.block.as_ref().and_then(|block| block.began_ns))
         } else {
             zone
@@ -362,7 +390,8 @@ impl Settings {
     /// Returns the value of a setting so that [`Self::set`] reads it back.
     fn written(&self, known: &Definition) -> String {
         match known.name {
-            SEARCH_PATH => quoted_ident(self.value(known)),
+            SEARCH_PATH if self.is_postgresql() => search_path::shown(self.value(known)),
+            SEARCH_PATH => quoted_ident(&self.first_database()),
             _ => self.value(known).to_owned(),
         }
     }
@@ -400,9 +429,12 @@ impl Settings {
         Definition::all().map(|known| (known, self.written(&known))).collect()
     }
 
-    /// All settings but the search path and the role to their defaults.
+    /// Gives all settings but the role their defaults. The dialect `cnosdb` keeps the search path.
     pub fn reset(&mut self) {
         self.note_told();
+        if let Some(initial) = self.initial_path.clone().filter(|_| self.is_postgresql()) {
+            self.changed.insert(SEARCH_PATH.into(), initial);
+        }
         // A transaction keeps its modes.
         let in_block = self.block.is_some();
         self.changed.retain(|name, _| {
@@ -412,9 +444,30 @@ impl Settings {
         });
     }
 
-    /// Returns the database that names without one are looked up in.
-    pub fn search_path(&self) -> &str {
-        self.changed.get(SEARCH_PATH).map_or("public", String::as_str)
+    /// Makes the present search path the one that RESET returns to in the dialect `postgresql`.
+    pub fn keep_initial_path(&mut self) {
+        self.initial_path = Some(self.path_text().to_owned());
+    }
+
+    /// Returns the first name of the search path, whether or not it exists.
+    pub fn first_database(&self) -> String {
+        search_path::first_name(self.path_text())
+    }
+
+    fn search_path(&self) -> SearchPath {
+        if !self.is_postgresql() {
+            return SearchPath::Single(self.first_database());
+        }
+        let user = || self.facts.get(SESSION_USER).map(String::as_str);
+        SearchPath::list(self.path_text(), self.role().or_else(user).unwrap_or_default())
+    }
+
+    fn path_text(&self) -> &str {
+        self.changed.get(SEARCH_PATH).map_or(search_path::DEFAULT, String::as_str)
+    }
+
+    pub(crate) fn is_postgresql(&self) -> bool {
+        self.dialect() == Some(Dialect::Postgresql)
     }
 
     /// Fills in the options of reading that a statement leaves to the settings.
@@ -539,7 +592,7 @@ mod tests {
         let mut settings = Settings::of("ann", false);
         assert!(settings.reported().contains(&("session_authorization".into(), "ann".into())));
         settings.set("search_path", Some("\"weather\", public")).unwrap();
-        assert_eq!(settings.search_path(), "weather");
+        assert_eq!(settings.first_database(), "weather");
         settings.set("TimeZone", Some("Etc/UTC")).unwrap();
         assert_eq!(settings.take_reports(), []);
         settings.set("timezone", Some("Asia/Tokyo")).unwrap();

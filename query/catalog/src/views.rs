@@ -9,7 +9,10 @@ use datafusion::catalog::{Session as Planning, TableProvider};
 use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use meta::View;
+use sql::simple_view::SimpleView;
 use values::error::Error;
+
+use crate::pg_catalog::exported::exported;
 
 /// A view as what lists tables sees it: its columns, and no rows.
 #[derive(Debug)]
@@ -48,4 +51,11 @@ pub(crate) fn view_schema(view: &View) -> SchemaRef {
         Field::new(name, DataType::from_str(data_type).unwrap_or(DataType::Utf8), true)
     };
     Arc::new(Schema::new(view.columns.iter().map(field).collect::<Vec<_>>()))
+}
+
+/// Returns a view in terms of its table, if it takes writes.
+pub fn simple(catalog: &meta::Catalog, view: &View) -> Option<SimpleView> {
+    SimpleView::of(catalog, view, |name| {
+        exported().is_ok_and(|all| all.functions_named(name).iter().any(|one| one.returns_set))
+    })
 }

@@ -11,6 +11,7 @@ pub mod guarded;
 pub mod join_order;
 pub mod keyed_recursion;
 pub mod last_rows;
+pub mod limited_locks;
 pub mod requirements;
 pub mod retained_batches;
 pub mod series_partitions;

@@ -61,6 +61,9 @@ pub struct Scope<'a> {
     /// Decides what a `numeric` without digits is.
     pub dialect: meta::Dialect,
     pub resolve: &'a Resolve<'a>,
+    pub resolve_function: &'a Resolve<'a>,
+    /// Gives the users' functions of a default their schemas.
+    pub bind: &'a dyn Fn(&mut ast::Expr) -> Result<()>,
     /// Refuses a change of a relation, or a new one in a database.
     pub allow: &'a dyn Fn(DatabaseId, Option<TableId>) -> Result<()>,
 }

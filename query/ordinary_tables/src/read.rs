@@ -376,7 +376,7 @@ impl OrdinaryRows {
         let all = conjunction(filters.iter().cloned().map(unnormalize_col));
         all.map(|all| {
             create_physical_expr(
-                &all,
+                &execution::lazy_conditions::lazy_filter(all, &schema)?,
                 &schema,
                 &ExecutionProps::new(),
                 &PhysicalPlanningContext::default(),

@@ -17,6 +17,7 @@ mod sleep;
 pub mod slots;
 pub mod sources;
 pub mod threads;
+pub mod transaction_ids;
 pub mod usage;
 
 use std::net::IpAddr;
@@ -118,6 +119,7 @@ impl Template for SessionState {
 /// What all sessions of a node share, as front ends see it.
 #[derive(Debug)]
 pub struct QueryRuntime {
+    pub transaction_ids: transaction_ids::TransactionIds,
     meta: MetaClient,
     cluster: Arc<Cluster>,
     cold: Arc<ColdTier>,
@@ -201,6 +203,7 @@ impl QueryRuntime {
             audit: Audit::open(&config.audit)?,
             quotas,
             stages,
+            transaction_ids: transaction_ids::TransactionIds::default(),
             plans: PlanCache::default(),
             formula_memory: Arc::new(GreedyMemoryPool::new(config.formula_bytes)),
             commit_queues: commit_groups::Queues::default(),

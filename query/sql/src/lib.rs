@@ -18,6 +18,8 @@
 //! | `early_views`  | the meaning of the views that version 0.1.0 stored                        |
 //! | `view_dialect` | the comment by which a stored query names its dialect                     |
 //! | `view_sources` | a stored query, with the present names of what it reads                   |
+//! | `object_names` | the functions, types and sequences that a query names                     |
+//! | `simple_view`  | writes to a view as writes to its table                                   |
 //! | `windowed`     | queries that sum up each window of time by itself                         |
 //! | `fragment`     | statements put together from constant SQL and users' names and strings    |
 //! | `traversal`    | SEARCH and CYCLE as plain recursive queries                               |
@@ -34,11 +36,13 @@ pub mod exclusion;
 pub mod fragment;
 pub mod locking;
 pub mod normalize;
+pub mod object_names;
 pub mod parameters;
 pub mod parser;
 pub mod point_query;
 pub mod position;
 pub mod relations;
+pub mod simple_view;
 pub mod statement;
 pub mod time_bounds;
 pub mod traversal;

@@ -109,8 +109,8 @@ pub enum Statement {
     Execute(String, Vec<ast::Expr>),
     /// Forgets a kept statement, or all.
     Deallocate(Option<String>),
-    /// Opens a cursor, WITH HOLD where true.
-    Declare(String, bool, Box<Statement>, std::sync::Arc<str>),
+    /// Opens a cursor.
+    Declare(String, CursorOptions, Box<Statement>, std::sync::Arc<str>),
     /// Takes rows of a cursor.
     Fetch(String, FetchCount),
     /// Passes over rows of a cursor.
@@ -420,8 +420,21 @@ pub enum FetchCount {
     Rows(usize),
     /// All that are left.
     All,
-    /// Rows before the present one, which no cursor here can give.
-    Backward,
+    /// So many of those before the present one.
+    Backward(usize),
+    /// The row of a number, which counts from the end if it is negative.
+    Absolute(isize),
+    /// The row at a distance from the present one.
+    Relative(isize),
+}
+
+/// The options of DECLARE.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CursorOptions {
+    /// WITH HOLD.
+    pub is_held: bool,
+    /// SCROLL or NO SCROLL, if one is written.
+    pub scrolls: Option<bool>,
 }
 
 /// Which series are to be shown.

@@ -3,11 +3,12 @@
 pub(crate) mod api_tokens;
 pub(crate) mod comments;
 pub(crate) mod databases;
+pub(crate) mod dependents;
 pub(crate) mod enums;
 pub(crate) mod hypertable;
 pub(crate) mod ordinary;
 mod primary_key;
-mod restore;
+pub(crate) mod restore;
 pub mod retention;
 pub(crate) mod tables;
 mod tenants;
@@ -70,7 +71,9 @@ pub async fn define(session: &Arc<Session>, definition: &Definition) -> Result<O
             let _imposed = dialect.map(|dialect| session.impose(dialect));
             views::create_view(session, (name, columns), *replace, query).await
         }
-        Def::DropView { names, if_exists } => views::drop_views(session, names, *if_exists).await,
+        Def::DropView { names, if_exists, cascade } => {
+            views::drop_views(session, names, (*if_exists, *cascade)).await
+        }
         Def::CreateRule(_)
         | Def::DropRule { .. }
         | Def::CreateAlert(_)

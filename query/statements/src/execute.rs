@@ -18,7 +18,7 @@ use crate::functions;
 use crate::output::Output;
 use crate::supervision::Supervision;
 use crate::{
-    channels, copy, copy_into, ddl, explain, lock, nodes, output, prepared, running, show,
+    channels, copy, copy_into, cursors, ddl, explain, lock, nodes, output, prepared, running, show,
     temporary, timescale, transaction, views,
 };
 use catalog::SYSTEM_SCHEMAS;
@@ -74,6 +74,7 @@ pub fn execute<'a>(
             (_, false) => session.fail_transaction().await,
             _ => {}
         }
+        session.settings.lock().end_statement();
         output
     })
 }
@@ -187,7 +188,10 @@ pub(crate) async fn run(
     if session.is_in_block() {
         transaction::admit(session, statement).await?;
     }
+    let of_table = views::write_of_table(session, statement)?;
+    let statement = of_table.as_ref().unwrap_or(statement);
     transaction::check_read_only(session, statement)?;
+    cursors::note_write(session, statement);
     let listed = match statement {
         Statement::Insert(insert) if insert.columns.is_empty() => {
             Box::pin(write::first_row::with_column_list(session, insert, params)).await?
@@ -262,7 +266,7 @@ async fn run_by_kind(
         Statement::Declare(..)
         | Statement::Fetch(..)
         | Statement::Move(..)
-        | Statement::Close(_) => prepared::cursor(session, statement).await,
+        | Statement::Close(_) => Box::pin(cursors::run(session, statement)).await,
         Statement::DiscardAll => discard_all(session),
         Statement::Set(..) | Statement::Use(_) | Statement::SetLocal(..) | Statement::ResetAll => {
             change_setting(session, statement)

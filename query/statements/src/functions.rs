@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use catalog::routines::{Answer, Invocation};
 use datafusion::common::ScalarValue;
+use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::future::BoxFuture;
@@ -41,6 +42,7 @@ pub(crate) async fn run_outermost(
     statement: &Statement,
     params: &[ScalarValue],
 ) -> Result<Output> {
+    session.system.transaction.lock().begin_statement(session.is_in_block());
     let may_begin = matches!(statement, Statement::Query(_)) && !session.is_in_block();
     session.routines.may_begin.store(may_begin, Ordering::Relaxed);
     let output = run_with_calls(session, statement, params).await?;
@@ -59,27 +61,35 @@ async fn run_with_calls(
     session
         .serving_calls(Box::pin(async move {
             let mut output = run_refreshed(session, statement, params).await?;
-            if let Output::Rows(rows) | Output::CopyOut(CopyOut { rows, .. }) = &mut output
-                && session.routines.calls.are_planned()
-            {
-                let (memory, mut batches) = (
-                    MemoryConsumer::new("rows with functions")
-                        .register(&session.runtime().memory_pool),
-                    Vec::new(),
-                );
-                while let Some(batch) = rows.try_next().await? {
-                    memory.try_grow(batch.get_array_memory_size())?;
-                    batches.push(batch);
-                }
-                let batches = stream::iter(batches).map(move |batch| {
-                    memory.shrink(batch.get_array_memory_size());
-                    Ok(batch)
-                });
-                *rows = Box::pin(RecordBatchStreamAdapter::new(rows.schema(), batches));
+            if let Output::Rows(rows) | Output::CopyOut(CopyOut { rows, .. }) = &mut output {
+                compute_calls(session, rows).await?;
             }
             Ok(output)
         }))
         .await
+}
+
+/// Computes all rows of a query that calls users' functions, which run only within its statement.
+pub(crate) async fn compute_calls(
+    session: &Session,
+    rows: &mut SendableRecordBatchStream,
+) -> Result<()> {
+    if !session.routines.calls.are_planned() {
+        return Ok(());
+    }
+    let memory =
+        MemoryConsumer::new("rows with functions").register(&session.runtime().memory_pool);
+    let mut batches = Vec::new();
+    while let Some(batch) = rows.try_next().await? {
+        memory.try_grow(batch.get_array_memory_size())?;
+        batches.push(batch);
+    }
+    let batches = stream::iter(batches).map(move |batch| {
+        memory.shrink(batch.get_array_memory_size());
+        Ok(batch)
+    });
+    *rows = Box::pin(RecordBatchStreamAdapter::new(rows.schema(), batches));
+    Ok(())
 }
 
 fn run_nested<'a>(

@@ -140,7 +140,7 @@ fn tables_of(session: &Session, of: &LinesOf) -> Result<(Arc<Database>, Vec<Arc<
             return Err(Error::unsupported("an Iceberg copy of a temporary table"));
         }
         LinesOf::Table(name) => match table_named(session, name) {
-            Some(table) => (session.user_database(&session.split_table(name)?.0)?, vec![table]),
+            Some(table) => (session.user_database(&session.locate(name)?.0)?, vec![table]),
             None => session.user_table(name).map(|(database, table)| (database, vec![table]))?,
         },
         LinesOf::Database(name) => {

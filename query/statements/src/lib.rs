@@ -21,6 +21,7 @@ pub mod columns;
 mod compound;
 mod copy;
 mod copy_into;
+mod cursors;
 pub mod ddl;
 mod describe_rows;
 mod dump;

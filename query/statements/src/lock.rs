@@ -28,7 +28,7 @@ pub(super) fn maintain(
     session.check(Need::See)?;
     let mut stored = Vec::new();
     for name in names {
-        let (schema, table) = session.split_table(name)?;
+        let (schema, table) = session.locate(name)?;
         if !SYSTEM_SCHEMAS.contains(&schema.as_str()) {
             stored.push(name.clone());
             continue;

@@ -9,15 +9,18 @@ use execution::window_states::window_set_of;
 use meta::{Command, Formats, Materialized, States, View};
 use model::time::{Span, exact_span};
 use model::{DatabaseId, TableSchema};
+use ordinary_tables::define::undecided::lacks_time;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
 use session::state::notice::Notice;
+use session::state::transaction::compound::tables_read;
 use sql::ast::of_query;
 use sql::statement::definition::{MaterializedView, ViewOptions};
 use values::error::{Error, Result};
 
-use crate::ddl::skip;
+use crate::ddl::restore::is_restoring;
+use crate::ddl::{dependents, skip};
 use crate::output::Output;
 use crate::views::view_commands;
 
@@ -31,6 +34,8 @@ pub(super) async fn define(session: &Session, statement: &MaterializedView) -> R
     let tag = statement.tag();
     match statement {
         MaterializedView::Create { name, columns, if_not_exists, options, dialect, query } => {
+            let expects_snapshot =
+                session.dialect() == meta::Dialect::Postgresql && !is_restoring(session);
             let _imposed = dialect.map(|dialect| session.impose(dialect));
             let (database, own) = place(session, name)?;
             let catalog = session.catalog();
@@ -41,6 +46,9 @@ pub(super) async fn define(session: &Session, statement: &MaterializedView) -> R
                 return Ok(skip(session, "relation", own, "already exists", tag));
             }
             let mut commands = view_commands(session, (name, columns), false, query).await?;
+            if expects_snapshot {
+                check_reads_series(session, query)?;
+            }
             commands.push(materialize(session, (database, own), *options, query).await?);
             session.submit_all(commands).await?;
             if let Some(view) = session.catalog().view(database, own) {
@@ -53,7 +61,7 @@ pub(super) async fn define(session: &Session, statement: &MaterializedView) -> R
             };
             alter(session, &view, *options).await?;
         }
-        MaterializedView::Drop { names, if_exists } => {
+        MaterializedView::Drop { names, if_exists, cascade } => {
             let found =
                 names.iter().filter_map(|name| find(session, name, *if_exists, tag).transpose());
             let found = found.collect::<Result<Vec<_>>>()?;
@@ -62,7 +70,8 @@ pub(super) async fn define(session: &Session, statement: &MaterializedView) -> R
             for view in &found {
                 warnings.extend(loss_of_windows(session, view, None, &found).await);
             }
-            session.submit_all(drops.collect()).await?;
+            let drops = dependents::with_readers(session, drops.collect(), *cascade)?;
+            session.submit_all(drops).await?;
             warnings.into_iter().for_each(|warning| session.notice(warning));
         }
         MaterializedView::Refresh { name, .. } => refresh(session, name)?,
@@ -84,6 +93,15 @@ pub(super) async fn check_nodes(session: &Session, what: &str) -> Result<()> {
     session.check_all_read(|reads| reads.catalog >= Formats::WINDOW_STATES).await?;
     let message = format!("{what} needs all nodes upgraded, and a catalog that takes changes");
     Err(Error::new("55000", message).hint("look at SHOW NODES, and try again"))
+}
+
+/// Refuses a view whose author expects PostgreSQL's snapshot, and not a continuous aggregate.
+fn check_reads_series(session: &Session, query: &ast::Query) -> Result<()> {
+    if tables_read(session, query)?.iter().any(|table| table.is_series() && !lacks_time(table)) {
+        return Ok(());
+    }
+    Err(Error::unsupported("a materialized view that reads no series table")
+        .hint("use CREATE TABLE … AS for a snapshot, or CREATE VIEW for the present rows"))
 }
 
 async fn materialize(
@@ -258,8 +276,10 @@ fn find(
     tag: &'static str,
 ) -> Result<Option<Arc<View>>> {
     let (catalog, whole) = (session.catalog(), name.join("."));
-    if !if_exists || session.user_database(&session.split_table(name)?.0).is_ok() {
-        let (database, own) = place(session, name)?;
+    let (schema, own) = session.locate(name)?;
+    if !if_exists || session.schema(&schema).is_ok() {
+        let database = session.schema(&schema)?.id;
+        session.check(Need::Define(Object::database(database)))?;
         let view = catalog.view(database, own);
         if let Some(view) = view.filter(|view| view.materialized.is_some()) {
             return Ok(Some(Arc::clone(view)));

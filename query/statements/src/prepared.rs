@@ -1,18 +1,15 @@
-//! PREPARE and EXECUTE, DECLARE and FETCH.
+//! PREPARE, EXECUTE and DEALLOCATE.
 
 use std::sync::Arc;
 
-use catalog::pg_catalog::prepared::CursorText;
 use datafusion::arrow::compute::cast_with_options;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use sql::ast::{cast_to, select_values};
 use sql::ast::{element_type, literal_text};
-use sql::statement::{FetchCount, Statement};
-use tokio::sync::Mutex;
+use sql::statement::Statement;
 use values::error::{Error, Result};
 use values::moment::{self, wide_form};
 use values::types::sql_type;
@@ -22,7 +19,7 @@ use crate::parameters::parameter_of_text;
 use crate::prepare;
 use session::Session;
 use session::planning;
-use session::state::prepared::{CURSORS_MAX, Cursor, CursorRows, PreparedBy, taken};
+use session::state::prepared::{PreparedBy, taken};
 use session::write::points::WriteContext;
 
 /// Keeps a statement under a name.
@@ -98,92 +95,6 @@ fn typed((argument, wanted): (&ast::Expr, &DataType)) -> ast::Expr {
         }
         _ => argument.clone(),
     }
-}
-
-/// Opens a cursor, takes or passes over its rows, or closes it.
-pub(crate) async fn cursor(session: &Arc<Session>, statement: &Statement) -> Result<Output> {
-    match statement {
-        Statement::Declare(name, hold, query, text) => {
-            declare(session, name, *hold, query, text).await
-        }
-        Statement::Fetch(name, count) => fetch(session, name, *count),
-        Statement::Move(name, count) => pass(session, name, *count).await,
-        Statement::Close(name) => {
-            session.kept.close(name.as_deref())?;
-            Ok(Output::Done(if name.is_some() { "CLOSE CURSOR" } else { "CLOSE CURSOR ALL" }))
-        }
-        _ => Err(Error::internal("a statement of cursors was expected")),
-    }
-}
-
-/// Opens a cursor.
-async fn declare(
-    session: &Arc<Session>,
-    name: &str,
-    hold: bool,
-    query: &Statement,
-    text: &Arc<str>,
-) -> Result<Output> {
-    if !hold && !session.is_in_block() {
-        let message = "DECLARE CURSOR can only be used in transaction blocks";
-        return Err(Error::new("25P01", message).hint("BEGIN first, or declare it WITH HOLD"));
-    }
-    if session.kept.cursors.lock().contains_key(name) {
-        return Err(Error::new("42P03", format!("cursor \"{name}\" already exists")));
-    }
-    if session.kept.cursors.lock().len() >= CURSORS_MAX {
-        return Err(Error::new("53400", format!("more than {CURSORS_MAX} open cursors")));
-    }
-    let stream = planning::answer(session, query, &[]).await?;
-    let schema = stream.schema();
-    let rows = Arc::new(Mutex::new(CursorRows { stream, rest: None }));
-    let (text, declared_ns) = (Arc::clone(text), session.now_ns());
-    let listed = Arc::new(CursorText { name: name.to_owned(), text, is_held: hold, declared_ns });
-    session.system.prepared.list_cursor(&listed);
-    session.kept.cursors.lock().insert(name.to_owned(), Cursor { schema, listed, rows });
-    Ok(Output::Done("DECLARE CURSOR"))
-}
-
-/// Gives the next rows of a cursor.
-fn fetch(session: &Session, name: &str, count: FetchCount) -> Result<Output> {
-    let cursor = session.kept.cursor(name)?;
-    let left = match count {
-        FetchCount::Rows(rows) => rows,
-        FetchCount::All => usize::MAX,
-        FetchCount::Backward => {
-            return Err(Error::new("55000", "cursor can only scan forward"));
-        }
-    };
-    let rows = futures::stream::try_unfold((cursor.rows, left), |(rows, left)| async move {
-        if left == 0 {
-            return Ok(None);
-        }
-        let mut held = rows.lock().await;
-        let batch = match held.rest.take() {
-            Some(rest) => Some(rest),
-            None => held.stream.next().await.transpose()?,
-        };
-        let Some(batch) = batch else { return Ok(None) };
-        let taken = left.min(batch.num_rows());
-        if taken < batch.num_rows() {
-            held.rest = Some(batch.slice(taken, batch.num_rows() - taken));
-        }
-        drop(held);
-        Ok(Some((batch.slice(0, taken), (rows, left - taken))))
-    });
-    Ok(Output::Fetched(Box::pin(RecordBatchStreamAdapter::new(cursor.schema, rows))))
-}
-
-/// Passes over the next rows of a cursor. Returns how many there were.
-async fn pass(session: &Session, name: &str, count: FetchCount) -> Result<Output> {
-    let Output::Fetched(mut rows) = fetch(session, name, count)? else {
-        return Err(Error::internal("a cursor gives rows"));
-    };
-    let mut passed = 0;
-    while let Some(batch) = rows.next().await {
-        passed += batch?.num_rows() as u64;
-    }
-    Ok(Output::Affected("MOVE", passed))
 }
 
 /// Returns the Arrow type of a parameter's declared type.

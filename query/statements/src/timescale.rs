@@ -231,7 +231,7 @@ async fn create_hypertable(
     let table = arguments.table(session)?;
     let mut row: Row = vec![table.id.0.cast_signed().into(), is_created.into()];
     if function == Function::CreateHypertable {
-        row.splice(1..1, [session.split_table(name)?.0.into(), table.name.as_str().into()]);
+        row.splice(1..1, [session.locate(name)?.0.into(), table.name.as_str().into()]);
     }
     Ok(row)
 }

@@ -11,6 +11,7 @@ use datafusion::sql::sqlparser::ast;
 use meta::{Command, NewColumn, TEMPORARY_SCHEMA};
 use model::DeclaredType;
 use model::{Codec, ColumnKind, ValueType};
+use ordinary_tables::define::undecided::lacks_time;
 use sql::ast::{of_query, quoted};
 use sql::compound::has_changes;
 use sql::early_views;
@@ -26,7 +27,7 @@ use values::quoting;
 
 use crate::ddl::ordinary::apply_ddl;
 use crate::ddl::ordinary::in_transaction;
-use crate::ddl::skip;
+use crate::ddl::{dependents, skip, undecided};
 use crate::output::Output;
 use crate::prepare;
 use runtime::access::{Need, Object};
@@ -51,6 +52,10 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
         return Err(exists(name));
     }
     let schema = named_columns(session, table).await?;
+    // The new table is about to hide those of its name that come later in the search path.
+    let mut table = TableAs { name: vec![database.name.clone(), name.to_owned()], ..table.clone() };
+    qualify_name(session, &mut table.query, name)?;
+    let table = &table;
     let keyless = table.tags.is_empty();
     let is_series =
         table.kind.map_or(!keyless || has_time(&schema), |kind| kind == TableKind::Series);
@@ -101,8 +106,7 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
     if !table.with_data {
         return Ok(Output::Done("CREATE TABLE AS"));
     }
-    let (database, name) = session.split_table(&table.name)?;
-    let insert = insert_of(&Fragment::dotted([database.as_str(), name]), table)?;
+    let insert = insert_of(&Fragment::dotted(&table.name), table)?;
     run_insert(session, &insert).await
 }
 
@@ -165,21 +169,45 @@ fn has_time(schema: &Schema) -> bool {
 }
 
 pub(crate) async fn create_view(
-    session: &Session,
+    session: &Arc<Session>,
     (name, columns): (&[String], &[String]),
     replace: bool,
     query: &ast::Query,
 ) -> Result<Output> {
     let mut name = name.to_vec();
     if let [bare] = name.as_slice()
-        && qualify(session, &mut query.clone(), &session.database_name())?
+        && qualify(session, &mut query.clone(), None)?
     {
         session.notice(Notice::plain(format!("view \"{bare}\" will be a temporary view")));
         name.insert(0, TEMPORARY_SCHEMA.to_owned());
     }
     let name = name.as_slice();
+    if session.dialect() == meta::Dialect::Postgresql && early_views::selects_all(&query.body) {
+        Box::pin(decide_tables(session, query)).await?;
+    }
     session.submit_all(view_commands(session, (name, columns), replace, query).await?).await?;
     Ok(Output::Done("CREATE VIEW"))
+}
+
+/// Makes the empty undecided tables of a query ordinary. Otherwise `*` would include their `time`,
+/// which goes with their first row.
+async fn decide_tables(session: &Arc<Session>, query: &ast::Query) -> Result<()> {
+    let text = written(query)?;
+    if text
+        .split(|c: char| !c.is_alphanumeric() && c != '_')
+        .any(|word| word.eq_ignore_ascii_case("time"))
+    {
+        return Ok(());
+    }
+    for name in sql::relations::tables_of(&text) {
+        if let Some(table) = session.relation_named(&name).filter(|table| lacks_time(table))
+            && session.check(Need::Define(Object::table(table.database, table.id))).is_ok()
+        {
+            in_transaction(session, &name, || Box::pin(undecided::decide(session, &name, &table)))
+                .await?;
+        }
+    }
+    Ok(())
 }
 
 /// Checks the query of a view, and returns the commands that create it.
@@ -195,10 +223,13 @@ pub(super) async fn view_commands(
     session.check(Need::Define(Object::database(database)))?;
     session::planning::files::refuse_in_view(query)?;
     let mut query = query.clone();
-    if qualify(session, &mut query, &session.database_name())? && !is_temporary {
+    if qualify(session, &mut query, None)? && !is_temporary {
         return Err(
             Error::unsupported("a lasting view of a temporary object").hint("use CREATE TEMP VIEW")
         );
+    }
+    if session.dialect() == meta::Dialect::Postgresql {
+        session::planning::binding::bind_names(session, &mut query)?;
     }
     early_views::protect_replacements(&mut query);
     let (mut definition, has_star) = (written(&query)?, early_views::selects_all(&query.body));
@@ -238,6 +269,24 @@ pub(super) async fn view_commands(
     Ok([create].into_iter().chain(ownership).collect())
 }
 
+/// Returns the write of a table that a write of a view stands for; `None` for any other statement.
+pub(crate) fn write_of_table(
+    session: &Session,
+    statement: &Statement,
+) -> Result<Option<Statement>> {
+    let name = ordinary_tables::write::target_name(statement)
+        .filter(|_| session.dialect() == meta::Dialect::Postgresql);
+    let view = name.and_then(|name| session.view_named(&sql::ast::parts(name).ok()?));
+    let Some(view) = view.filter(|view| view.materialized.is_none()) else { return Ok(None) };
+    let simple = catalog::views::simple(&session.catalog(), &view).ok_or_else(|| {
+        let message = format!("cannot write to view \"{}\"", view.name);
+        let hint =
+            "only a view of the dialect postgresql that selects rows of one table takes writes";
+        Error::new(model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(hint)
+    })?;
+    simple.rewrite(&view.name, statement.clone()).map(Some)
+}
+
 /// Returns the columns of a query, which must have no parameters.
 async fn columns_of(session: &Session, query: ast::Query) -> Result<SchemaRef> {
     columns_of_statement(session, of_query(Box::new(query))).await
@@ -255,7 +304,7 @@ pub(crate) async fn columns_of_statement(session: &Session, query: Statement) ->
 pub(crate) async fn drop_views(
     session: &Session,
     names: &[Vec<String>],
-    if_exists: bool,
+    (if_exists, cascade): (bool, bool),
 ) -> Result<Output> {
     let mut commands = Vec::new();
     for parts in names {
@@ -287,7 +336,7 @@ pub(crate) async fn drop_views(
             }
         }
     }
-    session.submit_all(commands).await?;
+    session.submit_all(dependents::with_readers(session, commands, cascade)?).await?;
     Ok(Output::Done("DROP VIEW"))
 }
 
@@ -355,17 +404,22 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
 }
 
 /// Names the tables of a query with their database, and without their tenant: a dump may be restored into another.
-/// Returns whether one of them, or a function that it calls, is temporary.
-pub(crate) fn qualify(session: &Session, query: &mut ast::Query, database: &str) -> Result<bool> {
+/// Returns whether one of them, or a function that it calls, is temporary. A `database` takes the place of the search path.
+pub(crate) fn qualify(
+    session: &Session,
+    query: &mut ast::Query,
+    database: Option<&str>,
+) -> Result<bool> {
     let (tenants, mut has_temporary) = (session.tenant_names(), false);
     each_source(query, |found, factor| {
         has_temporary |= session.is_temporary(found);
-        let database = if session.is_temporary(found) { TEMPORARY_SCHEMA } else { database };
         if let [table] = found
             && let ast::TableFactor::Table { name, .. } = factor
-            && !table.starts_with("pg_")
+            && !session.has_relation(sql::parser::PG_CATALOG, table)
         {
-            *name = ast::ObjectName::from(vec![quoted(database), quoted(table)]);
+            let located = session.locate(found)?.0;
+            *name =
+                ast::ObjectName::from(vec![quoted(database.unwrap_or(&located)), quoted(table)]);
         }
         if let [tenant, database, table] = found
             && let ast::TableFactor::Table { name, .. } = factor

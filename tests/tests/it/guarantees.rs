@@ -80,6 +80,11 @@ fn merges_and_changes_within_with_respect_privileges_and_other_writers() {
 }
 
 #[test]
+fn search_paths_cursors_drops_and_writes_to_views_have_postgresqls_effect() {
+    run_script("effects.py", &[]);
+}
+
+#[test]
 fn views_follow_renames_and_can_be_granted() {
     run_script("views.py", &[]);
 }

@@ -3,7 +3,7 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast;
-use model::routine::{TRIGGER, Volatility};
+use model::routine::{Language, RECORD, TRIGGER, Volatility};
 use model::sqlstate::{AMBIGUOUS_COLUMN, AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION};
 use sql::ast::parts;
 use sql::statement::routines::{UNLESS_COLUMN, VARIABLE, read_type};
@@ -53,18 +53,39 @@ impl Analyzer<'_> {
             || !call.within_group.is_empty()
             || !list.clauses.is_empty()
             || list.duplicate_treatment.is_some();
+        // A NULL row would arrive as a row of NULLs.
+        let routine = &callable.routine;
+        let has_row = routine.returns_set
+            || (routine.returns == RECORD
+                && routine.language == Language::Plpgsql
+                && !routine.is_strict);
         refuse(&[
             (has_clauses, "a clause of aggregates for a user's function"),
-            (callable.columns.len() > 1, "a function with several columns outside of FROM"),
+            (
+                callable.columns.len() > 1 && !(has_row && self.is_postgresql()),
+                "a function with several columns outside of FROM",
+            ),
         ])?;
-        let mut text = Typed::of_form(result, DataType::Utf8);
-        if callable.routine.returns_set
-            && let Some((_, all)) = self.routine(&call.name, &list.args, true)?
-        {
-            let row = self.rows_of(rows_of_texts(all), called)?;
-            text = self.implementation("array_element", vec![row, Typed::literal(1_i64)])?;
+        let needs_rows = callable.routine.returns_set || callable.columns.len() > 1;
+        let all = if needs_rows { self.routine(&call.name, &list.args, true)? } else { None };
+        let Some(all) = all.map(|(_, all)| rows_of_texts(all)) else {
+            let text = Typed::of_form(result, DataType::Utf8);
+            return self.cast(text, &read_type(&callable.columns[0].1)?).map(Some);
+        };
+        let row = match callable.routine.returns_set {
+            true => self.rows_of(all, called)?,
+            false => self.implementation("array_element", vec![all, Typed::literal(1_i64)])?,
+        };
+        let mut fields = Vec::new();
+        for ((name, ty), at) in callable.columns.iter().zip(1_i64..) {
+            let place = vec![self.copy(&row)?, Typed::literal(at)];
+            let text = self.implementation("array_element", place)?;
+            fields.push((name.clone(), self.cast(text, &read_type(ty)?)?));
         }
-        self.cast(text, &read_type(&callable.columns[0].1)?).map(Some)
+        if fields.len() > 1 {
+            return self.record(fields).map(Some);
+        }
+        Ok(fields.pop().map(|(_, value)| value))
     }
 
     /// Analyzes a user's function in FROM; `None` for any other. A column without a name gets `own_name`.
@@ -102,13 +123,8 @@ impl Analyzer<'_> {
         is_in_from: bool,
     ) -> Result<Option<(Callable, Expr)>> {
         let path = parts(name)?;
-        let is_built_in = |name: &str| {
-            typing::has_function(name)
-                || self.state.scalar_functions().contains_key(name)
-                || self.state.aggregate_functions().contains_key(name)
-        };
         if self.context.arguments.is_some()
-            || matches!(path.as_slice(), [name] if is_built_in(name))
+            || matches!(path.as_slice(), [name] if crate::is_built_in(self.state, name))
         {
             return Ok(None);
         }

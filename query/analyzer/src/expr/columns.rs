@@ -185,7 +185,8 @@ impl Analyzer<'_> {
         if let Some(table) = entry.and_then(|entry| entry.system_table.clone()) {
             // Tools read the rows that changed since a transaction that they remember, so `xmin` is the present one.
             match name.as_str() {
-                "xmin" => return self.expand("txid_current()::xid", Vec::new()),
+                // The version of the catalog.
+                "xmin" => return self.expand("xid_age(0)::xid", Vec::new()),
                 "tableoid" => return self.expand("$1::regclass::oid", vec![Typed::quoted(&table)]),
                 _ => {}
             }

@@ -1,6 +1,6 @@
 //! Functions that tell of objects of the catalog by their OIDs, as psql, drivers and tools call them.
 
-use sql::parser::PG_CATALOG;
+use deparser::Style;
 use values::error::Error;
 use values::named::ObjectNames;
 use values::pg_type::{
@@ -9,11 +9,13 @@ use values::pg_type::{
 
 use crate::functions::lookups::{Answer, Call, Lookup};
 use crate::pg_catalog::exported::{FunctionRow, PG_CATALOG_OID, exported};
-use crate::pg_catalog::listings::{full_name, index_definition, own_index_definition};
+use crate::pg_catalog::listings::{full_name, own_index_definition};
 use crate::pg_catalog::relations::{LABEL, NEXT_VALUE, PG_CLASS};
 use crate::pg_catalog::routines::Function;
 use crate::pg_catalog::rows::text_array;
+use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::types;
+use crate::search_path::SearchPath;
 
 /// The encoding of everything, and its number.
 const ENCODING: (&str, i32) = ("UTF8", 6);
@@ -48,14 +50,14 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_get_function_arguments", (1, 1), TEXT, |call| {
         of_function(
             call,
-            |own| own.arguments(true),
+            |own| own.arguments(|one| texts(call, 1).parameter_default(own, one)),
             |found| Ok(types::function_arguments(exported()?, found, true)),
         )
     }),
     Lookup::new("pg_get_function_identity_arguments", (1, 1), TEXT, |call| {
         of_function(
             call,
-            |own| own.arguments(false),
+            |own| own.arguments(|_| None),
             |found| Ok(types::function_arguments(exported()?, found, false)),
         )
     }),
@@ -94,11 +96,7 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     }),
     Lookup::new("getdatabaseencoding", (0, 0), NAME, |_| Ok(Some(ENCODING.0.to_owned()))),
     Lookup::new("pg_client_encoding", (0, 0), NAME, |_| Ok(Some(ENCODING.0.to_owned()))),
-    Lookup::new("current_schemas", (1, 1), NAME_ARRAY, |call| {
-        let own = &call.session.names.schema;
-        let implicit = (call.text(0) == "t").then_some(PG_CATALOG);
-        Ok(Some(text_array(implicit.into_iter().chain([own.as_str()]))))
-    }),
+    Lookup::new("current_schemas", (1, 1), NAME_ARRAY, current_schemas),
     Lookup::new("pg_partition_ancestors", (1, 1), OID, |call| call.relation(0).map(text)),
     Lookup::new("pg_tablespace_location", (1, 1), TEXT, |_| Ok(Some(String::new()))),
     // None of these objects is here.
@@ -112,13 +110,15 @@ pub(super) const LOOKUPS: &[Lookup] = &[
             .triggers
             .iter()
             .find(|one| Some(one.oid) == call.number(0))
-            .map(|one| one.statement.clone()))
+            .and_then(|one| texts(call, 1).trigger(one)))
     }),
     Lookup::new("pg_get_function_sqlbody", (1, 1), TEXT, |_| Ok(None)),
     // All of PostgreSQL's own are found by their names alone.
     visible("pg_collation_is_visible"),
     visible("pg_conversion_is_visible"),
-    visible("pg_function_is_visible"),
+    Lookup::new("pg_function_is_visible", (1, 1), BOOL, |call| {
+        Ok(call.number(0).map(|oid| truth(call.session.names.is_function_visible(oid))))
+    }),
     visible("pg_opclass_is_visible"),
     visible("pg_operator_is_visible"),
     visible("pg_opfamily_is_visible"),
@@ -142,6 +142,13 @@ fn text(value: impl ToString) -> Option<String> {
     Some(value.to_string())
 }
 
+/// Returns what writes SQL in the style that an argument asks for: `pretty`, or a column to wrap at.
+fn texts<'a>(call: &Call<'a>, style_at: usize) -> Texts<'a> {
+    let column = call.number(style_at);
+    let is_pretty = column.is_some() || call.text(style_at) == "t";
+    Texts::new(&call.session.names, Style { is_pretty, wrap_column: column.unwrap_or_default() })
+}
+
 fn format_type(call: &Call<'_>) -> Answer {
     let Some(oid) = call.number(0) else { return Ok(None) };
     if oid == 0 {
@@ -163,9 +170,21 @@ fn type_is_visible(call: &Call<'_>) -> Answer {
         return Ok(text(truth(found.schema != exported()?.information_schema)));
     }
     let objects = names.system.objects();
-    let schema = objects.enum_by_oid(oid).map(|found| &found.schema_name);
-    let schema = schema.or_else(|| objects.owning(oid).map(|found| &found.schema_name));
-    Ok(schema.map(|schema| truth(*schema == names.schema)))
+    let found = objects.enum_by_oid(oid).map(|one| (&one.schema_name, &one.defined.name));
+    let found = found.or_else(|| objects.owning(oid).map(|one| (&one.schema_name, &one.name)));
+    Ok(found.map(|(schema, name)| truth(names.is_type_visible(schema, name))))
+}
+
+fn current_schemas(call: &Call<'_>) -> Answer {
+    let (path, system) = (&call.session.names.path, &call.session.names.system);
+    let has_temporary = matches!(path, SearchPath::List(_)) && !system.temporary.is_empty();
+    let is_listed = |schema: &&str| {
+        (call.text(0) == "t" || path.named().iter().any(|name| name == schema))
+            && (*schema != meta::TEMPORARY_SCHEMA
+                || has_temporary
+                || path.current() == Some(*schema))
+    };
+    Ok(Some(text_array(path.searched().filter(is_listed))))
 }
 
 fn index_definition_of(call: &Call<'_>) -> Answer {
@@ -173,13 +192,12 @@ fn index_definition_of(call: &Call<'_>) -> Answer {
     let objects = names.system.objects();
     let found = objects.owning(oid).and_then(|table| Some((table, table.parts.index(oid)?)));
     let Some((table, index)) = found else { return Ok(own_index_definition(exported()?, oid)) };
-    let is_pretty = call.text(2) == "t";
+    let texts = texts(call, 2);
     if let Some(place) = call.number(1).filter(|place| *place > 0) {
         let key = index.keys.get(place.unsigned_abs() as usize - 1);
-        return Ok(text(key.map_or("", |key| key.text.get(is_pretty))));
+        return Ok(Some(key.map(|key| texts.key(table, key)).unwrap_or_default()));
     }
-    let short = names.name(REGCLASS, table.oid).filter(|_| is_pretty);
-    Ok(Some(index_definition(index, &short.unwrap_or_else(|| full_name(table)), is_pretty)))
+    Ok(Some(texts.index(table, index)))
 }
 
 /// Writes a default, a CHECK's condition or that of a partial index. The catalog has them as text.
@@ -193,9 +211,7 @@ fn expression(call: &Call<'_>) -> Answer {
     }
     let objects = names.system.objects();
     let table = call.number(1).and_then(|oid| objects.by_oid(oid));
-    let mut conditions = table.into_iter().flat_map(|table| table.parts.conditions());
-    let found = conditions.find(|condition| condition.full == stored);
-    Ok(text(found.map_or(&*stored, |condition| condition.get(call.text(2) == "t"))))
+    Ok(table.map(|table| texts(call, 2).expression(table, &stored)).or_else(|| text(&stored)))
 }
 
 /// Names the sequence that a column owns.
@@ -216,8 +232,10 @@ fn serial_sequence(call: &Call<'_>) -> Answer {
 fn constraint_definition(call: &Call<'_>) -> Answer {
     let (names, oid) = (&call.session.names, call.number(0).unwrap_or_default());
     let objects = names.system.objects();
-    if let Some(found) = objects.owning(oid).and_then(|table| table.parts.constraint(oid)) {
-        let own = found.text.get(call.text(1) == "t");
+    if let Some(table) = objects.owning(oid)
+        && let Some(found) = table.parts.constraint(oid)
+    {
+        let own = texts(call, 1).constraint(table, found);
         let Some(reference) = found.reference() else { return Ok(text(own)) };
         let parent = names.name(REGCLASS, reference.parent);
         return Ok(parent.map(|parent| format!("{own}{parent}{}", reference.rest)));
@@ -254,13 +272,12 @@ fn view_definition(call: &Call<'_>) -> Answer {
         return Ok(views.find(|[name, _]| *name == found.name).map(|[_, text]| text.into_owned()));
     }
     let objects = call.session.names.system.objects();
-    let definition = objects.by_oid(oid).and_then(|found| found.definition.as_ref());
-    Ok(definition.map(|definition| format!(" {definition};")))
+    Ok(objects.by_oid(oid).and_then(|view| texts(call, 1).view(view)))
 }
 
 fn of_function(
     call: &Call<'_>,
-    write_own: fn(&Function) -> String,
+    write_own: impl Fn(&Function) -> String,
     write: impl Fn(&FunctionRow) -> Result<String, Error>,
 ) -> Answer {
     if let Some(own) = call

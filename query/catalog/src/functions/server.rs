@@ -24,10 +24,11 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     }),
     Lookup::new("pg_last_wal_receive_lsn", (0, 0), TEXT, |_| Ok(None)),
     Lookup::new("pg_is_wal_replay_paused", (0, 0), BOOL, |_| Ok(Some(truth(false)))),
-    // The catalog changes with its version: whoever looks for changes since a transaction finds them.
-    Lookup::new("txid_current", (0, 0), INT8, |call| Ok(Some(version(call).to_string()))),
-    Lookup::new("txid_current_if_assigned", (0, 0), INT8, |_| Ok(None)),
-    Lookup::new("pg_current_xact_id", (0, 0), XID8, |call| Ok(Some(version(call).to_string()))),
+    Lookup::new("txid_current", (0, 0), INT8, transaction_id),
+    Lookup::new("txid_current_if_assigned", (0, 0), INT8, |call| {
+        Ok(call.session.names.system.transaction.lock().id.map(|id| id.to_string()))
+    }),
+    Lookup::new("pg_current_xact_id", (0, 0), XID8, transaction_id),
     // For `pg_dump --jobs`. SET TRANSACTION SNAPSHOT warns that it has no effect.
     Lookup::new("pg_export_snapshot", (0, 0), TEXT, |call| {
         Ok(Some(format!("{:08X}-{:08X}-1", call.session.pid, version(call))))
@@ -52,6 +53,17 @@ pub(super) const LOOKUPS: &[Lookup] = &[
 
 fn zero() -> Option<String> {
     Some("0".to_owned())
+}
+
+/// The dialect `cnosdb` answers the version of the catalog, as released versions do.
+fn transaction_id(call: &Call<'_>) -> Answer {
+    let system = &call.session.names.system;
+    if !system.settings.is_postgresql() {
+        return Ok(Some(version(call).to_string()));
+    }
+    let runtime = &system.database;
+    let take = || runtime.transaction_ids.take(runtime.cluster().node(), runtime.now_ns());
+    Ok(Some(system.transaction.lock().id.get_or_insert_with(take).to_string()))
 }
 
 fn version(call: &Call<'_>) -> i64 {

@@ -129,10 +129,11 @@ impl SessionFunction {
         let Some(name) = text(0) else { return Ok(None) };
         let mut settings = self.settings.0.lock();
         if self.kind == Kind::SetConfig {
-            let value = text(1).filter(|value| !value.is_empty());
+            let value = text(1)
+                .filter(|value| !value.is_empty() || name.eq_ignore_ascii_case("search_path"));
             let is_local = arrays[2].as_boolean().value(row)
                 || name.eq_ignore_ascii_case("transaction_read_only");
-            if is_local && settings.is_in_block() {
+            if is_local && (settings.is_in_block() || settings.is_postgresql()) {
                 settings.set_local(name, value)?;
             } else {
                 settings.set(name, value)?;

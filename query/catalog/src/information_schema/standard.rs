@@ -8,9 +8,9 @@ use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::enums::{self, default_label};
 use crate::pg_catalog::exported::Exported;
 use crate::pg_catalog::listings::{OWNER, schema_of};
-use crate::pg_catalog::names::CatalogNames;
 use crate::pg_catalog::objects::{Attribute, Objects, Relation, RelationKind};
 use crate::pg_catalog::rows::{Cell, Rows};
+use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::types;
 use runtime::access::{Identity, Need, check};
 
@@ -20,7 +20,7 @@ const PRIVILEGES: [&str; 4] = ["INSERT", "SELECT", "UPDATE", "DELETE"];
 /// What the rows are made of.
 pub(super) struct Source<'a> {
     pub(super) system: &'a SystemCatalog,
-    pub(super) names: &'a CatalogNames,
+    pub(super) texts: &'a Texts<'a>,
     pub(super) objects: &'a Objects,
     pub(super) exported: &'a Exported,
     pub(super) user: &'a str,
@@ -44,6 +44,9 @@ impl Source<'_> {
             "parameters" => self.parameters(rows),
             "triggers" => self.triggers(rows),
             "views" => self.views(rows),
+            "column_column_usage" => self.column_column_usage(rows),
+            "view_table_usage" => self.view_table_usage(rows),
+            "triggered_update_columns" => self.triggered_update_columns(rows),
             "table_privileges" | "role_table_grants" => self.table_privileges(rows),
             "column_privileges" | "role_column_grants" => self.column_privileges(rows),
             "character_sets" => rows.add([
@@ -104,6 +107,7 @@ impl Source<'_> {
             let (kind, takes_rows) = match one.kind {
                 RelationKind::Table if one.is_temporary() => ("LOCAL TEMPORARY", "YES"),
                 RelationKind::Table => ("BASE TABLE", "YES"),
+                RelationKind::View if self.simple_view(one).is_some() => ("VIEW", "YES"),
                 RelationKind::View | RelationKind::MaterializedView(_) => ("VIEW", "NO"),
                 RelationKind::External => ("FOREIGN", "NO"),
                 RelationKind::Sequence => continue,
@@ -137,12 +141,15 @@ impl Source<'_> {
 
     fn columns(&self, rows: &mut Rows<'_>) {
         for one in self.readable() {
-            let updatable = if one.takes_rows() { "YES" } else { "NO" };
-            for (at, column) in one.columns.iter().enumerate() {
+            let view = self.simple_view(one);
+            for (at, column) in self.texts.columns(one).iter().enumerate() {
+                let is_plain =
+                    view.as_ref().is_some_and(|view| view.table_column(&column.name).is_some());
                 let own = [
+                    self.default(one, column),
                     ("column_type", column.own.0.into()),
                     ("compression_codec", (&column.own.1).into()),
-                    ("is_updatable", updatable.into()),
+                    ("is_updatable", yes_or_no(one.takes_rows() || is_plain)),
                 ];
                 let names = self.named(one).into_iter();
                 rows.add(
@@ -170,7 +177,7 @@ impl Source<'_> {
         }
     }
 
-    fn column<'a>(&'a self, at: usize, column: &'a Attribute) -> [Named<'a>; 21] {
+    fn column<'a>(&'a self, at: usize, column: &'a Attribute) -> [Named<'a>; 19] {
         let found = self.exported.type_by_oid(column.type_oid);
         let own = self.objects.enum_by_oid(column.type_oid);
         let data_type = match found {
@@ -198,15 +205,9 @@ impl Source<'_> {
         let is_text = matches!(column.type_oid, pg::TEXT | pg::VARCHAR | types::BPCHAR);
         let length = column.length.filter(|_| is_text);
         let bytes = length.map(|length| length.saturating_mul(4)).or(is_text.then_some(1 << 30));
-        let serial = column.serial().and_then(|sequence| self.names.next_value(sequence));
-        let named = serial.or_else(|| self.names.label(default_label(column)?, column.type_oid));
         [
             ("column_name", (&column.name).into()),
             ("ordinal_position", (at + 1).into()),
-            (
-                "column_default",
-                named.or_else(|| column.default.clone()).filter(|_| !column.is_generated).into(),
-            ),
             ("is_nullable", if column.not_null { "NO" } else { "YES" }.into()),
             ("data_type", data_type.into()),
             ("character_maximum_length", length.into()),
@@ -227,11 +228,19 @@ impl Source<'_> {
             ("identity_generation", column.generation.into()),
             ("identity_cycle", "NO".into()),
             ("is_generated", if column.is_generated { "ALWAYS" } else { "NEVER" }.into()),
-            (
-                "generation_expression",
-                column.default.clone().filter(|_| column.is_generated).into(),
-            ),
         ]
+    }
+
+    /// Returns the default of a column, or the expression that generates it.
+    fn default(&self, table: &Relation, column: &Attribute) -> Named<'_> {
+        let stored = || Some(self.texts.column_value(table, column.default.as_ref()?));
+        if column.is_generated {
+            return ("generation_expression", stored().into());
+        }
+        let names = self.texts.names;
+        let serial = column.serial().and_then(|sequence| names.next_value(sequence));
+        let named = serial.or_else(|| names.label(default_label(column)?, column.type_oid));
+        ("column_default", named.or_else(stored).into())
     }
 
     /// Describes the sequence of an identity column.
@@ -251,16 +260,23 @@ impl Source<'_> {
     }
 
     fn views(&self, rows: &mut Rows<'_>) {
-        let may = ["is_updatable", "is_insertable_into", "is_trigger_updatable"];
-        let may = may.into_iter().chain(["is_trigger_deletable", "is_trigger_insertable_into"]);
+        let may = ["is_trigger_updatable", "is_trigger_deletable", "is_trigger_insertable_into"];
         for one in self.readable().filter(|one| one.definition.is_some()) {
+            let is_simple = self.simple_view(one).is_some();
             let rest = [
-                ("view_definition", one.definition.as_ref().into()),
+                ("view_definition", self.texts.listed_view(one).into()),
                 ("check_option", "NONE".into()),
+                ("is_updatable", yes_or_no(is_simple)),
+                ("is_insertable_into", yes_or_no(is_simple)),
             ];
-            let may = may.clone().map(|name| (name, "NO".into()));
+            let may = may.map(|name| (name, "NO".into()));
             rows.add(self.named(one).into_iter().chain(rest).chain(may));
         }
+    }
+
+    fn simple_view(&self, one: &Relation) -> Option<sql::simple_view::SimpleView> {
+        let catalog = self.system.catalog();
+        crate::views::simple(&catalog, catalog.view_by_id(one.object?.table?)?)
     }
 
     /// Returns what who asks may do with a relation.

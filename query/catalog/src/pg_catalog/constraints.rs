@@ -28,9 +28,6 @@ pub(super) fn indexes(rows: &mut Rows<'_>, relations: &[Relation], exported: &Ex
         for index in &one.parts.indexes {
             let keys = || index.keys.iter().take(index.keys.len() - index.included_count);
             let type_of = |key: &Key| one.column(key.place).map_or(pg::TEXT, |own| own.type_oid);
-            let expressions: Vec<&str> =
-                keys().filter(|key| key.place == 0).map(|key| key.text.get(true)).collect();
-            let expressions = (!expressions.is_empty()).then(|| expressions.join(", "));
             rows.add([
                 ("indexrelid", index.oid.into()),
                 ("indrelid", one.oid.into()),
@@ -46,7 +43,7 @@ pub(super) fn indexes(rows: &mut Rows<'_>, relations: &[Relation], exported: &Ex
                 ("indcollation", Cell::vector(keys().map(type_of).map(collation))),
                 ("indclass", Cell::vector(keys().map(type_of).map(class))),
                 ("indoption", Cell::vector(keys().map(|key| key.options))),
-                ("indexprs", expressions.into()),
+                ("indexprs", index.expressions().into()),
                 ("indpred", index.predicate.as_ref().map(|text| &text.full).into()),
             ]);
         }

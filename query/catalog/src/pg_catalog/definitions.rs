@@ -63,6 +63,7 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
             key: Vec::new(),
             key_name: String::new(),
             definition: None,
+            view: None,
             reads: Vec::new(),
             parts,
         })
@@ -123,6 +124,8 @@ fn attribute(
         other => other,
     };
     let default = column.default.as_ref();
+    let is_borrowed_enum =
+        listed.enum_type().is_some() && database.id == model::DatabaseId::TEMPORARY;
     let writer = Writer { table, is_plain, is_pretty: false };
     Attribute {
         name: column.name.clone(),
@@ -139,6 +142,13 @@ fn attribute(
         second_digits: column.second_digits.map(i32::from),
         not_null: column.not_null,
         is_generated: column.generated().is_some(),
+        reads: places(
+            table,
+            column.generated().into_iter().flat_map(|text| columns_in(table, text)),
+        ),
+        has_exact_type: !(column.is_lenient
+            || is_borrowed_enum
+            || matches!(column.column_type, ColumnType::Native(_))),
         default: match default {
             Some(ColumnDefault::Generated(text)) => Some(writer.expression(text)),
             Some(ColumnDefault::Expression(text)) => {
@@ -230,7 +240,6 @@ fn index(table: &OrdinaryTable, index: &defined::Index) -> Index {
         is_primary: index.kind == IndexKind::PrimaryKey,
         keys: index.ordered_keys().map(key).chain(included).collect(),
         included_count: index.included.len(),
-        body: text(table, |writer| writer.index(index)),
         predicate: index.predicate.as_ref().map(condition),
     }
 }

@@ -3,13 +3,13 @@
 //! Those of an ordinary table have ids of their own, and OIDs by the formula of relations: an index has the first of
 //! its four, a constraint the last.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use model::ordinary::{ForeignKey, Sequence};
 use model::{TableId, TableSchema};
 
 use crate::pg_catalog::names::quoted;
-use crate::pg_catalog::objects::{Relation, relation_oid};
+use crate::pg_catalog::objects::{Attribute, Relation, relation_oid};
 
 /// What belongs to a relation besides its columns.
 #[derive(Debug, Default)]
@@ -22,6 +22,8 @@ pub struct Parts {
     /// The options of a hypertable.
     pub(crate) options: Vec<(String, String)>,
     pub sequence: Option<Numbering>,
+    /// The columns of a view with the types that its query gives them, once they were asked for.
+    pub(crate) typed_columns: OnceLock<Option<Vec<Attribute>>>,
 }
 
 /// SQL text with all parentheses, and as psql shows it.
@@ -41,8 +43,6 @@ pub struct Index {
     /// The parts of its key, then the columns of INCLUDE.
     pub keys: Vec<Key>,
     pub(crate) included_count: usize,
-    /// What follows the table's name in CREATE INDEX.
-    pub body: Text,
     pub predicate: Option<Text>,
 }
 
@@ -112,6 +112,15 @@ impl Text {
     }
 }
 
+impl Index {
+    /// Returns the list of its computed keys, as `indexprs` has it.
+    pub(crate) fn expressions(&self) -> Option<String> {
+        let computed = self.keys.iter().filter(|key| key.place == 0);
+        let texts: Vec<&str> = computed.map(|key| key.text.get(true)).collect();
+        (!texts.is_empty()).then(|| texts.join(", "))
+    }
+}
+
 impl Constraint {
     pub(crate) fn reference(&self) -> Option<&Reference> {
         match &self.kind {
@@ -145,7 +154,6 @@ impl Parts {
             is_primary: true,
             included_count: 0,
             keys: one.key.iter().zip(names).map(key).collect(),
-            body: Text::same(format!("USING btree ({list})")),
             predicate: None,
         };
         let constraint = Constraint {

@@ -25,6 +25,7 @@ pub struct CursorText {
     pub text: Arc<str>,
     /// Whether it outlives its transaction.
     pub is_held: bool,
+    pub is_scrollable: bool,
     pub declared_ns: i64,
 }
 
@@ -63,7 +64,7 @@ impl PreparedTexts {
                 ("statement", (&*one.text).into()),
                 ("is_holdable", one.is_held.into()),
                 ("is_binary", false.into()),
-                ("is_scrollable", false.into()),
+                ("is_scrollable", one.is_scrollable.into()),
                 ("creation_time", instant(one.declared_ns).into()),
             ]);
         }

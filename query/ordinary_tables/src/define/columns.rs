@@ -115,7 +115,8 @@ impl Draft<'_> {
         column: &OrdinaryColumn,
         text: &str,
     ) -> Result<ColumnDefault> {
-        let expression = read_expression(text)?;
+        let mut expression = read_expression(text)?;
+        (self.scope.bind)(&mut expression)?;
         if let Some(name) = sequence_of(&expression) {
             if table.database == DatabaseId::TEMPORARY
                 && self.find(ObjectKind::Sequence, &name)?.database != table.database

@@ -196,6 +196,13 @@ impl<'a> Draft<'a> {
         let database = self.scope.catalog.database_by_id(table.database);
         let enums = database.map_or(&[][..], |database| &database.enums);
         table.definition.resolve_enums(enums).map_err(|name| {
+            let mut all = database.iter().flat_map(|own| self.scope.catalog.databases(own.tenant));
+            if self.scope.dialect == meta::Dialect::Postgresql
+                && all.any(|other| other.enums.iter().any(|one| one.name == name))
+            {
+                let what = format!("a column of the enum \"{name}\" of another schema");
+                return Error::unsupported(what).hint("create the type in the table's schema");
+            }
             let hint = unknown_type(&name).hint.unwrap_or_default();
             Error::new("42704", format!("type \"{name}\" does not exist")).hint(hint)
         })?;

@@ -75,7 +75,7 @@ impl Draft<'_> {
         columns: &[String],
         function: &[String],
     ) -> Result<Trigger> {
-        let (database, function) = (self.scope.resolve)(function)?;
+        let (database, function) = (self.scope.resolve_function)(function)?;
         let named = |id| {
             self.scope.catalog.database_by_id(id)?.routines.iter().find(|one| one.name == function)
         };

@@ -81,7 +81,7 @@ pub struct QueryKind {
     /// What it is called, which `current_user` tells.
     pub user: String,
     pub tenant: String,
-    pub database: String,
+    pub search_path: Vec<String>,
     pub zone: String,
     /// `MDY` or the like: constants that stay in the plan were read in this order.
     pub date_order: &'static str,

@@ -9,11 +9,7 @@ use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingF
 use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
-use execution::rules::guarded::{
-    PUSHES_FILTERS, PUSHES_PROJECTIONS, READS_STATISTICS, Unless, filters_an_aggregation,
-    repeats_a_name,
-};
-use execution::rules::requirements::{KeepSortsBelowCalls, RestoreRequirements};
+use execution::rules::requirements::KeepSortsBelowCalls;
 use expressions::rules;
 use expressions::rules::guarded::guarded;
 
@@ -25,6 +21,12 @@ const JOIN_SELECTION: &str = "join_selection";
 
 /// DataFusion's rule that makes keys of the conditions of a join.
 const EXTRACTS_KEYS: &str = "extract_equijoin_predicate";
+
+/// DataFusion's rule that moves conditions towards the tables.
+const PUSHES_FILTERS: &str = "push_down_filter";
+
+/// DataFusion's rule that computes a repeated expression once.
+const SHARES_EXPRESSIONS: &str = "common_sub_expression_eliminate";
 
 /// Returns the rules that choose kernels and operators for the plan of the analyzer. Each runs once, and changes no type.
 pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
@@ -42,7 +44,6 @@ pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
         Arc::new(rules::null_lists::NullLists),
         Arc::new(rules::array_orders::ArrayOrders),
         Arc::new(rules::checked_arithmetic::CheckedArithmetic),
-        Arc::new(numeric::AllowZeroDivisors),
         Arc::new(rules::text_casts::TextCasts),
         Arc::new(expressions::functions::time_window::SlidingWindows),
         Arc::new(window_functions::FiltersAsArguments),
@@ -58,10 +59,17 @@ pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
 pub(super) fn optimizer_rules() -> Vec<LogicalRule> {
     // It takes the place of DataFusion's rule of the same name.
     let sort_keys: LogicalRule = Arc::new(rules::sort_keys::DuplicatedExpressions::default());
-    let replace = |rule: LogicalRule| {
-        if rule.name() == sort_keys.name() { Arc::clone(&sort_keys) } else { guarded(rule) }
+    let replace = |rule: LogicalRule| -> LogicalRule {
+        match rule.name() {
+            name if name == sort_keys.name() => Arc::clone(&sort_keys),
+            PUSHES_FILTERS => {
+                Arc::new(execution::lazy_conditions::joins::OnTheirOwnSide(guarded(rule)))
+            }
+            _ => guarded(rule),
+        }
     };
-    let own: [LogicalRule; 5] = [
+    let own: [LogicalRule; 6] = [
+        Arc::new(rules::nested_firsts::NestedFirsts),
         // Before the next one, which looks at keys.
         Arc::new(rules::null_safe_joins::NullSafeKeys),
         Arc::new(rules::float_join_keys::FloatJoinKeys),
@@ -78,6 +86,8 @@ pub(super) fn optimizer_rules() -> Vec<LogicalRule> {
         extraction.map_or(0, |place| place + 1),
         Arc::new(rules::null_safe_joins::NullSafeConditions),
     );
+    let sharing = all.iter().position(|rule| rule.name() == SHARES_EXPRESSIONS);
+    all.insert(sharing.unwrap_or(0), Arc::new(execution::lazy_conditions::SafeTermsFirst));
     all
 }
 
@@ -102,6 +112,7 @@ pub(super) fn physical_rules() -> Vec<PhysicalRule> {
         Arc::new(window_functions::UseWindowKernels),
         Arc::new(execution::rules::retained_batches::RetainedBatches),
         Arc::new(execution::rules::early_rows::EarlyRows),
+        Arc::new(execution::rules::limited_locks::StopLocksAtLimit),
         Arc::new(execution::widening::Widening),
         // After all rules that change partitions.
         Arc::new(execution::rules::keyed_recursion::DeduplicateRecursionByKey),
@@ -111,7 +122,7 @@ pub(super) fn physical_rules() -> Vec<PhysicalRule> {
 
 /// Returns DataFusion's rules for physical plans, with guards against their wrong results.
 fn datafusion_physical_rules() -> Vec<PhysicalRule> {
-    let mut rules = PhysicalOptimizer::new().rules;
+    let mut rules = execution::rules::guarded::guarded(PhysicalOptimizer::new().rules);
     let selection = rules.iter().position(|rule| rule.name() == JOIN_SELECTION);
     let false_orders = Arc::new(execution::rules::false_orders::FalseOrders);
     rules.insert(selection.map_or(0, |place| place + 1), false_orders);
@@ -120,21 +131,5 @@ fn datafusion_physical_rules() -> Vec<PhysicalRule> {
     rules.insert(selection.unwrap_or(0), Arc::new(order));
     rules.insert(selection.unwrap_or(0), Arc::new(execution::rules::slot_estimates::SlotEstimates));
     rules.insert(selection.unwrap_or(0), Arc::new(KeepSortsBelowCalls));
-    let check: PhysicalRule = Arc::new(RestoreRequirements::default());
-    let last_projections = rules.iter().rposition(|rule| rule.name() == PUSHES_PROJECTIONS);
-    for (place, rule) in rules.iter_mut().enumerate() {
-        if rule.name() == check.name() {
-            *rule = Arc::clone(&check);
-        }
-        if rule.name() == PUSHES_PROJECTIONS {
-            *rule = Arc::new(execution::rules::filters_first::FiltersFirst(Arc::clone(rule)));
-        }
-        if rule.name().starts_with(PUSHES_FILTERS) || Some(place) == last_projections {
-            *rule = Arc::new(Unless(Arc::clone(rule), repeats_a_name));
-        }
-        if rule.name() == READS_STATISTICS {
-            *rule = Arc::new(Unless(Arc::clone(rule), filters_an_aggregation));
-        }
-    }
     rules
 }

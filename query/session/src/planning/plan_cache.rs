@@ -69,7 +69,7 @@ fn holds(kept: &CachedQuery, session: &Session) -> bool {
 #[derive(Default)]
 struct Sources {
     tables: Vec<NamedTable>,
-    /// The catalog, if a view is among them. Its tables and privileges may depend on any part of that.
+    /// The catalog, if any part of it may change what a name means, as for a view.
     catalog: Option<Weak<meta::Catalog>>,
 }
 
@@ -248,7 +248,7 @@ impl Session {
             identity: self.identity(),
             user: self.user_name().to_owned(),
             tenant: self.tenant_name(),
-            database: self.database_name(),
+            search_path: self.system.search_path().named().to_vec(),
             zone: zone.name().to_owned(),
             date_order: zone.date_order().name(),
             interval_style: zone.interval_style(),
@@ -433,7 +433,7 @@ impl Session {
                 });
             }
             let is_own = reference.catalog().is_none_or(|name| name == self.tenant_name());
-            let schema = reference.schema().map_or_else(|| self.database_name(), str::to_owned);
+            let schema = self.locate(&reference.to_vec()).ok()?.0;
             let found = catalog.database(self.identity().tenant, &schema).filter(|_| is_own)?;
             let (database, table) =
                 (Arc::clone(found), catalog.relation(found.id, reference.table())?);
@@ -445,7 +445,13 @@ impl Session {
         let mut sources = Sources::default();
         for reference in state.resolve_table_references(query)? {
             match (find(&reference), self.view_named(&reference.to_vec())) {
-                (Some(table), None) => sources.tables.push(table),
+                (Some(table), None) => {
+                    // A new table earlier in the search path would hide it.
+                    if reference.schema().is_none() && table.database.name != self.database_name() {
+                        sources.catalog = Some(Arc::downgrade(&catalog));
+                    }
+                    sources.tables.push(table);
+                }
                 (_, Some(view)) if self.temporary.is_empty() && views::is_still(self, &view)? => {
                     sources.catalog = Some(Arc::downgrade(&catalog))
                 }

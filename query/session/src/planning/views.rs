@@ -1,7 +1,11 @@
 //! The queries of views, and what they read.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use analyzer::Parameters;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use meta::{Catalog, View};
@@ -32,7 +36,8 @@ pub(super) fn analyzed(
     reader: Option<UserId>,
 ) -> Result<analyzer::View> {
     let mut query = query_of(catalog, view)?;
-    if skips_locked(&query) {
+    let (dialect, _) = view_dialect::unmarked(&view.definition);
+    if dialect == analyzer::Dialect::Postgresql && skips_locked(&query) {
         let what = format!("SKIP LOCKED in view \"{}\"", view.name);
         return Err(Error::unsupported(what).hint("write it in the query itself"));
     }
@@ -43,7 +48,6 @@ pub(super) fn analyzed(
         let name = [database.clone(), history.name.clone()];
         query = after_stored(query, &columns, (&name, history.time_name(), until))?;
     }
-    let (dialect, _) = view_dialect::unmarked(&view.definition);
     Ok(analyzer::View { path, query, columns, dialect, reader })
 }
 
@@ -95,6 +99,26 @@ pub(super) fn is_still(session: &Session, view: &Arc<View>) -> Result<bool> {
         })?;
     }
     Ok(true)
+}
+
+/// Returns the columns that a view needs, each after the name of its table.
+pub async fn columns_read(session: &Session, view: &View) -> Result<BTreeSet<(String, String)>> {
+    let query = ast::Statement::Query(query_of(&session.catalog(), view)?);
+    let (query, state) = (DfStatement::Statement(Box::new(query)), session.state()?);
+    let (dialect, _) = view_dialect::unmarked(&view.definition);
+    let plan = session.analyze(&state, &query, dialect, Parameters::Values(&[])).await?.plan;
+    let mut columns = BTreeSet::new();
+    state.optimize(&plan)?.apply_with_subqueries(|node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            let listed = scan.projected_schema.fields().iter().map(|field| field.name());
+            let tested = scan.filters.iter().flat_map(Expr::column_refs).map(|one| &one.name);
+            columns.extend(
+                listed.chain(tested).map(|name| (scan.table_name.to_string(), name.clone())),
+            );
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(columns)
 }
 
 /// Returns the query of a view, with the present names of what it reads.

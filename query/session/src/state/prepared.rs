@@ -5,14 +5,14 @@ use std::sync::{Arc, Weak};
 
 use catalog::pg_catalog::prepared::{CursorText, PreparedText};
 use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
-use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::execution::SendableRecordBatchStream;
+use model::TableId;
 use parking_lot::Mutex as SyncMutex;
 use sql::statement::Statement;
 use tokio::sync::Mutex;
 use values::error::{Error, Result};
 
 use crate::state::Session;
+use crate::state::cursor::CursorRows;
 
 /// The most statements a session keeps.
 const PREPARED_MAX: usize = 10_000;
@@ -31,12 +31,21 @@ pub struct Cursor {
     pub schema: SchemaRef,
     pub listed: Arc<CursorText>,
     pub rows: Arc<Mutex<CursorRows>>,
+    pub validity: Validity,
 }
 
-pub struct CursorRows {
-    pub stream: SendableRecordBatchStream,
-    /// What of the last batch was not fetched yet.
-    pub rest: Option<RecordBatch>,
+/// How long the rows of a cursor are right. DECLARE computes them, whereas in PostgreSQL volatile
+/// functions and row locks see what the transaction writes before FETCH.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Validity {
+    /// They depend only on the snapshot.
+    Always,
+    /// Until a write to one of the tables that its volatile functions may read.
+    UntilWriteOf(Vec<TableId>),
+    /// Until one of the tables that it locks is updated or deleted from before the first FETCH.
+    UntilChangeOf(Vec<TableId>),
+    /// FETCH is refused.
+    Ended,
 }
 
 /// The text that a statement was prepared with.
@@ -103,7 +112,12 @@ impl PreparedStatements {
 
     /// Closes the cursors that live as long as the block of statements.
     pub(crate) fn end_block(&self) {
-        self.cursors.lock().retain(|_, cursor| cursor.listed.is_held);
+        self.cursors.lock().retain(|_, cursor| {
+            if cursor.validity != Validity::Ended {
+                cursor.validity = Validity::Always;
+            }
+            cursor.listed.is_held
+        });
     }
 }
 

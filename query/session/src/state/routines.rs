@@ -80,6 +80,11 @@ impl Session {
                 return false;
             }
         }
+        self.may_read(&called, table)
+    }
+
+    /// Returns whether one of some functions is volatile, and names a table as above.
+    pub fn may_read(&self, called: &[String], table: &str) -> bool {
         if called.is_empty() {
             return false;
         }

@@ -383,6 +383,7 @@ impl Session {
         self.system.set_deferred(None);
         self.settings.lock().end_block();
         self.kept.end_block();
+        self.system.transaction.lock().id = None;
         self.temporary.end_transaction();
         self.actor.owner.unlock_all(Until::BlockEnds);
         if let Err(error) = self.actor.mailbox.end_block(true) {

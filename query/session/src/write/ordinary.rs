@@ -295,13 +295,15 @@ pub async fn set_constraints(
     }
     let mut found = Vec::with_capacity(names.len());
     for name in names {
-        let is_temporary = |table: &Arc<TableSchema>| {
+        let has_it = |table: &Arc<TableSchema>| {
             table.ordinary().is_some_and(|table| {
                 table.foreign_keys.iter().any(|key| *name == [key.name.as_str()])
             })
         };
-        if session.catalog().relations(DatabaseId::TEMPORARY).any(is_temporary) {
-            found.push((DatabaseId::TEMPORARY, name.concat()));
+        let searched = session.databases_searched(name).into_iter().map(|one| one.id);
+        let mut searched = [DatabaseId::TEMPORARY].into_iter().chain(searched);
+        if let Some(database) = searched.find(|id| session.catalog().relations(*id).any(has_it)) {
+            found.push((database, name.concat()));
             continue;
         }
         let (database, name) = session.split_table(name)?;

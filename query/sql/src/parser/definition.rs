@@ -418,6 +418,11 @@ pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement
     expect(p, "AS")?;
     let dialect = crate::view_dialect::named_ahead(p);
     let mut query = p.parse_query()?;
+    if word(p, 0) == "WITH" && (word(p, 1) == "CHECK" || word(p, 2) == "CHECK") {
+        return Err(Error::unsupported("WITH CHECK OPTION")
+            .hint("give the table a CHECK constraint or a trigger")
+            .into());
+    }
     if is_recursive {
         let parts = [&Fragment::names(name.last()), &Fragment::names(&columns)];
         let outer =
@@ -576,7 +581,7 @@ pub(super) fn drop_object(p: &mut Parser<'_>) -> Parsed<Statement> {
             }
             let cascade = cascade(p);
             let kind = match what.as_str() {
-                "VIEW" => return definition(Definition::DropView { names, if_exists }),
+                "VIEW" => return definition(Definition::DropView { names, if_exists, cascade }),
                 "TABLE" => return definition(Definition::DropTable { names, if_exists, cascade }),
                 "INDEX" => ObjectKind::Index,
                 _ => ObjectKind::Sequence,

@@ -52,8 +52,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
             while p.consume_token(&Token::Comma) {
                 names.push(object_name(p)?);
             }
-            cascade(p);
-            MaterializedView::Drop { names, if_exists }
+            MaterializedView::Drop { names, if_exists, cascade: cascade(p) }
         }
         _ => {
             take(p, "CONCURRENTLY");

@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use values::error::Error;
 
 use crate::parser::{Parsed, expect, fold, name, standard, take, take_all, word};
-use crate::statement::{ExplainExecute, FetchCount, Statement};
+use crate::statement::{CursorOptions, ExplainExecute, FetchCount, Statement};
 
 pub(super) fn prepared(statement: ast::Statement) -> Parsed<Statement> {
     use ast::Statement as Sql;
@@ -68,14 +68,17 @@ pub(super) fn name_or_all(p: &mut Parser<'_>) -> Parsed<Option<String>> {
 pub(super) fn declare(p: &mut Parser<'_>) -> Parsed<Statement> {
     p.advance_token();
     let name = name(p)?;
+    let mut scrolls = None;
     loop {
         match word(p, 0).as_str() {
             "BINARY" => return Err(Error::unsupported("BINARY cursor").into()),
-            "SCROLL" => return Err(Error::unsupported("SCROLL cursor").into()),
             "INSENSITIVE" | "ASENSITIVE" => p.advance_token(),
-            "NO" => {
-                p.advance_token();
+            "NO" | "SCROLL" => {
+                let wanted = !take(p, "NO");
                 expect(p, "SCROLL")?;
+                if scrolls.replace(wanted) == Some(!wanted) {
+                    return Err(Error::syntax("cannot specify both SCROLL and NO SCROLL").into());
+                }
             }
             _ => break,
         }
@@ -89,42 +92,19 @@ pub(super) fn declare(p: &mut Parser<'_>) -> Parsed<Statement> {
     expect(p, "FOR")?;
     let query = ast::Statement::Query(p.parse_query()?);
     let query = Statement::Query(Box::new(DfStatement::Statement(Box::new(query))));
-    Ok(Statement::Declare(name, hold, Box::new(query), "".into()))
+    Ok(Statement::Declare(
+        name,
+        CursorOptions { is_held: hold, scrolls },
+        Box::new(query),
+        "".into(),
+    ))
 }
 
 /// Reads `FETCH [direction] [FROM | IN] name`, and MOVE, which passes over rows.
 pub(super) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parsed<Statement> {
     p.advance_token();
-    let mut count = FetchCount::Rows(1);
-    let first = word(p, 0);
-    let follows = !matches!(p.peek_nth_token_ref(1).token, Token::EOF | Token::SemiColon);
-    match first.as_str() {
-        "NEXT" if follows => p.advance_token(),
-        "ALL" if follows => {
-            p.advance_token();
-            count = FetchCount::All;
-        }
-        "FORWARD" if follows => {
-            p.advance_token();
-            if take(p, "ALL") {
-                count = FetchCount::All;
-            } else if let Some(rows) = row_count(p)? {
-                count = rows;
-            }
-        }
-        "PRIOR" | "FIRST" | "LAST" | "ABSOLUTE" | "RELATIVE" | "BACKWARD" if follows => {
-            p.advance_token();
-            if !take(p, "ALL") {
-                row_count(p)?;
-            }
-            count = FetchCount::Backward;
-        }
-        _ => {
-            if let Some(rows) = row_count(p)? {
-                count = rows;
-            }
-        }
-    }
+    let is_name = matches!(p.peek_nth_token_ref(1).token, Token::EOF | Token::SemiColon);
+    let count = if is_name { FetchCount::Rows(1) } else { direction(p)? };
     if !take(p, "FROM") {
         take(p, "IN");
     }
@@ -132,11 +112,36 @@ pub(super) fn fetch(p: &mut Parser<'_>, moves: bool) -> Parsed<Statement> {
     Ok(if moves { Statement::Move(name, count) } else { Statement::Fetch(name, count) })
 }
 
-fn row_count(p: &mut Parser<'_>) -> Parsed<Option<FetchCount>> {
-    let backward = p.consume_token(&Token::Minus);
+fn direction(p: &mut Parser<'_>) -> Parsed<FetchCount> {
+    use FetchCount::{Absolute, All, Backward, Relative, Rows};
+    let single =
+        [("NEXT", Rows(1)), ("PRIOR", Backward(1)), ("FIRST", Absolute(1)), ("LAST", Absolute(-1))];
+    if let Some((_, count)) = single.into_iter().find(|(word, _)| take(p, word)) {
+        return Ok(count);
+    }
+    let is_absolute = take(p, "ABSOLUTE");
+    if is_absolute || take(p, "RELATIVE") {
+        let row = row_count(p)?.ok_or_else(|| Error::syntax("the number of a row is expected"))?;
+        return Ok(if is_absolute { Absolute(row) } else { Relative(row) });
+    }
+    let is_backward = !take(p, "FORWARD") && take(p, "BACKWARD");
+    if take(p, "ALL") {
+        return Ok(if is_backward { Backward(usize::MAX) } else { All });
+    }
+    let rows = row_count(p)?.unwrap_or(1);
+    Ok(if is_backward == (rows < 0) {
+        Rows(rows.unsigned_abs())
+    } else {
+        Backward(rows.unsigned_abs())
+    })
+}
+
+fn row_count(p: &mut Parser<'_>) -> Parsed<Option<isize>> {
+    let is_negative = !p.consume_token(&Token::Plus) && p.consume_token(&Token::Minus);
     let Token::Number(text, _) = p.peek_token_ref().token.clone() else { return Ok(None) };
     p.advance_token();
     let rows = text.parse::<usize>();
     let rows = rows.map_err(|_| Error::syntax(format!("number of rows {text}")))?;
-    Ok(Some(if backward && rows > 0 { FetchCount::Backward } else { FetchCount::Rows(rows) }))
+    let rows = isize::try_from(rows).unwrap_or(isize::MAX);
+    Ok(Some(if is_negative { -rows } else { rows }))
 }

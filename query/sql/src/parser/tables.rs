@@ -530,8 +530,7 @@ fn action(p: &mut Parser<'_>) -> Parsed<AlterTableAction> {
     if take_all(p, &["DROP", "COLUMN"]) || take_all(p, &["DROP", "FIELD"]) || take(p, "DROP") {
         let if_exists = if_exists(p);
         let name = name(p)?;
-        cascade(p);
-        return Ok(AlterTableAction::DropColumn { name, if_exists });
+        return Ok(AlterTableAction::DropColumn { name, if_exists, cascade: cascade(p) });
     }
     if take_all(p, &["RENAME", "TO"]) {
         return Ok(AlterTableAction::Rename(name(p)?));

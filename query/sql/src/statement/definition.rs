@@ -89,6 +89,7 @@ pub enum Definition {
     DropView {
         names: Vec<Vec<String>>,
         if_exists: bool,
+        cascade: bool,
     },
     Materialized(MaterializedView),
     Grant(GrantStatement),
@@ -354,6 +355,7 @@ pub enum MaterializedView {
     Drop {
         names: Vec<Vec<String>>,
         if_exists: bool,
+        cascade: bool,
     },
     /// REFRESH, or TimescaleDB's CALL for it.
     Refresh {
@@ -465,6 +467,7 @@ pub enum AlterTableAction {
     DropColumn {
         name: String,
         if_exists: bool,
+        cascade: bool,
     },
     /// ADD PRIMARY KEY.
     PrimaryKey {

@@ -143,7 +143,7 @@ async fn checked_sql(
     mut query: Box<ast::Query>,
     dialect: Dialect,
 ) -> Result<(String, BTreeSet<String>)> {
-    if qualify(session, &mut query, database)? {
+    if qualify(session, &mut query, Some(database).filter(|own| *own != session.database_name()))? {
         return Err(Error::unsupported("an alert on a temporary table"));
     }
     let text = view_dialect::marked(&written(&query)?, dialect);

@@ -5,12 +5,14 @@ use catalog::descriptions::time_text;
 use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use meta::View;
+use model::ordinary::{ColumnDefault, Relation};
 use model::sqlstate;
 use runtime::access::Need;
 use session::Session;
 use session::planning::views;
 use session::state::notice::Notice;
 use sql::ast::quoted;
+use sql::object_names::{Name, each_name};
 use sql::relations::each_source;
 use sql::statement::backups::{BackupStatement, RestoreTarget, Restored};
 use sql::view_dialect;
@@ -99,6 +101,9 @@ impl Source<'_> {
         let mut excerpt = backup.database_as(database, new);
         for view in excerpt.views.iter_mut().filter(|view| !view.external && old != new) {
             read_copy(view, (old, new))?;
+        }
+        for table in excerpt.tables.iter_mut().filter(|_| old != new) {
+            call_copy(table, (old, new))?;
         }
         let into = Some(self.session.identity().tenant);
         let staged = Restore::stage(&self.job, &backup, excerpt, into).await;
@@ -249,10 +254,45 @@ fn read_copy(view: &mut View, (old, new): (&str, &str)) -> Result<()> {
         }
         Ok(())
     })?;
+    rename_schema(&mut query, (old, new))?;
     for note in &mut view.renamed {
         note.database = renamed(&note.database).unwrap_or_else(|| note.database.clone());
     }
     view.definition =
         view_dialect::marked(&written(&query)?, view_dialect::unmarked(&view.definition).0);
     Ok(())
+}
+
+/// Lets the defaults of a restored table call the functions of the copy.
+fn call_copy(table: &mut model::TableSchema, names: (&str, &str)) -> Result<()> {
+    let definition = table.relation.as_deref_mut().and_then(Relation::definition_mut);
+    for column in definition.into_iter().flat_map(|table| &mut table.columns) {
+        if let Some(ColumnDefault::Expression(text)) = &mut column.default {
+            let mut default = sql::written::read_expression(text)?;
+            rename_schema(&mut default, names)?;
+            *text = sql::written::written_expression(&default)?;
+        }
+    }
+    Ok(())
+}
+
+fn rename_schema(node: &mut impl ast::VisitMut, (old, new): (&str, &str)) -> Result<()> {
+    let [old_prefix, new_prefix] =
+        [old, new].map(|name| catalog::pg_catalog::names::quoted(name) + ".");
+    each_name(node, &|name| {
+        match name {
+            Name::Function(name) | Name::Type(name) => {
+                if let [database, own] = sql::ast::parts(name)?.as_slice()
+                    && database == old
+                {
+                    *name = vec![quoted(new), quoted(own)].into();
+                }
+            }
+            Name::Relation(text) if text.starts_with(&old_prefix) => {
+                text.replace_range(..old_prefix.len(), &new_prefix)
+            }
+            Name::Relation(_) => {}
+        }
+        Ok(())
+    })
 }

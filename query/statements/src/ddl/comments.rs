@@ -1,9 +1,9 @@
 //! COMMENT ON, and the statements that set the comments of a database again.
 
 use meta::{Catalog, Command, Database, Formats};
-use model::DatabaseId;
 use model::comments::{Commented, Comments};
-use sql::statement::definition::CommentedOn;
+use model::{DatabaseId, TableSchema};
+use sql::statement::definition::{CommentedOn, TableLike};
 use values::error::{Error, Result};
 use values::quoting::{self, dotted};
 
@@ -31,7 +31,7 @@ pub(super) async fn comment(
             (Object::table(database, table.id), Some(subject))
         }
         CommentedOn::Relation(name, subject) => {
-            let relation = (session.split_table(name)?.1.to_owned(), subject.clone());
+            let relation = (session.locate(name)?.1.to_owned(), subject.clone());
             (relation_object(session, name)?, Some(relation))
         }
     };
@@ -39,6 +39,39 @@ pub(super) async fn comment(
     session.check_all_read(|reads| reads.catalog >= Formats::COMMENTS).await?;
     let command = Command::Comment { database: object.database, relation, text };
     session.submit_all(vec![command]).await.map(|()| Output::Done("COMMENT"))
+}
+
+/// Gives a table that LIKE has made the comments of its columns, checks and indexes.
+pub(crate) async fn copy(
+    session: &Session,
+    like: &TableLike,
+    old: &TableSchema,
+    name: &[String],
+) -> Result<()> {
+    let Some(new) = session.relation_named(name).filter(|_| like.comments) else { return Ok(()) };
+    let copied = |(subject, text): &(Commented, String)| {
+        let subject = match subject {
+            Commented::Itself => return None,
+            Commented::Column(_) => subject.clone(),
+            Commented::Constraint(name) => {
+                let mut checks = new.definition()?.checks.iter();
+                checks.any(|check| check.name == *name).then(|| subject.clone())?
+            }
+            Commented::Index(name) => Commented::Index(copy_of_index(old, &new, name)?),
+        };
+        Some((subject, text.clone()))
+    };
+    let comments: Vec<_> = old.comments.iter().filter_map(copied).collect();
+    let commands = commands((new.database, &new.name), &comments).collect();
+    session.submit_all(commands).await
+}
+
+/// Returns the name of the copy of an index. LIKE keeps the order among those of one kind.
+fn copy_of_index(old: &TableSchema, new: &TableSchema, name: &str) -> Option<String> {
+    let (old, new) = (&old.definition()?.indexes, &new.definition()?.indexes);
+    let kind = old.iter().find(|index| index.name == name)?.kind;
+    let [old, new] = [old, new].map(|all| all.iter().filter(move |index| index.kind == kind));
+    old.zip(new).find(|(old, _)| old.name == name).map(|(_, new)| new.name.clone())
 }
 
 /// Returns the commands that give comments to a relation.

@@ -81,18 +81,7 @@ pub(super) async fn define_database(session: &Session, definition: &Definition) 
                 Ok(database) => {
                     session.check(Need::Define(Object::database(database.id)))?;
                     restore::check_restricted_drop(session, &database, *spelling)?;
-                    let database = database.id;
-                    let command = match after {
-                        None => {
-                            wait_for_archives(session, |one| one.id == database).await;
-                            Command::DropDatabase { database }
-                        }
-                        Some(after) => {
-                            let drop_at = session.database().old_by_ns().saturating_add(*after);
-                            Command::HideDatabase { database, drop_at }
-                        }
-                    };
-                    submit(session, command, "DROP DATABASE").await
+                    drop_database(session, database.id, *spelling, *after).await
                 }
                 Err(_) if *if_exists => {
                     Ok(skip(session, "database", name, "does not exist", "DROP DATABASE"))
@@ -102,6 +91,25 @@ pub(super) async fn define_database(session: &Session, definition: &Definition) 
         }
         _ => Err(Error::internal("a database was expected")),
     }
+}
+
+async fn drop_database(
+    session: &Session,
+    database: model::DatabaseId,
+    spelling: DropSpelling,
+    after_ns: Option<i64>,
+) -> Result<Output> {
+    if let Some(after_ns) = after_ns {
+        let drop_at = session.database().old_by_ns().saturating_add(after_ns);
+        return submit(session, Command::HideDatabase { database, drop_at }, "DROP DATABASE").await;
+    }
+    wait_for_archives(session, |one| one.id == database).await;
+    let mut commands = match spelling {
+        DropSpelling::Cascade => super::dependents::of_database(session, database)?,
+        _ => Vec::new(),
+    };
+    commands.push(Command::DropDatabase { database });
+    session.submit_all(commands).await.map(|()| Output::Done("DROP DATABASE"))
 }
 
 async fn alter_database(

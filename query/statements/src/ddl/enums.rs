@@ -42,8 +42,21 @@ pub(super) async fn define(
 }
 
 fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Option<Command>> {
-    let (database, name) = session.split_table(name)?;
-    let database = session.user_database(&database)?;
+    let database = match (action, session.database_of_enum(name)) {
+        (EnumAction::Create { .. }, _) => session.user_database(&session.split_table(name)?.0)?,
+        (_, Some(database)) => database,
+        (EnumAction::Drop { if_exists: true }, None)
+            if session
+                .split_table(name)
+                .and_then(|(own, _)| session.user_database(&own))
+                .is_err() =>
+        {
+            drop(skip(session, "type", &name.join("."), "does not exist", action.tag()));
+            return Ok(None);
+        }
+        (_, None) => session.user_database(&session.split_table(name)?.0)?,
+    };
+    let name = name.last().map_or("", String::as_str);
     session.check(Need::Define(Object::database(database.id)))?;
     let old = database.enums.iter().find(|one| one.name == name).map(|one| one.labels.clone());
     let skipped = |what, name, because| {
@@ -152,7 +165,13 @@ fn is_type(written: &ast::DataType, name: &str) -> bool {
 }
 
 fn check_unused(session: &Session, database: &Database, name: &str) -> Result<()> {
-    for table in session.catalog().relations(database.id) {
+    let catalog = session.catalog();
+    // The temporary tables of a session borrow the enums of one database.
+    let temporary = catalog.database_by_id(model::DatabaseId::TEMPORARY).filter(|own| {
+        own.enums == database.enums && session.dialect() == meta::Dialect::Postgresql
+    });
+    let temporary = temporary.into_iter().flat_map(|own| catalog.relations(own.id));
+    for table in catalog.relations(database.id).chain(temporary) {
         if let Some(column) = table.definition().and_then(|table| table.column_of_enum(name)) {
             let message = format!("cannot drop type {name} because other objects depend on it");
             return Err(Error::new("2BP01", message)

@@ -18,8 +18,8 @@ use sql::statement::ordinary::{Ddl, NewIndex, ObjectKind, TableAction};
 use sql::statement::routines::TriggerAction;
 use values::error::{Error, Result};
 
-use crate::ddl::tables;
 use crate::ddl::undecided::{decide, imply_hypertable};
+use crate::ddl::{dependents, tables};
 use crate::output::Output;
 use crate::views;
 use catalog::deferred::catalog_conflict;
@@ -237,6 +237,15 @@ pub(crate) fn apply_ddl_needing<'a>(
             planned = plan_ddl(session, &catalog, ddl, need, first)?;
         }
         run_probes(session, &planned).await?;
+        if let Ddl::AlterTable { name, action } = ddl
+            && let TableAction::DropColumn { name: column, cascade, .. } = action
+            && let Some(table) = session.relation_named(name)
+        {
+            let drops =
+                dependents::of_column(session, (&table, column), planned.commands(), *cascade)
+                    .await?;
+            session.submit_all(drops).await?;
+        }
         let triggered = truncated_with_triggers(ddl, &planned);
         fire_for_truncate(session, &triggered, true).await?;
         for step in planned.steps {
@@ -277,16 +286,32 @@ fn plan_ddl(
     let resolve = |name: &[String]| -> Result<(DatabaseId, String)> {
         let own = ddl.first_name();
         // A new table may refer to itself by its bare name.
-        let is_own =
-            is_new(ddl) && (name == own || (session.is_temporary(own) && own.ends_with(name)));
+        let is_own = is_new(ddl)
+            && (name == own
+                || (own.ends_with(name)
+                    && (session.is_temporary(own)
+                        || own.first() == Some(&session.database_name()))));
         let (database, name) =
             if is_own { session.split_table(own)? } else { session.locate(name)? };
         Ok((session.schema(&database)?.id, name.to_owned()))
     };
+    let resolve_function = |name: &[String]| {
+        let mut found = session.routines_named(name).into_iter();
+        let found = found.find(|(_, one)| one.arguments.is_empty());
+        found.map_or_else(|| resolve(name), |(database, one)| Ok((database.id, one.name)))
+    };
     let allow = |database, table| session.check(need(Object { database, table }));
     let state = &session.state()?;
     plan(
-        &Scope { catalog, state, dialect: session.dialect(), resolve: &resolve, allow: &allow },
+        &Scope {
+            catalog,
+            state,
+            dialect: session.dialect(),
+            resolve: &resolve,
+            resolve_function: &resolve_function,
+            bind: &|default| planning::binding::bind_functions(session, default),
+            allow: &allow,
+        },
         ddl,
         first_id,
     )

@@ -15,7 +15,7 @@ use session::Session;
 use session::state::notice::Notice;
 
 /// Returns whether the session restores a dump.
-pub(super) fn is_restoring(session: &Session) -> bool {
+pub(crate) fn is_restoring(session: &Session) -> bool {
     session.setting("check_function_bodies").is_ok_and(|value| value == "off")
 }
 
@@ -57,19 +57,23 @@ pub(super) fn drop_dumped_database(
     }
 }
 
-/// Refuses to drop a database with its tables and views under RESTRICT, which is the default in a restore.
+/// Refuses to drop a database with its tables and views under RESTRICT, which is the default in a restore
+/// and in the dialect `postgresql`.
 pub(super) fn check_restricted_drop(
     session: &Session,
     database: &meta::Database,
     spelling: DropSpelling,
 ) -> Result<()> {
     let is_restricted = spelling == DropSpelling::Restrict
-        || (spelling == DropSpelling::Schema && is_restoring(session));
+        || (spelling == DropSpelling::Schema
+            && (is_restoring(session) || session.dialect() == meta::Dialect::Postgresql));
     let catalog = session.catalog();
     let tables = catalog.relations(database.id).map(|table| &table.name);
     let policies = catalog.policy_databases(database).map(|policy| &policy.name);
-    let first =
-        tables.chain(catalog.views(database.id).map(|view| &view.name)).chain(policies).next();
+    let views = catalog.views(database.id).map(|view| &view.name);
+    let types = database.enums.iter().map(|one| &one.name);
+    let functions = database.routines.iter().map(|one| &one.name);
+    let first = tables.chain(views).chain(policies).chain(types).chain(functions).next();
     let Some(first) = first.filter(|_| is_restricted) else { return Ok(()) };
     let message = format!("cannot drop schema \"{}\" because it has \"{first}\"", database.name);
     Err(Error::new("2BP01", message).hint("use DROP SCHEMA … CASCADE to drop its contents too"))

@@ -9,7 +9,6 @@ use execution::storage_error::storage_error;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use meta::{AlterTable, Command, Formats, NewColumn, View, ViewChange};
-use model::comments::Commented;
 use model::{Column, ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange, ValueType};
 use ordinary_tables::define::{like_ordinary, undecided};
 use sql::fragment::Fragment;
@@ -18,6 +17,7 @@ use sql::statement::ordinary::NewTable;
 use values::error::{Error, Result};
 
 use crate::ddl::comments;
+use crate::ddl::dependents;
 use crate::ddl::ordinary::has_ordinary_tables;
 use crate::ddl::ordinary::{apply_ddl, in_transaction};
 use crate::ddl::primary_key;
@@ -114,12 +114,7 @@ pub(super) async fn create_table_like(
     if name.1 && session.relation_named(name.0).is_some() {
         return Ok(skip(session, "relation", new, "already exists", "CREATE TABLE"));
     }
-    let of_columns = |(subject, _): &&(Commented, String)| {
-        like.comments && matches!(subject, Commented::Column(_))
-    };
-    let new = (session.user_database(&database)?.id, new);
-    let comments =
-        &comments::commands(new, table.comments.iter().filter(of_columns)).collect::<Vec<_>>();
+    let table = &table;
     if let Some(defined) = table.definition() {
         let statements = &like_ordinary(&session.catalog(), defined, name.0, like)?;
         let work = || -> BoxFuture<'_, _> {
@@ -127,7 +122,7 @@ pub(super) async fn create_table_like(
                 for statement in statements {
                     apply_ddl(session, statement).await?;
                 }
-                session.submit_all(comments.clone()).await
+                comments::copy(session, like, table, full).await
             })
         };
         return in_transaction(session, name.0, work).await.map(|()| Output::Done("CREATE TABLE"));
@@ -153,7 +148,7 @@ pub(super) async fn create_table_like(
         default: column.default.clone().filter(|_| like.defaults),
     });
     let created = create_table(session, name, columns.collect(), (keyless, None), None).await?;
-    session.submit_all(comments.clone()).await.map(|()| created)
+    comments::copy(session, like, table, full).await.map(|()| created)
 }
 
 /// Drops series tables and external ones.
@@ -201,7 +196,7 @@ pub(super) async fn drop_tables(
     let twice = |at: &usize| !commands[..*at].contains(&commands[*at]);
     let commands: Vec<Command> =
         (0..commands.len()).filter(twice).map(|at| commands[at].clone()).collect();
-    session.submit_all(commands).await?;
+    session.submit_all(dependents::with_readers(session, commands, cascade)?).await?;
     Ok(Output::Done("DROP TABLE"))
 }
 
@@ -211,7 +206,7 @@ pub(super) async fn alter_table(
     (name, if_exists): (&[String], bool),
     actions: &Result<Vec<AlterTableAction>>,
 ) -> Result<Output> {
-    if if_exists && session.user_database(&session.split_table(name)?.0).is_err() {
+    if if_exists && session.schema(&session.locate(name)?.0).is_err() {
         return Ok(skip(session, "relation", &name.join("."), "does not exist", ALTER));
     }
     let actions = actions.as_deref().map_err(Error::clone);
@@ -237,26 +232,21 @@ pub(super) async fn alter_table(
     for action in actions {
         changes.extend(change_of(session, &table, action)?);
     }
-    for change in &changes {
-        let column = match change {
-            AlterTable::Add(column) => column_of(column),
-            AlterTable::Default { column, default } => {
-                let Some(known) = table.column(column) else { continue };
-                Column { default: default.clone(), ..known.clone() }
-            }
-            _ => continue,
-        };
-        check_default(session, &database, &column).await?;
-    }
+    check_defaults(session, (&database, &table), &changes).await?;
     check_nodes_read(session, &changes).await?;
+    let views = dropped_views(session, &table, actions).await?;
     let (first, rest): (Vec<_>, Vec<_>) = changes.into_iter().partition(needs_rows);
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async {
+            session.submit_all(views.clone()).await?;
             submit_changes(session, &table, first.clone()).await?;
             fit_rows(session, (&database, &table), &first).await?;
             submit_changes(session, &table, rest.clone()).await.map(|()| Output::Done(ALTER))
         })
     };
+    if !views.is_empty() {
+        return atomically(session, database.id, work).await;
+    }
     if first.is_empty() || session.held().is_some() {
         return work().await;
     }
@@ -272,6 +262,47 @@ pub(super) async fn alter_table(
     let alter = async move { alter_or_undo(&session, (&database, &table), first, rest).await };
     tokio::spawn(alter).await.map_err(Error::internal)??;
     Ok(Output::Done(ALTER))
+}
+
+async fn check_defaults(
+    session: &Arc<Session>,
+    (database, table): (&Arc<meta::Database>, &TableSchema),
+    changes: &[AlterTable],
+) -> Result<()> {
+    for change in changes {
+        let column = match change {
+            AlterTable::Add(column) => column_of(column),
+            AlterTable::Default { column, default } => {
+                let Some(known) = table.column(column) else { continue };
+                Column { default: default.clone(), ..known.clone() }
+            }
+            _ => continue,
+        };
+        check_default(session, database, &column).await?;
+    }
+    Ok(())
+}
+
+/// Returns the drops of the views that go with dropped columns.
+async fn dropped_views(
+    session: &Session,
+    table: &TableSchema,
+    actions: &[AlterTableAction],
+) -> Result<Vec<Command>> {
+    let mut all = Vec::new();
+    for action in actions {
+        if let AlterTableAction::DropColumn { name, cascade, .. } = action
+            && table.column(name).is_some()
+        {
+            let change =
+                Command::AlterTable { table: table.id, change: AlterTable::Drop(name.clone()) };
+            let drops =
+                dependents::of_column(session, (table, name), vec![change], *cascade).await?;
+            all.retain(|one| !drops.contains(one));
+            all.extend(drops);
+        }
+    }
+    Ok(all)
 }
 
 /// Refuses changes that a node of an older version would not read.
@@ -359,7 +390,7 @@ fn change_of(
             note_widening(session, column);
             AlterTable::Add(new_column(column))
         }
-        AlterTableAction::DropColumn { name, if_exists: true } if !is_there(name) => {
+        AlterTableAction::DropColumn { name, if_exists: true, .. } if !is_there(name) => {
             drop(skip(session, "column", name, "does not exist", ALTER));
             return Ok(None);
         }

@@ -226,7 +226,7 @@ async fn decide_with_rows(
         table.name
     )));
     apply_step(session, step, &[]).await?;
-    let into = Fragment::dotted([&session.split_table(name)?.0, &copy.name]);
+    let into = Fragment::dotted([&session.locate(name)?.0, &copy.name]);
     let insert =
         Fragment::fill("INSERT INTO {0} ({1}) {2}", &[&into, &columns, &all]).statement()?;
     let _leaders = ReadingLeaders::begin(session);

@@ -134,7 +134,7 @@ impl Session {
 }
 
 /// Returns the shared tables that a statement reads, also through views, once for each mention.
-fn tables_read(session: &Session, query: &ast::Query) -> Result<Vec<Arc<TableSchema>>> {
+pub fn tables_read(session: &Session, query: &ast::Query) -> Result<Vec<Arc<TableSchema>>> {
     let (mut names, mut tables) = (Vec::new(), Vec::new());
     each_table(&mut query.clone(), |name, _| {
         names.push(name.to_vec());

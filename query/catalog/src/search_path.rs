@@ -1,0 +1,126 @@
+//! The setting `search_path`: its text, and the schemas in which it has bare names looked up.
+//!
+//! The dialect `cnosdb` takes only the first name, whether or not it exists: otherwise the
+//! `DROP TABLE IF EXISTS` of an older program could reach into another database.
+
+use expressions::functions::postgres::quoted_ident;
+use meta::TEMPORARY_SCHEMA;
+use model::sqlstate::INVALID_PARAMETER_VALUE;
+use sql::parser::PG_CATALOG;
+use values::error::{Error, Result};
+
+/// The path if none is set.
+pub(crate) const DEFAULT: &str = "public";
+/// Stands for the name of the current role.
+const USER: &str = "$user";
+/// The most names in a path.
+const NAMES_MAX: usize = 256;
+
+/// Where a session looks for names without a schema.
+#[derive(Clone, Debug)]
+pub enum SearchPath {
+    /// The database of the dialect `cnosdb`.
+    Single(String),
+    /// The schemas of the dialect `postgresql`.
+    List(Vec<String>),
+}
+
+impl SearchPath {
+    /// Reads the setting as the dialect `postgresql` does.
+    pub(crate) fn list(text: &str, role: &str) -> Self {
+        let mut all = Vec::new();
+        for name in names(text).unwrap_or_else(|| vec![first_name(text)]) {
+            let name = if name == USER { role.to_owned() } else { name };
+            if !all.contains(&name) {
+                all.push(name);
+            }
+        }
+        Self::List(all)
+    }
+
+    /// Returns the schemas that the setting names.
+    pub fn named(&self) -> &[String] {
+        match self {
+            Self::Single(name) => std::slice::from_ref(name),
+            Self::List(names) => names,
+        }
+    }
+
+    /// Returns the schema of new objects.
+    pub fn current(&self) -> Option<&str> {
+        self.named().first().map(String::as_str)
+    }
+
+    /// Returns the schemas of relations and types. `pg_temp` and `pg_catalog` come first unless
+    /// the setting gives them a place.
+    pub fn searched(&self) -> impl Iterator<Item = &str> {
+        let named = || self.named().iter().map(String::as_str);
+        let implicit = [TEMPORARY_SCHEMA, PG_CATALOG].into_iter();
+        implicit.filter(move |schema| named().all(|name| name != *schema)).chain(named())
+    }
+
+    /// Returns the schemas of functions, which never include `pg_temp`.
+    pub fn lasting(&self) -> impl Iterator<Item = &str> {
+        self.named().iter().map(String::as_str).filter(|name| *name != TEMPORARY_SCHEMA)
+    }
+}
+
+/// Refuses a text that is no list of names.
+pub(crate) fn check(text: &str) -> Result<()> {
+    names(text).map(drop).ok_or_else(|| {
+        let message = format!("invalid value for parameter \"search_path\": \"{text}\"");
+        Error::new(INVALID_PARAMETER_VALUE, message)
+            .hint(format!("list at most {NAMES_MAX} names, with commas between them"))
+    })
+}
+
+/// Returns the setting as the dialect `postgresql` shows it.
+pub(crate) fn shown(text: &str) -> String {
+    let Some(names) = names(text).filter(|_| text.contains(['"', '\''])) else {
+        return text.to_owned();
+    };
+    names.iter().map(|name| quoted_ident(name)).collect::<Vec<_>>().join(", ")
+}
+
+/// Reads the setting as the dialect `cnosdb` does, which folds nothing and splits strings too.
+pub(crate) fn first_name(text: &str) -> String {
+    let string = in_quotes(text.trim_start(), '\'');
+    let text = string.as_ref().map_or(text, |(within, _)| within).trim_start();
+    let bare = || text.split(',').next().unwrap_or_default().trim().trim_matches(['"', '\'']);
+    let name = in_quotes(text, '"').map_or_else(|| bare().to_owned(), |(name, _)| name);
+    if name.is_empty() || name == USER { DEFAULT.to_owned() } else { name }
+}
+
+/// Splits a list, and folds the names without quotes. The strings of SET arrive in single quotes.
+fn names(text: &str) -> Option<Vec<String>> {
+    let (mut names, mut rest) = (Vec::new(), text.trim());
+    while !rest.is_empty() && names.len() < NAMES_MAX {
+        let (name, after) = match rest.chars().next()? {
+            ',' => return None,
+            quote @ ('"' | '\'') => in_quotes(rest, quote)?,
+            _ => {
+                let end = rest.find(|c: char| c == ',' || c.is_whitespace());
+                let (name, after) = rest.split_at(end.unwrap_or(rest.len()));
+                (name.to_lowercase(), after)
+            }
+        };
+        names.push(name);
+        rest = match after.trim_start() {
+            "" => "",
+            more => more.strip_prefix(',').filter(|next| !next.is_empty())?.trim_start(),
+        };
+    }
+    rest.is_empty().then_some(names)
+}
+
+/// Returns the quoted name that a text begins with, and the rest.
+fn in_quotes(text: &str, quote: char) -> Option<(String, &str)> {
+    let (mut name, mut rest) = (String::new(), text.strip_prefix(quote)?);
+    loop {
+        let (part, after) = rest.split_once(quote)?;
+        name.push_str(part);
+        let Some(more) = after.strip_prefix(quote) else { return Some((name, after)) };
+        name.push(quote);
+        rest = more;
+    }
+}

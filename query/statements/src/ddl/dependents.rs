@@ -1,0 +1,114 @@
+//! The views that a DROP would break. In the dialect `postgresql` they prevent it, or go too after
+//! CASCADE. The dialect `cnosdb` leaves them, because programs swap tables under views.
+
+use std::sync::Arc;
+
+use meta::{Catalog, Command, Dialect, View};
+use model::sqlstate::{DEPENDENT_OBJECTS_STILL_EXIST, INSUFFICIENT_PRIVILEGE};
+use model::{DatabaseId, TableSchema};
+use session::Session;
+use session::planning::views::columns_read;
+use session::state::notice::Notice;
+use sql::view_sources::{mentions, reading};
+use values::error::{Error, Result};
+
+/// Returns drops of tables and views, after those of all views that read them.
+pub(crate) fn with_readers(
+    session: &Session,
+    mut drops: Vec<Command>,
+    cascade: bool,
+) -> Result<Vec<Command>> {
+    if session.dialect() != Dialect::Postgresql {
+        return Ok(drops);
+    }
+    let (catalog, mut waiting) = (session.catalog(), drops.clone());
+    while let Some(command) = waiting.pop() {
+        let dropped = match command {
+            Command::DropView { view } => {
+                catalog.view_by_id(view).map(|one| ("view", one.database, &one.name))
+            }
+            Command::DropTable { table } => {
+                catalog.table_by_id(table).map(|one| ("table", one.database, &one.name))
+            }
+            _ => None,
+        };
+        let Some((kind, database, name)) = dropped else { continue };
+        for view in readers(&catalog, database, name) {
+            if !drops.contains(&Command::DropView { view: view.id }) {
+                let command = drop_dependent(session, &view, &format!("{kind} {name}"), cascade)?;
+                drops.insert(0, command.clone());
+                waiting.push(command);
+            }
+        }
+    }
+    Ok(drops)
+}
+
+/// Returns the drops of the views that need a column, which `change` removes.
+pub(super) async fn of_column(
+    session: &Session,
+    (table, column): (&TableSchema, &str),
+    change: Vec<Command>,
+    cascade: bool,
+) -> Result<Vec<Command>> {
+    let mut drops = Vec::new();
+    if session.dialect() != Dialect::Postgresql {
+        return Ok(drops);
+    }
+    for view in readers(&session.catalog(), table.database, &table.name) {
+        let is_needed = match Box::pin(columns_read(session, &view)).await {
+            // Without the column, a name of the view may come to mean another.
+            Ok(before) => {
+                let _preview = session.preview(change.clone())?;
+                Box::pin(columns_read(session, &view)).await.ok() != Some(before)
+            }
+            // Any other error means that the view is broken already.
+            Err(error) => error.sqlstate == INSUFFICIENT_PRIVILEGE && mentions(&view, column),
+        };
+        if is_needed {
+            let dropped = format!("column {column} of table {}", table.name);
+            drops.push(drop_dependent(session, &view, &dropped, cascade)?);
+        }
+    }
+    with_readers(session, drops, cascade)
+}
+
+/// Returns the drops of the views of other databases that read one which is dropped.
+pub(super) fn of_database(session: &Session, database: DatabaseId) -> Result<Vec<Command>> {
+    let catalog = session.catalog();
+    let tables = catalog.relations(database).map(|one| Command::DropTable { table: one.id });
+    let views = catalog.views(database).map(|one| Command::DropView { view: one.id });
+    let own: Vec<_> = tables.chain(views).collect();
+    let own_count = own.len();
+    let mut all = with_readers(session, own, true)?;
+    all.truncate(all.len() - own_count);
+    Ok(all)
+}
+
+fn readers(catalog: &Catalog, database: DatabaseId, name: &str) -> Vec<Arc<View>> {
+    let Some(database) = catalog.database_by_id(database) else { return Vec::new() };
+    // The test of the text spares parsing most views.
+    let may_read = |view: &&Arc<View>| {
+        !view.external
+            && view
+                .definition
+                .to_lowercase()
+                .contains(&database.name.to_lowercase().replace('"', "\"\""))
+    };
+    let views = catalog.views_of_tenant(database.tenant).filter(may_read);
+    views
+        .filter(|view| !reading(catalog, view, (&database.name, name)).is_empty())
+        .cloned()
+        .collect()
+}
+
+fn drop_dependent(session: &Session, view: &View, dropped: &str, cascade: bool) -> Result<Command> {
+    if !cascade {
+        let message = format!("cannot drop {dropped} because other objects depend on it");
+        return Err(Error::new(DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .detail(format!("view {} depends on {dropped}", view.name))
+            .hint("use DROP … CASCADE to drop the dependent objects too"));
+    }
+    session.notice(Notice::plain(format!("drop cascades to view {}", view.name)));
+    Ok(Command::DropView { view: view.id })
+}

@@ -1,0 +1,114 @@
+"""Search paths, cursors, drops and writes to views have PostgreSQL's effect on three nodes.
+
+    effects.py CNOSDB_BINARY [CLASS]…
+
+Each line of `effects/*.sql` runs on both servers, and each paragraph in a new session on the next node.
+A line that ends with `-- refused` runs only here, and must fail with 0A000.
+"""
+
+import itertools
+import pathlib
+import random
+import sys
+import unittest
+
+import node
+import psycopg
+import servers
+from hypertables import outcome
+from pods import PodTest, main, start
+
+DIALECT = "SET cnosdb.dialect = postgresql"
+
+
+def answer(db, statement):
+    # A type of the tenant has another OID, and a schema is called a database.
+    found = outcome(db, statement, with_types=False)
+    return "CREATE SCHEMA" if found == "CREATE DATABASE" else found
+
+
+class BesidePostgres(PodTest):
+    def test_scripts_and_random_moves_of_a_cursor_give_the_same_answers(self):
+        pods = self.pods(3)
+        start(*pods)
+        url, turns = self.enterContext(servers.postgres()), itertools.cycle(pods)
+        scripts = [path.read_text() for path in sorted(pathlib.Path(__file__).with_suffix("").glob("*.sql"))]
+        for paragraph in "\n".join([*scripts, *random_moves()]).split("\n\n"):
+            with next(turns).connect() as ours, psycopg.connect(url, autocommit=True) as judge:
+                ours.execute(DIALECT)
+                for line in paragraph.splitlines():
+                    with self.subTest(line):
+                        self.assertEqual(answer(ours, line), "0A000" if line.endswith("-- refused") else answer(judge, line))
+
+
+def random_moves():
+    rng = random.Random(1)
+    for count in 0, 4, 20_000:
+        yield f"DECLARE c{count} SCROLL CURSOR WITH HOLD FOR SELECT g FROM generate_series(1, {count}) g ORDER BY g"
+        for _ in range(100):
+            near, far = rng.randint(-5, 5), rng.choice([0, 8_192, count, -count])
+            counted = [f"{word} {near}" for word in ("", "FORWARD", "BACKWARD", "RELATIVE")]
+            direction = rng.choice([*counted, f"ABSOLUTE {near + far}", "NEXT", "PRIOR", "FIRST", "LAST", "ALL", "BACKWARD ALL"])
+            verb = "MOVE" if rng.random() < 0.2 or ("ALL" in direction and count > 4) else "FETCH"
+            yield f"{verb} {direction} FROM c{count}"
+
+
+class Alone(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.node = cls.enterClassContext(node.started(sys.argv[1]))
+
+    def setUp(self):
+        self.db = self.enterContext(self.node.connect())
+        self.db.execute(DIALECT)
+
+    def test_the_default_dialect_searches_only_the_first_name(self):
+        self.db.execute("RESET cnosdb.dialect; CREATE DATABASE own; CREATE TABLE spared (v bigint, TAGS(k))")
+        for path in "own, public", "'own, public'", "'own', 'public'":
+            self.db.execute(f"SET search_path = {path}; DROP TABLE IF EXISTS spared")
+            self.assertEqual(self.db.execute("SHOW search_path").fetchone(), ("own",))
+        self.db.execute("TABLE public.spared")
+
+    def test_a_reset_returns_to_the_path_of_the_connection(self):
+        with self.node.connect(options="-c search_path=a,b") as db:
+            for reset in "RESET search_path", "RESET ALL", "DISCARD ALL":
+                for statement in DIALECT, "SET search_path = c", reset, DIALECT:
+                    db.execute(statement)
+                self.assertEqual(db.execute("SHOW search_path").fetchone(), ("a,b",))
+
+    def test_neither_a_path_nor_a_view_gives_a_privilege(self):
+        self.db.execute("CREATE USER ann; CREATE ROLE clerk; GRANT clerk TO ann; CREATE SCHEMA ann")
+        self.db.execute("CREATE TABLE ann.pay (id int PRIMARY KEY); CREATE TABLE pay (id int PRIMARY KEY)")
+        self.db.execute("CREATE VIEW paid AS SELECT * FROM ann.pay; GRANT ALL ON DATABASE public TO clerk")
+        with self.node.connect(user="ann") as ann:
+            ann.execute(f'{DIALECT}; SET search_path = "$user", public')
+            statements = "TABLE pay", "INSERT INTO paid VALUES (1)", "UPDATE paid SET id = 2", "DELETE FROM paid"
+            self.assertEqual([answer(ann, one) for one in statements], ["42501"] * 4)
+            self.db.execute("GRANT WRITE ON TABLE ann.pay TO clerk")
+            self.assertEqual([ann.execute(one).rowcount for one in statements], [0, 1, 1, 1])
+
+    def test_copy_and_the_protocols_prepared_statements_follow_the_path(self):
+        self.db.execute("CREATE SCHEMA near; CREATE TABLE notes (id int PRIMARY KEY); SET search_path = near, public")
+        with self.db.cursor().copy("COPY notes FROM STDIN") as copy:
+            copy.write("1\n")
+        with self.db.cursor().copy("COPY notes TO STDOUT") as copy:
+            self.assertEqual(list(copy.rows()), [("1",)])
+        for count in 1, 0:
+            for statement in ["SELECT id FROM notes WHERE id = %s", "UPDATE notes SET id = id WHERE id >= %s"] * 4:
+                self.assertEqual(self.db.execute(statement, (1,), prepare=True).rowcount, count)
+            with self.node.connect() as other:
+                other.execute("CREATE TABLE IF NOT EXISTS near.notes (id int PRIMARY KEY)")
+
+    def test_workers_lock_only_the_rows_that_they_get(self):
+        self.db.execute("CREATE TABLE queue (id int PRIMARY KEY); INSERT INTO queue SELECT generate_series(1, 9)")
+        take = "SELECT id FROM queue WHERE pg_try_advisory_lock(id) ORDER BY id DESC LIMIT %s"
+        workers = [self.enterContext(self.node.connect()) for _ in range(3)]
+        self.assertEqual([one.execute(take, (2,)).fetchall() for one in workers], [[(9,), (8,)], [(7,), (6,)], [(5,), (4,)]])
+
+    def test_a_large_cursor_needs_scroll_to_move_backward(self):
+        self.db.execute("DECLARE large CURSOR WITH HOLD FOR SELECT repeat('x', 200), g FROM generate_series(1, 10000) g")
+        self.assertEqual([answer(self.db, f"MOVE {to} IN large") for to in ("ALL", "PRIOR")], ["MOVE 10000", "55000"])
+
+
+if __name__ == "__main__":
+    main()

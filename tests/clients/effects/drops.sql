@@ -1,0 +1,34 @@
+CREATE SCHEMA busy; CREATE TYPE busy.mood AS ENUM ('ok'); SET search_path = busy
+DROP SCHEMA busy
+CREATE TEMP TABLE moods (m mood)
+DROP TYPE mood
+DROP TABLE moods; DROP TYPE mood
+CREATE TABLE parts (id int PRIMARY KEY, a int, b int, c int)
+CREATE TABLE air (time timestamptz, site text, a float8, b float8, PRIMARY KEY (time, site))
+CREATE VIEW low AS SELECT id AS b FROM parts WHERE a > 0; CREATE VIEW high AS SELECT * FROM low; CREATE VIEW warm AS SELECT a FROM air
+
+SET search_path = busy
+DROP SCHEMA busy
+ALTER TABLE parts DROP c, DROP a
+ALTER TABLE parts DROP b
+ALTER TABLE parts RENAME a TO z
+ALTER TABLE parts DROP z
+DROP VIEW low
+BEGIN; DROP VIEW low, high; ROLLBACK; BEGIN; DROP VIEW low CASCADE
+SELECT to_regclass('high')
+ROLLBACK
+ALTER TABLE parts DROP z CASCADE
+ALTER TABLE air DROP a
+DROP TABLE air
+ALTER TABLE air DROP a CASCADE
+SELECT viewname FROM pg_views WHERE schemaname = 'busy'
+CREATE TEMP VIEW mine AS SELECT * FROM parts
+ALTER TABLE parts DROP c
+CREATE MATERIALIZED VIEW snapshot AS SELECT * FROM parts -- refused
+CREATE TABLE bins (id int PRIMARY KEY, c int, d int, e int); CREATE VIEW placed AS SELECT z FROM bins q (x, y, z)
+ALTER TABLE bins DROP d
+DROP VIEW placed; CREATE VIEW public.stocked AS SELECT id FROM parts WHERE EXISTS (SELECT 1 FROM bins WHERE c = 1)
+ALTER TABLE bins DROP c
+ALTER TABLE bins DROP e
+RESET search_path; DROP SCHEMA busy CASCADE
+SELECT to_regclass('stocked'), to_regclass('mine')
