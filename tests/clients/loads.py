@@ -280,7 +280,8 @@ class Columns(Case):
         last = {"time": 1706684400, "meter": "a", "f": {"g": {"kWh": 2.5}}}
         for count in 1, 1001:
             content = lines(*[first] * count, last)
-            self.refused(f"line {count + 1}.*names = 'f.g.kWh=kwh'", content, "json", columns=listed)
+            self.assertEqual(load(content, "json", columns=listed), [ROWS[0], ("01-31 07:00", "a", None)])
+            self.told(f"WARNING.*line {count + 1}.*names = 'f.g.kWh=kwh'")
             self.assertEqual(load(content, "json", "names = 'f.g.kWh=kwh'", listed), ROWS)
             for skipped in "f", "f.g", "f.g.kWh":
                 self.assertEqual(load(content, "json", f"names = '{skipped}='", listed), [ROWS[0], ("01-31 07:00", "a", None)])

@@ -7,7 +7,6 @@ use arrow::datatypes::{DataType, Field};
 use foldhash::fast::RandomState;
 use model::ColumnKind;
 use model::input_error::{Error, Result};
-use model::sqlstate;
 
 use crate::binary::is_text;
 use crate::cells::{Cell, CellReader, text};
@@ -113,12 +112,12 @@ impl PlacedObjects {
         Ok(true)
     }
 
-    /// Refuses to skip `f.kwh` in an object that has no other value for the column `kwh`.
-    fn check_skipped_paths(&mut self, options: &Options) -> Result<()> {
+    /// Returns a warning if `f.kwh` is skipped in an object that has no other value for the column `kwh`.
+    fn doubtful_path(&mut self, options: &Options) -> Option<String> {
         let Self { records, columns, places, ends, members, constants, .. } = self;
         let is_absent = |place: &usize| members[*place].is_none() && constants[*place].is_none();
         if !(0..columns.len()).any(|place| is_absent(&place)) {
-            return Ok(());
+            return None;
         }
         for (at, member) in records.members.iter().enumerate() {
             let key = &records.text[member.key.clone()];
@@ -142,15 +141,14 @@ impl PlacedObjects {
                 });
                 if let Some(place) = place.filter(is_absent) {
                     let column = columns[place].name();
-                    let message =
-                        format!("\"{path:.255}\" may or may not mean column \"{column}\"");
-                    return Err(Error::new(sqlstate::UNDEFINED_COLUMN, message).hint(format!(
-                        "the option names = '{path:.255}={column}' loads it, names = '{path:.255}=' skips it"
-                    )));
+                    return Some(format!(
+                        "\"{path:.255}\" is skipped, but may mean column \"{column}\": the option \
+                         names = '{path:.255}={column}' loads it, names = '{path:.255}=' skips it silently"
+                    ));
                 }
             }
         }
-        Ok(())
+        None
     }
 
     fn member(&self, column: usize) -> Option<&Member> {
@@ -176,6 +174,8 @@ pub struct Objects {
     arrays: Option<Vec<bool>>,
     reader: CellReader,
     report: Report,
+    /// The warning about the first skipped member that may mean a column.
+    doubt: Option<String>,
 }
 
 impl Objects {
@@ -220,7 +220,15 @@ impl Objects {
         for folder in to.folder_values(&places) {
             objects.constants[folder.place].clone_from(&folder.value);
         }
-        Ok(Self { objects, to: to.clone(), written, arrays: None, reader, report: report.clone() })
+        Ok(Self {
+            objects,
+            to: to.clone(),
+            written,
+            arrays: None,
+            reader,
+            report: report.clone(),
+            doubt: None,
+        })
     }
 
     /// Reads for an ordinary table, whose columns are all texts here: numbers, objects and lists stay as they are written,
@@ -243,6 +251,7 @@ impl Objects {
     pub fn report(&self) -> Report {
         let mut report = self.report.clone();
         self.reader.times.report(&mut report);
+        report.warnings.extend(self.doubt.clone());
         report
     }
 
@@ -258,9 +267,13 @@ impl Objects {
         {
             return Ok(false);
         }
-        if self.to.is_listed && self.objects.unknown.is_some() && self.report.options.detects() {
-            let checked = self.objects.check_skipped_paths(&self.report.options);
-            checked.map_err(|error| error.on_line(self.line()))?;
+        if self.to.is_listed
+            && self.objects.unknown.is_some()
+            && self.doubt.is_none()
+            && self.report.options.detects()
+        {
+            let doubt = self.objects.doubtful_path(&self.report.options);
+            self.doubt = doubt.map(|doubt| format!("line {}: {doubt}", self.line()));
         }
         let PlacedObjects { records, members, unknown, constants, .. } = &self.objects;
         if let Some(at) = unknown.filter(|_| !self.to.is_listed) {
