@@ -11,6 +11,7 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
+use analyzer::Dialect;
 use cluster::LockMode;
 use datafusion::arrow::array::{AsArray, RecordBatch};
 use datafusion::arrow::datatypes::Int64Type;
@@ -31,6 +32,7 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
+use crate::state::notice::Notice;
 
 /// The most rows that one query locks.
 const LOCKED_ROWS_MAX: usize = 10_000;
@@ -81,12 +83,37 @@ async fn claim_and_run(
         }
         let replacements = match done.iter().find(|(known, _)| *known == skipping) {
             Some((_, replacements)) => replacements.clone(),
-            None => Claimer::new(session, &skipping, params)?.claim().await?,
+            None => {
+                let is_optional =
+                    session.dialect() == Dialect::Cnosdb && skipping.is_within(&statement);
+                claim(session, &skipping, params, is_optional).await?
+            }
         };
         resolve_first(&mut statement, &replacements);
         done.push((skipping, replacements));
     }
     planning::query(session, &of_query(statement), params).await
+}
+
+/// Locks the rows of a query. If that `is_optional` and impossible, it only warns: 0.2.0 ran such subqueries.
+async fn claim(
+    session: &Arc<Session>,
+    query: &SkippingQuery,
+    params: &[ScalarValue],
+    is_optional: bool,
+) -> Result<Vec<Replacement>> {
+    // A name that is unknown here may be one of the query around it. If not, the statement itself fails.
+    let obstacles = ["0A000", sqlstate::UNDEFINED_COLUMN, sqlstate::UNDEFINED_TABLE];
+    let claimed = async { Claimer::new(session, query, params)?.claim().await }.await;
+    match claimed {
+        Err(error) if is_optional && obstacles.contains(&error.sqlstate) => {
+            let message = "SKIP LOCKED skips no rows in this subquery: it must read plain rows of ordinary tables, \
+                           and no columns of the query around it";
+            session.notice(Notice::warning("01000", message));
+            Ok(Vec::new())
+        }
+        other => other,
+    }
 }
 
 /// Chooses and locks the rows of one query.

@@ -84,6 +84,11 @@ impl SkippingQuery {
         visit(statement, &mut First(Vec::new())).break_value().map(|found| *found)
     }
 
+    /// Returns whether it is a subquery of a statement, and not all of it.
+    pub fn is_within(&self, statement: &ast::Query) -> bool {
+        self.query != *statement
+    }
+
     /// Returns what the query selects.
     ///
     /// # Errors
