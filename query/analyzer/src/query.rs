@@ -1,5 +1,6 @@
 //! A query becomes a plan and the names and types of its columns.
 
+mod computed_keys;
 mod equal_rows;
 mod groups;
 mod list;

@@ -7,6 +7,7 @@ mod effects;
 pub mod float_join_keys;
 pub mod float_matches;
 pub mod guarded;
+pub mod nested_firsts;
 pub mod newer_zones;
 pub mod null_lists;
 pub mod null_safe_joins;

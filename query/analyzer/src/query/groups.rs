@@ -28,6 +28,9 @@ use crate::scope::{Clause, Scope, means, outer_columns, subquery_of};
 /// The most grouping sets of a query, as in PostgreSQL.
 const SETS_MAX: usize = 4096;
 
+/// Marks a key that names an item with the same expression as an earlier item.
+const TWIN: &str = "?twin?";
+
 /// Sets of keys, each key by its place.
 type Sets = Vec<Vec<usize>>;
 
@@ -36,6 +39,26 @@ pub(super) struct Groups {
     keys: Vec<Expr>,
     /// One set of all keys, unless there is ROLLUP, CUBE or GROUPING SETS.
     sets: Sets,
+}
+
+impl Groups {
+    /// Makes one key of twins. PostgreSQL keeps two, which shows if a set has only one of them.
+    fn without_twins(self) -> Result<Self> {
+        let (mut keys, mut places) = (Vec::new(), Vec::new());
+        for (at, key) in self.keys.into_iter().enumerate() {
+            let is_twin = matches!(&key, Expr::Alias(alias) if alias.name.starts_with(TWIN));
+            let place = Analyzer::place_of(&mut keys, if is_twin { key.unalias() } else { key })?;
+            if let Some(twin) = places.iter().position(|known| *known == place)
+                && self.sets.iter().any(|set| set.contains(&twin) != set.contains(&at))
+            {
+                return Err(Error::unsupported("one expression as two keys of grouping sets")
+                    .hint("name both in a subquery"));
+            }
+            places.push(place);
+        }
+        let sets = self.sets.iter().map(|set| set.iter().map(|at| places[*at]).collect());
+        Ok(Self { keys, sets: sets.collect() })
+    }
 }
 
 fn has(expr: &Expr, is_it: fn(&Expr) -> bool) -> bool {
@@ -315,7 +338,7 @@ impl Analyzer<'_> {
             }
             [.., last] => return Err(Error::unsupported(format!("GROUP BY ... {last}"))),
         }
-        Ok(Some(groups))
+        groups.without_twins().map(Some)
     }
 
     /// Returns the sets that an item of GROUP BY stands for.
@@ -405,6 +428,11 @@ impl Analyzer<'_> {
         if let Some(function) = self.keyed_type(&ty) {
             self.keyed_types.insert(key.clone(), function);
         }
+        let is_twin = |at: &usize| items[..*at].iter().any(|item| item.value.expr == key);
+        let key = match named.filter(|at| self.is_postgresql() && is_twin(at)) {
+            Some(at) => key.alias(format!("{TWIN}{at}")),
+            None => key,
+        };
         Ok(vec![Self::place_of(keys, key).at(tree)?])
     }
 
@@ -480,7 +508,8 @@ impl Analyzer<'_> {
             grouping.keys.push((key, column));
         }
         block.exprs().into_iter().try_for_each(|expr| grouping.replace(expr))?;
-        let Grouping { keys, aggregates, .. } = grouping;
+        let Grouping { keys, mut aggregates, .. } = grouping;
+        input = self.with_computed_keys(input, aggregates.iter_mut().map(|(call, _)| call))?;
         let mut aggregates: Vec<Expr> = aggregates.iter().map(under_its_name).collect();
         aggregates.extend(of_subqueries.into_iter().map(|(name, call)| call.alias(name)));
         let mut groups: Vec<Expr> = keys.iter().map(under_its_name).collect();

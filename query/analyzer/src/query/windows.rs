@@ -22,6 +22,7 @@ impl Analyzer<'_> {
         mut exprs: Vec<&mut Expr>,
     ) -> Result<(LogicalPlan, bool)> {
         order_as_input(&mut plan, &mut exprs)?;
+        plan = self.with_computed_keys(plan, exprs.iter_mut().map(|expr| &mut **expr))?;
         // Each call, the name of its column, and whether that is DataFusion's own name for it.
         let mut calls: Vec<(Expr, String, bool)> = Vec::new();
         let mut names = HashSet::new();

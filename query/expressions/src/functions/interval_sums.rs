@@ -18,7 +18,7 @@ use values::error::Error;
 
 /// What is made of the intervals of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Total {
+pub(crate) enum Total {
     Sum,
     Mean,
 }

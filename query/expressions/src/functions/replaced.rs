@@ -10,7 +10,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Coercion, Documentation, GroupsAccumulator,
-    Signature, StatisticsArgs, TypeSignature, TypeSignatureClass,
+    Signature, StatisticsArgs, TypeSignature, TypeSignatureClass, udaf_default_return_field,
 };
 
 use crate::functions::interval_sums::{self, Total};
@@ -18,9 +18,14 @@ use crate::functions::interval_type;
 use values::error::Error;
 
 /// The parts that are our own; `None` leaves a call to DataFusion.
-pub(super) trait Parts: Debug + PartialEq + Eq + Hash + Send + Sync + 'static {
+pub(crate) trait Parts: Debug + PartialEq + Eq + Hash + Send + Sync + 'static {
     /// Returns the type of the result.
     fn return_type(&self, _: &[DataType]) -> Option<DataType> {
+        None
+    }
+
+    /// Returns the result, where its type does not tell all.
+    fn return_field(&self, _: &[FieldRef]) -> Option<FieldRef> {
         None
     }
 
@@ -58,7 +63,7 @@ struct Replaced<P> {
 }
 
 /// Puts parts of our own in the places of an aggregate's.
-pub(super) fn replaced<P: Parts>(inner: Arc<AggregateUDF>, parts: P) -> Arc<AggregateUDF> {
+pub(crate) fn replaced<P: Parts>(inner: Arc<AggregateUDF>, parts: P) -> Arc<AggregateUDF> {
     let mut signature = inner.signature().clone();
     if parts.of_intervals().is_some() {
         // No text is taken for one.
@@ -118,6 +123,10 @@ impl<P: Parts> AggregateUDFImpl for Replaced<P> {
             return Ok(interval_type());
         }
         self.parts.return_type(args).map_or_else(|| self.inner.return_type(args), Ok)
+    }
+
+    fn return_field(&self, args: &[FieldRef]) -> Result<FieldRef> {
+        self.parts.return_field(args).map_or_else(|| udaf_default_return_field(self, args), Ok)
     }
 
     fn is_nullable(&self) -> bool {
