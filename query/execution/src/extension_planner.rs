@@ -15,6 +15,7 @@ use crate::apply::{self, Apply};
 use crate::asof_join::{self, AsOfJoin};
 use crate::first_rows::{self, FirstRows};
 use crate::gap_fill::{self, GapFill};
+use crate::lazy_conditions::lazy_plan;
 use crate::plan_nodes::PlannedPlan;
 use crate::window_states::history::{mark_windowed, may_have_history};
 
@@ -43,7 +44,9 @@ fn physical_plan<'a>(plan: &'a LogicalPlan, session: &'a dyn Session) -> Planned
     Box::pin(async move {
         let planner = DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Nodes)]);
         let marked = may_have_history(plan)?.then(|| mark_windowed(plan.clone())).transpose()?;
-        planner.create_physical_plan(marked.as_ref().unwrap_or(plan), session).await
+        let plan = marked.as_ref().unwrap_or(plan);
+        let lazy = lazy_plan(plan)?;
+        planner.create_physical_plan(lazy.as_ref().unwrap_or(plan), session).await
     })
 }
 

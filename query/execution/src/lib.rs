@@ -15,6 +15,7 @@
 //! | `asof_join`            | joins by the nearest time                                     |
 //! | `first_rows`           | DISTINCT ON of the newest rows                                |
 //! | `widening`             | the first rows by time, from as few times as possible         |
+//! | `lazy_conditions`      | AND and OR that keep rows from a term which would fail        |
 //! | `extension_planner`    | physical nodes of our own logical ones                        |
 //! | `plan_nodes`           | what our nodes of plans share                                 |
 //! | `plan_template`        | plans whose constants are put in later                        |
@@ -29,6 +30,7 @@ pub mod cancellation;
 pub mod extension_planner;
 pub mod first_rows;
 pub mod gap_fill;
+pub mod lazy_conditions;
 pub mod plan_nodes;
 pub mod plan_template;
 pub mod rules;

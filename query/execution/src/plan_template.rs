@@ -44,6 +44,9 @@ use crate::run_aggregate::StretchAggregateExec;
 use crate::scan::{ScanLayout, TskvScanExec};
 use crate::widening::WideningExec;
 
+/// The name of the function that stands for a constant.
+pub(crate) const SLOT: &str = "slot";
+
 /// `slot()`: the constant with a number. It is never computed, for a constant takes its place before.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Slot {
@@ -54,7 +57,7 @@ struct Slot {
 
 impl ScalarUDFImpl for Slot {
     fn name(&self) -> &'static str {
-        "slot"
+        SLOT
     }
 
     fn signature(&self) -> &Signature {

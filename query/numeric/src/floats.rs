@@ -21,8 +21,6 @@ pub enum FloatOperation {
     Multiply,
     /// `/`.
     Divide,
-    /// `/` that takes a divisor of zero, because both sides of `y <> 0 AND x / y > 1` are computed of all rows.
-    DivideInCondition,
     /// `least`.
     Least,
     /// `greatest`.
@@ -32,12 +30,11 @@ pub enum FloatOperation {
 }
 
 impl FloatOperation {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Add,
         Self::Subtract,
         Self::Multiply,
         Self::Divide,
-        Self::DivideInCondition,
         Self::Least,
         Self::Greatest,
         Self::NullIf,
@@ -58,7 +55,7 @@ impl FloatOperation {
             Self::Add => add(left, right)?,
             Self::Subtract => sub(left, right)?,
             Self::Multiply => mul(left, right)?,
-            Self::Divide | Self::DivideInCondition => div(left, right)?,
+            Self::Divide => div(left, right)?,
             Self::Least | Self::Greatest | Self::NullIf => return self.choose(left, right),
         };
         let wide = doubles(&results)?;

@@ -5,7 +5,6 @@
 //! | `arithmetic` | the operators, rounding and divisors                    |
 //! | `powers`     | roots, powers and logarithms                            |
 //! | `floats`     | operators of floats that fail on overflow               |
-//! | `conditions` | the rule that lets conditions divide floats by zero     |
 //! | `scaled`     | integers times a constant of the fixed form             |
 //! | `scalars`    | those as functions of a plan, with casts and keys       |
 //! | `lists`      | series, and arrays whose equal elements differ in scale |
@@ -14,7 +13,6 @@
 //! `values::numeric` has the values, and the analyzer decides where they are used.
 
 mod arithmetic;
-mod conditions;
 mod floats;
 mod lists;
 mod moments;
@@ -22,7 +20,6 @@ mod powers;
 mod scalars;
 mod scaled;
 
-pub use conditions::AllowZeroDivisors;
 pub use floats::FloatOperation;
 pub use moments::{aggregate_name, aggregates};
 pub use scalars::{Kernel, function, scalars};

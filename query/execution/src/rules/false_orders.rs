@@ -24,6 +24,7 @@ use datafusion::physical_plan::filter_pushdown::{
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
     ReplaceChildrenOptions,
@@ -109,12 +110,30 @@ fn misread(plan: &Arc<dyn ExecutionPlan>) -> [Misread; 2] {
             _ => [kept, kept],
         };
     }
+    if plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>() {
+        return [
+            Misread {
+                order: false,
+                equality: plan.children().into_iter().any(equals_its_own_function),
+            },
+            kept,
+        ];
+    }
     match plan.downcast_ref::<AggregateExec>() {
         Some(aggregate) if !aggregate.group_expr().is_single() => {
             [Misread { order: true, equality: true }, kept]
         }
         _ => [kept, kept],
     }
+}
+
+/// Returns whether a value is known to equal one that is computed of it, as after `a - b = b`. A window would not
+/// recognize the order by that value.
+fn equals_its_own_function(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.equivalence_properties().eq_group().iter().any(|equals| {
+        let mut parts = equals.iter().flat_map(|value| value.children());
+        parts.any(|part| part.exists(|inner| Ok(equals.contains(inner))).unwrap_or(true))
+    })
 }
 
 /// Gives the rows of its input, and says nothing of their order.

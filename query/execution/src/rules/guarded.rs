@@ -10,22 +10,43 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 
+use crate::rules::filters_first::FiltersFirst;
+use crate::rules::requirements::RestoreRequirements;
+
+type Rule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
+
 /// What the names of DataFusion's rules that push filters down begin with: there is one before the plan is final, and one
 /// after.
-pub const PUSHES_FILTERS: &str = "FilterPushdown";
+const PUSHES_FILTERS: &str = "FilterPushdown";
 
 /// The name of the rule that pushes projections down.
-pub const PUSHES_PROJECTIONS: &str = "ProjectionPushdown";
+const PUSHES_PROJECTIONS: &str = "ProjectionPushdown";
 
 /// The name of the rule that answers aggregates from statistics.
-pub const READS_STATISTICS: &str = "aggregate_statistics";
+const READS_STATISTICS: &str = "aggregate_statistics";
+
+/// Gives each rule the guard that it needs, if any.
+pub fn guarded(rules: Vec<Rule>) -> Vec<Rule> {
+    let check: Rule = Arc::new(RestoreRequirements::default());
+    let last_projections = rules.iter().rposition(|rule| rule.name() == PUSHES_PROJECTIONS);
+    let guard = |(place, rule): (usize, Rule)| -> Rule {
+        match rule.name() {
+            PUSHES_PROJECTIONS if Some(place) == last_projections => {
+                Arc::new(Unless(Arc::new(FiltersFirst(rule)), repeats_a_name))
+            }
+            PUSHES_PROJECTIONS => Arc::new(FiltersFirst(rule)),
+            READS_STATISTICS => Arc::new(Unless(rule, filters_an_aggregation)),
+            name if name.starts_with(PUSHES_FILTERS) => Arc::new(Unless(rule, repeats_a_name)),
+            name if name == check.name() => Arc::clone(&check),
+            _ => rule,
+        }
+    };
+    rules.into_iter().enumerate().map(guard).collect()
+}
 
 /// Applies a rule unless a test holds for a node of the plan.
 #[derive(Debug)]
-pub struct Unless(
-    pub Arc<dyn PhysicalOptimizerRule + Send + Sync>,
-    pub fn(&Arc<dyn ExecutionPlan>) -> bool,
-);
+struct Unless(Rule, fn(&Arc<dyn ExecutionPlan>) -> bool);
 
 impl PhysicalOptimizerRule for Unless {
     fn optimize(
@@ -49,7 +70,7 @@ impl PhysicalOptimizerRule for Unless {
 }
 
 /// Tells whether a total with FILTER reads another aggregation, whose statistics would be taken for its answer.
-pub fn filters_an_aggregation(node: &Arc<dyn ExecutionPlan>) -> bool {
+fn filters_an_aggregation(node: &Arc<dyn ExecutionPlan>) -> bool {
     node.downcast_ref::<AggregateExec>().is_some_and(|total| {
         total.mode().input_mode() == AggregateInputMode::Raw
             && total.group_expr().is_empty()
@@ -62,7 +83,7 @@ pub fn filters_an_aggregation(node: &Arc<dyn ExecutionPlan>) -> bool {
 ///
 /// Pushing filters down looks columns up by name, so a filter of the second is applied to the first (DataFusion's issue
 /// 25296). Projections are pushed down twice, the second time past filters that have one, which mixes the columns up.
-pub fn repeats_a_name(node: &Arc<dyn ExecutionPlan>) -> bool {
+fn repeats_a_name(node: &Arc<dyn ExecutionPlan>) -> bool {
     let mut seen = HashSet::new();
     !node.schema().fields().iter().all(|field| seen.insert(field.name().clone()))
 }

@@ -42,8 +42,8 @@ fn may_be_null(expr: Expr) -> Result<Transformed<Expr>> {
         _ => return Ok(Transformed::no(expr)),
     };
     let plan = subquery.subquery.as_ref();
-    let is_nullable = plan.schema().fields().iter().all(|field| field.is_nullable());
-    if is_nullable || gives_one_row(plan) || !subquery.outer_ref_columns.is_empty() {
+    // A value that may be NULL now is wrapped too: the optimizer may find that it is not, as when it drops an outer join.
+    if gives_one_row(plan) || !subquery.outer_ref_columns.is_empty() {
         return Ok(Transformed::no(Expr::ScalarSubquery(subquery)));
     }
     let columns = plan.schema().columns().into_iter().map(|column| {

@@ -14,6 +14,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
+use execution::lazy_conditions::lazy_value;
 use expressions::rules::float_matches::with_float_matches;
 use parking_lot::Mutex;
 use sql::ast::quoted;
@@ -170,8 +171,8 @@ impl Context<'_> {
             .with_query_execution_start_time(state.execution_props().query_execution_start_time);
         let simplified =
             ExprSimplifier::new(simplifying.build()).simplify(expression.clone().unalias())?;
-        let expression =
-            state.create_physical_expr(with_float_matches(simplified, schema)?, schema)?;
+        let guarded = lazy_value(with_float_matches(simplified, schema)?, schema)?;
+        let expression = state.create_physical_expr(guarded, schema)?;
         Ok(Some(Planned { expression, is_reusable: !varies }))
     }
 }
