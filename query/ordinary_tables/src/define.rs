@@ -192,7 +192,6 @@ fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> 
         }
         TableAction::AddColumn { column, constraints, .. } => {
             draft.add_column(id, column)?;
-
             draft.add_constraints(id, constraints)
         }
         TableAction::DropColumn { name, if_exists, cascade } => {

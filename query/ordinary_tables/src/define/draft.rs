@@ -197,9 +197,8 @@ impl<'a> Draft<'a> {
         let enums = database.map_or(&[][..], |database| &database.enums);
         table.definition.resolve_enums(enums).map_err(|name| {
             let mut all = database.iter().flat_map(|own| self.scope.catalog.databases(own.tenant));
-            if self.scope.dialect == meta::Dialect::Postgresql
-                && all.any(|other| other.enums.iter().any(|one| one.name == name))
-            {
+            let is_elsewhere = all.any(|other| other.enums.iter().any(|one| one.name == name));
+            if is_elsewhere && self.scope.dialect == meta::Dialect::Postgresql {
                 let what = format!("a column of the enum \"{name}\" of another schema");
                 return Error::unsupported(what).hint("create the type in the table's schema");
             }

@@ -83,9 +83,8 @@ impl Draft<'_> {
         if database != table.database
             && !(table.id.is_temporary() && named(database) == named(table.database))
         {
-            return Err(Error::unsupported(
-                "a trigger whose function is in another database than its table",
-            ));
+            let what = "a trigger whose function is in another database than its table";
+            return Err(Error::unsupported(what));
         }
         let columns =
             columns.iter().map(|name| Ok(table.column(name)?.1.id)).collect::<Result<_>>()?;
