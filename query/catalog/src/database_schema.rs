@@ -72,7 +72,7 @@ impl SchemaProvider for DatabaseSchema {
         }
         if name.starts_with("pg_") {
             // As PostgreSQL does: pg_catalog is searched, whatever the search path says.
-            return self.catalogs.system.table(name).await;
+            return self.catalogs.pg_catalog().table(name).await;
         }
         Ok(None)
     }
@@ -89,7 +89,7 @@ impl SchemaProvider for DatabaseSchema {
         let catalog = self.catalogs.system.catalog();
         self.catalogs.system.readable(&catalog, self.database.id, name).is_some()
             || catalog.view(self.database.id, name).is_some()
-            || (name.starts_with("pg_") && self.catalogs.system.table_exist(name))
+            || (name.starts_with("pg_") && self.catalogs.pg_catalog().table_exist(name))
     }
 }
 

@@ -145,6 +145,14 @@ pub fn template() -> ast::Query {
     TEMPLATE.clone()
 }
 
+/// Returns an expression without the parentheses around it.
+pub fn bare(mut tree: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) = tree {
+        tree = inner;
+    }
+    tree
+}
+
 /// Returns the parts of a dotted name.
 pub fn parts(name: &ast::ObjectName) -> Result<Vec<String>> {
     let part = |part: &ast::ObjectNamePart| part.as_ident().map(fold);

@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast;
 use values::types::short_name;
 
+use crate::ast::bare;
 use crate::parser::fold;
 
 /// What PostgreSQL calls a column that nothing names.
@@ -62,7 +63,62 @@ pub fn column_name(expression: &ast::Expr) -> String {
     }
 }
 
-/// Returns what a cast to a type is called.
+/// Returns the name that PostgreSQL gives a column, where released versions give another.
+pub fn postgresql_name(tree: &ast::Expr) -> Option<String> {
+    Some(match bare(tree) {
+        ast::Expr::Tuple(_) => "row".to_owned(),
+        ast::Expr::BinaryOp { left: _, op: ast::BinaryOperator::Overlaps, right: _ } => {
+            "overlaps".to_owned()
+        }
+        ast::Expr::Collate { expr, collation: _ } => {
+            postgresql_name(expr).unwrap_or_else(|| column_name(expr))
+        }
+        ast::Expr::Cast {
+            kind: ast::CastKind::DoubleColon,
+            expr,
+            data_type,
+            array: _,
+            format: _,
+        } if is_nameless(expr) => {
+            let name = type_name(data_type);
+            name.strip_prefix("pg_catalog.").unwrap_or(&name).to_owned()
+        }
+        ast::Expr::Cast { kind: _, expr, data_type: _, array: _, format: _ } => {
+            postgresql_name(expr).filter(|name| name != UNKNOWN)?
+        }
+        ast::Expr::CompoundFieldAccess { root, access_chain } => {
+            let field = access_chain.iter().rev().find_map(|access| match access {
+                ast::AccessExpr::Dot(field) => Some(field),
+                ast::AccessExpr::Subscript(_) => None,
+            });
+            column_name(field.unwrap_or(root))
+        }
+        ast::Expr::Substring {
+            expr: _,
+            substring_from: _,
+            substring_for: _,
+            special: _,
+            shorthand: true,
+        } => "substr".to_owned(),
+        ast::Expr::Trim { trim_where: Some(side), trim_what: _, expr: _, trim_characters: _ } => {
+            match side {
+                ast::TrimWhereField::Leading => "ltrim".to_owned(),
+                ast::TrimWhereField::Trailing => "rtrim".to_owned(),
+                ast::TrimWhereField::Both => "btrim".to_owned(),
+            }
+        }
+        _ => return None,
+    })
+}
+
+/// Returns whether only casts name an expression. The last one then decides.
+fn is_nameless(tree: &ast::Expr) -> bool {
+    match bare(tree) {
+        ast::Expr::Cast { kind: _, expr, data_type: _, array: _, format: _ } => is_nameless(expr),
+        other => postgresql_name(other).unwrap_or_else(|| column_name(other)) == UNKNOWN,
+    }
+}
+
 /// Returns the name of a column that is a cast of something without a name.
 pub fn type_name(data_type: &ast::DataType) -> String {
     let written = data_type.to_string().to_lowercase();

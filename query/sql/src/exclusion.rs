@@ -26,7 +26,8 @@ impl Exclusion {
         })
     }
 
-    pub(crate) fn words(self) -> &'static str {
+    /// Returns the clause as SQL.
+    pub fn words(self) -> &'static str {
         match self {
             Self::CurrentRow => "EXCLUDE CURRENT ROW",
             Self::Group => "EXCLUDE GROUP",

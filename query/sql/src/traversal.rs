@@ -20,8 +20,9 @@ const MARK: Formulas =
 
 /// A query with SEARCH or CYCLE.
 pub struct Traversal<'q> {
-    clauses: &'q [ast::Cte],
-    query: &'q ast::Query,
+    /// Each as [`crate::parser::traversals`] spells it.
+    pub clauses: &'q [ast::Cte],
+    pub query: &'q ast::Query,
 }
 
 impl<'q> Traversal<'q> {
@@ -117,10 +118,7 @@ fn carry(term: &mut SetExpr, own: &str, added: &[String]) -> Result<()> {
     };
     let is_named =
         |name: &ast::ObjectName, wanted: &str| parts(name).is_ok_and(|name| name == [wanted]);
-    let mut relations = select
-        .from
-        .iter()
-        .flat_map(|item| item.joins.iter().map(|join| &join.relation).chain([&item.relation]));
+    let mut relations = select.from.iter().flat_map(relations_of);
     let read =
         relations.find(|one| matches!(one, TableFactor::Table { name, .. } if is_named(name, own)));
     let alias = read.and_then(name_of).ok_or_else(not_recursive)?;
@@ -139,6 +137,16 @@ fn carry(term: &mut SetExpr, own: &str, added: &[String]) -> Result<()> {
         added.iter().map(|name| Expr::CompoundIdentifier(vec![alias.clone(), quoted(name)]));
     select.projection.splice(..0, carried.map(SelectItem::UnnamedExpr));
     Ok(())
+}
+
+/// Returns the relations that an item of FROM shows, also those of joins in parentheses.
+fn relations_of(item: &ast::TableWithJoins) -> Vec<&TableFactor> {
+    let own = item.joins.iter().map(|join| &join.relation).chain([&item.relation]);
+    own.flat_map(|one| match one {
+        TableFactor::NestedJoin { table_with_joins, alias: None } => relations_of(table_with_joins),
+        other => vec![other],
+    })
+    .collect()
 }
 
 /// Makes a term the subquery of a select list, with names for its columns and a condition.

@@ -7,6 +7,15 @@ use meta::Dialect;
 /// Begins a query in the dialect `postgresql`.
 const MARK: &str = "/* cnosdb.dialect = postgresql */ ";
 
+/// Begins a query in the dialect `cnosdb` that is shown to a session of the other. It is not stored.
+const CNOSDB_MARK: &str = "/* cnosdb.dialect = cnosdb */ ";
+
+/// Returns a stored query so that it keeps its dialect in any session.
+pub fn always_marked(definition: &str) -> String {
+    let mark = if definition.starts_with(MARK) { "" } else { CNOSDB_MARK };
+    format!("{mark}{definition}")
+}
+
 /// Returns a query as it is stored.
 pub fn marked(query: &str, dialect: Dialect) -> String {
     match dialect {
@@ -27,12 +36,19 @@ pub(crate) fn named_ahead(parser: &Parser<'_>) -> Option<Dialect> {
     (0..)
         .map(|at| parser.peek_nth_token_no_skip(at).token)
         .take_while(|token| matches!(token, Token::Whitespace(_)))
-        .any(|token| is_mark(&token))
-        .then_some(Dialect::Postgresql)
+        .find_map(|token| named_by(&token))
 }
 
 /// Returns whether a token is the comment that names a dialect.
 pub(crate) fn is_mark(token: &Token) -> bool {
-    matches!(token, Token::Whitespace(Whitespace::MultiLineComment(_)))
-        && token.to_string() == MARK.trim_end()
+    named_by(token).is_some()
+}
+
+fn named_by(token: &Token) -> Option<Dialect> {
+    let Token::Whitespace(Whitespace::MultiLineComment(_)) = token else { return None };
+    match format!("{token} ").as_str() {
+        MARK => Some(Dialect::Postgresql),
+        CNOSDB_MARK => Some(Dialect::Cnosdb),
+        _ => None,
+    }
 }

@@ -40,7 +40,7 @@ model Device {
   site Site @relation(fields: [siteId], references: [id], onDelete: Cascade)
   siteId Int
   state State @default(NEW)
-  history State[]
+  history State[] @default([NEW])
   price Decimal @default(0)
   seenAt DateTime?
   ${later ? 'settings Json?\nlabels String[] @default([])' : ''}
@@ -63,7 +63,7 @@ const prisma = (...options) => execFileSync('node_modules/.bin/prisma', options,
   const { PrismaClient } = require(`${folder}/client`);
   const db = new PrismaClient({ adapter: new PrismaPg({ connectionString: url }), omit: { site: { createdAt: true } } });
 
-  const create = [{ price: 1.5, history: ['NEW'], labels: ['a'], settings: { radio: { rate: 5 } } }, { state: 'RUNNING', history: ['NEW', 'RUNNING'], seenAt: new Date('9999-12-31') }];
+  const create = [{ price: 1.5, labels: ['a'], settings: { radio: { rate: 5 } } }, { state: 'RUNNING', history: ['NEW', 'RUNNING'], seenAt: new Date('9999-12-31') }];
   print(await db.site.create({ data: { name: 'Berlin', devices: { create } } }));
   print(await db.site.createManyAndReturn({ data: [{ name: 'Berlin' }, { name: 'Bonn' }], skipDuplicates: true }));
   print(await db.site.upsert({ where: { name: 'Bonn' }, create: { name: 'Bonn' }, update: { name: 'Kiel' } }));

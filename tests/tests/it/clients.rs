@@ -246,6 +246,11 @@ fn nested_queries_give_the_rows_of_postgresql() {
     python("random_shapes.py", &[binary("cnosdb").display().to_string()]);
 }
 
+#[test]
+fn the_catalog_spells_sql_as_postgresql_does() {
+    python("catalog_texts.py", &[binary("cnosdb").display().to_string()]);
+}
+
 /// Runs a part of `cargo xtask clients`.
 fn matrix(names: &str) {
     let server = binary("cnosdb").display().to_string();

@@ -42,6 +42,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("expressions", &["model", "window_states", "values"]),
     ("sql", &["model", "meta", "values", "expressions"]),
     ("typing", &["meta", "values"]),
+    ("deparser", &["values", "expressions", "sql", "typing"]),
     ("numeric", &["model", "values"]),
     ("series_functions", &["model", "values", "expressions"]),
     ("wide_times", &["model", "values", "expressions"]),
@@ -103,6 +104,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "catalog",
         &[
+            "deparser",
             "model",
             "meta",
             "cluster",

@@ -59,7 +59,10 @@ impl Source<'_> {
 
     fn check_constraints(&self, rows: &mut Rows<'_>, one: &Relation) {
         let checks = one.parts.constraints.iter().filter_map(|constraint| {
-            Some((constraint.name.clone(), format!("({})", constraint.condition()?.full)))
+            Some((
+                constraint.name.clone(),
+                format!("({})", self.texts.condition(one, constraint.condition()?)),
+            ))
         });
         for (name, clause) in checks.chain(not_null(one)) {
             rows.add(

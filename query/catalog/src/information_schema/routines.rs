@@ -49,7 +49,7 @@ impl Source<'_> {
                     ("is_result", "NO".into()),
                     ("as_locator", "NO".into()),
                     ("parameter_name", Some(&one.name).filter(|name| !name.is_empty()).into()),
-                    ("parameter_default", one.default.as_ref().into()),
+                    ("parameter_default", self.texts.parameter_default(function, one).into()),
                 ];
                 let own = ["data_type", "udt_catalog", "udt_schema", "udt_name"]
                     .into_iter()
@@ -110,7 +110,7 @@ impl Source<'_> {
                         ("event_object_schema", (&table.schema_name).into()),
                         ("event_object_table", (&table.name).into()),
                         ("action_order", so_far.count().into()),
-                        ("action_condition", one.condition.as_ref().into()),
+                        ("action_condition", self.texts.trigger_condition(table, one).into()),
                         ("action_statement", (&call).into()),
                         ("action_orientation", one.level().into()),
                         ("action_timing", if one.is_before { "BEFORE" } else { "AFTER" }.into()),
@@ -120,7 +120,10 @@ impl Source<'_> {
         }
     }
 
-    fn triggers_of<'a>(&'a self, table: &'a Relation) -> impl Iterator<Item = &'a TableTrigger> {
+    pub(super) fn triggers_of<'a>(
+        &'a self,
+        table: &'a Relation,
+    ) -> impl Iterator<Item = &'a TableTrigger> {
         self.objects.triggers.iter().filter(move |one| one.table == table.oid)
     }
 }

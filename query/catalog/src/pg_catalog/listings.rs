@@ -5,15 +5,21 @@ use std::borrow::Cow;
 use crate::pg_catalog::exported::{Exported, PG_CATALOG_OID, RelationRow};
 use crate::pg_catalog::names::quoted;
 use crate::pg_catalog::objects::{Objects, Relation, RelationKind};
-use crate::pg_catalog::parts::Index;
 use crate::pg_catalog::rows::Rows;
+use crate::pg_catalog::texts::Texts;
 use crate::{INFORMATION_SCHEMA, PG_CATALOG};
 
 /// The name of the user who owns what PostgreSQL brings along, and all else.
 pub const OWNER: &str = "root";
 
 /// Adds the rows of one of these views. Returns whether it is one of them.
-pub(super) fn add(rows: &mut Rows<'_>, name: &str, objects: &Objects, exported: &Exported) -> bool {
+pub(super) fn add(
+    rows: &mut Rows<'_>,
+    name: &str,
+    objects: &Objects,
+    exported: &Exported,
+    texts: &Texts<'_>,
+) -> bool {
     let tables = || objects.relations.iter().filter(|one| one.letter() == "r");
     match name {
         "pg_tables" => {
@@ -31,7 +37,7 @@ pub(super) fn add(rows: &mut Rows<'_>, name: &str, objects: &Objects, exported: 
                     ("schemaname", (&one.schema_name).into()),
                     ("viewname", (&one.name).into()),
                     ("viewowner", OWNER.into()),
-                    ("definition", one.definition.as_ref().into()),
+                    ("definition", texts.listed_view(one).into()),
                 ]);
             }
         }
@@ -43,7 +49,7 @@ pub(super) fn add(rows: &mut Rows<'_>, name: &str, objects: &Objects, exported: 
                     ("matviewowner", OWNER.into()),
                     ("hasindexes", false.into()),
                     ("ispopulated", true.into()),
-                    ("definition", one.definition.as_ref().into()),
+                    ("definition", texts.listed_view(one).into()),
                 ]);
             }
         }
@@ -54,7 +60,7 @@ pub(super) fn add(rows: &mut Rows<'_>, name: &str, objects: &Objects, exported: 
                         ("schemaname", (&one.schema_name).into()),
                         ("tablename", (&one.name).into()),
                         ("indexname", (&index.name).into()),
-                        ("indexdef", index_definition(index, &full_name(one), false).into()),
+                        ("indexdef", texts.index(one, index).into()),
                     ]);
                 }
             }
@@ -111,12 +117,6 @@ fn statistics(rows: &mut Rows<'_>, name: &str, objects: &Objects) -> bool {
 /// Writes the name of a relation with its schema.
 pub(crate) fn full_name(one: &Relation) -> String {
     format!("{}.{}", quoted(&one.schema_name), quoted(&one.name))
-}
-
-/// Writes the statement that would make an index, given the written name of its table.
-pub(crate) fn index_definition(index: &Index, table: &str, is_pretty: bool) -> String {
-    let unique = if index.is_unique { "UNIQUE " } else { "" };
-    format!("CREATE {unique}INDEX {} ON {table} {}", quoted(&index.name), index.body.get(is_pretty))
 }
 
 /// Writes the statement that would make an index of a system table.

@@ -95,18 +95,24 @@ pub struct Relation {
     pub(crate) key_name: String,
     /// The query of a view.
     pub definition: Option<String>,
+    /// The view as it is stored.
+    pub(crate) view: Option<Arc<meta::View>>,
     /// The dotted names of the relations that a view reads.
     pub reads: Vec<Vec<String>>,
     pub parts: Parts,
 }
 
 /// A column of a relation.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Attribute {
     /// Whether its default is the expression of a generated column.
     pub is_generated: bool,
+    /// The places of the columns that it is generated from.
+    pub(crate) reads: Vec<i16>,
     pub name: String,
     pub type_oid: i32,
+    /// Whether its values behave as those of that type, and are not just sent as such.
+    pub(crate) has_exact_type: bool,
     /// The precision and scale of a numeric.
     pub digits: Option<(i32, i32)>,
     /// The most characters of a `varchar` or `char`.
@@ -323,6 +329,8 @@ fn of_table(
                 .map_or_else(|| digits(field.data_type()), |exact| exact.digits()),
             not_null: column.not_null || column.kind == ColumnKind::Time,
             default: column.default.clone(),
+            has_exact_type: *field.data_type() != DataType::UInt64
+                && values::enums::definition_of(&field).is_none(),
             own: (kind, column.codec.to_string()),
             ..Attribute::default()
         }
@@ -341,6 +349,7 @@ fn of_table(
             false => key_name(&table.name, table.key_name.as_deref(), taken),
         },
         definition: None,
+        view: None,
         reads: Vec::new(),
         parts: Parts::default(),
     }
@@ -364,6 +373,7 @@ fn of_view(catalog: &Catalog, database: &Arc<meta::Database>, view: &Arc<meta::V
         columns,
         key: Vec::new(),
         key_name: String::new(),
+        view: (!view.external).then(|| Arc::clone(view)),
         definition,
         reads: reads.unwrap_or_default(),
         parts: Parts::default(),

@@ -10,6 +10,7 @@ use crate::pg_catalog::exported::{Exported, exported};
 use crate::pg_catalog::objects::{Attribute, OWNER_OID, Objects, Relation, RelationKind, place};
 use crate::pg_catalog::parts::{Numbering, Reference};
 use crate::pg_catalog::rows::{Cell, Rows};
+use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::types::{BPCHAR, HEADER};
 use crate::pg_catalog::{acl, constraints, enums, sequences};
 
@@ -39,6 +40,7 @@ pub(super) fn add(
     name: &str,
     objects: &Objects,
     exported: &Exported,
+    texts: &Texts<'_>,
 ) -> Result<bool> {
     match name {
         "pg_namespace" => {
@@ -55,7 +57,10 @@ pub(super) fn add(
         "pg_class" => objects.relations.iter().for_each(|one| classes(rows, one, objects)),
         "pg_attribute" => {
             let layouts = layouts(exported);
-            objects.relations.iter().for_each(|one| attributes(rows, one, &layouts));
+            objects
+                .relations
+                .iter()
+                .for_each(|one| attributes(rows, one, texts.columns(one), &layouts));
         }
         "pg_type" => {
             objects.relations.iter().for_each(|one| row_type(rows, one));
@@ -162,7 +167,7 @@ fn layouts(exported: &Exported) -> Layouts {
         .collect()
 }
 
-fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
+fn attributes(rows: &mut Rows<'_>, one: &Relation, columns: &[Attribute], layouts: &Layouts) {
     let mut add = |oid: i32, at: usize, column: &Attribute| {
         let is_own = oid == one.oid;
         let has_default = column.default.is_some() || column.serial().is_some();
@@ -195,7 +200,7 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
             ("attcollation", collation(column.type_oid).into()),
         ]);
     };
-    for (at, column) in one.columns.iter().enumerate() {
+    for (at, column) in columns.iter().enumerate() {
         add(one.oid, at, column);
     }
     for index in &one.parts.indexes {
@@ -210,7 +215,7 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, layouts: &Layouts) {
 }
 
 /// Returns the length or the digits of a column as one number; -1 without them.
-fn modifier(column: &Attribute) -> i32 {
+pub(super) fn modifier(column: &Attribute) -> i32 {
     let digits = column.digits.map(|(precision, scale)| (precision << 16) + (scale & 0x7ff));
     let counted = digits.or(column.length).map(|number| number.saturating_add(HEADER));
     counted.or(column.second_digits).unwrap_or(-1)

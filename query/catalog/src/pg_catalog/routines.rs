@@ -28,8 +28,8 @@ pub(crate) struct TableTrigger {
     pub(crate) oid: i32,
     pub(crate) statement: String,
     pub(crate) table: i32,
-    function: i32,
-    places: Vec<i16>,
+    pub(crate) function: i32,
+    pub(crate) places: Vec<i16>,
     pub(crate) defined: Trigger,
 }
 
@@ -84,7 +84,10 @@ pub(super) fn triggers(catalog: &meta::Catalog, database: &meta::Database) -> Ve
     all
 }
 
-fn listed<'a>(arguments: impl Iterator<Item = &'a Argument>, with_defaults: bool) -> String {
+fn listed<'a>(
+    arguments: impl Iterator<Item = &'a Argument>,
+    default: impl Fn(&Argument) -> Option<String>,
+) -> String {
     let written = |one: &Argument| {
         let mode = match one.mode {
             Mode::Out => "OUT ",
@@ -92,21 +95,21 @@ fn listed<'a>(arguments: impl Iterator<Item = &'a Argument>, with_defaults: bool
             Mode::In | Mode::Table => "",
         };
         let name = if one.name.is_empty() { String::new() } else { quoted(&one.name) + " " };
-        let default =
-            one.default.as_ref().filter(|_| with_defaults).map(|text| format!(" DEFAULT {text}"));
+        let default = default(one).map(|text| format!(" DEFAULT {text}"));
         format!("{mode}{name}{}{}", one.type_name, default.unwrap_or_default())
     };
     arguments.map(written).collect::<Vec<_>>().join(", ")
 }
 
 impl Function {
-    pub(crate) fn arguments(&self, with_defaults: bool) -> String {
-        listed(self.defined.arguments.iter().filter(|one| one.mode != Mode::Table), with_defaults)
+    /// Writes its arguments, each with the default that a function gives.
+    pub(crate) fn arguments(&self, default: impl Fn(&Argument) -> Option<String>) -> String {
+        listed(self.defined.arguments.iter().filter(|one| one.mode != Mode::Table), default)
     }
 
     pub(crate) fn result(&self) -> String {
         let columns =
-            listed(self.defined.arguments.iter().filter(|one| one.mode == Mode::Table), false);
+            listed(self.defined.arguments.iter().filter(|one| one.mode == Mode::Table), |_| None);
         if !columns.is_empty() {
             return format!("TABLE({columns})");
         }
@@ -122,7 +125,7 @@ impl Function {
         );
         format!(
             "CREATE OR REPLACE FUNCTION {name}({}) RETURNS {} LANGUAGE {} {}{strict} AS {body}",
-            self.arguments(true),
+            self.arguments(|one| one.default.clone()),
             self.result(),
             self.language(),
             self.volatility()

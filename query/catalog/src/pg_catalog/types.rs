@@ -53,8 +53,8 @@ pub fn written(exported: &Exported, oid: i32, modifier: Option<i32>) -> Option<S
         BPCHAR | pg::VARCHAR => format!("{name}({})", given - HEADER),
         BIT | VARBIT => format!("{name}({given})"),
         pg::NUMERIC => {
-            let digits = given - HEADER;
-            format!("{name}({},{})", (digits >> 16) & 0xffff, ((digits & 0x7ff) ^ 0x400) - 0x400)
+            let (precision, scale) = numeric_digits(given);
+            format!("{name}({precision},{scale})")
         }
         // The precision follows the first word.
         TIME | TIMETZ | pg::TIMESTAMP | pg::TIMESTAMPTZ => {
@@ -63,6 +63,12 @@ pub fn written(exported: &Exported, oid: i32, modifier: Option<i32>) -> Option<S
         }
         _ => name.into_owned(),
     })
+}
+
+/// Returns the precision and the scale in the modifier of a `numeric`.
+pub(super) fn numeric_digits(modifier: i32) -> (i32, i32) {
+    let digits = modifier - HEADER;
+    ((digits >> 16) & 0xffff, ((digits & 0x7ff) ^ 0x400) - 0x400)
 }
 
 fn qualified<'a>(exported: &Exported, found: &'a TypeRow) -> Cow<'a, str> {

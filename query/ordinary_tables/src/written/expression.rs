@@ -21,8 +21,7 @@ const KEYWORD_CALLS: [&str; 4] = ["coalesce", "greatest", "least", "nullif"];
 pub(super) fn respelled(writer: &Writer<'_>, text: &str) -> Option<String> {
     let mut expression = bare(read_expression(text).ok()?);
     let mut spelling = Spelling { writer, types: Vec::new() };
-    let walked = visit_mut(&mut expression, &mut spelling);
-    debug_assert!(walked.is_continue(), "nothing stops the walk");
+    visit_mut(&mut expression, &mut spelling).continue_value()?;
     let text = written_expression(&expression).ok()?;
     // The parser writes types in capitals. Longer names first: one may begin with another.
     spelling.types.sort_by_key(|name| std::cmp::Reverse(name.len()));
@@ -154,6 +153,13 @@ struct Spelling<'a> {
 
 impl VisitorMut for Spelling<'_> {
     type Break = ();
+
+    /// Stops at `-a ^ b`, which the analyzer groups otherwise than the parser.
+    fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<()> {
+        let is_power = matches!(expression, Expr::UnaryOp { op: UnaryOperator::Minus, expr }
+            if matches!(**expr, Expr::BinaryOp { .. }));
+        if is_power { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
 
     fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<()> {
         let is_pretty = self.writer.is_pretty;

@@ -1,0 +1,45 @@
+//! The types of the columns of views in the dialect `postgresql`.
+//!
+//! A view stores only their Arrow forms, which do not tell `text` from `jsonb`, `uuid` or an enum.
+
+use deparser::Type;
+use values::pg_type as pg;
+
+use super::Texts;
+use super::lookup::Lookup;
+use crate::pg_catalog::enums::ARRAY_OFFSET;
+use crate::pg_catalog::objects::{Attribute, Relation};
+use crate::pg_catalog::types::{HEADER, numeric_digits};
+
+impl Texts<'_> {
+    /// Returns the columns of a relation. A view's are typed once for each version of the catalog.
+    pub(crate) fn columns<'r>(&self, relation: &'r Relation) -> &'r [Attribute] {
+        let Some(view) =
+            relation.view.as_ref().filter(|_| self.names.system.settings.is_postgresql())
+        else {
+            return &relation.columns;
+        };
+        let typed = relation.parts.typed_columns.get_or_init(|| {
+            let types = Lookup::of_view(self, view).view_types(relation.oid, view)?;
+            Some(relation.columns.iter().zip(types).map(|(column, ty)| typed(column, ty)).collect())
+        });
+        typed.as_ref().unwrap_or(&relation.columns)
+    }
+}
+
+fn typed(column: &Attribute, ty: Type) -> Attribute {
+    let type_oid =
+        if ty.is_enum { ty.base + ARRAY_OFFSET * i32::from(ty.is_array) } else { ty.oid() };
+    // Any other form tells its type.
+    if !ty.is_supported() || ![pg::TEXT, pg::TEXT_ARRAY, type_oid].contains(&column.type_oid) {
+        return column.clone();
+    }
+    let modifier = |of: &[i32]| (ty.modifier >= 0 && of.contains(&ty.base)).then_some(ty.modifier);
+    Attribute {
+        type_oid,
+        digits: modifier(&[pg::NUMERIC]).map(numeric_digits),
+        length: modifier(&[pg::VARCHAR, pg::BPCHAR]).map(|length| length - HEADER),
+        second_digits: modifier(&[pg::TIME, pg::TIMESTAMP, pg::TIMESTAMPTZ]),
+        ..column.clone()
+    }
+}

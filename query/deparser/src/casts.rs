@@ -1,0 +1,141 @@
+//! Casts: those that the user wrote, and those that a signature or a common type implies.
+
+use datafusion::sql::sqlparser::ast;
+use sql::ast::bare;
+use typing::{ANY, UNKNOWN};
+use values::pg_type as pg;
+
+use crate::deparser::{Deparser, require};
+use crate::layout::text;
+use crate::literals::spelled;
+use crate::types::Type;
+use crate::value::{Shape, Value, types_of};
+
+/// What the modifier of a length or of digits counts from.
+const HEADER: i32 = 4;
+
+impl Deparser<'_> {
+    pub(crate) fn type_name(&self, ty: Type) -> Option<String> {
+        require(ty.is_supported())?;
+        Some(self.catalog.type_name(ty.base, ty.modifier)? + if ty.is_array { "[]" } else { "" })
+    }
+
+    pub(crate) fn written_type(&self, written: &ast::DataType) -> Option<Type> {
+        let text = sql::written::exact_text(written);
+        let ty = self.catalog.type_named(&text).filter(|_| !text.ends_with("[][]"))?;
+        let list = text.split(['(', ')']).nth(1).into_iter().flat_map(|list| list.split(','));
+        let numbers: Vec<i32> = list.map(|one| one.trim().parse().ok()).collect::<Option<_>>()?;
+        let modifier = match (ty.base, numbers.as_slice()) {
+            (pg::BPCHAR, []) if text.starts_with("CHAR") => 1 + HEADER,
+            (_, []) => ty.modifier,
+            (pg::BPCHAR | pg::VARCHAR, [length]) => length.checked_add(HEADER)?,
+            (pg::NUMERIC, [precision @ ..=1_000]) => (precision << 16) + HEADER,
+            (pg::NUMERIC, [precision @ ..=1_000, scale]) => {
+                (precision << 16) + (scale & 0x7ff) + HEADER
+            }
+            (pg::TIME | pg::TIMESTAMP | pg::TIMESTAMPTZ, [digits]) => *digits,
+            _ => return None,
+        };
+        Some(Type { modifier, ..ty })
+    }
+
+    pub(crate) fn written_cast(&mut self, tree: &ast::Expr, to: Type) -> Option<Value> {
+        match bare(tree) {
+            // The dialect `cnosdb` converts the elements of an array otherwise than single values.
+            ast::Expr::Array(ast::Array { elem, named: _ })
+                if to.is_array && (!self.is_stored || to == to.unmodified()) =>
+            {
+                self.array_of(elem, to)
+            }
+            other => self.expr(other).and_then(|value| self.cast(value, to)),
+        }
+    }
+
+    /// Writes a cast, unless it changes nothing.
+    pub(crate) fn cast(&self, value: Value, to: Type) -> Option<Value> {
+        let (value, has_modifier) = (self.assigned(value, to)?, to != to.unmodified());
+        match &value.shape {
+            Shape::Constant(constant) if has_modifier && value.ty == to.unmodified() => {
+                let text =
+                    text![spelled(constant.as_deref(), value.ty).0, "::", self.type_name(to)?];
+                return Some(Value::new(text, to, Shape::Conversion));
+            }
+            // In `cnosdb`, a number may have another type than here.
+            Shape::Constant(Some(digits))
+                if self.is_stored && to.is(pg::NUMERIC) && value.ty == to =>
+            {
+                let text = text![values::quoting::text(digits), "::numeric"];
+                return Some(Value { text, ..value });
+            }
+            _ if self.is_stored && to.is(pg::NUMERIC) => {}
+            _ if value.ty == to => return Some(value),
+            _ => {}
+        }
+        let is_call = !to.is_array
+            && (has_modifier
+                || value.ty.base != to.base
+                    && self.catalog.has_cast_function([value.ty.base, to.base]));
+        let is_open = value.shape.is_enclosed_in(&Shape::Conversion);
+        let shape = match (is_call, is_open) {
+            (true, _) => Shape::Conversion,
+            (false, true) => Shape::Open,
+            (false, false) => Shape::Closed,
+        };
+        let operand = value.text.enclosed_if(is_open || !self.style.is_pretty);
+        Some(Value::new(text![operand, "::", self.type_name(to)?], to, shape))
+    }
+
+    /// Gives an untyped literal a type. Other values are converted without a written cast.
+    pub(crate) fn assigned(&self, value: Value, to: Type) -> Option<Value> {
+        match &value.shape {
+            Shape::Constant(text) if value.ty.is(UNKNOWN) => {
+                self.constant(text.as_deref(), to.unmodified())
+            }
+            _ => Some(value),
+        }
+    }
+
+    /// Writes the implicit cast to the type of a place.
+    pub(crate) fn coerced(&self, value: Value, to: Type) -> Option<Value> {
+        let to = to.unmodified();
+        if to.is(ANY) || value.ty.unmodified() == to {
+            return Some(value);
+        }
+        // The dialect `cnosdb` chooses other types for numbers, and its casts narrow timestamps.
+        let is_time = matches!(to.base, pg::TIMESTAMP | pg::TIMESTAMPTZ) && !value.ty.is(UNKNOWN);
+        if self.is_stored && (to.has_fractions() || is_time) {
+            return Some(value);
+        }
+        self.cast(value, to)
+    }
+
+    /// Writes the implicit cast of an operand. A number takes the type of a column beside it in
+    /// both dialects if they are compared, or if it has only digits.
+    pub(crate) fn coerced_beside(
+        &self,
+        value: &Value,
+        to: Type,
+        other: &Value,
+        is_compared: bool,
+    ) -> Option<Value> {
+        if let (Shape::Constant(Some(number)), Shape::Column(_)) = (&value.shape, &other.shape)
+            && self.is_stored
+            && to.has_fractions()
+            && other.ty.unmodified() == to
+            && !value.ty.is(UNKNOWN)
+            && value.ty != to
+            && (is_compared
+                || to.is(pg::FLOAT8)
+                || number.bytes().all(|byte| byte.is_ascii_digit()))
+        {
+            return self.cast(self.constant(Some(number), value.ty)?, to);
+        }
+        self.coerced(value.clone(), to)
+    }
+
+    /// Brings values to their common type.
+    pub(crate) fn unified(&self, values: Vec<Value>) -> Option<(Vec<Value>, Type)> {
+        let ty = Type::common(&types_of(&values))?;
+        Some((values.into_iter().map(|value| self.coerced(value, ty)).collect::<Option<_>>()?, ty))
+    }
+}
