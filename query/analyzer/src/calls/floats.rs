@@ -37,13 +37,14 @@ impl Analyzer<'_> {
             if form.is_some_and(|form| form.is_numeric() && *form != DataType::Float64) {
                 continue;
             }
-            // Storage aggregates only plain columns, and FILTER may leave the large values out.
-            if clauses.filter.is_some()
-                || (column.is_some() && clauses.window.is_none() && !is_of_pairs)
-            {
+            // Storage aggregates only plain columns, FILTER may leave the large values out, and
+            // variances must take values up to the root of the greatest double.
+            let is_light =
+                matches!(name, "avg" | "sum") && (column.is_none() || clauses.window.is_some());
+            if clauses.filter.is_some() || !(is_light || is_of_pairs) {
                 has_extremes = true;
             } else {
-                let check = if matches!(name, "avg" | "sum") { ADDED } else { SQUARED };
+                let check = if is_of_pairs { SQUARED } else { ADDED };
                 *value = self.implementation(check, vec![value.clone()])?;
             }
         }
