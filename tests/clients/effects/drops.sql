@@ -29,6 +29,7 @@ CREATE TABLE bins (id int PRIMARY KEY, c int, d int, e int); CREATE VIEW placed 
 ALTER TABLE bins DROP d
 DROP VIEW placed; CREATE VIEW public.stocked AS SELECT id FROM parts WHERE EXISTS (SELECT 1 FROM bins WHERE c = 1)
 ALTER TABLE bins DROP c
+CREATE VIEW grouped AS SELECT id, d, count(*) FROM bins GROUP BY id
 ALTER TABLE bins DROP e
 RESET search_path; DROP SCHEMA busy CASCADE
 SELECT to_regclass('stocked'), to_regclass('mine')

@@ -114,7 +114,11 @@ pub async fn check_default(
     if visit_expressions(&read_expression(text)?, is_subquery).is_break() {
         return Err(refused("subquery"));
     }
+    let had_calls = session.routines.calls.are_planned();
     let value = Box::pin(value(session, text, column, &target)).await;
+    if !had_calls && session.routines.calls.are_planned() {
+        return Err(refused("a user's function").hint("create the table with USING heap"));
+    }
     let value = value.map_err(|error| match error.sqlstate {
         sqlstate::UNDEFINED_COLUMN => refused("column reference"),
         _ => in_column(error, column),

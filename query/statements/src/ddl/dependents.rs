@@ -9,6 +9,7 @@ use model::{DatabaseId, TableSchema};
 use session::Session;
 use session::planning::views::columns_read;
 use session::state::notice::Notice;
+use sql::view_sources::later_columns::is_hidden;
 use sql::view_sources::{mentions, reading};
 use values::error::{Error, Result};
 
@@ -56,6 +57,9 @@ pub(super) async fn of_column(
         return Ok(drops);
     }
     for view in readers(&session.catalog(), table.database, &table.name) {
+        if is_later(&view, table, column) {
+            continue;
+        }
         let is_needed = match Box::pin(columns_read(session, &view)).await {
             // Without the column, a name of the view may come to mean another.
             Ok(before) => {
@@ -83,6 +87,12 @@ pub(super) fn of_database(session: &Session, database: DatabaseId) -> Result<Vec
     let mut all = with_readers(session, own, true)?;
     all.truncate(all.len() - own_count);
     Ok(all)
+}
+
+/// Returns whether a column was added after a view, and is hidden from it.
+fn is_later(view: &View, table: &TableSchema, column: &str) -> bool {
+    let notes = view.renamed.iter().filter(|note| note.new == table.name);
+    notes.flat_map(|note| &note.columns).any(|(old, new)| new == column && is_hidden(old))
 }
 
 fn readers(catalog: &Catalog, database: DatabaseId, name: &str) -> Vec<Arc<View>> {
