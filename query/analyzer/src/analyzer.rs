@@ -77,6 +77,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) reads_files: bool,
     /// Whether a hypertable is read, so that `first` and `last` are TimescaleDB's.
     pub(crate) reads_hypertable: bool,
+    /// Whether a hypertable or a table with a column `time` is read.
+    pub(crate) reads_series: bool,
     /// Whether such columns have their names in lower case.
     pub(crate) folds_files: bool,
     /// The keys of GROUP BY that are compared by a function of their values.
@@ -155,6 +157,7 @@ impl<'a> Analyzer<'a> {
             copies: HashMap::new(),
             reads_files: false,
             reads_hypertable: false,
+            reads_series: false,
             folds_files: false,
             keyed_types: HashMap::new(),
             marked: HashSet::new(),

@@ -242,6 +242,8 @@ impl Analyzer<'_> {
             }
             Relation::Table { name, path, rows, key, ignores_case, is_hypertable } => {
                 self.reads_hypertable |= is_hypertable;
+                self.reads_series |=
+                    is_hypertable || rows.schema().column_with_name("time").is_some();
                 // These views have a column `xmin` of their own, or no system columns.
                 let is_system = |table: &&String| {
                     *table != "pg_replication_slots" && !table.starts_with("pg_stat_")

@@ -109,11 +109,11 @@ impl Analyzer<'_> {
     /// Returns whether `clock_timestamp()` advances. As a bound of a series table's time it must
     /// stand still, for storage, downsampled rows and gap filling.
     fn reads_clock(&self) -> bool {
-        let may_be_bound = self.context.levels.last().is_some_and(|level| {
-            level.clause == Clause::Where
-                && (self.reads_hypertable
-                    || level.scope.columns.iter().any(|one| one.name == "time"))
-        });
+        let may_be_bound = self
+            .context
+            .levels
+            .last()
+            .is_some_and(|level| level.clause == Clause::Where && self.reads_series);
         !may_be_bound
             && (self.is_postgresql() || self.catalog.session_dialect() == Dialect::Postgresql)
     }
