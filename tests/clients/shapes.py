@@ -222,8 +222,8 @@ class Shapes(random.Random):
         grouped = f"(SELECT a, max(b) AS b FROM ({query}) q GROUP BY a) s"
         of_ordinary_tables = [
             f"INSERT INTO {table} (a, b) {query}",
-            f"MERGE INTO {table} t USING {grouped} ON t.a = s.a WHEN MATCHED AND {condition} THEN DELETE"
-            f" WHEN MATCHED THEN UPDATE SET a = s.b, b = {value} WHEN NOT MATCHED THEN INSERT VALUES (s.b, s.a)",
+            (f"MERGE INTO {table} t USING {grouped} ON t.a = s.a WHEN MATCHED AND {condition} THEN DELETE"
+            f" WHEN MATCHED THEN UPDATE SET a = s.b, b = {value} WHEN NOT MATCHED THEN INSERT VALUES (s.b, s.a)"),
         ]
         return self.choice([
             f"UPDATE {table} t SET b = {value} WHERE {condition}",

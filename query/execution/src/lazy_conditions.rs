@@ -49,6 +49,21 @@ const SAFE_FUNCTIONS: [&str; 23] = [
     "upper",
 ];
 
+/// Functions that need a guard as often as a division of whole numbers does.
+const PARTIAL_FUNCTIONS: [&str; 11] = [
+    "__float_divide",
+    "__numeric_/",
+    "__numeric_ln",
+    "__numeric_log",
+    "__numeric_sqrt",
+    "divide_numeric",
+    "ln",
+    "log",
+    "log10",
+    "sqrt",
+    "value_of_text",
+];
+
 /// How deep conditions that tell NULL from false are rewritten within each other. Each level doubles its terms.
 const DOUBLINGS_MAX: usize = 4;
 
@@ -274,7 +289,7 @@ fn risk(expr: &Expr, schema: &DFSchema) -> Risk {
         Expr::Cast(cast) => Ok(!fits(&cast.expr.get_type(schema)?, cast.field.data_type())),
         Expr::ScalarFunction(call) if !SAFE_FUNCTIONS.contains(&call.name()) => {
             least = Risk::Call;
-            Ok(false)
+            Ok(PARTIAL_FUNCTIONS.contains(&call.name()))
         }
         _ => Ok(false),
     });
