@@ -69,6 +69,11 @@ class Alone(unittest.TestCase):
             self.assertEqual(self.db.execute("SHOW search_path").fetchone(), ("own",))
         self.db.execute("TABLE public.spared")
 
+    def test_a_view_of_the_default_dialect_keeps_its_function(self):
+        self.db.execute("RESET cnosdb.dialect; CREATE FUNCTION one() RETURNS int RETURN 1; CREATE VIEW ones AS SELECT one()")
+        self.db.execute(f"{DIALECT}; SET search_path = ''")
+        self.assertEqual(self.db.execute("TABLE public.ones").fetchall(), [(1,)])
+
     def test_a_reset_returns_to_the_path_of_the_connection(self):
         with self.node.connect(options="-c search_path=a,b") as db:
             for reset in "RESET search_path", "RESET ALL", "DISCARD ALL":

@@ -230,13 +230,18 @@ pub(super) async fn view_commands(
     }
     if session.dialect() == meta::Dialect::Postgresql {
         session::planning::binding::bind_names(session, &mut query)?;
+    } else {
+        session::planning::binding::bind_functions(session, &mut query)?;
     }
     early_views::protect_replacements(&mut query);
-    let (mut definition, has_star) = (written(&query)?, early_views::selects_all(&query.body));
     if let Some(old) = session.catalog().view(database, name) {
         session.refuse_recursion(&query, old)?;
     }
-    let found = columns_of(session, query).await?;
+    let found = columns_of(session, query.clone()).await?;
+    if session.dialect() == meta::Dialect::Postgresql {
+        Box::pin(session::planning::fixed_times::fix_times(session, &mut query)).await?;
+    }
+    let (mut definition, has_star) = (written(&query)?, early_views::selects_all(&query.body));
     if columns.len() > found.fields().len() {
         return Err(Error::syntax("CREATE VIEW names more columns than the query has"));
     }

@@ -39,9 +39,9 @@ pub fn bind_names(session: &Session, query: &mut ast::Query) -> Result<()> {
     })
 }
 
-/// Qualifies the users' functions in a default, as [`bind_names`] does.
-pub fn bind_functions(session: &Session, default: &mut ast::Expr) -> Result<()> {
-    each_name(default, &|name| match name {
+/// Qualifies only the users' functions, as [`bind_names`] does.
+pub fn bind_functions(session: &Session, node: &mut impl ast::VisitMut) -> Result<()> {
+    each_name(node, &|name| match name {
         Name::Function(name) => bind_function(session, name),
         Name::Type(_) | Name::Relation(_) => Ok(()),
     })
