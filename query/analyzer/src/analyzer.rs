@@ -85,6 +85,7 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) keyed_types: HashMap<Expr, SqlType>,
     /// The items of FROM that need a mark. The first analysis finds them, and a second one adds it.
     pub(crate) marked: HashSet<String>,
+    pub(crate) times: Vec<crate::LiteralTime>,
     names: UniqueNames,
     depths: [usize; 4],
     copied_nodes: usize,
@@ -161,6 +162,7 @@ impl<'a> Analyzer<'a> {
             folds_files: false,
             keyed_types: HashMap::new(),
             marked: HashSet::new(),
+            times: Vec::new(),
             names: UniqueNames::default(),
             depths: [0; 4],
             copied_nodes: 0,
@@ -169,6 +171,11 @@ impl<'a> Analyzer<'a> {
 
     pub(crate) fn is_postgresql(&self) -> bool {
         self.context.dialect == Dialect::Postgresql
+    }
+
+    /// Returns whether the present place is in the statement, and not in a view or a template.
+    pub(crate) fn is_in_own_text(&self) -> bool {
+        self.context.arguments.is_none() && self.depths[Nested::Views as usize] == 0
     }
 
     /// Returns a name that no other relation or generated column of the statement has. An outer reference therefore

@@ -112,10 +112,10 @@ impl Analyzer<'_> {
             ast::Expr::CompoundFieldAccess { root, access_chain } => {
                 self.access(root, access_chain)
             }
-            ast::Expr::Value(value) => self.literal(&value.value),
+            ast::Expr::Value(value) => self.literal(value),
             ast::Expr::Interval(interval) => self.interval(interval),
             ast::Expr::TypedString(ast::TypedString { data_type, value, uses_odbc_syntax: _ }) => {
-                let text = self.literal(&value.value)?;
+                let text = self.literal(value)?;
                 self.typed_string(text, data_type)
             }
             ast::Expr::Cast { kind, expr, data_type, array, format } => {

@@ -32,7 +32,7 @@ mod templates;
 mod typed;
 
 pub use catalog::{Callable, Catalog, Relation, TimeSteps, View};
-pub use output::{Analyzed, analyze, answer_form, literal_value};
+pub use output::{Analyzed, LiteralTime, analyze, answer_form, literal_value};
 pub use parameters::{Parameter, Parameters};
 pub use typing::Dialect;
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::common::ScalarValue;
 use datafusion::common::ToDFSchema;
 use datafusion::common::display::{PlanType, ToStringifiedPlan};
 use datafusion::common::format::{ExplainFormat, ExplainStatementOptions};
@@ -10,6 +11,7 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Analyze, Explain, LogicalPlan};
 use datafusion::sql::parser::{ExplainStatement, Statement};
 use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::tokenizer::Location;
 use model::ordinary::ColumnType;
 use model::sqlstate::UNDEFINED_COLUMN;
 use typing::{Detail, Dialect, Reach, SqlType};
@@ -37,6 +39,14 @@ pub struct Analyzed {
     pub parameters: Vec<Parameter>,
     /// Whether the plan serves only these values of the parameters, or the enum types as they are now.
     pub is_specific: bool,
+    pub times: Vec<LiteralTime>,
+}
+
+/// A quoted literal that was read as a timestamp or a date.
+pub struct LiteralTime {
+    pub start: Location,
+    pub text: String,
+    pub value: ScalarValue,
 }
 
 /// Analyzes a query, or EXPLAIN of one. `state` has the functions and the settings.
@@ -70,6 +80,7 @@ pub fn analyze(
         columns,
         parameters: analyzer.parameters.types,
         is_specific: analyzer.is_specific,
+        times: analyzer.times,
     })
 }
 
@@ -219,7 +230,7 @@ pub fn literal_value(
     tree: &ast::Expr,
     (state, catalog): (&SessionState, &dyn Catalog),
     dialect: Dialect,
-) -> Option<datafusion::common::ScalarValue> {
+) -> Option<ScalarValue> {
     let mut analyzer = Analyzer::new(state, catalog, dialect, Parameters::Values(&[]).into());
     analyzer.context.levels.push(crate::scope::Level::empty(crate::scope::Clause::Function));
     analyzer.expr(tree).ok()?.expr.as_literal().cloned()

@@ -4,6 +4,7 @@ use bigdecimal::BigDecimal;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit};
+use datafusion::sql::sqlparser::tokenizer::Location;
 use typing::{Reach, SqlType, UNKNOWN};
 use values::error::Result;
 use values::pg_type::INT4;
@@ -19,8 +20,9 @@ pub(crate) struct Typed {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Origin {
     Computed,
-    /// A literal in quotes, which is read as the type that its place gives it.
-    Quoted,
+    /// A literal in quotes, which is read as the type that its place gives it; where it begins, if it is in
+    /// the statement's own text.
+    Quoted(Option<Location>),
     /// A number that is written out, or arithmetic of such, with all its digits.
     Number(Box<BigDecimal>),
     /// A written call of a function that counts, such as `length`.
@@ -49,7 +51,11 @@ impl Typed {
     }
 
     pub(crate) fn quoted(text: &str) -> Self {
-        Self { expr: lit(text), ty: SqlType::new(UNKNOWN, DataType::Utf8), origin: Origin::Quoted }
+        Self {
+            expr: lit(text),
+            ty: SqlType::new(UNKNOWN, DataType::Utf8),
+            origin: Origin::Quoted(None),
+        }
     }
 
     pub(crate) fn null() -> Self {
@@ -87,6 +93,10 @@ impl Typed {
             && matches!(self.ty.reach, Reach::Outermost | Reach::Written)
             && !matches!(self.expr, Expr::BinaryExpr(_))
             && self.origin != Origin::Count
+    }
+
+    pub(crate) fn is_quoted(&self) -> bool {
+        matches!(self.origin, Origin::Quoted(_))
     }
 
     pub(crate) fn is_parameter(&self) -> bool {

@@ -54,7 +54,7 @@ const PARTIAL_FUNCTIONS: [&str; 11] = [
     "__float_divide",
     "__numeric_/",
     "__numeric_ln",
-    "__numeric_log",
+    "__numeric_log10",
     "__numeric_sqrt",
     "divide_numeric",
     "ln",

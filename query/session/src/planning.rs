@@ -18,6 +18,7 @@ pub mod binding;
 pub mod checked;
 mod explained;
 pub mod files;
+pub mod fixed_times;
 pub mod integers;
 pub mod measurement;
 mod origins;

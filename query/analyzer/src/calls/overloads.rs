@@ -69,7 +69,7 @@ impl Analyzer<'_> {
         }
         if let ("lag" | "lead", Some(value), false) =
             (name, arguments.first_mut(), self.is_postgresql())
-            && value.origin == Origin::Quoted
+            && value.is_quoted()
         {
             *value = self.text_of(value.clone())?;
         }
@@ -82,7 +82,7 @@ impl Analyzer<'_> {
         }
         let types: Vec<SqlType> = arguments.iter().map(|argument| argument.ty.clone()).collect();
         let resolved = resolve_function(name, &types.iter().map(SqlType::oid).collect::<Vec<_>>());
-        let has_literals = arguments.iter().any(|argument| argument.origin == Origin::Quoted);
+        let has_literals = arguments.iter().any(|argument| argument.is_quoted());
         let attempts: &[Attempt] = match &resolved {
             Err(Unresolved::Ambiguous)
                 if self.is_postgresql() && !arguments.iter().any(Typed::is_parameter) =>
@@ -172,7 +172,7 @@ impl Analyzer<'_> {
             let names_object = self.supported(declared).is_some_and(|ty| ty.is_object())
                 && value.ty.form == DataType::Utf8;
             match attempt {
-                Attempt::Literals if value.origin == Origin::Quoted && !names_object => {
+                Attempt::Literals if value.is_quoted() && !names_object => {
                     self.as_declared(value, declared, &beside)
                 }
                 Attempt::All if !(names_object && self.is_postgresql()) => {

@@ -13,7 +13,7 @@ use values::pg_type as pg;
 
 use super::implementations::unfit;
 use crate::analyzer::Analyzer;
-use crate::typed::{Origin, Typed};
+use crate::typed::Typed;
 
 /// A function that returns a set, and the one that returns its rows in an array.
 const ARRAYS: [(&str, &str); 15] = [
@@ -136,7 +136,7 @@ impl Analyzer<'_> {
     ) -> Result<Vec<Typed>> {
         let is_span = |step: &Typed| {
             step.ty.oid() == pg::INTERVAL
-                || (step.origin == Origin::Quoted
+                || (step.is_quoted()
                     && step.text().is_some_and(|text| text.contains(char::is_alphabetic)))
         };
         let time = arguments

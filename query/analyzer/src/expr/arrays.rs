@@ -197,9 +197,7 @@ impl Analyzer<'_> {
             return match (&value.ty.form, index.text()) {
                 (DataType::Map(..), _) => self.implementation("get_field", vec![value, index]),
                 (DataType::Struct(_), Some(name)) => self.field(value.clone(), name),
-                (DataType::Utf8, _)
-                    if !(self.is_postgresql() && value.origin == Origin::Quoted) =>
-                {
+                (DataType::Utf8, _) if !(self.is_postgresql() && value.is_quoted()) => {
                     let (ty, key) =
                         (part_of(&value.ty).with_reach(Reach::Nowhere), self.text_of(index)?);
                     Ok(self.implementation("jsonb_extract_path", vec![value, key])?.with_type(ty))

@@ -75,7 +75,7 @@ impl Analyzer<'_> {
         {
             return self.cast_to(value, &target);
         }
-        if value.origin == Origin::Quoted {
+        if value.is_quoted() {
             return self.cast_to(value, &target).or_else(|_| Typed::null_of(target.ty));
         }
         if value.ty.is_free() {
@@ -147,7 +147,7 @@ impl Analyzer<'_> {
             false => self.cast_to_scalar(value, target)?,
         };
         cast.ty.reach = reach(&cast.ty);
-        if matches!(cast.origin, Origin::Quoted | Origin::Count) {
+        if matches!(cast.origin, Origin::Quoted(_) | Origin::Count) {
             cast.origin = Origin::Computed;
         }
         Ok(cast)

@@ -19,7 +19,7 @@ use super::conversions::with_elements;
 use super::numerics::common_form;
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, no_operator};
-use crate::typed::{Origin, Typed};
+use crate::typed::Typed;
 
 /// The construct that wants a common type.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -263,13 +263,13 @@ impl Analyzer<'_> {
             common = self.common_of(&known(&values).iter().collect::<Vec<_>>(), choice)?;
         }
         let reach = choice.reach(&common, &values);
-        if values.iter().any(|value| value.origin == Origin::Quoted) {
+        if values.iter().any(|value| value.is_quoted()) {
             let (has_released, text) = (
                 matches!(choice, Choice::Case | Choice::SetOperation("UNION"))
                     || common.form == DataType::Utf8,
                 self.usual(pg::TEXT),
             );
-            for value in values.iter_mut().filter(|value| value.origin == Origin::Quoted) {
+            for value in values.iter_mut().filter(|value| value.is_quoted()) {
                 *value = match self.convert(value.clone(), &common) {
                     // Released versions give it the digits of the others, which must not round it.
                     Ok(read)

@@ -97,7 +97,7 @@ impl Analyzer<'_> {
                 Ok(self.infer(value, beside))
             }
             // Released versions compare a document with any text.
-            (Origin::Quoted | Origin::Parameter(_), _)
+            (Origin::Quoted(_) | Origin::Parameter(_), _)
                 if beside.is_json() && value.ty.is_unknown() =>
             {
                 self.is_specific |= value.is_parameter();
@@ -275,7 +275,7 @@ impl Analyzer<'_> {
     pub(super) fn type_by_first(&mut self, values: &mut [Typed]) -> Result<()> {
         if self.is_postgresql() && !values[0].ty.is_unknown() {
             let beside = self.type_beside(&values[..1]);
-            for value in values.iter_mut().filter(|value| value.origin == Origin::Quoted) {
+            for value in values.iter_mut().filter(|value| value.is_quoted()) {
                 *value = self.type_operand(value.clone(), &beside)?;
             }
         }

@@ -80,8 +80,18 @@ impl Analyzer<'_> {
     fn convert_form(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
         let value = if is_wide(&to.form) { self.far_literal(value)? } else { value };
         let value = self.infer(value, to);
-        if let (Origin::Quoted, Some(text)) = (&value.origin, value.text()) {
-            return self.input(text, to);
+        if let (Origin::Quoted(start), Some(text)) = (&value.origin, value.text()) {
+            let read = self.input(text, to)?;
+            if let (Some(start), Some(time), DataType::Timestamp(..) | DataType::Date32) =
+                (*start, read.expr.as_literal(), &to.form)
+            {
+                self.times.push(crate::LiteralTime {
+                    start,
+                    text: text.to_owned(),
+                    value: time.clone(),
+                });
+            }
+            return Ok(read);
         }
         if value.is_null() && value.ty.is_unknown() {
             return Typed::null_of(to.clone());

@@ -45,8 +45,8 @@ pub(super) fn double(number: &BigDecimal) -> f64 {
 
 impl Analyzer<'_> {
     #[deny(clippy::wildcard_enum_match_arm)]
-    pub(super) fn literal(&mut self, value: &ast::Value) -> Result<Typed> {
-        match value {
+    pub(super) fn literal(&mut self, literal: &ast::ValueWithSpan) -> Result<Typed> {
+        match &literal.value {
             ast::Value::Null => Ok(Typed::null()),
             ast::Value::Boolean(value) => Ok(Typed::literal(*value)),
             ast::Value::Number(digits, _is_long) => self.number(digits),
@@ -57,7 +57,9 @@ impl Analyzer<'_> {
             | ast::Value::UnicodeStringLiteral(text)
             | ast::Value::NationalStringLiteral(text)
             | ast::Value::DollarQuotedString(ast::DollarQuotedString { value: text, tag: _ }) => {
-                Ok(Typed::quoted(text))
+                let start = Some(literal.span.start)
+                    .filter(|start| start.line > 0 && self.is_in_own_text());
+                Ok(Typed { origin: Origin::Quoted(start), ..Typed::quoted(text) })
             }
             ast::Value::HexStringLiteral(_) if self.is_postgresql() => {
                 Err(Error::unsupported("type bit").hint(r"write bytes as '\x1f'::bytea"))

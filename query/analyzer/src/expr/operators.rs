@@ -18,7 +18,7 @@ use super::patterns::pattern_operator;
 use super::rows::{is_row, row_operands};
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, ambiguous_operator, no_operator};
-use crate::typed::{Origin, Typed};
+use crate::typed::Typed;
 
 /// Operators that are calls: the symbol, the function, and whether its result is a document like its left operand.
 const CALLS: [(&str, &str, bool); 11] = [
@@ -201,7 +201,7 @@ impl Analyzer<'_> {
             }
             // They give a factor the digits of the other, which must not round it.
             if let (true, DataType::Decimal128(..), Some(text)) = (
-                symbol == "*" && value.origin == Origin::Quoted && !self.is_postgresql(),
+                symbol == "*" && value.is_quoted() && !self.is_postgresql(),
                 &beside.form,
                 value.text(),
             ) {
