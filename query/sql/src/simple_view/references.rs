@@ -76,6 +76,11 @@ impl<'a> References<'a> {
         }
         let mut value = value.clone();
         let ControlFlow::Continue(()) = visit_mut(&mut value, &mut RenameTable(self.table_alias));
+        // In ORDER BY and GROUP BY, a bare number would be a position.
+        if matches!(&value, Expr::Value(one) if matches!(one.value, ast::Value::Number(..))) {
+            let (left, right) = (Box::new(value), Box::new(crate::ast::number(0)));
+            value = Expr::BinaryOp { left, op: ast::BinaryOperator::Plus, right };
+        }
         Ok(if matches!(value, Expr::CompoundIdentifier(_)) {
             value
         } else {
