@@ -90,7 +90,7 @@ pub(super) fn declare(p: &mut Parser<'_>) -> Parsed<Statement> {
         expect(p, "HOLD")?;
     }
     expect(p, "FOR")?;
-    let query = ast::Statement::Query(p.parse_query()?);
+    let query = ast::Statement::Query(super::tables::query(p)?);
     let query = Statement::Query(Box::new(DfStatement::Statement(Box::new(query))));
     Ok(Statement::Declare(
         name,

@@ -89,7 +89,7 @@ pub(super) fn table_as(
 }
 
 /// Reads a query, or `TABLE name`.
-fn query(p: &mut Parser<'_>) -> Parsed<Box<ast::Query>> {
+pub(super) fn query(p: &mut Parser<'_>) -> Parsed<Box<ast::Query>> {
     if take(p, "TABLE") {
         let table = object_name(p)?;
         return all_rows(&table).ok_or_else(|| Error::syntax("a table is expected").into());
