@@ -192,6 +192,11 @@ impl SqlType {
         is_vector(self.base)
     }
 
+    /// Returns whether it is one `pg_lsn`.
+    pub fn is_log_position(&self) -> bool {
+        self.detail == Detail::LogPosition && !self.is_array()
+    }
+
     /// Returns whether it is an array whose subscripts begin at 0.
     pub fn is_from_zero(&self) -> bool {
         self.is_vector() || self.detail == Detail::FromZero

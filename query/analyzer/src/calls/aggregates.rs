@@ -132,6 +132,14 @@ impl Analyzer<'_> {
                 let best = self.aggregate(name, vec![rank], clauses)?;
                 return self.label_at(best, &value.ty);
             }
+            ("min" | "max", [value]) if value.ty.is_log_position() => {
+                let key = Typed::of_form(self.sort_key(value.clone())?, DataType::Utf8);
+                let keyed = self.expand("$1 || $2::text", vec![key, value.clone()])?;
+                let best = self.aggregate(name, vec![keyed], clauses)?;
+                return self
+                    .expand("substr($1, 17)::text", vec![best])
+                    .map(|text| text.with_type(value.ty.clone()));
+            }
             ("min" | "max", [value]) if value.ty.is_array() && !is_window => {
                 return self.outermost_array(name, value, clauses);
             }

@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::ast;
 use expressions::functions::array_search::order_key;
 use expressions::functions::{enums, json};
 use expressions::rules::checked_arithmetic::length_of;
-use typing::{Detail, Reach, SqlType};
+use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
@@ -25,10 +25,6 @@ use crate::typed::{Origin, Typed};
 /// What a `pg_lsn` is sorted by.
 const LOG_POSITION_KEY: &str =
     "upper(lpad(split_part($1, '/', 1), 8, '0') || lpad(split_part($1, '/', 2), 8, '0'))::text";
-
-fn is_log_position(ty: &SqlType) -> bool {
-    ty.detail == Detail::LogPosition && !ty.is_array()
-}
 
 /// Returns the comparison that a symbol is.
 pub(super) fn comparison(symbol: &str) -> Option<Operator> {
@@ -224,7 +220,7 @@ impl Analyzer<'_> {
         if values.iter().any(|value| value.ty.oid() == pg::BPCHAR) {
             return self.without_blanks(values);
         }
-        if !is_equality && values.iter().any(|value| is_log_position(&value.ty)) {
+        if !is_equality && values.iter().any(|value| value.ty.is_log_position()) {
             return values
                 .into_iter()
                 .map(|value| self.expand(LOG_POSITION_KEY, vec![value]))
@@ -354,7 +350,7 @@ impl Analyzer<'_> {
             }
             None if self.has_nested_keys(&value.ty) => Ok(key_of(value).expr),
             None if self.has_blanks(&value.ty) => Ok(self.trimmed(value)?.expr),
-            None if is_log_position(&value.ty) => {
+            None if value.ty.is_log_position() => {
                 Ok(self.expand(LOG_POSITION_KEY, vec![value])?.expr)
             }
             None => Ok(super::numerics::keyed(value).expr),
