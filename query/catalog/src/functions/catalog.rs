@@ -193,8 +193,8 @@ fn index_definition_of(call: &Call<'_>) -> Answer {
     let found = objects.owning(oid).and_then(|table| Some((table, table.parts.index(oid)?)));
     let Some((table, index)) = found else { return Ok(own_index_definition(exported()?, oid)) };
     let texts = texts(call, 2);
-    if let Some(place) = call.number(1).filter(|place| *place > 0) {
-        let key = index.keys.get(place.unsigned_abs() as usize - 1);
+    if let Some(place) = call.number(1).filter(|place| *place != 0) {
+        let key = usize::try_from(place).ok().and_then(|place| index.keys.get(place - 1));
         return Ok(Some(key.map(|key| texts.key(table, key)).unwrap_or_default()));
     }
     Ok(Some(texts.index(table, index)))
