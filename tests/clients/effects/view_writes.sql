@@ -53,3 +53,5 @@ SELECT site, v FROM heat
 CREATE TABLE loose (a int, b text); CREATE VIEW loosely AS SELECT * FROM loose WHERE a > 0
 INSERT INTO loosely VALUES (1, 'a'), (0, 'b')
 DELETE FROM loosely RETURNING *
+CREATE VIEW numbered AS SELECT a, 1 AS one FROM loose
+UPDATE numbered n SET a = (SELECT g FROM generate_series(1, 3) g ORDER BY n.one, g DESC LIMIT 1) RETURNING *
