@@ -86,6 +86,7 @@ pub(crate) struct Analyzer<'a> {
     /// The items of FROM that need a mark. The first analysis finds them, and a second one adds it.
     pub(crate) marked: HashSet<String>,
     pub(crate) times: Vec<crate::LiteralTime>,
+    pub(crate) routines: Vec<model::routine::Routine>,
     names: UniqueNames,
     depths: [usize; 4],
     copied_nodes: usize,
@@ -163,6 +164,7 @@ impl<'a> Analyzer<'a> {
             keyed_types: HashMap::new(),
             marked: HashSet::new(),
             times: Vec::new(),
+            routines: Vec::new(),
             names: UniqueNames::default(),
             depths: [0; 4],
             copied_nodes: 0,

@@ -40,6 +40,8 @@ pub struct Analyzed {
     /// Whether the plan serves only these values of the parameters, or the enum types as they are now.
     pub is_specific: bool,
     pub times: Vec<LiteralTime>,
+    /// The users' functions that it calls.
+    pub routines: Vec<model::routine::Routine>,
 }
 
 /// A quoted literal that was read as a timestamp or a date.
@@ -81,6 +83,7 @@ pub fn analyze(
         parameters: analyzer.parameters.types,
         is_specific: analyzer.is_specific,
         times: analyzer.times,
+        routines: analyzer.routines,
     })
 }
 

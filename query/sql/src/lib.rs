@@ -19,6 +19,7 @@
 //! | `view_dialect` | the comment by which a stored query names its dialect                     |
 //! | `view_sources` | a stored query, with the present names of what it reads                   |
 //! | `object_names` | the functions, types and sequences that a query names                     |
+//! | `stored_expressions` | the checks, defaults and index keys within DDL                      |
 //! | `simple_view`  | writes to a view as writes to its table                                   |
 //! | `windowed`     | queries that sum up each window of time by itself                         |
 //! | `fragment`     | statements put together from constant SQL and users' names and strings    |
@@ -44,6 +45,7 @@ pub mod position;
 pub mod relations;
 pub mod simple_view;
 pub mod statement;
+pub mod stored_expressions;
 pub mod time_bounds;
 pub mod traversal;
 pub mod view_dialect;

@@ -16,6 +16,7 @@ use model::sqlstate;
 use routines::{Executed, define};
 use runtime::access::Need;
 use session::Session;
+use session::planning::uses::Used;
 use session::write::copy::CopyOut;
 use sql::statement::Statement;
 use sql::statement::ordinary::{Ddl, TableAction};
@@ -23,7 +24,7 @@ use sql::statement::routines::{RoutineStatement, Signature, TriggerAction};
 use values::error::{Error, Result};
 
 use crate::ddl::ordinary::{apply_ddl, in_transaction};
-use crate::ddl::skip;
+use crate::ddl::{dependents, skip};
 use crate::execute::run_refreshed;
 use crate::nodes::require_formats;
 use crate::output::Output;
@@ -255,6 +256,7 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
 
 async fn drop_function(session: &Arc<Session>, function: &Signature, cascade: bool) -> Result<()> {
     let ((database, routine), catalog) = (define::find(session, function)?, session.catalog());
+    dependents::drop_users(session, Used::Function(database.id, &routine), cascade).await?;
     let mut triggers = Vec::new();
     for table in catalog.relations(database.id) {
         let calling = table

@@ -86,6 +86,7 @@ fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
             true => ColumnType::Text,
             false => temporary_type(field, session.dialect()),
         },
+        type_schema: None,
         second_digits: None,
         not_null: false,
         default: None,

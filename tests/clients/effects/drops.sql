@@ -33,3 +33,29 @@ CREATE VIEW grouped AS SELECT id, d, count(*) FROM bins GROUP BY id
 ALTER TABLE bins DROP e
 RESET search_path; DROP SCHEMA busy CASCADE
 SELECT to_regclass('stocked'), to_regclass('mine')
+
+CREATE SCHEMA used; SET search_path = used; CREATE TYPE shade AS ENUM ('red'); CREATE SEQUENCE "it's"
+CREATE FUNCTION twice(n int) RETURNS int RETURN n * 2; CREATE FUNCTION twice(n float8) RETURNS float8 RETURN n * 2
+CREATE VIEW doubled AS SELECT twice(n) FROM (VALUES (1::int)) v (n); CREATE VIEW public.above AS TABLE doubled
+CREATE VIEW shaded AS SELECT 'red'::shade::text; CREATE VIEW ticket AS SELECT nextval('"it''s"')
+CREATE FUNCTION seven() RETURNS int RETURN 7; CREATE SEQUENCE invoices
+CREATE TABLE bills (id int PRIMARY KEY, days int DEFAULT seven(), code text DEFAULT 'B' || nextval('invoices'))
+
+DROP FUNCTION used.twice(int)
+DROP FUNCTION used.twice(float8)
+DROP FUNCTION IF EXISTS used.seven
+DROP TYPE used.shade
+DROP SEQUENCE used."it's"
+DROP SEQUENCE used.invoices
+ALTER SEQUENCE used.invoices RENAME TO receipts -- refused
+BEGIN; DROP FUNCTION used.seven, used.twice CASCADE; DROP TYPE used.shade CASCADE; ROLLBACK
+INSERT INTO used.bills (id) TABLE above RETURNING *
+CREATE TYPE shade AS ENUM ('blue'); CREATE SEQUENCE invoices; CREATE FUNCTION seven() RETURNS int RETURN 7
+CREATE TABLE used.tinted (id int PRIMARY KEY, s public.shade) -- refused
+ALTER TABLE used.bills ADD s public.shade[] -- refused
+DROP TYPE shade; DROP SEQUENCE invoices; DROP FUNCTION seven
+ALTER TABLE used.bills ADD s public.shade
+DROP FUNCTION used.seven, used.twice CASCADE; DROP TYPE used.shade CASCADE; DROP SEQUENCE used."it's", used.invoices CASCADE
+
+INSERT INTO used.bills VALUES (3) RETURNING *
+SELECT viewname FROM pg_views WHERE schemaname = 'used' OR viewname = 'above'

@@ -161,6 +161,9 @@ impl Analyzer<'_> {
             _ => fitting.swap_remove(0).1,
         };
         refuse(&[(chosen.routine.returns == TRIGGER, "a call of a trigger function")])?;
+        if !self.routines.contains(&chosen.routine) {
+            self.routines.push(chosen.routine.clone());
+        }
         // Equal calls share one result.
         let mut arguments = vec![lit(if chosen.routine.volatility == Volatility::Volatile {
             self.unique_name("?call")

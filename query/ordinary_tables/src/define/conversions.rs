@@ -16,10 +16,7 @@ use values::column_types::arrow_type;
 /// # Errors
 /// 0A000 for a type that no column can have.
 pub fn columns_of_query(schema: &Schema) -> Result<Vec<NewColumn>> {
-    let column = |field: &Field| {
-        let (name, column_type) = (field.name().clone(), type_of(field)?);
-        Ok(NewColumn { name, column_type, second_digits: None, not_null: false, default: None })
-    };
+    let column = |field: &Field| Ok(NewColumn::new(field.name().clone(), type_of(field)?));
     schema.fields().iter().map(|field| column(field)).collect()
 }
 

@@ -6,7 +6,7 @@ use meta::{AlterTable, Command};
 use model::hypertable::Hypertable;
 use model::ordinary::{OrdinaryColumn, OrdinaryTable, Relation, Sequence};
 use model::{DatabaseId, TableId, TableSchema};
-use sql::statement::ordinary::{ObjectKind, unknown_type};
+use sql::statement::ordinary::{ObjectKind, enum_of_other_schema, unknown_type};
 use values::error::{Error, Result};
 
 use super::{Plan, RowsChange, Scope, Step};
@@ -199,8 +199,7 @@ impl<'a> Draft<'a> {
             let mut all = database.iter().flat_map(|own| self.scope.catalog.databases(own.tenant));
             let is_elsewhere = all.any(|other| other.enums.iter().any(|one| one.name == name));
             if is_elsewhere && self.scope.dialect == meta::Dialect::Postgresql {
-                let what = format!("a column of the enum \"{name}\" of another schema");
-                return Error::unsupported(what).hint("create the type in the table's schema");
+                return enum_of_other_schema(&name);
             }
             let hint = unknown_type(&name).hint.unwrap_or_default();
             Error::new("42704", format!("type \"{name}\" does not exist")).hint(hint)

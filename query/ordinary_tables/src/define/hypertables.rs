@@ -179,11 +179,8 @@ fn definition_of(series: &TableSchema) -> Result<OrdinaryTable> {
         };
         let column_type = column.exact_type.clone().unwrap_or(widest);
         let new = NewColumn {
-            name: column.name.clone(),
-            column_type,
-            second_digits: None,
             not_null: column.not_null,
-            default: None,
+            ..NewColumn::new(column.name.clone(), column_type)
         };
         let default = column.default.clone().map(ColumnDefault::Expression);
         table.columns.push(OrdinaryColumn {

@@ -1,13 +1,20 @@
-//! Writes out the literal times and dates of a stored query, so that the zone, the date style and the clock of its
-//! reader do not change what they mean.
+//! Writes out the literal times and dates of a stored query or expression, so that the zone, the date style and the
+//! clock of its reader do not change what they mean.
 
 use std::ops::ControlFlow;
 
 use analyzer::{LiteralTime, Parameters};
 use bytes::BytesMut;
 use datafusion::sql::sqlparser::ast;
+use model::TableSchema;
+use model::ordinary::ColumnType;
+use sql::ast::{cast_to, of_query, quoted, select_from_all, select_values};
 use sql::statement::Statement;
+use sql::statement::ordinary::Ddl;
+use sql::statement::routines::read_type;
+use sql::stored_expressions::{Stored, stored_expressions};
 use sql::visit::visit_mut;
+use sql::written::{read_expression, written_expression};
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
@@ -18,18 +25,63 @@ use crate::state::Session;
 /// # Errors
 /// What is wrong with the query.
 pub async fn fix_times(session: &Session, query: &mut ast::Query) -> Result<()> {
-    let Statement::Query(statement) = sql::ast::of_query(Box::new(query.clone())) else {
+    Writer::of(session, of_query(Box::new(query.clone()))).await?.rewrite(query)
+}
+
+/// Does the same in the checks, indexes, generated columns and defaults that a statement gives to
+/// `table`. The session must see that table as it will be.
+pub async fn fix_times_of_table(
+    session: &Session,
+    ddl: &mut Ddl,
+    table: &TableSchema,
+) -> Result<()> {
+    let catalog = session.catalog();
+    let (Some(database), Some(definition)) =
+        (catalog.database_by_id(table.database), table.definition())
+    else {
         return Ok(());
     };
-    let state = session.state()?;
-    let analyzed =
-        session.analyze(&state, &statement, session.dialect(), Parameters::Types(&[])).await?;
-    visit_mut(query, &mut Writer(analyzed.times)).break_value().map_or(Ok(()), Err)
+    for stored in stored_expressions(ddl) {
+        match stored {
+            Stored::OfRow(expression) => {
+                let from =
+                    sql::ast::table(vec![quoted(&database.name), quoted(&table.name)].into());
+                let item = ast::SelectItem::UnnamedExpr(expression.clone());
+                Writer::of(session, select_from_all(vec![from], None, vec![item]))
+                    .await?
+                    .rewrite(expression)?;
+            }
+            Stored::Default { column, text } => {
+                let Some((_, column)) = definition.column(column) else { continue };
+                let own = column.column_type.narrow();
+                if matches!(own, ColumnType::Date | ColumnType::Timestamp | ColumnType::TimestampTz)
+                {
+                    let mut expression = read_expression(text)?;
+                    let assigned = cast_to(expression.clone(), read_type(&own.sql())?);
+                    Writer::of(session, select_values(&[assigned]))
+                        .await?
+                        .rewrite(&mut expression)?;
+                    *text = written_expression(&expression)?;
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 struct Writer(Vec<LiteralTime>);
 
 impl Writer {
+    async fn of(session: &Session, query: Statement) -> Result<Self> {
+        let Statement::Query(query) = query else { return Ok(Self(Vec::new())) };
+        let (state, dialect) = (session.state()?, session.dialect());
+        Ok(Self(session.analyze(&state, &query, dialect, Parameters::Types(&[])).await?.times))
+    }
+
+    fn rewrite(mut self, node: &mut impl ast::VisitMut) -> Result<()> {
+        visit_mut(node, &mut self).break_value().map_or(Ok(()), Err)
+    }
+
     fn write(&self, literal: &mut ast::ValueWithSpan) -> Result<()> {
         let is_meant = |time: &&LiteralTime| {
             time.start == literal.span.start

@@ -393,7 +393,7 @@ impl Session {
         }
         let mut sent: Vec<_> = asked.params.iter().map(|param| Some(param.data_type())).collect();
         sent.resize(asked.parameters + asked.constants.len(), None);
-        let Analyzed { plan, columns, parameters, is_specific, times: _ } =
+        let Analyzed { plan, columns, parameters, is_specific, .. } =
             self.analyze(&state, &asked.query, self.dialect(), Parameters::Types(&sent)).await?;
         if is_specific || !plan_template::is_immutable(&plan)? || lists::meet(&plan)? {
             return Ok(None);

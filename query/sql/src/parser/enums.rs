@@ -50,6 +50,8 @@ pub(super) fn drop_types(p: &mut Parser<'_>, if_exists: bool) -> Parsed<Statemen
     while p.consume_token(&Token::Comma) {
         names.push(object_name(p)?);
     }
-    cascade(p);
-    definition(Definition::Enum { names, action: EnumAction::Drop { if_exists } })
+    definition(Definition::Enum {
+        names,
+        action: EnumAction::Drop { if_exists, cascade: cascade(p) },
+    })
 }

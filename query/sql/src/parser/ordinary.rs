@@ -205,7 +205,7 @@ fn column(
     read_type: TypeReader<'_>,
 ) -> Parsed<NewColumn> {
     let column = name(p)?;
-    let second_digits = types::second_digits(p);
+    let (type_schema, second_digits) = (types::schema(p), types::second_digits(p));
     let (column_type, is_serial) = read_type(p)?;
     let mut defaults = Vec::from_iter(is_serial.then_some(Some(NewDefault::Serial)));
     let mut nullable = Vec::from_iter(is_serial.then_some(false));
@@ -241,6 +241,7 @@ fn column(
     Ok(NewColumn {
         name: column,
         column_type,
+        type_schema,
         second_digits,
         not_null,
         default: defaults.pop().flatten(),
@@ -389,11 +390,16 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
 
 fn column_action(p: &mut Parser<'_>) -> Parsed<ColumnAction> {
     if take(p, "TYPE") || take_all(p, &["SET", "DATA", "TYPE"]) {
-        let second_digits = types::second_digits(p);
+        let (type_schema, second_digits) = (types::schema(p), types::second_digits(p));
         let column_type = types::column_type(p)?;
         collation(p)?;
         let using = if take(p, "USING") { Some(Box::new(p.parse_expr()?)) } else { None };
-        return Ok(ColumnAction::Type(TypeChange { column_type, second_digits, using }));
+        return Ok(ColumnAction::Type(TypeChange {
+            column_type,
+            type_schema,
+            second_digits,
+            using,
+        }));
     }
     if take_all(p, &["SET", "NOT", "NULL"]) {
         return Ok(ColumnAction::NotNull(true));

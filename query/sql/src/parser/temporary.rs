@@ -138,7 +138,7 @@ fn loose_definition(p: &mut Parser<'_>, name: &[String]) -> Option<(NewTable, Ve
         let own = &mut Parser::new(&DIALECT).try_with_sql(&column.data_type.to_string()).ok()?;
         let second_digits = types::second_digits(own);
         let Ok((column_type, false)) = column_type(own, &mut written) else { return None };
-        columns.push(NewColumn { name, column_type, second_digits, not_null, default: None });
+        columns.push(NewColumn { second_digits, not_null, ..NewColumn::new(name, column_type) });
     }
     for key in keys {
         rules.push(match key {

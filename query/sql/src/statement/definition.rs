@@ -180,6 +180,7 @@ pub enum EnumAction {
     Owner,
     Drop {
         if_exists: bool,
+        cascade: bool,
     },
 }
 

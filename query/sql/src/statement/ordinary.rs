@@ -90,6 +90,8 @@ pub struct NewTable {
 pub struct NewColumn {
     pub name: String,
     pub column_type: ColumnType,
+    /// The schema that is written before the type.
+    pub type_schema: Option<String>,
     pub second_digits: Option<u8>,
     pub not_null: bool,
     pub default: Option<NewDefault>,
@@ -99,6 +101,8 @@ pub struct NewColumn {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypeChange {
     pub column_type: ColumnType,
+    /// The schema that is written before the type.
+    pub type_schema: Option<String>,
     pub second_digits: Option<u8>,
     pub using: Option<Box<ast::Expr>>,
 }
@@ -320,6 +324,20 @@ impl ObjectKind {
     }
 }
 
+impl NewColumn {
+    /// Returns one without options.
+    pub fn new(name: String, column_type: ColumnType) -> Self {
+        Self {
+            name,
+            column_type,
+            type_schema: None,
+            second_digits: None,
+            not_null: false,
+            default: None,
+        }
+    }
+}
+
 impl Constraint {
     /// Returns one without options.
     pub fn new(name: Option<String>, rule: Rule) -> Self {
@@ -428,6 +446,12 @@ pub fn unknown_type(name: impl fmt::Display) -> values::error::Error {
     let hint = "ordinary tables have boolean, numbers, texts, bytea, date, time, timestamp, interval, uuid, json, \
                 arrays of these, and the enums of their database";
     values::error::Error::unsupported(format!("type {name}")).hint(hint)
+}
+
+/// Returns the error of a column whose enum is not in the schema of its table.
+pub fn enum_of_other_schema(name: &str) -> values::error::Error {
+    let what = format!("a column of the enum \"{name}\" of another schema");
+    values::error::Error::unsupported(what).hint("create the type in the table's schema")
 }
 
 impl HypertableOptions {

@@ -13,13 +13,14 @@ use values::error::{Error, Result};
 use values::quoting::{self, dotted};
 
 use crate::ddl::ordinary::has_ordinary_tables;
-use crate::ddl::skip;
+use crate::ddl::{dependents, skip};
 use crate::nodes::require_formats;
 use crate::output::Output;
 use catalog::pg_catalog::exported::exported;
 use catalog::pg_catalog::types;
 use runtime::access::{Need, Object};
 use session::Session;
+use session::planning::uses::Used;
 
 pub(super) async fn define(
     session: &Session,
@@ -29,6 +30,16 @@ pub(super) async fn define(
     let mut commands = Vec::new();
     for name in names {
         let command = command(session, name, action)?;
+        if let (
+            Some(Command::DefineEnum { database, name, .. }),
+            EnumAction::Drop { cascade, .. },
+        ) = (&command, action)
+        {
+            let mut drops =
+                dependents::of_object(session, Used::Enum(*database, name), *cascade).await?;
+            drops.retain(|drop| !commands.contains(drop));
+            commands.append(&mut drops);
+        }
         commands.extend(command.filter(|command| !commands.contains(command)));
     }
     if !has_ordinary_tables(session).await? {
@@ -45,7 +56,7 @@ fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Op
     let database = match (action, session.database_of_enum(name)) {
         (EnumAction::Create { .. }, _) => session.user_database(&session.split_table(name)?.0)?,
         (_, Some(database)) => database,
-        (EnumAction::Drop { if_exists: true }, None)
+        (EnumAction::Drop { if_exists: true, .. }, None)
             if session
                 .split_table(name)
                 .and_then(|(own, _)| session.user_database(&own))
@@ -73,7 +84,7 @@ fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Op
         (EnumAction::Create { .. }, _) => {
             return Err(Error::new("42710", format!("type \"{name}\" already exists")));
         }
-        (EnumAction::Drop { if_exists: true }, None) => {
+        (EnumAction::Drop { if_exists: true, .. }, None) => {
             return skipped("type", name, "does not exist");
         }
         (_, None) => return Err(Error::new("42704", format!("type \"{name}\" does not exist"))),

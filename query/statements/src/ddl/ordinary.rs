@@ -78,6 +78,7 @@ pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result
             {
                 return Ok(());
             }
+            dependents::of_sequences(session, ddl).await?;
             apply_ddl(session, ddl).await?;
             suggest_hypertable(session, ddl);
             Ok(())
@@ -229,14 +230,18 @@ pub(crate) fn apply_ddl_needing<'a>(
         }
         let catalog = session.catalog();
         let mut planned = plan_ddl(session, &catalog, ddl, need, UNRESERVED)?;
+        let mut first = UNRESERVED;
         if planned.ids_count > 0 {
-            let first = match is_temporary {
+            first = match is_temporary {
                 true => session.temporary.reserve_ids(planned.ids_count)?,
                 false => session.reserve_ids(planned.ids_count).await?,
             };
             planned = plan_ddl(session, &catalog, ddl, need, first)?;
         }
         run_probes(session, &planned).await?;
+        if let Some(bound) = Box::pin(bound_ddl(session, ddl, &planned)).await? {
+            planned = plan_ddl(session, &catalog, &bound, need, first)?;
+        }
         if let Ddl::AlterTable { name, action } = ddl
             && let TableAction::DropColumn { name: column, cascade, .. } = action
             && let Some(table) = session.relation_named(name)
@@ -309,12 +314,32 @@ fn plan_ddl(
             dialect: session.dialect(),
             resolve: &resolve,
             resolve_function: &resolve_function,
-            bind: &|default| planning::binding::bind_functions(session, default),
+            bind: &|default| planning::binding::bind_default(session, default),
             allow: &allow,
         },
         ddl,
         first_id,
     )
+}
+
+/// Returns a statement whose meaning no longer depends on the session, if that is another one.
+async fn bound_ddl(session: &Session, ddl: &Ddl, planned: &Plan) -> Result<Option<Ddl>> {
+    let table = planned
+        .steps
+        .iter()
+        .filter_map(|step| step.new.as_ref())
+        .rfind(|table| Some(&table.name) == ddl.first_name().last());
+    let Some(table) = table.filter(|_| session.dialect() == meta::Dialect::Postgresql) else {
+        return Ok(None);
+    };
+    planning::binding::check_enums(session, ddl, table.database)?;
+    if planned.probes.is_empty() {
+        return Ok(None);
+    }
+    let _preview = session.preview(planned.commands()).map_err(as_conflict)?;
+    let mut bound = ddl.clone();
+    planning::fixed_times::fix_times_of_table(session, &mut bound, table).await?;
+    Ok((bound != *ddl).then_some(bound))
 }
 
 async fn run_probes(session: &Arc<Session>, planned: &Plan) -> Result<()> {

@@ -4,11 +4,11 @@ use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo,
 };
 use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::Token;
+use datafusion::sql::sqlparser::tokenizer::{Span, Token};
 use model::ordinary::{ColumnType, EnumType, SECOND_DIGITS_MAX};
 use values::error::{Error, Result};
 
-use crate::parser::{Parsed, take, word};
+use crate::parser::{Parsed, fold, take, word};
 use crate::statement::ordinary::{FREE_NUMERIC, WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ, unknown_type};
 
 /// The greatest declared length of a text, as in PostgreSQL.
@@ -37,6 +37,15 @@ pub(in crate::parser) fn second_digits(p: &Parser<'_>) -> Option<u8> {
         [_, Token::LParen, Token::Number(digits, _)] if is_time => {
             Some(digits.parse().unwrap_or(u8::MAX).min(SECOND_DIGITS_MAX))
         }
+        _ => None,
+    }
+}
+
+/// Returns the schema of a qualified type that comes next, without reading it.
+pub(super) fn schema(p: &Parser<'_>) -> Option<String> {
+    match p.peek_tokens() {
+        [_, Token::Period, Token::Word(schema), Token::Period]
+        | [Token::Word(schema), Token::Period, ..] => Some(fold(&schema.into_ident(Span::empty()))),
         _ => None,
     }
 }

@@ -1,0 +1,57 @@
+//! The expressions that a statement stores in the definition of a table.
+
+use datafusion::sql::sqlparser::ast::Expr;
+
+use crate::statement::ordinary::{
+    ColumnAction, Constraint, Ddl, NewColumn, NewDefault, Rule, TableAction,
+};
+
+/// An expression within a statement.
+pub enum Stored<'a> {
+    /// A check, a generated column, or a key or the predicate of an index.
+    OfRow(&'a mut Expr),
+    Default {
+        column: &'a str,
+        text: &'a mut String,
+    },
+}
+
+/// Returns them all, to change them.
+pub fn stored_expressions(ddl: &mut Ddl) -> Vec<Stored<'_>> {
+    match ddl {
+        Ddl::CreateTable(table) | Ddl::CreateHypertable(table, _) => {
+            let defaults = table.columns.iter_mut().filter_map(of_column);
+            defaults.chain(table.constraints.iter_mut().filter_map(of_constraint)).collect()
+        }
+        Ddl::CreateIndex(index) => {
+            let keys = index.keys.iter_mut().map(|(key, _)| key);
+            keys.chain(index.predicate.as_deref_mut()).map(Stored::OfRow).collect()
+        }
+        Ddl::AlterTable { action, .. } => match action {
+            TableAction::AddColumn { column, constraints, .. } => {
+                constraints.iter_mut().filter_map(of_constraint).chain(of_column(column)).collect()
+            }
+            TableAction::AddConstraint(constraint) => Vec::from_iter(of_constraint(constraint)),
+            TableAction::AlterColumn(column, ColumnAction::Default(Some(text))) => {
+                vec![Stored::Default { column, text }]
+            }
+            _ => Vec::new(),
+        },
+        _ => Vec::new(),
+    }
+}
+
+fn of_column(column: &mut NewColumn) -> Option<Stored<'_>> {
+    match column.default.as_mut()? {
+        NewDefault::Expression(text) => Some(Stored::Default { column: &column.name, text }),
+        NewDefault::Generated(expression) => Some(Stored::OfRow(expression)),
+        NewDefault::Serial | NewDefault::Identity { .. } => None,
+    }
+}
+
+fn of_constraint(constraint: &mut Constraint) -> Option<Stored<'_>> {
+    match &mut constraint.rule {
+        Rule::Check(condition) => Some(Stored::OfRow(condition)),
+        Rule::PrimaryKey(_) | Rule::Unique(_) | Rule::ForeignKey(_) => None,
+    }
+}
