@@ -50,10 +50,11 @@ const SAFE_FUNCTIONS: [&str; 23] = [
 ];
 
 /// Functions that need a guard as often as a division of whole numbers does.
-const PARTIAL_FUNCTIONS: [&str; 11] = [
+const PARTIAL_FUNCTIONS: [&str; 12] = [
     "__float_divide",
     "__numeric_/",
     "__numeric_ln",
+    "__numeric_log",
     "__numeric_log10",
     "__numeric_sqrt",
     "divide_numeric",
@@ -63,6 +64,9 @@ const PARTIAL_FUNCTIONS: [&str; 11] = [
     "sqrt",
     "value_of_text",
 ];
+
+/// Those of them whose second argument is a divisor.
+const DIVISIONS: [&str; 3] = ["__float_divide", "__numeric_/", "divide_numeric"];
 
 /// How deep conditions that tell NULL from false are rewritten within each other. Each level doubles its terms.
 const DOUBLINGS_MAX: usize = 4;
@@ -289,7 +293,9 @@ fn risk(expr: &Expr, schema: &DFSchema) -> Risk {
         Expr::Cast(cast) => Ok(!fits(&cast.expr.get_type(schema)?, cast.field.data_type())),
         Expr::ScalarFunction(call) if !SAFE_FUNCTIONS.contains(&call.name()) => {
             least = Risk::Call;
-            Ok(PARTIAL_FUNCTIONS.contains(&call.name()))
+            let by_constant = DIVISIONS.contains(&call.name())
+                && call.args.get(1).is_some_and(|by| by.as_literal().is_some() || is_slot(by));
+            Ok(PARTIAL_FUNCTIONS.contains(&call.name()) && !by_constant)
         }
         _ => Ok(false),
     });
