@@ -90,15 +90,17 @@ fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
     let Some(mut query) = parse_one(&view.definition)?.as_ref().and_then(tree).cloned() else {
         return Ok(None);
     };
-    let mut aliased = Vec::new();
+    let (mut aliased, mut item) = (Vec::new(), 0);
     each_table(&mut query, |parts, factor| {
+        item += 1;
         let ([database, old], ast::TableFactor::Table { name, alias, .. }) = (parts, factor) else {
             return Ok(());
         };
         let Some(renamed) = followed(catalog, view, (database, old)) else { return Ok(()) };
         let table = database_of(catalog, view, renamed)
             .and_then(|database| catalog.relation(database, &renamed.new));
-        let columns = table.map(|table| old_columns(view, renamed, table)).unwrap_or_default();
+        let mut columns = table.map(|table| old_columns(view, renamed, table)).unwrap_or_default();
+        later_columns::number(&mut columns, item);
         if renamed.new == *old && columns.is_empty() {
             return Ok(());
         }

@@ -55,3 +55,8 @@ INSERT INTO loosely VALUES (1, 'a'), (0, 'b')
 DELETE FROM loosely RETURNING *
 CREATE VIEW numbered AS SELECT a, 1 AS one FROM loose
 UPDATE numbered n SET a = (SELECT g FROM generate_series(1, 3) g ORDER BY n.one, g DESC LIMIT 1) RETURNING *
+CREATE VIEW signed AS SELECT a, (1) AS one, -1 AS less FROM loose
+UPDATE signed n SET a = (SELECT g FROM generate_series(1, 4) g ORDER BY n.one, n.less, g DESC LIMIT 1) RETURNING *
+CREATE TABLE twin (id int PRIMARY KEY); INSERT INTO twin VALUES (1); CREATE VIEW twins AS SELECT id FROM twin a NATURAL JOIN twin b
+ALTER TABLE twin ADD later int
+TABLE twins

@@ -77,7 +77,7 @@ impl<'a> References<'a> {
         let mut value = value.clone();
         let ControlFlow::Continue(()) = visit_mut(&mut value, &mut RenameTable(self.table_alias));
         // In ORDER BY and GROUP BY, a bare number would be a position.
-        if matches!(&value, Expr::Value(one) if matches!(one.value, ast::Value::Number(..))) {
+        if is_number(&value) {
             let (left, right) = (Box::new(value), Box::new(crate::ast::number(0)));
             value = Expr::BinaryOp { left, op: ast::BinaryOperator::Plus, right };
         }
@@ -177,6 +177,15 @@ impl ast::VisitorMut for References<'_> {
         }
         ControlFlow::Continue(())
     }
+}
+
+fn is_number(mut value: &Expr) -> bool {
+    while let Expr::Nested(inner) | Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr: inner } =
+        value
+    {
+        value = inner;
+    }
+    matches!(value, Expr::Value(one) if matches!(one.value, ast::Value::Number(..)))
 }
 
 /// Returns an item of a select list with its name written out.

@@ -29,6 +29,13 @@ pub fn is_hidden(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
+/// Gives the hidden columns of an item of FROM names that no other item has.
+pub(super) fn number(columns: &mut [String], item: usize) {
+    for (at, name) in columns.iter_mut().enumerate().filter(|(_, name)| is_hidden(name)) {
+        *name = format!("{PREFIX}{item}_{at}");
+    }
+}
+
 /// Returns whether a view has a `*` whose new columns would do more than follow the view's own.
 pub fn has_inner_wildcard(view: &View) -> bool {
     let parsed = parse_one(&view.definition).ok().flatten();
