@@ -74,6 +74,23 @@ class Alone(unittest.TestCase):
         self.db.execute(f"{DIALECT}; SET search_path = ''")
         self.assertEqual(self.db.execute("TABLE public.ones").fetchall(), [(1,)])
 
+    def test_the_text_of_a_view_has_its_rows_where_names_look_built_in(self):
+        self.db.execute("CREATE TABLE one (n int PRIMARY KEY, f float8); INSERT INTO one VALUES (7, 2.54)")
+        self.db.execute("CREATE FUNCTION public.nvl(int, int) RETURNS int RETURN 42")
+        self.db.execute("CREATE FUNCTION public.round(float8, int) RETURNS int RETURN 42; CREATE TYPE string AS ENUM ('b', 'a')")
+        items = ["public.nvl(n, 1) FROM one", "round(f, 1) FROM one", "'a'::public.string < 'b'"]
+        for item in [*items, 'count(*) FROM one AS "anti" JOIN one ON true']:
+            with self.subTest(item), self.db.transaction(force_rollback=True):
+                self.db.execute(f"CREATE VIEW shown AS SELECT {item}")
+                (text,) = self.db.execute("SELECT pg_get_viewdef('shown')").fetchone()
+                self.assertEqual(self.db.execute(text).fetchall(), self.db.execute("TABLE shown").fetchall())
+
+    def test_the_text_of_a_generated_column_keeps_a_cast_that_matters(self):
+        self.db.execute("CREATE TABLE years (d date PRIMARY KEY, a float8 GENERATED ALWAYS AS (date_part('year', d)::float8 / 4) STORED)")
+        (text,) = self.db.execute("SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE adrelid = 'years'::regclass").fetchone()
+        self.db.execute(f"ALTER TABLE years ADD b float8 GENERATED ALWAYS AS ({text}) STORED")
+        self.assertEqual(self.db.execute("INSERT INTO years VALUES ('2026-01-01') RETURNING a, b").fetchone(), (506.5, 506.5))
+
     def test_a_reset_returns_to_the_path_of_the_connection(self):
         with self.node.connect(options="-c search_path=a,b") as db:
             for reset in "RESET search_path", "RESET ALL", "DISCARD ALL":

@@ -47,7 +47,17 @@ impl Deparser<'_> {
             {
                 self.array_of(elem, to)
             }
-            other => self.expr(other).and_then(|value| self.cast(value, to)),
+            other => {
+                let value = self.expr(other)?;
+                // In `cnosdb`, a computed number or time may have another type than here.
+                let may_differ = self.is_stored
+                    && (to.has_fractions() || matches!(to.base, pg::TIMESTAMP | pg::TIMESTAMPTZ))
+                    && !matches!(
+                        value.shape,
+                        Shape::Constant(_) | Shape::Column(_) | Shape::Conversion
+                    );
+                if may_differ { self.conversion(value, to) } else { self.cast(value, to) }
+            }
         }
     }
 
@@ -71,8 +81,12 @@ impl Deparser<'_> {
             _ if value.ty == to => return Some(value),
             _ => {}
         }
+        self.conversion(value, to)
+    }
+
+    fn conversion(&self, value: Value, to: Type) -> Option<Value> {
         let is_call = !to.is_array
-            && (has_modifier
+            && (to != to.unmodified()
                 || value.ty.base != to.base
                     && self.catalog.has_cast_function([value.ty.base, to.base]));
         let is_open = value.shape.is_enclosed_in(&Shape::Conversion);

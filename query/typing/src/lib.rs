@@ -20,7 +20,9 @@ mod types;
 
 pub use common::{common_type, have_one_category};
 pub use meta::Dialect;
-pub use overloads::{Resolved, Unresolved, has_function, resolve_function, resolve_operator};
+pub use overloads::{
+    Resolved, Unresolved, has_function, is_built_in, resolve_function, resolve_operator,
+};
 pub use released::Reach;
 pub use signatures::type_named;
 pub use types::{ANY, BPCHAR, Detail, ENUM, RECORD, SqlType, UNKNOWN};

@@ -38,6 +38,13 @@ pub fn has_function(name: &str) -> bool {
     SIGNATURES.functions.contains_key(name)
 }
 
+/// Returns whether a bare name means a built-in function, whatever functions users have.
+pub fn is_built_in(state: &datafusion::execution::SessionState, name: &str) -> bool {
+    has_function(name)
+        || state.scalar_functions().contains_key(name)
+        || state.aggregate_functions().contains_key(name)
+}
+
 /// Chooses among the functions of a name.
 pub fn resolve_function(name: &str, actual: &[i32]) -> Result<Resolved, Unresolved> {
     choose(candidates(SIGNATURES.functions.get(name), actual.len()), actual)

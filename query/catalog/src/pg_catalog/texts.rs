@@ -180,12 +180,15 @@ impl<'a> Texts<'a> {
 
     fn function_name(&self, function: &Function) -> String {
         let name = quoted(&function.defined.name);
-        if self.names.is_function_visible(function.oid)
-            && !typing::has_function(&function.defined.name)
+        if self.names.is_function_visible(function.oid) && !self.is_built_in(&function.defined.name)
         {
             return name;
         }
         format!("{}.{name}", quoted(&function.schema_name))
+    }
+
+    fn is_built_in(&self, function: &str) -> bool {
+        typing::is_built_in(self.names.system.database.template(), function)
     }
 
     fn deparsed(&self, table: &Relation, stored: &str, place: Place) -> Option<String> {

@@ -3,9 +3,11 @@
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
+use datafusion::sql::sqlparser::ast::DataType;
 use deparser::{Catalog, Function, Table, TableColumn, Type};
 use meta::{Dialect, Renamed, View};
 use model::routine::Argument;
+use sql::statement::routines::read_type;
 use sql::view_dialect;
 use sql::view_sources::later_columns::is_hidden;
 use values::named::ObjectNames;
@@ -166,6 +168,7 @@ impl Catalog for Lookup<'_> {
 
     fn functions(&self, path: &[String]) -> Vec<Function> {
         let (schemas, name): (Vec<&str>, _) = match path {
+            [name] if self.texts.is_built_in(name) => (vec![PG_CATALOG], name),
             [name] => (
                 self.schema
                     .into_iter()
@@ -196,7 +199,11 @@ impl Catalog for Lookup<'_> {
     }
 
     fn type_name(&self, oid: i32, modifier: i32) -> Option<String> {
-        self.texts.names.type_name(oid, Some(modifier))
+        // The parser would take an enum such as `string` for a type of its own.
+        let is_custom = |name: &str| matches!(read_type(name), Ok(DataType::Custom(..)));
+        let name = self.texts.names.type_name(oid, Some(modifier))?;
+        let ty = type_of(oid);
+        (!ty.is_enum || ty.is_array || is_custom(&name)).then_some(name)
     }
 
     fn object_name(&self, type_oid: i32, text: &str) -> Option<String> {
