@@ -85,7 +85,7 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) keyed_types: HashMap<Expr, SqlType>,
     /// The items of FROM that need a mark. The first analysis finds them, and a second one adds it.
     pub(crate) marked: HashSet<String>,
-    pub(crate) times: Vec<crate::LiteralTime>,
+    pub(crate) readings: Vec<crate::Reading>,
     pub(crate) routines: Vec<model::routine::Routine>,
     names: UniqueNames,
     depths: [usize; 4],
@@ -163,7 +163,7 @@ impl<'a> Analyzer<'a> {
             folds_files: false,
             keyed_types: HashMap::new(),
             marked: HashSet::new(),
-            times: Vec::new(),
+            readings: Vec::new(),
             routines: Vec::new(),
             names: UniqueNames::default(),
             depths: [0; 4],

@@ -125,6 +125,14 @@ impl Analyzer<'_> {
         } = call;
         refuse(&[(*parameters != ast::FunctionArguments::None, "a second list of arguments")])?;
         let called = function_name(name)?;
+        if called == "date"
+            && self.is_postgresql()
+            && let Some((_, arguments)) = sql::ast::call(call)
+            && let [literal] = arguments[..]
+            && sql::ast::literal_text(bare(literal)).is_some()
+        {
+            return self.expr(&sql::ast::cast_to(literal.clone(), ast::DataType::Date));
+        }
         if let Some(value) = self.routine_call(&called, call)? {
             return Ok(value);
         }

@@ -32,13 +32,7 @@ mod templates;
 mod typed;
 
 pub use catalog::{Callable, Catalog, Relation, TimeSteps, View};
-pub use output::{Analyzed, LiteralTime, analyze, answer_form, literal_value};
+pub use output::{Analyzed, Reading, analyze, answer_form, literal_value};
 pub use parameters::{Parameter, Parameters};
 pub use typing::Dialect;
-
-/// Returns whether a bare name means a built-in function, whatever functions users have.
-pub fn is_built_in(state: &datafusion::execution::SessionState, name: &str) -> bool {
-    typing::has_function(name)
-        || state.scalar_functions().contains_key(name)
-        || state.aggregate_functions().contains_key(name)
-}
+pub use typing::is_built_in;

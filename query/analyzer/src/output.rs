@@ -39,16 +39,18 @@ pub struct Analyzed {
     pub parameters: Vec<Parameter>,
     /// Whether the plan serves only these values of the parameters, or the enum types as they are now.
     pub is_specific: bool,
-    pub times: Vec<LiteralTime>,
+    /// Kept only in the dialect `postgresql`.
+    pub readings: Vec<Reading>,
     /// The users' functions that it calls.
     pub routines: Vec<model::routine::Routine>,
 }
 
-/// A quoted literal that was read as a timestamp or a date.
-pub struct LiteralTime {
+/// A quoted literal that was given a type.
+pub struct Reading {
     pub start: Location,
     pub text: String,
-    pub value: ScalarValue,
+    /// Its value, if the type is a timestamp or a date.
+    pub time: Option<ScalarValue>,
 }
 
 /// Analyzes a query, or EXPLAIN of one. `state` has the functions and the settings.
@@ -82,7 +84,7 @@ pub fn analyze(
         columns,
         parameters: analyzer.parameters.types,
         is_specific: analyzer.is_specific,
-        times: analyzer.times,
+        readings: analyzer.readings,
         routines: analyzer.routines,
     })
 }

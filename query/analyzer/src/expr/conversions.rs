@@ -82,14 +82,10 @@ impl Analyzer<'_> {
         let value = self.infer(value, to);
         if let (Origin::Quoted(start), Some(text)) = (&value.origin, value.text()) {
             let read = self.input(text, to)?;
-            if let (Some(start), Some(time), DataType::Timestamp(..) | DataType::Date32) =
-                (*start, read.expr.as_literal(), &to.form)
-            {
-                self.times.push(crate::LiteralTime {
-                    start,
-                    text: text.to_owned(),
-                    value: time.clone(),
-                });
+            if let Some(start) = start.filter(|_| self.is_postgresql()) {
+                let is_time = matches!(to.form, DataType::Timestamp(..) | DataType::Date32);
+                let time = read.expr.as_literal().filter(|_| is_time).cloned();
+                self.readings.push(crate::Reading { start, text: text.to_owned(), time });
             }
             return Ok(read);
         }

@@ -1,13 +1,18 @@
 //! Writes out the literal times and dates of a stored query or expression, so that the zone, the date style and the
 //! clock of its reader do not change what they mean.
 
+use std::collections::HashMap;
+use std::convert::Infallible;
 use std::ops::ControlFlow;
 
-use analyzer::{LiteralTime, Parameters};
+use analyzer::{Parameters, Reading};
 use bytes::BytesMut;
+use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::tokenizer::Location;
 use model::TableSchema;
 use model::ordinary::ColumnType;
+use model::sqlstate::STATEMENT_TOO_COMPLEX;
 use sql::ast::{cast_to, of_query, quoted, select_from_all, select_values};
 use sql::statement::Statement;
 use sql::statement::ordinary::Ddl;
@@ -20,12 +25,15 @@ use values::time_zone::Zone;
 
 use crate::state::Session;
 
+/// How often a query may repeat a subquery or a key that has such a literal.
+const REPETITIONS_MAX: usize = 100;
+
 /// Replaces each such literal by its ISO form.
 ///
 /// # Errors
 /// What is wrong with the query.
 pub async fn fix_times(session: &Session, query: &mut ast::Query) -> Result<()> {
-    Writer::of(session, of_query(Box::new(query.clone()))).await?.rewrite(query)
+    fix(session, query, Rewritten::All, |query| of_query(Box::new(query))).await
 }
 
 /// Does the same in the checks, indexes, generated columns and defaults that a statement gives to
@@ -41,15 +49,21 @@ pub async fn fix_times_of_table(
     else {
         return Ok(());
     };
+    let rewritten =
+        if matches!(ddl, Ddl::CreateIndex(_)) { Rewritten::UnlessIso } else { Rewritten::All };
     for stored in stored_expressions(ddl) {
         match stored {
             Stored::OfRow(expression) => {
                 let from =
                     sql::ast::table(vec![quoted(&database.name), quoted(&table.name)].into());
-                let item = ast::SelectItem::UnnamedExpr(expression.clone());
-                Writer::of(session, select_from_all(vec![from], None, vec![item]))
-                    .await?
-                    .rewrite(expression)?;
+                let query = |item| {
+                    select_from_all(
+                        vec![from.clone()],
+                        None,
+                        vec![ast::SelectItem::UnnamedExpr(item)],
+                    )
+                };
+                fix(session, expression, rewritten, query).await?;
             }
             Stored::Default { column, text } => {
                 let Some((_, column)) = definition.column(column) else { continue };
@@ -57,10 +71,9 @@ pub async fn fix_times_of_table(
                 if matches!(own, ColumnType::Date | ColumnType::Timestamp | ColumnType::TimestampTz)
                 {
                     let mut expression = read_expression(text)?;
-                    let assigned = cast_to(expression.clone(), read_type(&own.sql())?);
-                    Writer::of(session, select_values(&[assigned]))
-                        .await?
-                        .rewrite(&mut expression)?;
+                    let ty = read_type(&own.sql())?;
+                    let query = |default| select_values(&[cast_to(default, ty.clone())]);
+                    fix(session, &mut expression, rewritten, query).await?;
                     *text = written_expression(&expression)?;
                 }
             }
@@ -69,44 +82,79 @@ pub async fn fix_times_of_table(
     Ok(())
 }
 
-struct Writer(Vec<LiteralTime>);
+/// Which literals get another text.
+#[derive(Clone, Copy, PartialEq)]
+enum Rewritten {
+    All,
+    /// ON CONFLICT finds an index by its text, and an index has no time that depends on the zone.
+    UnlessIso,
+}
+
+/// Rewrites the literals of `node` as they are read within `query`. The analyzer reads only the first of several
+/// equal subqueries or keys, so each of these takes a pass.
+async fn fix<Node: ast::VisitMut + Clone + PartialEq>(
+    session: &Session,
+    node: &mut Node,
+    rewritten: Rewritten,
+    query: impl Fn(Node) -> Statement,
+) -> Result<()> {
+    // One state, so that `'now'` is one time.
+    let (state, dialect) = (session.state()?, session.dialect());
+    for _ in 0..=REPETITIONS_MAX {
+        let before = node.clone();
+        let Statement::Query(statement) = query(before.clone()) else { return Ok(()) };
+        let analyzed = session.analyze(&state, &statement, dialect, Parameters::Types(&[])).await?;
+        let mut writer = Writer::new(analyzed.readings, rewritten)?;
+        let ControlFlow::Continue(()) = visit_mut(node, &mut writer);
+        if *node == before {
+            return Ok(());
+        }
+    }
+    let message = format!(
+        "a query repeats an expression with a literal time more than {REPETITIONS_MAX} times"
+    );
+    Err(Error::new(STATEMENT_TOO_COMPLEX, message).hint("compute it once, in WITH"))
+}
+
+fn begins_with_iso_date(text: &str) -> bool {
+    let shape = text.bytes().take(10).map(|byte| if byte.is_ascii_digit() { b'0' } else { byte });
+    shape.eq(*b"0000-00-00")
+}
+
+fn iso_text(time: &ScalarValue) -> Result<String> {
+    let mut text = BytesMut::new();
+    values::text::typed_column(&time.to_array()?, &Zone::default())?.put_text(0, &mut text)?;
+    Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
+/// The new text of each literal, by its place and its old text. One that is read in several ways has none.
+struct Writer(HashMap<(Location, String), Option<String>>);
 
 impl Writer {
-    async fn of(session: &Session, query: Statement) -> Result<Self> {
-        let Statement::Query(query) = query else { return Ok(Self(Vec::new())) };
-        let (state, dialect) = (session.state()?, session.dialect());
-        Ok(Self(session.analyze(&state, &query, dialect, Parameters::Types(&[])).await?.times))
-    }
-
-    fn rewrite(mut self, node: &mut impl ast::VisitMut) -> Result<()> {
-        visit_mut(node, &mut self).break_value().map_or(Ok(()), Err)
-    }
-
-    fn write(&self, literal: &mut ast::ValueWithSpan) -> Result<()> {
-        let is_meant = |time: &&LiteralTime| {
-            time.start == literal.span.start
-                && literal.value.clone().into_string().as_ref() == Some(&time.text)
-        };
-        if let Some(time) = self.0.iter().rfind(is_meant) {
-            let mut text = BytesMut::new();
-            values::text::typed_column(&time.value.to_array()?, &Zone::default())?
-                .put_text(0, &mut text)?;
-            literal.value =
-                ast::Value::SingleQuotedString(String::from_utf8_lossy(&text).into_owned());
+    fn new(readings: Vec<Reading>, rewritten: Rewritten) -> Result<Self> {
+        let mut texts = HashMap::new();
+        for Reading { start, text, time } in readings {
+            let time = time.filter(|_| rewritten == Rewritten::All || !begins_with_iso_date(&text));
+            let new = time.as_ref().map(iso_text).transpose()?;
+            let known = texts.entry((start, text)).or_insert_with(|| new.clone());
+            if *known != new {
+                *known = None;
+            }
         }
-        Ok(())
+        Ok(Self(texts))
     }
 }
 
 impl ast::VisitorMut for Writer {
-    type Break = Error;
+    type Break = Infallible;
 
-    fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
+    fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Infallible> {
         if let ast::Expr::Value(value) | ast::Expr::TypedString(ast::TypedString { value, .. }) =
             expr
-            && let Err(error) = self.write(value)
+            && let Some(old) = value.value.clone().into_string()
+            && let Some(Some(new)) = self.0.get(&(value.span.start, old))
         {
-            return ControlFlow::Break(error);
+            value.value = ast::Value::SingleQuotedString(new.clone());
         }
         ControlFlow::Continue(())
     }
