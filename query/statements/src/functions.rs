@@ -256,7 +256,7 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
 
 async fn drop_function(session: &Arc<Session>, function: &Signature, cascade: bool) -> Result<()> {
     let ((database, routine), catalog) = (define::find(session, function)?, session.catalog());
-    dependents::drop_users(session, Used::Function(database.id, &routine), cascade).await?;
+    dependents::drop_dependents(session, Used::Function(database.id, &routine), cascade).await?;
     let mut triggers = Vec::new();
     for table in catalog.relations(database.id) {
         let calling = table

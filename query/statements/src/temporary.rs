@@ -79,17 +79,13 @@ async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
 }
 
 fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
-    let columns = schema.fields().iter().map(|field| NewColumn {
-        name: field.name().clone(),
+    let columns = schema.fields().iter().map(|field| {
         // A `regclass` or the like keeps its name.
-        column_type: match values::named::reads_otherwise(values::pg_type::type_oid(field)) {
+        let column_type = match values::named::reads_otherwise(values::pg_type::type_oid(field)) {
             true => ColumnType::Text,
             false => temporary_type(field, session.dialect()),
-        },
-        type_schema: None,
-        second_digits: None,
-        not_null: false,
-        default: None,
+        };
+        NewColumn::new(field.name().clone(), column_type)
     });
     NewTable {
         name: name.to_vec(),

@@ -99,7 +99,7 @@ pub(crate) async fn of_object(
 }
 
 /// Drops the views and the defaults that use an object, in the open transaction.
-pub(crate) async fn drop_users(
+pub(crate) async fn drop_dependents(
     session: &Arc<Session>,
     used: Used<'_>,
     cascade: bool,
@@ -136,7 +136,7 @@ pub(super) async fn of_sequences(session: &Arc<Session>, ddl: &Ddl) -> Result<()
         session.check(Need::Define(Object::table(sequence.database, sequence.id)))?;
         let used = Used::Sequence(sequence.database, &sequence.name);
         if let Ddl::Drop { cascade, .. } = ddl {
-            drop_users(session, used, *cascade).await?;
+            drop_dependents(session, used, *cascade).await?;
         } else if !(used.views(session).await?.is_empty()
             && used.defaults(session).await?.is_empty())
         {
