@@ -9,6 +9,7 @@ A line that ends with `-- refused` runs only here, and must fail with 0A000.
 import itertools
 import pathlib
 import random
+import subprocess
 import sys
 import unittest
 
@@ -39,6 +40,20 @@ class BesidePostgres(PodTest):
                 for line in paragraph.splitlines():
                     with self.subTest(line):
                         self.assertEqual(answer(ours, line), "0A000" if line.endswith("-- refused") else answer(judge, line))
+
+
+class Dumps(unittest.TestCase):
+    def test_postgresql_restores_defaults_checks_and_indexes_that_name_an_enum(self):
+        tools = pathlib.Path(servers.postgres_binaries())
+        with node.started(sys.argv[1]) as server, server.connect() as db, servers.postgres() as url:
+            db.execute(f"{DIALECT}; CREATE TYPE state AS ENUM ('new', 'old')")
+            db.execute("CREATE TABLE jobs (id int PRIMARY KEY, s state CHECK (s <> 'old'::state), past state[] DEFAULT ARRAY['new'::state])")
+            db.execute("CREATE INDEX ON jobs (id) WHERE s = 'new'::state")
+            dump = subprocess.check_output([tools / "pg_dump", f"{server.url}?options=-c%20cnosdb.dialect%3Dpostgresql"])
+            subprocess.check_output([tools / "psql", "-Xv", "ON_ERROR_STOP=1", url], input=dump)
+            with psycopg.connect(url, autocommit=True) as copy:
+                self.assertEqual(copy.execute("INSERT INTO jobs VALUES (1) RETURNING past::text").fetchone(), ("{new}",))
+                self.assertEqual(answer(copy, "INSERT INTO jobs VALUES (2, 'old')"), "23514")
 
 
 def random_moves():

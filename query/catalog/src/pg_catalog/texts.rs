@@ -14,7 +14,9 @@ use deparser::{Place, Style, Type};
 use meta::Dialect;
 use model::routine::{Argument, Trigger};
 use ordinary_tables::written::{NOT_VALID, Writer};
+use sql::object_names::{Name, each_name};
 use sql::view_dialect;
+use sql::written::{exact_text, read_expression};
 use values::time_zone::Zone;
 
 use crate::pg_catalog::listings::full_name;
@@ -192,8 +194,32 @@ impl<'a> Texts<'a> {
     }
 
     fn deparsed(&self, table: &Relation, stored: &str, place: Place) -> Option<String> {
+        if self.marks_all_views && !self.is_deparsed {
+            return self.with_enum_schemas(table, stored);
+        }
         let lookup = self.is_deparsed.then(|| Lookup::in_schema(self, &table.schema_name))?;
         deparser::expression(&lookup, stored, &table_columns(table), place, self.style)
+    }
+
+    /// Qualifies the enums in an expression, because `pg_dump` restores with an empty search path.
+    /// Returns `None` if none needs it.
+    fn with_enum_schemas(&self, table: &Relation, stored: &str) -> Option<String> {
+        let (schema, original) = (&table.schema_name, read_expression(stored).ok()?);
+        let (objects, mut qualified) = (self.names.system.objects(), original.clone());
+        each_name(&mut qualified, &|name| {
+            if let Name::Type(name) = name
+                && let [bare] = sql::ast::parts(name)?.as_slice()
+                && objects
+                    .enums
+                    .iter()
+                    .any(|one| one.schema_name == *schema && one.defined.name == *bare)
+            {
+                *name = vec![sql::ast::quoted(schema), sql::ast::quoted(bare)].into();
+            }
+            Ok(())
+        })
+        .ok()?;
+        (qualified != original).then(|| exact_text(&qualified))
     }
 
     /// A materialized view keeps its text, because its spelling decides whether states answer it.
