@@ -8,23 +8,19 @@
 //! | `access`    | a snapshot under a transaction's own writes                         |
 //! | `temporary` | the map of a session's temporary tables                             |
 //! | `sequences` | the numbers of sequences                                            |
-//! | `define`    | DDL as new definitions and catalog commands                         |
 //! | `read`      | tables and sequences as DataFusion sees them; the choice of an index |
 //! | `write`     | INSERT, UPDATE, DELETE, COPY; constraints; rewrites                 |
-//! | `written`   | definitions as SQL text                                             |
 //!
 //! Nothing here knows sessions. Invariant: whatever a write depends on is a condition of its commit.
 
 pub mod access;
 pub mod changes;
-pub mod define;
 pub mod key;
 pub mod read;
 pub mod row;
 pub mod sequences;
 pub mod temporary;
 pub mod write;
-pub mod written;
 
 pub use access::is_outdated;
 pub use read::STORED_SCHEMA;

@@ -45,6 +45,7 @@ use futures::future::BoxFuture;
 use model::ordinary::OrdinaryTable;
 use model::{DatabaseId, TableSchema};
 use parking_lot::Mutex;
+use sql::ast::STORED;
 use values::error::{Error, Result};
 
 use crate::access::{Access, Cursor};
@@ -52,7 +53,7 @@ use crate::changes::Changes;
 use crate::key::{row_key, space_prefix};
 use crate::read::first_rows::FirstRows;
 use crate::read::scan::{Request, Rows, with_outer, with_parameters};
-use crate::row::{STORED, StoredRow, decode_columns};
+use crate::row::{StoredRow, decode_columns};
 use crate::temporary::TemporaryRows;
 use crate::write::LOCKED_KEYS_MAX;
 

@@ -24,8 +24,6 @@ use values::numeric::arrays::{from_bytes, is_free, to_bytes};
 
 use values::column_types::{arrow_type, schema};
 
-/// The hidden column that has each row as it is stored.
-pub const STORED: &str = "?stored?";
 /// The most bytes of a stored row.
 const ROW_BYTES_MAX: usize = 4 << 20;
 const ID_BYTES: usize = 12;
@@ -230,7 +228,7 @@ pub fn decode_rows(table: &OrdinaryTable, rows: &[StoredRow]) -> Result<RecordBa
     Ok(RecordBatch::try_new_with_options(schema(table), columns, &options)?)
 }
 
-/// Decodes the columns at some positions. The position behind the last column is [`STORED`].
+/// Decodes the columns at some positions. The position behind the last column is [`sql::ast::STORED`].
 pub(crate) fn decode_columns(
     table: &OrdinaryTable,
     positions: &[usize],
@@ -340,7 +338,7 @@ fn stored_column(rows: &[StoredRow]) -> ArrayRef {
     Arc::new(column.finish())
 }
 
-/// Reads the column [`STORED`] of a query's result.
+/// Reads the column [`sql::ast::STORED`] of a query's result.
 pub fn stored_rows(column: &ArrayRef) -> Result<Vec<StoredRow>> {
     let column =
         column.as_binary_opt::<i32>().ok_or_else(|| Error::internal("stored rows are bytes"))?;

@@ -21,6 +21,8 @@ pub const TOPS: [&str; 2] = ["topk", "bottom"];
 pub const ROW_NUMBER: &str = "?number?";
 /// The column of an ordinary table that queries call `ctid`.
 pub const CTID: &str = "?ctid?";
+/// The hidden column of an ordinary table that has each row as it is stored.
+pub const STORED: &str = "?stored?";
 /// The schema of rows that a statement has computed, and reads again.
 pub const HELD_SCHEMA: &str = "?held?";
 

@@ -15,7 +15,6 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use model::points::array_bytes;
 use model::{DatabaseId, TableSchema};
-use ordinary_tables::define::undecided::{decision, lacks_time};
 use ordinary_tables::write::{describe_merge, with_parameter_types};
 use runtime::access::{Need, Object};
 use session::state::prepared::Prepared;
@@ -27,6 +26,7 @@ use sql::ast::parts;
 use sql::compound::shared_columns::spell_shared_columns;
 use sql::compound::{Part, Parts, is_change, tag, target, targets};
 use sql::statement::Statement;
+use table_definitions::define::undecided::{decision, lacks_time};
 use values::error::{Error, Result};
 
 use crate::ddl::undecided::decide;

@@ -87,7 +87,7 @@ pub(crate) async fn copy(
     let target = target.with_defaults(defaults)?;
     let decoder = options.decoder(session, target.columns.clone(), target.calendar())?;
     let is_undecided =
-        names.is_empty() && ordinary_tables::define::undecided::lacks_time(&target.table);
+        names.is_empty() && table_definitions::define::undecided::lacks_time(&target.table);
     if !is_undecided {
         check_unfiltered(copy)?;
     }

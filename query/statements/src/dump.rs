@@ -10,7 +10,7 @@ use datafusion::arrow::datatypes::DataType;
 use meta::{Catalog, Database, Dialect, GrantObject, PlacementPolicy, Tenant, User, View};
 use model::time::{Span, exact_span};
 use model::{Codec, Column, ColumnKind, TableSchema};
-use ordinary_tables::written::dump::{Numbers, statements, statements_of_table};
+use table_definitions::written::dump::{Numbers, statements, statements_of_table};
 use values::error::{Error, Result};
 use values::quoting;
 

@@ -9,7 +9,6 @@ use execution::window_states::window_set_of;
 use meta::{Command, Formats, Materialized, States, View};
 use model::time::{Span, exact_span};
 use model::{DatabaseId, TableSchema};
-use ordinary_tables::define::undecided::lacks_time;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
@@ -17,6 +16,7 @@ use session::state::notice::Notice;
 use session::state::transaction::compound::tables_read;
 use sql::ast::of_query;
 use sql::statement::definition::{MaterializedView, ViewOptions};
+use table_definitions::define::undecided::lacks_time;
 use values::error::{Error, Result};
 
 use crate::ddl::restore::is_restoring;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use execution::storage_error::storage_error;
 use model::ColumnKind;
-use ordinary_tables::written::dump::described;
 use sql::statement::{Compacted, Show};
+use table_definitions::written::dump::described;
 use values::error::{Error, Result};
 
 use crate::alerts;

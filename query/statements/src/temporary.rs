@@ -8,13 +8,13 @@ use datafusion::arrow::datatypes::Schema;
 use datafusion::sql::sqlparser::ast;
 use meta::Dialect;
 use model::ordinary::ColumnType;
-use ordinary_tables::define::{like_ordinary, temporary_type};
 use runtime::access::Need;
 use session::Session;
 use sql::ast::select_all;
 use sql::fragment::Fragment;
 use sql::statement::ordinary::{Constraint, Ddl, NewColumn, NewDefault, NewTable, Rule};
 use sql::statement::{NewTemporary, TableLike, TemporaryContents};
+use table_definitions::define::{like_ordinary, temporary_type};
 use values::error::{Error, Result};
 
 use crate::ddl::ordinary::{apply_ddl, in_transaction};

@@ -11,7 +11,6 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{Command, Formats, ScheduleKind, TenantChange};
 use model::{TableSchema, sqlstate};
-use ordinary_tables::define::not_hypertable;
 use runtime::access::{Need, Object};
 use session::state::notice::Notice;
 use session::state::prepared::Prepared;
@@ -24,6 +23,7 @@ use sql::fragment::Fragment;
 use sql::statement::Statement;
 use sql::statement::ordinary::{Ddl, HypertableOptions, TableAction};
 use sql::statement::timescale::{Call, Function, Timescale, chunk_length};
+use table_definitions::define::not_hypertable;
 use values::error::{Error, Result};
 use values::time_zone::parse_zoned_timestamp;
 

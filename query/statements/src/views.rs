@@ -11,7 +11,6 @@ use datafusion::sql::sqlparser::ast;
 use meta::{Command, NewColumn, TEMPORARY_SCHEMA};
 use model::DeclaredType;
 use model::{Codec, ColumnKind, ValueType};
-use ordinary_tables::define::undecided::lacks_time;
 use sql::ast::{of_query, quoted};
 use sql::compound::has_changes;
 use sql::early_views;
@@ -21,6 +20,7 @@ use sql::statement::ordinary::{Ddl, NewTable, TableKind};
 use sql::statement::{Statement, TableAs};
 use sql::view_dialect;
 use sql::written::written;
+use table_definitions::define::undecided::lacks_time;
 use values::error::{Error, Result};
 use values::pg_type::{UUID, type_oid};
 use values::quoting;
@@ -100,7 +100,8 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
     if !table.tags.is_empty() {
         return Err(Error::unsupported("TAGS of an ordinary table").hint("leave USING heap out"));
     }
-    let (name, columns) = (table.name.clone(), ordinary_tables::define::columns_of_query(schema)?);
+    let (name, columns) =
+        (table.name.clone(), table_definitions::define::columns_of_query(schema)?);
     let new = NewTable { name, if_not_exists: false, columns, constraints: Vec::new() };
     apply_ddl(session, &Ddl::CreateTable(new)).await?;
     if !table.with_data {

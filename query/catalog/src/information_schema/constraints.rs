@@ -1,7 +1,7 @@
 //! The views of information_schema that list constraints and sequences.
 
 use model::ordinary::Timing;
-use ordinary_tables::written::action_name;
+use table_definitions::written::action_name;
 
 use crate::information_schema::standard::{Named, Source, integer_bits, yes_or_no};
 use crate::pg_catalog::names::quoted;

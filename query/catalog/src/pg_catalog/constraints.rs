@@ -65,7 +65,7 @@ pub(super) fn constraints(rows: &mut Rows<'_>, one: &Relation) {
             ("conname", (&constraint.name).into()),
             ("connamespace", one.schema.into()),
             ("contype", letter.into()),
-            ("convalidated", (!end.ends_with(ordinary_tables::written::NOT_VALID)).into()),
+            ("convalidated", (!end.ends_with(table_definitions::written::NOT_VALID)).into()),
             ("conrelid", one.oid.into()),
             ("conindid", constraint.index.into()),
             ("confupdtype", " ".into()),

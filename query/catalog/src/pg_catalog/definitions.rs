@@ -10,9 +10,9 @@ use model::ordinary::{
     Sequence,
 };
 use model::{ColumnId, TableId, TableSchema};
-use ordinary_tables::written::dump::column_kind;
-use ordinary_tables::written::dump::hypertable_options;
-use ordinary_tables::written::{Writer, columns_in, generation, referred_columns};
+use table_definitions::written::dump::column_kind;
+use table_definitions::written::dump::hypertable_options;
+use table_definitions::written::{Writer, columns_in, generation, referred_columns};
 use values::column_types::NUMERIC_DIGITS;
 use values::pg_type as pg;
 

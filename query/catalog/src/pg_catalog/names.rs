@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use ordinary_tables::written::next_value;
+use table_definitions::written::next_value;
 use values::error::{Error, Result};
 use values::named::ObjectNames;
 use values::pg_type as pg;

@@ -1,7 +1,7 @@
 //! Users' functions and triggers in `pg_proc` and `pg_trigger`, and their definitions as text.
 
 use model::routine::{Argument, Event, Language, Mode, Routine, Trigger, Volatility};
-use ordinary_tables::written::Writer;
+use table_definitions::written::Writer;
 use values::quoting;
 
 use crate::pg_catalog::exported::Exported;

@@ -13,10 +13,10 @@ use std::collections::HashMap;
 use deparser::{Place, Style, Type};
 use meta::Dialect;
 use model::routine::{Argument, Trigger};
-use ordinary_tables::written::{NOT_VALID, Writer};
 use sql::object_names::{Name, each_name};
 use sql::view_dialect;
 use sql::written::{exact_text, read_expression};
+use table_definitions::written::{NOT_VALID, Writer};
 use values::time_zone::Zone;
 
 use crate::pg_catalog::listings::full_name;

@@ -12,7 +12,7 @@ use model::ordinary::{Index, IndexKey, OrdinaryTable};
 use model::{ColumnId, TableId};
 use ordinary_tables::key::space_prefix;
 use ordinary_tables::row::{StoredRow, decode_rows};
-use ordinary_tables::written::columns_in;
+use table_definitions::written::columns_in;
 use values::error::Result;
 
 use super::tables::CutTables;

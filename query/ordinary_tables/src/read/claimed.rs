@@ -19,7 +19,7 @@ use crate::row::{RowId, StoredRow};
 /// Which rows and columns of a table a name stands for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Selection {
-    /// All rows, with the column [`crate::row::STORED`].
+    /// All rows, with the column [`sql::ast::STORED`].
     #[default]
     All,
     /// These rows, with that column.

@@ -13,7 +13,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor, VisitorMut};
 use model::ordinary::ColumnDefault;
-use sql::ast::{quoted, select_from_all, table_as, template};
+use sql::ast::{STORED, quoted, select_from_all, table_as, template};
 use sql::parameters::with_types;
 use sql::parser::elements::whole_columns;
 use sql::parser::fold;
@@ -22,7 +22,7 @@ use sql::visit::visit_mut;
 use values::error::{Error, Result};
 
 use crate::STORED_SCHEMA;
-use crate::row::{STORED, StoredRow, stored_rows};
+use crate::row::{StoredRow, stored_rows};
 use crate::write::assign::assign;
 use crate::write::by_key::KeyCondition;
 use crate::write::given::{Given, is_default};

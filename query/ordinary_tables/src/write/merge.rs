@@ -15,13 +15,13 @@ use datafusion::sql::sqlparser::ast::{self, Expr, TableFactor};
 use futures::future::BoxFuture;
 use model::TableSchema;
 use model::routine::Event;
-use sql::ast::{alias_of, quoted, select_from, table_as};
+use sql::ast::{STORED, alias_of, quoted, select_from, table_as};
 use sql::parser::merge::{self as parsed, clauses};
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
 use crate::read::{Selection, in_schema};
-use crate::row::{STORED, StoredRow, stored_rows};
+use crate::row::{StoredRow, stored_rows};
 use crate::write::change::{
     Assignments, add_names, carried_items, divided, unchanged, unless_outdated,
 };

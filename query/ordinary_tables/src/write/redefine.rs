@@ -28,7 +28,6 @@ use sql::written::read_expression;
 use values::error::{Error, Result};
 
 use crate::access::{Access, Cursor};
-use crate::define::{RowsChange, Step, define_as, follow_reservation};
 use crate::key::{sequence_key, space_prefix};
 use crate::row::{RowId, StoredRow, cell_of};
 use crate::write::assign::{assign, texts};
@@ -37,6 +36,7 @@ use crate::write::redefine::pause::Pause;
 use crate::write::violations::{self, Shown};
 use crate::write::writer::{Found, Writer, first_false, first_null};
 use crate::write::{Context, Table};
+use table_definitions::define::{RowsChange, Step, define_as, follow_reservation};
 
 /// The most bytes of a default that the catalog keeps for older rows.
 const MISSING_BYTES_MAX: usize = 1 << 10;

@@ -14,13 +14,13 @@ use meta::{AlterTable, Catalog, Command, View};
 use model::hypertable::Hypertable;
 use model::ordinary::{OrdinaryColumn, OrdinaryTable, Relation};
 use model::{ColumnId, ColumnKind, TableSchema};
-use ordinary_tables::define::columns_of_query;
 use runtime::access::{Need, Object};
 use sql::ast::{select_all, select_values};
 use sql::fragment::Fragment;
 use sql::relations::tables_of;
 use sql::view_sources::definition;
 use sql::windowed::{Window, window_of};
+use table_definitions::define::columns_of_query;
 use values::error::{Error, Result};
 
 use crate::planning;

@@ -15,9 +15,9 @@ use meta::{ScheduleDefinition, ScheduleKind};
 use model::ordinary::ColumnType;
 use model::time::{DAY_NS, HOUR_NS};
 use model::{DatabaseId, TableSchema, sqlstate};
-use ordinary_tables::define::not_hypertable;
 use runtime::access::{Need, Object};
 use sql::fragment::Fragment;
+use table_definitions::define::not_hypertable;
 use values::error::{Error, Result};
 
 use crate::planning;

@@ -10,10 +10,10 @@ use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use model::TableSchema;
 use model::time::DAY_NS;
-use ordinary_tables::define::undecided::lacks_time;
 use sql::ast::{of_query, parts, quoted, select_values};
 use sql::fragment::Fragment;
 use sql::statement::Statement;
+use table_definitions::define::undecided::lacks_time;
 use values::error::Result;
 use values::time_zone::parse_zoned_timestamp;
 

@@ -29,7 +29,7 @@ use meta::Catalog;
 use model::ordinary::ForeignKey;
 use model::routine::Event;
 use model::{DatabaseId, TableId, TableSchema};
-use ordinary_tables::define::Step;
+use table_definitions::define::Step;
 
 use ordinary_tables::write::{
     Clock, Context, Firing, Host, Outcome, Relation, is_stale, target_name,

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast;
 use intake::rows::Rows;
 use model::{Column, sqlstate};
-use ordinary_tables::define::undecided::decision;
 use ordinary_tables::write::CopiedRows;
 use session::Session;
 use session::write::copy::{CopyIn, Redirect};
 use session::write::first_row::has_rows;
 use session::write::points::Target;
 use sql::statement::{Copy, Statement};
+use table_definitions::define::undecided::decision;
 use values::error::Result;
 
 use super::{Options, check_unfiltered};

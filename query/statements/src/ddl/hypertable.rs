@@ -12,7 +12,6 @@ use meta::{AlterTable, Command, Formats};
 use model::hypertable::Hypertable;
 use model::ordinary::{ColumnDefault, OrdinaryColumn, Relation};
 use model::{ColumnId, TableId, TableSchema};
-use ordinary_tables::define::{RowsChange, Step, define_as, keeps_fields};
 use ordinary_tables::write::hypertable::{keys_query, violations_of, while_copied};
 use runtime::access::{Need, Object};
 use session::Session;
@@ -27,6 +26,7 @@ use session::write::fill::{self, fill_of};
 use session::write::first_row::has_rows;
 use session::write::ordinary::{check_deferred, check_foreign_key, copy_rows, redefine};
 use sql::fragment::Fragment;
+use table_definitions::define::{RowsChange, Step, define_as, keeps_fields};
 use values::error::{Error, Result};
 
 use super::comments;

@@ -1,4 +1,4 @@
-//! DDL of ordinary tables, indexes and sequences: `ordinary_tables::define` plans it, and this applies the plan.
+//! DDL of ordinary tables, indexes and sequences: `table_definitions::define` plans it, and this applies the plan.
 //!
 //! Invariant: a statement's rows, fences and catalog commands are in one transaction.
 
@@ -10,12 +10,12 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use model::ordinary::ColumnType;
 use model::{DatabaseId, TableId};
-use ordinary_tables::define::{Plan, Scope, Step, UNRESERVED, plan, undecided};
 use sql::ast::parts;
 use sql::parser::fold;
 use sql::statement::Statement;
 use sql::statement::ordinary::{Ddl, NewIndex, ObjectKind, TableAction};
 use sql::statement::routines::TriggerAction;
+use table_definitions::define::{Plan, Scope, Step, UNRESERVED, plan, undecided};
 use values::error::{Error, Result};
 
 use crate::ddl::undecided::{decide, imply_hypertable};
@@ -32,7 +32,7 @@ use session::view_changes::SourceChange;
 use session::write::change;
 use session::write::ordinary::{atomically, fire_for_truncate, redefine, table_named};
 
-/// Returns whether `ordinary_tables::define` plans the DDL of a relation: all but plain series tables.
+/// Returns whether `table_definitions::define` plans the DDL of a relation: all but plain series tables.
 pub(super) fn is_defined(session: &Session, name: &[String]) -> bool {
     table_named(session, name).is_some()
 }

@@ -10,10 +10,10 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use meta::{AlterTable, Command, Formats, NewColumn, View, ViewChange};
 use model::{Column, ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange, ValueType};
-use ordinary_tables::define::{like_ordinary, undecided};
 use sql::fragment::Fragment;
 use sql::statement::definition::{AlterTableAction, ColumnDefinition, NewColumnKind, TableLike};
 use sql::statement::ordinary::NewTable;
+use table_definitions::define::{like_ordinary, undecided};
 use values::error::{Error, Result};
 
 use crate::ddl::comments;

@@ -13,11 +13,11 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::Command;
 use model::TableSchema;
-use ordinary_tables::define::{alterations, fills_or_converts, undecided};
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use sql::statement::definition::AlterTableAction;
 use sql::statement::ordinary::{Ddl, HypertableOptions, TableAction};
+use table_definitions::define::{alterations, fills_or_converts, undecided};
 use values::error::{Error, Result};
 
 use super::primary_key::{outlives_rows, swap};
@@ -286,7 +286,7 @@ pub(super) async fn alter_any_table(
     if let (Some(table), Ok([TableAction::Options(_)])) = (&table, actions.as_deref())
         && table.hypertable().is_none()
     {
-        return Err(ordinary_tables::define::not_hypertable(&table.name));
+        return Err(table_definitions::define::not_hypertable(&table.name));
     }
     if table.is_some_and(|table| is_defined(session, name) || decides(&table) || implies(&table))
         && in_transaction(session, name, work).await?

@@ -124,7 +124,7 @@ impl Session {
         self.submit_now(commands).await.map_err(catalog_conflict)?;
         let followed = |deferred: &Arc<Deferred>| {
             let mut commands = deferred.commands();
-            ordinary_tables::define::follow_reservation(&mut commands, id, next_space);
+            table_definitions::define::follow_reservation(&mut commands, id, next_space);
             Deferred::extended(None, &self.database.catalog(), commands).map(Arc::new)
         };
         self.system.set_deferred(deferred.as_ref().map(followed).transpose()?);

@@ -367,8 +367,7 @@ fn generated_from(table: &Table, name: &str) -> Option<String> {
 }
 
 fn check_new_name(table: &Table, name: &str) -> Result<()> {
-    if table.definition.column(name).is_some()
-        || [crate::row::STORED, sql::ast::CTID].contains(&name)
+    if table.definition.column(name).is_some() || [sql::ast::STORED, sql::ast::CTID].contains(&name)
     {
         let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
         return Err(Error::new("42701", message));

@@ -1,0 +1,11 @@
+//! The definitions of ordinary tables, hypertables and sequences.
+//!
+//! | module    | holds                                       |
+//! |-----------|---------------------------------------------|
+//! | `define`  | DDL as new definitions and catalog commands |
+//! | `written` | definitions as SQL text                     |
+//!
+//! Nothing here knows rows or sessions.
+
+pub mod define;
+pub mod written;
