@@ -26,9 +26,11 @@ pub(crate) mod wide_times;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
+use sql::dialect_marks::split_dialect;
 use sql::parser::elements::WITH_PART;
+use sql::statement::routines::read_type;
 use values::error::{Error, Result};
-use values::pg_type::BOOL;
+use values::pg_type::{BOOL, BPCHAR};
 
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, refuse, wrong_argument};
@@ -62,7 +64,23 @@ pub(crate) fn negated_if(negated: bool, condition: Expr) -> Typed {
 impl Analyzer<'_> {
     #[recursive::recursive]
     pub(crate) fn expr(&mut self, tree: &ast::Expr) -> Result<Typed> {
-        self.dispatch(tree).at(tree)
+        let (Some(dialect), stored) = split_dialect(tree) else {
+            return self.dispatch(tree).at(tree);
+        };
+        let around = std::mem::replace(&mut self.context.dialect, dialect);
+        let value = self.stored_value(stored);
+        self.context.dialect = around;
+        value
+    }
+
+    /// Analyzes an expression of a table. Rows and indexes hold a `char` without its blanks.
+    fn stored_value(&mut self, tree: &ast::Expr) -> Result<Typed> {
+        let value = self.expr(tree)?;
+        if value.ty.base != BPCHAR || !self.is_postgresql() {
+            return Ok(value);
+        }
+        let text = read_type(if value.ty.is_array() { "text[]" } else { "text" })?;
+        self.written_cast(&ast::CastKind::Cast, tree, &text)
     }
 
     pub(crate) fn exprs<'t>(

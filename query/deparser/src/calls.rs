@@ -237,8 +237,7 @@ impl Deparser<'_> {
             Expr::Floor { expr, field: DateTimeField(NoDateTime) } => {
                 self.plain_call("floor", &[expr])
             }
-            // In `cnosdb` it is no numeric, so the casts beside it would change quotients.
-            Expr::Extract { field, syntax: _, expr } if !self.is_stored => {
+            Expr::Extract { field, syntax: _, expr } => {
                 let field = field.to_string().trim_matches('\'').to_lowercase();
                 require(field.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_'))?;
                 let text = text!["EXTRACT(", field, " FROM ", self.expr(expr)?, ")"];

@@ -41,22 +41,12 @@ impl Deparser<'_> {
 
     pub(crate) fn written_cast(&mut self, tree: &ast::Expr, to: Type) -> Option<Value> {
         match bare(tree) {
-            // The dialect `cnosdb` converts the elements of an array otherwise than single values.
-            ast::Expr::Array(ast::Array { elem, named: _ })
-                if to.is_array && (!self.is_stored || to == to.unmodified()) =>
-            {
+            ast::Expr::Array(ast::Array { elem, named: _ }) if to.is_array => {
                 self.array_of(elem, to)
             }
             other => {
                 let value = self.expr(other)?;
-                // In `cnosdb`, a computed number or time may have another type than here.
-                let may_differ = self.is_stored
-                    && (to.has_fractions() || matches!(to.base, pg::TIMESTAMP | pg::TIMESTAMPTZ))
-                    && !matches!(
-                        value.shape,
-                        Shape::Constant(_) | Shape::Column(_) | Shape::Conversion
-                    );
-                if may_differ { self.conversion(value, to) } else { self.cast(value, to) }
+                self.cast(value, to)
             }
         }
     }
@@ -68,20 +58,11 @@ impl Deparser<'_> {
             Shape::Constant(constant) if has_modifier && value.ty == to.unmodified() => {
                 let text =
                     text![spelled(constant.as_deref(), value.ty).0, "::", self.type_name(to)?];
-                return Some(Value::new(text, to, Shape::Conversion));
+                Some(Value::new(text, to, Shape::Conversion))
             }
-            // In `cnosdb`, a number may have another type than here.
-            Shape::Constant(Some(digits))
-                if self.is_stored && to.is(pg::NUMERIC) && value.ty == to =>
-            {
-                let text = text![values::quoting::text(digits), "::numeric"];
-                return Some(Value { text, ..value });
-            }
-            _ if self.is_stored && to.is(pg::NUMERIC) => {}
-            _ if value.ty == to => return Some(value),
-            _ => {}
+            _ if value.ty == to => Some(value),
+            _ => self.conversion(value, to),
         }
-        self.conversion(value, to)
     }
 
     fn conversion(&self, value: Value, to: Type) -> Option<Value> {
@@ -115,36 +96,7 @@ impl Deparser<'_> {
         if to.is(ANY) || value.ty.unmodified() == to {
             return Some(value);
         }
-        // The dialect `cnosdb` chooses other types for numbers, and its casts narrow timestamps.
-        let is_time = matches!(to.base, pg::TIMESTAMP | pg::TIMESTAMPTZ) && !value.ty.is(UNKNOWN);
-        if self.is_stored && (to.has_fractions() || is_time) {
-            return Some(value);
-        }
         self.cast(value, to)
-    }
-
-    /// Writes the implicit cast of an operand. A number takes the type of a column beside it in
-    /// both dialects if they are compared, or if it has only digits.
-    pub(crate) fn coerced_beside(
-        &self,
-        value: &Value,
-        to: Type,
-        other: &Value,
-        is_compared: bool,
-    ) -> Option<Value> {
-        if let (Shape::Constant(Some(number)), Shape::Column(_)) = (&value.shape, &other.shape)
-            && self.is_stored
-            && to.has_fractions()
-            && other.ty.unmodified() == to
-            && !value.ty.is(UNKNOWN)
-            && value.ty != to
-            && (is_compared
-                || to.is(pg::FLOAT8)
-                || number.bytes().all(|byte| byte.is_ascii_digit()))
-        {
-            return self.cast(self.constant(Some(number), value.ty)?, to);
-        }
-        self.coerced(value.clone(), to)
     }
 
     /// Brings values to their common type.

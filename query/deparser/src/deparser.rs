@@ -55,7 +55,7 @@ pub fn view_types(catalog: &dyn Catalog, stored: &str) -> Option<Vec<Type>> {
     Some(query.columns.iter().map(|(_, ty)| ty.or_text()).collect())
 }
 
-/// Writes a stored expression over some columns. The text is read back in the dialect `cnosdb`.
+/// Writes a stored expression over some columns.
 pub fn expression(
     catalog: &dyn Catalog,
     stored: &str,
@@ -63,7 +63,7 @@ pub fn expression(
     place: Place,
     style: Style,
 ) -> Option<String> {
-    let mut deparser = Deparser { is_stored: true, ..Deparser::new(catalog, style) };
+    let mut deparser = Deparser::new(catalog, style);
     let fields = |prefix: &str| {
         let field = |column: &TableColumn| {
             let text = text![prefix, catalog.quoted(&column.name)];
@@ -109,8 +109,6 @@ pub(crate) fn require(condition: bool) -> Option<()> {
 pub(crate) struct Deparser<'a> {
     pub(crate) catalog: &'a dyn Catalog,
     pub(crate) style: Style,
-    /// Whether it writes a stored expression. In `cnosdb`, some casts change digits or ranges.
-    pub(crate) is_stored: bool,
     pub(crate) names: Names,
     /// The queries around the present place, the innermost last.
     pub(crate) scopes: Vec<Scope>,
@@ -118,7 +116,7 @@ pub(crate) struct Deparser<'a> {
 
 impl<'a> Deparser<'a> {
     fn new(catalog: &'a dyn Catalog, style: Style) -> Self {
-        Self { catalog, style, is_stored: false, names: Names::default(), scopes: Vec::new() }
+        Self { catalog, style, names: Names::default(), scopes: Vec::new() }
     }
 
     pub(crate) fn name_list(&self, names: &[String]) -> Text {

@@ -49,15 +49,9 @@ impl Deparser<'_> {
         let oid = match digits.parse::<i64>().map(i32::try_from) {
             Ok(Ok(_)) => pg::INT4,
             Ok(Err(_)) => pg::INT8,
-            // There it is a double, which may be beyond the digits of a numeric.
-            Err(_) if self.is_stored && digits.contains(['e', 'E']) => return None,
             Err(_) => pg::NUMERIC,
         };
-        let mut value = self.constant(Some(digits), Type::of(oid))?;
-        if self.is_stored && oid == pg::NUMERIC && digits.starts_with('-') {
-            value.text = text![digits].enclosed();
-        }
-        Some(value)
+        self.constant(Some(digits), Type::of(oid))
     }
 
     pub(crate) fn interval(&self, interval: &ast::Interval) -> Option<Value> {
@@ -104,7 +98,7 @@ impl Deparser<'_> {
             pg::INT2 | pg::INT4 | pg::INT8 => value.trim().parse::<i64>().ok()?.to_string(),
             pg::NUMERIC => Numeric::parse(value).ok()?.to_string(),
             pg::REGCLASS | pg::REGTYPE => self.catalog.object_name(oid, value)?,
-            JSONPATH if !self.is_stored => values::json_path::parse(value).ok()?.to_string(),
+            JSONPATH => values::json_path::parse(value).ok()?.to_string(),
             pg::UUID => values::declared::uuid(value).ok()?,
             pg::JSONB => values::json::canonical(value).ok()?,
             pg::FLOAT4
@@ -114,14 +108,7 @@ impl Deparser<'_> {
             | pg::TIME
             | pg::TIMESTAMP
             | pg::TIMESTAMPTZ
-            | pg::INTERVAL => {
-                match self.reprinted(value, oid) {
-                    Some(text) => text,
-                    // There a cast has a narrower range than a literal beside a column.
-                    None if self.is_stored => return None,
-                    None => value.to_owned(),
-                }
-            }
+            | pg::INTERVAL => self.reprinted(value, oid).unwrap_or_else(|| value.to_owned()),
             _ => value.to_owned(),
         })
     }
@@ -131,7 +118,7 @@ impl Deparser<'_> {
         require(!sql::normalize::is_moving(value))?;
         let zone = self.catalog.zone();
         let form = SqlType::of_oid(oid, zone.arrow())?.form;
-        let may_be_wide = !self.is_stored && matches!(oid, pg::TIMESTAMP | pg::TIMESTAMPTZ);
+        let may_be_wide = matches!(oid, pg::TIMESTAMP | pg::TIMESTAMPTZ);
         let read = |text: &str| {
             let texts = StringArray::from(vec![text]);
             match text_input::read(&texts, &form, zone) {

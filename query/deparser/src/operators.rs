@@ -140,11 +140,7 @@ impl Deparser<'_> {
         let Signature { arguments, returns } =
             Signature::of_operator(symbol, &types_of(&operands))?;
         let [left, right] = operands;
-        // The dialect `cnosdb` appends such a literal as an element.
-        let is_untyped = left.ty.is(UNKNOWN) || right.ty.is(UNKNOWN);
-        require(!(self.is_stored && is_untyped && returns.is_array))?;
-        let typed = |value, other, to| self.coerced_beside(value, to, other, returns.is(pg::BOOL));
-        Some(([typed(&left, &right, arguments[0])?, typed(&right, &left, arguments[1])?], returns))
+        Some(([self.coerced(left, arguments[0])?, self.coerced(right, arguments[1])?], returns))
     }
 
     fn operator(&self, symbol: &str, operands: [Value; 2]) -> Option<Value> {
@@ -235,7 +231,7 @@ impl Deparser<'_> {
             let fixed = items.extract_if(.., |(_, is_fixed)| *is_fixed).map(|(item, _)| item);
             let (mut all, ty) =
                 self.unified(std::iter::once(value.clone()).chain(fixed).collect())?;
-            require(!(ty.is_array || self.is_stored && ty.has_fractions()))?;
+            require(!ty.is_array)?;
             let elements = array(all.split_off(1), ty.unmodified());
             terms.push(self.compare_with_array(value.clone(), symbol, quantifier, elements)?);
         }

@@ -34,10 +34,6 @@ impl Type {
         self.is_enum || self.base == JSONPATH || SqlType::of_oid(self.base, "").is_some()
     }
 
-    pub(crate) fn has_fractions(self) -> bool {
-        matches!(self.base, pg::NUMERIC | pg::FLOAT4 | pg::FLOAT8)
-    }
-
     pub(crate) fn unmodified(self) -> Self {
         Self { modifier: NO_MODIFIER, ..self }
     }

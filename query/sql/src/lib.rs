@@ -16,7 +16,7 @@
 //! | `ast`, `visit` | parts of syntax trees, and one walk over them for all visitors            |
 //! | `position`     | where in a text the name is that an error is about                        |
 //! | `early_views`  | the meaning of the views that version 0.1.0 stored                        |
-//! | `view_dialect` | the comment by which a stored query names its dialect                     |
+//! | `dialect_marks` | the comment by which a stored query or expression names its dialect      |
 //! | `view_sources` | a stored query, with the present names of what it reads                   |
 //! | `object_names` | the functions, types and sequences that a query names                     |
 //! | `stored_expressions` | the checks, defaults and index keys within DDL                      |
@@ -32,6 +32,7 @@ pub mod ast;
 pub mod column_names;
 pub mod compound;
 pub mod dialect;
+pub mod dialect_marks;
 pub mod early_views;
 pub mod exclusion;
 pub mod fragment;
@@ -48,7 +49,6 @@ pub mod statement;
 pub mod stored_expressions;
 pub mod time_bounds;
 pub mod traversal;
-pub mod view_dialect;
 pub mod view_sources;
 pub mod visit;
 pub mod windowed;

@@ -18,7 +18,7 @@ use crate::column_names::column_name;
 use crate::locking::tree;
 use crate::parser::{fold, parse_one};
 use crate::visit::visit_expressions;
-use crate::{view_dialect, view_sources};
+use crate::{dialect_marks, view_sources};
 use references::References;
 
 /// What the expressions of a view call its table.
@@ -80,7 +80,7 @@ struct Reduction<'a> {
 impl Reduction<'_> {
     fn view(&mut self, view: &View) -> Option<SimpleView> {
         // Its expressions become part of a statement, which has one dialect.
-        let (dialect, _) = view_dialect::unmarked(&view.definition);
+        let (dialect, _) = dialect_marks::unmarked(&view.definition);
         if view.external || view.materialized.is_some() || dialect != Dialect::Postgresql {
             return None;
         }

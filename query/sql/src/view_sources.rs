@@ -17,10 +17,10 @@ use values::error::Result;
 
 use crate::ast::quoted;
 use crate::dialect::DIALECT;
+use crate::dialect_marks;
 use crate::locking::tree;
 use crate::parser::{fold, parse_one};
 use crate::relations::{each_table, tables_of};
-use crate::view_dialect;
 use crate::written::written;
 
 /// Returns the query of a view as it must be written now.
@@ -65,7 +65,7 @@ pub fn mentions(view: &View, name: &str) -> bool {
 
 /// Returns whether a view reads whatever has the names in its query.
 pub fn prefers_names(view: &View) -> bool {
-    view_dialect::unmarked(&view.definition).0 == Dialect::Cnosdb
+    dialect_marks::unmarked(&view.definition).0 == Dialect::Cnosdb
 }
 
 /// Returns the note of a relation that a view names, unless it reads what has that name now.
@@ -126,7 +126,7 @@ fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
         }
         ControlFlow::<std::convert::Infallible>::Continue(())
     });
-    Ok(Some(view_dialect::marked(&written(&query)?, view_dialect::unmarked(&view.definition).0)))
+    Ok(Some(dialect_marks::marked(&written(&query)?, dialect_marks::unmarked(&view.definition).0)))
 }
 
 /// Returns the names by which a view knows the columns of a table, up to the last that differs.

@@ -13,12 +13,12 @@ use model::DeclaredType;
 use model::{Codec, ColumnKind, ValueType};
 use sql::ast::{of_query, quoted};
 use sql::compound::has_changes;
+use sql::dialect_marks;
 use sql::early_views;
 use sql::fragment::Fragment;
 use sql::relations::each_source;
 use sql::statement::ordinary::{Ddl, NewTable, TableKind};
 use sql::statement::{Statement, TableAs};
-use sql::view_dialect;
 use sql::written::written;
 use table_definitions::define::undecided::lacks_time;
 use values::error::{Error, Result};
@@ -263,7 +263,7 @@ pub(super) async fn view_commands(
     }
     let ownership = if is_temporary { None } else { session.ownership(database, name).await };
     let (name, definition) =
-        (name.to_owned(), view_dialect::marked(&definition, session.dialect()));
+        (name.to_owned(), dialect_marks::marked(&definition, session.dialect()));
     let create = Command::CreateView {
         database,
         name,

@@ -9,6 +9,7 @@ use model::ordinary::{
     OrdinaryTable, Timing,
 };
 use model::routine::Trigger;
+use sql::dialect_marks::{marked, unmarked};
 use values::quoting;
 
 /// Ends a constraint that older rows may violate.
@@ -42,8 +43,10 @@ impl Writer<'_> {
     pub fn key(&self, key: &IndexKey) -> String {
         match key {
             IndexKey::Column(id, _) => self.columns([*id]),
-            IndexKey::Expression(text) if expression::is_call(text) => self.expression(text),
-            IndexKey::Expression(text) => format!("({})", self.expression(text)),
+            IndexKey::Expression(stored) => keeping_mark(stored, |text| {
+                let written = self.expression(text);
+                Some(if expression::is_call(text) { written } else { format!("({written})") })
+            }),
         }
     }
 
@@ -132,14 +135,22 @@ impl Writer<'_> {
     }
 
     /// Writes a stored expression.
-    pub fn expression(&self, text: &str) -> String {
-        expression::respelled(self, text).unwrap_or_else(|| text.to_owned())
+    pub fn expression(&self, stored: &str) -> String {
+        keeping_mark(stored, |text| expression::respelled(self, text))
     }
 
     /// Writes the expression of a [`ColumnDefault::Expression`].
-    pub fn default(&self, text: &str, column_type: &ColumnType) -> String {
-        expression::literal(text, column_type).unwrap_or_else(|| self.expression(text))
+    pub fn default(&self, stored: &str, column_type: &ColumnType) -> String {
+        keeping_mark(stored, |text| {
+            expression::literal(text, column_type).or_else(|| expression::respelled(self, text))
+        })
     }
+}
+
+/// Respells what follows the mark of a stored expression, if `respell` can.
+fn keeping_mark(stored: &str, respell: impl Fn(&str) -> Option<String>) -> String {
+    let (dialect, text) = unmarked(stored);
+    marked(respell(text).as_deref().unwrap_or(text), dialect)
 }
 
 /// Returns the columns that a stored expression names, in the order of their first use.

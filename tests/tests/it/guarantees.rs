@@ -85,6 +85,11 @@ fn search_paths_cursors_drops_and_writes_to_views_have_postgresqls_effect() {
 }
 
 #[test]
+fn the_expressions_of_tables_keep_their_dialect() {
+    run_script("stored_expressions.py", &[]);
+}
+
+#[test]
 fn views_follow_renames_and_can_be_granted() {
     run_script("views.py", &[]);
 }

@@ -75,7 +75,7 @@ impl Analyzer<'_> {
     }
 
     /// Returns whether `AT TIME ZONE` keeps the wide form. In the dialect `cnosdb` it does for the columns of tables,
-    /// because an index is computed in that dialect.
+    /// because an index may be computed in that dialect.
     fn moves_wide(&self, zone: &Typed, time: &Typed) -> bool {
         let is_stored = !self.reads_files
             && time.expr.try_as_col().is_some()

@@ -211,7 +211,9 @@ fn expression(call: &Call<'_>) -> Answer {
     }
     let objects = names.system.objects();
     let table = call.number(1).and_then(|oid| objects.by_oid(oid));
-    Ok(table.map(|table| texts(call, 2).expression(table, &stored)).or_else(|| text(&stored)))
+    Ok(table
+        .map(|table| texts(call, 2).expression(table, &stored))
+        .or_else(|| text(sql::dialect_marks::unmarked(&stored).1)))
 }
 
 /// Names the sequence that a column owns.

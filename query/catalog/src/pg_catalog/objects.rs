@@ -14,10 +14,10 @@ use meta::Catalog;
 use model::time::Span;
 use model::{ColumnKind, DatabaseId, TableId, TenantId, UserId};
 use sql::column_names::names;
+use sql::dialect_marks;
 use sql::parser::parse_one;
 use sql::relations::each_table;
 use sql::statement::Statement;
-use sql::view_dialect;
 use values::pg_type::type_oid;
 use values::quoting;
 
@@ -384,7 +384,7 @@ fn of_view(catalog: &Catalog, database: &Arc<meta::Database>, view: &Arc<meta::V
 fn view_query(catalog: &Catalog, view: &meta::View) -> (String, Vec<Vec<String>>) {
     let definition = sql::view_sources::definition(catalog, view);
     let (mut text, mut reads) = (definition.to_string(), Vec::new());
-    let (dialect, own_text) = view_dialect::unmarked(&definition);
+    let (dialect, own_text) = dialect_marks::unmarked(&definition);
     let Ok(Some(Statement::Query(mut query))) = parse_one(&text) else { return (text, reads) };
     let DfStatement::Statement(statement) = query.as_mut() else { return (text, reads) };
     let own = if let ast::Statement::Query(query) = statement.as_ref() {
@@ -398,7 +398,7 @@ fn view_query(catalog: &Catalog, view: &meta::View) -> (String, Vec<Vec<String>>
             view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
         let (columns, name) = (columns.join(", "), quoting::name(&view.name));
         let named = format!("SELECT {columns} FROM ({own_text}) AS {name} ({columns})");
-        text = view_dialect::marked(&named, dialect);
+        text = dialect_marks::marked(&named, dialect);
     }
     let walked = each_table(statement, |name, _| {
         reads.push(name.to_vec());

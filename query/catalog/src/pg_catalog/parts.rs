@@ -116,7 +116,8 @@ impl Index {
     /// Returns the list of its computed keys, as `indexprs` has it.
     pub(crate) fn expressions(&self) -> Option<String> {
         let computed = self.keys.iter().filter(|key| key.place == 0);
-        let texts: Vec<&str> = computed.map(|key| key.text.get(true)).collect();
+        let texts: Vec<&str> =
+            computed.map(|key| sql::dialect_marks::unmarked(key.text.get(true)).1).collect();
         (!texts.is_empty()).then(|| texts.join(", "))
     }
 }

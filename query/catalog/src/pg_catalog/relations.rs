@@ -206,7 +206,8 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, columns: &[Attribute], layout
     for index in &one.parts.indexes {
         for (at, key) in index.keys.iter().enumerate() {
             // The type of an expression is not known without planning it.
-            let name = key.text.full.split('(').next().filter(|call| !call.is_empty());
+            let (_, text) = sql::dialect_marks::unmarked(&key.text.full);
+            let name = text.split('(').next().filter(|call| !call.is_empty());
             let name = name.unwrap_or("expr").to_lowercase();
             let computed = Attribute { name, type_oid: TEXT, ..Attribute::default() };
             add(index.oid, at, one.column(key.place).unwrap_or(&computed));

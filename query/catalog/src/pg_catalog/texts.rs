@@ -13,8 +13,8 @@ use std::collections::HashMap;
 use deparser::{Place, Style, Type};
 use meta::Dialect;
 use model::routine::{Argument, Trigger};
+use sql::dialect_marks;
 use sql::object_names::{Name, each_name};
-use sql::view_dialect;
 use sql::written::{exact_text, read_expression};
 use table_definitions::written::{NOT_VALID, Writer};
 use values::time_zone::Zone;
@@ -35,6 +35,8 @@ pub(crate) struct Texts<'a> {
     is_deparsed: bool,
     /// Whether a view of the dialect `cnosdb` names that dialect.
     marks_all_views: bool,
+    /// The dialect of the dump that the texts are for.
+    dump: Option<Dialect>,
     style: Style,
     zone: Zone,
     /// The types of the columns of the views that were met, by OID.
@@ -46,10 +48,12 @@ impl<'a> Texts<'a> {
         let settings = &names.system.settings;
         let marks_all_views = settings.is_postgresql();
         let is_deparsed = marks_all_views && !settings.is_dumping();
+        let dialect = if marks_all_views { Dialect::Postgresql } else { Dialect::Cnosdb };
         Self {
             names,
             is_deparsed,
             marks_all_views,
+            dump: settings.is_dumping().then_some(dialect),
             style,
             zone: settings.zone(),
             view_types: RefCell::default(),
@@ -58,7 +62,12 @@ impl<'a> Texts<'a> {
 
     /// Writes the texts of the dialect `cnosdb`, which no setting changes.
     pub(crate) fn stored(names: &'a CatalogNames) -> Self {
-        Self { is_deparsed: false, marks_all_views: false, ..Self::new(names, Style::default()) }
+        Self {
+            is_deparsed: false,
+            marks_all_views: false,
+            dump: None,
+            ..Self::new(names, Style::default())
+        }
     }
 
     /// Returns the query of a view for `pg_views` and `information_schema.views`.
@@ -73,7 +82,7 @@ impl<'a> Texts<'a> {
 
     /// Returns a default or the expression of a generated column.
     pub(crate) fn column_value(&self, table: &Relation, stored: &str) -> String {
-        self.deparsed(table, stored, Place::Row).unwrap_or_else(|| stored.to_owned())
+        self.shown(table, &Text::same(stored.to_owned()), Place::Row)
     }
 
     /// Returns what `pg_get_expr` makes of an expression of a table, or of the list in `indexprs`.
@@ -91,7 +100,7 @@ impl<'a> Texts<'a> {
     }
 
     pub(crate) fn condition(&self, table: &Relation, text: &Text) -> String {
-        self.deparsed(table, &text.full, Place::Row).unwrap_or_else(|| self.as_stored(text))
+        self.shown(table, text, Place::Row)
     }
 
     /// Returns a constraint; of a foreign key, the part before the name of its parent.
@@ -104,9 +113,10 @@ impl<'a> Texts<'a> {
     }
 
     pub(crate) fn key(&self, table: &Relation, key: &Key) -> String {
-        let computed = (key.place == 0).then_some(&key.text.full);
-        let deparsed = computed.and_then(|text| self.deparsed(table, text, Place::IndexKey));
-        deparsed.unwrap_or_else(|| self.as_stored(&key.text))
+        match key.place {
+            0 => self.shown(table, &key.text, Place::IndexKey),
+            _ => self.as_stored(&key.text),
+        }
     }
 
     /// Returns the statement that would create an index.
@@ -169,8 +179,15 @@ impl<'a> Texts<'a> {
         Some(self.is_deparsed.then(deparsed).flatten().unwrap_or_else(|| stored.clone()))
     }
 
+    /// Writes an expression of a table. Only a dump gets its mark, which would confuse tools that compare schemas.
+    fn shown(&self, table: &Relation, text: &Text, place: Place) -> String {
+        let mark = self.dump.map_or("", |dump| dialect_marks::mark_in_dump(&text.full, dump));
+        let text = self.deparsed(table, &text.full, place).unwrap_or_else(|| self.as_stored(text));
+        format!("{mark}{text}")
+    }
+
     fn as_stored(&self, text: &Text) -> String {
-        text.get(self.style.is_pretty).to_owned()
+        dialect_marks::unmarked(text.get(self.style.is_pretty)).1.to_owned()
     }
 
     fn table_name(&self, table: &Relation) -> String {
@@ -194,7 +211,7 @@ impl<'a> Texts<'a> {
     }
 
     fn deparsed(&self, table: &Relation, stored: &str, place: Place) -> Option<String> {
-        if self.marks_all_views && !self.is_deparsed {
+        if self.dump == Some(Dialect::Postgresql) {
             return self.with_enum_schemas(table, stored);
         }
         let lookup = self.is_deparsed.then(|| Lookup::in_schema(self, &table.schema_name))?;
@@ -226,7 +243,7 @@ impl<'a> Texts<'a> {
     fn deparsed_view(&self, view: &Relation) -> Option<String> {
         let stored =
             view.view.as_ref().filter(|_| self.is_deparsed && view.kind == RelationKind::View)?;
-        let (Dialect::Postgresql, query) = view_dialect::unmarked(&stored.definition) else {
+        let (Dialect::Postgresql, query) = dialect_marks::unmarked(&stored.definition) else {
             return None;
         };
         let columns: Vec<String> = view.columns.iter().map(|one| one.name.clone()).collect();
@@ -236,7 +253,7 @@ impl<'a> Texts<'a> {
     fn stored_view(&self, view: &Relation) -> Option<String> {
         let stored = view.definition.as_ref()?;
         Some(if self.marks_all_views {
-            view_dialect::always_marked(stored)
+            dialect_marks::always_marked(stored)
         } else {
             stored.clone()
         })

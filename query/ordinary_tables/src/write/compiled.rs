@@ -18,8 +18,8 @@ use execution::lazy_conditions::lazy_value;
 use expressions::rules::float_matches::with_float_matches;
 use parking_lot::Mutex;
 use sql::ast::quoted;
+use sql::dialect_marks::read_marked;
 use sql::fragment::Fragment;
-use sql::written::read_expression;
 use values::error::{Error, Result};
 
 use crate::write::{Context, Relation, Table, batch_of};
@@ -72,7 +72,7 @@ impl Context<'_> {
         if let Some(Some(kept)) = self.compiled.get(&meaning) {
             return Ok(kept);
         }
-        let planned = self.plan_over(table, read_expression(text)?).await?;
+        let planned = self.plan_over(table, read_marked(text)?).await?;
         if planned.is_reusable {
             self.compiled.keep(meaning, Some(Arc::clone(&planned.expression)));
         }
@@ -113,7 +113,7 @@ impl Context<'_> {
         let meaning = self.meaning(text, Arc::clone(&nothing));
         let mut kept = self.compiled.get(&meaning);
         if kept.is_none() {
-            let planned = self.plan(None, read_expression(text)?).await?;
+            let planned = self.plan(None, read_marked(text)?).await?;
             let reusable =
                 planned.filter(|planned| planned.is_reusable).map(|planned| planned.expression);
             self.compiled.keep(meaning, reusable.clone());
@@ -125,7 +125,7 @@ impl Context<'_> {
         let count = Fragment::integer(count as u64);
         let mut query = count.clause("SELECT 1 FROM generate_series(1, {0})").query()?;
         if let ast::SetExpr::Select(select) = query.body.as_mut() {
-            select.projection = vec![ast::SelectItem::UnnamedExpr(read_expression(text)?)];
+            select.projection = vec![ast::SelectItem::UnnamedExpr(read_marked(text)?)];
         }
         let query = sql::ast::of_query(query);
         Ok(Arc::clone(self.collect(&query, &[]).await?.column(0)))

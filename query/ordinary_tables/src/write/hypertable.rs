@@ -20,9 +20,11 @@ use foldhash::HashSet;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
+use meta::Dialect;
 use model::hypertable::{Hypertable, UPSERT};
 use model::ordinary::{Action, ForeignKey, Index, OrdinaryColumn, SpaceId};
 use model::{ColumnId, TableSchema, sqlstate};
+use sql::dialect_marks::unmarked;
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use sql::written::read_expression;
@@ -168,6 +170,8 @@ pub async fn paused_rows(
 pub struct Violation {
     /// It has no rows if the constraint holds.
     pub query: Statement,
+    /// The dialect in which it is read.
+    pub dialect: Dialect,
     /// What is reported otherwise.
     pub error: Error,
 }
@@ -191,6 +195,7 @@ pub fn violations_of(
             let query = Fragment::fill("SELECT 1 FROM {0} WHERE {1} IS NULL LIMIT 1", &parts);
             all.push(Violation {
                 query: query.statement()?,
+                dialect: Dialect::Cnosdb,
                 error: violations::existing_null(&new, column),
             });
         }
@@ -205,6 +210,7 @@ pub fn violations_of(
         }
         all.push(Violation {
             query: sql::ast::of_query(query),
+            dialect: unmarked(&check.condition).0,
             error: violations::existing_check(&new, check),
         });
     }
@@ -218,7 +224,7 @@ pub fn violations_of(
         );
         let message = format!("could not create unique index \"{}\"", index.name);
         let error = Error::new(sqlstate::UNIQUE_VIOLATION, message).detail("A key is duplicated.");
-        all.push(Violation { query: query.statement()?, error });
+        all.push(Violation { query: query.statement()?, dialect: Dialect::Cnosdb, error });
     }
     Ok(all)
 }

@@ -24,7 +24,7 @@ use model::ordinary::{
     Check, ColumnDefault, ColumnType, ForeignKey, Index, OrdinaryColumn, OrdinaryTable, Relation,
 };
 use model::sqlstate;
-use sql::written::read_expression;
+use sql::dialect_marks::read_marked;
 use values::error::{Error, Result};
 
 use crate::access::{Access, Cursor};
@@ -136,7 +136,7 @@ impl Context<'_> {
     /// Returns the cell that the default of a column gives all rows of this statement, if it is the same for them.
     async fn default_cell(&self, column: &OrdinaryColumn) -> Result<Option<Vec<u8>>> {
         let Some(ColumnDefault::Expression(text)) = &column.default else { return Ok(None) };
-        let planned = self.plan(None, read_expression(text)?).await?;
+        let planned = self.plan(None, read_marked(text)?).await?;
         if planned.is_none_or(|planned| is_volatile(&planned.expression)) {
             return Ok(None);
         }

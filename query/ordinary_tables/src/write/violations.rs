@@ -2,6 +2,7 @@
 
 use datafusion::arrow::array::ArrayRef;
 use model::ordinary::{Check, ForeignKey, Index, IndexKey, OrdinaryColumn};
+use sql::dialect_marks::unmarked;
 use values::error::Error;
 use values::quoting;
 use values::time_zone::Zone;
@@ -135,7 +136,7 @@ fn name_of(table: &Table<'_>, column: model::ColumnId) -> String {
 fn index_key(table: &Table<'_>, index: &Index, key: Shown<'_>) -> String {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     key.key(index.keys.iter().map(|key| match key {
-        IndexKey::Expression(text) => text.clone(),
+        IndexKey::Expression(text) => unmarked(text).1.to_owned(),
         IndexKey::Column(id, _) => match name_of(table, *id) {
             name if name.bytes().all(is_plain) => name,
             name => quoting::name(&name),

@@ -14,12 +14,12 @@ use model::TableSchema;
 use model::ordinary::ColumnType;
 use model::sqlstate::STATEMENT_TOO_COMPLEX;
 use sql::ast::{cast_to, of_query, quoted, select_from_all, select_values};
+use sql::dialect_marks::{read_marked, written_marked};
 use sql::statement::Statement;
 use sql::statement::ordinary::Ddl;
 use sql::statement::routines::read_type;
 use sql::stored_expressions::{Stored, stored_expressions};
 use sql::visit::visit_mut;
-use sql::written::{read_expression, written_expression};
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
@@ -70,11 +70,11 @@ pub async fn fix_times_of_table(
                 let own = column.column_type.narrow();
                 if matches!(own, ColumnType::Date | ColumnType::Timestamp | ColumnType::TimestampTz)
                 {
-                    let mut expression = read_expression(text)?;
+                    let mut expression = read_marked(text)?;
                     let ty = read_type(&own.sql())?;
                     let query = |default| select_values(&[cast_to(default, ty.clone())]);
                     fix(session, &mut expression, rewritten, query).await?;
-                    *text = written_expression(&expression)?;
+                    *text = written_marked(&expression)?;
                 }
             }
         }

@@ -12,11 +12,11 @@ use model::DatabaseId;
 use model::ordinary::ColumnDefault;
 use model::routine::Routine;
 use sql::ast::{of_query, parts, select_values};
+use sql::dialect_marks;
+use sql::dialect_marks::read_marked;
 use sql::locking::tree;
 use sql::object_names::{Name, each_name};
 use sql::statement::Statement;
-use sql::view_dialect;
-use sql::written::read_expression;
 use values::error::Result;
 
 use super::binding::relation_of;
@@ -39,7 +39,7 @@ impl Used<'_> {
         for view in views {
             if self.may_be_in(&view.definition)
                 && let Ok(query) = query_of(&catalog, view)
-                && self.is_in(session, query, view_dialect::unmarked(&view.definition).0).await?
+                && self.is_in(session, query, dialect_marks::unmarked(&view.definition).0).await?
             {
                 found.push(Arc::clone(view));
             }
@@ -51,7 +51,7 @@ impl Used<'_> {
     pub async fn defaults(self, session: &Session) -> Result<Vec<(Vec<String>, String)>> {
         let mut found = Vec::new();
         for (table, column, text) in self.likely_defaults(session) {
-            if let Some(query) = tree(&select_values(&[read_expression(&text)?]))
+            if let Some(query) = tree(&select_values(&[read_marked(&text)?]))
                 && self.is_in(session, Box::new(query.clone()), Dialect::Cnosdb).await?
             {
                 found.push((table, column));

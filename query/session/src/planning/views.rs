@@ -17,7 +17,7 @@ use sql::parser::parse_one;
 use sql::relations::each_table;
 use sql::statement::Statement;
 use sql::windowed::after_stored;
-use sql::{view_dialect, view_sources};
+use sql::{dialect_marks, view_sources};
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -36,7 +36,7 @@ pub(super) fn analyzed(
     reader: Option<UserId>,
 ) -> Result<analyzer::View> {
     let mut query = query_of(catalog, view)?;
-    let (dialect, _) = view_dialect::unmarked(&view.definition);
+    let (dialect, _) = dialect_marks::unmarked(&view.definition);
     if dialect == analyzer::Dialect::Postgresql && skips_locked(&query) {
         let what = format!("SKIP LOCKED in view \"{}\"", view.name);
         return Err(Error::unsupported(what).hint("write it in the query itself"));
@@ -105,7 +105,7 @@ pub(super) fn is_still(session: &Session, view: &Arc<View>) -> Result<bool> {
 pub async fn columns_read(session: &Session, view: &View) -> Result<BTreeSet<(String, String)>> {
     let query = ast::Statement::Query(query_of(&session.catalog(), view)?);
     let (query, state) = (DfStatement::Statement(Box::new(query)), session.state()?);
-    let (dialect, _) = view_dialect::unmarked(&view.definition);
+    let (dialect, _) = dialect_marks::unmarked(&view.definition);
     let plan = session.analyze(&state, &query, dialect, Parameters::Values(&[])).await?.plan;
     let mut columns = BTreeSet::new();
     state.optimize(&plan)?.apply_with_subqueries(|node| {

@@ -16,8 +16,8 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate;
 use model::{Column, ColumnId, ColumnKind, TableSchema};
+use sql::dialect_marks::read_marked;
 use sql::visit::visit_expressions;
-use sql::written::read_expression;
 use values::error::{Error, Result};
 
 use crate::planning;
@@ -111,7 +111,7 @@ pub async fn check_default(
     let Some(text) = &column.default else { return Ok(()) };
     let target = target_of(session, database, column);
     let refused = |what| Error::new("0A000", format!("cannot use {what} in DEFAULT expression"));
-    if visit_expressions(&read_expression(text)?, is_subquery).is_break() {
+    if visit_expressions(&read_marked(text)?, is_subquery).is_break() {
         return Err(refused("subquery"));
     }
     let had_calls = session.routines.calls.are_planned();
@@ -175,13 +175,13 @@ pub(super) fn is_subquery(expression: &ast::Expr) -> ControlFlow<()> {
 /// Returns the expression that stands for the default of a column, NULL where it has none.
 pub(crate) fn expression(column: &Column) -> Result<ast::Expr> {
     match &column.default {
-        Some(text) => read_expression(text),
+        Some(text) => read_marked(text),
         None => Ok(ast::Expr::Value(ast::Value::Null.with_empty_span())),
     }
 }
 
 async fn value(session: &Session, text: &str, column: &Column, target: &Target) -> Result<Value> {
-    let expression = read_expression(text)?;
+    let expression = read_marked(text)?;
     let is_read =
         |one: &Literal<'_>| column.exact_type.is_none() || !matches!(one, Literal::Bool(_));
     if let Some(literal) = literal(&expression, &[])?.filter(is_read) {

@@ -35,6 +35,7 @@ use ordinary_tables::write::{
     Clock, Context, Firing, Host, Outcome, Relation, is_stale, target_name,
 };
 use sql::ast::{parts, select_from_all, table_as};
+use sql::dialect_marks::split_dialect;
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -399,6 +400,8 @@ impl Host for Writing<'_> {
         expression: ast::Expr,
     ) -> BoxFuture<'_, Result<(SessionState, LogicalPlan)>> {
         Box::pin(async move {
+            // The keys of an index and the meaning of a constraint must not depend on who writes.
+            let dialect = split_dialect(&expression).0.unwrap_or(Dialect::Cnosdb);
             let (session, mut from) = (self.session, Vec::new());
             let held = relation.as_ref().map(|(_, rows)| session.hold(rows.clone())).transpose()?;
             if let Some(((alias, _), held)) = relation.zip(held.as_ref()) {
@@ -413,9 +416,7 @@ impl Host for Writing<'_> {
                 return Err(Error::internal("a query was expected"));
             };
             let state = session.state()?;
-            // The keys of an index and the meaning of a constraint must not depend on who writes.
-            let analyzed =
-                session.analyze(&state, &query, Dialect::Cnosdb, Parameters::Values(&[]));
+            let analyzed = session.analyze(&state, &query, dialect, Parameters::Values(&[]));
             let plan = Box::pin(analyzed).await?.plan;
             Ok((state, plan))
         })

@@ -23,7 +23,7 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> 
         .into_iter()
         .filter(|token| {
             !matches!(&token.token, Token::Whitespace(_))
-                || crate::view_dialect::is_mark(&token.token)
+                || crate::dialect_marks::is_mark(&token.token)
         })
         .collect();
     // From the end, so that what is inside is found after what is around it has moved.

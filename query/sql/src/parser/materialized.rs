@@ -70,7 +70,7 @@ fn create(p: &mut Parser<'_>) -> Parsed<MaterializedView> {
     let columns = if p.peek_token_ref().token == Token::LParen { names(p)? } else { Vec::new() };
     let mut options = if take(p, "WITH") { options(p, "WITH")? } else { ViewOptions::default() };
     expect(p, "AS")?;
-    let dialect = crate::view_dialect::named_ahead(p);
+    let dialect = crate::dialect_marks::named_ahead(p);
     let query = tables::query(p)?;
     options.names_refresh |= with_data(p);
     Ok(MaterializedView::Create { name, columns, if_not_exists, options, dialect, query })

@@ -5,11 +5,13 @@ pub(super) mod sequences;
 pub(super) mod storage;
 pub(super) mod types;
 
+use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use model::ordinary::{Action, ColumnType, Timing};
 use values::error::Error;
 
+use crate::dialect_marks::{named_ahead, named_behind_next, with_dialect};
 use crate::parser::definition::{cascade, if_exists, if_not_exists, names};
 use crate::parser::hypertables::{self, Verb};
 use crate::parser::tables::{default_value, null};
@@ -117,12 +119,18 @@ fn key_options(p: &mut Parser<'_>) -> Parsed<()> {
     Ok(())
 }
 
+/// Reads an expression that a comment may give a dialect.
+fn marked_expression(p: &mut Parser<'_>) -> Parsed<Box<ast::Expr>> {
+    let dialect = named_ahead(p);
+    Ok(Box::new(with_dialect(p.parse_expr()?, dialect)))
+}
+
 fn check(p: &mut Parser<'_>) -> Parsed<Rule> {
     p.expect_token(&Token::LParen)?;
-    let condition = p.parse_expr()?;
+    let condition = marked_expression(p)?;
     p.expect_token(&Token::RParen)?;
     take_all(p, &["NO", "INHERIT"]);
-    Ok(Rule::Check(Box::new(condition)))
+    Ok(Rule::Check(condition))
 }
 
 /// Reads what follows REFERENCES.
@@ -216,7 +224,9 @@ fn column(
         } else if word(p, 0) == "DEFAULT" {
             defaults.push(default_value(p)?.map(NewDefault::Expression));
         } else if is_at_parenthesis(p, 3) && take_all(p, &["GENERATED", "ALWAYS", "AS"]) {
-            defaults.push(Some(NewDefault::Generated(Box::new(p.parse_expr()?))));
+            let dialect = named_behind_next(p);
+            let expression = with_dialect(p.parse_expr()?, dialect);
+            defaults.push(Some(NewDefault::Generated(Box::new(expression))));
             expect(p, "STORED")?;
         } else if take(p, "GENERATED") {
             let (is_always, options) = identity(p)?;

@@ -62,7 +62,7 @@ pub(super) fn create_alert(p: &mut Parser<'_>) -> Parsed<Statement> {
         }
     }
     expect(p, "AS")?;
-    let dialect = crate::view_dialect::named_ahead(p);
+    let dialect = crate::dialect_marks::named_ahead(p);
     let query = match take(p, "PROMQL") {
         true => AlertQuery::Promql(p.parse_literal_string()?),
         false => AlertQuery::Sql { dialect, query: p.parse_query()? },

@@ -10,6 +10,7 @@ use values::error::Error;
 use values::types::{ColumnType, column_type, no_tag_type};
 
 use crate::ast::{all_rows, parts};
+use crate::dialect_marks::{named_behind_next, with_dialect, written_marked};
 use crate::parser::definition::{cascade, definition, if_exists, if_not_exists, names, owner};
 use crate::parser::table_kind::{self, Reading};
 use crate::parser::{Parsed, expect, name, object_name, ordinary, take, take_all, temporary, word};
@@ -17,7 +18,6 @@ use crate::statement::definition::{
     AlterTableAction, ColumnDefinition, Definition, GrantedOn, NewColumnKind, TableLike,
 };
 use crate::statement::{NewTemporary, OnCommit, Statement, TableAs, TemporaryContents};
-use crate::written::written_expression;
 
 /// Reads what stands behind CREATE TABLE.
 pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
@@ -426,11 +426,11 @@ pub(super) fn null(p: &mut Parser<'_>) -> Option<bool> {
 
 /// Reads `DEFAULT expression`; `None` where it is NULL.
 pub(super) fn default_value(p: &mut Parser<'_>) -> Parsed<Option<String>> {
-    let found = p.peek_token();
+    let (found, dialect) = (p.peek_token(), named_behind_next(p));
     // The parser's own way: it leaves NOT NULL behind the expression.
     match p.parse_optional_column_option()? {
         Some(ast::ColumnOption::Default(value)) => {
-            let text = written_expression(&value)?;
+            let text = written_marked(&with_dialect(value, dialect))?;
             Ok((!text.eq_ignore_ascii_case("null")).then_some(text))
         }
         _ => Err(p.expected::<()>("DEFAULT", found).into()),

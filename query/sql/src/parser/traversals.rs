@@ -7,8 +7,8 @@ use std::collections::HashMap;
 
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::dialect_marks::is_mark;
 use crate::parser::insert::is;
-use crate::view_dialect::is_mark;
 
 /// The name that stands for SEARCH DEPTH FIRST.
 pub const DEPTH: &str = "?depth?";

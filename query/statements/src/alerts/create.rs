@@ -9,8 +9,8 @@ use model::sqlstate;
 use model::time::{Span, exact_span};
 use runtime::access::{Need, Object};
 use session::Session;
+use sql::dialect_marks;
 use sql::statement::definition::{AlertQuery, NewAlert};
-use sql::view_dialect;
 use sql::written::written;
 use values::error::{Error, Result};
 use values::quoting;
@@ -146,7 +146,7 @@ async fn checked_sql(
     if qualify(session, &mut query, Some(database).filter(|own| *own != session.database_name()))? {
         return Err(Error::unsupported("an alert on a temporary table"));
     }
-    let text = view_dialect::marked(&written(&query)?, dialect);
+    let text = dialect_marks::marked(&written(&query)?, dialect);
     // Functions such as promql() read the current database, which for a run is that of the alert.
     let tenant = session.tenant_name();
     let connect =

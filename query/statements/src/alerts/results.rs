@@ -14,8 +14,8 @@ use model::labels::VALUE;
 use model::sqlstate;
 use model::time::MILLISECOND_NS;
 use session::Session;
+use sql::dialect_marks;
 use sql::statement::{READ_ONLY_DEFAULT, Statement};
-use sql::view_dialect;
 use values::error::{Error, Result};
 use values::numeric::arrays::is_free;
 use values::text::{TypedColumn, typed_columns};
@@ -84,7 +84,7 @@ pub(super) fn text_at(column: &TypedColumn, row: usize) -> Result<String> {
 }
 
 async fn of_sql(session: &Arc<Session>, stored: &str) -> Result<Vec<(Labels, f64)>> {
-    let (dialect, text) = view_dialect::unmarked(stored);
+    let (dialect, text) = dialect_marks::unmarked(stored);
     let _imposed = session.impose(dialect);
     session.set(READ_ONLY_DEFAULT, Some("on"))?;
     let mut batches = rows(session, parse_query(text)?).await?;

@@ -12,10 +12,10 @@ use session::Session;
 use session::planning::views;
 use session::state::notice::Notice;
 use sql::ast::quoted;
+use sql::dialect_marks;
 use sql::object_names::{Name, each_name};
 use sql::relations::each_source;
 use sql::statement::backups::{BackupStatement, RestoreTarget, Restored};
-use sql::view_dialect;
 use sql::written::written;
 use values::error::{Error, Result};
 use values::time_zone::parse_zoned_timestamp;
@@ -259,7 +259,7 @@ fn read_copy(view: &mut View, (old, new): (&str, &str)) -> Result<()> {
         note.database = renamed(&note.database).unwrap_or_else(|| note.database.clone());
     }
     view.definition =
-        view_dialect::marked(&written(&query)?, view_dialect::unmarked(&view.definition).0);
+        dialect_marks::marked(&written(&query)?, dialect_marks::unmarked(&view.definition).0);
     Ok(())
 }
 
@@ -268,9 +268,9 @@ fn call_copy(table: &mut model::TableSchema, names: (&str, &str)) -> Result<()> 
     let definition = table.relation.as_deref_mut().and_then(Relation::definition_mut);
     for column in definition.into_iter().flat_map(|table| &mut table.columns) {
         if let Some(ColumnDefault::Expression(text)) = &mut column.default {
-            let mut default = sql::written::read_expression(text)?;
+            let mut default = dialect_marks::read_marked(text)?;
             rename_schema(&mut default, names)?;
-            *text = sql::written::written_expression(&default)?;
+            *text = dialect_marks::written_marked(&default)?;
         }
     }
     Ok(())

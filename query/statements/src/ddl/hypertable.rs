@@ -153,6 +153,7 @@ async fn alter_in_place(
     // As for the writers, whose checks must not depend on who they are.
     let _imposed = session.impose(meta::Dialect::Cnosdb);
     for violation in violations_of(&name, (old, new), &filled)? {
+        let _imposed = session.impose(violation.dialect);
         if count_checked(session, new, &violation.query).await? > 0 {
             return Err(violation.error);
         }

@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use model::ordinary::ColumnType;
 use model::{DatabaseId, TableId};
 use sql::ast::parts;
+use sql::dialect_marks::unmarked;
 use sql::parser::fold;
 use sql::statement::Statement;
 use sql::statement::ordinary::{Ddl, NewIndex, ObjectKind, TableAction};
@@ -348,6 +349,7 @@ async fn run_probes(session: &Arc<Session>, planned: &Plan) -> Result<()> {
     }
     let _preview = session.preview(planned.commands()).map_err(as_conflict)?;
     for probe in &planned.probes {
+        let _imposed = session.impose(probe.dialect);
         let columns = Box::pin(views::columns_of_statement(session, probe.query.clone())).await?;
         probe.accept(columns.field(0))?;
         if probe.is_run {
@@ -371,6 +373,7 @@ pub(super) async fn apply_step(
         && (table.skips_foreign_keys
             || table.indexes.iter().any(|index| !index.included.is_empty())
             || table.foreign_keys.iter().any(|key| key.is_full || !key.set_on_delete.is_empty())
+            || table.expressions().any(|text| unmarked(text).0 == meta::Dialect::Postgresql)
             || table.validated().count() < table.checks.len() + table.foreign_keys.len()
             || table.columns.iter().any(|column| column.generated().is_some()))
     {

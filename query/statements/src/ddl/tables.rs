@@ -86,7 +86,8 @@ pub(super) async fn create_table(
         // Older nodes would take a table with a key for an undecided one.
         && (keyless || !has_declared_time(new) || session.database().cluster().enable_formats(Formats::HYPERTABLES).await)
     {
-        let (name, table) = (table.to_owned(), Box::new(undecided::definition(new)));
+        let (name, table) =
+            (table.to_owned(), Box::new(undecided::definition(new, session.dialect())?));
         commands.push(Command::MarkUndecided { database, name, table });
     }
     session.submit_all(commands).await.map(|()| Output::Done("CREATE TABLE"))

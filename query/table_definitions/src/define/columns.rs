@@ -2,10 +2,10 @@
 
 use model::ordinary::{ColumnDefault, ColumnType, Index, IndexKey, OrdinaryColumn};
 use model::{ColumnId, DatabaseId, TableId};
+use sql::dialect_marks::{always_marked, read_marked, read_stored, unmarked};
 use sql::statement::ordinary::{
     ColumnAction, NewColumn, NewDefault, ObjectKind, SequenceOptions, TypeChange,
 };
-use sql::written::read_expression;
 use values::error::{Error, Result};
 
 use super::RowsChange;
@@ -71,7 +71,7 @@ impl Draft<'_> {
         digits.filter(|_| self.is_upgraded())
     }
 
-    fn is_upgraded(&self) -> bool {
+    pub(super) fn is_upgraded(&self) -> bool {
         let (catalog, needed) = (self.scope.catalog, meta::Formats::HYPERTABLES);
         catalog.uses_formats(needed) || catalog.nodes().all(|node| node.reads.catalog >= needed)
     }
@@ -115,14 +115,14 @@ impl Draft<'_> {
         column: &OrdinaryColumn,
         text: &str,
     ) -> Result<ColumnDefault> {
-        let mut expression = read_expression(text)?;
+        let mut expression = read_marked(text)?;
         (self.scope.bind)(&mut expression)?;
         if let Some(name) = sequence_of(&expression) {
             if table.database == DatabaseId::TEMPORARY
                 && self.find(ObjectKind::Sequence, &name)?.database != table.database
             {
                 // A shared sequence cannot know of this table. Each call checks the privilege.
-                return Ok(ColumnDefault::Expression(text.to_owned()));
+                return Ok(ColumnDefault::Expression(unmarked(text).1.to_owned()));
             }
             let sequence = self.sequence_for(table, &name)?;
             if !is_assignable(&ColumnType::I64, &column.column_type) {
@@ -234,7 +234,7 @@ impl Draft<'_> {
         let rounds = column.rounds(&old);
         match &old.default {
             Some(ColumnDefault::Expression(text)) => {
-                column.default = Some(self.default(&table, &column, text)?);
+                column.default = Some(self.default(&table, &column, &always_marked(text))?);
             }
             Some(ColumnDefault::Identity { sequence, .. }) => {
                 let column_type = Some(to.clone());
@@ -257,9 +257,7 @@ impl Draft<'_> {
         match using {
             None if widens || (!rounds && keeps_values(&old.column_type, to)) => Ok(()),
             None => self.rewrite(id, RowsChange::Keep(Vec::new())),
-            Some(using) => {
-                self.rewrite(id, RowsChange::Keep(vec![(old.id, read_expression(&using)?)]))
-            }
+            Some(using) => self.rewrite(id, RowsChange::Keep(vec![(old.id, read_marked(&using)?)])),
         }
     }
 
@@ -267,7 +265,7 @@ impl Draft<'_> {
     fn recheck_expressions(&mut self, table: &Table, column: &str) -> Result<()> {
         for (text, place) in expressions_of(&mut table.clone()) {
             if names_column(text, column) {
-                self.expression(table, &read_expression(text)?, place)?;
+                self.expression(table, &read_stored(text)?, place)?;
             }
         }
         Ok(())

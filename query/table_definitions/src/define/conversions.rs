@@ -148,7 +148,7 @@ pub(super) fn have_same_keys(one: &ColumnType, other: &ColumnType) -> bool {
     }
 }
 
-/// Returns USING with casts to `numeric` that keep every digit, if its column does. It is read in the dialect `cnosdb`.
+/// Returns USING with casts to `numeric` that keep every digit, if its column does, in the dialect `cnosdb` too.
 pub(super) fn keeping_digits(using: &ast::Expr, to: &ColumnType) -> ast::Expr {
     struct FreeCasts;
     impl ast::VisitorMut for FreeCasts {

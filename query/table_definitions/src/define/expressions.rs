@@ -6,13 +6,15 @@ use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::logical_expr::Volatility;
 use datafusion::sql::sqlparser::ast::{self, Expr, VisitorMut};
 use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
+use meta::Dialect;
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use sql::ast::literal_text;
 use sql::ast::{cast_to, quoted, select_from_all};
+use sql::dialect_marks::{read_marked, split_dialect, stored_text, written_marked};
 use sql::parser::fold;
 use sql::statement::Statement;
 use sql::visit::{visit_expressions, visit_mut};
-use sql::written::{read_expression, written_expression};
+use sql::written::read_expression;
 use values::error::{Error, Result};
 
 use super::conversions::{is_assignable, type_of};
@@ -42,6 +44,8 @@ pub struct Probe {
     pub query: Statement,
     /// Whether it is run too, not only planned: it is a constant, which may be invalid.
     pub is_run: bool,
+    /// The dialect in which it is read.
+    pub dialect: Dialect,
     place: Place,
 }
 
@@ -115,6 +119,9 @@ impl Draft<'_> {
         expression: &Expr,
         place: Place,
     ) -> Result<String> {
+        // Older nodes read every expression in `cnosdb`, and all must compute the same keys.
+        let usual = if self.is_upgraded() { self.scope.dialect } else { Dialect::Cnosdb };
+        let dialect = split_dialect(expression).0.unwrap_or(usual);
         let mut expression = unnested(expression).clone();
         change(&mut expression, &mut |part| {
             if let Expr::CompoundIdentifier(parts) = part
@@ -151,21 +158,21 @@ impl Draft<'_> {
                 }
             }
             for part in parts {
-                self.probe(table, &part, (Place::IndexPart, false))?;
+                self.probe(table, (&part, dialect), (Place::IndexPart, false))?;
             }
         }
         let is_run = matches!(place, Place::Default(_)) && !has_calls;
-        self.probe(table, &expression, (place, is_run))
+        self.probe(table, (&expression, dialect), (place, is_run))
     }
 
     /// Leaves a probe for an expression, and returns its text.
     fn probe(
         &mut self,
         table: &Table,
-        expression: &Expr,
+        (expression, dialect): (&Expr, Dialect),
         (place, is_run): (Place, bool),
     ) -> Result<String> {
-        let text = written_expression(expression)?;
+        let text = stored_text(expression, dialect)?;
         let database = self.scope.catalog.database_by_id(table.database);
         let database = database.map_or("", |database| &database.name);
         let (from, value) = match &place {
@@ -180,7 +187,7 @@ impl Draft<'_> {
             }
         };
         let query = select_from_all(from, None, vec![ast::SelectItem::UnnamedExpr(value)]);
-        self.plan.probes.push(Probe { query, is_run, place });
+        self.plan.probes.push(Probe { query, is_run, dialect, place });
         Ok(text)
     }
 
@@ -343,11 +350,9 @@ pub(super) fn function_name(function: &ast::Function) -> String {
     function.name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default()
 }
 
-pub(super) fn unnested(mut expression: &Expr) -> &Expr {
-    while let Expr::Nested(inner) = expression {
-        expression = inner;
-    }
-    expression
+/// Returns an expression without its dialect and its outer parentheses.
+pub(super) fn unnested(expression: &Expr) -> &Expr {
+    sql::ast::bare(split_dialect(expression).1)
 }
 
 /// Returns the column that an expression is.
@@ -379,13 +384,13 @@ pub(super) fn renamed(text: &str, from: &str, to: &str) -> Result<String> {
         && to.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_'))
         && !ALL_KEYWORDS.contains(&to.to_ascii_uppercase().as_str());
     let name = if is_plain { ast::Ident::new(to) } else { quoted(to) };
-    let mut expression = read_expression(text)?;
+    let mut expression = read_marked(text)?;
     change(&mut expression, &mut |part| {
         if column_named(part).is_some_and(|column| column == from) {
             *part = Expr::Identifier(name.clone());
         }
     });
-    written_expression(&expression)
+    written_marked(&expression)
 }
 
 /// Returns the dotted name in `nextval('name')` or `nextval('name'::regclass)`.

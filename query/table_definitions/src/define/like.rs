@@ -5,11 +5,11 @@ use meta::Catalog;
 use model::ColumnId;
 use model::ordinary::{ColumnDefault, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable};
 use sql::ast::quoted;
+use sql::dialect_marks::{always_marked, read_stored};
 use sql::statement::definition::TableLike;
 use sql::statement::ordinary::{
     Constraint, Ddl, NewColumn, NewDefault, NewIndex, NewTable, Rule, SequenceOptions,
 };
-use sql::written::read_expression;
 use values::error::Result;
 use values::quoting::dotted;
 
@@ -38,14 +38,14 @@ pub fn like_ordinary(
     };
     let (mut constraints, mut indexes) = (Vec::new(), Vec::new());
     for check in table.checks.iter().filter(|_| like.checks) {
-        let rule = Rule::Check(Box::new(read_expression(&check.condition)?));
+        let rule = Rule::Check(Box::new(read_stored(&check.condition)?));
         constraints.push(Constraint::new(Some(check.name.clone()), rule));
     }
     for index in table.indexes.iter().filter(|_| like.key) {
         let columns = || index.leading_columns().map(name_of).collect();
         let key = |(key, order): (&IndexKey, _)| match key {
             IndexKey::Column(id, _) => Ok((Expr::Identifier(quoted(&name_of(*id))), order)),
-            IndexKey::Expression(text) => read_expression(text).map(|key| (key, order)),
+            IndexKey::Expression(text) => read_stored(text).map(|key| (key, order)),
         };
         let included = index.included.iter().copied().map(name_of).collect();
         match index.kind {
@@ -71,12 +71,7 @@ pub fn like_ordinary(
                 table: name.to_vec(),
                 is_unique: index.is_unique(),
                 keys: index.ordered_keys().map(key).collect::<Result<_>>()?,
-                predicate: index
-                    .predicate
-                    .as_deref()
-                    .map(read_expression)
-                    .transpose()?
-                    .map(Box::new),
+                predicate: index.predicate.as_deref().map(read_stored).transpose()?.map(Box::new),
             })),
         }
     }
@@ -88,10 +83,10 @@ pub fn like_ordinary(
 fn default(catalog: &Catalog, own: &ColumnDefault, like: &TableLike) -> Option<NewDefault> {
     match own {
         ColumnDefault::Expression(text) if like.defaults => {
-            Some(NewDefault::Expression(text.clone()))
+            Some(NewDefault::Expression(always_marked(text)))
         }
         ColumnDefault::Generated(text) if like.generated => {
-            Some(NewDefault::Generated(Box::new(read_expression(text).ok()?)))
+            Some(NewDefault::Generated(Box::new(read_stored(text).ok()?)))
         }
         // Both tables draw from it.
         ColumnDefault::Serial(sequence) if like.defaults => {

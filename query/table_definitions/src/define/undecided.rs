@@ -4,14 +4,16 @@
 //! without `time`.
 
 use datafusion::sql::sqlparser::ast;
-use meta::{AlterTable, Command};
+use meta::{AlterTable, Command, Dialect};
 use model::ordinary::{ColumnDefault, OrdinaryTable, Relation};
 use model::{ColumnId, TableSchema};
 use sql::ast::parts;
+use sql::dialect_marks::{read_marked, split_dialect, stored_text};
 use sql::parser::fold;
 use sql::statement::Statement;
 use sql::statement::ordinary::{ColumnAction, Ddl, NewDefault, NewTable, Rule, TableAction};
 use sql::written::read_expression;
+use values::error::Result;
 
 use super::columns::bare_column;
 use super::expressions::sequence_of;
@@ -21,17 +23,23 @@ use super::{RowsChange, Step};
 const TIME: &str = "time";
 
 /// Returns the definition that is kept with an undecided table. It has no constraints but NOT NULL.
-pub fn definition(new: &NewTable) -> OrdinaryTable {
+///
+/// # Errors
+/// A default that cannot be read.
+pub fn definition(new: &NewTable, dialect: Dialect) -> Result<OrdinaryTable> {
     let mut table = OrdinaryTable { epoch: 1, ..empty_table() };
     for column in &new.columns {
         let mut bare = bare_column(ColumnId(table.next_column), column);
         if let Some(NewDefault::Expression(text)) = &column.default {
-            bare.default = Some(ColumnDefault::Expression(text.clone()));
+            let default = read_marked(text)?;
+            let (named, default) = split_dialect(&default);
+            bare.default =
+                Some(ColumnDefault::Expression(stored_text(default, named.unwrap_or(dialect))?));
         }
         table.next_column += 1;
         table.columns.push(bare);
     }
-    table
+    Ok(table)
 }
 
 /// Returns the step that makes an undecided table without rows ordinary. It keeps its id, and so its grants.

@@ -7,8 +7,8 @@ use datafusion::sql::sqlparser::ast::DataType;
 use deparser::{Catalog, Function, Table, TableColumn, Type};
 use meta::{Dialect, Renamed, View};
 use model::routine::Argument;
+use sql::dialect_marks;
 use sql::statement::routines::read_type;
-use sql::view_dialect;
 use sql::view_sources::later_columns::is_hidden;
 use values::named::ObjectNames;
 use values::pg_type::{REGCLASS, REGTYPE};
@@ -114,7 +114,7 @@ impl<'a> Lookup<'a> {
         if let Some(known) = self.texts.view_types.borrow().get(&oid) {
             return known.clone();
         }
-        let (dialect, query) = view_dialect::unmarked(&view.definition);
+        let (dialect, query) = dialect_marks::unmarked(&view.definition);
         if dialect != Dialect::Postgresql || self.depth == VIEW_DEPTH_MAX {
             return None;
         }

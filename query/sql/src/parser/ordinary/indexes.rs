@@ -7,6 +7,7 @@ use model::ordinary::KeyOrder;
 use values::error::Error;
 
 use super::{collation, is_at_parenthesis, refused, storage};
+use crate::dialect_marks::{named_ahead, with_dialect};
 use crate::parser::definition::{if_exists, if_not_exists, names, ordinary};
 use crate::parser::{Parsed, expect, name, object_name, take, take_all, word};
 use crate::statement::Statement;
@@ -30,7 +31,7 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
     let included = included(p)?;
     nulls_distinct(p)?;
     storage_options(p)?;
-    let predicate = if take(p, "WHERE") { Some(Box::new(p.parse_expr()?)) } else { None };
+    let predicate = if take(p, "WHERE") { Some(super::marked_expression(p)?) } else { None };
     ordinary(Ddl::CreateIndex(NewIndex {
         method,
         name,
@@ -56,7 +57,8 @@ fn method(p: &mut Parser<'_>, is_unique: bool) -> Parsed<Option<String>> {
 
 fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, KeyOrder)> {
     let key = if is_at_parenthesis(p, 0) || is_at_parenthesis(p, 1) {
-        p.parse_prefix()?
+        let dialect = named_ahead(p);
+        with_dialect(p.parse_prefix()?, dialect)
     } else {
         ast::Expr::Identifier(p.parse_identifier()?)
     };

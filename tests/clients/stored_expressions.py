@@ -1,0 +1,141 @@
+"""Defaults, checks, indexes and generated columns keep the dialect in which they were defined.
+
+stored_expressions.py CNOSDB_BINARY [CLASS]…
+"""
+
+import pathlib
+import shutil
+import subprocess
+import sys
+import unittest
+
+import node
+import psycopg
+import requests
+import servers
+from effects import DIALECT, answer
+from pods import PodTest, main, start
+
+FIXTURE = pathlib.Path(__file__).parent / "fixtures" / "dialects"
+STORE = "[stores.kept]\nurl = 'FOLDER/kept'"
+COLUMNS = "c char(3), v varchar(5), n int, p numeric(12, 2), f float8, a int[], ts timestamp, b bytea, j jsonb, r real, t text"
+ROW = """'a', 'a ', 3, 10.05, 2.1, '{1,2}', '2026-03-01 10:00:01.7', 'ää', '{"a": 1, "b": 10}', 0.1, 'xyz'"""
+EXPRESSIONS = {
+    "boolean": ["c = v", "c IN (v, 'z')", "c LIKE 'a'", "n * 0.1 = 0.3", "j -> 'a' = '1.0'", "j -> 'b' > '9'", "r IN (0.1, 0.2)"],
+    "int": ["octet_length(c)", "a[-1]", "length(b)"],
+    "numeric": ["n / 7.0", "n + 0.10", "p * 1.19", "sqrt(p)", "f::numeric", "extract(month FROM ts) / 2", "coalesce(p, 0.5)"],
+    "text": ["to_hex(-n)", "t ~ 'x' || 'y'", "t::char(5)"],
+    "char(3)[]": ["ARRAY[c]"],
+    "timestamp": ["ts::timestamp(0)", "ts + INTERVAL '1000 years'"],
+}
+# `to_hex` of a negative integer has 8 digits in `postgresql`, and 16 in `cnosdb`.
+DIGITS = {"postgresql": 8, "cnosdb": 16}
+
+
+def define_keys(db):
+    """Makes the database of the fixture, with a unique index for each expression."""
+    db.execute(f"{DIALECT}; CREATE DATABASE marks")
+    db.execute(f"CREATE TABLE marks.t ({COLUMNS}) USING heap; INSERT INTO marks.t VALUES ({ROW})")
+    for key in keys():
+        db.execute(f"CREATE UNIQUE INDEX ON marks.t (({key}))")
+
+
+def keys():
+    return [one for all in EXPRESSIONS.values() for one in all if one != "a[-1]"]
+
+
+class BesidePostgres(PodTest):
+    def test_a_writer_of_the_other_dialect_on_another_node_stores_the_values_of_postgresql(self):
+        pods = self.pods(3)
+        start(*pods)
+        judge = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True))
+        definer, writer = (self.enterContext(pod.connect()) for pod in pods[:2])
+        definer.execute(DIALECT)
+        generated = [f'"{one}" {kind} GENERATED ALWAYS AS ({one}) STORED' for kind, all in EXPRESSIONS.items() for one in all]
+        create = f"CREATE TABLE t ({COLUMNS}, {', '.join(generated)}, third numeric DEFAULT 1 / 3.0, CHECK (c = v))"
+        for db, statement in [
+            (definer, create),
+            (writer, f"INSERT INTO t VALUES ({ROW})"),
+            (writer, "UPDATE t SET v = 'b'"),
+            (writer, "UPDATE t SET p = 7.5, third = DEFAULT"),
+            (definer, "ALTER TABLE t ALTER third TYPE numeric USING third + n / 7.0, ADD late numeric DEFAULT 2 / 3.0"),
+            (definer, "SELECT * FROM t"),
+        ]:
+            self.assertEqual(answer(db, statement), answer(judge, statement), statement)
+        self.assertEqual(writer.execute("SELECT count(*) FROM t").fetchone(), (1,))
+
+
+class BothDialects(unittest.TestCase):
+    def setUp(self):
+        self.node = self.enterContext(node.started(sys.argv[1], STORE))
+        self.sessions = {dialect: self.enterContext(self.node.connect(options=f"-c cnosdb.dialect={dialect}")) for dialect in DIGITS}
+        self.db = self.sessions["cnosdb"]
+        self.db.execute("CREATE DATABASE d")
+        for dialect, db in self.sessions.items():
+            own = f"length(to_hex(n)) = {DIGITS[dialect]}"
+            db.execute(
+                f"CREATE TABLE d.{dialect} (n int CHECK ({own}), given int DEFAULT length(to_hex((-1)::int)),"
+                " computed int GENERATED ALWAYS AS (length(to_hex(n))) STORED)"
+            )
+            db.execute(f"CREATE UNIQUE INDEX ON d.{dialect} ((CASE WHEN {own} THEN 0 END)) WHERE {own}")
+
+    def check(self, name="d.{}"):
+        for dialect, digits in DIGITS.items():
+            table = name.format(dialect)
+            for db in self.sessions.values():
+                self.assertEqual(db.execute(f"INSERT INTO {table} VALUES (-1) RETURNING *").fetchone(), (-1, digits, digits))
+                self.assertEqual([answer(db, f"INSERT INTO {table} VALUES ({n})") for n in (-2, 1)], ["23505", "23514"])
+                db.execute(f"DELETE FROM {table}")
+
+    def test_copies_renames_and_new_types_keep_the_dialect(self):
+        for dialect, other in zip(DIGITS, reversed(self.sessions.values()), strict=True):
+            other.execute(f"CREATE TABLE d.like_{dialect} (LIKE d.{dialect} INCLUDING ALL)")
+            other.execute(f"ALTER TABLE d.{dialect} RENAME n TO m; ALTER TABLE d.{dialect} ALTER given TYPE bigint")
+        self.check()
+        self.check("d.like_{}")
+
+    def test_backups_and_dumps_keep_the_dialect(self):
+        self.db.execute("BACKUP DATABASE d TO 'kept'")
+        self.db.execute("RESTORE DATABASE d AS copy FROM 'kept'")
+        self.check("copy.{}")
+        tools = pathlib.Path(servers.postgres_binaries())
+        url = f"{self.node.url}?options=-c%20cnosdb.dialect%3D"
+        dumps = [(one, subprocess.check_output([tools / "pg_dump", "--table=d.*", url + one])) for one in DIGITS]
+        own = requests.get(f"{self.node.http}/api/v1/dump/sql/ddl", auth=("root", "")).content
+        dumps.append(("cnosdb", b"\n".join(line for line in own.splitlines() if b'"d".' in line)))
+        for dialect, dump in dumps:
+            self.db.execute("DROP TABLE d.cnosdb, d.postgresql")
+            subprocess.check_output([tools / "psql", "-Xv", "ON_ERROR_STOP=1", url + dialect], input=dump)
+            self.check()
+
+    def test_the_catalog_shows_no_marks(self):
+        texts = (
+            "SELECT pg_get_constraintdef(oid) FROM pg_constraint UNION ALL SELECT indexdef FROM pg_indexes"
+            " UNION ALL SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef UNION ALL SELECT pg_get_expr(indexprs, indrelid) FROM pg_index"
+        )
+        for db in self.sessions.values():
+            self.assertEqual(["/*" in text for (text,) in db.execute(texts) if "to_hex" in str(text)], [False] * 10)
+
+    def test_a_hypertable_keeps_the_dialect_of_its_checks_and_defaults(self):
+        definer = self.sessions["postgresql"]
+        definer.execute("CREATE TABLE h (time timestamptz NOT NULL, n int, given text DEFAULT 1.50 * 2) WITH (tsdb.hypertable)")
+        self.db.execute("INSERT INTO h VALUES ('2026-01-01', 3, 'old')")
+        definer.execute("ALTER TABLE h ADD CHECK (n * 0.1 = 0.3)")
+        self.db.execute("UPDATE h SET given = DEFAULT")
+        self.db.execute("INSERT INTO h VALUES ('2026-01-02', 3)")
+        self.db.execute("INSERT INTO h VALUES (now(), 1 + 2, DEFAULT)")
+        self.assertEqual(answer(self.db, "UPDATE h SET n = 4"), "23514")
+        self.assertEqual(self.db.execute("SELECT given FROM h").fetchall(), [("3.00",)] * 3)
+
+
+class Fixture(unittest.TestCase):
+    def test_stored_keys_of_expressions_are_found(self):
+        with node.started(sys.argv[1], STORE) as server, server.connect() as db:
+            shutil.copytree(FIXTURE, server.folder / "kept", dirs_exist_ok=True)
+            db.execute("RESTORE DATABASE marks FROM 'kept'")
+            for key in keys():
+                self.assertEqual(db.execute(f"INSERT INTO marks.t VALUES ({ROW}) ON CONFLICT (({key})) DO NOTHING").rowcount, 0, key)
+
+
+if __name__ == "__main__":
+    main()
