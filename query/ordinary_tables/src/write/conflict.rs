@@ -235,7 +235,7 @@ fn inferred<'a>(
         }
     }
     let said = predicate.map(normalized).map(conjuncts).unwrap_or_default();
-    let mut found = Vec::new();
+    let (mut same, mut alike) = (Vec::new(), Vec::new());
     for index in table.unique_indexes() {
         let own = index.keys.iter().map(|key| match key {
             IndexKey::Column(id, _) => {
@@ -246,12 +246,19 @@ fn inferred<'a>(
         let own = own.collect::<Result<Vec<_>>>()?;
         let needed = index.predicate.as_deref().map(read_expression).transpose()?;
         let needed = needed.map(normalized).map(conjuncts).unwrap_or_default();
-        let is_within =
-            |these: &[Expr], those: &[Expr]| these.iter().all(|one| those.contains(one));
-        if is_within(&own, &keys) && is_within(&keys, &own) && is_within(&needed, &said) {
-            found.push(index);
+        let matches = |equal: fn(&Expr, &Expr) -> bool| {
+            let is_within = |these: &[Expr], those: &[Expr]| {
+                these.iter().all(|one| those.iter().any(|other| equal(one, other)))
+            };
+            is_within(&own, &keys) && is_within(&keys, &own) && is_within(&needed, &said)
+        };
+        if matches(Expr::eq) {
+            same.push(index);
+        } else if same.is_empty() && matches(|one, other| simplified(one) == simplified(other)) {
+            alike.push(index);
         }
     }
+    let found = if same.is_empty() { alike } else { same };
     if found.is_empty() {
         let message =
             "there is no unique or exclusion constraint matching the ON CONFLICT specification";
@@ -299,4 +306,48 @@ fn normalized(mut expression: Expr) -> Expr {
     let walked = visit_mut(&mut expression, &mut Spelling);
     debug_assert!(walked.is_continue(), "nothing stops the walk");
     expression
+}
+
+/// Undoes what the catalog's spelling adds to a [`normalized`] expression: implicit casts, and ANY for IN.
+fn simplified(expression: &Expr) -> Expr {
+    struct Additions;
+
+    impl VisitorMut for Additions {
+        type Break = ();
+
+        fn post_visit_expr(&mut self, part: &mut Expr) -> ControlFlow<()> {
+            use ast::DataType::{DoublePrecision, Numeric, Timestamp};
+            match part {
+                Expr::Cast {
+                    expr,
+                    data_type:
+                        DoublePrecision | Numeric(ast::ExactNumberInfo::None) | Timestamp(None, _),
+                    ..
+                } => *part = expr.as_ref().clone(),
+                Expr::Cast { expr, .. } if matches!(**expr, Expr::Value(_) | Expr::Array(_)) => {
+                    *part = expr.as_ref().clone()
+                }
+                Expr::AnyOp { left, compare_op: ast::BinaryOperator::Eq, right, .. } => {
+                    if let Expr::Array(array) = right.as_ref() {
+                        *part = Expr::InList {
+                            expr: left.clone(),
+                            list: array.elem.clone(),
+                            negated: false,
+                        };
+                    }
+                }
+                _ => {}
+            }
+            ControlFlow::Continue(())
+        }
+    }
+    let mut simple = expression.clone();
+    // An outermost cast is never implicit.
+    let within = match &mut simple {
+        Expr::Cast { expr, .. } => expr.as_mut(),
+        other => other,
+    };
+    let walked = visit_mut(within, &mut Additions);
+    debug_assert!(walked.is_continue(), "nothing stops the walk");
+    simple
 }
