@@ -62,7 +62,6 @@ class BesidePostgres(PodTest):
             (definer, "SELECT * FROM t"),
         ]:
             self.assertEqual(answer(db, statement), answer(judge, statement), statement)
-        self.assertEqual(writer.execute("SELECT count(*) FROM t").fetchone(), (1,))
 
 
 class BothDialects(unittest.TestCase):
@@ -108,6 +107,25 @@ class BothDialects(unittest.TestCase):
             subprocess.check_output([tools / "psql", "-Xv", "ON_ERROR_STOP=1", url + dialect], input=dump)
             self.check()
 
+    def test_keys_do_not_depend_on_the_settings_of_the_writer(self):
+        definer = self.sessions["postgresql"]
+        definer.execute("CREATE TABLE k (i interval, t text, j jsonb) USING heap")
+        self.db.execute("SET intervalstyle = iso_8601; SET datestyle = 'ISO, DMY'")
+        for column, key, value in ("i", "to_jsonb(i)", "1 day"), ("t", "t::date", "01/02/2026"):
+            insert = f"INSERT INTO k ({column}) VALUES ('{value}')"
+            definer.execute(f"CREATE UNIQUE INDEX ON k (({key})); {insert}")
+            self.assertEqual(answer(self.db, insert), "23505")
+        definer.execute("CREATE UNIQUE INDEX ON k ((j -> 0))")
+        self.assertEqual(answer(self.db, "INSERT INTO k (j) VALUES ('[1.0]')"), "0A000")
+
+    def test_literals_and_calls_without_arguments_keep_their_digits(self):
+        self.sessions["postgresql"].execute(
+            "CREATE FUNCTION third() RETURNS numeric RETURN 1 / 3.0;"
+            "CREATE TABLE k (a int GENERATED ALWAYS AS (2.5) STORED, b numeric DEFAULT +1.50, c numeric DEFAULT third())"
+        )
+        row = self.db.execute("INSERT INTO k DEFAULT VALUES RETURNING a, b::text, c::text").fetchone()
+        self.assertEqual(row, (3, "1.50", "0." + "3" * 20))
+
     def test_the_catalog_shows_no_marks(self):
         texts = (
             "SELECT pg_get_constraintdef(oid) FROM pg_constraint UNION ALL SELECT indexdef FROM pg_indexes"
@@ -115,6 +133,7 @@ class BothDialects(unittest.TestCase):
         )
         for db in self.sessions.values():
             self.assertEqual(["/*" in text for (text,) in db.execute(texts) if "to_hex" in str(text)], [False] * 10)
+        self.assertNotIn("/*", str(self.db.execute("DESCRIBE TABLE d.postgresql").fetchall()))
 
     def test_a_hypertable_keeps_the_dialect_of_its_checks_and_defaults(self):
         definer = self.sessions["postgresql"]

@@ -74,7 +74,7 @@ use crate::changes::Changes;
 use crate::temporary::TemporaryRows;
 pub use assign::{Clock, texts};
 pub use change::with_parameter_types;
-pub use compiled::Compiled;
+pub use compiled::{Compiled, Styles};
 pub use copy::{CopiedRows, Load, ObjectRows};
 pub use describe::{Description, describe, describe_merge};
 pub use merge::merge;
@@ -134,6 +134,7 @@ pub trait Host: Send + Sync {
         &self,
         relation: Option<Relation>,
         expression: ast::Expr,
+        styles: Styles,
     ) -> BoxFuture<'_, Result<(SessionState, LogicalPlan)>>;
 
     /// Stores whole rows of a hypertable, unless one has the key of another. `insert` may say otherwise

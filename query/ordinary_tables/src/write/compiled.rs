@@ -16,11 +16,13 @@ use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
 use execution::lazy_conditions::lazy_value;
 use expressions::rules::float_matches::with_float_matches;
+use meta::Dialect;
 use parking_lot::Mutex;
 use sql::ast::quoted;
-use sql::dialect_marks::read_marked;
+use sql::dialect_marks::{read_marked, unmarked};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
+use values::interval_style::IntervalStyle;
 
 use crate::write::{Context, Relation, Table, batch_of};
 
@@ -39,6 +41,17 @@ struct Meaning {
     text: String,
     columns: SchemaRef,
     zone: String,
+    /// The order of dates and the style of intervals, if those of the session count.
+    styles: Option<(&'static str, IntervalStyle)>,
+}
+
+/// Whose `DateStyle` and `IntervalStyle` an expression follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Styles {
+    /// Those of the writer.
+    Session,
+    /// The default ones, so that all writers compute the same keys.
+    Default,
 }
 
 /// An expression, and whether later statements can use it.
@@ -62,31 +75,46 @@ impl Compiled {
 }
 
 impl Context<'_> {
-    /// Returns an expression of a table's definition, for rows [`Self::in_zone`].
+    /// Returns the expression of a generated column or of a part of an index, for rows [`Self::in_zone`].
     pub(super) async fn expression(
         &self,
         table: &Table<'_>,
         text: &str,
     ) -> Result<Arc<dyn PhysicalExpr>> {
-        let meaning = self.meaning(text, Arc::clone(&table.columns));
+        let styles = match unmarked(text).0 {
+            // The keys that 0.2.0 has stored were computed so.
+            Dialect::Cnosdb => Styles::Session,
+            Dialect::Postgresql => Styles::Default,
+        };
+        self.compile(table, text, styles).await
+    }
+
+    async fn compile(
+        &self,
+        table: &Table<'_>,
+        text: &str,
+        styles: Styles,
+    ) -> Result<Arc<dyn PhysicalExpr>> {
+        let meaning = self.meaning(text, Arc::clone(&table.columns), styles);
         if let Some(Some(kept)) = self.compiled.get(&meaning) {
             return Ok(kept);
         }
-        let planned = self.plan_over(table, read_marked(text)?).await?;
+        let planned = self.plan_over(table, read_marked(text)?, styles).await?;
         if planned.is_reusable {
             self.compiled.keep(meaning, Some(Arc::clone(&planned.expression)));
         }
         Ok(planned.expression)
     }
 
-    /// Evaluates a condition of a table's definition.
+    /// Evaluates the condition of a check.
     pub(super) async fn condition(
         &self,
         table: &Table<'_>,
         text: &str,
         rows: &RecordBatch,
     ) -> Result<BooleanArray> {
-        truth_values(&evaluated(&self.expression(table, text).await?, &self.in_zone(rows)?)?)
+        let condition = self.compile(table, text, Styles::Session).await?;
+        truth_values(&evaluated(&condition, &self.in_zone(rows)?)?)
     }
 
     /// Plans an expression over the columns of a table.
@@ -94,12 +122,13 @@ impl Context<'_> {
         &self,
         table: &Table<'_>,
         expression: ast::Expr,
+        styles: Styles,
     ) -> Result<Planned> {
         let relation = (
             quoted(table.name()),
             self.in_zone(&RecordBatch::new_empty(Arc::clone(&table.columns)))?,
         );
-        let planned = self.plan(Some(relation), expression).await?;
+        let planned = self.plan(Some(relation), expression, styles).await?;
         planned.ok_or_else(|| {
             Error::unsupported(
                 "a subquery, aggregate or sequence in an expression of a table's definition",
@@ -110,10 +139,10 @@ impl Context<'_> {
     /// Evaluates an expression without columns for so many rows.
     pub(super) async fn repeat(&self, text: &str, count: usize) -> Result<ArrayRef> {
         let nothing = Arc::new(Schema::empty());
-        let meaning = self.meaning(text, Arc::clone(&nothing));
+        let meaning = self.meaning(text, Arc::clone(&nothing), Styles::Session);
         let mut kept = self.compiled.get(&meaning);
         if kept.is_none() {
-            let planned = self.plan(None, read_marked(text)?).await?;
+            let planned = self.plan(None, read_marked(text)?, Styles::Session).await?;
             let reusable =
                 planned.filter(|planned| planned.is_reusable).map(|planned| planned.expression);
             self.compiled.keep(meaning, reusable.clone());
@@ -131,8 +160,11 @@ impl Context<'_> {
         Ok(Arc::clone(self.collect(&query, &[]).await?.column(0)))
     }
 
-    fn meaning(&self, text: &str, columns: SchemaRef) -> Meaning {
-        Meaning { text: text.to_owned(), columns, zone: self.clock.zone.name().to_owned() }
+    fn meaning(&self, text: &str, columns: SchemaRef, styles: Styles) -> Meaning {
+        let zone = &self.clock.zone;
+        let styles =
+            (styles == Styles::Session).then(|| (zone.date_order().name(), zone.interval_style()));
+        Meaning { text: text.to_owned(), columns, zone: zone.name().to_owned(), styles }
     }
 
     /// Returns `None` if only a query can compute the expression.
@@ -140,8 +172,9 @@ impl Context<'_> {
         &self,
         relation: Option<Relation>,
         expression: ast::Expr,
+        styles: Styles,
     ) -> Result<Option<Planned>> {
-        let (state, plan) = self.host.plan(relation, expression).await?;
+        let (state, plan) = self.host.plan(relation, expression, styles).await?;
         let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
         let LogicalPlan::Projection(projection) = plan else { return Ok(None) };
         let (LogicalPlan::SubqueryAlias(_) | LogicalPlan::EmptyRelation(_), [expression]) =

@@ -4,6 +4,7 @@
 use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast;
+use meta::Dialect;
 use model::ordinary::{ColumnType, Index, IndexKey};
 use sql::dialect_marks::{unmarked, with_dialect};
 use sql::written::read_expression;
@@ -11,7 +12,7 @@ use values::error::{Error, Result};
 use values::json::{has_trailing_zeros, parse};
 
 use crate::write::compiled::evaluated;
-use crate::write::{Context, Table};
+use crate::write::{Context, Styles, Table};
 
 impl Context<'_> {
     /// Refuses the documents in all keys of new rows whose text is not the only one of their value.
@@ -20,7 +21,7 @@ impl Context<'_> {
         table: &Table<'_>,
         rows: &RecordBatch,
     ) -> Result<()> {
-        for key in &table.definition.foreign_keys {
+        for key in table.definition.foreign_keys.iter().filter(|_| self.clock.zone.is_strict()) {
             for id in &key.columns {
                 let at = table.position(*id)?;
                 if is_document(&table.definition.columns[at].column_type)
@@ -43,6 +44,10 @@ impl Context<'_> {
         index: &Index,
         rows: &RecordBatch,
     ) -> Result<()> {
+        let is_marked = |key: &IndexKey| matches!(key, IndexKey::Expression(text) if unmarked(text).0 == Dialect::Postgresql);
+        if !(self.clock.zone.is_strict() || index.keys.iter().any(is_marked)) {
+            return Ok(());
+        }
         let columns = &table.definition.columns;
         for (at, key) in index.keys.iter().enumerate() {
             let may_be_document = match key {
@@ -59,7 +64,8 @@ impl Context<'_> {
             let Some(row) = first_padded(&keys.values[at]) else { continue };
             if let IndexKey::Expression(text) = key {
                 // Its form does not tell a document from a text, but `to_jsonb` quotes only the latter.
-                let document = self.plan_over(table, to_jsonb(text)?).await?.expression;
+                let document =
+                    self.plan_over(table, to_jsonb(text)?, Styles::Default).await?.expression;
                 if first_padded(&evaluated(&document, &self.in_zone(&rows.slice(row, 1))?)?)
                     .is_none()
                 {

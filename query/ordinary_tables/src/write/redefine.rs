@@ -35,7 +35,7 @@ use crate::write::compiled::evaluated;
 use crate::write::redefine::pause::Pause;
 use crate::write::violations::{self, Shown};
 use crate::write::writer::{Found, Writer, first_false, first_null};
-use crate::write::{Context, Table};
+use crate::write::{Context, Styles, Table};
 use table_definitions::define::{RowsChange, Step, define_as, follow_reservation};
 
 /// The most bytes of a default that the catalog keeps for older rows.
@@ -136,7 +136,7 @@ impl Context<'_> {
     /// Returns the cell that the default of a column gives all rows of this statement, if it is the same for them.
     async fn default_cell(&self, column: &OrdinaryColumn) -> Result<Option<Vec<u8>>> {
         let Some(ColumnDefault::Expression(text)) = &column.default else { return Ok(None) };
-        let planned = self.plan(None, read_marked(text)?).await?;
+        let planned = self.plan(None, read_marked(text)?, Styles::Session).await?;
         if planned.is_none_or(|planned| is_volatile(&planned.expression)) {
             return Ok(None);
         }
@@ -183,7 +183,8 @@ impl<'a> Work<'a> {
 
     async fn plan(&mut self, ctx: &Context<'_>, using: Vec<(ColumnId, ast::Expr)>) -> Result<()> {
         for (column, expression) in using {
-            self.using.push((column, ctx.plan_over(&self.old, expression).await?.expression));
+            let planned = ctx.plan_over(&self.old, expression, Styles::Session).await?;
+            self.using.push((column, planned.expression));
         }
         Ok(())
     }
@@ -336,7 +337,7 @@ impl<'a> Work<'a> {
         rows: &RecordBatch,
     ) -> Result<()> {
         for index in &self.indexes {
-            if index.is_unique() && writer.ctx.clock.zone.is_strict() {
+            if index.is_unique() {
                 Box::pin(writer.ctx.check_unique_documents(&self.new, index, rows)).await?;
             }
             let keys = writer.ctx.keys(&self.new, index, rows).await?;

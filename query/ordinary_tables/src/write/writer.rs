@@ -17,7 +17,7 @@ use values::error::Result;
 use crate::access::Access;
 use crate::key::{IndexPrefix, computed_key, index_prefixes, row_key};
 use crate::row::{RowId, StoredRow, decode_rows, encode_rows};
-use crate::write::compiled::evaluated;
+use crate::write::compiled::{evaluated, truth_values};
 use crate::write::references::{Orphans, Reference};
 use crate::write::triggers::Changed;
 use crate::write::violations::{self, Shown};
@@ -74,7 +74,8 @@ impl Context<'_> {
     ) -> Result<Keys> {
         let mut selected = None;
         if let Some(predicate) = &index.predicate {
-            let condition = Box::pin(self.condition(table, predicate, rows)).await?;
+            let predicate = Box::pin(self.expression(table, predicate)).await?;
+            let condition = truth_values(&evaluated(&predicate, &self.in_zone(rows)?)?)?;
             selected = Some(
                 condition.iter().map(|value| Some(value == Some(true))).collect::<BooleanArray>(),
             );
@@ -118,9 +119,7 @@ impl Context<'_> {
         let first = nulls.min_by_key(|(row, _)| *row);
         let mut first =
             first.map(|(row, column)| (row, violations::null(table, column, shown(row))));
-        if self.clock.zone.is_strict() {
-            Box::pin(self.check_documents(table, rows)).await?;
-        }
+        Box::pin(self.check_documents(table, rows)).await?;
         let mut checks: Vec<_> = table.definition.checks.iter().collect();
         checks.sort_by_key(|check| &check.name);
         for check in checks {

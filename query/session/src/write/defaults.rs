@@ -10,13 +10,14 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::Schema;
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate;
 use model::{Column, ColumnId, ColumnKind, TableSchema};
-use sql::dialect_marks::read_marked;
+use sql::dialect_marks::{read_marked, split_dialect, unmarked};
 use sql::visit::visit_expressions;
 use values::error::{Error, Result};
 
@@ -184,7 +185,7 @@ async fn value(session: &Session, text: &str, column: &Column, target: &Target) 
     let expression = read_marked(text)?;
     let is_read =
         |one: &Literal<'_>| column.exact_type.is_none() || !matches!(one, Literal::Bool(_));
-    if let Some(literal) = literal(&expression, &[])?.filter(is_read) {
+    if let Some(literal) = literal(split_dialect(&expression).1, &[])?.filter(is_read) {
         let value = one_value(column, literal.cell(), target)?;
         return Ok(Value::Constant(ScalarValue::try_from_array(&value, 0)?));
     }
@@ -197,7 +198,12 @@ async fn value(session: &Session, text: &str, column: &Column, target: &Target) 
     let query = sql::ast::select_values(&[expression]);
     let plan = planning::physical_plan(session, &query, Vec::new()).await?;
     let projected = plan.downcast_ref::<ProjectionExec>().and_then(|plan| plan.expr().first());
-    let projected = projected.ok_or_else(|| Error::unsupported(format!("DEFAULT {text}")))?;
+    // A call of `nextval` is a column that another operator computes.
+    let projected =
+        projected.filter(|one| collect_columns(&one.expr).is_empty()).ok_or_else(|| {
+            Error::unsupported(format!("DEFAULT {}", unmarked(text).1))
+                .hint("create the table with USING heap")
+        })?;
     if is_volatile(&projected.expr) {
         return Ok(Value::Volatile(Arc::clone(&projected.expr)));
     }

@@ -32,13 +32,15 @@ use model::{DatabaseId, TableId, TableSchema};
 use table_definitions::define::Step;
 
 use ordinary_tables::write::{
-    Clock, Context, Firing, Host, Outcome, Relation, is_stale, target_name,
+    Clock, Context, Firing, Host, Outcome, Relation, Styles, is_stale, target_name,
 };
 use sql::ast::{parts, select_from_all, table_as};
 use sql::dialect_marks::split_dialect;
 use sql::fragment::Fragment;
 use sql::statement::Statement;
+use values::date_style::{DateOrder, DateStyle};
 use values::error::{Error, Result};
+use values::interval_style::IntervalStyle;
 
 use crate::planning;
 use crate::state::Session;
@@ -398,6 +400,7 @@ impl Host for Writing<'_> {
         &self,
         relation: Option<Relation>,
         expression: ast::Expr,
+        styles: Styles,
     ) -> BoxFuture<'_, Result<(SessionState, LogicalPlan)>> {
         Box::pin(async move {
             // The keys of an index and the meaning of a constraint must not depend on who writes.
@@ -415,7 +418,12 @@ impl Host for Writing<'_> {
             else {
                 return Err(Error::internal("a query was expected"));
             };
-            let state = session.state()?;
+            let mut state = session.state()?;
+            if styles == Styles::Default {
+                let options = &mut state.config_mut().options_mut().extensions;
+                options.insert(DateStyle(DateOrder::MonthFirst));
+                options.insert(IntervalStyle::default());
+            }
             let analyzed = session.analyze(&state, &query, dialect, Parameters::Values(&[]));
             let plan = Box::pin(analyzed).await?.plan;
             Ok((state, plan))

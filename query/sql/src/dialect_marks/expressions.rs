@@ -2,13 +2,18 @@
 //!
 //! In a syntax tree it is a prefix of the expression, which the analyzer follows.
 
-use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, FunctionArguments, Ident};
+use datafusion::sql::sqlparser::ast::{
+    ArrayElemTypeDef, DataType, Expr, FunctionArguments, Ident, UnaryOperator, Value,
+};
 use meta::Dialect;
 use values::error::Result;
 
 use super::{always_marked, mark, marked, split_mark, unmarked};
 use crate::ast::{bare, literal_text};
 use crate::written::{read_expression, written_expression};
+
+const ALIKE_CALLS: [&str; 4] =
+    ["gen_random_uuid()", "now()", "transaction_timestamp()", "uuid_generate_v4()"];
 
 /// Returns an expression that is read in a dialect, if one is given.
 pub fn with_dialect(expression: Expr, dialect: Option<Dialect>) -> Expr {
@@ -67,9 +72,11 @@ pub fn stored_text(expression: &Expr, dialect: Dialect) -> Result<String> {
 /// Returns the mark that a listed expression needs in a dump of some dialect.
 pub fn mark_in_dump(listed: &str, dump: Dialect) -> &'static str {
     let (own, text) = unmarked(listed);
-    // The catalog lists a literal default with a cast to its column's type.
+    // The catalog lists a literal default with a cast to its column's type, without a size.
     let is_plain = |expression: Expr| match bare(&expression) {
-        Expr::Cast { expr, .. } => literal_text(expr).is_some(),
+        Expr::Cast { expr, data_type, .. } => {
+            literal_text(expr).is_some() && !data_type.to_string().contains('(')
+        }
         other => is_alike(other),
     };
     let is_needless =
@@ -80,14 +87,19 @@ pub fn mark_in_dump(listed: &str, dump: Dialect) -> &'static str {
 /// Returns whether an expression is too simple for the dialects to differ.
 fn is_alike(expression: &Expr) -> bool {
     match bare(expression) {
-        Expr::Value(_) | Expr::Identifier(_) => true,
-        Expr::UnaryOp { expr, .. } => matches!(**expr, Expr::Value(_)),
-        Expr::Cast { expr, data_type, .. } => literal_text(expr).is_some() && is_label(data_type),
-        Expr::Function(call) => match &call.args {
-            FunctionArguments::None => true,
-            FunctionArguments::List(list) => list.args.is_empty(),
-            FunctionArguments::Subquery(_) => false,
+        Expr::Identifier(_) => true,
+        Expr::Value(literal) => match &literal.value {
+            Value::Number(digits, _) => digits.parse::<i64>().is_ok(),
+            _ => true,
         },
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
+            matches!(**expr, Expr::Value(_)) && is_alike(expr)
+        }
+        Expr::Cast { expr, data_type, .. } => literal_text(expr).is_some() && is_label(data_type),
+        Expr::Function(call) => {
+            call.args == FunctionArguments::None
+                || ALIKE_CALLS.contains(&call.to_string().to_lowercase().as_str())
+        }
         _ => false,
     }
 }

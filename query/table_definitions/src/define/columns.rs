@@ -1,5 +1,7 @@
 //! Adds, changes, renames and drops columns.
 
+use std::mem::discriminant;
+
 use model::ordinary::{ColumnDefault, ColumnType, Index, IndexKey, OrdinaryColumn};
 use model::{ColumnId, DatabaseId, TableId};
 use sql::dialect_marks::{always_marked, read_marked, read_stored, unmarked};
@@ -248,14 +250,22 @@ impl Draft<'_> {
         }
         table.definition.columns[at] = column;
         self.recheck_expressions(&table, &old.name)?;
-        // An expression may compute something else in another type.
+        // An expression may compute something else in another type, in `postgresql` even of text.
+        let readers = expressions_of(&mut table)
+            .into_iter()
+            .filter(|(text, _)| names_column(text, &old.name));
+        let dialects: Vec<_> = readers.map(|(text, _)| unmarked(text).0).collect();
         let widens = is_wider(&old.column_type, to)
             && self.scope.catalog.uses_formats(meta::Formats::HYPERTABLES)
-            && !expressions_of(&mut table).iter().any(|(text, _)| names_column(text, &old.name));
+            && dialects.is_empty();
+        let stays = !rounds
+            && keeps_values(&old.column_type, to)
+            && (discriminant(&old.column_type) == discriminant(to)
+                || !dialects.contains(&meta::Dialect::Postgresql));
         self.save(table)?;
         self.check_key_types(id)?;
         match using {
-            None if widens || (!rounds && keeps_values(&old.column_type, to)) => Ok(()),
+            None if widens || stays => Ok(()),
             None => self.rewrite(id, RowsChange::Keep(Vec::new())),
             Some(using) => self.rewrite(id, RowsChange::Keep(vec![(old.id, read_marked(&using)?)])),
         }

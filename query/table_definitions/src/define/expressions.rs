@@ -59,7 +59,11 @@ impl Probe {
             return Ok(());
         }
         if self.place == Place::IndexPart {
-            let is_instant = matches!(column.data_type(), DataType::Timestamp(_, Some(_)));
+            let form = match column.data_type() {
+                DataType::List(item) if self.dialect == Dialect::Postgresql => item.data_type(),
+                other => other,
+            };
+            let is_instant = matches!(form, DataType::Timestamp(_, Some(_)));
             return if is_instant { Err(depends_on_session(&self.place)) } else { Ok(()) };
         }
         let found = type_of(column)?;

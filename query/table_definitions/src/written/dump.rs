@@ -8,6 +8,7 @@ use meta::Catalog;
 use model::hypertable::Hypertable;
 use model::ordinary::{ColumnDefault, IndexKind, OrdinaryColumn, OrdinaryTable, Sequence};
 use model::{DatabaseId, TableId, TableSchema};
+use sql::dialect_marks::unmarked;
 use sql::statement::ordinary::{FREE_NUMERIC, WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ};
 use values::column_types::arrow_type;
 use values::numeric::arrays::has_free;
@@ -89,7 +90,8 @@ pub fn hypertable_options(table: &Hypertable) -> Vec<(String, String)> {
 /// Returns the name, the type with its constraints, and the kind of each column.
 pub fn described(catalog: &Catalog, table: &OrdinaryTable) -> Vec<[String; 3]> {
     let line = |column: &OrdinaryColumn| {
-        let written = column_type(catalog, table, column);
+        let written =
+            column_type(catalog, column, |text| writer(table).expression(unmarked(text).1));
         [column.name.clone(), written, column_kind(table, column).to_owned()]
     };
     table.columns.iter().map(line).collect()
@@ -124,11 +126,15 @@ fn options(sequence: &Sequence) -> String {
     format!("START WITH {start} INCREMENT BY {increment} MINVALUE {min} MAXVALUE {max}{cycle}")
 }
 
-fn column_type(catalog: &Catalog, table: &OrdinaryTable, column: &OrdinaryColumn) -> String {
+fn column_type(
+    catalog: &Catalog,
+    column: &OrdinaryColumn,
+    expression: impl Fn(&str) -> String,
+) -> String {
     let default = column.default.as_ref().map(|default| match default {
-        ColumnDefault::Expression(text) => format!(" DEFAULT {}", writer(table).expression(text)),
+        ColumnDefault::Expression(text) => format!(" DEFAULT {}", expression(text)),
         ColumnDefault::Generated(text) => {
-            format!(" GENERATED ALWAYS AS ({}) STORED", writer(table).expression(text))
+            format!(" GENERATED ALWAYS AS ({}) STORED", expression(text))
         }
         ColumnDefault::Serial(id) => format!(" DEFAULT {}", next_value(&full_name(catalog, *id))),
         ColumnDefault::Identity { .. } => {
@@ -159,7 +165,8 @@ fn table_statements(
 ) {
     let (name, writer) = (full_name(catalog, id), writer(table));
     let column = |column: &OrdinaryColumn| {
-        let text = format!("{} {}", writer.name(&column.name), column_type(catalog, table, column));
+        let written = column_type(catalog, column, |text| writer.expression(text));
+        let text = format!("{} {written}", writer.name(&column.name));
         if let Some(ColumnDefault::Identity { sequence: id, .. }) = column.default
             && let Some(sequence) = catalog.table_by_id(id).and_then(|one| one.sequence())
         {

@@ -302,7 +302,7 @@ fn assigned(value: &ast::Expr, column: &Column) -> Result<ast::Expr> {
         if matches!(value.value, ast::Value::Placeholder(_)));
     let data_type = values::declared::field(column).data_type().clone();
     match value {
-        value if is_default(value) => defaults::expression(column),
+        value if is_default(value) => Ok(with_all_digits(&defaults::expression(column)?, column)),
         value if column.exact_type.is_some() => Ok(with_all_digits(value, column)),
         value if is_parameter => {
             let sql_type = values::types::sql_type(&data_type);
