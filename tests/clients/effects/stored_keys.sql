@@ -15,6 +15,10 @@ INSERT INTO leases VALUES (1, NULL, 'new')
 INSERT INTO leases VALUES (2) ON CONFLICT (coalesce(ends, 'infinity')) DO NOTHING
 INSERT INTO leases VALUES (0, '2026-01-01', 'open') ON CONFLICT (greatest(n, 1.5)) WHERE state IN ('new', 'open') DO NOTHING
 INSERT INTO leases VALUES (1) ON CONFLICT (n) DO NOTHING
+CREATE UNIQUE INDEX ON leases ((n / 2))
+INSERT INTO leases VALUES (0, '2026-01-01') ON CONFLICT ((n::numeric / 2)) DO UPDATE SET n = excluded.n
+CREATE UNIQUE INDEX ON leases (greatest(state, '5'))
+INSERT INTO leases VALUES (9, '2026-01-02', '7') ON CONFLICT (greatest(state::numeric, '5')) DO NOTHING
 UPDATE leases SET day = '01/02/2026'
 SET datestyle = 'ISO, DMY'
 UPDATE leases SET day = '01/02/2026'

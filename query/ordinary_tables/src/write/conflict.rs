@@ -8,7 +8,7 @@ use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, VisitorMut};
-use model::ordinary::{Index, IndexKey, IndexKind};
+use model::ordinary::{ColumnType, Index, IndexKey, IndexKind, OrdinaryTable};
 use sql::ast::{parts, quoted};
 use sql::parser::fold;
 use sql::parser::insert::inference;
@@ -246,15 +246,19 @@ fn inferred<'a>(
         let own = own.collect::<Result<Vec<_>>>()?;
         let needed = index.predicate.as_deref().map(read_expression).transpose()?;
         let needed = needed.map(normalized).map(conjuncts).unwrap_or_default();
-        let matches = |equal: fn(&Expr, &Expr) -> bool| {
+        let matches = |equal: &dyn Fn(&Expr, &Expr) -> bool| {
             let is_within = |these: &[Expr], those: &[Expr]| {
                 these.iter().all(|one| those.iter().any(|other| equal(one, other)))
             };
             is_within(&own, &keys) && is_within(&keys, &own) && is_within(&needed, &said)
         };
-        if matches(Expr::eq) {
+        if matches(&|one, other| one == other) {
             same.push(index);
-        } else if same.is_empty() && matches(|one, other| simplified(one) == simplified(other)) {
+        } else if same.is_empty()
+            && matches(&|one, other| {
+                simplified(table.definition, one) == simplified(table.definition, other)
+            })
+        {
             alike.push(index);
         }
     }
@@ -309,23 +313,20 @@ fn normalized(mut expression: Expr) -> Expr {
 }
 
 /// Undoes what the catalog's spelling adds to a [`normalized`] expression: implicit casts, and ANY for IN.
-fn simplified(expression: &Expr) -> Expr {
-    struct Additions;
+fn simplified(table: &OrdinaryTable, expression: &Expr) -> Expr {
+    struct Additions<'a>(&'a OrdinaryTable);
 
-    impl VisitorMut for Additions {
+    impl VisitorMut for Additions<'_> {
         type Break = ();
 
         fn post_visit_expr(&mut self, part: &mut Expr) -> ControlFlow<()> {
-            use ast::DataType::{DoublePrecision, Numeric, Timestamp};
             match part {
-                Expr::Cast {
-                    expr,
-                    data_type:
-                        DoublePrecision | Numeric(ast::ExactNumberInfo::None) | Timestamp(None, _),
-                    ..
-                } => *part = expr.as_ref().clone(),
-                Expr::Cast { expr, .. } if matches!(**expr, Expr::Value(_) | Expr::Array(_)) => {
-                    *part = expr.as_ref().clone()
+                // A quotient of integers differs from one of wider numbers.
+                Expr::BinaryOp { op: ast::BinaryOperator::Divide, .. } => {
+                    return ControlFlow::Break(());
+                }
+                Expr::Cast { expr, data_type, .. } if may_be_implicit(self.0, expr, data_type) => {
+                    *part = expr.as_ref().clone();
                 }
                 Expr::AnyOp { left, compare_op: ast::BinaryOperator::Eq, right, .. } => {
                     if let Expr::Array(array) = right.as_ref() {
@@ -347,7 +348,21 @@ fn simplified(expression: &Expr) -> Expr {
         Expr::Cast { expr, .. } => expr.as_mut(),
         other => other,
     };
-    let walked = visit_mut(within, &mut Additions);
-    debug_assert!(walked.is_continue(), "nothing stops the walk");
-    simple
+    if visit_mut(within, &mut Additions(table)).is_break() { expression.clone() } else { simple }
+}
+
+/// Returns whether a cast only gives a quoted literal its type, or widens a number.
+fn may_be_implicit(table: &OrdinaryTable, value: &Expr, to: &ast::DataType) -> bool {
+    use ast::DataType::{DoublePrecision, Numeric};
+    let widens = matches!(to, DoublePrecision | Numeric(ast::ExactNumberInfo::None));
+    match value {
+        Expr::Identifier(name) => table.column(&name.value).is_some_and(|(_, column)| {
+            widens
+                && matches!(column.column_type, ColumnType::I16 | ColumnType::I32 | ColumnType::I64)
+        }),
+        Expr::Value(literal) if matches!(literal.value, ast::Value::Number(..)) => widens,
+        Expr::Value(_) => !to.to_string().contains('('),
+        Expr::Array(array) => array.elem.iter().all(|one| may_be_implicit(table, one, to)),
+        _ => false,
+    }
 }
