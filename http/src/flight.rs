@@ -123,32 +123,36 @@ pub(crate) async fn do_get(mut call: GrpcCall) -> Result<Response, Failure> {
 
 /// Takes rows to load, or the parameters of a statement.
 pub(crate) async fn do_put(mut call: GrpcCall) -> Result<Response, Failure> {
+    let result = put(&mut call).await;
+    if result.is_err() {
+        call.fail().await;
+    }
+    Ok(grpc::reply(&[PutResult { app_metadata: result?.into() }]))
+}
+
+async fn put(call: &mut GrpcCall) -> Result<Vec<u8>, Failure> {
     // Without a batch, ADBC does not even name the table, so it can be neither created nor replaced.
     let empty = || Failure::bad_request("the call has no message: send a batch, even an empty one");
     let mut first: FlightData = grpc::decode(call.next().await?.ok_or_else(empty)?)?;
     let command = command_of(&first.flight_descriptor.take().unwrap_or_default().cmd)?;
     let counted = |count: u64| DoPutUpdateResult { record_count: count as i64 }.encode_to_vec();
-    let result = match (Handle::of(&command, &call.session)?, command) {
+    match (Handle::of(&command, &call.session)?, command) {
         (_, Command::CommandStatementIngest(command)) => {
-            Box::pin(ingest::run(&mut call, command, first)).await.map(counted)
+            Box::pin(ingest::run(call, command, first)).await.map(counted)
         }
         (Some(handle), Command::CommandStatementUpdate(_)) => {
             handle.run_script(&call.session).await.map(counted)
         }
         (Some(handle), Command::CommandPreparedStatementUpdate(_)) => {
-            Box::pin(handle.run_for_each_row(&mut call, first)).await.map(counted)
+            Box::pin(handle.run_for_each_row(call, first)).await.map(counted)
         }
         (Some(handle), Command::CommandPreparedStatementQuery(_)) => {
-            let handle = handle.with_parameters(&mut call, first).await?;
+            let handle = handle.with_parameters(call, first).await?;
             let prepared_statement_handle = Some(handle.encode_to_vec().into());
             Ok(DoPutPreparedStatementResult { prepared_statement_handle }.encode_to_vec())
         }
         (_, other) => Err(unsupported(&other)),
-    };
-    if result.is_err() {
-        call.session.fail_transaction().await;
     }
-    Ok(grpc::reply(&[PutResult { app_metadata: result?.into() }]))
 }
 
 pub(crate) async fn do_action(mut call: GrpcCall) -> Result<Response, Failure> {

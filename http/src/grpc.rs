@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
 use axum::extract::{FromRequest, Request};
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_TYPE, USER_AGENT};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
@@ -32,6 +32,8 @@ const MEDIA_TYPE: &str = "application/grpc";
 const PREFIX_BYTES: usize = 5;
 /// How long a client may pause between two messages, for example to compute the next rows.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// How long an error waits for the end of its request.
+const ERROR_DELAY_MAX: Duration = Duration::from_secs(10);
 /// A longer error is cut. Percent-encoded it may triple, and clients refuse headers above 8 KiB.
 const ERROR_BYTES_MAX: usize = 1_500;
 
@@ -62,14 +64,19 @@ impl FromRequest<Arc<Shared>> for GrpcCall {
             Some(b"" | b"+proto") => enter(&head, shared).await,
             _ => Err(Failure::bad_request(format!("the Content-Type must be {MEDIA_TYPE}"))),
         };
-        let mut chunks = Some(body.into_data_stream());
-        let (_, _, session) =
-            entered.inspect_err(|_| chunks.take().into_iter().for_each(discard))?;
+        let chunks = body.into_data_stream();
+        let session = match entered {
+            Ok((_, _, session)) => session,
+            Err(failure) => {
+                skip_rest(&head, chunks).await;
+                return Err(failure);
+            }
+        };
         Ok(Self {
             shared: Arc::clone(shared),
             session,
             head,
-            chunks,
+            chunks: Some(chunks),
             unread: Bytes::new(),
             held: None,
             uncounted_bytes: 0,
@@ -131,6 +138,15 @@ impl GrpcCall {
         Ok(Some(message))
     }
 
+    /// Ends a call that has failed, and returns when its client is ready for the error.
+    pub(crate) async fn fail(mut self) {
+        self.session.fail_transaction().await;
+        self.held = None;
+        if let Some(chunks) = self.chunks.take() {
+            skip_rest(&self.head, chunks).await;
+        }
+    }
+
     /// Waits for unread bytes. Returns false at the end of the request.
     async fn fill(&mut self, pace: &mut Pace) -> Result<bool, Failure> {
         while self.unread.is_empty() {
@@ -161,6 +177,19 @@ impl GrpcCall {
         }
         Ok(bytes.into())
     }
+}
+
+/// Drops the rest of a refused request. Arrow's client in Go, and so ADBC, reports a bare EOF for an error that
+/// arrives before it has sent all dictionaries, so for an upload from Go this waits for the end.
+async fn skip_rest(head: &Parts, mut chunks: BodyDataStream) {
+    let agent = head.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
+    if head.uri.path().ends_with("/DoPut") && agent.is_some_and(|agent| agent.contains("grpc-go")) {
+        let end = async { while let Some(Ok(_)) = chunks.next().await {} };
+        if tokio::time::timeout(ERROR_DELAY_MAX, end).await.is_ok() {
+            return;
+        }
+    }
+    discard(chunks);
 }
 
 pub(crate) fn no_message() -> Failure {

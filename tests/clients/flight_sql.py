@@ -297,6 +297,14 @@ class Calls(FlightTest):
         with self.refused("42P01"):
             self.cursor().adbc_ingest("none", pa.concat_tables([pa.table({"n": range(100_000)})] * 30), "append")
 
+    def test_an_error_reaches_a_client_that_is_still_sending_dictionaries(self):
+        tables = [pa.table({"room": pa.array([str(n) * 500_000]).dictionary_encode()}) for n in range(30)]
+        for sqlstate, database in {"42P01": self.database, "3F000": "none"}.items():
+            with self.subTest(sqlstate), self.refused(sqlstate):
+                cursor = self.cursor()
+                cursor.adbc_statement.set_options(**{DatabaseOptions.RPC_CALL_HEADER_PREFIX.value + "database": database})
+                cursor.adbc_ingest("none", pa.concat_tables(tables), "append")
+
     def test_a_replace_that_fails_or_is_abandoned_keeps_the_table(self):
         self.put("air", readings(1))
         with self.refused("23502"):
