@@ -3,6 +3,7 @@
 stored_expressions.py CNOSDB_BINARY [CLASS]…
 """
 
+import itertools
 import pathlib
 import shutil
 import subprocess
@@ -27,6 +28,13 @@ EXPRESSIONS = {
     "text": ["to_hex(-n)", "t ~ 'x' || 'y'", "t::char(5)"],
     "char(3)[]": ["ARRAY[c]"],
     "timestamp": ["ts::timestamp(0)", "ts + INTERVAL '1000 years'"],
+}
+OF_INSTANTS = {
+    "interval": ["b - a", "coalesce(gone, b) - a"],
+    "float8": ["extract(epoch FROM b - a)"],
+    "boolean": ["a < b", "a IS DISTINCT FROM gone", "a BETWEEN '2026-03-01 00:00+00' AND b", "to_timestamp(n) < a"],
+    "date": ["(greatest(a, b) AT TIME ZONE 'UTC')::date"],
+    "timestamptz": ["nullif(a, b)", "coalesce(gone, '2100-01-01 00:00+00')", "to_timestamp(n / 2.0)", "ts AT TIME ZONE 'Europe/Berlin'"],
 }
 # `to_hex` of a negative integer has 8 digits in `postgresql`, and 16 in `cnosdb`.
 DIGITS = {"postgresql": 8, "cnosdb": 16}
@@ -62,6 +70,22 @@ class BesidePostgres(PodTest):
             (definer, "SELECT * FROM t"),
         ]:
             self.assertEqual(answer(db, statement), answer(judge, statement), statement)
+
+    def test_values_and_keys_of_instants_are_the_same_in_all_zones(self):
+        server = self.enterContext(node.started(sys.argv[1]))
+        judge = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True))
+        # New York changes its clocks between `a` and `b`.
+        insert = "INSERT INTO t VALUES ('2026-03-01 01:00Z', '2026-03-10 23:30Z', NULL, 1772323201, '2026-03-08 02:30')"
+        for dialect, (kind, expressions) in itertools.product(DIGITS, OF_INSTANTS.items()):
+            db = self.enterContext(server.connect(options=f"-c cnosdb.dialect={dialect}"))
+            for one in expressions:
+                columns = f"a timestamptz, b timestamptz, gone timestamptz, n bigint, ts timestamp, g {kind} GENERATED ALWAYS AS ({one}) STORED"
+                with self.subTest(one, dialect=dialect):
+                    for each in db, judge:
+                        each.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t ({columns}); CREATE UNIQUE INDEX ON t (({one}))")
+                        each.execute(f"SET timezone = 'America/New_York'; {insert}; SET timezone = 'Asia/Tokyo'")
+                    for statement in "SELECT g FROM t", insert, "UPDATE t SET n = n RETURNING g", "DELETE FROM t", insert:
+                        self.assertEqual(answer(db, statement), answer(judge, statement), statement)
 
 
 class BothDialects(unittest.TestCase):

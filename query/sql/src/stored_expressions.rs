@@ -8,8 +8,12 @@ use crate::statement::ordinary::{
 
 /// An expression within a statement.
 pub enum Stored<'a> {
-    /// A check, a generated column, or a key or the predicate of an index.
+    /// A check, or a key or the predicate of an index.
     OfRow(&'a mut Expr),
+    Generated {
+        column: &'a str,
+        expression: &'a mut Expr,
+    },
     Default {
         column: &'a str,
         text: &'a mut String,
@@ -44,7 +48,9 @@ pub fn stored_expressions(ddl: &mut Ddl) -> Vec<Stored<'_>> {
 fn of_column(column: &mut NewColumn) -> Option<Stored<'_>> {
     match column.default.as_mut()? {
         NewDefault::Expression(text) => Some(Stored::Default { column: &column.name, text }),
-        NewDefault::Generated(expression) => Some(Stored::OfRow(expression)),
+        NewDefault::Generated(expression) => {
+            Some(Stored::Generated { column: &column.name, expression })
+        }
         NewDefault::Serial | NewDefault::Identity { .. } => None,
     }
 }

@@ -11,6 +11,7 @@
 //! | `triggers`    | triggers                                                    |
 //! | `sequences`   | sequences and identities                                    |
 //! | `expressions` | what defaults, checks and indexes may contain               |
+//! | `times`       | which expressions depend on the writer's clock or zone      |
 //! | `conversions` | which types can be assigned and compared; types of a query  |
 //! | `names`       | the names that PostgreSQL gives to unnamed objects          |
 //! | `undecided`   | which statements make an undecided table ordinary           |
@@ -27,6 +28,7 @@ mod like;
 mod names;
 mod sequences;
 mod tables;
+mod times;
 mod triggers;
 pub mod undecided;
 

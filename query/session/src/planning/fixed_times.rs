@@ -13,8 +13,8 @@ use datafusion::sql::sqlparser::tokenizer::Location;
 use model::TableSchema;
 use model::ordinary::ColumnType;
 use model::sqlstate::STATEMENT_TOO_COMPLEX;
-use sql::ast::{cast_to, of_query, quoted, select_from_all, select_values};
-use sql::dialect_marks::{read_marked, written_marked};
+use sql::ast::{bare, cast_to, literal_text, of_query, quoted, select_from_all, select_values};
+use sql::dialect_marks::{read_marked, split_dialect, written_marked};
 use sql::statement::Statement;
 use sql::statement::ordinary::Ddl;
 use sql::statement::routines::read_type;
@@ -51,31 +51,34 @@ pub async fn fix_times_of_table(
     };
     let rewritten =
         if matches!(ddl, Ddl::CreateIndex(_)) { Rewritten::UnlessIso } else { Rewritten::All };
+    let of_row = |item| {
+        let from = sql::ast::table(vec![quoted(&database.name), quoted(&table.name)].into());
+        select_from_all(vec![from], None, vec![ast::SelectItem::UnnamedExpr(item)])
+    };
+    let time_type = |column: &str| {
+        use ColumnType::{Date, Timestamp, TimestampTz};
+        let own = definition.column(column).map(|(_, column)| column.column_type.narrow());
+        let time = own.filter(|own| matches!(own, Date | Timestamp | TimestampTz));
+        time.map(|time| read_type(&time.sql())).transpose()
+    };
     for stored in stored_expressions(ddl) {
         match stored {
-            Stored::OfRow(expression) => {
-                let from =
-                    sql::ast::table(vec![quoted(&database.name), quoted(&table.name)].into());
-                let query = |item| {
-                    select_from_all(
-                        vec![from.clone()],
-                        None,
-                        vec![ast::SelectItem::UnnamedExpr(item)],
-                    )
+            Stored::OfRow(expression) => fix(session, expression, rewritten, of_row).await?,
+            Stored::Generated { column, expression } => {
+                let is_literal = literal_text(bare(split_dialect(expression).1)).is_some();
+                let ty = time_type(column)?.filter(|_| is_literal);
+                let query = |value| match &ty {
+                    Some(ty) => of_row(cast_to(value, ty.clone())),
+                    None => of_row(value),
                 };
                 fix(session, expression, rewritten, query).await?;
             }
             Stored::Default { column, text } => {
-                let Some((_, column)) = definition.column(column) else { continue };
-                let own = column.column_type.narrow();
-                if matches!(own, ColumnType::Date | ColumnType::Timestamp | ColumnType::TimestampTz)
-                {
-                    let mut expression = read_marked(text)?;
-                    let ty = read_type(&own.sql())?;
-                    let query = |default| select_values(&[cast_to(default, ty.clone())]);
-                    fix(session, &mut expression, rewritten, query).await?;
-                    *text = written_marked(&expression)?;
-                }
+                let Some(ty) = time_type(column)? else { continue };
+                let mut expression = read_marked(text)?;
+                let query = |default| select_values(&[cast_to(default, ty.clone())]);
+                fix(session, &mut expression, rewritten, query).await?;
+                *text = written_marked(&expression)?;
             }
         }
     }

@@ -52,7 +52,8 @@ impl Draft<'_> {
         // An expression may name later columns.
         for new in columns {
             let Some(NewDefault::Generated(expression)) = &new.default else { continue };
-            let text = self.expression(&table, expression, Place::Generated)?;
+            let (at, column) = table.column(&new.name)?;
+            let text = self.expression(&table, expression, Place::Generated(column.clone()))?;
             let mut generated =
                 table.definition.columns.iter().filter(|one| one.generated().is_some());
             if let Some(other) = generated.find(|one| names_column(&text, &one.name)) {
@@ -62,7 +63,6 @@ impl Draft<'_> {
                 );
                 return Err(Error::new(model::sqlstate::INVALID_OBJECT_DEFINITION, message));
             }
-            let (at, _) = table.column(&new.name)?;
             table.definition.columns[at].default = Some(ColumnDefault::Generated(text));
         }
         self.save(table)
@@ -246,7 +246,10 @@ impl Draft<'_> {
             Some(ColumnDefault::Serial(_)) if !is_assignable(&ColumnType::I64, to) => {
                 return Err(super::expressions::default_mismatch(&column, &ColumnType::I64));
             }
-            Some(ColumnDefault::Serial(_) | ColumnDefault::Generated(_)) | None => {}
+            Some(ColumnDefault::Generated(text)) => {
+                self.expression(&table, &read_stored(text)?, Place::Generated(column.clone()))?;
+            }
+            Some(ColumnDefault::Serial(_)) | None => {}
         }
         table.definition.columns[at] = column;
         self.recheck_expressions(&table, &old.name)?;
@@ -388,8 +391,9 @@ fn expressions_of(table: &mut Table) -> Vec<(&mut String, Place)> {
     let checks = table.definition.checks.iter_mut();
     let mut all: Vec<_> = checks.map(|check| (&mut check.condition, Place::Check)).collect();
     for column in &mut table.definition.columns {
+        let place = Place::Generated(column.clone());
         if let Some(ColumnDefault::Generated(text)) = &mut column.default {
-            all.push((text, Place::Generated));
+            all.push((text, place));
         }
     }
     for index in &mut table.definition.indexes {

@@ -19,6 +19,7 @@ use values::error::{Error, Result};
 
 use super::conversions::{is_assignable, type_of};
 use super::draft::{Draft, Table};
+use super::times::{Instants, depends_on_clock, is_instant};
 
 /// Functions that are not immutable, although the planner may not say so.
 const SPELLINGS_OF_STATE: &str = "age clock_timestamp current_catalog current_date current_role current_schema current_time \
@@ -32,9 +33,9 @@ pub(super) enum Place {
     Check,
     IndexKey,
     Predicate,
-    Generated,
-    /// Within a key or the predicate of an index.
-    IndexPart,
+    Generated(OrdinaryColumn),
+    /// Within the place of this name, whose value is stored.
+    PartOf(&'static str),
     Using,
 }
 
@@ -53,12 +54,12 @@ impl Probe {
     /// Checks the type of the query's column.
     ///
     /// # Errors
-    /// 42804; 42P17 for a part of an index that depends on the time zone.
+    /// 42804; 42P17 for a part of a stored value that depends on the time zone.
     pub fn accept(&self, column: &Field) -> Result<()> {
         if *column.data_type() == DataType::Null {
             return Ok(());
         }
-        if self.place == Place::IndexPart {
+        if let Place::PartOf(_) = self.place {
             let form = match column.data_type() {
                 DataType::List(item) if self.dialect == Dialect::Postgresql => item.data_type(),
                 other => other,
@@ -69,8 +70,8 @@ impl Probe {
         let found = type_of(column)?;
         match &self.place {
             // A text may be a uuid or a document, which Arrow does not tell.
-            Place::Default(of) if may_be(&found, &of.column_type) => Ok(()),
-            Place::Default(of) => Err(default_mismatch(of, &found)),
+            Place::Default(of) | Place::Generated(of) if may_be(&found, &of.column_type) => Ok(()),
+            Place::Default(of) | Place::Generated(of) => Err(default_mismatch(of, &found)),
             Place::Check | Place::Predicate if found != ColumnType::Bool => {
                 let (place, found) = (self.place.name(), found.sql());
                 Err(Error::new("42804", format!("{place} must be type boolean, not type {found}")))
@@ -95,7 +96,7 @@ pub(super) fn default_mismatch(column: &OrdinaryColumn, found: &ColumnType) -> E
     let (name, wanted, found) = (&column.name, column.column_type.sql(), found.sql());
     let message =
         format!("column \"{name}\" is of type {wanted} but default expression is of type {found}");
-    Error::new("42804", message).hint("cast the default, or drop it first")
+    Error::new("42804", message).hint("cast the expression, or drop it first")
 }
 
 impl Place {
@@ -103,15 +104,16 @@ impl Place {
         match self {
             Self::Default(_) => "DEFAULT expression",
             Self::Check => "check constraint",
-            Self::IndexKey | Self::IndexPart => "index expression",
+            Self::PartOf(name) => name,
+            Self::IndexKey => "index expression",
             Self::Predicate => "index predicate",
-            Self::Generated => "column generation expression",
+            Self::Generated(_) => "column generation expression",
             Self::Using => "transform expression",
         }
     }
 
     fn is_stored(&self) -> bool {
-        matches!(self, Self::IndexKey | Self::Predicate | Self::Generated)
+        matches!(self, Self::IndexKey | Self::Predicate | Self::Generated(_))
     }
 }
 
@@ -143,29 +145,26 @@ impl Draft<'_> {
         });
         checked.break_value().map_or(Ok(()), Err)?;
         if place.is_stored() {
-            if depends_on_zone(table, &expression) || depends_on_clock(table, &expression) {
+            let keeps_instant = match &place {
+                Place::Generated(column) => is_instant(&column.column_type),
+                other => *other == Place::IndexKey,
+            };
+            let instants = Instants { table, are_computed: self.is_upgraded() };
+            let parts = instants.doubtful_parts(&expression, keeps_instant);
+            if parts.iter().any(|part| column_named(part).is_some())
+                || depends_on_clock(table, &expression)
+            {
                 return Err(depends_on_session(&place));
             }
-            // What else yields a timestamptz only the planner knows.
-            let mut parts = Vec::new();
-            let mut bounds = Vec::new();
-            each_part(&expression, &mut |part| {
-                use Expr::{AtTimeZone, Cast, Function, TypedString};
-                bounds.extend(absolute_bound(table, part).cloned());
-                if matches!(part, AtTimeZone { .. } | Cast { .. } | Function(_) | TypedString(_)) {
-                    parts.push(part.clone());
-                }
-            });
-            for bound in bounds {
-                if let Some(at) = parts.iter().position(|part| *part == bound) {
-                    parts.remove(at);
-                }
-            }
             for part in parts {
-                self.probe(table, (&part, dialect), (Place::IndexPart, false))?;
+                self.probe(table, (&part, dialect), (Place::PartOf(place.name()), false))?;
             }
         }
-        let is_run = matches!(place, Place::Default(_)) && !has_calls;
+        let is_run = match place {
+            Place::Default(_) => !has_calls,
+            Place::Generated(_) => literal_text(&expression).is_some(),
+            _ => false,
+        };
         self.probe(table, (&expression, dialect), (place, is_run))
     }
 
@@ -181,7 +180,9 @@ impl Draft<'_> {
         let database = database.map_or("", |database| &database.name);
         let (from, value) = match &place {
             Place::Using => return Ok(text),
-            Place::Default(column) if literal_text(expression).is_some() => {
+            Place::Default(column) | Place::Generated(column)
+                if literal_text(expression).is_some() =>
+            {
                 (Vec::new(), cast_to(expression.clone(), type_name(database, &column.column_type)?))
             }
             Place::Default(_) => (Vec::new(), expression.clone()),
@@ -269,89 +270,23 @@ fn not_immutable(place: &Place) -> Error {
 }
 
 fn depends_on_session(place: &Place) -> Error {
-    not_immutable(place)
-        .hint("use timestamptz only as column AT TIME ZONE 'UTC', and write dates out")
-}
-
-/// Returns whether a word such as 'today' may be read as a time.
-fn depends_on_clock(table: &Table, expression: &Expr) -> bool {
-    use ColumnType::{Date, Time, Timestamp, TimestampTz};
-    use ast::DataType as Sql;
-    let (mut has_word, mut has_time) = (false, false);
-    each_part(expression, &mut |part| {
-        let text = match part {
-            Expr::TypedString(typed) => typed.value.clone().into_string(),
-            _ => literal_text(part).map(str::to_owned),
-        };
-        let text = text.unwrap_or_default().to_lowercase();
-        let mut words = text.split_whitespace();
-        has_word |= words.any(|word| ["now", "today", "tomorrow", "yesterday"].contains(&word));
-        let column = column_named(part).and_then(|name| table.definition.column(&name));
-        has_time |= column.is_some_and(|(_, one)| {
-            matches!(one.column_type.narrow(), Date | Time | Timestamp | TimestampTz)
-        });
-        has_time |= match part {
-            Expr::Cast { data_type, .. } => {
-                matches!(data_type, Sql::Date | Sql::Time(..) | Sql::Timestamp(..))
-            }
-            _ => matches!(part, Expr::TypedString(_)),
-        };
-    });
-    has_word && has_time
-}
-
-/// Returns whether an expression is a literal that is one instant in all zones: an infinity, or a time with an offset.
-fn is_absolute(part: &Expr) -> bool {
-    use ast::TimezoneInfo::{Tz, WithTimeZone};
-    let has_offset = |text: &str| {
-        let time = text.split_once(':').map_or("", |(_, rest)| rest);
-        let offset = time.trim_start_matches(|c: char| c.is_ascii_digit() || ":. ".contains(c));
-        offset.starts_with(['+', '-']) || matches!(offset, "Z" | "UTC")
-    };
-    let is_infinite = |text: &str| values::infinity::infinity(text).is_some();
-    match unnested(part) {
-        Expr::Cast { expr, data_type: ast::DataType::Timestamp(_, Tz | WithTimeZone), .. } => {
-            is_absolute(expr)
-        }
-        Expr::Cast { expr, .. } => literal_text(unnested(expr)).is_some_and(is_infinite),
-        other => literal_text(other).is_some_and(|text| is_infinite(text) || has_offset(text)),
-    }
-}
-
-/// Returns the literal of a comparison of a `timestamptz` column with an absolute time.
-fn absolute_bound<'e>(table: &Table, part: &'e Expr) -> Option<&'e Expr> {
-    use ast::BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
-    let Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right } = part else {
-        return None;
-    };
-    (is_instant(table, unnested(left)) && is_absolute(right)).then(|| unnested(right))
-}
-
-fn is_instant(table: &Table, part: &Expr) -> bool {
-    let column = column_named(part).and_then(|name| table.definition.column(&name));
-    column.is_some_and(|(_, column)| match &column.column_type.narrow() {
-        ColumnType::Array(element) => **element == ColumnType::TimestampTz,
-        other => *other == ColumnType::TimestampTz,
-    })
-}
-
-/// Returns whether sessions in different time zones might compute different values.
-fn depends_on_zone(table: &Table, expression: &Expr) -> bool {
-    let mut unsafe_uses = 0;
-    each_part(expression, &mut |part| match part {
-        Expr::IsNull(inner)
-        | Expr::IsNotNull(inner)
-        | Expr::AtTimeZone { timestamp: inner, .. } => {
-            unsafe_uses -= i32::from(is_instant(table, unnested(inner)));
-        }
-        _ if absolute_bound(table, part).is_some() => unsafe_uses -= 1,
-        _ => unsafe_uses += i32::from(is_instant(table, part)),
-    });
-    unsafe_uses > 0
+    not_immutable(place).hint(
+        "compute with a timestamptz AT TIME ZONE 'UTC', and write times out with their offset",
+    )
 }
 
 pub(super) fn function_name(function: &ast::Function) -> String {
     function.name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default()
+}
+
+/// Returns the arguments of a call if all are expressions without names.
+pub(super) fn arguments(function: &ast::Function) -> Option<Vec<&Expr>> {
+    let ast::FunctionArguments::List(list) = &function.args else { return None };
+    let each = list.args.iter().map(|argument| match argument {
+        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)) => Some(value),
+        _ => None,
+    });
+    each.collect()
 }
 
 /// Returns an expression without its dialect and its outer parentheses.
@@ -400,11 +335,7 @@ pub(super) fn renamed(text: &str, from: &str, to: &str) -> Result<String> {
 /// Returns the dotted name in `nextval('name')` or `nextval('name'::regclass)`.
 pub(super) fn sequence_of(expression: &Expr) -> Option<Vec<String>> {
     let Expr::Function(function) = unnested(expression) else { return None };
-    let ast::FunctionArguments::List(list) = &function.args else { return None };
-    let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(argument))] = list.args.as_slice()
-    else {
-        return None;
-    };
+    let [argument] = arguments(function)?[..] else { return None };
     let mut argument = unnested(argument);
     while let Expr::Cast { expr, .. } = argument {
         argument = unnested(expr);
@@ -417,7 +348,7 @@ pub(super) fn sequence_of(expression: &Expr) -> Option<Vec<String>> {
     }
 }
 
-fn each_part(expression: &Expr, call: &mut dyn FnMut(&Expr)) {
+pub(super) fn each_part(expression: &Expr, call: &mut dyn FnMut(&Expr)) {
     let walked = visit_expressions(expression, |part| {
         call(part);
         ControlFlow::<()>::Continue(())
