@@ -45,6 +45,8 @@ pub(crate) struct GrpcCall {
     pub(crate) shared: Arc<Shared>,
     pub(crate) session: Arc<Session>,
     pub(crate) head: Parts,
+    /// Whether an error waits for the end of the request.
+    pub(crate) delays_error: bool,
     /// `None` after the end.
     chunks: Option<BodyDataStream>,
     unread: Bytes,
@@ -64,11 +66,11 @@ impl FromRequest<Arc<Shared>> for GrpcCall {
             Some(b"" | b"+proto") => enter(&head, shared).await,
             _ => Err(Failure::bad_request(format!("the Content-Type must be {MEDIA_TYPE}"))),
         };
-        let chunks = body.into_data_stream();
+        let (chunks, delays_error) = (body.into_data_stream(), may_lose_early_error(&head));
         let session = match entered {
             Ok((_, _, session)) => session,
             Err(failure) => {
-                skip_rest(&head, chunks).await;
+                skip_rest(chunks, delays_error).await;
                 return Err(failure);
             }
         };
@@ -76,6 +78,7 @@ impl FromRequest<Arc<Shared>> for GrpcCall {
             shared: Arc::clone(shared),
             session,
             head,
+            delays_error,
             chunks: Some(chunks),
             unread: Bytes::new(),
             held: None,
@@ -143,7 +146,7 @@ impl GrpcCall {
         self.session.fail_transaction().await;
         self.held = None;
         if let Some(chunks) = self.chunks.take() {
-            skip_rest(&self.head, chunks).await;
+            skip_rest(chunks, self.delays_error).await;
         }
     }
 
@@ -179,11 +182,15 @@ impl GrpcCall {
     }
 }
 
-/// Drops the rest of a refused request. Arrow's client in Go, and so ADBC, reports a bare EOF for an error that
-/// arrives before it has sent all dictionaries, so for an upload from Go this waits for the end.
-async fn skip_rest(head: &Parts, mut chunks: BodyDataStream) {
+/// Arrow's client in Go, and so ADBC, reports a bare EOF for an error that arrives before it has sent a dictionary.
+fn may_lose_early_error(head: &Parts) -> bool {
     let agent = head.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
-    if head.uri.path().ends_with("/DoPut") && agent.is_some_and(|agent| agent.contains("grpc-go")) {
+    head.uri.path().ends_with("/DoPut") && agent.is_some_and(|agent| agent.contains("grpc-go"))
+}
+
+/// Drops the rest of a refused request.
+async fn skip_rest(mut chunks: BodyDataStream, waits: bool) {
+    if waits {
         let end = async { while let Some(Ok(_)) = chunks.next().await {} };
         if tokio::time::timeout(ERROR_DELAY_MAX, end).await.is_ok() {
             return;

@@ -1,6 +1,6 @@
 //! Bulk ingestion: `CommandStatementIngest` and its batches become a [`query::Ingest`].
 
-use arrow::datatypes::{DataType, FieldRef};
+use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow_flight::FlightData;
 use arrow_flight::sql::{CommandStatementIngest, TableExistsOption, TableNotExistOption};
 use query::{Error, IfExists, Ingest, IngestTarget};
@@ -25,6 +25,7 @@ pub(super) async fn run(
         return Err(Error::unsupported(format!("the ingest option \"{option}\"")).into());
     }
     let mut batches = BatchDecoder::open(call, first).await?;
+    call.delays_error &= batches.sent.flattened_fields().into_iter().any(is_dictionary);
     let options = command.table_definition_options.unwrap_or_default();
     let given = |name: Option<String>| name.filter(|name| !name.is_empty());
     let database = given(command.schema).unwrap_or_else(|| call.session.database_name());
@@ -50,6 +51,10 @@ pub(super) async fn run(
 /// Returns the name of a dictionary column. If its type is not one of tags, CREATE TABLE refuses it:
 /// as a field it would be missing from the key, and rows would replace each other.
 fn tag_name(field: &FieldRef) -> Option<String> {
-    let is_tag = matches!(field.data_type(), DataType::Dictionary(..)) && field.name() != "time";
+    let is_tag = is_dictionary(field) && field.name() != "time";
     is_tag.then(|| field.name().clone())
+}
+
+fn is_dictionary(field: &Field) -> bool {
+    matches!(field.data_type(), DataType::Dictionary(..))
 }
