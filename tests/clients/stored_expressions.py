@@ -87,6 +87,19 @@ class BesidePostgres(PodTest):
                     for statement in "SELECT g FROM t", insert, "UPDATE t SET n = n RETURNING g", "DELETE FROM t", insert:
                         self.assertEqual(answer(db, statement), answer(judge, statement), statement)
 
+    def test_on_conflict_finds_an_index_as_postgresql_dumps_it(self):
+        server = self.enterContext(node.started(sys.argv[1]))
+        judge = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True))
+        targets = [f"(({key}))" for key in ["coalesce(r, 0)", "coalesce(p, -1)", "(n + 1) * 1.5", "p * f", "floor(n / 10)", "to_timestamp(n)"]]
+        targets += [f"(n) WHERE {condition}" for condition in ["n BETWEEN 1 AND 4", "v LIKE 'a%' AND t.p > 0", "v NOT IN ('x', 'y')"]]
+        create = f"DROP TABLE IF EXISTS t; CREATE TABLE t ({COLUMNS}) USING heap; INSERT INTO t VALUES ({ROW})"
+        for dialect, target in itertools.product(DIGITS, targets):
+            with self.subTest(target, dialect=dialect), server.connect(options=f"-c cnosdb.dialect={dialect}") as db:
+                judge.execute(f"{create}; CREATE UNIQUE INDEX dumped ON t {target}")
+                db.execute(create)
+                db.execute(judge.execute("SELECT pg_get_indexdef('dumped'::regclass)").fetchone()[0])
+                self.assertEqual(db.execute(f"INSERT INTO t VALUES ({ROW}) ON CONFLICT {target} DO NOTHING", prepare=True).rowcount, 0)
+
 
 class BothDialects(unittest.TestCase):
     def setUp(self):
@@ -101,6 +114,11 @@ class BothDialects(unittest.TestCase):
                 " computed int GENERATED ALWAYS AS (length(to_hex(n))) STORED)"
             )
             db.execute(f"CREATE UNIQUE INDEX ON d.{dialect} ((CASE WHEN {own} THEN 0 END)) WHERE {own}")
+
+    def test_a_generated_literal_that_each_writer_would_read_anew_is_refused(self):
+        for kind, literal in {"timestamptz": "2026-01-01", "date": "today", "time": "now"}.items():
+            with self.assertRaises(psycopg.errors.InvalidObjectDefinition):
+                self.db.execute(f"ALTER TABLE d.cnosdb ADD g {kind} GENERATED ALWAYS AS ('{literal}') STORED")
 
     def check(self, name="d.{}"):
         for dialect, digits in DIGITS.items():

@@ -10,7 +10,7 @@
 //! | `postponed`  | deferred foreign keys, SET CONSTRAINTS                                 |
 //! | `triggers`   | when row triggers run, and for which rows                              |
 //! | `violations` | the errors of constraints, in PostgreSQL's words                       |
-//! | `insert`     | INSERT; `conflict` has its ON CONFLICT                                 |
+//! | `insert`     | INSERT; `conflict` and `arbiters` have its ON CONFLICT                 |
 //! | `change`     | UPDATE and DELETE                                                      |
 //! | `merge`      | MERGE                                                                  |
 //! | `unfinished` | what the parts of a statement with several changes leave to its end    |
@@ -23,6 +23,7 @@
 //!
 //! Invariant: a statement reads all that its queries give before it writes. After an error the caller undoes its writes.
 
+mod arbiters;
 mod assign;
 mod binary;
 mod by_key;
@@ -128,6 +129,9 @@ pub trait Host: Send + Sync {
 
     /// Returns whether the user may read a table, and no commit depends on rows that were not found.
     fn may_skip_query(&self, table: &TableSchema) -> bool;
+
+    /// Returns the one spelling of an expression over a table, with all implicit casts, if it is known.
+    fn canonical(&self, table: &TableSchema, expression: &ast::Expr) -> Option<ast::Expr>;
 
     /// Plans one expression over the columns of a relation, or over none.
     fn plan(

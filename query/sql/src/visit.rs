@@ -121,3 +121,19 @@ pub fn visit_expressions<B>(
     }
     visit(node, &mut Expressions(call))
 }
+
+/// Lets `call` change each part of an expression, the innermost first.
+pub fn change_expressions(expression: &mut Expr, call: &mut dyn FnMut(&mut Expr)) {
+    struct Parts<'a>(&'a mut dyn FnMut(&mut Expr));
+
+    impl VisitorMut for Parts<'_> {
+        type Break = ();
+
+        fn post_visit_expr(&mut self, part: &mut Expr) -> ControlFlow<()> {
+            (self.0)(part);
+            ControlFlow::Continue(())
+        }
+    }
+    let walked = visit_mut(expression, &mut Parts(call));
+    debug_assert!(walked.is_continue(), "nothing stops the walk");
+}

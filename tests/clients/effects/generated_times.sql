@@ -15,4 +15,9 @@ CREATE INDEX ON shifts ((began - INTERVAL '1 day'))
 CREATE INDEX ON shifts ((coalesce(began, epoch)::date))
 CREATE INDEX ON shifts ((to_timestamp(n)::text))
 CREATE INDEX ON shifts (n) WHERE began BETWEEN day AND epoch
+CREATE INDEX ON shifts ((day AT TIME ZONE 'UTC'))
+CREATE INDEX ON shifts (timezone('UTC', day))
+CREATE INDEX ON shifts (n) WHERE began < least('2026-03-01 00:00+00', 'infinity'::date)
+CREATE INDEX ON shifts (timezone('UTC', planned), (began - timestamptz '2026-01-01 00:00+00'))
+ALTER TABLE shifts ALTER planned TYPE date
 DROP TABLE shifts

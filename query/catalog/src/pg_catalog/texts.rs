@@ -10,8 +10,10 @@ mod view_columns;
 use std::cell::RefCell;
 use std::collections::HashMap;
 
+use datafusion::sql::sqlparser::ast::Expr;
 use deparser::{Place, Style, Type};
 use meta::Dialect;
+use model::TableId;
 use model::routine::{Argument, Trigger};
 use sql::dialect_marks;
 use sql::object_names::{Name, each_name};
@@ -21,7 +23,7 @@ use values::time_zone::Zone;
 
 use crate::pg_catalog::listings::full_name;
 use crate::pg_catalog::names::{CatalogNames, is_plain, quoted};
-use crate::pg_catalog::objects::{Relation, RelationKind};
+use crate::pg_catalog::objects::{Relation, RelationKind, relation_oid};
 use crate::pg_catalog::parts::{Constraint, Index, Key, Text};
 use crate::pg_catalog::routines::{Function, TableTrigger};
 use lookup::{Lookup, table_columns};
@@ -41,6 +43,20 @@ pub(crate) struct Texts<'a> {
     zone: Zone,
     /// The types of the columns of the views that were met, by OID.
     view_types: RefCell<HashMap<i32, Option<Vec<Type>>>>,
+}
+
+impl CatalogNames {
+    /// Spells an expression over a table so that it equals its form in PostgreSQL's dumps.
+    pub fn canonical(&self, table: TableId, expression: &Expr) -> Option<Expr> {
+        let (texts, objects) = (Texts::stored(self), self.system.objects());
+        let table = objects.by_oid(relation_oid(table))?;
+        let (lookup, columns) =
+            (Lookup::in_schema(&texts, &table.schema_name), table_columns(table));
+        let spell =
+            |text: &str| deparser::expression(&lookup, text, &columns, Place::Row, texts.style);
+        // The second pass moves the cast of an array to its elements, as a restore does.
+        read_expression(&spell(&spell(&exact_text(expression))?)?).ok()
+    }
 }
 
 impl<'a> Texts<'a> {

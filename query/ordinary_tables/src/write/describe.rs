@@ -132,7 +132,7 @@ impl Description {
 
 impl<'a> Describer<'a> {
     fn insert(&mut self, statement: &'a ast::Insert) -> Result<()> {
-        let insert = Insert::of(self.table, statement)?;
+        let insert = Insert::of(self.table, statement, None)?;
         match (insert.values(), &statement.source) {
             (Some(values), _) => {
                 let cells = values

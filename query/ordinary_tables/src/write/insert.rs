@@ -24,7 +24,7 @@ use crate::write::returning::numbered_items;
 use crate::write::triggers::Changed;
 use crate::write::violations::generated_always;
 use crate::write::writer::{Found, Writer};
-use crate::write::{Context, LOCKED_KEYS_MAX, Outcome, Table};
+use crate::write::{Context, Host, LOCKED_KEYS_MAX, Outcome, Table};
 
 /// How many expressions of VALUES one query computes.
 const COMPUTED_AT_ONCE: usize = 200;
@@ -57,7 +57,7 @@ pub(super) async fn insert<'a>(
     statement: &'a ast::Insert,
     params: &'a [ScalarValue],
 ) -> Result<Outcome> {
-    let insert = Insert::of(table, statement)?;
+    let insert = Insert::of(table, statement, Some(ctx.host))?;
     if let Some(source) = insert.loaded_query() {
         return Box::pin(insert.load(ctx, source, params)).await;
     }
@@ -152,7 +152,11 @@ impl Context<'_> {
 }
 
 impl<'a> Insert<'a> {
-    pub(super) fn of(table: &'a Table<'a>, statement: &'a ast::Insert) -> Result<Self> {
+    pub(super) fn of(
+        table: &'a Table<'a>,
+        statement: &'a ast::Insert,
+        host: Option<&dyn Host>,
+    ) -> Result<Self> {
         let name = |name: &ast::ObjectName| table.column_name(name);
         let targets =
             table.listed(&statement.columns.iter().map(name).collect::<Result<Vec<_>>>()?)?;
@@ -161,7 +165,9 @@ impl<'a> Insert<'a> {
         let is_standard = statement.or.is_none() && !statement.ignore && !statement.overwrite;
         let on_conflict = match &statement.on {
             None if is_standard => None,
-            Some(ast::OnInsert::OnConflict(on)) if is_standard => Some(OnConflict::of(table, on)?),
+            Some(ast::OnInsert::OnConflict(on)) if is_standard => {
+                Some(OnConflict::of(table, on, host)?)
+            }
             _ => return Err(Error::unsupported("this form of INSERT").hint("use ON CONFLICT")),
         };
         Ok(Self { table, statement, targets, alias, on_conflict })

@@ -396,6 +396,10 @@ impl Host for Writing<'_> {
             && self.session.check(Need::Read(Object::table(table.database, table.id))).is_ok()
     }
 
+    fn canonical(&self, table: &TableSchema, expression: &ast::Expr) -> Option<ast::Expr> {
+        self.session.names().canonical(table.id, expression)
+    }
+
     fn plan(
         &self,
         relation: Option<Relation>,

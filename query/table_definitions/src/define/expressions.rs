@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::logical_expr::Volatility;
-use datafusion::sql::sqlparser::ast::{self, Expr, VisitorMut};
+use datafusion::sql::sqlparser::ast::{self, Expr};
 use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
 use meta::Dialect;
 use model::ordinary::{ColumnType, OrdinaryColumn};
@@ -13,7 +13,8 @@ use sql::ast::{cast_to, quoted, select_from_all};
 use sql::dialect_marks::{read_marked, split_dialect, stored_text, written_marked};
 use sql::parser::fold;
 use sql::statement::Statement;
-use sql::visit::{visit_expressions, visit_mut};
+use sql::statement::routines::read_type;
+use sql::visit::{change_expressions, visit_expressions};
 use sql::written::read_expression;
 use values::error::{Error, Result};
 
@@ -129,7 +130,7 @@ impl Draft<'_> {
         let usual = if self.is_upgraded() { self.scope.dialect } else { Dialect::Cnosdb };
         let dialect = split_dialect(expression).0.unwrap_or(usual);
         let mut expression = unnested(expression).clone();
-        change(&mut expression, &mut |part| {
+        change_expressions(&mut expression, &mut |part| {
             if let Expr::CompoundIdentifier(parts) = part
                 && let [.., of, column] = parts.as_slice()
                 && fold(of) == table.name
@@ -145,20 +146,7 @@ impl Draft<'_> {
         });
         checked.break_value().map_or(Ok(()), Err)?;
         if place.is_stored() {
-            let keeps_instant = match &place {
-                Place::Generated(column) => is_instant(&column.column_type),
-                other => *other == Place::IndexKey,
-            };
-            let instants = Instants { table, are_computed: self.is_upgraded() };
-            let parts = instants.doubtful_parts(&expression, keeps_instant);
-            if parts.iter().any(|part| column_named(part).is_some())
-                || depends_on_clock(table, &expression)
-            {
-                return Err(depends_on_session(&place));
-            }
-            for part in parts {
-                self.probe(table, (&part, dialect), (Place::PartOf(place.name()), false))?;
-            }
+            self.check_times(table, (&expression, dialect), &place)?;
         }
         let is_run = match place {
             Place::Default(_) => !has_calls,
@@ -166,6 +154,44 @@ impl Draft<'_> {
             _ => false,
         };
         self.probe(table, (&expression, dialect), (place, is_run))
+    }
+
+    /// Refuses a stored value that depends on the clock or the zone, or leaves probes that will.
+    fn check_times(
+        &mut self,
+        table: &Table,
+        (expression, dialect): (&Expr, Dialect),
+        place: &Place,
+    ) -> Result<()> {
+        use ColumnType::{Date, Time, Timestamp, TimestampTz};
+        let (mut value, mut keeps_instant) = (expression.clone(), *place == Place::IndexKey);
+        if let Place::Generated(column) = place {
+            let own = column.column_type.narrow();
+            keeps_instant = is_instant(&own);
+            // In `postgresql` the session writes such a literal out before it is stored.
+            let is_read_by_writers = match own {
+                Date | Timestamp | TimestampTz => dialect == Dialect::Cnosdb,
+                _ => own == Time,
+            };
+            if is_read_by_writers && literal_text(expression).is_some() {
+                value = cast_to(value, read_type(&own.sql())?);
+            }
+        }
+        let instants = Instants { table, is_upgraded: self.is_upgraded() };
+        let parts =
+            instants.doubtful_parts(if keeps_instant { &value } else { expression }, keeps_instant);
+        // 0.2.0 takes an index of a date or a text AT TIME ZONE.
+        let is_released = dialect == Dialect::Cnosdb && !matches!(place, Place::Generated(_));
+        let needs_zone = |part| {
+            column_named(part).is_some() || (!is_released && instants.converts_local_time(part))
+        };
+        if parts.iter().any(needs_zone) || depends_on_clock(table, &value) {
+            return Err(depends_on_session(place));
+        }
+        for part in &parts {
+            self.probe(table, (part, dialect), (Place::PartOf(place.name()), false))?;
+        }
+        Ok(())
     }
 
     /// Leaves a probe for an expression, and returns its text.
@@ -271,7 +297,7 @@ fn not_immutable(place: &Place) -> Error {
 
 fn depends_on_session(place: &Place) -> Error {
     not_immutable(place).hint(
-        "compute with a timestamptz AT TIME ZONE 'UTC', and write times out with their offset",
+        "compute with a timestamptz AT TIME ZONE 'UTC', and write times as '2026-01-02 00:00+01'::timestamptz",
     )
 }
 
@@ -324,7 +350,7 @@ pub(super) fn renamed(text: &str, from: &str, to: &str) -> Result<String> {
         && !ALL_KEYWORDS.contains(&to.to_ascii_uppercase().as_str());
     let name = if is_plain { ast::Ident::new(to) } else { quoted(to) };
     let mut expression = read_marked(text)?;
-    change(&mut expression, &mut |part| {
+    change_expressions(&mut expression, &mut |part| {
         if column_named(part).is_some_and(|column| column == from) {
             *part = Expr::Identifier(name.clone());
         }
@@ -353,20 +379,5 @@ pub(super) fn each_part(expression: &Expr, call: &mut dyn FnMut(&Expr)) {
         call(part);
         ControlFlow::<()>::Continue(())
     });
-    debug_assert!(walked.is_continue(), "nothing stops the walk");
-}
-
-pub(super) fn change(expression: &mut Expr, call: &mut dyn FnMut(&mut Expr)) {
-    struct Parts<'a>(&'a mut dyn FnMut(&mut Expr));
-
-    impl VisitorMut for Parts<'_> {
-        type Break = ();
-
-        fn post_visit_expr(&mut self, part: &mut Expr) -> ControlFlow<()> {
-            (self.0)(part);
-            ControlFlow::Continue(())
-        }
-    }
-    let walked = visit_mut(expression, &mut Parts(call));
     debug_assert!(walked.is_continue(), "nothing stops the walk");
 }

@@ -7,7 +7,7 @@ use std::ptr;
 
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr};
 use model::ordinary::ColumnType;
-use sql::ast::literal_text;
+use sql::ast::{cast_to, literal_text};
 
 use super::draft::Table;
 use super::expressions::{arguments, column_named, each_part, function_name, unnested};
@@ -15,8 +15,8 @@ use super::expressions::{arguments, column_named, each_part, function_name, unne
 /// The instants within expressions over a table.
 pub(super) struct Instants<'a> {
     pub(super) table: &'a Table,
-    /// Whether all nodes compute instants and their differences alike. One of 0.2.0 does not.
-    pub(super) are_computed: bool,
+    /// Whether no node of 0.2.0 runs, which might compute other keys of instants and their differences.
+    pub(super) is_upgraded: bool,
 }
 
 impl Instants<'_> {
@@ -43,24 +43,27 @@ impl Instants<'_> {
         parts
     }
 
+    /// Returns whether a doubtful part is AT TIME ZONE of a value that is not a known instant.
+    pub(super) fn converts_local_time(&self, part: &Expr) -> bool {
+        converted(part).is_some_and(|time| self.fixed(time).is_none())
+    }
+
     /// Returns the operands of an operation that needs no zone if all of them are instants.
     fn operands_without_zone<'e>(&self, part: &'e Expr) -> Vec<&'e Expr> {
         use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, Minus, NotEq};
         match part {
-            Expr::IsNull(only)
-            | Expr::IsNotNull(only)
-            | Expr::AtTimeZone { timestamp: only, .. } => vec![only],
+            Expr::IsNull(only) | Expr::IsNotNull(only) => vec![only],
             Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right }
             | Expr::IsDistinctFrom(left, right)
             | Expr::IsNotDistinctFrom(left, right) => vec![left, right],
             // A literal without a type might be an interval.
             Expr::BinaryOp { left, op: Minus, right }
-                if self.are_computed && literal_text(unnested(right)).is_none() =>
+                if self.is_upgraded && literal_text(unnested(right)).is_none() =>
             {
                 vec![left, right]
             }
             Expr::Between { expr, low, high, .. } => vec![expr, low, high],
-            _ => Vec::new(),
+            _ => Vec::from_iter(converted(part)),
         }
     }
 
@@ -72,17 +75,22 @@ impl Instants<'_> {
     /// If an expression is one instant in all zones, returns it and the instants from which it is chosen.
     fn fixed<'e>(&self, part: &'e Expr) -> Option<Vec<&'e Expr>> {
         let part = unnested(part);
+        let is_local = |time| {
+            self.column_type(unnested(time))
+                .is_some_and(|own| own.narrow() == ColumnType::Timestamp)
+        };
         let choices = match part {
             _ if is_absolute(part) || self.column_type(part).is_some_and(is_instant) => Vec::new(),
-            _ if !self.are_computed => return None,
-            Expr::AtTimeZone { timestamp, .. }
-                if self.column_type(unnested(timestamp))?.narrow() == ColumnType::Timestamp =>
-            {
-                Vec::new()
-            }
+            _ if !self.is_upgraded => return None,
+            _ if converted(part).is_some_and(is_local) => Vec::new(),
             Expr::Function(call) => {
                 match (function_name(call).as_str(), arguments(call)?.as_slice()) {
-                    ("coalesce" | "greatest" | "least" | "nullif", choices) => choices.to_vec(),
+                    // A literal at the front might give the call another type.
+                    ("coalesce" | "greatest" | "least" | "nullif", choices @ [first, ..])
+                        if !is_absolute(first) =>
+                    {
+                        choices.to_vec()
+                    }
                     ("to_timestamp", [seconds]) if self.is_number(seconds) => Vec::new(),
                     _ => return None,
                 }
@@ -127,6 +135,15 @@ impl Instants<'_> {
     }
 }
 
+/// Returns the time of AT TIME ZONE, or of its other spelling.
+fn converted(part: &Expr) -> Option<&Expr> {
+    match part {
+        Expr::AtTimeZone { timestamp, .. } => Some(timestamp),
+        Expr::Function(call) if function_name(call) == "timezone" => arguments(call)?.pop(),
+        _ => None,
+    }
+}
+
 /// Returns whether a type is `timestamptz` or an array of it.
 pub(super) fn is_instant(column_type: &ColumnType) -> bool {
     match column_type.narrow() {
@@ -151,6 +168,9 @@ fn is_absolute(part: &Expr) -> bool {
         Expr::Cast {
             expr, data_type: ast::DataType::Date | ast::DataType::Timestamp(..), ..
         } => literal_text(unnested(expr)).is_some_and(is_infinite),
+        Expr::TypedString(typed) => {
+            is_absolute(&cast_to(Expr::Value(typed.value.clone()), typed.data_type.clone()))
+        }
         other => literal_text(other).is_some_and(|text| is_infinite(text) || has_offset(text)),
     }
 }

@@ -7,11 +7,11 @@ use model::{TableId, sqlstate};
 use sql::ast::quoted;
 use sql::parser::fold;
 use sql::statement::routines::TriggerAction;
+use sql::visit::change_expressions;
 use sql::written::{read_expression, written_expression};
 use values::error::{Error, Result};
 
 use super::draft::{Draft, Table};
-use super::expressions::change;
 
 /// The most triggers of a table.
 const TRIGGERS_MAX: usize = 64;
@@ -112,7 +112,7 @@ impl Draft<'_> {
 fn fields_named(trigger: &Trigger) -> Vec<String> {
     let mut names = Vec::new();
     if let Some(Ok(mut condition)) = trigger.condition.as_deref().map(read_expression) {
-        change(&mut condition, &mut |part| {
+        change_expressions(&mut condition, &mut |part| {
             if let Expr::CompoundIdentifier(parts) = part {
                 names.extend(parts.last().map(fold));
             }
@@ -129,7 +129,7 @@ pub(super) fn needs(trigger: &Trigger, column: &OrdinaryColumn) -> bool {
 pub(super) fn follow_rename(trigger: &mut Trigger, from: &str, to: &str) -> Result<()> {
     let Some(text) = &mut trigger.condition else { return Ok(()) };
     let mut condition = read_expression(text)?;
-    change(&mut condition, &mut |part| {
+    change_expressions(&mut condition, &mut |part| {
         if let Expr::CompoundIdentifier(parts) = part
             && let [_, name] = parts.as_mut_slice()
             && fold(name) == from

@@ -1,0 +1,134 @@
+//! Finds the unique indexes that the target of ON CONFLICT names.
+
+use datafusion::sql::sqlparser::ast::{self, Expr};
+use model::ordinary::{Index, IndexKey, IndexKind};
+use sql::ast::{parts, quoted};
+use sql::parser::fold;
+use sql::parser::insert::inference;
+use sql::visit::change_expressions;
+use sql::written::read_expression;
+use values::error::{Error, Result};
+
+use crate::write::{Host, Table};
+
+/// Returns the indexes of a target. A statement that is only described has no host, and may get none.
+pub(super) fn arbiters<'a>(
+    table: &Table<'a>,
+    target: &ast::ConflictTarget,
+    host: Option<&dyn Host>,
+) -> Result<Vec<&'a Index>> {
+    let (keys, predicate) = match target {
+        ast::ConflictTarget::Columns(names) => {
+            (names.iter().cloned().map(Expr::Identifier).collect(), None)
+        }
+        ast::ConflictTarget::OnConstraint(name) => match inference(name)? {
+            Some(inferred) => inferred,
+            None => return Ok(vec![constraint(table, &parts(name)?.join("."))?]),
+        },
+    };
+    let mut found = matching(table, &keys, predicate.as_ref(), &normalized)?;
+    if found.is_empty() && matches!(target, ast::ConflictTarget::OnConstraint(_)) {
+        // An index from a dump has the implicit casts written out.
+        let Some(host) = host else { return Ok(found) };
+        let spell = |one: Expr| {
+            normalized(host.canonical(table.schema, &unqualified(one.clone())).unwrap_or(one))
+        };
+        found = matching(table, &keys, predicate.as_ref(), &spell)?;
+    }
+    if found.is_empty() {
+        let message =
+            "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+        return Err(Error::new("42P10", message));
+    }
+    Ok(found)
+}
+
+fn constraint<'a>(table: &Table<'a>, name: &str) -> Result<&'a Index> {
+    let definition = table.definition;
+    let mut constraints = table.unique_indexes().filter(|index| index.kind != IndexKind::Unique);
+    constraints.find(|index| index.name == name).ok_or_else(|| {
+        let checks = definition.checks.iter().map(|check| &check.name);
+        if checks
+            .chain(definition.foreign_keys.iter().map(|key| &key.name))
+            .any(|other| other == name)
+        {
+            return Error::new("42809", "constraint in ON CONFLICT clause has no associated index");
+        }
+        Error::new(
+            "42704",
+            format!("constraint \"{name}\" for table \"{}\" does not exist", table.name()),
+        )
+    })
+}
+
+/// Returns the unique indexes with these keys, in any order, whose condition the predicate repeats.
+fn matching<'a>(
+    table: &Table<'a>,
+    keys: &[Expr],
+    predicate: Option<&Expr>,
+    spell: &dyn Fn(Expr) -> Expr,
+) -> Result<Vec<&'a Index>> {
+    let keys: Vec<Expr> = keys.iter().cloned().map(spell).collect();
+    for key in &keys {
+        if let Expr::Identifier(name) = key
+            && table.definition.column(&name.value).is_none()
+        {
+            return Err(Error::new("42703", format!("column \"{}\" does not exist", name.value)));
+        }
+    }
+    let terms = |condition: Option<Expr>| condition.map(spell).map(conjuncts).unwrap_or_default();
+    let is_within = |these: &[Expr], those: &[Expr]| these.iter().all(|one| those.contains(one));
+    let (said, mut found) = (terms(predicate.cloned()), Vec::new());
+    for index in table.unique_indexes() {
+        let own = index.keys.iter().map(|key| match key {
+            IndexKey::Column(id, _) => {
+                Ok(Expr::Identifier(quoted(table.columns.field(table.position(*id)?).name())))
+            }
+            IndexKey::Expression(text) => read_expression(text).map(spell),
+        });
+        let own = own.collect::<Result<Vec<_>>>()?;
+        let needed = index.predicate.as_deref().map(read_expression).transpose()?;
+        if is_within(&own, &keys) && is_within(&keys, &own) && is_within(&terms(needed), &said) {
+            found.push(index);
+        }
+    }
+    Ok(found)
+}
+
+fn conjuncts(condition: Expr) -> Vec<Expr> {
+    match condition {
+        Expr::BinaryOp { left, op: ast::BinaryOperator::And, right } => {
+            [conjuncts(*left), conjuncts(*right)].concat()
+        }
+        other => vec![other],
+    }
+}
+
+/// Removes what two spellings of an expression may differ in: parentheses, quotes, table names, casts to text.
+fn normalized(expression: Expr) -> Expr {
+    changed(unqualified(expression), |part| match part {
+        Expr::Nested(inner) | Expr::Cast { expr: inner, data_type: ast::DataType::Text, .. } => {
+            *part = inner.as_ref().clone();
+        }
+        Expr::Identifier(name) => *name = quoted(&fold(name)),
+        Expr::Function(function) => {
+            function.name = vec![ast::Ident::new(function.name.to_string().to_lowercase())].into();
+        }
+        _ => {}
+    })
+}
+
+fn unqualified(expression: Expr) -> Expr {
+    changed(expression, |part| {
+        if let Expr::CompoundIdentifier(names) = part
+            && let Some(column) = names.pop()
+        {
+            *part = Expr::Identifier(column);
+        }
+    })
+}
+
+fn changed(mut expression: Expr, mut call: fn(&mut Expr)) -> Expr {
+    change_expressions(&mut expression, &mut call);
+    expression
+}
