@@ -20,4 +20,5 @@ CREATE INDEX ON shifts (timezone('UTC', day))
 CREATE INDEX ON shifts (n) WHERE began < least('2026-03-01 00:00+00', 'infinity'::date)
 CREATE INDEX ON shifts (timezone('UTC', planned), (began - timestamptz '2026-01-01 00:00+00'))
 ALTER TABLE shifts ALTER planned TYPE date
+ALTER TABLE shifts ADD wrong timestamptz[] GENERATED ALWAYS AS ('{2026-01-01}') STORED -- refused
 DROP TABLE shifts

@@ -26,3 +26,11 @@ CREATE SEQUENCE batches
 CREATE TABLE batch_log (time timestamptz NOT NULL, batch text DEFAULT 'B' || nextval('batches')) -- refused
 DROP TABLE codes, leases
 DROP SEQUENCE batches
+CREATE TABLE offers (n int, price numeric)
+CREATE UNIQUE INDEX ON offers (n) WHERE price > 0::numeric
+CREATE UNIQUE INDEX ON offers (n) WHERE n > 5
+INSERT INTO offers VALUES (1, 1)
+INSERT INTO offers VALUES (1, 1) ON CONFLICT (n) WHERE price > 0 AND n > 5 DO NOTHING
+PREPARE offer (int) AS INSERT INTO offers VALUES ($1, 1) ON CONFLICT (n) WHERE price > 0 AND n = $1 DO NOTHING
+EXECUTE offer (1)
+DROP TABLE offers

@@ -26,14 +26,19 @@ pub(super) fn arbiters<'a>(
             None => return Ok(vec![constraint(table, &parts(name)?.join("."))?]),
         },
     };
-    let mut found = matching(table, &keys, predicate.as_ref(), &normalized)?;
-    if found.is_empty() && matches!(target, ast::ConflictTarget::OnConstraint(_)) {
+    let (wanted, all) = ((keys.as_slice(), predicate.as_ref()), table.unique_indexes().collect());
+    let (mut found, mut others) = partition(table, all, wanted, &normalized)?;
+    others.retain(|index| {
+        index.predicate.is_some()
+            || index.keys.iter().any(|key| matches!(key, IndexKey::Expression(_)))
+    });
+    if !others.is_empty() && matches!(target, ast::ConflictTarget::OnConstraint(_)) {
         // An index from a dump has the implicit casts written out.
         let Some(host) = host else { return Ok(found) };
         let spell = |one: Expr| {
             normalized(host.canonical(table.schema, &unqualified(one.clone())).unwrap_or(one))
         };
-        found = matching(table, &keys, predicate.as_ref(), &spell)?;
+        found.extend(partition(table, others, wanted, &spell)?.0);
     }
     if found.is_empty() {
         let message =
@@ -61,13 +66,13 @@ fn constraint<'a>(table: &Table<'a>, name: &str) -> Result<&'a Index> {
     })
 }
 
-/// Returns the unique indexes with these keys, in any order, whose condition the predicate repeats.
-fn matching<'a>(
-    table: &Table<'a>,
-    keys: &[Expr],
-    predicate: Option<&Expr>,
+/// Returns the indexes with these keys, in any order, whose condition the predicate repeats; and the others.
+fn partition<'a>(
+    table: &Table<'_>,
+    indexes: Vec<&'a Index>,
+    (keys, predicate): (&[Expr], Option<&Expr>),
     spell: &dyn Fn(Expr) -> Expr,
-) -> Result<Vec<&'a Index>> {
+) -> Result<(Vec<&'a Index>, Vec<&'a Index>)> {
     let keys: Vec<Expr> = keys.iter().cloned().map(spell).collect();
     for key in &keys {
         if let Expr::Identifier(name) = key
@@ -76,10 +81,13 @@ fn matching<'a>(
             return Err(Error::new("42703", format!("column \"{}\" does not exist", name.value)));
         }
     }
-    let terms = |condition: Option<Expr>| condition.map(spell).map(conjuncts).unwrap_or_default();
+    // A term may have no spelling, or become two as BETWEEN does.
+    let terms = |condition: Option<Expr>| -> Vec<Expr> {
+        condition.into_iter().flat_map(conjuncts).map(spell).flat_map(conjuncts).collect()
+    };
     let is_within = |these: &[Expr], those: &[Expr]| these.iter().all(|one| those.contains(one));
-    let (said, mut found) = (terms(predicate.cloned()), Vec::new());
-    for index in table.unique_indexes() {
+    let (said, mut found, mut others) = (terms(predicate.cloned()), Vec::new(), Vec::new());
+    for index in indexes {
         let own = index.keys.iter().map(|key| match key {
             IndexKey::Column(id, _) => {
                 Ok(Expr::Identifier(quoted(table.columns.field(table.position(*id)?).name())))
@@ -90,9 +98,11 @@ fn matching<'a>(
         let needed = index.predicate.as_deref().map(read_expression).transpose()?;
         if is_within(&own, &keys) && is_within(&keys, &own) && is_within(&terms(needed), &said) {
             found.push(index);
+        } else {
+            others.push(index);
         }
     }
-    Ok(found)
+    Ok((found, others))
 }
 
 fn conjuncts(condition: Expr) -> Vec<Expr> {
@@ -100,6 +110,7 @@ fn conjuncts(condition: Expr) -> Vec<Expr> {
         Expr::BinaryOp { left, op: ast::BinaryOperator::And, right } => {
             [conjuncts(*left), conjuncts(*right)].concat()
         }
+        Expr::Nested(inner) => conjuncts(*inner),
         other => vec![other],
     }
 }

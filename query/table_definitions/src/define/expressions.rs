@@ -168,6 +168,13 @@ impl Draft<'_> {
         if let Place::Generated(column) = place {
             let own = column.column_type.narrow();
             keeps_instant = is_instant(&own);
+            if let ColumnType::Array(element) = &own
+                && matches!(**element, Date | Time | Timestamp | TimestampTz)
+                && literal_text(expression).is_some_and(|text| text != "{}")
+            {
+                return Err(Error::unsupported("a quoted array of times as a generated value")
+                    .hint("make it the column's default"));
+            }
             // In `postgresql` the session writes such a literal out before it is stored.
             let is_read_by_writers = match own {
                 Date | Timestamp | TimestampTz => dialect == Dialect::Cnosdb,

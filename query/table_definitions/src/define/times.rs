@@ -101,11 +101,11 @@ impl Instants<'_> {
     }
 
     fn is_number(&self, part: &Expr) -> bool {
-        use BinaryOperator::{Divide, Minus, Multiply, Plus};
+        use BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus};
         use ColumnType::{F32, F64, FreeNumeric, I16, I32, I64, Numeric};
         match unnested(part) {
             Expr::Value(literal) => matches!(literal.value, ast::Value::Number(..)),
-            Expr::BinaryOp { left, op: Plus | Minus | Multiply | Divide, right } => {
+            Expr::BinaryOp { left, op: Plus | Minus | Multiply | Divide | Modulo, right } => {
                 self.is_number(left) && self.is_number(right)
             }
             Expr::Cast { data_type, .. } => {
