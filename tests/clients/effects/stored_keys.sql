@@ -34,3 +34,10 @@ INSERT INTO offers VALUES (1, 1) ON CONFLICT (n) WHERE price > 0 AND n > 5 DO NO
 PREPARE offer (int) AS INSERT INTO offers VALUES ($1, 1) ON CONFLICT (n) WHERE price > 0 AND n = $1 DO NOTHING
 EXECUTE offer (1)
 DROP TABLE offers
+CREATE TABLE bids (n int, price numeric, amount int, id int UNIQUE)
+CREATE UNIQUE INDEX ON bids (n) WHERE price > 0::numeric
+CREATE UNIQUE INDEX ON bids (n) WHERE amount > 0
+INSERT INTO bids VALUES (1, 1, 1, 1) ON CONFLICT ((id::int)) DO NOTHING
+INSERT INTO bids VALUES (1, 0, 1), (1, 1, 0) ON CONFLICT (n) WHERE price > 0 AND amount > 0 DO UPDATE SET price = 0
+SELECT * FROM bids ORDER BY amount
+DROP TABLE bids

@@ -15,6 +15,7 @@ use crate::write::{Host, Table};
 pub(super) fn arbiters<'a>(
     table: &Table<'a>,
     target: &ast::ConflictTarget,
+    updates: bool,
     host: Option<&dyn Host>,
 ) -> Result<Vec<&'a Index>> {
     let (keys, predicate) = match target {
@@ -28,10 +29,12 @@ pub(super) fn arbiters<'a>(
     };
     let (wanted, all) = ((keys.as_slice(), predicate.as_ref()), table.unique_indexes().collect());
     let (mut found, mut others) = partition(table, all, wanted, &normalized)?;
-    others.retain(|index| {
+    let is_computed = |index: &Index| {
         index.predicate.is_some()
             || index.keys.iter().any(|key| matches!(key, IndexKey::Expression(_)))
-    });
+    };
+    // DO UPDATE finds all conflicts before it frees a key, so a further index could make it fail where 0.2.0 does not.
+    others.retain(|index| found.is_empty() || (!updates && is_computed(index)));
     if !others.is_empty() && matches!(target, ast::ConflictTarget::OnConstraint(_)) {
         // An index from a dump has the implicit casts written out.
         let Some(host) = host else { return Ok(found) };

@@ -57,7 +57,7 @@ impl<'a> OnConflict<'a> {
                 return Err(Error::syntax(message).hint("For example, ON CONFLICT (column_name)."));
             }
             None => table.unique_indexes().collect(),
-            Some(target) => arbiters(table, target, host)?,
+            Some(target) => arbiters(table, target, update.is_some(), host)?,
         };
         Ok(Self { table, arbiters, update })
     }

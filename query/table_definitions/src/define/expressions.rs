@@ -173,7 +173,7 @@ impl Draft<'_> {
                 && literal_text(expression).is_some_and(|text| text != "{}")
             {
                 return Err(Error::unsupported("a quoted array of times as a generated value")
-                    .hint("make it the column's default"));
+                    .hint("make it the column's default, with ISO dates and offsets"));
             }
             // In `postgresql` the session writes such a literal out before it is stored.
             let is_read_by_writers = match own {
