@@ -4,7 +4,6 @@ mod bucket_index;
 mod cold;
 mod counters;
 mod credentials;
-mod dialect;
 mod downsampling;
 mod log_state;
 mod logged_rows;
@@ -23,8 +22,8 @@ use imbl::{OrdMap, OrdSet};
 use model::time::Span;
 use model::windows::KeptStates;
 use model::{
-    BaseId, BucketId, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, TableId, TableSchema,
-    TenantId, TimeRange, UserId, VnodeId,
+    BaseId, BucketId, DatabaseId, Dialect, NodeId, PolicyId, ReplicaSetId, ScheduleId, TableId,
+    TableSchema, TenantId, TimeRange, UserId, VnodeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +31,6 @@ use crate::limits::{ObjectLimits, Rates};
 pub use cold::{Base, BaseContents, BaseState, ColdOptions};
 pub(crate) use counters::Counters;
 pub use credentials::{ApiToken, LoginMethod};
-pub use dialect::Dialect;
 pub use downsampling::{Downsample, Expiry, Retained, States, Tier};
 pub(crate) use log_state::LogState;
 pub use log_state::{ClusterRole, LogScope, Standby};

@@ -9,14 +9,14 @@ mod views;
 use bytes::Bytes;
 use model::ordinary::{OrdinaryTable, Relation};
 use model::{
-    BucketId, Codec, ColumnKind, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, Shape,
-    TableId, TenantId, TransactionId, UserId, VnodeId,
+    BucketId, Codec, ColumnKind, DatabaseId, Dialect, NodeId, PolicyId, ReplicaSetId, ScheduleId,
+    Shape, TableId, TenantId, TransactionId, UserId, VnodeId,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{
-    DatabaseOptions, Dialect, Downsample, GrantObject, Level, Materialized, PlacementTerms,
-    Progress, Role, ScheduleDefinition, SystemRole, TtlGrace,
+    DatabaseOptions, Downsample, GrantObject, Level, Materialized, PlacementTerms, Progress, Role,
+    ScheduleDefinition, SystemRole, TtlGrace,
 };
 use crate::commits::Commit;
 use crate::error::{Error, Result};

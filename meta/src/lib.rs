@@ -67,7 +67,7 @@ pub use catalog::{
     View, VnodePlace, VnodeState,
 };
 pub use catalog::{CatalogRow, ClusterRole, LogScope, Standby};
-pub use catalog::{Dialect, Downsample, Expiry, Materialized, Renamed, Retained, States, Tier};
+pub use catalog::{Downsample, Expiry, Materialized, Renamed, Retained, States, Tier};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use catalog::{Operation, Publication, PublicationChange};
 pub use client::MetaClient;

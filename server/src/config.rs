@@ -314,7 +314,7 @@ impl Cluster {
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Query {
-    pub(crate) dialect: meta::Dialect,
+    pub(crate) dialect: model::Dialect,
     pub(crate) memory_bytes: usize,
     pub(crate) column_cache_bytes: usize,
     pub(crate) spill_bytes: u64,

@@ -25,6 +25,7 @@
 //! | `generations` | a cache of what was asked for lately                             |
 //! | `calendar`   | how a session reads times                                         |
 //! | `declared`   | the stored spelling of UUIDs and dates                            |
+//! | `dialect`    | the two dialects of SQL, which the catalog stores                 |
 //! | `input_error` | why input is refused                                              |
 //! | `sqlstate`   | the names of SQLSTATEs                                            |
 //! | `clock`      | wall time, system or set by a test                                |
@@ -36,6 +37,7 @@ pub mod clock;
 pub mod codec;
 pub mod comments;
 pub mod declared;
+pub mod dialect;
 pub mod error;
 pub mod generations;
 pub mod hypertable;
@@ -60,6 +62,7 @@ pub mod wire;
 
 pub use clock::{Clock, SystemClock};
 pub use codec::Codec;
+pub use dialect::Dialect;
 pub use error::ErrorKind;
 pub use ids::{
     BaseId, BucketId, ColumnId, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, SeriesId,

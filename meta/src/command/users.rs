@@ -1,8 +1,9 @@
 //! The arguments of the commands about users.
 
+use model::Dialect;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{ApiToken, Dialect, LoginMethod};
+use crate::catalog::{ApiToken, LoginMethod};
 
 /// A user to be made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

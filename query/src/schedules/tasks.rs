@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meta::{Dialect, Outcome, Run, ScheduleDefinition, ScheduleKind};
+use meta::{Outcome, Run, ScheduleDefinition, ScheduleKind};
+use model::Dialect;
 use runtime::database::QueryRuntime;
 use runtime::database::threads::caught;
 use runtime::database::usage::Counted;

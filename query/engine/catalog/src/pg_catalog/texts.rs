@@ -1,0 +1,277 @@
+//! The SQL text of views, constraints, indexes, defaults and triggers, as one session is shown it.
+//!
+//! The dialect `postgresql` gets PostgreSQL's spelling where the deparser knows it. The dialect
+//! `cnosdb` and `pg_dump` get the stored text, so a restore does not depend on the deparser.
+
+mod lookup;
+pub(crate) mod on_demand;
+mod view_columns;
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+
+use datafusion::sql::sqlparser::ast::Expr;
+use deparser::{Place, Style, Type};
+use model::Dialect;
+use model::TableId;
+use model::routine::{Argument, Trigger};
+use sql::dialect_marks;
+use sql::object_names::{Name, each_name};
+use sql::written::{exact_text, read_expression};
+use table_definitions::written::{NOT_VALID, Writer};
+use values::time_zone::Zone;
+
+use crate::pg_catalog::listings::full_name;
+use crate::pg_catalog::names::{CatalogNames, is_plain, quoted};
+use crate::pg_catalog::objects::{Relation, RelationKind, relation_oid};
+use crate::pg_catalog::parts::{Constraint, Index, Key, Text};
+use crate::pg_catalog::routines::{Function, TableTrigger};
+use lookup::{Lookup, table_columns};
+
+/// What follows a key of an index, by its `indoption`.
+const DIRECTIONS: [&str; 4] = ["", " DESC NULLS LAST", " NULLS FIRST", " DESC"];
+
+/// Writes texts for one session.
+pub(crate) struct Texts<'a> {
+    pub(crate) names: &'a CatalogNames,
+    is_deparsed: bool,
+    /// Whether a view of the dialect `cnosdb` names that dialect.
+    marks_all_views: bool,
+    /// The dialect of the dump that the texts are for.
+    dump: Option<Dialect>,
+    style: Style,
+    zone: Zone,
+    /// The types of the columns of the views that were met, by OID.
+    view_types: RefCell<HashMap<i32, Option<Vec<Type>>>>,
+}
+
+impl CatalogNames {
+    /// Spells an expression over a table so that it equals its form in PostgreSQL's dumps.
+    pub fn canonical(&self, table: TableId, expression: &Expr) -> Option<Expr> {
+        let (texts, objects) = (Texts::stored(self), self.system.objects());
+        let table = objects.by_oid(relation_oid(table))?;
+        let (lookup, columns) =
+            (Lookup::in_schema(&texts, &table.schema_name), table_columns(table));
+        let spell =
+            |text: &str| deparser::expression(&lookup, text, &columns, Place::Row, texts.style);
+        // The second pass moves the cast of an array to its elements, as a restore does.
+        read_expression(&spell(&spell(&exact_text(expression))?)?).ok()
+    }
+}
+
+impl<'a> Texts<'a> {
+    pub(crate) fn new(names: &'a CatalogNames, style: Style) -> Self {
+        let settings = &names.system.settings;
+        let marks_all_views = settings.is_postgresql();
+        let is_deparsed = marks_all_views && !settings.is_dumping();
+        let dialect = if marks_all_views { Dialect::Postgresql } else { Dialect::Cnosdb };
+        Self {
+            names,
+            is_deparsed,
+            marks_all_views,
+            dump: settings.is_dumping().then_some(dialect),
+            style,
+            zone: settings.zone(),
+            view_types: RefCell::default(),
+        }
+    }
+
+    /// Writes the texts of the dialect `cnosdb`, which no setting changes.
+    pub(crate) fn stored(names: &'a CatalogNames) -> Self {
+        Self {
+            is_deparsed: false,
+            marks_all_views: false,
+            dump: None,
+            ..Self::new(names, Style::default())
+        }
+    }
+
+    /// Returns the query of a view for `pg_views` and `information_schema.views`.
+    pub(crate) fn listed_view(&self, view: &Relation) -> Option<String> {
+        self.deparsed_view(view).or_else(|| self.stored_view(view))
+    }
+
+    /// Returns the query of a view for `pg_get_viewdef`.
+    pub(crate) fn view(&self, view: &Relation) -> Option<String> {
+        self.deparsed_view(view).or_else(|| Some(format!(" {};", self.stored_view(view)?)))
+    }
+
+    /// Returns a default or the expression of a generated column.
+    pub(crate) fn column_value(&self, table: &Relation, stored: &str) -> String {
+        self.shown(table, &Text::same(stored.to_owned()), Place::Row)
+    }
+
+    /// Returns what `pg_get_expr` makes of an expression of a table, or of the list in `indexprs`.
+    pub(crate) fn expression(&self, table: &Relation, stored: &str) -> String {
+        if let Some(condition) = table.parts.conditions().find(|one| one.full == stored) {
+            return self.condition(table, condition);
+        }
+        let mut indexes = table.parts.indexes.iter().filter(|_| self.is_deparsed);
+        let Some(index) = indexes.find(|index| index.expressions().as_deref() == Some(stored))
+        else {
+            return self.column_value(table, stored);
+        };
+        let keys = index.keys.iter().filter(|key| key.place == 0);
+        keys.map(|key| self.condition(table, &key.text)).collect::<Vec<_>>().join(", ")
+    }
+
+    pub(crate) fn condition(&self, table: &Relation, text: &Text) -> String {
+        self.shown(table, text, Place::Row)
+    }
+
+    /// Returns a constraint; of a foreign key, the part before the name of its parent.
+    pub(crate) fn constraint(&self, table: &Relation, constraint: &Constraint) -> String {
+        let Some(condition) = constraint.condition() else {
+            return self.as_stored(&constraint.text);
+        };
+        let end = if constraint.text.full.ends_with(NOT_VALID) { NOT_VALID } else { "" };
+        format!("CHECK ({}){end}", self.condition(table, condition))
+    }
+
+    pub(crate) fn key(&self, table: &Relation, key: &Key) -> String {
+        match key.place {
+            0 => self.shown(table, &key.text, Place::IndexKey),
+            _ => self.as_stored(&key.text),
+        }
+    }
+
+    /// Returns the statement that would create an index.
+    pub(crate) fn index(&self, table: &Relation, index: &Index) -> String {
+        let list = |keys: &[Key]| {
+            let key = |key: &Key| {
+                self.key(table, key) + DIRECTIONS[usize::from(key.options.unsigned_abs())]
+            };
+            keys.iter().map(key).collect::<Vec<_>>().join(", ")
+        };
+        let (keys, included) = index.keys.split_at(index.keys.len() - index.included_count);
+        let unique = if index.is_unique { "UNIQUE " } else { "" };
+        let (name, on) = (quoted(&index.name), self.table_name(table));
+        let mut text = format!("CREATE {unique}INDEX {name} ON {on} USING btree ({})", list(keys));
+        if !included.is_empty() {
+            text += &format!(" INCLUDE ({})", list(included));
+        }
+        if let Some(predicate) = &index.predicate {
+            text += &format!(" WHERE {}", self.condition(table, predicate));
+        }
+        text
+    }
+
+    /// Returns the statement that would create a trigger.
+    pub(crate) fn trigger(&self, trigger: &TableTrigger) -> Option<String> {
+        if !self.is_deparsed {
+            return Some(trigger.statement.clone());
+        }
+        let (catalog, objects) = (self.names.system.catalog(), self.names.system.objects());
+        let (relation, own) = (objects.by_oid(trigger.table)?, &trigger.defined);
+        let table = catalog.table_by_id(relation.object?.table?)?.definition()?;
+        let Some(function) = objects.functions.iter().find(|one| one.oid == trigger.function)
+        else {
+            return Some(trigger.statement.clone());
+        };
+        let condition = self.trigger_condition(relation, own).map(|text| format!("({text})"));
+        let written = Writer { table, is_plain, is_pretty: false }.trigger(
+            &Trigger { condition, ..own.clone() },
+            [&self.table_name(relation), &self.function_name(function)],
+        );
+        Some(format!("CREATE {written}"))
+    }
+
+    pub(crate) fn trigger_condition(&self, table: &Relation, trigger: &Trigger) -> Option<String> {
+        let stored = trigger.condition.as_ref()?;
+        Some(self.deparsed(table, stored, Place::Trigger).unwrap_or_else(|| stored.clone()))
+    }
+
+    pub(crate) fn parameter_default(
+        &self,
+        function: &Function,
+        argument: &Argument,
+    ) -> Option<String> {
+        let stored = argument.default.as_ref()?;
+        let deparsed = || {
+            let lookup = Lookup::in_schema(self, &function.schema_name);
+            let ty = deparser::Catalog::type_named(&lookup, &argument.type_name)?;
+            deparser::expression(&lookup, stored, &[], Place::Parameter(ty), self.style)
+        };
+        Some(self.is_deparsed.then(deparsed).flatten().unwrap_or_else(|| stored.clone()))
+    }
+
+    /// Writes an expression of a table. Only a dump gets its mark, which would confuse tools that compare schemas.
+    fn shown(&self, table: &Relation, text: &Text, place: Place) -> String {
+        let mark = self.dump.map_or("", |dump| dialect_marks::mark_in_dump(&text.full, dump));
+        let text = self.deparsed(table, &text.full, place).unwrap_or_else(|| self.as_stored(text));
+        format!("{mark}{text}")
+    }
+
+    fn as_stored(&self, text: &Text) -> String {
+        dialect_marks::unmarked(text.get(self.style.is_pretty)).1.to_owned()
+    }
+
+    fn table_name(&self, table: &Relation) -> String {
+        match self.style.is_pretty {
+            true => self.names.qualified(&table.schema_name, &table.name),
+            false => full_name(table),
+        }
+    }
+
+    fn function_name(&self, function: &Function) -> String {
+        let name = quoted(&function.defined.name);
+        if self.names.is_function_visible(function.oid) && !self.is_built_in(&function.defined.name)
+        {
+            return name;
+        }
+        format!("{}.{name}", quoted(&function.schema_name))
+    }
+
+    fn is_built_in(&self, function: &str) -> bool {
+        typing::is_built_in(self.names.system.database.template(), function)
+    }
+
+    fn deparsed(&self, table: &Relation, stored: &str, place: Place) -> Option<String> {
+        if self.dump == Some(Dialect::Postgresql) {
+            return self.with_enum_schemas(table, stored);
+        }
+        let lookup = self.is_deparsed.then(|| Lookup::in_schema(self, &table.schema_name))?;
+        deparser::expression(&lookup, stored, &table_columns(table), place, self.style)
+    }
+
+    /// Qualifies the enums in an expression, because `pg_dump` restores with an empty search path.
+    /// Returns `None` if none needs it.
+    fn with_enum_schemas(&self, table: &Relation, stored: &str) -> Option<String> {
+        let (schema, original) = (&table.schema_name, read_expression(stored).ok()?);
+        let (objects, mut qualified) = (self.names.system.objects(), original.clone());
+        each_name(&mut qualified, &|name| {
+            if let Name::Type(name) = name
+                && let [bare] = sql::ast::parts(name)?.as_slice()
+                && objects
+                    .enums
+                    .iter()
+                    .any(|one| one.schema_name == *schema && one.defined.name == *bare)
+            {
+                *name = vec![sql::ast::quoted(schema), sql::ast::quoted(bare)].into();
+            }
+            Ok(())
+        })
+        .ok()?;
+        (qualified != original).then(|| exact_text(&qualified))
+    }
+
+    /// A materialized view keeps its text, because its spelling decides whether states answer it.
+    fn deparsed_view(&self, view: &Relation) -> Option<String> {
+        let stored =
+            view.view.as_ref().filter(|_| self.is_deparsed && view.kind == RelationKind::View)?;
+        let (Dialect::Postgresql, query) = dialect_marks::unmarked(&stored.definition) else {
+            return None;
+        };
+        let columns: Vec<String> = view.columns.iter().map(|one| one.name.clone()).collect();
+        deparser::view(&Lookup::of_view(self, stored), query, &columns, self.style)
+    }
+
+    fn stored_view(&self, view: &Relation) -> Option<String> {
+        let stored = view.definition.as_ref()?;
+        Some(if self.marks_all_views {
+            dialect_marks::always_marked(stored)
+        } else {
+            stored.clone()
+        })
+    }
+}

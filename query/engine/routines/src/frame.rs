@@ -1,0 +1,454 @@
+//! One run of a body: it computes expressions, runs SQL, assigns to variables, and gathers the result.
+
+use std::sync::Arc;
+
+use catalog::routines::TextRow;
+use datafusion::arrow::compute::concat_batches;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::sql::parser::Statement as DfStatement;
+use datafusion::sql::sqlparser::ast::{self, Expr};
+use futures::TryStreamExt;
+use futures::future::BoxFuture;
+use model::Dialect;
+use model::points::array_bytes;
+use model::routine::Volatility;
+use model::sqlstate;
+use ordinary_tables::write::texts;
+use session::Session;
+use session::write::returned::by_formulas;
+use sql::ast::{cast_to, select_values};
+use sql::statement::Statement;
+use values::error::{Error, Result};
+
+use crate::program::{ROW_COUNT, Source, Target};
+use crate::variables::{Content, Fields, Value, Variables, fields_of, no_field};
+
+/// Runs a statement within the one that a session is running. The volatility is that of its function, if it has one.
+pub type Executor = for<'a> fn(
+    &'a Arc<Session>,
+    &'a Statement,
+    &'a [ScalarValue],
+    Option<Volatility>,
+) -> BoxFuture<'a, Result<Executed>>;
+
+/// What such a statement gives.
+pub enum Executed {
+    Rows(SendableRecordBatchStream),
+    Changed(u64),
+    Done,
+}
+
+/// What is kept of it.
+pub(crate) struct Outcome {
+    pub rows: Option<RecordBatch>,
+    /// `None` if it neither reads nor writes rows.
+    pub count: Option<u64>,
+    _memory: MemoryReservation,
+}
+
+pub(crate) struct Frame<'a> {
+    pub session: &'a Arc<Session>,
+    execute: Executor,
+    pub volatility: Option<Volatility>,
+    pub variables: Variables,
+    /// The variables that are the columns of the result.
+    pub outputs: Vec<usize>,
+    /// The types of the columns of the result.
+    pub columns: Vec<ast::DataType>,
+    pub returns_set: bool,
+    pub rows: Vec<TextRow>,
+    /// The errors whose handlers are running.
+    pub caught: Vec<Error>,
+    rows_memory: MemoryReservation,
+    variables_memory: MemoryReservation,
+}
+
+impl<'a> Frame<'a> {
+    pub(crate) fn new(
+        session: &'a Arc<Session>,
+        execute: Executor,
+        volatility: Option<Volatility>,
+    ) -> Self {
+        let rows_memory = MemoryConsumer::new("function").register(&session.runtime().memory_pool);
+        let mut variables = Variables::default();
+        variables.add_value("found", Value::boolean(false));
+        variables.add_value(ROW_COUNT, Value::integer(0));
+        let (outputs, columns, rows, caught) = Default::default();
+        Self {
+            session,
+            execute,
+            volatility,
+            variables,
+            outputs,
+            columns,
+            returns_set: false,
+            rows,
+            caught,
+            variables_memory: rows_memory.new_empty(),
+            rows_memory,
+        }
+    }
+
+    /// Runs a statement whose variables are bound, and keeps about its first `rows_max` rows.
+    async fn run_bound(
+        &self,
+        statement: &Statement,
+        params: &[ScalarValue],
+        rows_max: u64,
+    ) -> Result<Outcome> {
+        // Values keep their exact types. Definitions are made in the session's own dialect.
+        let has_values = matches!(
+            statement,
+            Statement::Query(_)
+                | Statement::Insert(_)
+                | Statement::Update(_)
+                | Statement::Compound(_)
+                | Statement::Delete(_)
+        );
+        let _imposed = has_values.then(|| self.session.impose(Dialect::Postgresql));
+        let memory = self.rows_memory.new_empty();
+        let (rows, count) =
+            match (self.execute)(self.session, statement, params, self.volatility).await? {
+                Executed::Done => (None, None),
+                Executed::Changed(count) => (None, Some(count)),
+                Executed::Rows(mut stream) => {
+                    let (mut kept, mut count) = (Vec::new(), 0);
+                    while let Some(batch) = stream.try_next().await? {
+                        if count < rows_max {
+                            memory.try_grow(batch.columns().iter().map(array_bytes).sum())?;
+                            kept.push(batch.clone());
+                        }
+                        count += batch.num_rows() as u64;
+                    }
+                    (Some(concat_batches(&stream.schema(), &kept)?), Some(count))
+                }
+            };
+        Ok(Outcome { rows, count, _memory: memory })
+    }
+
+    pub(crate) async fn run_statement(
+        &self,
+        statement: &Statement,
+        variables: &Variables,
+        rows_max: u64,
+    ) -> Result<Outcome> {
+        let mut statement = statement.clone();
+        let params = match &mut statement {
+            Statement::Query(query) => match query.as_mut() {
+                DfStatement::Statement(query) => variables.bind(query.as_mut(), false)?,
+                _ => Vec::new(),
+            },
+            Statement::Insert(insert) => variables.bind(insert.as_mut(), true)?,
+            Statement::Compound(query) => variables.bind(query.as_mut(), true)?,
+            Statement::Update(update) => variables.bind(update.as_mut(), true)?,
+            Statement::Delete(delete) => variables.bind(delete.as_mut(), true)?,
+            _ => Vec::new(),
+        };
+        self.run_bound(&statement, &params, rows_max).await
+    }
+
+    pub(crate) async fn run(&self, source: &Source, rows_max: u64) -> Result<Outcome> {
+        let (text, using) = match source {
+            Source::Written(statement) => {
+                return self
+                    .run_statement(
+                        Result::as_ref(statement).map_err(Error::clone)?,
+                        &self.variables,
+                        rows_max,
+                    )
+                    .await;
+            }
+            Source::Computed(text, using) => (self.text(text).await?, using),
+        };
+        let text = text.ok_or_else(|| {
+            Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "query string argument of EXECUTE is null")
+        })?;
+        let mut given = Variables { numbered: (0..using.len()).collect(), ..Variables::default() };
+        for expression in using {
+            given.add_value("", self.value(expression, None).await?);
+        }
+        let mut last = Outcome { rows: None, count: None, _memory: self.rows_memory.new_empty() };
+        for statement in self.session.parse(&text)? {
+            last = self.run_statement(&statement, &given, rows_max).await?;
+        }
+        Ok(last)
+    }
+
+    /// Computes an expression, as a value of a type if one is given.
+    pub(crate) async fn value(
+        &self,
+        expression: &Expr,
+        ty: Option<&ast::DataType>,
+    ) -> Result<Value> {
+        let mut expression = expression.clone();
+        let params = self.variables.bind(&mut expression, false)?;
+        Box::pin(self.computed(expression, &params, ty)).await
+    }
+
+    pub(crate) async fn converted(
+        &self,
+        value: Value,
+        ty: Option<&ast::DataType>,
+    ) -> Result<Value> {
+        if ty.is_none() || value.ty.as_ref() == ty {
+            return Ok(value);
+        }
+        let mut params = Vec::new();
+        let expression = value.bind(&mut params)?;
+        Box::pin(self.computed(expression, &params, ty)).await
+    }
+
+    async fn computed(
+        &self,
+        expression: Expr,
+        params: &[ScalarValue],
+        ty: Option<&ast::DataType>,
+    ) -> Result<Value> {
+        // A cast would cut a string that an assignment refuses.
+        let length_max = ty.and_then(length_of);
+        let cast = if length_max.is_some() { Some(ast::DataType::Text) } else { ty.cloned() };
+        let expression = cast.into_iter().fold(Expr::Nested(Box::new(expression)), cast_to);
+        let array = ty.and_then(|_| {
+            let _imposed = self.session.impose(Dialect::Postgresql);
+            by_formulas(self.session, &[], &[&expression], params, self.session.now_ns())?.pop()
+        });
+        let mut value = match array {
+            Some(array) => Value { array, ty: None },
+            None => {
+                let outcome = self.run_bound(&select_values(&[expression]), params, 1).await?;
+                let only = outcome
+                    .rows
+                    .as_ref()
+                    .filter(|_| outcome.count <= Some(1))
+                    .and_then(|rows| fields_of(rows, 0).pop());
+                only.ok_or_else(|| {
+                    Error::new(sqlstate::CARDINALITY_VIOLATION, "query returned more than one row")
+                })?
+                .1
+            }
+        };
+        value.ty = ty.cloned().or(value.ty);
+        if let Some(most) = length_max
+            && self
+                .text_of(&value)?
+                .is_some_and(|text| text.trim_end_matches(' ').chars().count() as u64 > most)
+        {
+            return Err(Error::new(
+                sqlstate::STRING_DATA_RIGHT_TRUNCATION,
+                format!("value too long for a string of {most} characters"),
+            ));
+        }
+        Ok(value)
+    }
+
+    pub(crate) async fn holds(&self, condition: &Expr) -> Result<bool> {
+        Ok(self.value(condition, Some(&ast::DataType::Boolean)).await?.scalar()? == true.into())
+    }
+
+    /// Computes an expression, and writes it as a client would get it.
+    pub(crate) async fn text(&self, expression: &Expr) -> Result<Option<String>> {
+        let ty = self.variables.record(expression).map(|_| ast::DataType::Text);
+        let value = self.value(expression, ty.as_ref()).await?;
+        match value.scalar()? {
+            ScalarValue::Boolean(value) => {
+                Ok(value.map(|value| if value { "t" } else { "f" }.to_owned()))
+            }
+            _ => self.text_of(&value),
+        }
+    }
+
+    fn text_of(&self, value: &Value) -> Result<Option<String>> {
+        if value.is_null() {
+            return Ok(None);
+        }
+        Ok(Some(texts(&value.array, &self.session.zone())?.value(0).to_owned()))
+    }
+
+    /// Computes a record; `None` if it is NULL.
+    pub(crate) async fn record(&self, expression: &Expr) -> Result<Option<Fields>> {
+        if let Some((fields, is_null)) = self.variables.record(expression) {
+            return Ok((!is_null).then(|| fields.clone()));
+        }
+        let items: Vec<Expr> = match expression {
+            Expr::Value(value) if value.value == ast::Value::Null => return Ok(None),
+            Expr::Tuple(items) => items.clone(),
+            Expr::Function(call)
+                if let Some((name, items)) = sql::ast::call(call)
+                    && name == "row" =>
+            {
+                items.into_iter().cloned().collect()
+            }
+            _ => {
+                return Err(Error::unsupported("this expression as a record")
+                    .hint("use a variable, ROW(…) or SELECT … INTO"));
+            }
+        };
+        let mut fields = Vec::new();
+        for item in &items {
+            fields.push((format!("f{}", fields.len() + 1), self.value(item, None).await?));
+        }
+        Ok(Some(fields))
+    }
+
+    /// Returns the variable of a target, and the value that it names unless it is a whole record.
+    fn place(&mut self, target: &Target) -> Result<(usize, Option<&mut Value>)> {
+        let (at, field) = self.variables.find(target).ok_or_else(|| {
+            Error::syntax(format!("\"{}\" is not a known variable", target.join(".")))
+        })?;
+        let variable = &mut self.variables.all[at];
+        if variable.is_constant {
+            return Err(Error::new(
+                crate::conditions::ERROR_IN_ASSIGNMENT,
+                format!("variable \"{}\" is declared CONSTANT", variable.name),
+            ));
+        }
+        Ok((
+            at,
+            match (&mut variable.content, field) {
+                (Content::Scalar(value), _) => Some(value),
+                (Content::Record { fields, is_null, .. }, Some(field)) => {
+                    *is_null = false;
+                    Some(
+                        &mut fields
+                            .iter_mut()
+                            .find(|(own, _)| own == field)
+                            .ok_or_else(|| no_field(&target[0], field))?
+                            .1,
+                    )
+                }
+                (Content::Record { .. }, None) => None,
+            },
+        ))
+    }
+
+    pub(crate) async fn assign(&mut self, target: &Target, expression: &Expr) -> Result<()> {
+        let row = match self.place(target)?.1.map(|old| old.ty.clone()) {
+            Some(ty) => Some(vec![(String::new(), self.value(expression, ty.as_ref()).await?)]),
+            None => self.record(expression).await?,
+        };
+        self.assign_row(std::slice::from_ref(target), row).await
+    }
+
+    /// Gives a row to a record, or its values to as many targets.
+    pub(crate) async fn assign_row(
+        &mut self,
+        targets: &[Target],
+        row: Option<Fields>,
+    ) -> Result<()> {
+        let nth = |at: usize| {
+            row.as_ref()
+                .and_then(|row| row.get(at))
+                .map_or_else(|| Value::null(None), |(_, value)| value.clone())
+        };
+        for (position, target) in targets.iter().enumerate() {
+            let (at, old) = self.place(target)?;
+            if let Some(ty) = old.map(|old| old.ty.clone()) {
+                let value = self.converted(nth(position), ty.as_ref()).await?;
+                if value.is_null() && self.variables.all[at].not_null {
+                    return Err(Error::new(
+                        sqlstate::NULL_VALUE_NOT_ALLOWED,
+                        format!("variable \"{}\" is declared NOT NULL", target.join(".")),
+                    ));
+                }
+                if let Some(old) = self.place(target)?.1 {
+                    *old = value;
+                }
+            } else if let Content::Record { mut fields, is_typed, .. } =
+                self.variables.all[at].content.clone()
+            {
+                match &row {
+                    Some(row) if !is_typed => fields.clone_from(row),
+                    _ => {
+                        for (at, (_, old)) in fields.iter_mut().enumerate() {
+                            *old = self.converted(nth(at), old.ty.as_ref()).await?;
+                        }
+                    }
+                }
+                self.variables.all[at].content =
+                    Content::Record { fields, is_null: row.is_none(), is_typed };
+            }
+        }
+        let bytes = self.variables.all.iter().map(|variable| match &variable.content {
+            Content::Scalar(value) => array_bytes(&value.array),
+            Content::Record { fields, .. } => {
+                fields.iter().map(|(_, value)| array_bytes(&value.array)).sum()
+            }
+        });
+        Ok(self.variables_memory.try_resize(bytes.sum())?)
+    }
+
+    /// Adds the value of an expression to the result, or else those of the output variables.
+    pub(crate) async fn emit(&mut self, expression: Option<&Expr>) -> Result<()> {
+        let row = match (expression, self.columns.as_slice()) {
+            (Some(expression), [ty]) if self.variables.record(expression).is_none() => {
+                vec![(String::new(), self.value(expression, Some(ty)).await?)]
+            }
+            (Some(expression), all) => self
+                .record(expression)
+                .await?
+                .unwrap_or_else(|| vec![(String::new(), Value::null(None)); all.len()]),
+            (None, _) => self.output_row().await?,
+        };
+        self.emit_row(row).await
+    }
+
+    /// Returns the values of the OUT arguments. A record among several is one of them, as a text.
+    async fn output_row(&self) -> Result<Fields> {
+        let mut row = Vec::new();
+        for variable in self.outputs.iter().map(|at| &self.variables.all[*at]) {
+            let value = match &variable.content {
+                Content::Scalar(value) => value.clone(),
+                Content::Record { fields, .. } if self.columns.len() > self.outputs.len() => {
+                    return Ok(fields.clone());
+                }
+                Content::Record { .. } => {
+                    self.value(
+                        &Expr::Identifier(sql::ast::quoted(&variable.name)),
+                        Some(&ast::DataType::Text),
+                    )
+                    .await?
+                }
+            };
+            row.push((String::new(), value));
+        }
+        Ok(row)
+    }
+
+    pub(crate) async fn emit_rows(&mut self, rows: &RecordBatch) -> Result<()> {
+        for row in 0..rows.num_rows() {
+            self.emit_row(fields_of(rows, row)).await?;
+        }
+        Ok(())
+    }
+
+    async fn emit_row(&mut self, row: Fields) -> Result<()> {
+        if row.len() != self.columns.len() {
+            let message =
+                format!("the function returns {} columns, not {}", self.columns.len(), row.len());
+            return Err(Error::new(sqlstate::DATATYPE_MISMATCH, message));
+        }
+        let mut texts = Vec::with_capacity(row.len());
+        for ((_, value), ty) in row.into_iter().zip(&self.columns) {
+            let ty = if self.table_of(ty).is_some() { &ast::DataType::Text } else { ty };
+            texts.push(self.text_of(&self.converted(value, Some(ty)).await?)?);
+        }
+        self.rows_memory.try_grow(catalog::routines::row_bytes(&texts))?;
+        self.rows.push(texts);
+        tokio::task::consume_budget().await;
+        Ok(())
+    }
+}
+
+fn length_of(ty: &ast::DataType) -> Option<u64> {
+    use ast::DataType::{Char, Character, CharacterVarying, Varchar};
+    let (Char(length) | Character(length) | CharacterVarying(length) | Varchar(length)) = ty else {
+        return None;
+    };
+    match length {
+        Some(ast::CharacterLength::IntegerLength { length, .. }) => Some(*length),
+        _ => None,
+    }
+}

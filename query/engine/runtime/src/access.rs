@@ -1,0 +1,321 @@
+//! Who may do what: the only place that decides. Front ends and statements ask, none compares roles.
+//!
+//! An administrator may do everything. In a tenant an owner may do everything, a member may enter and see
+//! what there is; a role of the tenant may do what it inherits and what was granted to it.
+
+pub mod api_token;
+pub mod assumed_role;
+pub mod client_certificate;
+pub mod jwt;
+pub(crate) mod login_delay;
+pub mod oidc;
+pub mod profile;
+pub mod public_key;
+pub mod scram;
+
+use meta::{Catalog, CustomRole, GrantObject, Level, Role, SystemRole, Tenant, User, View};
+use model::{DatabaseId, TableId, TenantId, UserId};
+use values::error::{Error, Result};
+
+use crate::access::assumed_role::{RoleKey, Standing, standing};
+
+/// Who asks, and in which tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Identity {
+    pub user: UserId,
+    pub tenant: TenantId,
+    /// The role that SET ROLE has chosen.
+    pub role: Option<RoleKey>,
+}
+
+impl Identity {
+    /// Returns a user with its own privileges.
+    pub fn of(user: UserId, tenant: TenantId) -> Self {
+        Self { user, tenant, role: None }
+    }
+}
+
+/// What is asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Need {
+    /// To change users, tenants and nodes.
+    Administer,
+    /// To change members and roles of the tenant, and to make databases.
+    Govern,
+    /// To change an object itself.
+    Define(Object),
+    /// To write rows.
+    Write(Object),
+    /// To read rows.
+    Read(Object),
+    /// To see what there is in the tenant.
+    See,
+}
+
+/// A database, or a table of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Object {
+    pub database: DatabaseId,
+    pub table: Option<TableId>,
+}
+
+impl Object {
+    pub fn database(database: DatabaseId) -> Self {
+        Self { database, table: None }
+    }
+
+    pub fn table(database: DatabaseId, table: TableId) -> Self {
+        Self { database, table: Some(table) }
+    }
+}
+
+/// Refuses what the identity may not do. The catalog is the newest, so that a change reaches open
+/// sessions with their next statement.
+pub fn check(catalog: &Catalog, who: Identity, need: Need) -> Result<()> {
+    let Some(user) = catalog.user_by_id(who.user) else {
+        return Err(Error::new("28000", "the user of this session was dropped"));
+    };
+    let hidden = catalog.tenant_by_id(who.tenant).is_some_and(|tenant| tenant.drop_at.is_some());
+    if hidden && need != Need::Administer {
+        return Err(Error::new("3D000", "the tenant of this session was dropped"));
+    }
+    let Standing { is_admin, role } = standing(catalog, user, who);
+    if is_admin {
+        return Ok(());
+    }
+    let role = catalog
+        .tenant_by_id(who.tenant)
+        .filter(|tenant| tenant.drop_at.is_none())
+        .zip(role.as_deref());
+    let allowed = match (role, need) {
+        (_, Need::Administer) | (None, _) => false,
+        (Some((_, Role::Owner)), _) | (Some(_), Need::See) => true,
+        (_, Need::Define(object) | Need::Write(object) | Need::Read(object))
+            if object.database == DatabaseId::TEMPORARY =>
+        {
+            true
+        }
+        (Some((_, Role::Member)), _) => false,
+        (Some((tenant, Role::Custom(name))), need) => {
+            role_may(tenant, name, need)
+                || on_parent(catalog, need).is_some_and(|need| role_may(tenant, name, need))
+        }
+    };
+    if allowed { Ok(()) } else { Err(denied(catalog, need)) }
+}
+
+/// Returns whether a user's role had a grant on a table when that was dropped.
+pub fn was_granted(catalog: &Catalog, who: Identity, table: TableId) -> bool {
+    let role = catalog.user_by_id(who.user).and_then(|user| standing(catalog, user, who).role);
+    let Some(Role::Custom(name)) = role.as_deref() else { return false };
+    let role = catalog.tenant_by_id(who.tenant).and_then(|tenant| tenant.roles.get(name));
+    role.is_some_and(|role| role.dropped_tables.contains(&table))
+}
+
+/// Returns the same need for the database of a retention policy: what is granted there covers its policies.
+fn on_parent(catalog: &Catalog, need: Need) -> Option<Need> {
+    let parent = |object: Object| {
+        let policy = catalog.database_by_id(object.database)?;
+        Some(Object::database(catalog.parent_database(policy)?.id))
+    };
+    match need {
+        Need::Define(object) => parent(object).map(Need::Define),
+        Need::Write(object) => parent(object).map(Need::Write),
+        Need::Read(object) => parent(object).map(Need::Read),
+        Need::Administer | Need::Govern | Need::See => None,
+    }
+}
+
+fn role_may(tenant: &Tenant, name: &str, need: Need) -> bool {
+    let Some(role) = tenant.roles.get(name) else { return false };
+    role.inherits == SystemRole::Owner
+        || match need {
+            Need::Administer | Need::Govern => false,
+            Need::See => true,
+            Need::Define(object) => granted(role, object) >= Some(Level::All),
+            Need::Write(object) => granted(role, object) >= Some(Level::Write),
+            Need::Read(object) => granted(role, object) >= Some(Level::Read),
+        }
+}
+
+/// Returns the most that was granted on an object, or on the database it is in.
+pub fn granted(role: &CustomRole, object: Object) -> Option<Level> {
+    let covers = |granted: GrantObject| match granted {
+        GrantObject::Database(database) => database == object.database,
+        GrantObject::Table(table) => Some(table) == object.table,
+    };
+    let grants = role.grants.iter().filter(|grant| covers(grant.object));
+    grants.map(|grant| grant.level).max()
+}
+
+/// Returns the owner of a view, if the view itself was granted to who asks. A grant on its database does not count:
+/// the view may read other databases.
+pub fn owner_reading_for(catalog: &Catalog, who: Identity, view: &View) -> Option<UserId> {
+    let tenant = catalog.tenant_by_id(who.tenant)?;
+    let role = standing(catalog, catalog.user_by_id(who.user)?, who).role?;
+    let Role::Custom(role) = role.as_ref() else { return None };
+    let is_granted = is_granted_itself(tenant.roles.get(role)?, view.id);
+    view.owner.filter(|owner| is_granted && catalog.user_by_id(*owner).is_some())
+}
+
+/// Returns whether a role has a grant on a relation, apart from those on its database.
+pub fn is_granted_itself(role: &CustomRole, relation: TableId) -> bool {
+    role.grants.iter().any(|grant| grant.object == GrantObject::Table(relation))
+}
+
+fn denied(catalog: &Catalog, need: Need) -> Error {
+    let name = |object: Object| match object.table.and_then(|id| catalog.table_by_id(id)) {
+        Some(table) => format!("table \"{}\"", table.name),
+        None => match catalog.database_by_id(object.database) {
+            Some(database) => format!("database \"{}\"", database.name),
+            None => "this object".to_owned(),
+        },
+    };
+    let message = match need {
+        Need::Administer => "permission denied to administer users, tenants and nodes".to_owned(),
+        Need::Govern => "permission denied to change this tenant".to_owned(),
+        Need::See => "permission denied to see this tenant".to_owned(),
+        Need::Define(object) | Need::Write(object) | Need::Read(object) => {
+            format!("permission denied for {}", name(object))
+        }
+    };
+    let hint = match need {
+        Need::Define(_) => Some("this takes ALL on it"),
+        Need::Write(_) => Some("this takes WRITE on it"),
+        Need::Read(_) => Some("this takes READ on it"),
+        _ => None,
+    };
+    let error = Error::new("42501", message);
+    match hint {
+        Some(hint) => error.hint(hint),
+        None => error,
+    }
+}
+
+/// Refuses a user who may not use replication slots.
+pub fn check_replicates(catalog: &Catalog, who: Identity) -> Result<()> {
+    check(catalog, who, Need::See)?;
+    if catalog.user_by_id(who.user).is_some_and(|user| user.admin || user.replication) {
+        return Ok(());
+    }
+    let error = Error::new(
+        model::sqlstate::INSUFFICIENT_PRIVILEGE,
+        "permission denied to use replication slots",
+    );
+    Err(error.hint("an administrator allows it by ALTER USER name REPLICATION"))
+}
+
+/// Returns whether a user may enter a tenant at all.
+pub fn may_enter(user: &User, tenant: &Tenant) -> bool {
+    user.admin || tenant.members.contains_key(&user.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use sql::parser::parse;
+    use sql::statement::Statement;
+    use sql::statement::definition::Definition;
+
+    /// Names each kind of statement: a new one does not compile without its name.
+    fn kind(statement: &Statement) -> &'static str {
+        match statement {
+            Statement::Query(_) => "query",
+            Statement::Insert(_) => "insert",
+            Statement::Delete(_) => "delete",
+            Statement::Update(_) => "update",
+            Statement::Compound(_) => "compound",
+            Statement::Truncate(_) => "truncate",
+            Statement::Backup(statement) => statement.action.tag(),
+            Statement::Compact(_) => "compact",
+            Statement::Lock(_) => "lock",
+            Statement::Maintain(tag, _) => tag,
+            Statement::Kill(..) => "kill",
+            Statement::CreateTemporary(_) => "create temp table",
+            Statement::CreateTableAs(_) => "create table as",
+            Statement::Timescale(_) => "timescaledb",
+            Statement::Routine(_) => "routine",
+            Statement::Nodes(_) => "nodes",
+            Statement::Copy(_) => "copy",
+            Statement::CopyInto(_) => "copy into",
+            Statement::Definition(definition) => defined(definition),
+            Statement::Show(_) => "show",
+            Statement::Set(..) | Statement::Use(_) => "set",
+            Statement::SetLocal(..) => "set local",
+            Statement::ResetAll => "reset",
+            Statement::Begin(..) => "begin",
+            Statement::SetTransaction(_)
+            | Statement::SetTransactionDefaults(_)
+            | Statement::SetConstraints { .. } => "set transaction",
+            Statement::Commit | Statement::Chain(_) => "commit",
+            Statement::Rollback => "rollback",
+            Statement::Savepoint(_) => "savepoint",
+            Statement::Prepare(..) => "prepare",
+            Statement::Execute(..) | Statement::ExplainExecute(_) => "execute",
+            Statement::Deallocate(_) => "deallocate",
+            Statement::Declare(..) => "declare",
+            Statement::Fetch(..) => "fetch",
+            Statement::Move(..) => "move",
+            Statement::Close(_) => "close",
+            Statement::DiscardAll => "discard all",
+            Statement::Channel(_) => "notify",
+            Statement::Discard(_) => "discard",
+        }
+    }
+
+    fn defined(definition: &Definition) -> &'static str {
+        match definition {
+            Definition::CreateTenant { .. } => "create tenant",
+            Definition::AlterTenant { .. } => "alter tenant",
+            Definition::DropTenant { .. } => "drop tenant",
+            Definition::RecoverTenant { .. } => "recover tenant",
+            Definition::CreateRule(_) => "create rule",
+            Definition::DropRule { .. } => "drop rule",
+            Definition::Source(source) => source.tag(),
+            Definition::Feed(feed) => feed.tag(),
+            Definition::CreateAlert(_) => "create alert",
+            Definition::DropAlert { .. } => "drop alert",
+            Definition::DropSchedule { .. } => "drop schedule",
+            Definition::CreateUser { .. } => "create user",
+            Definition::AlterUser { .. } => "alter user",
+            Definition::DropUser { .. } => "drop user",
+            Definition::CreateToken(_) => "create token",
+            Definition::DropToken { .. } => "drop token",
+            Definition::CreateRole { .. } => "create role",
+            Definition::DropRole { .. } => "drop role",
+            Definition::Grant(_) => "grant",
+            Definition::Membership(_) => "membership",
+            Definition::CreateDatabase { .. } => "create database",
+            Definition::AlterDatabase { .. } => "alter database",
+            Definition::DropDatabase { .. } => "drop database",
+            Definition::RecoverDatabase { .. } => "recover database",
+            Definition::CreateExternal(_) => "create external table",
+            Definition::CreateView { .. } => "create view",
+            Definition::DropView { .. } => "drop view",
+            Definition::Materialized(view) => view.tag(),
+            Definition::CreateTable { .. } | Definition::CreateTableLike { .. } => "create table",
+            Definition::AlterTable { .. } | Definition::Owner { .. } => "alter table",
+            Definition::Enum { action, .. } => action.tag(),
+            Definition::Comment { .. } => "comment",
+            Definition::DropTable { .. } => "drop table",
+            Definition::Ordinary(ddl) => ddl.tag(),
+        }
+    }
+
+    /// As many as the two functions above name.
+    const KINDS: usize = 90;
+
+    #[test]
+    fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {
+        let table = include_str!("../../../../tests/data/access.txt");
+        let mut found = BTreeSet::new();
+        for row in table.lines().filter(|line| !line.starts_with('#')) {
+            let (outcomes, sql) = row.split_once('\t').unwrap();
+            assert_eq!(outcomes.len(), 7, "{row}");
+            let statements = parse(&sql.replace("{u}", "x")).unwrap();
+            found.extend(statements.iter().map(kind));
+        }
+        assert_eq!(found.len(), KINDS, "{found:?}");
+    }
+}

@@ -1,0 +1,440 @@
+//! What all sessions share: the ways to catalog and cluster, what every session starts from, limits, counters and logs.
+
+pub mod advisory_locks;
+pub mod audit;
+pub mod backends;
+pub mod commit_groups;
+pub mod logins;
+pub mod messages;
+pub mod metrics;
+pub mod notifications;
+pub mod plans;
+pub mod quotas;
+pub mod row_changes;
+mod rules;
+pub mod running;
+mod sleep;
+pub mod slots;
+pub mod sources;
+pub mod threads;
+pub mod transaction_ids;
+pub mod usage;
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use alerts::{Receivers, StateCache};
+use blob_store::FilesConfig;
+use cluster::Cluster;
+use cold::ColdTier;
+use datafusion::error::DataFusionError;
+use datafusion::execution::cache::cache_manager::CacheManagerConfig;
+use datafusion::execution::config::SessionConfig;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::memory_pool::{
+    FairSpillPool, GreedyMemoryPool, MemoryPool, TrackConsumersPool,
+};
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults};
+use execution::apply::TakesParameters;
+use execution::stages::worker::StageService;
+use execution::stages::{StageNetwork, Stages};
+use meta::{Catalog, MetaClient};
+use model::Clock;
+use model::schema::TIME_ZONE;
+use ordinary_tables::read::{ColumnCache, OrdinaryRows};
+use ordinary_tables::sequences::Sequences;
+use tokio::runtime::Handle;
+use values::error::{Error, Result};
+
+use crate::access::login_delay::Logins;
+use crate::access::oidc::OidcIssuer;
+use crate::access::public_key::PublicKey;
+use crate::access::scram::Verifier;
+use crate::database::audit::Audit;
+use crate::database::backends::Backends;
+use crate::database::logins::AuditedRequests;
+use crate::database::notifications::Listeners;
+use crate::database::plans::PlanCache;
+use crate::database::quotas::Quotas;
+use crate::database::running::AllRunning;
+use crate::database::usage::Usage;
+
+/// Consumers named when memory runs out.
+const CONSUMERS_NAMED: std::num::NonZeroUsize =
+    std::num::NonZeroUsize::new(5).expect("five is not zero");
+
+/// Settings of query processing.
+#[derive(Clone, Debug)]
+pub struct DatabaseConfig {
+    /// Bytes of memory all queries share; what does not fit spills to disk.
+    pub memory_bytes: usize,
+    /// Bytes of memory for decoded columns of ordinary tables.
+    pub column_cache_bytes: usize,
+    /// Bytes of memory for the formulas of all sessions.
+    pub formula_bytes: usize,
+    /// Bytes of disk all queries may spill to.
+    pub spill_bytes: u64,
+    /// Where they spill.
+    pub spill_dir: PathBuf,
+    /// Which files outside of the database they may use.
+    pub files: FilesConfig,
+    /// The node's part in cold storage.
+    pub cold: Arc<ColdTier>,
+    /// The file of the audit log.
+    pub audit: PathBuf,
+    /// What becomes of statements while the cached catalog cannot be confirmed.
+    pub stale_catalog: StaleCatalog,
+    /// The OIDC issuer whose tokens are accepted.
+    pub oidc: Option<Arc<OidcIssuer>>,
+    /// The receivers of alerts.
+    pub receivers: Arc<Receivers>,
+    /// The brokers and databases that sources read.
+    pub connections: Arc<connectors::Connections>,
+}
+
+/// What a node does with statements while no leader of the catalog answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StaleCatalog {
+    /// It runs them with the catalog that it has, and warns.
+    Warn,
+    /// It refuses them.
+    Refuse,
+}
+
+/// What every session starts from. Behind a trait, for a future that reaches a [`SessionState`] takes the compiler
+/// seconds: it then proves for all kinds of expressions that they may go to another thread.
+trait Template: std::fmt::Debug + Send + Sync {
+    fn state(&self) -> &SessionState;
+}
+
+impl Template for SessionState {
+    fn state(&self) -> &SessionState {
+        self
+    }
+}
+
+/// What all sessions of a node share, as front ends see it.
+#[derive(Debug)]
+pub struct QueryRuntime {
+    pub transaction_ids: transaction_ids::TransactionIds,
+    meta: MetaClient,
+    cluster: Arc<Cluster>,
+    cold: Arc<ColdTier>,
+    clock: Arc<dyn Clock>,
+    /// When it began to serve.
+    started_ns: i64,
+    template: Box<dyn Template>,
+    threads: Handle,
+    running: Arc<AllRunning>,
+    usage: Usage,
+    files: FilesConfig,
+    stale_catalog: StaleCatalog,
+    logins: Logins,
+    oidc: Option<Arc<OidcIssuer>>,
+    receivers: Arc<Receivers>,
+    alert_states: StateCache,
+    sources: sources::Sources,
+    exported_snapshots: slots::ExportedSnapshots,
+    audited_requests: AuditedRequests,
+    audit: Audit,
+    quotas: Arc<Quotas>,
+    /// What part of queries other nodes do; `None` where there are none.
+    stages: Option<Stages>,
+    plans: PlanCache,
+    formula_memory: Arc<dyn MemoryPool>,
+    commit_queues: commit_groups::Queues,
+    listeners: Arc<Listeners>,
+    backends: Arc<Backends>,
+    sequences: Arc<Sequences>,
+}
+
+impl QueryRuntime {
+    /// Joins catalog and data. `threads` run the queries; they should be none that serve clients.
+    /// `network` leads to the nodes that do part of them, where there are others.
+    ///
+    /// # Errors
+    /// A spill folder that cannot be used.
+    pub fn new(
+        (meta, cluster): (MetaClient, Arc<Cluster>),
+        clock: Arc<dyn Clock>,
+        config: &DatabaseConfig,
+        threads: Handle,
+        network: Option<StageNetwork>,
+    ) -> Result<Arc<Self>> {
+        let mut template = template(config)?;
+        let quotas = Arc::<Quotas>::default();
+        let stages = |network| {
+            let (meta, quotas) = (meta.clone(), Arc::clone(&quotas));
+            let shared = Arc::clone(template.runtime_env());
+            let runtime_of = move |tenant| match meta.catalog().tenant_by_id(tenant) {
+                Some(tenant) => quotas.runtime(&shared, tenant),
+                None => Arc::clone(&shared),
+            };
+            Stages::new(network, &template, Arc::downgrade(&cluster), Arc::new(runtime_of))
+        };
+        let stages = network.map(stages).transpose()?;
+        if let Some(stages) = &stages {
+            template = stages.in_template(template)?;
+        }
+        let (running, usage) = (Arc::default(), Usage::default());
+        let (listeners, backends) = messages::receive(cluster.relay(), &meta, &running);
+        Ok(Arc::new(Self {
+            meta,
+            cluster,
+            started_ns: clock.now_ns(),
+            clock,
+            template: Box::new(template),
+            threads,
+            running,
+            usage,
+            files: config.files.clone(),
+            cold: Arc::clone(&config.cold),
+            stale_catalog: config.stale_catalog,
+            logins: Logins::default(),
+            oidc: config.oidc.clone(),
+            receivers: Arc::clone(&config.receivers),
+            alert_states: StateCache::default(),
+            exported_snapshots: slots::ExportedSnapshots::default(),
+            sources: sources::Sources::new(Arc::clone(&config.connections)),
+            audited_requests: AuditedRequests::default(),
+            audit: Audit::open(&config.audit)?,
+            quotas,
+            stages,
+            transaction_ids: transaction_ids::TransactionIds::default(),
+            plans: PlanCache::default(),
+            formula_memory: Arc::new(GreedyMemoryPool::new(config.formula_bytes)),
+            commit_queues: commit_groups::Queues::default(),
+            listeners,
+            backends,
+            sequences: Arc::default(),
+        }))
+    }
+
+    /// Returns the service that takes stages of other nodes' queries, where there are others.
+    pub fn stage_service(&self) -> Option<StageService> {
+        Some(self.stages.as_ref()?.service(self.threads.clone()))
+    }
+
+    /// Returns whether other nodes may do part of a query.
+    pub fn has_stages(&self) -> bool {
+        self.stages.is_some()
+    }
+
+    /// Refuses who failed to log in too often to try again so soon.
+    ///
+    /// # Errors
+    /// 53400, which says how long to wait.
+    pub fn check_login(&self, user: &str, from: IpAddr) -> Result<()> {
+        let checked = self.logins.check(user, from);
+        if checked.is_err() {
+            self.audit.login(self.now_ns(), user, from, "53400");
+        }
+        checked
+    }
+
+    /// Notes how a login by password ended.
+    pub fn note_login(&self, user: &str, from: IpAddr, succeeded: bool) {
+        self.logins.note(user, from, succeeded);
+        self.audit.login(self.now_ns(), user, from, if succeeded { "ok" } else { "28P01" });
+    }
+
+    /// Returns the receivers of alerts.
+    pub fn receivers(&self) -> &Receivers {
+        &self.receivers
+    }
+
+    /// Returns the states of the alerts that run on this node.
+    pub fn alert_states(&self) -> &StateCache {
+        &self.alert_states
+    }
+
+    /// Returns the snapshots that replication slots have exported on this node.
+    pub fn exported_snapshots(&self) -> &slots::ExportedSnapshots {
+        &self.exported_snapshots
+    }
+
+    /// Returns the connections, and the metrics of sources.
+    pub fn sources(&self) -> &sources::Sources {
+        &self.sources
+    }
+
+    pub fn listeners(&self) -> &Arc<Listeners> {
+        &self.listeners
+    }
+
+    pub fn backends(&self) -> &Arc<Backends> {
+        &self.backends
+    }
+
+    pub fn sequences(&self) -> &Arc<Sequences> {
+        &self.sequences
+    }
+
+    pub fn formula_memory(&self) -> &Arc<dyn MemoryPool> {
+        &self.formula_memory
+    }
+
+    pub fn plans(&self) -> &PlanCache {
+        &self.plans
+    }
+
+    pub fn quotas(&self) -> &Quotas {
+        &self.quotas
+    }
+
+    pub fn audit(&self) -> &Audit {
+        &self.audit
+    }
+
+    pub fn running(&self) -> &Arc<AllRunning> {
+        &self.running
+    }
+
+    pub fn usage(&self) -> &Usage {
+        &self.usage
+    }
+
+    pub fn files(&self) -> &FilesConfig {
+        &self.files
+    }
+
+    /// Returns what becomes of statements while the cached catalog cannot be confirmed.
+    pub fn stale_catalog(&self) -> StaleCatalog {
+        self.stale_catalog
+    }
+
+    pub fn query_threads(&self) -> &Handle {
+        &self.threads
+    }
+
+    pub fn meta(&self) -> &MetaClient {
+        &self.meta
+    }
+
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.meta.catalog()
+    }
+
+    pub fn cluster(&self) -> &Arc<Cluster> {
+        &self.cluster
+    }
+
+    /// Returns the node's part in cold storage.
+    pub fn cold(&self) -> &Arc<ColdTier> {
+        &self.cold
+    }
+
+    /// Returns the time now, nanoseconds since the epoch.
+    pub fn now_ns(&self) -> i64 {
+        self.clock.now_ns()
+    }
+
+    /// Returns the time at which it began to serve, nanoseconds since the epoch.
+    pub fn started_ns(&self) -> i64 {
+        self.started_ns
+    }
+
+    /// Returns the time by which rows and dropped objects are old.
+    pub fn old_by_ns(&self) -> i64 {
+        self.cluster.old_by_ns()
+    }
+
+    pub fn template(&self) -> &SessionState {
+        self.template.state()
+    }
+
+    /// Returns the verifier of a user's password: `None` where there is no such user, `Some(None)`
+    /// where it has no password.
+    pub fn verifier(&self, user: &str) -> Option<Option<Verifier>> {
+        let catalog = self.catalog();
+        let user = catalog.user(user)?;
+        // A user with a key or another login method is not trusted for lack of a password.
+        let has_other_proof = user.rsa_public_key.is_some() || !user.login.is_password();
+        let verifier = user.verifier.as_deref().filter(|_| user.login.is_password());
+        let verifier = verifier.or(has_other_proof.then_some(""));
+        Some(verifier.map(|text| {
+            // One that cannot be read lets nobody in.
+            let unusable = || Verifier {
+                iterations: 1,
+                salt: Vec::new(),
+                stored_key: vec![0; 32],
+                server_key: vec![0; 32],
+            };
+            Verifier::parse(text).unwrap_or_else(unusable)
+        }))
+    }
+
+    /// Returns the public key of a user who has one.
+    pub fn public_key(&self, user: &str) -> Option<PublicKey> {
+        let catalog = self.catalog();
+        let user = catalog.user(user).filter(|user| user.login.is_password())?;
+        PublicKey::parse(user.rsa_public_key.as_deref()?).ok()
+    }
+}
+
+/// Builds what every session starts from: functions, rules and the shared memory.
+fn template(config: &DatabaseConfig) -> Result<SessionState> {
+    let pool = FairSpillPool::new(config.memory_bytes);
+    let disk = DiskManagerBuilder::default()
+        .with_mode(DiskManagerMode::Directories(vec![config.spill_dir.clone()]))
+        .with_max_temp_directory_size(config.spill_bytes);
+    // What a file holds is asked anew: a cache knows files by their paths alone, whose store is another's.
+    let caches = CacheManagerConfig::default()
+        .with_metadata_cache_limit(0)
+        .with_list_files_cache_limit(0)
+        .with_file_statistics_cache_limit(0);
+    let runtime = RuntimeEnvBuilder::new()
+        .with_cache_manager(caches)
+        .with_memory_pool(Arc::new(TrackConsumersPool::new(pool, CONSUMERS_NAMED)))
+        .with_disk_manager_builder(disk)
+        .build_arc()?;
+    let mut session = SessionConfig::new()
+        .with_create_default_catalog_and_schema(false)
+        .with_information_schema(false)
+        .with_collect_statistics(false)
+        .with_extension(Arc::new(TakesParameters(|table| table.is::<OrdinaryRows>())))
+        .with_extension(Arc::new(ColumnCache::new(config.column_cache_bytes)))
+        .with_prefer_existing_sort(true);
+    let options = session.options_mut();
+    options.sql_parser.dialect = datafusion::config::Dialect::PostgreSQL;
+    options.sql_parser.map_string_types_to_utf8view = false;
+    options.execution.time_zone = Some(TIME_ZONE.to_owned());
+    // A few rows are not worth another thread, though their number is an estimate.
+    options.execution.use_row_number_estimates_to_optimize_partitioning = true;
+    // `x IS NOT TRUE` is never NULL, though its physical expression says that it may be: no reason to refuse a query.
+    options.execution.skip_physical_aggregate_schema_check = true;
+    options.explain.show_statistics = false;
+    // Only what computes: no file formats, no table factories, no way to files of the server.
+    let state = SessionStateBuilder::new()
+        .with_config(session)
+        .with_runtime_env(runtime)
+        .with_scalar_functions(
+            [
+                expressions::functions::scalar(),
+                series_functions::scalars(),
+                expressions::numeric::scalars(),
+                expressions::wide_times::scalars(),
+                vec![sleep::function()],
+            ]
+            .concat(),
+        )
+        .with_aggregate_functions(
+            [
+                expressions::functions::aggregate(),
+                series_functions::aggregates(),
+                expressions::numeric::aggregates(),
+            ]
+            .concat(),
+        )
+        .with_window_functions(expressions::functions::window())
+        .with_table_function_list(SessionStateDefaults::default_table_functions())
+        .with_analyzer_rules(rules::analyzer_rules())
+        .with_optimizer_rules(rules::optimizer_rules())
+        .with_physical_optimizer_rules(rules::physical_rules())
+        .with_query_planner(Arc::new(execution::extension_planner::Planner))
+        .build();
+    Ok::<_, DataFusionError>(state).map_err(Error::from)
+}

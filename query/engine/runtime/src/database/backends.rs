@@ -1,0 +1,166 @@
+//! The connections of this node by process id, the dialect that they start with, and how they are
+//! cancelled and terminated.
+//!
+//! The upper bits of a process id name the node, so that it is unique in the cluster and a signal finds its way.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock, Weak};
+
+use meta::Catalog;
+use model::Dialect;
+use model::NodeId;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+use values::error::{Error, Result};
+
+use crate::access::{Identity, Need, check};
+
+/// How many process ids each node has, and after how many node ids their ranges repeat.
+const PIDS_OF_NODE: i32 = 1 << 20;
+const PID_RANGES: u64 = 1 << 11;
+
+/// What is done to a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Signal {
+    /// Nothing: the answer says whether it exists.
+    Probe,
+    Cancel,
+    Terminate,
+}
+
+/// What became of a signal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Signalled {
+    Sent,
+    NotFound,
+    Denied,
+}
+
+/// A session as other sessions see it.
+#[derive(Debug)]
+pub struct Backend {
+    pub who: Identity,
+    /// Unset if the session has no connection of its own, as over HTTP.
+    registered: OnceLock<(i32, Arc<Backends>)>,
+    /// Cancels the statement that runs.
+    pub running: Arc<Mutex<CancellationToken>>,
+    reason: OnceLock<Error>,
+    terminated: CancellationToken,
+}
+
+impl Backend {
+    pub fn new(who: Identity) -> Self {
+        let (registered, running, reason, terminated) = Default::default();
+        Self { who, registered, running, reason, terminated }
+    }
+
+    /// Returns the process id; 0 without a connection.
+    pub fn pid(&self) -> i32 {
+        self.registered.get().map_or(0, |(pid, _)| *pid)
+    }
+
+    /// Cancels the running statement and refuses all later ones.
+    pub(crate) fn terminate(&self, reason: Error) {
+        self.reason.get_or_init(|| reason);
+        self.terminated.cancel();
+        self.running.lock().cancel();
+    }
+
+    /// Fails with the reason if the session was terminated.
+    pub fn check(&self) -> Result<()> {
+        self.reason.get().cloned().map_or(Ok(()), Err)
+    }
+
+    pub async fn terminated(&self) {
+        self.terminated.cancelled().await;
+    }
+}
+
+impl Drop for Backend {
+    fn drop(&mut self) {
+        if let Some((pid, all)) = self.registered.get() {
+            all.0.lock().by_pid.remove(pid);
+        }
+    }
+}
+
+/// The connections of this node.
+#[derive(Debug, Default)]
+pub struct Backends(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    default_dialect: Dialect,
+    last_number: i32,
+    by_pid: BTreeMap<i32, Weak<Backend>>,
+}
+
+impl Backends {
+    /// Returns the dialect of new sessions whose user and tenant have none.
+    pub fn default_dialect(&self) -> Dialect {
+        self.0.lock().default_dialect
+    }
+
+    /// Chooses the node's dialect. The server does so before it opens a session.
+    pub fn set_default_dialect(&self, dialect: Dialect) {
+        self.0.lock().default_dialect = dialect;
+    }
+
+    /// Gives a session its process id.
+    ///
+    /// # Errors
+    /// 53300 if all are in use.
+    pub fn register(self: &Arc<Self>, backend: &Arc<Backend>, node: NodeId) -> Result<i32> {
+        let mut state = self.0.lock();
+        let mut numbers = (state.last_number + 1..PIDS_OF_NODE).chain(1..=state.last_number);
+        let free = numbers.find(|number| !state.by_pid.contains_key(&(pid_base(node) + number)));
+        state.last_number =
+            free.ok_or_else(|| Error::new("53300", "sorry, too many clients already"))?;
+        let (pid, _) = backend
+            .registered
+            .get_or_init(|| (pid_base(node) + state.last_number, Arc::clone(self)));
+        state.by_pid.insert(*pid, Arc::downgrade(backend));
+        Ok(*pid)
+    }
+
+    /// Returns the connections that a user may see: an owner of the tenant all of it, others their own.
+    pub fn visible(&self, catalog: &Catalog, who: Identity) -> Vec<Arc<Backend>> {
+        // Filtered outside of the lock, which a backend takes when it is dropped.
+        let mut all: Vec<_> = self.0.lock().by_pid.values().filter_map(Weak::upgrade).collect();
+        let governs = check(catalog, who, Need::Govern).is_ok();
+        all.retain(|one| one.who == who || (governs && one.who.tenant == who.tenant));
+        all
+    }
+
+    /// Signals a connection of the sender's tenant. Only administrators may signal those of administrators.
+    pub fn signal(&self, catalog: &Catalog, from: Identity, pid: i32, signal: Signal) -> Signalled {
+        let found = self.0.lock().by_pid.get(&pid).and_then(Weak::upgrade);
+        let Some(backend) = found.filter(|found| found.who.tenant == from.tenant) else {
+            return Signalled::NotFound;
+        };
+        let is_admin = catalog.user_by_id(backend.who.user).is_some_and(|user| user.admin);
+        let need = if is_admin { Need::Administer } else { Need::Govern };
+        if backend.who != from && check(catalog, from, need).is_err() {
+            return Signalled::Denied;
+        }
+        match signal {
+            Signal::Probe => {}
+            Signal::Cancel => backend.running.lock().cancel(),
+            Signal::Terminate => {
+                let message = "terminating connection due to administrator command";
+                backend.terminate(Error::new("57P01", message));
+            }
+        }
+        Signalled::Sent
+    }
+}
+
+/// Returns whether a process id lies in the range of a node.
+pub(crate) fn is_of_node(pid: i32, node: NodeId) -> bool {
+    pid > 0 && pid - pid % PIDS_OF_NODE == pid_base(node)
+}
+
+fn pid_base(node: NodeId) -> i32 {
+    (node.0.saturating_sub(1) % PID_RANGES) as i32 * PIDS_OF_NODE
+}

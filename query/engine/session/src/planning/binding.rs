@@ -1,0 +1,114 @@
+//! Gives the functions, enums and sequences of a stored query their schemas, so that the search
+//! path of its reader does not change what it means.
+
+use catalog::pg_catalog::names;
+use datafusion::sql::sqlparser::ast;
+use model::DatabaseId;
+use model::ordinary::ColumnType;
+use model::sqlstate::UNDEFINED_OBJECT;
+use sql::ast::{parts, quoted};
+use sql::object_names::{Name, each_name};
+use sql::statement::ordinary::{ColumnAction, Ddl, TableAction, enum_of_other_schema};
+use values::error::{Error, Result};
+use values::named::ObjectNames;
+use values::pg_type::REGCLASS;
+
+use crate::state::Session;
+
+/// Qualifies the names in a query, except those of its tables.
+///
+/// # Errors
+/// 0A000 for a function with overloads in several schemas of the search path.
+pub fn bind_names(session: &Session, query: &mut ast::Query) -> Result<()> {
+    each_name(query, &|name| {
+        match name {
+            Name::Function(name) => bind_function(session, name)?,
+            Name::Type(name) => {
+                if let Ok(path @ [bare]) = parts(name).as_deref()
+                    && let Some(database) = session.database_of_enum(path)
+                {
+                    *name = vec![quoted(&database.name), quoted(bare)].into();
+                }
+            }
+            Name::Relation(text) => bind_relation(session, text),
+        }
+        Ok(())
+    })
+}
+
+/// Qualifies only the users' functions, as [`bind_names`] does.
+pub fn bind_functions(session: &Session, node: &mut impl ast::VisitMut) -> Result<()> {
+    each_name(node, &|name| match name {
+        Name::Function(name) => bind_function(session, name),
+        Name::Type(_) | Name::Relation(_) => Ok(()),
+    })
+}
+
+/// Qualifies the users' functions in a default, and in the dialect `postgresql` its sequences.
+pub fn bind_default(session: &Session, default: &mut ast::Expr) -> Result<()> {
+    bind_functions(session, default)?;
+    each_name(default, &|name| {
+        if let (Name::Relation(text), model::Dialect::Postgresql) = (name, session.dialect()) {
+            bind_relation(session, text);
+        }
+        Ok(())
+    })
+}
+
+/// Refuses a column of an enum that is written with another schema than that of its table, where
+/// it would get a namesake.
+pub fn check_enums(session: &Session, ddl: &Ddl, database: DatabaseId) -> Result<()> {
+    let check = |schema: &Option<String>, column_type: &ColumnType| {
+        let (Some(schema), Some(own)) = (schema, column_type.enum_type()) else { return Ok(()) };
+        let name = [schema.clone(), own.name.clone()];
+        // Temporary tables borrow the enums of the session's database.
+        let is_borrowed = database == DatabaseId::TEMPORARY && *schema == session.database_name();
+        match session.database_of_enum(&name) {
+            Some(found) if found.id == database || is_borrowed => Ok(()),
+            Some(_) => Err(enum_of_other_schema(&own.name)),
+            None => Err(Error::new(
+                UNDEFINED_OBJECT,
+                format!("type \"{}\" does not exist", name.join(".")),
+            )),
+        }
+    };
+    match ddl {
+        Ddl::CreateTable(table) | Ddl::CreateHypertable(table, _) => {
+            table.columns.iter().try_for_each(|one| check(&one.type_schema, &one.column_type))
+        }
+        Ddl::AlterTable { action: TableAction::AddColumn { column, .. }, .. } => {
+            check(&column.type_schema, &column.column_type)
+        }
+        Ddl::AlterTable { action: TableAction::AlterColumn(_, ColumnAction::Type(to)), .. } => {
+            check(&to.type_schema, &to.column_type)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn bind_function(session: &Session, name: &mut ast::ObjectName) -> Result<()> {
+    let path = parts(name)?;
+    let found = session.routines_named(&path);
+    let ([bare], Some((database, _))) = (path.as_slice(), found.first()) else { return Ok(()) };
+    if analyzer::is_built_in(session.database().template(), bare) {
+        return Ok(());
+    }
+    if found.iter().any(|(other, _)| other.id != database.id) {
+        let what = format!("a stored call of {bare}, which several schemas overload,");
+        return Err(Error::unsupported(what).hint("name its schema"));
+    }
+    *name = vec![quoted(&database.name), quoted(bare)].into();
+    Ok(())
+}
+
+fn bind_relation(session: &Session, text: &mut String) {
+    if let Some((schema, name)) = relation_of(session, text) {
+        *text = format!("{}.{}", names::quoted(&schema), names::quoted(&name));
+    }
+}
+
+/// Returns the schema and the name of the relation that a `regclass` literal means.
+pub(super) fn relation_of(session: &Session, text: &str) -> Option<(String, String)> {
+    let objects = session.names();
+    objects.relation_name(objects.oid(REGCLASS, text).ok()??)
+}

@@ -1,0 +1,261 @@
+//! The tables, views and types that the analyzer finds through a session.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use analyzer::{Callable, Catalog, Relation, TimeSteps};
+use catalog::routines::Callee;
+use datafusion::catalog::{CatalogProviderList, SchemaProvider, TableProvider};
+use datafusion::common::TableReference;
+use datafusion::sql::sqlparser::ast;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use meta::View;
+use model::UserId;
+use model::sqlstate::{INVALID_CATALOG_NAME, INVALID_SCHEMA_NAME, UNDEFINED_TABLE};
+use ordinary_tables::read::OrdinaryRows;
+use parking_lot::Mutex;
+use runtime::access::{Identity, Need, Object, check, owner_reading_for};
+use sql::parser::{PG_CATALOG, fold};
+use values::error::{Error, Result, nearest};
+
+use crate::planning::files::FILES;
+use crate::planning::views;
+use crate::state::Session;
+
+type Found = Arc<dyn TableProvider>;
+/// The path of a table, and whose rights it is read with if not those of the session.
+type Key = ([String; 3], Option<UserId>);
+type Lookup = BoxFuture<'static, datafusion::error::Result<Option<Found>>>;
+
+/// What one statement has looked up.
+///
+/// The analyzer does not wait, but a few system tables ask other nodes. Such a lookup ends the analysis, which begins
+/// again after [`Self::wait`].
+pub(super) struct Relations<'a> {
+    session: &'a Session,
+    catalogs: &'a dyn CatalogProviderList,
+    found: Mutex<HashMap<Key, Found>>,
+    pending: Mutex<Option<(Key, Lookup)>>,
+    /// The histories of its materialized views. They need no privilege: the query of each view is checked.
+    histories: Mutex<Vec<[String; 3]>>,
+    /// Whether ordinary tables show `ctid`.
+    has_ctid: AtomicBool,
+}
+
+/// Returns whose rights a view reads with below one that has a lender's: no more than its own owner's too.
+/// Who may define in its database gets none, because another view could be put in its place.
+fn rights_passed_on(
+    catalog: &meta::Catalog,
+    who: Identity,
+    lender: UserId,
+    view: &View,
+) -> Option<UserId> {
+    let governs = |user| check(catalog, Identity::of(user, who.tenant), Need::Govern).is_ok();
+    let user = match view.owner {
+        Some(owner) if governs(lender) => owner,
+        Some(owner) if owner != lender && !governs(owner) => return None,
+        _ => lender,
+    };
+    check(catalog, who, Need::Define(Object::database(view.database))).is_err().then_some(user)
+}
+
+fn missing(name: &[String]) -> Error {
+    Error::new(UNDEFINED_TABLE, format!("relation \"{}\" does not exist", name.join(".")))
+}
+
+impl<'a> Relations<'a> {
+    pub(super) fn new(session: &'a Session, catalogs: &'a dyn CatalogProviderList) -> Self {
+        Self {
+            session,
+            catalogs,
+            found: Mutex::default(),
+            pending: Mutex::default(),
+            histories: Mutex::default(),
+            has_ctid: AtomicBool::new(false),
+        }
+    }
+
+    /// Gives ordinary tables their `ctid`, if an analysis has failed without it. Returns whether it has.
+    pub(super) fn add_ctid(&self, error: &Error) -> bool {
+        error.sqlstate == model::sqlstate::UNDEFINED_COLUMN
+            && error.message.contains("ctid")
+            && !self.has_ctid.swap(true, Ordering::Relaxed)
+    }
+
+    /// Finishes the lookup that has ended an analysis. Returns whether there was one.
+    pub(super) async fn wait(&self) -> Result<bool> {
+        let Some((key, lookup)) = self.pending.lock().take() else { return Ok(false) };
+        let table = lookup.await?.ok_or_else(|| missing(&key.0))?;
+        self.found.lock().insert(key, table);
+        Ok(true)
+    }
+
+    fn database(&self, tenant: &str, database: &str) -> Result<Arc<dyn SchemaProvider>> {
+        let no_tenant =
+            || Error::new(INVALID_CATALOG_NAME, format!("tenant \"{tenant}\" does not exist"));
+        let found = self.catalogs.catalog(tenant).ok_or_else(no_tenant)?.schema(database);
+        found.ok_or_else(|| {
+            Error::new(INVALID_SCHEMA_NAME, format!("database \"{database}\" does not exist"))
+        })
+    }
+
+    fn rows(&self, written: &[String], key: Key) -> Result<Found> {
+        if let Some(found) = self.found.lock().get(&key) {
+            return Ok(Arc::clone(found));
+        }
+        let ([tenant, database, name], reader) = key.clone();
+        let database = catalog::read_by(self.database(&tenant, &database)?, reader);
+        if !database.table_exist(&name) {
+            let names = database.table_names();
+            return Err(match nearest(&name, names.iter().map(String::as_str)) {
+                Some(near) => missing(written).hint(format!("perhaps you meant \"{near}\"")),
+                None => missing(written),
+            });
+        }
+        let mut lookup = async move { database.table(&name).await }.boxed();
+        let Some(found) = (&mut lookup).now_or_never() else {
+            *self.pending.lock() = Some((key, lookup));
+            return Err(Error::internal("a table is still being looked up"));
+        };
+        let found = found?.ok_or_else(|| missing(written))?;
+        self.found.lock().insert(key, Arc::clone(&found));
+        Ok(found)
+    }
+
+    fn named(&self, written: &[String], reader: Option<UserId>) -> Result<Relation> {
+        let session = self.session;
+        let parts = match written {
+            [table] if session.is_temporary(written) => {
+                vec![meta::TEMPORARY_SCHEMA.to_owned(), table.clone()]
+            }
+            _ => written.to_vec(),
+        };
+        let (name, mut path) = match parts.clone().as_slice() {
+            [table] => (
+                TableReference::bare(table.as_str()),
+                [session.tenant_name(), session.locate(written)?.0, table.clone()],
+            ),
+            [database, table] => (
+                TableReference::partial(database.as_str(), table.as_str()),
+                [session.tenant_name(), database.clone(), table.clone()],
+            ),
+            [tenant, database, table] => (
+                TableReference::full(tenant.as_str(), database.as_str(), table.as_str()),
+                [tenant.clone(), database.clone(), table.clone()],
+            ),
+            _ => {
+                return Err(Error::syntax(format!("improper qualified name: {}", parts.join("."))));
+            }
+        };
+        if let Some(view) = session.view_named(&parts) {
+            let (catalog, own) = (session.catalog(), session.identity());
+            let asking = reader.map_or(own, |user| Identity::of(user, own.tenant));
+            let lent = || reader.and_then(|lender| rights_passed_on(&catalog, own, lender, &view));
+            let reader = owner_reading_for(&catalog, asking, &view).or_else(lent);
+            if let Some(history) = catalog.history_of(&view) {
+                self.histories.lock().push([
+                    path[0].clone(),
+                    path[1].clone(),
+                    history.name.clone(),
+                ]);
+            }
+            return Ok(Relation::View(views::analyzed(&catalog, &view, path.into(), reader)?));
+        }
+        let administrator = || session.catalog().user(meta::FIRST_USER).map(|user| user.id);
+        let reader = if self.histories.lock().contains(&path) { administrator() } else { reader };
+        let mut rows = self.rows(written, (path.clone(), reader))?;
+        if self.has_ctid.load(Ordering::Relaxed)
+            && let Some(ordinary) = rows.downcast_ref::<OrdinaryRows>()
+        {
+            rows = Arc::new(ordinary.clone().with_ctid());
+        }
+        let key =
+            rows.downcast_ref::<OrdinaryRows>().map(OrdinaryRows::primary_key).unwrap_or_default();
+        let ignores_case = path[0] == FILES || session.external(&parts).is_some();
+        if parts.len() == 1 && path[2].starts_with("pg_") && key.is_empty() {
+            PG_CATALOG.clone_into(&mut path[1]);
+        }
+        let is_hypertable =
+            session.relation_named(&parts).is_some_and(|one| one.hypertable().is_some());
+        Ok(Relation::Table { name, path: path.into(), rows, key, ignores_case, is_hypertable })
+    }
+}
+
+impl Catalog for Relations<'_> {
+    /// Line protocol makes tables whose names keep capital letters beyond ASCII, which our DDL folds.
+    fn relation(&self, name: &[ast::Ident], reader: Option<UserId>) -> Result<Relation> {
+        let in_ascii = |part: &ast::Ident| {
+            part.quote_style.map_or_else(|| part.value.to_ascii_lowercase(), |_| part.value.clone())
+        };
+        let (exact, folded): (Vec<_>, Vec<_>) =
+            name.iter().map(|part| (in_ascii(part), fold(part))).unzip();
+        match self.named(&exact, reader) {
+            Err(error) if error.names_unknown() && exact != folded => self.named(&folded, reader),
+            other => other,
+        }
+    }
+
+    fn has_long_name(&self, name: &str) -> bool {
+        self.session.long_names().contains(name)
+    }
+
+    fn session_dialect(&self) -> model::Dialect {
+        self.session.settings.lock().dialect().unwrap_or_default()
+    }
+
+    /// Views and defaults name their types without a database, so a name that the search path lacks means the
+    /// only type of the tenant that has it.
+    fn enum_type(&self, name: &[String]) -> Option<String> {
+        let (catalog, tenant) = (self.session.catalog(), self.session.identity().tenant);
+        let bare = name.last()?.as_str();
+        let of = |database: &meta::Database| {
+            database.enums.iter().find(|one| one.name == bare).map(values::enums::definition)
+        };
+        // With the empty path of a restore, that of `public` comes first.
+        let own = || {
+            catalog
+                .database(tenant, &self.session.database_name())
+                .filter(|_| name.len() == 1)
+                .cloned()
+        };
+        self.session.database_of_enum(name).or_else(own).and_then(|database| of(&database)).or_else(
+            || {
+                let mut all = catalog.databases(tenant).filter_map(|database| of(database));
+                all.next().filter(|_| name.len() == 1 && all.next().is_none())
+            },
+        )
+    }
+
+    fn routines(&self, name: &[String], is_in_from: bool) -> Vec<Callable> {
+        let (session, catalog) = (self.session, self.session.catalog());
+        session
+            .routines_named(name)
+            .into_iter()
+            .map(|(database, routine)| {
+                let callee = Callee::of(&catalog, database.id, &routine);
+                Callable {
+                    routine,
+                    columns: callee.columns.clone(),
+                    function: session.routines.calls.function(callee, is_in_from),
+                }
+            })
+            .collect()
+    }
+
+    fn time_steps(&self, steps: TimeSteps) -> Found {
+        execution::time_series::table(steps.arguments, steps.includes_last)
+    }
+}
+
+impl Session {
+    /// Returns the external table that a dotted name means, and its database.
+    pub fn external(&self, name: &[String]) -> Option<(Arc<meta::Database>, Arc<View>)> {
+        let (database, table) = self.locate(name).ok()?;
+        let catalog = self.catalog();
+        let database = catalog.database(self.identity().tenant, &database)?;
+        let view = catalog.view(database.id, table).filter(|view| view.external)?;
+        Some((Arc::clone(database), Arc::clone(view)))
+    }
+}

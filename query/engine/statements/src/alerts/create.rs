@@ -1,0 +1,160 @@
+//! CREATE ALERT, and the definition of an alert as SQL again. All that can be checked before a run is checked here.
+
+use std::collections::BTreeSet;
+
+use alerts::{Alert, Condition, Labels};
+use datafusion::sql::sqlparser::ast;
+use meta::{Catalog, Command, Formats, ScheduleDefinition, ScheduleKind};
+use model::Dialect;
+use model::sqlstate;
+use model::time::{Span, exact_span};
+use runtime::access::{Need, Object};
+use session::Session;
+use sql::dialect_marks;
+use sql::statement::definition::{AlertQuery, NewAlert};
+use sql::written::written;
+use values::error::{Error, Result};
+use values::quoting;
+
+use super::results::{label_columns, parse_query};
+use super::{error, receiver};
+use crate::ddl::skip;
+use crate::nodes::require_formats;
+use crate::output::Output;
+use crate::views::{columns_of_statement, qualify};
+
+const TAG: &str = "CREATE ALERT";
+
+pub(crate) async fn create_alert(session: &Session, new: &NewAlert) -> Result<Output> {
+    let (database, name) = session.split_table(&new.name)?;
+    let database = session.user_database(&database)?;
+    session.check(Need::Define(Object::database(database.id)))?;
+    let (who, kind) = (session.identity(), ScheduleKind::Alert);
+    let old = session.catalog().schedule(who.tenant, Some(database.id), kind, name).cloned();
+    if new.if_not_exists && old.is_some() {
+        return Ok(skip(session, "alert", name, "already exists", TAG));
+    }
+    check_ttl(&database, new)?;
+    let mut alert = checked(session, &database.name, new).await?;
+    let mut commands = Vec::new();
+    if let Some(old) = old.filter(|_| new.replace) {
+        alert.created_ns = Alert::decode(&old.definition.text).map_err(error)?.created_ns;
+        commands.push(Command::DropSchedule { schedule: old.id });
+    }
+    let definition = ScheduleDefinition {
+        name: name.to_owned(),
+        tenant: who.tenant,
+        database: Some(database.id),
+        owner: who.user,
+        kind,
+        text: alert.encode(),
+        every_ns: new.every_ns,
+        offset_ns: 0,
+        delay_ns: new.delay_ns,
+    };
+    require_formats(session, Formats::ALERTS, "an alert").await?;
+    commands.push(Command::CreateSchedule { definition, now: session.now_ns() });
+    session.submit_all(commands).await?;
+    Ok(Output::Done(TAG))
+}
+
+/// Returns the statement that creates a schedule again, if it is an alert.
+pub(crate) fn statement(catalog: &Catalog, schedule: &ScheduleDefinition) -> Option<String> {
+    let database = quoting::name(&catalog.database_by_id(schedule.database?)?.name);
+    let (name, every) = (quoting::name(&schedule.name), exact_span(Span::Ns(schedule.every_ns)));
+    Some(format!("{TAG} IF NOT EXISTS {database}.{name} EVERY '{every}' {}", clauses(schedule)?))
+}
+
+/// Returns what follows the interval in that statement.
+pub(crate) fn clauses(schedule: &ScheduleDefinition) -> Option<String> {
+    let alert =
+        Alert::decode(&schedule.text).ok().filter(|_| schedule.kind == ScheduleKind::Alert)?;
+    let duration = |word, ns| (ns > 0).then(|| format!("{word} '{}'", exact_span(Span::Ns(ns))));
+    let pairs = |word, pairs: &Labels| {
+        let pair = |(name, text): (&String, &String)| {
+            format!("{} = {}", quoting::name(name), quoting::text(text))
+        };
+        let list: Vec<_> = pairs.iter().map(pair).collect();
+        (!list.is_empty()).then(|| format!("{word} ({})", list.join(", ")))
+    };
+    let receivers: Vec<_> = alert.receivers.iter().map(|name| quoting::name(name)).collect();
+    let clauses = [
+        duration("DELAY", schedule.delay_ns),
+        duration("FOR", alert.for_ns),
+        pairs("LABELS", &alert.labels),
+        pairs("ANNOTATIONS", &alert.annotations),
+        (!receivers.is_empty()).then(|| format!("NOTIFY {}", receivers.join(", "))),
+        Some(match &alert.condition {
+            Condition::Sql(query) => format!("AS {query}"),
+            Condition::Promql(expression) => format!("AS PROMQL {}", quoting::text(expression)),
+        }),
+    ];
+    Some(clauses.into_iter().flatten().collect::<Vec<_>>().join(" "))
+}
+
+/// Refuses an alert whose state would expire between its runs.
+fn check_ttl(database: &meta::Database, new: &NewAlert) -> Result<()> {
+    let needed_ns = new.every_ns.saturating_mul(2).saturating_add(new.delay_ns);
+    if matches!(database.options.ttl, Span::Ns(ttl_ns) if ttl_ns < needed_ns) {
+        let message = format!(
+            "the TTL of \"{}\" is too short to keep the state of this alert",
+            database.name
+        );
+        return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message)
+            .hint("it must cover two intervals and the delay"));
+    }
+    Ok(())
+}
+
+async fn checked(session: &Session, database: &str, new: &NewAlert) -> Result<Alert> {
+    new.receivers.iter().try_for_each(|name| receiver(session, name).map(drop))?;
+    let (condition, columns) = match &new.query {
+        AlertQuery::Promql(expression) => {
+            crate::promql::check(expression)?;
+            (Condition::Promql(expression.clone()), None)
+        }
+        AlertQuery::Sql { dialect, query } => {
+            let dialect = dialect.unwrap_or_else(|| session.dialect());
+            let (text, columns) = checked_sql(session, database, query.clone(), dialect).await?;
+            (Condition::Sql(text), Some(columns))
+        }
+    };
+    let alert = Alert {
+        condition,
+        for_ns: new.for_ns,
+        labels: new.labels.clone(),
+        annotations: new.annotations.clone(),
+        receivers: new.receivers.iter().cloned().collect(),
+        created_ns: session.now_ns(),
+    };
+    let named = alert.check_templates().map_err(error)?;
+    if let Some(name) = columns.and_then(|all| named.into_iter().find(|it| !all.contains(*it))) {
+        let message =
+            format!("a template names the label \"{name}\", which the query does not give");
+        return Err(Error::new(sqlstate::UNDEFINED_COLUMN, message)
+            .hint("each column other than value is a label"));
+    }
+    Ok(alert)
+}
+
+/// Returns a query as it is stored, and the names of its labels.
+async fn checked_sql(
+    session: &Session,
+    database: &str,
+    mut query: Box<ast::Query>,
+    dialect: Dialect,
+) -> Result<(String, BTreeSet<String>)> {
+    if qualify(session, &mut query, Some(database).filter(|own| *own != session.database_name()))? {
+        return Err(Error::unsupported("an alert on a temporary table"));
+    }
+    let text = dialect_marks::marked(&written(&query)?, dialect);
+    // Functions such as promql() read the current database, which for a run is that of the alert.
+    let tenant = session.tenant_name();
+    let connect =
+        || Session::connect(session.database(), session.user_name(), database, Some(&tenant));
+    let elsewhere = (database != session.database_name()).then(connect).transpose()?.map(Box::new);
+    let session = elsewhere.as_deref().unwrap_or(session);
+    let _imposed = session.impose(dialect);
+    let schema = columns_of_statement(session, parse_query(&text)?).await?;
+    Ok((text, label_columns(&schema)?.into_keys().collect()))
+}

@@ -1,0 +1,192 @@
+//! DECLARE, FETCH, MOVE and CLOSE.
+
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use catalog::pg_catalog::prepared::CursorText;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::sql::sqlparser::ast;
+use futures::{TryStreamExt, stream};
+use model::Dialect;
+use model::sqlstate;
+use session::state::cursor::{CursorRows, Remaining, Scrolling};
+use session::state::prepared::{CURSORS_MAX, Cursor, Validity};
+use session::{Session, planning};
+use sql::ast::parts;
+use sql::locking::{locks_rows, tree};
+use sql::statement::{CursorOptions, FetchCount, Statement};
+use tokio::sync::Mutex;
+use values::error::{Error, Result};
+
+use crate::functions::compute_calls;
+use crate::output::Output;
+
+/// Opens a cursor, takes or passes over its rows, or closes it.
+pub(crate) async fn run(session: &Arc<Session>, statement: &Statement) -> Result<Output> {
+    match statement {
+        Statement::Declare(name, options, query, text) => {
+            declare(session, name, *options, query, text).await
+        }
+        Statement::Fetch(name, count) => fetch(session, name, *count).await.map(Output::Fetched),
+        Statement::Move(name, count) => {
+            Ok(Output::Affected("MOVE", pass(session, name, *count).await?))
+        }
+        Statement::Close(name) => {
+            session.kept.close(name.as_deref())?;
+            Ok(Output::Done(if name.is_some() { "CLOSE CURSOR" } else { "CLOSE CURSOR ALL" }))
+        }
+        _ => Err(Error::internal("a statement of cursors was expected")),
+    }
+}
+
+/// Ends the validity of the cursors whose rows a statement would change in PostgreSQL.
+pub(crate) fn note_write(session: &Session, statement: &Statement) {
+    let Some(name) = ordinary_tables::write::target_name(statement) else { return };
+    for cursor in session.kept.cursors.lock().values_mut() {
+        let tables = match &cursor.validity {
+            Validity::UntilWriteOf(tables) => tables,
+            Validity::UntilChangeOf(tables) if !matches!(statement, Statement::Insert(_)) => tables,
+            _ => continue,
+        };
+        let written = parts(name).ok().and_then(|name| session.relation_named(&name));
+        if written.is_some_and(|table| tables.contains(&table.id)) {
+            cursor.validity = Validity::Ended;
+        }
+    }
+}
+
+async fn declare(
+    session: &Arc<Session>,
+    name: &str,
+    CursorOptions { is_held, scrolls }: CursorOptions,
+    query: &Statement,
+    text: &Arc<str>,
+) -> Result<Output> {
+    if !is_held && !session.is_in_block() {
+        let message = "DECLARE CURSOR can only be used in transaction blocks";
+        return Err(Error::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message)
+            .hint("BEGIN first, or declare it WITH HOLD"));
+    }
+    if session.kept.cursors.lock().contains_key(name) {
+        return Err(Error::new(
+            sqlstate::DUPLICATE_CURSOR,
+            format!("cursor \"{name}\" already exists"),
+        ));
+    }
+    if session.kept.cursors.lock().len() >= CURSORS_MAX {
+        return Err(Error::new(
+            sqlstate::CONFIGURATION_LIMIT_EXCEEDED,
+            format!("more than {CURSORS_MAX} open cursors"),
+        ));
+    }
+    let scrolling = match (scrolls, locks_rows(query)) {
+        (Some(true), true) => return Err(Error::unsupported("a SCROLL cursor that locks rows")),
+        (Some(true), false) => Scrolling::Always,
+        (None, false) if session.dialect() == Dialect::Postgresql && !lacks_from(query) => {
+            Scrolling::WhileSmall
+        }
+        _ => Scrolling::Never,
+    };
+    let mut stream = planning::answer(session, query, &[]).await?;
+    compute_calls(session, &mut stream).await?;
+    let (schema, validity) = (stream.schema(), validity(session, query)?);
+    let memory = MemoryConsumer::new("cursor").register(&session.runtime().memory_pool);
+    let rows = Arc::new(Mutex::new(CursorRows::new(stream, scrolling, memory)));
+    let listed = Arc::new(CursorText {
+        name: name.to_owned(),
+        text: Arc::clone(text),
+        is_held,
+        is_scrollable: scrolling != Scrolling::Never,
+        declared_ns: session.now_ns(),
+    });
+    session.system.prepared.list_cursor(&listed);
+    session.kept.cursors.lock().insert(name.to_owned(), Cursor { schema, listed, rows, validity });
+    Ok(Output::Done("DECLARE CURSOR"))
+}
+
+/// Returns whether a query has no FROM. PostgreSQL scrolls such a one only on request.
+fn lacks_from(query: &Statement) -> bool {
+    tree(query)
+        .and_then(|query| query.body.as_select())
+        .is_some_and(|select| select.from.is_empty())
+}
+
+fn validity(session: &Session, statement: &Statement) -> Result<Validity> {
+    let may_end = session.is_in_block() && session.dialect() == Dialect::Postgresql;
+    let Some(query) = tree(statement).filter(|_| may_end) else { return Ok(Validity::Always) };
+    if session.routines.calls.are_planned() {
+        let (catalog, mut called) = (session.catalog(), Vec::new());
+        let ControlFlow::Continue(()) = sql::visit::visit_expressions(query, |part| {
+            if let ast::Expr::Function(call) = part {
+                called.extend(parts(&call.name).unwrap_or_default().pop());
+            }
+            ControlFlow::<Infallible>::Continue(())
+        });
+        let tables =
+            catalog.schemas(session.identity().tenant).flat_map(|one| catalog.relations(one.id));
+        let read = tables.filter(|table| session.may_read(&called, &table.name));
+        let read: Vec<_> = read.map(|table| table.id).collect();
+        if !read.is_empty() {
+            return Ok(Validity::UntilWriteOf(read));
+        }
+    }
+    if !locks_rows(statement) {
+        return Ok(Validity::Always);
+    }
+    let mut tables = Vec::new();
+    sql::relations::each_table(&mut query.clone(), |name, _| {
+        tables.extend(session.relation_named(name).map(|table| table.id));
+        Ok(())
+    })?;
+    Ok(Validity::UntilChangeOf(tables))
+}
+
+/// Returns whether a count of 0 means the current row. Released versions return no row for it.
+fn repeats_rows(session: &Session, cursor: &Cursor) -> bool {
+    cursor.listed.is_scrollable || session.dialect() == Dialect::Postgresql
+}
+
+async fn fetch(
+    session: &Session,
+    name: &str,
+    count: FetchCount,
+) -> Result<SendableRecordBatchStream> {
+    let cursor = session.kept.cursor(name)?;
+    if cursor.validity == Validity::Ended {
+        let what =
+            "FETCH after a write to a table that the cursor locks, or that its functions read,";
+        return Err(Error::unsupported(what)
+            .hint("declare the cursor after the write, or make its functions STABLE"));
+    }
+    if let Validity::UntilChangeOf(_) = cursor.validity {
+        // From now on the client changes the rows that it has fetched.
+        let fetched = Cursor { validity: Validity::Always, ..cursor.clone() };
+        session.kept.cursors.lock().insert(name.to_owned(), fetched);
+    }
+    let remaining = match count {
+        FetchCount::Rows(0) if !repeats_rows(session, &cursor) => Remaining::Forward(0),
+        _ => cursor.rows.lock().await.seek(count).await?,
+    };
+    let rows = stream::try_unfold((cursor.rows, remaining), |(rows, mut remaining)| async move {
+        let batch = rows.lock().await.read(&mut remaining).await?;
+        Ok(batch.map(|batch| (batch, (rows, remaining))))
+    });
+    Ok(Box::pin(RecordBatchStreamAdapter::new(cursor.schema, rows)))
+}
+
+/// Passes over rows of a cursor. Returns how many FETCH would have returned.
+async fn pass(session: &Session, name: &str, count: FetchCount) -> Result<u64> {
+    use FetchCount::{Backward, Relative, Rows};
+    let cursor = session.kept.cursor(name)?;
+    if matches!(count, Rows(0) | Backward(0) | Relative(0)) && repeats_rows(session, &cursor) {
+        return Ok(cursor.rows.lock().await.is_on_row().into());
+    }
+    let (mut rows, mut passed) = (fetch(session, name, count).await?, 0);
+    while let Some(batch) = rows.try_next().await? {
+        passed += batch.num_rows() as u64;
+    }
+    Ok(passed)
+}

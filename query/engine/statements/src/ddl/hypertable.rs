@@ -1,0 +1,290 @@
+//! The rows' side of a change of a hypertable's definition: they are checked, filled in, or copied.
+//!
+//! Invariant: no row is lost. The statement's COMMIT fails if others have changed the rows that it has read;
+//! `session::timescale::rewrite` keeps that from happening. A write to a replaced table fails (`cluster::table_swap`).
+
+use std::sync::Arc;
+
+use cluster::Fill;
+use datafusion::sql::sqlparser::ast;
+use futures::{StreamExt, TryStreamExt};
+use meta::{AlterTable, Command, Formats};
+use model::hypertable::Hypertable;
+use model::ordinary::{ColumnDefault, OrdinaryColumn, Relation};
+use model::{ColumnId, TableId, TableSchema};
+use ordinary_tables::write::hypertable::{keys_query, violations_of, while_copied};
+use runtime::access::{Need, Object};
+use session::Session;
+use session::state::notice::Notice;
+use session::state::transaction::checks::ReadingLeaders;
+use session::timescale::aggregates::aggregates_of;
+use session::timescale::chunks::schedule_retention;
+use session::timescale::rewrite::Rewrite;
+use session::write::change;
+use session::write::coalesce::coalesce_batches;
+use session::write::fill::{self, fill_of};
+use session::write::first_row::has_rows;
+use session::write::ordinary::{check_deferred, check_foreign_key, copy_rows, redefine};
+use sql::fragment::Fragment;
+use table_definitions::define::{RowsChange, Step, define_as, keeps_fields};
+use values::error::{Error, Result};
+
+use super::comments;
+use super::primary_key::outlives_rows;
+use super::undecided::{checked_rows, count_checked, refuse_nanoseconds};
+use crate::materialized;
+use crate::nodes::require_formats;
+
+/// The most rows that are updated with the default of a new column.
+const UPDATED_ROWS_MAX: u32 = 500_000;
+
+/// Applies a step that creates, changes or drops a hypertable.
+pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
+    let Step { old, new, rows, commands } = step;
+    let Some(mut new) = new else { return session.submit_all(commands).await };
+    require_formats(session, Formats::HYPERTABLES, "a hypertable").await?;
+    let age = |table: &TableSchema| table.hypertable()?.drop_after.clone();
+    if age(&new).is_some() && age(&new) != old.as_deref().and_then(age) {
+        aggregates_of(session, &new)?;
+        schedule_retention(session, new.database, None).await?;
+    }
+    let Some(old) = old else {
+        tell_layout(session, &new);
+        return session.submit_all(commands).await;
+    };
+    let using = match rows {
+        Some(RowsChange::Truncate) => {
+            let truncate = name_of(session, &old)?.clause("TRUNCATE {0}").statement()?;
+            change::change(session, &truncate, &[]).await?;
+            return session.submit_all(commands).await;
+        }
+        Some(RowsChange::Keep(using)) => using,
+        None => Vec::new(),
+    };
+    if !(using.is_empty() && keeps_values(&old, &new)) {
+        return replace(session, &old, &new, &using).await;
+    }
+    // A step adds one column at most.
+    let added = new.columns.get(old.columns.len()).filter(|column| column.default.is_some());
+    let fill = match added {
+        Some(added) => fill_of(session, &new, added).await,
+        None => None,
+    };
+    if added.is_some() && fill.is_none() && updates_many(session, &old).await? {
+        return replace(session, &old, &new, &using).await;
+    }
+    let layout = |table: &TableSchema| table.hypertable().map(|table| table.layout.clone());
+    if layout(&old) != layout(&new) {
+        let kept = new.hypertable().zip(layout(&old)).filter(|(new, old)| new.allows(old));
+        let Some((hypertable, layout)) = kept.filter(|_| outlives_rows(session, &old)) else {
+            return replace(session, &old, &new, &using).await;
+        };
+        session.notice(Notice::plain(format!(
+            "the series of \"{}\" stay as they are, because a copy would lose its windows",
+            old.name
+        )));
+        new.define(Relation::Hypertable(Hypertable { layout, ..hypertable.clone() }));
+    }
+    alter_in_place(session, &old, &new, fill, commands).await
+}
+
+fn name_of(session: &Session, table: &TableSchema) -> Result<Fragment> {
+    Ok(Fragment::dotted([database_name(session, table)?.as_str(), &table.name]))
+}
+
+fn database_name(session: &Session, table: &TableSchema) -> Result<String> {
+    let name = session.catalog().database_by_id(table.database).map(|one| one.name.clone());
+    name.ok_or_else(|| Error::internal("a table has its database"))
+}
+
+/// Returns whether the stored values of a hypertable are those of its new definition too.
+fn keeps_values(old: &TableSchema, new: &TableSchema) -> bool {
+    let Some((old, new)) = old.hypertable().zip(new.hypertable()) else { return false };
+    let keeps = |column: &OrdinaryColumn| {
+        let Some(before) = old.column(column.id) else {
+            return column.default.as_ref().is_none_or(|default| default.sequence().is_none());
+        };
+        keeps_fields(&before.column_type, &column.column_type) && !column.rounds(before)
+    };
+    old.time == new.time && new.definition.columns.iter().all(keeps)
+}
+
+/// Returns whether the default of a new column is to update so many rows that a copy, which is kept on disk, serves better.
+async fn updates_many(session: &Arc<Session>, old: &TableSchema) -> Result<bool> {
+    if outlives_rows(session, old) {
+        return Ok(false);
+    }
+    let parts = [&name_of(session, old)?, &Fragment::integer(UPDATED_ROWS_MAX)];
+    let beyond = Fragment::fill("SELECT 1 FROM {0} LIMIT 1 OFFSET {1}", &parts).statement()?;
+    let rows: Vec<_> = session::planning::query(session, &beyond, &[]).await?.try_collect().await?;
+    Ok(rows.iter().any(|batch| batch.num_rows() > 0))
+}
+
+/// Changes the catalog, gives new columns their defaults, and checks new constraints.
+async fn alter_in_place(
+    session: &Arc<Session>,
+    old: &TableSchema,
+    new: &TableSchema,
+    mut fill: Option<Fill>,
+    mut commands: Vec<Command>,
+) -> Result<()> {
+    define_as(&mut commands, new);
+    let is_dropped =
+        |column: &&model::Column| new.columns.iter().all(|other| other.id != column.id);
+    let losses = old.columns.iter().filter(is_dropped);
+    let losses =
+        losses.filter_map(|column| materialized::loss_of_column(session, old, &column.name));
+    losses.collect::<Vec<_>>().into_iter().for_each(|warning| session.notice(warning));
+    session.submit_all(commands).await?;
+    let (name, before) = (name_of(session, new)?, old.definition().cloned().unwrap_or_default());
+    let definition = new.definition().ok_or_else(|| Error::internal("a hypertable is defined"))?;
+    let mut filled = Vec::new();
+    for column in definition.columns.iter().filter(|column| before.position(column.id).is_none()) {
+        if let Some(fill) = fill.take()
+            && fill::hold(session, new, fill)?
+        {
+            filled.push(column.id);
+        } else if let Some(ColumnDefault::Expression(_)) = column.default {
+            let parts = [&name, &Fragment::name(&column.name)];
+            let update = Fragment::fill("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NULL", &parts);
+            change::backfill(session, &update.statement()?).await?;
+        }
+    }
+    // As for the writers, whose checks must not depend on who they are.
+    let _imposed = session.impose(model::Dialect::Cnosdb);
+    for violation in violations_of(&name, (old, new), &filled)? {
+        let _imposed = session.impose(violation.dialect);
+        if count_checked(session, new, &violation.query).await? > 0 {
+            return Err(violation.error);
+        }
+    }
+    for key in definition.foreign_keys.iter().filter(|key| definition.validates(&before, key.id)) {
+        let _leaders = ReadingLeaders::begin(session);
+        let keys = checked_rows(session, new, &keys_query(&name, new, key)?).await?;
+        check_foreign_key(session, new, key, keys).await?;
+    }
+    Ok(())
+}
+
+/// Replaces a table of either kind by a hypertable with its rows, its name, its grants and its sequences.
+async fn replace(
+    session: &Arc<Session>,
+    old: &TableSchema,
+    new: &TableSchema,
+    using: &[(ColumnId, ast::Expr)],
+) -> Result<()> {
+    session.check(Need::Define(Object::database(old.database)))?;
+    if old.is_series() && outlives_rows(session, old) {
+        let what = format!(
+            "copying the rows of \"{}\", which may have downsampled times or a materialized view,",
+            old.name
+        );
+        return Err(Error::unsupported(what).hint(
+            "create another table WITH (tsdb.hypertable), and fill it with INSERT … SELECT",
+        ));
+    }
+    if old.definition().is_none() {
+        refuse_nanoseconds(session, old, &name_of(session, old)?, "a hypertable").await?;
+    }
+    // COMMIT would not find the table that these checks are for.
+    Box::pin(check_deferred(session)).await?;
+    let (rewrite, _leaders) = (Rewrite { old, new, using }, ReadingLeaders::begin(session));
+    // An empty table is not worth the commits of a copy beside writers.
+    let is_empty = old.definition().is_none()
+        && !has_rows(session, &[database_name(session, old)?, old.name.clone()]).await?;
+    let copied = if is_empty { None } else { Box::pin(rewrite.copy(session)).await? };
+    let (id, last) = match copied {
+        Some(copied) => copied,
+        None => (copy_at_once(session, rewrite).await?, Vec::new()),
+    };
+    if !old.is_series() {
+        let old = Some(Arc::new(old.clone()));
+        redefine(session, &mut Step { old, rows: Some(RowsChange::Truncate), ..Step::default() })
+            .await?;
+    }
+    let mut commands = with_owner(session, old, id);
+    if !last.is_empty() {
+        commands.insert(0, Command::ExpectTable { table: old.id, version: old.version });
+    }
+    commands.extend([
+        Command::CopyGrants { from: old.id, to: id },
+        Command::DropTable { table: old.id },
+    ]);
+    commands.extend(last);
+    let is_left =
+        |(subject, _): &&(_, String)| new.commentable().iter().any(|(own, _)| own == subject);
+    commands
+        .extend(comments::commands((old.database, &new.name), old.comments.iter().filter(is_left)));
+    tell_layout(session, new);
+    session.submit_all(commands).await
+}
+
+/// Puts a table aside, and copies its rows to a new one, all in the open transaction. Returns the new one's id.
+async fn copy_at_once(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<TableId> {
+    let Rewrite { old, new, .. } = rewrite;
+    session.release_change_locks();
+    let (id, database) = (session.reserve_ids(1).await?, old.database);
+    let aside = TableSchema { name: format!("__replaced_{id}"), ..old.clone() };
+    let defined = new.hypertable().ok_or_else(|| Error::internal("a hypertable is defined"))?;
+    let relation = Box::new(Relation::Hypertable(while_copied(defined)));
+    let mut commands = put_aside(old, &aside.name);
+    commands.push(Command::CreateRelation { id, database, name: new.name.clone(), relation });
+    session.submit_all(commands).await?;
+    let copy = session
+        .catalog()
+        .table_by_id(id)
+        .cloned()
+        .ok_or_else(|| Error::internal("it was created"))?;
+    let selected = match old.is_series() {
+        true => {
+            let query = rewrite.selection(&name_of(session, &aside)?)?;
+            let rows = coalesce_batches(checked_rows(session, old, &query).await?);
+            Some(rows.map_err(Error::from).boxed())
+        }
+        false => None,
+    };
+    copy_rows(session, old, &copy, selected).await?;
+    if while_copied(defined) != *defined {
+        let change = AlterTable::Define(Box::new(Relation::Hypertable(defined.clone())));
+        session.submit_all(vec![Command::AlterTable { table: id, change }]).await?;
+    }
+    Ok(id)
+}
+
+/// Returns the commands that free the name of a table, and those of its indexes.
+fn put_aside(table: &TableSchema, name: &str) -> Vec<Command> {
+    let alter = |change| Command::AlterTable { table: table.id, change };
+    let mut commands = vec![Command::ExpectTable { table: table.id, version: table.version }];
+    if let Some(mut relation) = table.relation.clone()
+        && let Some(definition) = relation.definition_mut()
+    {
+        definition.indexes.clear();
+        commands.push(alter(AlterTable::Define(relation)));
+    }
+    commands.push(alter(AlterTable::Rename(name.to_owned())));
+    commands
+}
+
+/// Returns the commands that hand the sequences of a table to another.
+fn with_owner(session: &Session, old: &TableSchema, new: TableId) -> Vec<Command> {
+    let handed = |one: &Arc<TableSchema>| {
+        let mut sequence = one.sequence()?.clone();
+        sequence.owner.as_mut().filter(|(owner, _)| *owner == old.id)?.0 = new;
+        let change = AlterTable::Define(Box::new(Relation::Sequence(sequence)));
+        Some(Command::AlterTable { table: one.id, change })
+    };
+    session.catalog().relations(old.database).filter_map(handed).collect()
+}
+
+/// Tells which columns name the series of a hypertable.
+fn tell_layout(session: &Session, table: &TableSchema) {
+    let tags: Vec<&str> = table.tags().map(|tag| tag.name.as_str()).collect();
+    if !tags.is_empty() {
+        let message = format!(
+            "hypertable \"{}\" has a series for each value of ({})",
+            table.name,
+            tags.join(", ")
+        );
+        session.notice(Notice::plain(message));
+    }
+}

@@ -1,0 +1,404 @@
+//! DDL of ordinary tables, indexes and sequences: `table_definitions::define` plans it, and this applies the plan.
+//!
+//! Invariant: a statement's rows, fences and catalog commands are in one transaction.
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast;
+use execution::storage_error::storage_error;
+use futures::TryStreamExt;
+use futures::future::BoxFuture;
+use model::ordinary::ColumnType;
+use model::{DatabaseId, TableId};
+use sql::ast::parts;
+use sql::dialect_marks::unmarked;
+use sql::parser::fold;
+use sql::statement::Statement;
+use sql::statement::ordinary::{Ddl, NewIndex, ObjectKind, TableAction};
+use sql::statement::routines::TriggerAction;
+use table_definitions::define::{Plan, Scope, Step, UNRESERVED, plan, undecided};
+use values::error::{Error, Result};
+
+use crate::ddl::undecided::{decide, imply_hypertable};
+use crate::ddl::{dependents, tables};
+use crate::output::Output;
+use crate::views;
+use catalog::deferred::catalog_conflict;
+use model::sqlstate;
+use runtime::access::{Need, Object};
+use session::Session;
+use session::planning;
+use session::state::notice::Notice;
+use session::view_changes::SourceChange;
+use session::write::change;
+use session::write::ordinary::{atomically, fire_for_truncate, redefine, table_named};
+
+/// Returns whether `table_definitions::define` plans the DDL of a relation: all but plain series tables.
+pub(super) fn is_defined(session: &Session, name: &[String]) -> bool {
+    table_named(session, name).is_some()
+}
+
+pub(super) async fn has_ordinary_tables(session: &Session) -> Result<bool> {
+    session.database().cluster().has_ordinary_tables().await.map_err(storage_error)
+}
+
+/// Runs `work` in one transaction. `name` is one of the objects that it changes.
+pub(crate) async fn in_transaction<'a, T: Send + 'a>(
+    session: &'a Arc<Session>,
+    name: &[String],
+    work: impl Fn() -> BoxFuture<'a, Result<T>> + Send + Sync + 'a,
+) -> Result<T> {
+    // If it is missing, `work` says so, or skips it after IF EXISTS.
+    let database = session.schema(&session.locate(name)?.0).map(|one| one.id);
+    if !session.is_temporary(name) {
+        require_ordinary_tables(session).await?;
+    }
+    atomically(session, database.unwrap_or_default(), work).await
+}
+
+async fn require_ordinary_tables(session: &Session) -> Result<()> {
+    if !has_ordinary_tables(session).await? {
+        let what = "an ordinary table, index or sequence while some nodes run an older version";
+        return Err(Error::unsupported(what).hint("upgrade all nodes"));
+    }
+    Ok(())
+}
+
+pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result<Output> {
+    let work = || -> BoxFuture<'_, _> {
+        Box::pin(async move {
+            if let Some((name, with_time)) = undecided::table_decided_by(ddl)
+                && let Some(table) = session.relation_named(name)
+                && (undecided::lacks_time(&table) || (with_time && table.undecided().is_some()))
+            {
+                session.check(Need::Define(Object::table(table.database, table.id)))?;
+                decide(session, name, &table).await?;
+            }
+            if let Ddl::CreateIndex(index) = ddl
+                && !takes_index(session, index).await?
+            {
+                return Ok(());
+            }
+            dependents::of_sequences(session, ddl).await?;
+            apply_ddl(session, ddl).await?;
+            suggest_hypertable(session, ddl);
+            Ok(())
+        })
+    };
+    let old = session.relation_named(ddl.first_name());
+    if let Ddl::AlterTable {
+        action: TableAction::Trigger(TriggerAction::Drop { name, if_exists: true }),
+        ..
+    } = ddl
+        && old.as_ref().is_none_or(|old| old.definition().is_none())
+    {
+        return Ok(super::skip(session, "trigger", name, "does not exist", ddl.tag()));
+    }
+    in_transaction(session, ddl.first_name(), work).await?;
+    if let Ddl::CreateIndex(index) = ddl {
+        Box::pin(session::timescale::indexes::build(session, index, old)).await?;
+    }
+    Ok(Output::Done(ddl.tag()))
+}
+
+/// Returns whether an index is to be created. One that would change nothing and has no place in the
+/// catalog is left out, with a notice.
+async fn takes_index(session: &Arc<Session>, index: &NewIndex) -> Result<bool> {
+    if index.keys.iter().any(|(_, order)| order.is_descending != order.has_nulls_first) {
+        // Beside older nodes the order of NULLs is not listed.
+        session.database().cluster().enable_formats(meta::Formats::HYPERTABLES).await;
+    }
+    let is_view = session.view_named(&index.table).is_some_and(|view| view.materialized.is_some());
+    let series = session
+        .relation_named(&index.table)
+        .filter(|one| one.is_series() && one.definition().is_none());
+    if let Some(table) = &series {
+        session.check(Need::Define(Object::table(table.database, table.id)))?;
+        if imply_hypertable(session, &index.table, table).await? {
+            return Ok(true);
+        }
+        for (key, _) in &index.keys {
+            if let ast::Expr::Identifier(name) = key
+                && table.column(&fold(name)).is_none()
+            {
+                return Err(Error::new(
+                    sqlstate::UNDEFINED_COLUMN,
+                    format!("column \"{}\" does not exist", fold(name)),
+                ));
+            }
+        }
+    }
+    if index.is_unique || !(is_view || series.is_some()) {
+        return Ok(true);
+    }
+    let name = index.table.join(".");
+    session.notice(Notice::plain(format!(
+        "no index is created: \"{name}\" finds its rows by time and tags"
+    )));
+    Ok(false)
+}
+
+/// Tells of `create_hypertable` where a new ordinary table looks like a series of measurements.
+fn suggest_hypertable(session: &Session, ddl: &Ddl) {
+    let Ddl::CreateTable(table) = ddl else { return };
+    let keys: Vec<_> = table.constraints.iter().filter_map(|one| one.rule.key()).collect();
+    let time = table.columns.iter().find(|column| {
+        matches!(column.column_type.narrow(), ColumnType::Timestamp | ColumnType::TimestampTz)
+            && column.name != "time"
+            && keys.iter().all(|key| key.contains(&column.name))
+    });
+    if let (Some(time), Some(name)) = (time, table.name.last()) {
+        session.notice(Notice::plain(format!(
+            "\"{name}\" is an ordinary table; create_hypertable makes it a series table with the time \"{}\"",
+            time.name
+        )));
+    }
+}
+
+/// Runs a DROP TABLE that names an ordinary table or a hypertable.
+pub(super) async fn drop_with_ordinary(
+    session: &Arc<Session>,
+    names: &[Vec<String>],
+    (if_exists, cascade): (bool, bool),
+) -> Result<Output> {
+    let work = || -> BoxFuture<'_, _> {
+        Box::pin(async move {
+            let (names, others): (Vec<_>, Vec<_>) =
+                names.iter().cloned().partition(|name| is_defined(session, name));
+            let kind = ObjectKind::Table;
+            apply_ddl(session, &Ddl::Drop { kind, names, if_exists, cascade }).await?;
+            tables::drop_tables(session, &others, (if_exists, cascade)).await
+        })
+    };
+    let first = names.iter().find(|name| is_defined(session, name));
+    in_transaction(session, first.map_or(&[], Vec::as_slice), work).await
+}
+
+/// Runs a TRUNCATE of tables of either kind.
+pub(crate) async fn truncate_tables(
+    session: &Arc<Session>,
+    truncate: &ast::Truncate,
+) -> Result<()> {
+    let (mut names, mut others) = (Vec::new(), truncate.clone());
+    others.table_names.retain(|table| {
+        let name = parts(&table.name).ok().filter(|name| is_defined(session, name));
+        name.map(|name| names.push(name)).is_none()
+    });
+    let has_others = !others.table_names.is_empty();
+    let others = &Statement::Truncate(Box::new(others));
+    if names.is_empty() {
+        return change::change(session, others, &[]).await.map(drop);
+    }
+    let restarts = truncate.identity == Some(ast::TruncateIdentityOption::Restart);
+    let cascade = truncate.cascade == Some(ast::CascadeOption::Cascade);
+    let ddl = &Ddl::Truncate { names, restarts, cascade };
+    let work = || -> BoxFuture<'_, _> {
+        Box::pin(async move {
+            if has_others {
+                change::change(session, others, &[]).await?;
+            }
+            apply_ddl(session, ddl).await
+        })
+    };
+    in_transaction(session, ddl.first_name(), work).await
+}
+
+/// Applies a statement in the open transaction.
+pub(crate) fn apply_ddl<'a>(session: &'a Arc<Session>, ddl: &'a Ddl) -> BoxFuture<'a, Result<()>> {
+    let need = if matches!(ddl, Ddl::Truncate { .. }) { Need::Write } else { Need::Define };
+    apply_ddl_needing(session, ddl, need)
+}
+
+/// Applies a statement for which the user must have `need` on each object that it changes.
+pub(crate) fn apply_ddl_needing<'a>(
+    session: &'a Arc<Session>,
+    ddl: &'a Ddl,
+    need: fn(Object) -> Need,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let is_temporary =
+            session.is_temporary(ddl.first_name()) && !(is_new(ddl) && ddl.first_name().len() == 1);
+        if is_temporary {
+            session.open_temporary();
+        } else if session.is_temporary(ddl.first_name()) {
+            require_ordinary_tables(session).await?;
+        }
+        if matches!(ddl, Ddl::Truncate { names, restarts: true, .. } if names.iter().any(|name| session.is_temporary(name) != is_temporary))
+        {
+            return Err(Error::unsupported(
+                "RESTART IDENTITY of temporary tables and others at once",
+            ));
+        }
+        let catalog = session.catalog();
+        let mut planned = plan_ddl(session, &catalog, ddl, need, UNRESERVED)?;
+        let mut first = UNRESERVED;
+        if planned.ids_count > 0 {
+            first = match is_temporary {
+                true => session.temporary.reserve_ids(planned.ids_count)?,
+                false => session.reserve_ids(planned.ids_count).await?,
+            };
+            planned = plan_ddl(session, &catalog, ddl, need, first)?;
+        }
+        run_probes(session, &planned).await?;
+        if let Some(bound) = Box::pin(bound_ddl(session, ddl, &planned)).await? {
+            planned = plan_ddl(session, &catalog, &bound, need, first)?;
+        }
+        if let Ddl::AlterTable { name, action } = ddl
+            && let TableAction::DropColumn { name: column, cascade, .. } = action
+            && let Some(table) = session.relation_named(name)
+        {
+            let drops =
+                dependents::of_column(session, (&table, column), planned.commands(), *cascade)
+                    .await?;
+            session.submit_all(drops).await?;
+        }
+        let triggered = truncated_with_triggers(ddl, &planned);
+        fire_for_truncate(session, &triggered, true).await?;
+        for step in planned.steps {
+            let for_views = step.old.as_deref().zip(step.new.as_ref()).map(|(old, new)| {
+                session.consequences((old.database, &old.name), &SourceChange::between(old, new))
+            });
+            apply_step(session, step, &planned.restarts).await?;
+            for_views.unwrap_or_default().submit(session, Vec::new()).await?;
+        }
+        planned.notices.into_iter().for_each(|text| session.notice(Notice::plain(text)));
+        fire_for_truncate(session, &triggered, false).await
+    })
+}
+
+fn truncated_with_triggers(ddl: &Ddl, planned: &Plan) -> Vec<TableId> {
+    let tables = planned
+        .steps
+        .iter()
+        .filter(|_| matches!(ddl, Ddl::Truncate { .. }))
+        .filter_map(|step| step.old.as_ref());
+    tables
+        .filter(|table| table.ordinary().is_some_and(|own| !own.triggers.is_empty()))
+        .map(|table| table.id)
+        .collect()
+}
+
+fn is_new(ddl: &Ddl) -> bool {
+    matches!(ddl, Ddl::CreateTable(_) | Ddl::CreateHypertable(..) | Ddl::CreateSequence { .. })
+}
+
+fn plan_ddl(
+    session: &Session,
+    catalog: &meta::Catalog,
+    ddl: &Ddl,
+    need: fn(Object) -> Need,
+    first_id: TableId,
+) -> Result<Plan> {
+    let resolve = |name: &[String]| -> Result<(DatabaseId, String)> {
+        let own = ddl.first_name();
+        // A new table may refer to itself by its bare name.
+        let is_own = is_new(ddl)
+            && (name == own
+                || (own.ends_with(name)
+                    && (session.is_temporary(own)
+                        || own.first() == Some(&session.database_name()))));
+        let (database, name) =
+            if is_own { session.split_table(own)? } else { session.locate(name)? };
+        Ok((session.schema(&database)?.id, name.to_owned()))
+    };
+    let resolve_function = |name: &[String]| {
+        let mut found = session.routines_named(name).into_iter();
+        let found = found.find(|(_, one)| one.arguments.is_empty());
+        found.map_or_else(|| resolve(name), |(database, one)| Ok((database.id, one.name)))
+    };
+    let allow = |database, table| session.check(need(Object { database, table }));
+    let state = &session.state()?;
+    plan(
+        &Scope {
+            catalog,
+            state,
+            dialect: session.dialect(),
+            resolve: &resolve,
+            resolve_function: &resolve_function,
+            bind: &|default| planning::binding::bind_default(session, default),
+            allow: &allow,
+        },
+        ddl,
+        first_id,
+    )
+}
+
+/// Returns a statement whose meaning no longer depends on the session, if that is another one.
+async fn bound_ddl(session: &Session, ddl: &Ddl, planned: &Plan) -> Result<Option<Ddl>> {
+    let table = planned
+        .steps
+        .iter()
+        .filter_map(|step| step.new.as_ref())
+        .rfind(|table| Some(&table.name) == ddl.first_name().last());
+    let Some(table) = table.filter(|_| session.dialect() == model::Dialect::Postgresql) else {
+        return Ok(None);
+    };
+    planning::binding::check_enums(session, ddl, table.database)?;
+    if planned.probes.is_empty() {
+        return Ok(None);
+    }
+    let _preview = session.preview(planned.commands()).map_err(as_conflict)?;
+    let mut bound = ddl.clone();
+    planning::fixed_times::fix_times_of_table(session, &mut bound, table).await?;
+    Ok((bound != *ddl).then_some(bound))
+}
+
+async fn run_probes(session: &Arc<Session>, planned: &Plan) -> Result<()> {
+    if planned.probes.is_empty() {
+        return Ok(());
+    }
+    let _preview = session.preview(planned.commands()).map_err(as_conflict)?;
+    for probe in &planned.probes {
+        let _imposed = session.impose(probe.dialect);
+        let columns = Box::pin(views::columns_of_statement(session, probe.query.clone())).await?;
+        probe.accept(columns.field(0))?;
+        if probe.is_run {
+            planning::query(session, &probe.query, &[]).await?.try_next().await?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn apply_step(
+    session: &Arc<Session>,
+    mut step: Step,
+    restarts: &[(TableId, i64)],
+) -> Result<()> {
+    let is_temporary = step.commands.iter().all(meta::Command::is_temporary);
+    if !is_temporary {
+        session.start_holding().await?;
+    }
+    if let Some(table) = step.new.as_ref().and_then(|new| new.definition())
+        && !is_temporary
+        && (table.skips_foreign_keys
+            || table.indexes.iter().any(|index| !index.included.is_empty())
+            || table.foreign_keys.iter().any(|key| key.is_full || !key.set_on_delete.is_empty())
+            || table.expressions().any(|text| unmarked(text).0 == model::Dialect::Postgresql)
+            || table.validated().count() < table.checks.len() + table.foreign_keys.len()
+            || table.columns.iter().any(|column| column.generated().is_some()))
+    {
+        crate::nodes::require_formats(
+            session,
+            meta::Formats::HYPERTABLES,
+            "this option of a constraint or an index, or a generated column",
+        )
+        .await?;
+    }
+    if step.new.as_ref().or(step.old.as_deref()).is_some_and(|table| table.hypertable().is_some()) {
+        return Box::pin(super::hypertable::apply(session, step)).await.map_err(as_conflict);
+    }
+    redefine(session, &mut step).await?;
+    let Step { new, commands, .. } = step;
+    session.submit_all(commands).await.map_err(as_conflict)?;
+    let Some(new) = new else { return Ok(()) };
+    for (_, first) in restarts.iter().filter(|(id, _)| *id == new.id) {
+        let database = session.database();
+        session.system.sequences(&new).set(database.cluster(), &new, *first, false).await?;
+    }
+    Ok(())
+}
+
+/// The catalog refuses a plan as "in use" if another session has changed a relation since the plan was made.
+fn as_conflict(error: Error) -> Error {
+    if error.sqlstate == sqlstate::OBJECT_IN_USE { catalog_conflict(error) } else { error }
+}

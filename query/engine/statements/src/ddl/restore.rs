@@ -1,0 +1,80 @@
+//! The statements with which `pg_dump --clean` clears the way for a restore.
+//!
+//! Scripts of pg_dump and pg_restore turn `check_function_bodies` off. In such a session a drop never removes more than
+//! it would in PostgreSQL.
+
+use model::TableSchema;
+use sql::statement::definition::DropSpelling;
+use values::error::{Error, Result};
+use values::quoting;
+
+use crate::ddl::skip;
+use crate::output::Output;
+use runtime::access::Need;
+use session::Session;
+use session::state::notice::Notice;
+
+/// Returns whether the session restores a dump.
+pub(crate) fn is_restoring(session: &Session) -> bool {
+    session.setting("check_function_bodies").is_ok_and(|value| value == "off")
+}
+
+/// Answers DROP CONSTRAINT. A key cannot be dropped, but a restore drops the whole table next.
+pub(super) fn drop_constraint(
+    session: &Session,
+    table: &TableSchema,
+    name: &str,
+    if_exists: bool,
+) -> Result<()> {
+    let constraint = format!("constraint \"{name}\" of relation \"{}\"", table.name);
+    let message = match table.is_key_named(name) {
+        true if is_restoring(session) => format!("{constraint} stays until the table is dropped"),
+        true => {
+            let hint = "a table keeps its key: CREATE TABLE … AS makes a copy without one";
+            return Err(Error::unsupported("DROP CONSTRAINT").hint(hint));
+        }
+        false if if_exists => format!("{constraint} does not exist, skipping"),
+        false => return Err(Error::new("42704", format!("{constraint} does not exist"))),
+    };
+    session.notice(Notice::plain(message));
+    Ok(())
+}
+
+/// Answers the DROP DATABASE of `pg_dump --clean --create`, which means a tenant. Dropping one is left to the operator.
+pub(super) fn drop_dumped_database(
+    session: &Session,
+    name: &str,
+    if_exists: bool,
+) -> Result<Output> {
+    session.check(Need::Administer)?;
+    match session.catalog().tenant(name) {
+        Some(_) => Err(Error::unsupported("DROP DATABASE in a restore").hint(format!(
+            "restore without --create, or run DROP TENANT {} first",
+            quoting::name(name)
+        ))),
+        None if if_exists => Ok(skip(session, "tenant", name, "does not exist", "DROP DATABASE")),
+        None => Err(super::missing("tenant", name)),
+    }
+}
+
+/// Refuses to drop a database with its tables and views under RESTRICT, which is the default in a restore
+/// and in the dialect `postgresql`.
+pub(super) fn check_restricted_drop(
+    session: &Session,
+    database: &meta::Database,
+    spelling: DropSpelling,
+) -> Result<()> {
+    let is_restricted = spelling == DropSpelling::Restrict
+        || (spelling == DropSpelling::Schema
+            && (is_restoring(session) || session.dialect() == model::Dialect::Postgresql));
+    let catalog = session.catalog();
+    let tables = catalog.relations(database.id).map(|table| &table.name);
+    let policies = catalog.policy_databases(database).map(|policy| &policy.name);
+    let views = catalog.views(database.id).map(|view| &view.name);
+    let types = database.enums.iter().map(|one| &one.name);
+    let functions = database.routines.iter().map(|one| &one.name);
+    let first = tables.chain(views).chain(policies).chain(types).chain(functions).next();
+    let Some(first) = first.filter(|_| is_restricted) else { return Ok(()) };
+    let message = format!("cannot drop schema \"{}\" because it has \"{first}\"", database.name);
+    Err(Error::new("2BP01", message).hint("use DROP SCHEMA … CASCADE to drop its contents too"))
+}

@@ -1,0 +1,410 @@
+//! The catalog as the statements that make it: SHOW DDL and SHOW CREATE TABLE.
+//!
+//! Run in their order, in the tenants that `\change_tenant` names, they make tenants, users, roles, databases,
+//! tables, sequences and views as they are here. Passwords are told as their verifiers.
+
+use std::fmt::Write;
+use std::str::FromStr;
+
+use datafusion::arrow::datatypes::DataType;
+use meta::{Catalog, Database, GrantObject, PlacementPolicy, Tenant, User, View};
+use model::time::{Span, exact_span};
+use model::{Codec, Column, ColumnKind, Dialect, TableSchema};
+use table_definitions::written::dump::{Numbers, statements, statements_of_table};
+use values::error::{Error, Result};
+use values::quoting;
+
+use crate::ddl::{api_tokens, comments, enums};
+use crate::external::sql_type_of;
+use catalog::external::{ExternalParts, external_parts};
+use runtime::access::{Need, Object};
+use session::Session;
+use session::planning::files::CLAUSES;
+
+/// Returns the statements that make some tenants, or all, and the users of the installation.
+pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<Vec<Vec<String>>> {
+    session.check(Need::Administer)?;
+    let catalog = session.catalog();
+    if let Some(unknown) = tenants.iter().find(|name| catalog.tenant(name).is_none()) {
+        return Err(Error::new("3D000", format!("tenant \"{unknown}\" does not exist")));
+    }
+    let mut lines: Vec<String> = catalog.users().map(|user| user_line(user)).collect();
+    lines.extend(catalog.users().flat_map(|user| api_tokens::dump_lines(user)));
+    lines.extend(catalog.policies().map(|policy| policy_line(policy)));
+    let wanted = |tenant: &&Tenant| tenants.is_empty() || tenants.contains(&tenant.name);
+    let all: Vec<&Tenant> = catalog.tenants().map(AsRef::as_ref).collect();
+    let all = all.into_iter().filter(|tenant| tenant.drop_at.is_none());
+    let dumped: Vec<&Tenant> = all.filter(wanted).collect();
+    for &tenant in &dumped {
+        let relations = catalog.databases(tenant.id).flat_map(|one| catalog.relations(one.id));
+        let sequences: Vec<_> = relations.filter(|one| one.sequence().is_some()).collect();
+        let (mut numbers, database) = (Numbers::new(), session.database());
+        for one in sequences {
+            numbers.insert(one.id, database.sequences().state(database.cluster(), one).await?);
+        }
+        tenant_lines(&catalog, tenant, &numbers, &mut lines);
+    }
+    // These come last, so that they do not change how the statements before them are read.
+    lines.extend(catalog.users().filter_map(|user| dialect_line("USER", &user.name, user.dialect)));
+    lines.extend(dumped.iter().filter_map(|one| dialect_line("TENANT", &one.name, one.dialect)));
+    Ok(lines.into_iter().map(|line| vec![line]).collect())
+}
+
+/// Returns the statements that make one table or view.
+pub(crate) fn create_table_lines(session: &Session, name: &[String]) -> Result<Vec<Vec<String>>> {
+    session.check(Need::See)?;
+    let (catalog, (database, own)) = (session.catalog(), session.locate(name)?);
+    let database = session.schema(&database)?;
+    let relation = catalog.relation(database.id, own);
+    let mut lines = Vec::new();
+    if let Some(view) = catalog.view(database.id, own) {
+        if view.external {
+            // Its location is not among what all members see.
+            session.check(Need::Read(Object::database(database.id)))?;
+        }
+        lines.extend(view_line(&catalog, view));
+    } else if let Some((id, table)) = relation.and_then(|one| Some((one.id, one.definition()?))) {
+        lines = statements_of_table(&catalog, id, table);
+    } else {
+        table_lines(&quoting::name(&database.name), &session.user_table(name)?.1, &mut lines);
+    }
+    Ok(lines.into_iter().map(|line| vec![line]).collect())
+}
+
+fn user_line(user: &User) -> String {
+    let mut line = format!("CREATE USER IF NOT EXISTS {} WITH", quoting::name(&user.name));
+    if let Some(verifier) = &user.verifier {
+        put(&mut line, format_args!(" hash_password = {},", quoting::text(verifier)));
+    }
+    if let Some(key) = &user.rsa_public_key {
+        put(&mut line, format_args!(" rsa_public_key = {},", quoting::text(key)));
+    }
+    if user.replication {
+        line.push_str(" replication = true,");
+    }
+    if !user.login.is_password() {
+        put(&mut line, format_args!(" login = {},", quoting::text(user.login.name())));
+    }
+    put(&mut line, format_args!(" granted_admin = {},", user.admin));
+    put(&mut line, format_args!(" must_change_password = {},", user.must_change_password));
+    put(&mut line, format_args!(" comment = {}", quoting::text(&user.comment)));
+    line
+}
+
+/// Returns the statement that gives a user or a tenant its default dialect, if it has one.
+fn dialect_line(kind: &str, name: &str, dialect: Option<Dialect>) -> Option<String> {
+    let (name, value) = (quoting::name(name), quoting::text(dialect?.name()));
+    Some(format!("ALTER {kind} {name} SET {} = {value}", Dialect::SETTING))
+}
+
+fn policy_line(policy: &PlacementPolicy) -> String {
+    let (name, terms) = (quoting::name(&policy.name), &policy.terms);
+    let mut line =
+        format!("CREATE PLACEMENT POLICY IF NOT EXISTS {name} WITH rule {}", terms.rule.sql());
+    for (option, names) in [("dc", &terms.data_centers), ("rack", &terms.racks)] {
+        if !names.is_empty() {
+            put(&mut line, format_args!(" {option} {}", quoting::text(&names.join(","))));
+        }
+    }
+    if let Some(leader) = &terms.leader {
+        put(&mut line, format_args!(" leader {}", quoting::text(leader)));
+    }
+    line
+}
+
+/// Writes to a text, which cannot fail.
+fn put(line: &mut String, what: std::fmt::Arguments<'_>) {
+    line.write_fmt(what).expect("a text takes what is written");
+}
+
+fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &mut Vec<String>) {
+    let name = quoting::name(&tenant.name);
+    let mut options = vec![format!("comment = {}", quoting::text(&tenant.comment))];
+    if let Some(ns) = tenant.drop_after_ns {
+        options.push(format!("drop_after = {}", quoting::text(&exact_span(Span::Ns(ns)))));
+    }
+    let limits = tenant.limits.named().into_iter();
+    let limits = limits.filter_map(|(name, most)| Some(format!("{name} = {}", most?)));
+    let limits: Vec<String> = limits.collect();
+    if !limits.is_empty() {
+        options.push(format!("object_config {}", limits.join(" ")));
+    }
+    for (group, rate) in &tenant.rates {
+        let parts = rate.named().map(|(name, value)| format!("{name} = {value}"));
+        options.push(format!("{} {}", group.name(), parts.join(" ")));
+    }
+    lines.push(format!("CREATE TENANT IF NOT EXISTS {name}"));
+    lines.push(format!("ALTER TENANT {name} SET {}", options.join(", ")));
+    lines.push(change_tenant(&tenant.name));
+    for (role, custom) in &tenant.roles {
+        let inherits = custom.inherits.name();
+        lines.push(format!("CREATE ROLE IF NOT EXISTS {} INHERIT {inherits}", quoting::name(role)));
+    }
+    for database in catalog.databases(tenant.id) {
+        database_lines(catalog, database, lines);
+        lines.extend(enums::statements(database));
+        lines.extend(catalog::pg_catalog::routines::functions(database).map(|one| one.statement()));
+        lines.extend(statements(catalog, database.id, numbers));
+    }
+    // Behind all they may read: in the order they were made.
+    let mut views: Vec<&View> = catalog
+        .databases(tenant.id)
+        .flat_map(|database| catalog.views(database.id))
+        .map(AsRef::as_ref)
+        .collect();
+    views.sort_by_key(|view| view.id);
+    lines.extend(views.into_iter().filter_map(|view| view_line(catalog, view)));
+    lines.extend(
+        tenant
+            .extensions
+            .iter()
+            .map(|name| format!("CREATE EXTENSION IF NOT EXISTS {}", quoting::name(name))),
+    );
+    lines.extend(
+        tenant.has_timescale.then(|| "CREATE EXTENSION IF NOT EXISTS timescaledb".to_owned()),
+    );
+    lines.extend(catalog.databases(tenant.id).flat_map(|one| comments::statements(catalog, one)));
+    let schedules = catalog.active_schedules().map(|schedule| &schedule.definition);
+    let rules =
+        schedules.filter(|one| one.tenant == tenant.id && one.kind == meta::ScheduleKind::Rule);
+    lines.extend(rules.filter_map(|rule| rule_line(catalog, rule)));
+    let own = catalog.active_schedules().filter(|one| one.definition.tenant == tenant.id);
+    lines.extend(own.filter_map(|one| crate::alerts::create::statement(catalog, &one.definition)));
+    let sources =
+        catalog.sources().map(|one| &one.definition).filter(|one| one.tenant == tenant.id);
+    lines.extend(sources.filter_map(|one| crate::sources::listing::statement(catalog, one)));
+    lines.extend(feeds::listing::statements(catalog, tenant));
+    for (role, custom) in &tenant.roles {
+        let grants = custom.grants.iter().filter_map(|grant| {
+            let object = object_name(catalog, grant.object)?;
+            Some(format!("GRANT {} ON {object} TO ROLE {}", grant.level.sql(), quoting::name(role)))
+        });
+        lines.extend(grants);
+    }
+    for (user, role) in &tenant.members {
+        if let Some(user) = catalog.user_by_id(*user) {
+            let (user, role) = (quoting::name(&user.name), quoting::name(role.name()));
+            lines.push(format!("ALTER TENANT {name} ADD USER {user} AS {role}"));
+        }
+    }
+}
+
+/// Returns the command of `cnosdb-cli` that enters a tenant. A name that would not be read as it is
+/// becomes a JSON string, which has no line break.
+fn change_tenant(name: &str) -> String {
+    let is_plain = name == name.trim()
+        && !name.starts_with('"')
+        && !name.ends_with(';')
+        && !name.contains(char::is_control);
+    if is_plain {
+        return format!("\\change_tenant {name}");
+    }
+    format!("\\change_tenant {}", serde_json::Value::from(name))
+}
+
+fn object_name(catalog: &Catalog, object: GrantObject) -> Option<String> {
+    Some(match object {
+        GrantObject::Database(id) => {
+            format!("DATABASE {}", quoting::name(&catalog.database_by_id(id)?.name))
+        }
+        GrantObject::Table(id) => {
+            let (database, name) = catalog.relation_name(id)?;
+            let database = catalog.database_by_id(database)?;
+            format!("TABLE {}.{}", quoting::name(&database.name), quoting::name(name))
+        }
+    })
+}
+
+fn rule_line(catalog: &Catalog, rule: &meta::ScheduleDefinition) -> Option<String> {
+    let database = quoting::name(&catalog.database_by_id(rule.database?)?.name);
+    let (name, every) = (quoting::name(&rule.name), exact_span(Span::Ns(rule.every_ns)));
+    let mut line = format!("CREATE RULE IF NOT EXISTS {database}.{name} EVERY '{every}'");
+    if rule.delay_ns > 0 {
+        put(&mut line, format_args!(" DELAY '{}'", exact_span(Span::Ns(rule.delay_ns))));
+    }
+    Some(format!("{line} AS PROMQL {}", quoting::text(&rule.text)))
+}
+
+fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String>) {
+    let (name, options) = (quoting::name(&database.name), &database.options);
+    let duration = exact_span(Span::Ns(options.vnode_duration_ns));
+    let mut created = format!(
+        "CREATE DATABASE IF NOT EXISTS {name} WITH TTL {} SHARD {} VNODE_DURATION {} REPLICA {} \
+         PRECISION '{}' STRICT_WRITE '{}'",
+        quoting::text(&exact_span(options.ttl)),
+        options.shards,
+        quoting::text(&duration),
+        options.replicas,
+        options.precision.sql(),
+        options.strict_write,
+    );
+    if let Some(bytes) = options.max_memcache_bytes {
+        put(&mut created, format_args!(" MAX_MEMCACHE_SIZE '{bytes}'"));
+    }
+    if let Some(count) = options.memcache_partitions {
+        put(&mut created, format_args!(" MEMCACHE_PARTITIONS {count}"));
+    }
+    if let Some(bytes) = options.wal_max_file_bytes {
+        put(&mut created, format_args!(" WAL_MAX_FILE_SIZE '{bytes}'"));
+    }
+    if let Some(count) = options.max_cache_readers {
+        put(&mut created, format_args!(" MAX_CACHE_READERS {count}"));
+    }
+    if let Some(policy) = options.placement.and_then(|id| catalog.policy_by_id(id)) {
+        put(&mut created, format_args!(" PLACEMENT_POLICY {}", quoting::name(&policy.name)));
+    }
+    let mut rollups = Vec::new();
+    if options.windows_off {
+        rollups.push("WINDOWS 'off'".to_owned());
+    }
+    if !options.downsample.is_off() {
+        rollups.push(format!("DOWNSAMPLE '{}'", options.downsample));
+    }
+    rollups.iter().for_each(|option| put(&mut created, format_args!(" {option}")));
+    lines.push(created);
+    if database.name == meta::FIRST_DATABASE {
+        // It came with its tenant.
+        let changes = [
+            format!("TTL {}", quoting::text(&exact_span(options.ttl))),
+            format!("SHARD {}", options.shards),
+            format!("VNODE_DURATION {}", quoting::text(&duration)),
+            format!("REPLICA {}", options.replicas),
+            format!("STRICT_WRITE '{}'", options.strict_write),
+        ];
+        // DOWNSAMPLE comes before the TTL, or buckets could expire in between.
+        let changes = rollups.into_iter().chain(changes);
+        lines.extend(changes.map(|change| format!("ALTER DATABASE {name} SET {change}")));
+    }
+    lines.extend(options.auto_shards.then(|| format!("ALTER DATABASE {name} SET SHARD 'auto'")));
+    lines.extend(crate::cold::definitions(database));
+    let meta::Retention { name: own, is_dropped, default, .. } = &database.retention;
+    let policies = [
+        own.as_deref().map(|own| format!("RETENTION_POLICY {}", quoting::name(own))),
+        default.as_deref().map(|one| format!("DEFAULT_RETENTION_POLICY {}", quoting::name(one))),
+        is_dropped.then(|| "RETENTION_POLICY NULL".to_owned()),
+    ];
+    lines.extend(policies.iter().flatten().map(|set| format!("ALTER DATABASE {name} SET {set}")));
+    for table in catalog.tables(database.id).filter(|table| table.hypertable().is_none()) {
+        table_lines(&name, table, lines);
+    }
+}
+
+/// A table whose tags do not all stand before its fields is made as in PostgreSQL, where the order of columns is
+/// that in which they are written; so is one without a key, which has `time` among its columns.
+fn table_lines(database: &str, table: &TableSchema, lines: &mut Vec<String>) {
+    let name = format!("{database}.{}", quoting::name(&table.name));
+    let tags: Vec<&Column> = table.tags().collect();
+    let named: Vec<String> = tags.iter().map(|tag| quoting::name(&tag.name)).collect();
+    let fields = table.fields().map(|(field, _)| field_text(field));
+    let mut parts = Vec::new();
+    let rank = |column: &Column| match column.kind {
+        ColumnKind::Time => 0,
+        ColumnKind::Tag => 1,
+        ColumnKind::Field(_) => 2,
+    };
+    let is_usual = table.columns.is_sorted_by_key(rank);
+    let is_more = |column: &&Column| match column.kind {
+        ColumnKind::Time => column.default.is_some(),
+        ColumnKind::Tag => column.not_null || column.default.is_some() || column.declared.is_some(),
+        // Without a tag or a key, such a field would make an ordinary table.
+        ColumnKind::Field(_) => {
+            tags.is_empty()
+                && (column.not_null || column.default.is_some() || column.declared.is_some())
+        }
+    };
+    if table.keyless {
+        parts.extend(table.columns.iter().map(field_text));
+    } else if !is_usual
+        || table.key_name.is_some()
+        || table.columns.iter().any(|column| is_more(&column))
+    {
+        let is_written =
+            |one: &&Column| !is_usual || one.kind != ColumnKind::Time || one.default.is_some();
+        parts.extend(table.columns.iter().filter(is_written).map(field_text));
+        let key = std::iter::once("time".to_owned()).chain(named);
+        let constraint = table.key_name.as_deref().map(quoting::name);
+        let constraint = constraint.map(|name| format!("CONSTRAINT {name} ")).unwrap_or_default();
+        parts.push(format!("{constraint}PRIMARY KEY ({})", key.collect::<Vec<_>>().join(", ")));
+    } else {
+        parts.extend(fields);
+        if !named.is_empty() {
+            parts.push(format!("TAGS({})", named.join(", ")));
+        }
+    }
+    // Otherwise such a field would make a hypertable or an ordinary table.
+    let is_exact = table.columns.iter().any(|column| column.exact_type.is_some());
+    let kind = if is_exact { " USING series" } else { "" };
+    lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({}){kind}", parts.join(", ")));
+}
+
+fn field_text(column: &Column) -> String {
+    let codec = match column.codec {
+        Codec::Default => String::new(),
+        codec => format!(" CODEC({codec})"),
+    };
+    format!("{} {}{codec}{}", quoting::name(&column.name), column.sql(), constraints(column))
+}
+
+/// Writes what stands behind a column's type; `time` is never NULL without a word.
+pub(crate) fn constraints(column: &Column) -> String {
+    let not_null =
+        if column.not_null && column.kind != ColumnKind::Time { " NOT NULL" } else { "" };
+    let default = column.default.as_ref().map(|default| format!(" DEFAULT {default}"));
+    format!("{not_null}{}", default.unwrap_or_default())
+}
+
+fn view_line(catalog: &Catalog, view: &View) -> Option<String> {
+    let database = catalog.database_by_id(view.database)?;
+    let name = format!("{}.{}", quoting::name(&database.name), quoting::name(&view.name));
+    if view.external {
+        return external_line(&name, view);
+    }
+    let columns: Vec<String> = view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
+    let (columns, query) = (columns.join(", "), sql::view_sources::definition(catalog, view));
+    if let Some(materialized) = &view.materialized {
+        let ttl = materialized.ttl.map(|ttl| format!(" WITH (ttl = '{}')", exact_span(ttl)));
+        let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");
+        return Some(format!("{head}{} AS {query}", ttl.unwrap_or_default()));
+    }
+    Some(format!("CREATE OR REPLACE VIEW {name} ({columns}) AS {query}"))
+}
+
+fn external_line(name: &str, view: &View) -> Option<String> {
+    let ExternalParts { url, format, partitions, mut options } = external_parts(view).ok()?;
+    options.extend(format.iter().filter(|(name, _)| !CLAUSES.contains(&name.as_str())).cloned());
+    let option = |wanted: &str| {
+        format.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone())
+    };
+    let columns = view.columns.iter().map(|(column, of)| {
+        let of = DataType::from_str(of).ok().and_then(|of| sql_type_of(&of));
+        of.map(|of| format!("{} {of}", quoting::name(column)))
+    });
+    let mut line = format!("CREATE EXTERNAL TABLE IF NOT EXISTS {name}");
+    // Columns of types that SQL cannot name are found in the files again.
+    if let Some(columns) = columns.collect::<Option<Vec<_>>>() {
+        put(&mut line, format_args!(" ({})", columns.join(", ")));
+    }
+    put(&mut line, format_args!(" STORED AS {}", option("type")?.to_uppercase()));
+    if option("with_header").as_deref() == Some("true") {
+        line.push_str(" WITH HEADER ROW");
+    }
+    if let Some(delimiter) = option("delimiter") {
+        put(&mut line, format_args!(" DELIMITER {}", quoting::text(&delimiter)));
+    }
+    if let Some(compression) = option("file_compression_type") {
+        put(&mut line, format_args!(" COMPRESSION TYPE {compression}"));
+    }
+    if !partitions.is_empty() {
+        let partitions: Vec<String> = partitions.iter().map(|name| quoting::name(name)).collect();
+        put(&mut line, format_args!(" PARTITIONED BY ({})", partitions.join(", ")));
+    }
+    if !options.is_empty() {
+        let options: Vec<String> = options
+            .iter()
+            .map(|(name, value)| format!("{} {}", quoting::text(name), quoting::text(value)))
+            .collect();
+        put(&mut line, format_args!(" OPTIONS ({})", options.join(", ")));
+    }
+    put(&mut line, format_args!(" LOCATION {}", quoting::text(&url)));
+    Some(line)
+}

@@ -1,0 +1,173 @@
+//! CREATE TEMP TABLE. It makes an ordinary table in `pg_temp`; no other statement needs code of its own.
+
+mod released_keys;
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::Schema;
+use datafusion::sql::sqlparser::ast;
+use model::Dialect;
+use model::ordinary::ColumnType;
+use runtime::access::Need;
+use session::Session;
+use sql::ast::select_all;
+use sql::fragment::Fragment;
+use sql::statement::ordinary::{Constraint, Ddl, NewColumn, NewDefault, NewTable, Rule};
+use sql::statement::{NewTemporary, TableLike, TemporaryContents};
+use table_definitions::define::{like_ordinary, temporary_type};
+use values::error::{Error, Result};
+
+use crate::ddl::ordinary::{apply_ddl, in_transaction};
+use crate::ddl::{comments, skip};
+use crate::output::Output;
+use crate::views;
+
+pub(crate) async fn create(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
+    session.check(Need::See)?;
+    if new.if_not_exists && session.relation_named(&new.name).is_some() {
+        return Ok(skip(session, "relation", &new.name[1], "already exists", "CREATE TABLE"));
+    }
+    in_transaction(session, &new.name, || Box::pin(define(session, new))).await
+}
+
+async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
+    let (mut insert, mut output) = (None, Output::Done("CREATE TABLE"));
+    released_keys::free_name(session, &new.name[1]).await?;
+    let mut original = None;
+    let statements = match &new.contents {
+        TemporaryContents::Loose(.., error) if session.dialect() == Dialect::Postgresql => {
+            return Err(Error::clone(error));
+        }
+        TemporaryContents::Columns(table, written)
+        | TemporaryContents::Loose(table, written, _) => {
+            let mut table = with_types(session, table.clone(), written).await?;
+            if session.dialect() == Dialect::Cnosdb {
+                released_keys::settle(session, &mut table);
+            }
+            vec![Ddl::CreateTable(table)]
+        }
+        TemporaryContents::Like(other) => {
+            original = session.relation_named(&other.table).map(|table| (other, table));
+            like(session, &new.name, other).await?
+        }
+        TemporaryContents::Query(table) => {
+            output = Output::Done("CREATE TABLE AS");
+            let mut table = table.clone();
+            // The new table is about to hide the one that the query may read.
+            views::qualify_name(session, &mut table.query, &new.name[1])?;
+            if table.with_data {
+                insert = Some(views::insert_of(&Fragment::dotted(&new.name), &table)?);
+            }
+            vec![Ddl::CreateTable(of_columns(
+                session,
+                &new.name,
+                &views::named_columns(session, &table).await?,
+            ))]
+        }
+    };
+    for ddl in &statements {
+        apply_ddl(session, ddl).await?;
+    }
+    if let Some((like, table)) = original {
+        comments::copy(session, like, &table, &new.name).await?;
+    }
+    if let Some(table) = session.relation_named(&new.name) {
+        session.temporary.set_on_commit(table.id, new.on_commit);
+    }
+    let Some(insert) = insert else { return Ok(output) };
+    views::run_insert(session, &insert).await
+}
+
+fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
+    let columns = schema.fields().iter().map(|field| {
+        // A `regclass` or the like keeps its name.
+        let column_type = match values::named::reads_otherwise(values::pg_type::type_oid(field)) {
+            true => ColumnType::Text,
+            false => temporary_type(field, session.dialect()),
+        };
+        NewColumn::new(field.name().clone(), column_type)
+    });
+    NewTable {
+        name: name.to_vec(),
+        if_not_exists: false,
+        columns: columns.collect(),
+        constraints: Vec::new(),
+    }
+}
+
+/// Gives a column the type of a cast if ordinary tables lack its type, or the dialect `cnosdb` has another.
+async fn with_types(
+    session: &Session,
+    mut table: NewTable,
+    written: &[ast::DataType],
+) -> Result<NewTable> {
+    let is_released = session.dialect() == Dialect::Cnosdb;
+    for (column, written) in table.columns.iter_mut().zip(written) {
+        let is_cast = match (&column.column_type, written) {
+            (ColumnType::Native(_), ast::DataType::Interval { .. }) => {
+                return Err(sql::statement::ordinary::unknown_type(written));
+            }
+            (ColumnType::Native(_), _) => true,
+            (named, _) if named.enum_type().is_some() => true,
+            (
+                ColumnType::Char(length),
+                ast::DataType::Char(Some(_)) | ast::DataType::Character(Some(_)),
+            ) if is_released => {
+                column.column_type = ColumnType::Varchar(Some(*length));
+                false
+            }
+            (ColumnType::Char(_) | ColumnType::FreeNumeric(_), _)
+            | (_, ast::DataType::Float(_)) => is_released,
+            _ => is_released && column.second_digits.take().is_some(),
+        };
+        if is_cast {
+            let cast = views::fields_of(session, vec![written.clone()]).await?;
+            if values::enums::definition_of(cast.field(0)).is_none() {
+                // A column of a table's row type would not follow ALTER TABLE.
+                if let (ast::DataType::Custom(name, _), false) = (written, is_released)
+                    && session.relation_named(&sql::ast::parts(name)?).is_some()
+                {
+                    return Err(Error::unsupported("a column of a row type").hint("use jsonb"));
+                }
+                column.column_type = temporary_type(cast.field(0), session.dialect());
+            }
+        }
+    }
+    Ok(table)
+}
+
+async fn like(session: &Session, name: &[String], like: &TableLike) -> Result<Vec<Ddl>> {
+    let all = select_all(&like.table).ok_or_else(|| Error::syntax("a table is expected"))?;
+    let mut table = of_columns(session, name, &*views::columns_of_statement(session, all).await?);
+    let Some(other) = session.relation_named(&like.table) else {
+        return Ok(vec![Ddl::CreateTable(table)]);
+    };
+    if let Some(defined) = other.definition() {
+        if like.defaults
+            || like.key
+            || like.checks
+            || like.identity
+            || (like.generated && defined.columns.iter().any(|one| one.generated().is_some()))
+            || session.dialect() == Dialect::Postgresql
+        {
+            return like_ordinary(&session.catalog(), defined, name, like);
+        }
+        table
+            .columns
+            .iter_mut()
+            .zip(&defined.columns)
+            .for_each(|(new, old)| new.not_null = old.not_null && !old.is_lenient);
+        return Ok(vec![Ddl::CreateTable(table)]);
+    }
+    for (new, old) in table.columns.iter_mut().zip(&other.columns) {
+        new.not_null = old.not_null;
+        new.default = old.default.clone().filter(|_| like.defaults).map(NewDefault::Expression);
+    }
+    if like.key && other.is_series() && !other.keyless {
+        let key = [other.time_name()].into_iter().chain(other.tags().map(|tag| tag.name.as_str()));
+        table
+            .constraints
+            .push(Constraint::new(None, Rule::Unique(key.map(str::to_owned).collect())));
+    }
+    Ok(vec![Ddl::CreateTable(table)])
+}

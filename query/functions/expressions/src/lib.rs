@@ -1,0 +1,15 @@
+//! The functions of SQL, and rules for expressions.
+//!
+//! | module       | holds                                                                      |
+//! |--------------|----------------------------------------------------------------------------|
+//! | `functions`  | what every session can call                                                |
+//! | `numeric`    | functions of numerics with any number of digits                            |
+//! | `wide_times` | functions of times of any year, and of infinity                            |
+//! | `rules`      | logical rules that make DataFusion's expressions mean what PostgreSQL's do |
+//!
+//! Nothing here knows tables, sessions or storage. Types, texts of values and errors are in the crate `values`.
+
+pub mod functions;
+pub mod numeric;
+pub mod rules;
+pub mod wide_times;

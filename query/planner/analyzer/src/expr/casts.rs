@@ -1,0 +1,331 @@
+//! Written casts: a conversion, and then what the modifier of the type asks for.
+
+use datafusion::arrow::compute::can_cast_types;
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, cast, try_cast};
+use datafusion::sql::sqlparser::ast;
+use model::sqlstate::UNDEFINED_OBJECT;
+use sql::ast::parts;
+use typing::{Reach, SqlType};
+use values::error::{Error, Result};
+use values::infinity::bound;
+use values::pg_type as pg;
+
+use super::conversions::with_elements;
+use super::literals::decimal;
+use super::type_names::{Modifier, Target, released_unit};
+use crate::analyzer::Analyzer;
+use crate::errors::no_cast;
+use crate::typed::{Origin, Typed};
+
+/// The collations that compare texts by their bytes, as all comparisons do.
+const COLLATIONS: [&str; 4] = ["C", "POSIX", "default", "ucs_basic"];
+
+/// Returns how far the dialect `cnosdb` tells clients of the type of a cast.
+fn reach(ty: &SqlType) -> Reach {
+    match ty.oid() {
+        pg::INT4 | pg::JSON | pg::JSONB => Reach::Written,
+        pg::UUID => Reach::Outermost,
+        pg::TID => Reach::Stored,
+        _ if ty.is_object() || ty.fields.is_some() => Reach::Stored,
+        _ => Reach::Nowhere,
+    }
+}
+
+/// Returns whether an expression is a literal that rounds otherwise as a double than as a `numeric`, for which the rules
+/// take it.
+pub(crate) fn is_half(expr: &Expr) -> bool {
+    match expr.as_literal() {
+        Some(ScalarValue::Float64(Some(number))) => number.fract().abs() == 0.5,
+        Some(ScalarValue::Float32(Some(number))) => number.fract().abs() == 0.5,
+        _ => false,
+    }
+}
+
+impl Analyzer<'_> {
+    pub(super) fn written_cast(
+        &mut self,
+        kind: &ast::CastKind,
+        tree: &ast::Expr,
+        written: &ast::DataType,
+    ) -> Result<Typed> {
+        let target = self.target(written)?;
+        let is_try = match kind {
+            ast::CastKind::Cast | ast::CastKind::DoubleColon => false,
+            ast::CastKind::TryCast | ast::CastKind::SafeCast => true,
+        };
+        let mut value = self.operand_of_cast(tree, &target)?;
+        if target.ty.form.is_unsigned_integer() || target.ty.form == DataType::Int8 {
+            self.leave_text(&mut value);
+        }
+        // Released versions give Arrow's own text here.
+        if is_try
+            && !self.is_postgresql()
+            && (&target.ty.form, target.modifier) == (&DataType::Utf8, Modifier::None)
+            && !(value.ty.form.is_string() || value.ty.form.is_numeric())
+            && can_cast_types(&value.ty.form, &DataType::Utf8)
+        {
+            return Ok(Typed::new(try_cast(value.expr, DataType::Utf8), target.ty));
+        }
+        if !is_try
+            || target.ty.form == DataType::Utf8
+            || value.ty.is_array()
+            || target.ty.is_object()
+        {
+            return self.cast_to(value, &target);
+        }
+        if value.is_quoted() {
+            return self.cast_to(value, &target).or_else(|_| Typed::null_of(target.ty));
+        }
+        if value.ty.is_free() {
+            value = self.text_of(value)?;
+        }
+        if target.ty.is_free() {
+            return Err(
+                Error::unsupported("TRY_CAST to this numeric").hint("declare at most 38 digits")
+            );
+        }
+        if !can_cast_types(&value.ty.form, &target.ty.form) {
+            return Err(no_cast(&value.ty, &target.ty));
+        }
+        Ok(Typed::new(try_cast(value.expr, target.ty.form.clone()), target.ty))
+    }
+
+    /// Analyzes what is cast. The elements of `ARRAY[…]` are cast each, so they need no common type.
+    fn operand_of_cast(&mut self, tree: &ast::Expr, target: &Target) -> Result<Typed> {
+        let (ast::Expr::Array(ast::Array { elem, named: _ }), true) =
+            (super::bare(tree), target.ty.is_array())
+        else {
+            return self.expr(tree);
+        };
+        let element = Target { ty: target.ty.element(), modifier: target.modifier };
+        let mut items = Vec::new();
+        for tree in elem {
+            let item = self.operand_of_cast(tree, target)?;
+            let to = if item.ty.is_array() { target } else { &element };
+            items.push(self.cast_to(item, to)?);
+        }
+        if items.is_empty() { self.array_of(items, element.ty) } else { self.array(items) }
+    }
+
+    /// `type 'text'`.
+    pub(super) fn typed_string(&mut self, text: Typed, written: &ast::DataType) -> Result<Typed> {
+        let mut target = self.target(written)?;
+        // Only a cast gives `char` the length 1.
+        if matches!(written, ast::DataType::Char(None) | ast::DataType::Character(None)) {
+            target.modifier = Modifier::None;
+        }
+        let value = self.cast_to(text, &target)?;
+        let has_fewer_digits = matches!(value.ty.form, DataType::Decimal128(..=28, ..=10));
+        match has_fewer_digits && target.modifier == Modifier::None && !self.is_postgresql() {
+            true => self.convert(value, &target.ty),
+            false => Ok(value),
+        }
+    }
+
+    pub(crate) fn cast(&mut self, value: Typed, written: &ast::DataType) -> Result<Typed> {
+        let target = self.target(written)?;
+        self.cast_to(value, &target)
+    }
+
+    /// Casts as `int4(x)` does.
+    pub(crate) fn cast_as(&mut self, value: Typed, ty: SqlType) -> Result<Typed> {
+        self.cast_to(value, &Target { ty, modifier: Modifier::None })
+    }
+
+    fn cast_to(&mut self, value: Typed, target: &Target) -> Result<Typed> {
+        // The dialect `cnosdb` sends a stored `varchar` as one, and any other as a text.
+        if (value.ty.oid(), value.ty.reach) == (pg::VARCHAR, Reach::Stored)
+            && (target.ty.oid(), target.modifier) == (pg::VARCHAR, Modifier::None)
+            && !self.is_postgresql()
+        {
+            return Ok(Typed::new(cast(value.expr, value.ty.form.clone()), value.ty));
+        }
+        let mut cast = match target.ty.is_array() {
+            true => self.cast_to_array(value, target)?,
+            false => self.cast_to_scalar(value, target)?,
+        };
+        cast.ty.reach = reach(&cast.ty);
+        if matches!(cast.origin, Origin::Quoted(_) | Origin::Count) {
+            cast.origin = Origin::Computed;
+        }
+        Ok(cast)
+    }
+
+    fn cast_to_array(&mut self, value: Typed, target: &Target) -> Result<Typed> {
+        let element = Target { ty: target.ty.element(), modifier: target.modifier };
+        if target.ty.is_vector() {
+            if !value.ty.is_array() {
+                return Err(Error::unsupported("this cast to a vector").hint("cast an array"));
+            }
+            let array = self.cast_as(value, element.ty.array())?;
+            return Ok(Typed::new(array.expr, SqlType::new(target.ty.base, array.ty.form)));
+        }
+        if let Some(text) =
+            value.text().filter(|_| value.ty.form.is_string() && !value.is_parameter())
+        {
+            let (quoted, lengths) = self.array_text(text)?;
+            let elements =
+                quoted.into_iter().map(|one| self.cast_to(one, &element)).collect::<Result<_>>()?;
+            return self.shaped(elements, &lengths, &element.ty);
+        }
+        if !value.ty.is_array()
+            && !value.ty.form.is_string()
+            && !value.ty.is_unknown()
+            && self.is_postgresql()
+        {
+            return Err(no_cast(&value.ty, &target.ty));
+        }
+        // `int[][]` is the type `int[]`: a text has its own dimensions.
+        let mut ty =
+            if value.ty.form.is_string() { element.ty.clone().array() } else { target.ty.clone() };
+        if target.modifier == Modifier::None
+            && ty.base == pg::NUMERIC
+            && (self.is_postgresql() || !ty.element().is_free())
+        {
+            ty.form = with_elements(&ty, &self.free_numeric(&value).form);
+        }
+        let ty = self.wide_enough(ty, &value);
+        let array = self.convert(value, &ty)?;
+        let is_modified = match target.modifier {
+            Modifier::None | Modifier::Digits => false,
+            Modifier::FreeDigits(..) => true,
+            _ => self.is_postgresql(),
+        };
+        if !is_modified || array.is_null() {
+            return Ok(array);
+        }
+        self.each_element(array, &|own, one| own.cast_to(one, &element))
+    }
+
+    /// Returns the type of a cast to `numeric` without digits.
+    fn free_numeric(&self, value: &Typed) -> SqlType {
+        let (from, usual) = (value.ty.element(), self.usual(pg::NUMERIC));
+        match (&value.origin, &from.form) {
+            _ if from.is_free() => from,
+            (Origin::Number(number), _) if value.is_constant() => {
+                decimal(number).map_or(usual, |own| SqlType::of_form(own.data_type()))
+            }
+            (Origin::Parameter(_), _) if !self.is_postgresql() => usual,
+            (_, DataType::Decimal128(_, 11..)) => SqlType::of_form(from.form),
+            _ if self.is_postgresql() => {
+                let of_element = Typed::new(Expr::default(), from);
+                self.declared_type(pg::NUMERIC, &of_element, &[]).unwrap_or(usual)
+            }
+            _ => usual,
+        }
+    }
+
+    fn cast_to_scalar(&mut self, mut value: Typed, target: &Target) -> Result<Typed> {
+        let mut ty = self.wide_enough(target.ty.clone(), &value);
+        let is_column = matches!(value.expr, Expr::Column(_));
+        match (&ty.form, target.modifier) {
+            (form, Modifier::None)
+                if form.is_decimal() || (ty.is_free() && self.is_postgresql()) =>
+            {
+                ty = self.free_numeric(&value)
+            }
+            (DataType::Timestamp(_, zone), Modifier::Precision(digits))
+                if value.text().and_then(bound).is_some() && !self.is_postgresql() =>
+            {
+                // Coarser units reach further than nanoseconds do.
+                let form = DataType::Timestamp(released_unit(digits), zone.clone());
+                return Ok(Typed::of_form(cast(value.expr, form.clone()), form));
+            }
+            // Released versions take a number for so many units, and cut digits of a second off.
+            (DataType::Timestamp(_, zone), Modifier::Precision(digits))
+                if !self.is_postgresql() && digits.is_multiple_of(3) =>
+            {
+                let form = DataType::Timestamp(released_unit(digits), zone.clone());
+                if !value.ty.form.is_numeric() {
+                    value = self.convert(value, &ty)?;
+                }
+                return Ok(Typed::of_form(cast(value.expr, form.clone()), form));
+            }
+            (DataType::Timestamp(_, zone), _) if value.ty.form == DataType::Int64 => {
+                let seconds = DataType::Timestamp(TimeUnit::Second, zone.clone());
+                value = Typed::of_form(
+                    cast(super::plain_cast(value, &DataType::Int64), seconds.clone()),
+                    seconds,
+                );
+            }
+            _ => {}
+        }
+        if let (Modifier::Interval(fields, digits), Some(text)) = (target.modifier, value.text()) {
+            return self.interval_with_fields(text, fields, digits);
+        }
+        let mut value = self.convert(value, &ty)?;
+        let is_double = ty.form.is_floating()
+            && (matches!(value.origin, Origin::Number(_)) || is_half(&value.expr));
+        if is_double || (is_column && !ty.form.is_nested() && matches!(value.expr, Expr::Column(_)))
+        {
+            // It is no longer an exact literal, or that column of its table.
+            value = Typed::new(cast(value.expr, ty.form.clone()), value.ty);
+        }
+        match target.modifier {
+            Modifier::None if ty.is_free() && !self.is_postgresql() => {
+                Ok(super::numerics::freed(value))
+            }
+            Modifier::None => self.padded(value),
+            Modifier::Address if value.is_null() => Ok(value),
+            Modifier::Address => Err(Error::unsupported("a network address").hint("use text")),
+            Modifier::LogPosition => {
+                Ok(value.with_type(ty.with_detail(typing::Detail::LogPosition)))
+            }
+            Modifier::Path => self.implementation("__jsonpath", vec![value]),
+            Modifier::Digits => self.convert(value, &ty),
+            Modifier::FreeDigits(precision, scale) => super::numerics::free_call(
+                "fit",
+                vec![value, Typed::literal(precision), Typed::literal(scale)],
+            ),
+            Modifier::Length(most) => self.cut(value, u32::try_from(most).unwrap_or(u32::MAX), ty),
+            Modifier::Precision(digits) => self.round_seconds(value, digits),
+            Modifier::Interval(fields, digits) => self.cut_to_fields(value, fields, digits),
+        }
+    }
+
+    /// Rounds a time or a timestamp to some digits of a second.
+    pub(crate) fn round_seconds(&mut self, value: Typed, digits: u64) -> Result<Typed> {
+        let Some(dropped @ 1..) = 9_u32.checked_sub(u32::try_from(digits).unwrap_or(u32::MAX))
+        else {
+            return Ok(value);
+        };
+        if matches!(value.ty.form, DataType::Timestamp(..)) && self.is_postgresql()
+            || values::moment::is_wide(&value.ty.form)
+        {
+            return self.time_call(
+                expressions::wide_times::Kernel::Round,
+                vec![value.expr, Typed::literal(digits.cast_signed()).expr],
+                value.ty.form,
+            );
+        }
+        let mut ty = value.ty.clone();
+        let ns = Typed::of_form(cast(value.expr, DataType::Int64), DataType::Int64);
+        let unit = Typed::literal(ScalarValue::from(10_i64.pow(dropped)));
+        let rounded =
+            self.expand("$1 + $2 / 2 - (($1 + $2 / 2) % $2 + $2) % $2", vec![ns, unit])?;
+        let mut expr = cast(rounded.expr, ty.form.clone());
+        if let (DataType::Timestamp(_, zone), false) = (&ty.form, self.is_postgresql()) {
+            ty.form = DataType::Timestamp(released_unit(digits), zone.clone());
+            expr = cast(expr, ty.form.clone());
+        }
+        Ok(Typed::new(expr, ty))
+    }
+
+    pub(super) fn collate(
+        &mut self,
+        tree: &ast::Expr,
+        collation: &ast::ObjectName,
+    ) -> Result<Typed> {
+        let name = parts(collation)?.pop().unwrap_or_default();
+        if !COLLATIONS.iter().any(|known| known.eq_ignore_ascii_case(&name)) {
+            let error = Error::new(
+                UNDEFINED_OBJECT,
+                format!("collation \"{name}\" for encoding \"UTF8\" does not exist"),
+            );
+            return Err(error.hint("texts are compared by their bytes, as with COLLATE \"C\""));
+        }
+        self.expr(tree)
+    }
+}

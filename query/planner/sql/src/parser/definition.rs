@@ -1,0 +1,596 @@
+//! Reads what changes the catalog: CREATE, ALTER, DROP.
+
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+use meta::{Downsample, Precision, SystemRole};
+use model::Dialect;
+use model::size::parse_bytes;
+use model::sqlstate;
+use model::time::{Span, parse_span};
+use values::error::{Error, nearest};
+
+use crate::fragment::Fragment;
+use crate::parser::ordinary::{indexes, refused, sequences};
+use crate::parser::{
+    Failure, Parsed, count, enums, expect, external, name, object_name, skip, tables, take,
+    take_all, temporary, tenants, word,
+};
+use crate::statement::Statement;
+use crate::statement::definition::{
+    AlterDatabaseOption, Definition, DropSpelling, GrantedOn, TenantAction, TenantOptions,
+    UserAction, UserOptions,
+};
+use crate::statement::ordinary::{Ddl, ObjectKind};
+
+pub(super) fn if_not_exists(p: &mut Parser<'_>) -> bool {
+    take_all(p, &["IF", "NOT", "EXISTS"])
+}
+
+pub(super) fn if_exists(p: &mut Parser<'_>) -> bool {
+    take_all(p, &["IF", "EXISTS"])
+}
+
+pub(super) fn definition(definition: Definition) -> Parsed<Statement> {
+    Ok(Statement::Definition(Box::new(definition)))
+}
+
+pub(super) fn ordinary(ddl: Ddl) -> Parsed<Statement> {
+    definition(Definition::Ordinary(ddl))
+}
+
+/// Takes the value `auto`, with or without quotes.
+fn take_auto(p: &mut Parser<'_>) -> bool {
+    match &p.peek_token_ref().token {
+        Token::SingleQuotedString(text) if text.eq_ignore_ascii_case("auto") => {
+            p.advance_token();
+            true
+        }
+        _ => take(p, "AUTO"),
+    }
+}
+
+/// Takes CASCADE or RESTRICT, if one comes next. Returns whether it was CASCADE.
+pub(super) fn cascade(p: &mut Parser<'_>) -> bool {
+    !take(p, "RESTRICT") && take(p, "CASCADE")
+}
+
+pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
+    p.advance_token();
+    let what = word(p, 0);
+    p.advance_token();
+    match what.as_str() {
+        "TENANT" => {
+            let if_not_exists = if_not_exists(p);
+            let name = name(p)?;
+            let options =
+                if take(p, "WITH") { tenants::options(p)? } else { TenantOptions::default() };
+            definition(Definition::CreateTenant { name, if_not_exists, options })
+        }
+        "USER" => {
+            let if_not_exists = if_not_exists(p);
+            let name = name(p)?;
+            let options = user_options(p)?;
+            definition(Definition::CreateUser { name, if_not_exists, options })
+        }
+        "ROLE" => create_role(p),
+        "DATABASE" | "SCHEMA" => {
+            let if_not_exists = if_not_exists(p);
+            let name = name(p)?;
+            if what == "DATABASE" && takes_template(p)? {
+                let options = TenantOptions::default();
+                return definition(Definition::CreateTenant { name, if_not_exists, options });
+            }
+            let options = database_options(p)?;
+            definition(Definition::CreateDatabase { name, if_not_exists, options })
+        }
+        "TABLE" => tables::create(p),
+        "UNLOGGED" if take(p, "TABLE") => tables::create(p),
+        "INDEX" => indexes::create(p, false),
+        "UNIQUE" if take(p, "INDEX") => indexes::create(p, true),
+        "EXTENSION" => super::timescale::create_extension(p),
+        "SEQUENCE" => sequences::create(p),
+        "UNLOGGED" if take(p, "SEQUENCE") => sequences::create(p),
+        "TYPE" => enums::create(p),
+        "DOMAIN" => Err(refused("CREATE DOMAIN", "use a built-in type with a CHECK constraint")),
+
+        "EXTERNAL" => external::create(p),
+        "VIEW" | "RECURSIVE" => {
+            p.prev_token();
+            create_view(p, false)
+        }
+        "OR" if take_all(p, &["REPLACE", "TEMP"]) || take_all(p, &["REPLACE", "TEMPORARY"]) => {
+            temporary::create(p, true)
+        }
+        "OR" if ["VIEW", "RECURSIVE"].contains(&word(p, 1).as_str()) && take(p, "REPLACE") => {
+            create_view(p, true)
+        }
+        "TEMP" | "TEMPORARY" => temporary::create(p, false),
+        "LOCAL" | "GLOBAL" if take(p, "TEMP") || take(p, "TEMPORARY") => {
+            temporary::create(p, false)
+        }
+        other => Err(Error::unsupported(format!("CREATE {other}")).into()),
+    }
+}
+
+/// Reads CREATE ROLE: a role of the tenant, or a user where it says LOGIN or gives a password.
+fn create_role(p: &mut Parser<'_>) -> Parsed<Statement> {
+    let if_not_exists = if_not_exists(p);
+    let name = name(p)?;
+    take(p, "NOLOGIN");
+    let inherits = if take(p, "INHERIT") {
+        match word(p, 0).as_str() {
+            "OWNER" => SystemRole::Owner,
+            "MEMBER" | "" => SystemRole::Member,
+            _ => return Err(p.expected::<()>("owner or member", p.peek_token()).into()),
+        }
+    } else if matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
+        SystemRole::Member
+    } else {
+        let options = user_options(p)?;
+        return definition(Definition::CreateUser { name, if_not_exists, options });
+    };
+    if !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
+        p.advance_token();
+    }
+    definition(Definition::CreateRole { name, if_not_exists, inherits })
+}
+
+fn user_options(p: &mut Parser<'_>) -> Parsed<UserOptions> {
+    let mut options = UserOptions::default();
+    take(p, "WITH");
+    while !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
+        if take_dialect_setting(p) {
+            options.dialect = Some(dialect_value(p)?);
+            skip(p, &Token::Comma);
+            continue;
+        }
+        let option = word(p, 0);
+        p.advance_token();
+        let has_value = p.consume_token(&Token::Eq)
+            || matches!(p.peek_token_ref().token, Token::SingleQuotedString(_));
+        match option.as_str() {
+            "PASSWORD" if take(p, "NULL") => {
+                return Err(Error::unsupported("PASSWORD NULL").into());
+            }
+            "PASSWORD" => options.password = Some(p.parse_literal_string()?),
+            "HASH_PASSWORD" => options.verifier = Some(p.parse_literal_string()?),
+            "RSA_PUBLIC_KEY" => options.rsa_public_key = Some(p.parse_literal_string()?),
+            "MUST_CHANGE_PASSWORD" => options.must_change_password = Some(boolean(p)?),
+            "LOGIN" if has_value => options.login = Some(super::api_tokens::login_method(p)?),
+            "ENCRYPTED" | "LOGIN" => {}
+            "COMMENT" => options.comment = Some(p.parse_literal_string()?),
+            "SUPERUSER" => options.admin = Some(true),
+            "NOSUPERUSER" => options.admin = Some(false),
+            "REPLICATION" => options.replication = Some(!has_value || boolean(p)?),
+            "NOREPLICATION" => options.replication = Some(false),
+            "GRANTED_ADMIN" => options.admin = Some(boolean(p)?),
+            other => return Err(Error::unsupported(format!("user option {other}")).into()),
+        }
+        skip(p, &Token::Comma);
+    }
+    Ok(options)
+}
+
+/// Takes the name `cnosdb.dialect` if it is next. It may be quoted as a whole, as in PostgreSQL's dumps.
+pub(super) fn take_dialect_setting(p: &mut Parser<'_>) -> bool {
+    let is = |n: usize, wanted: &str| match &p.peek_nth_token_ref(n).token {
+        Token::Word(word) => word.value.eq_ignore_ascii_case(wanted),
+        _ => false,
+    };
+    let is_dotted = p.peek_nth_token_ref(1).token == Token::Period;
+    let token_count = if is(0, Dialect::SETTING) {
+        1
+    } else if is(0, "cnosdb") && is_dotted && is(2, "dialect") {
+        3
+    } else {
+        return false;
+    };
+    (0..token_count).for_each(|_| p.advance_token());
+    true
+}
+
+/// Reads `[= | TO] dialect | DEFAULT`; the last is `None`.
+pub(super) fn dialect_value(p: &mut Parser<'_>) -> Parsed<Option<Dialect>> {
+    if !take(p, "TO") {
+        skip(p, &Token::Eq);
+    }
+    if take(p, "DEFAULT") {
+        return Ok(None);
+    }
+    let found = p.next_token();
+    let text = match &found.token {
+        Token::SingleQuotedString(text) | Token::Number(text, _) => text.clone(),
+        Token::Word(word) => word.value.clone(),
+        _ => return Err(p.expected::<()>("a dialect", found).into()),
+    };
+    let Some(dialect) = Dialect::named(&text) else {
+        let message = format!("invalid value for parameter \"{}\": \"{text}\"", Dialect::SETTING);
+        let hint = format!("Available values: {}", Dialect::ALL.map(Dialect::name).join(", "));
+        return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint(hint).into());
+    };
+    Ok(Some(dialect))
+}
+
+/// Reads the setting after RESET or UNSET of a user.
+fn reset_setting(p: &mut Parser<'_>) -> Parsed<()> {
+    if take(p, "ALL") || take_dialect_setting(p) {
+        return Ok(());
+    }
+    let what = format!("a stored default of \"{}\"", object_name(p)?.join("."));
+    let hint = format!("a user stores only {}", Dialect::SETTING);
+    Err(Error::unsupported(what).hint(hint).into())
+}
+
+fn boolean(p: &mut Parser<'_>) -> Parsed<bool> {
+    let found = p.next_token();
+    match found.token.to_string().to_ascii_lowercase().trim_matches('\'') {
+        "true" => Ok(true),
+        "false" => Ok(false),
+        _ => Err(p.expected::<()>("true or false", found).into()),
+    }
+}
+
+/// Takes `[WITH] TEMPLATE = template0` and the options after it, as `pg_dump --create` writes them. They ask for what
+/// PostgreSQL calls a database, which is a tenant.
+fn takes_template(p: &mut Parser<'_>) -> Parsed<bool> {
+    if !take(p, "TEMPLATE") && !take_all(p, &["WITH", "TEMPLATE"]) {
+        return Ok(false);
+    }
+    let mut option = "TEMPLATE".to_owned();
+    loop {
+        skip(p, &Token::Eq);
+        let value = p.parse_literal_string()?.to_ascii_lowercase();
+        let is_supported = match option.as_str() {
+            "TEMPLATE" => ["template0", "template1"].contains(&value.as_str()),
+            "ENCODING" => ["utf8", "utf-8", "unicode"].contains(&value.as_str()),
+            // Texts are compared by their bytes, whatever the locale.
+            "LOCALE" | "LOCALE_PROVIDER" | "LC_COLLATE" | "LC_CTYPE" | "ICU_LOCALE" => true,
+            _ => false,
+        };
+        if !is_supported {
+            return Err(Error::unsupported(format!("database option {option} {value}")).into());
+        }
+        option = word(p, 0);
+        if option.is_empty() {
+            return Ok(true);
+        }
+        p.advance_token();
+    }
+}
+
+fn database_options(p: &mut Parser<'_>) -> Parsed<Vec<AlterDatabaseOption>> {
+    let mut options = Vec::new();
+    if take(p, "WITH") {
+        while !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
+            options.push(database_option(p)?);
+            skip(p, &Token::Comma);
+        }
+        if options.is_empty() {
+            return Err(Error::syntax("syntax error: WITH without options").into());
+        }
+    }
+    Ok(options)
+}
+
+const DATABASE_OPTIONS: [&str; 17] = [
+    "TTL",
+    "SHARD",
+    "VNODE_DURATION",
+    "REPLICA",
+    "PRECISION",
+    "STRICT_WRITE",
+    "RETENTION_POLICY",
+    "DEFAULT_RETENTION_POLICY",
+    "MAX_MEMCACHE_SIZE",
+    "MEMCACHE_PARTITIONS",
+    "WAL_MAX_FILE_SIZE",
+    "MAX_CACHE_READERS",
+    "PLACEMENT_POLICY",
+    "WINDOWS",
+    "DOWNSAMPLE",
+    "COLD_AFTER",
+    "COLD_STORE",
+];
+
+fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
+    let found = p.next_token();
+    let option = found.token.to_string().to_ascii_uppercase();
+    skip(p, &Token::Eq);
+    let invalid = |message: String| Failure::Own(Error::new("22023", message));
+    match option.as_str() {
+        "TTL" => Ok(AlterDatabaseOption::Ttl(span(p)?)),
+        "VNODE_DURATION" => match span(p)? {
+            Span::Ns(ns) => Ok(AlterDatabaseOption::VnodeDuration(ns)),
+            Span::Infinite => Err(invalid("VNODE_DURATION must be finite".to_owned())),
+        },
+        "SHARD" if take_auto(p) => Ok(AlterDatabaseOption::AutoShards),
+        "SHARD" => Ok(AlterDatabaseOption::Shard(count(p, "SHARD")?)),
+        "REPLICA" => Ok(AlterDatabaseOption::Replica(count(p, "REPLICA")?)),
+        "PRECISION" => {
+            let text = p.parse_literal_string()?;
+            let precision = match text.to_ascii_lowercase().as_str() {
+                "ms" => Precision::Ms,
+                "us" => Precision::Us,
+                "ns" => Precision::Ns,
+                _ => return Err(invalid(format!("PRECISION \"{text}\" is none of ms, us, ns"))),
+            };
+            Ok(AlterDatabaseOption::Precision(precision))
+        }
+        "STRICT_WRITE" => Ok(AlterDatabaseOption::StrictWrite(boolean(p)?)),
+        "MAX_MEMCACHE_SIZE" => Ok(AlterDatabaseOption::MaxMemcacheSize(bytes(p, &option)?)),
+        "WAL_MAX_FILE_SIZE" => Ok(AlterDatabaseOption::WalMaxFileSize(bytes(p, &option)?)),
+        "MEMCACHE_PARTITIONS" => match count(p, "MEMCACHE_PARTITIONS")? {
+            count @ 1..=PARTITIONS_MAX => Ok(AlterDatabaseOption::MemcachePartitions(count)),
+            _ => Err(invalid(format!("MEMCACHE_PARTITIONS is above {PARTITIONS_MAX}"))),
+        },
+        "MAX_CACHE_READERS" => {
+            Ok(AlterDatabaseOption::MaxCacheReaders(count(p, "MAX_CACHE_READERS")?))
+        }
+        "PLACEMENT_POLICY" => {
+            let policy = if take(p, "NULL") { String::new() } else { name(p)? };
+            Ok(AlterDatabaseOption::Placement(policy))
+        }
+        "RETENTION_POLICY" => {
+            let policy = if take(p, "NULL") { None } else { Some(name(p)?) };
+            Ok(AlterDatabaseOption::RetentionPolicy(policy))
+        }
+        "DEFAULT_RETENTION_POLICY" => Ok(AlterDatabaseOption::DefaultRetentionPolicy(name(p)?)),
+        "WINDOWS" => windows(p),
+        "DOWNSAMPLE" => {
+            let steps = Downsample::parse(&p.parse_literal_string()?).map_err(invalid)?;
+            Ok(AlterDatabaseOption::Downsample(steps))
+        }
+        "WAL_SYNC" => {
+            if boolean(p)? {
+                return Ok(AlterDatabaseOption::WalSync);
+            }
+            let hint = "a write that was acknowledged is on stable storage, always";
+            Err(Error::unsupported("WAL_SYNC 'false'").hint(hint).into())
+        }
+        "COLD_AFTER" | "COOLING_DURATION" => cold_after(p).map(AlterDatabaseOption::ColdAfter),
+        "COLD_STORE" => Ok(AlterDatabaseOption::ColdStore(p.parse_literal_string()?)),
+        other => {
+            let error = Error::syntax(format!("unknown database option {other}"));
+            Err(match nearest(other, DATABASE_OPTIONS.into_iter()) {
+                Some(near) => error.hint(format!("perhaps you meant {near}")),
+                None => error.hint(format!("options are {}", DATABASE_OPTIONS.join(", "))),
+            }
+            .into())
+        }
+    }
+}
+
+fn cold_after(p: &mut Parser<'_>) -> Parsed<Option<i64>> {
+    if p.peek_token_ref().token.to_string().trim_matches('\'').eq_ignore_ascii_case("off") {
+        p.advance_token();
+        return Ok(None);
+    }
+    Ok(match span(p)? {
+        Span::Ns(ns) => Some(ns),
+        Span::Infinite => None,
+    })
+}
+
+fn windows(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
+    match p.next_token().token.to_string().to_ascii_lowercase().trim_matches('\'') {
+        "on" => Ok(AlterDatabaseOption::Windows(true)),
+        "off" => Ok(AlterDatabaseOption::Windows(false)),
+        other => {
+            Err(Error::new("22023", format!("WINDOWS \"{other}\" is neither on nor off")).into())
+        }
+    }
+}
+
+/// Memory or log of a vnode below this would make a file of every few rows.
+const FLUSH_BYTES_MIN: u64 = 1 << 20;
+/// A flush writes so many files at most, each by a thread.
+const PARTITIONS_MAX: u32 = 64;
+
+/// Reads a size from which on vnodes are flushed.
+fn bytes(p: &mut Parser<'_>, option: &str) -> Parsed<u64> {
+    let found = p.next_token();
+    let text = match &found.token {
+        Token::SingleQuotedString(text) | Token::Number(text, _) => text.clone(),
+        _ => return Err(p.expected::<()>("a size as in '128MiB'", found).into()),
+    };
+    let bytes = parse_bytes(&text).map_err(|message| Error::new("22023", message))?;
+    if bytes < FLUSH_BYTES_MIN {
+        return Err(Error::new("22023", format!("{option} \"{text}\" is below 1 MiB")).into());
+    }
+    Ok(bytes)
+}
+
+pub(super) fn span(p: &mut Parser<'_>) -> Parsed<Span> {
+    let found = p.next_token();
+    let text = match &found.token {
+        Token::SingleQuotedString(text) | Token::Number(text, _) => text.clone(),
+        Token::Word(word) => word.value.clone(),
+        _ => return Err(p.expected::<()>("a duration", found).into()),
+    };
+    parse_span(&text).map_err(|message| Error::new("22023", message).into())
+}
+
+/// Reads `[RECURSIVE] VIEW name [(column, …)] AS query`.
+pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement> {
+    let is_recursive = take(p, "RECURSIVE");
+    expect(p, "VIEW")?;
+    let name = object_name(p)?;
+    let columns = if p.peek_token_ref().token == Token::LParen { names(p)? } else { Vec::new() };
+    expect(p, "AS")?;
+    let dialect = crate::dialect_marks::named_ahead(p);
+    let mut query = tables::query(p)?;
+    if word(p, 0) == "WITH" && (word(p, 1) == "CHECK" || word(p, 2) == "CHECK") {
+        return Err(Error::unsupported("WITH CHECK OPTION")
+            .hint("give the table a CHECK constraint or a trigger")
+            .into());
+    }
+    if is_recursive {
+        let parts = [&Fragment::names(name.last()), &Fragment::names(&columns)];
+        let outer =
+            Fragment::fill("WITH RECURSIVE {0} ({1}) AS (SELECT 1) SELECT {1} FROM {0}", &parts)
+                .query()?;
+        let inner = std::mem::replace(&mut query, outer);
+        if let Some(with) = &mut query.with {
+            with.cte_tables[0].query = inner;
+        }
+    }
+    definition(Definition::CreateView { name, columns, replace, dialect, query })
+}
+
+pub(super) fn names(p: &mut Parser<'_>) -> Parsed<Vec<String>> {
+    p.expect_token(&Token::LParen)?;
+    let mut names = vec![name(p)?];
+    while p.consume_token(&Token::Comma) {
+        names.push(name(p)?);
+    }
+    p.expect_token(&Token::RParen)?;
+    Ok(names)
+}
+
+pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
+    p.advance_token();
+    let what = word(p, 0);
+    p.advance_token();
+    match what.as_str() {
+        "TENANT" => {
+            let name = name(p)?;
+            let action = alter_tenant(p)?;
+            definition(Definition::AlterTenant { name, action })
+        }
+        "USER" | "ROLE" => {
+            let name = name(p)?;
+            let action = if take_all(p, &["RENAME", "TO"]) {
+                UserAction::Rename(self::name(p)?)
+            } else if take(p, "RESET") || take(p, "UNSET") {
+                reset_setting(p)?;
+                UserAction::Set(UserOptions { dialect: Some(None), ..UserOptions::default() })
+            } else {
+                take(p, "SET");
+                UserAction::Set(user_options(p)?)
+            };
+            definition(Definition::AlterUser { name, action })
+        }
+        "DATABASE" | "SCHEMA" => {
+            let name = name(p)?;
+            if take_all(p, &["OWNER", "TO"]) {
+                return owner(p, GrantedOn::Database(name));
+            }
+            expect(p, "SET")?;
+            let option = database_option(p)?;
+            definition(Definition::AlterDatabase { name, option })
+        }
+        "TABLE" | "VIEW" => tables::alter(p),
+        "INDEX" => indexes::alter(p),
+        "TYPE" => enums::alter(p),
+        "SEQUENCE" => sequences::alter(p),
+        other => Err(Error::unsupported(format!("ALTER {other}")).into()),
+    }
+}
+
+/// Reads the user after OWNER TO.
+pub(super) fn owner(p: &mut Parser<'_>, object: GrantedOn) -> Parsed<Statement> {
+    let is_own = ["CURRENT_USER", "CURRENT_ROLE", "SESSION_USER"].iter().any(|word| take(p, word));
+    definition(Definition::Owner { object, user: if is_own { None } else { Some(name(p)?) } })
+}
+
+fn alter_tenant(p: &mut Parser<'_>) -> Parsed<TenantAction> {
+    if take_all(p, &["ADD", "USER"]) || take_all(p, &["SET", "USER"]) {
+        let user = name(p)?;
+        expect(p, "AS")?;
+        return Ok(TenantAction::AddUser(user, name(p)?));
+    }
+    if take_all(p, &["REMOVE", "USER"]) {
+        return Ok(TenantAction::RemoveUser(name(p)?));
+    }
+    if take_all(p, &["UNSET", "COMMENT"]) {
+        let comment = Some(String::new());
+        return Ok(TenantAction::Set(TenantOptions { comment, ..TenantOptions::default() }));
+    }
+    if take_all(p, &["UNSET", "DROP_AFTER"]) {
+        return Ok(TenantAction::UnsetDropAfter);
+    }
+    if take_all(p, &["UNSET", "OBJECT_CONFIG"]) || take_all(p, &["UNSET", "_LIMITER"]) {
+        return Ok(TenantAction::UnsetLimits);
+    }
+    if take(p, "SET") {
+        return Ok(TenantAction::Set(tenants::options(p)?));
+    }
+    if (take(p, "UNSET") || take(p, "RESET")) && take_dialect_setting(p) {
+        let dialect = Some(None);
+        return Ok(TenantAction::Set(TenantOptions { dialect, ..TenantOptions::default() }));
+    }
+    let found = p.peek_token();
+    Err(p
+        .expected::<()>("SET or UNSET of an option, ADD USER, SET USER or REMOVE USER", found)
+        .into())
+}
+
+/// Reads how long what is dropped can be brought back.
+fn after(p: &mut Parser<'_>) -> Parsed<Option<i64>> {
+    if !take(p, "AFTER") {
+        return Ok(None);
+    }
+    match span(p)? {
+        Span::Ns(ns) => Ok(Some(ns)),
+        Span::Infinite => Err(Error::new("22023", "AFTER needs a finite duration").into()),
+    }
+}
+
+/// Reads `RECOVER DATABASE|TENANT [IF EXISTS] name`.
+pub(super) fn recover(p: &mut Parser<'_>) -> Parsed<Statement> {
+    p.advance_token();
+    let is_tenant = take(p, "TENANT");
+    if !is_tenant && !take(p, "DATABASE") {
+        expect(p, "SCHEMA")?;
+    }
+    let if_exists = if_exists(p);
+    let name = name(p)?;
+    definition(if is_tenant {
+        Definition::RecoverTenant { name, if_exists }
+    } else {
+        Definition::RecoverDatabase { name, if_exists }
+    })
+}
+
+pub(super) fn drop_object(p: &mut Parser<'_>) -> Parsed<Statement> {
+    p.advance_token();
+    let what = word(p, 0);
+    p.advance_token();
+    if what == "INDEX" {
+        take(p, "CONCURRENTLY");
+    }
+    let if_exists = if_exists(p);
+    let dropped = match what.as_str() {
+        "TENANT" => Definition::DropTenant { name: name(p)?, if_exists, after: after(p)? },
+        "TYPE" => return enums::drop_types(p, if_exists),
+        "USER" => Definition::DropUser { name: name(p)?, if_exists },
+        "ROLE" => Definition::DropRole { name: name(p)?, if_exists },
+        "DATABASE" | "SCHEMA" => {
+            let (name, after) = (name(p)?, after(p)?);
+            let spelling = match word(p, 0).as_str() {
+                "CASCADE" => DropSpelling::Cascade,
+                "RESTRICT" => DropSpelling::Restrict,
+                _ if what == "SCHEMA" => DropSpelling::Schema,
+                _ => DropSpelling::Database,
+            };
+            Definition::DropDatabase { name, if_exists, spelling, after }
+        }
+        "TABLE" | "VIEW" | "INDEX" | "SEQUENCE" => {
+            let mut names = vec![object_name(p)?];
+            while p.consume_token(&Token::Comma) {
+                names.push(object_name(p)?);
+            }
+            let cascade = cascade(p);
+            let kind = match what.as_str() {
+                "VIEW" => return definition(Definition::DropView { names, if_exists, cascade }),
+                "TABLE" => return definition(Definition::DropTable { names, if_exists, cascade }),
+                "INDEX" => ObjectKind::Index,
+                _ => ObjectKind::Sequence,
+            };
+            return ordinary(Ddl::Drop { kind, names, if_exists, cascade });
+        }
+        other => return Err(Error::unsupported(format!("DROP {other}")).into()),
+    };
+    cascade(p);
+    definition(dropped)
+}

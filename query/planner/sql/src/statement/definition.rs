@@ -1,0 +1,528 @@
+//! Statements that change the catalog, as parsed.
+
+use std::collections::BTreeMap;
+
+use datafusion::sql::sqlparser::ast;
+use model::ValueType;
+use model::time::Span;
+use values::error::Result;
+
+use crate::statement::ordinary::{Ddl, NewTable, TableAction};
+
+/// A statement that changes the catalog.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Definition {
+    CreateTenant {
+        name: String,
+        if_not_exists: bool,
+        options: TenantOptions,
+    },
+    AlterTenant {
+        name: String,
+        action: TenantAction,
+    },
+    DropTenant {
+        name: String,
+        if_exists: bool,
+        /// How long it can be brought back, nanoseconds.
+        after: Option<i64>,
+    },
+    RecoverTenant {
+        name: String,
+        if_exists: bool,
+    },
+    CreateRule(NewRule),
+    DropRule {
+        name: Vec<String>,
+        if_exists: bool,
+    },
+    Source(Box<super::sources::SourceStatement>),
+    Feed(Box<super::feeds::FeedStatement>),
+    CreateAlert(Box<NewAlert>),
+    DropAlert {
+        name: Vec<String>,
+        if_exists: bool,
+    },
+    DropSchedule {
+        database: Option<String>,
+        name: String,
+        if_exists: bool,
+    },
+    CreateUser {
+        name: String,
+        if_not_exists: bool,
+        options: UserOptions,
+    },
+    AlterUser {
+        name: String,
+        action: UserAction,
+    },
+    CreateToken(NewToken),
+    DropToken {
+        name: String,
+        user: Option<String>,
+        if_exists: bool,
+    },
+    DropUser {
+        name: String,
+        if_exists: bool,
+    },
+    CreateRole {
+        name: String,
+        if_not_exists: bool,
+        inherits: meta::SystemRole,
+    },
+    /// A role of the tenant, else a user, as PostgreSQL calls both.
+    DropRole {
+        name: String,
+        if_exists: bool,
+    },
+    CreateExternal(NewExternal),
+    CreateView {
+        name: Vec<String>,
+        columns: Vec<String>,
+        replace: bool,
+        /// What a comment before the query names.
+        dialect: Option<model::Dialect>,
+        query: Box<ast::Query>,
+    },
+    DropView {
+        names: Vec<Vec<String>>,
+        if_exists: bool,
+        cascade: bool,
+    },
+    Materialized(MaterializedView),
+    Grant(GrantStatement),
+    Membership(Membership),
+    CreateDatabase {
+        name: String,
+        if_not_exists: bool,
+        options: Vec<AlterDatabaseOption>,
+    },
+    AlterDatabase {
+        name: String,
+        option: AlterDatabaseOption,
+    },
+    DropDatabase {
+        name: String,
+        if_exists: bool,
+        spelling: DropSpelling,
+        /// How long it can be brought back, nanoseconds.
+        after: Option<i64>,
+    },
+    RecoverDatabase {
+        name: String,
+        if_exists: bool,
+    },
+    CreateTable {
+        name: Vec<String>,
+        if_not_exists: bool,
+        columns: Vec<ColumnDefinition>,
+        keyless: bool,
+        /// The ordinary table that it may still become.
+        undecided: Option<NewTable>,
+        key_name: Option<String>,
+    },
+    /// DDL that only ordinary tables, indexes and sequences have.
+    Ordinary(Ddl),
+    /// CREATE TABLE with the columns of another.
+    CreateTableLike {
+        name: Vec<String>,
+        if_not_exists: bool,
+        like: TableLike,
+    },
+    /// Changes a table, all of it or nothing; or gives a view another name.
+    AlterTable {
+        name: Vec<String>,
+        if_exists: bool,
+        /// What it means for a series table, or why that cannot be changed so.
+        actions: Result<Vec<AlterTableAction>>,
+        /// The same for an ordinary table.
+        ordinary: Result<Vec<TableAction>>,
+    },
+    /// CREATE, ALTER or DROP TYPE.
+    Enum {
+        names: Vec<Vec<String>>,
+        action: EnumAction,
+    },
+    /// COMMENT ON; `None` removes the comment.
+    Comment {
+        on: CommentedOn,
+        text: Option<String>,
+    },
+    /// `ALTER … OWNER TO`; `None` is the user of the session.
+    Owner {
+        object: GrantedOn,
+        user: Option<String>,
+    },
+    DropTable {
+        names: Vec<Vec<String>>,
+        if_exists: bool,
+        cascade: bool,
+    },
+}
+
+/// What is done with an enum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EnumAction {
+    Create {
+        labels: Vec<String>,
+        if_not_exists: bool,
+    },
+    /// ADD VALUE: at the end, or beside a label, after it if the flag is set.
+    Add {
+        label: String,
+        if_not_exists: bool,
+        beside: Option<(String, bool)>,
+    },
+    Rename(String),
+    /// OWNER TO, which changes nothing.
+    Owner,
+    Drop {
+        if_exists: bool,
+        cascade: bool,
+    },
+}
+
+impl EnumAction {
+    /// Returns the command tag.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Self::Create { .. } => "CREATE TYPE",
+            Self::Add { .. } | Self::Rename(_) | Self::Owner => "ALTER TYPE",
+            Self::Drop { .. } => "DROP TYPE",
+        }
+    }
+}
+
+/// What COMMENT ON names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CommentedOn {
+    /// Dumps have these. They are not stored.
+    Extension(String),
+    Database(String),
+    Index(Vec<String>),
+    /// A table, a view or a sequence, or a part of it.
+    Relation(Vec<String>, model::comments::Commented),
+}
+
+/// How the drop of a database is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DropSpelling {
+    /// `DROP DATABASE`.
+    Database,
+    /// `DROP SCHEMA`.
+    Schema,
+    /// Either, with `CASCADE`.
+    Cascade,
+    /// Either, with `RESTRICT`.
+    Restrict,
+}
+
+/// Files that are to be read as a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewExternal {
+    pub name: Vec<String>,
+    pub if_not_exists: bool,
+    /// None where the files tell them.
+    pub columns: Vec<ast::ColumnDef>,
+    pub url: String,
+    /// How the files are written.
+    pub format: Vec<(String, String)>,
+    /// Columns that the names of folders hold.
+    pub partitions: Vec<String>,
+    /// How the store is reached; no keys.
+    pub options: Vec<(String, String)>,
+}
+
+/// What roles may do from now on, or no more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GrantStatement {
+    pub grants: Vec<(meta::Level, GrantedOn)>,
+    pub roles: Vec<String>,
+    pub revoke: bool,
+}
+
+/// What is granted on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GrantedOn {
+    Database(String),
+    Table(Vec<String>),
+}
+
+/// Who has a role of the tenant from now on, or no more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Membership {
+    pub role: String,
+    pub users: Vec<String>,
+    pub revoke: bool,
+}
+
+/// A change of a tenant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TenantAction {
+    Set(TenantOptions),
+    /// Takes the limits and rates away.
+    UnsetLimits,
+    UnsetDropAfter,
+    AddUser(String, String),
+    RemoveUser(String),
+}
+
+/// Options of a tenant; what is `None` stays as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TenantOptions {
+    pub comment: Option<String>,
+    /// How long it can be brought back once it is dropped, nanoseconds.
+    pub drop_after: Option<i64>,
+    pub limits: Option<meta::ObjectLimits>,
+    /// Rates to be set beside those there are; an empty map takes all away.
+    pub rates: Option<meta::Rates>,
+    /// The default of `cnosdb.dialect`; `Some(None)` removes it.
+    pub dialect: Option<Option<model::Dialect>>,
+}
+
+/// An API token to be created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewToken {
+    pub name: String,
+    /// `None` is the session's user.
+    pub user: Option<String>,
+    pub if_not_exists: bool,
+    pub valid_until: Option<String>,
+    /// The hash of a secret that exists already, as a dump has it.
+    pub hash: Option<String>,
+}
+
+/// A change of a user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UserAction {
+    Rename(String),
+    Set(UserOptions),
+}
+
+/// Options of a user; what is `None` stays as it is.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct UserOptions {
+    pub password: Option<String>,
+    /// A verifier in PostgreSQL's form, as a dump has it.
+    pub verifier: Option<String>,
+    pub comment: Option<String>,
+    pub admin: Option<bool>,
+    pub replication: Option<bool>,
+    pub must_change_password: Option<bool>,
+    /// A public key in PEM; an empty text takes it away.
+    pub rsa_public_key: Option<String>,
+    pub login: Option<meta::LoginMethod>,
+    /// The default of `cnosdb.dialect`; `Some(None)` removes it.
+    pub dialect: Option<Option<model::Dialect>>,
+}
+
+impl std::fmt::Debug for UserOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // The password must reach no log.
+        f.debug_struct("UserOptions")
+            .field("password", &self.password.as_ref().map(|_| "***"))
+            .field("verifier", &self.verifier.as_ref().map(|_| "***"))
+            .field("comment", &self.comment)
+            .field("admin", &self.admin)
+            .field("replication", &self.replication)
+            .field("must_change_password", &self.must_change_password)
+            .field("rsa_public_key", &self.rsa_public_key)
+            .field("login", &self.login)
+            .field("dialect", &self.dialect)
+            .finish()
+    }
+}
+
+/// A statement about materialized views.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MaterializedView {
+    Create {
+        name: Vec<String>,
+        columns: Vec<String>,
+        if_not_exists: bool,
+        options: ViewOptions,
+        /// What a comment before the query names.
+        dialect: Option<model::Dialect>,
+        query: Box<ast::Query>,
+    },
+    /// `SET (…)` or `RESET (…)`.
+    Alter {
+        name: Vec<String>,
+        if_exists: bool,
+        options: ViewOptions,
+    },
+    Drop {
+        names: Vec<Vec<String>>,
+        if_exists: bool,
+        cascade: bool,
+    },
+    /// REFRESH, or TimescaleDB's CALL for it.
+    Refresh {
+        name: Vec<String>,
+        tag: &'static str,
+    },
+}
+
+/// The options of a materialized view.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ViewOptions {
+    /// The age up to which its states outlive the rows; `Some(None)` resets it.
+    pub ttl: Option<Option<Span>>,
+    /// Whether anything was said of when it is filled or refreshed.
+    pub names_refresh: bool,
+}
+
+impl MaterializedView {
+    /// Returns the command tag.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Self::Create { .. } => "CREATE MATERIALIZED VIEW",
+            Self::Alter { .. } => "ALTER MATERIALIZED VIEW",
+            Self::Drop { .. } => "DROP MATERIALIZED VIEW",
+            Self::Refresh { tag, .. } => tag,
+        }
+    }
+}
+
+/// An option of a database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AlterDatabaseOption {
+    Ttl(Span),
+    Shard(u32),
+    AutoShards,
+    VnodeDuration(i64),
+    Replica(u32),
+    Precision(meta::Precision),
+    StrictWrite(bool),
+    MaxMemcacheSize(u64),
+    MemcachePartitions(u32),
+    WalMaxFileSize(u64),
+    MaxCacheReaders(u32),
+    /// The name of a placement policy; empty: none.
+    Placement(String),
+    /// The name of the retention policy that InfluxQL sees in the database's own tables, or none.
+    RetentionPolicy(Option<String>),
+    /// The name of the retention policy that InfluxDB's clients use if they name none.
+    DefaultRetentionPolicy(String),
+    /// Whether window states are written and used.
+    Windows(bool),
+    Downsample(meta::Downsample),
+    /// In nanoseconds; `None` is `'off'`.
+    ColdAfter(Option<i64>),
+    ColdStore(String),
+    /// Writes are always synced: it may be said, not changed.
+    WalSync,
+}
+
+/// A column of CREATE TABLE or ALTER TABLE ADD.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ColumnDefinition {
+    pub name: String,
+    pub kind: NewColumnKind,
+    pub not_null: bool,
+    pub codec: model::Codec,
+    pub shape: Option<model::Shape>,
+    pub declared: Option<model::DeclaredType>,
+    /// PostgreSQL's type, if series tables have none of their own for it.
+    pub exact_type: Option<model::ordinary::ColumnType>,
+    /// A SQL expression.
+    pub default: Option<String>,
+}
+
+/// A table whose columns another gets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TableLike {
+    pub table: Vec<String>,
+    /// Whether the columns keep their defaults.
+    pub defaults: bool,
+    /// Whether the table keeps its key and its indexes.
+    pub key: bool,
+    /// Whether it keeps its CHECK constraints.
+    pub checks: bool,
+    /// Whether identity columns stay so, with sequences of their own.
+    pub identity: bool,
+    /// Whether generated columns keep their expressions.
+    pub generated: bool,
+    /// Whether the columns keep their comments.
+    pub comments: bool,
+}
+
+/// What a new column is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NewColumnKind {
+    Time,
+    Tag,
+    /// True where the type is held in a wider one.
+    Field(ValueType, bool),
+}
+
+/// A change of a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AlterTableAction {
+    Add {
+        column: ColumnDefinition,
+        if_not_exists: bool,
+    },
+    DropColumn {
+        name: String,
+        if_exists: bool,
+        cascade: bool,
+    },
+    /// ADD PRIMARY KEY.
+    PrimaryKey {
+        name: Option<String>,
+        columns: Vec<String>,
+    },
+    DropConstraint {
+        name: String,
+        if_exists: bool,
+    },
+    RenameColumn(String, String),
+    Rename(String),
+    Codec(String, model::Codec),
+    /// Whether a column refuses NULL.
+    NotNull(String, bool),
+    /// The default of a column, a SQL expression.
+    Default(String, Option<String>),
+}
+
+/// An alert to be created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewAlert {
+    /// Its name, with or without its database.
+    pub name: Vec<String>,
+    pub if_not_exists: bool,
+    pub replace: bool,
+    pub every_ns: i64,
+    pub delay_ns: i64,
+    pub for_ns: i64,
+    pub labels: BTreeMap<String, String>,
+    pub annotations: BTreeMap<String, String>,
+    pub receivers: Vec<String>,
+    pub query: AlertQuery,
+}
+
+/// The query of an alert.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AlertQuery {
+    Promql(String),
+    Sql {
+        /// What a comment before the query names.
+        dialect: Option<model::Dialect>,
+        query: Box<ast::Query>,
+    },
+}
+
+/// A recording rule to be created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewRule {
+    /// The metric that it writes, with or without its database.
+    pub name: Vec<String>,
+    pub if_not_exists: bool,
+    pub every_ns: i64,
+    pub delay_ns: i64,
+    /// PromQL.
+    pub expression: String,
+}

@@ -1,0 +1,158 @@
+//! The query of a view, with the present names of the relations and columns that it reads.
+//!
+//! A view keeps its text, and the catalog notes what was renamed since. In the dialect `cnosdb`, whatever has taken an
+//! old name is read instead, because programs swap tables under views.
+
+pub mod later_columns;
+
+use std::borrow::Cow;
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::tokenizer::{Span, Token, Tokenizer};
+use meta::{Catalog, Renamed, View};
+use model::{DatabaseId, Dialect, TableSchema};
+use values::error::Result;
+
+use crate::ast::quoted;
+use crate::dialect::DIALECT;
+use crate::dialect_marks;
+use crate::locking::tree;
+use crate::parser::{fold, parse_one};
+use crate::relations::{each_table, tables_of};
+use crate::written::written;
+
+/// Returns the query of a view as it must be written now.
+pub fn definition<'a>(catalog: &Catalog, view: &'a View) -> Cow<'a, str> {
+    if view.renamed.is_empty() {
+        return Cow::from(&view.definition);
+    }
+    // Who reads the stored text reports that it is broken.
+    rewritten(catalog, view).ok().flatten().map_or(Cow::from(&view.definition), Cow::from)
+}
+
+/// Returns a note for each name by which a view reads a relation now.
+pub fn reading(catalog: &Catalog, view: &View, (database, name): (&str, &str)) -> Vec<Renamed> {
+    let mut names = tables_of(&view.definition);
+    names.sort_unstable();
+    names.dedup();
+    let note = |parts: Vec<String>| {
+        let [of, old] = <[String; 2]>::try_from(parts).ok().filter(|[of, _]| of == database)?;
+        match followed(catalog, view, (&of, &old)) {
+            Some(renamed) => (renamed.new == name).then(|| renamed.clone()),
+            None => (old == name).then(|| Renamed {
+                database: of,
+                new: old.clone(),
+                old,
+                columns: Vec::new(),
+            }),
+        }
+    };
+    names.into_iter().filter_map(note).collect()
+}
+
+/// Returns whether the query of a view has a word, or a join that may mean any column.
+pub fn mentions(view: &View, name: &str) -> bool {
+    let tokens = Tokenizer::new(&DIALECT, &view.definition).tokenize().unwrap_or_default();
+    tokens.into_iter().any(|token| match token {
+        Token::Word(word) => {
+            word.keyword == Keyword::NATURAL || fold(&word.into_ident(Span::empty())) == name
+        }
+        _ => false,
+    })
+}
+
+/// Returns whether a view reads whatever has the names in its query.
+pub fn prefers_names(view: &View) -> bool {
+    dialect_marks::unmarked(&view.definition).0 == Dialect::Cnosdb
+}
+
+/// Returns the note of a relation that a view names, unless it reads what has that name now.
+fn followed<'a>(
+    catalog: &Catalog,
+    view: &'a View,
+    (database, name): (&str, &str),
+) -> Option<&'a Renamed> {
+    let renamed = view.renamed.iter().find(|one| one.database == database && one.old == name)?;
+    let database = database_of(catalog, view, renamed)?;
+    let is_taken =
+        catalog.relation(database, name).is_some() || catalog.view(database, name).is_some();
+    (renamed.new == name || !is_taken || !prefers_names(view)).then_some(renamed)
+}
+
+fn database_of(catalog: &Catalog, view: &View, renamed: &Renamed) -> Option<DatabaseId> {
+    let tenant = catalog.database_by_id(view.database)?.tenant;
+    Some(catalog.database(tenant, &renamed.database)?.id)
+}
+
+fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
+    let Some(mut query) = parse_one(&view.definition)?.as_ref().and_then(tree).cloned() else {
+        return Ok(None);
+    };
+    let (mut aliased, mut item) = (Vec::new(), 0);
+    each_table(&mut query, |parts, factor| {
+        item += 1;
+        let ([database, old], ast::TableFactor::Table { name, alias, .. }) = (parts, factor) else {
+            return Ok(());
+        };
+        let Some(renamed) = followed(catalog, view, (database, old)) else { return Ok(()) };
+        let table = database_of(catalog, view, renamed)
+            .and_then(|database| catalog.relation(database, &renamed.new));
+        let mut columns = table.map(|table| old_columns(view, renamed, table)).unwrap_or_default();
+        later_columns::number(&mut columns, item);
+        if renamed.new == *old && columns.is_empty() {
+            return Ok(());
+        }
+        *name = ast::ObjectName::from(vec![quoted(database), quoted(&renamed.new)]);
+        let alias = alias.get_or_insert_with(|| {
+            aliased.push(parts.to_vec());
+            ast::TableAlias { explicit: true, name: quoted(old), columns: Vec::new(), at: None }
+        });
+        let unnamed = columns.iter().skip(alias.columns.len());
+        let column =
+            |name: &String| ast::TableAliasColumnDef { name: quoted(name), data_type: None };
+        alias.columns.extend(unnamed.map(column));
+        Ok(())
+    })?;
+    later_columns::keep_out_of_wildcards(&mut query);
+    // An alias has no database.
+    let ControlFlow::Continue(()) = ast::visit_expressions_mut(&mut query, |expr| {
+        if let ast::Expr::CompoundIdentifier(parts) = expr
+            && let [.., database, table, _] = parts.as_slice()
+            && aliased.contains(&vec![fold(database), fold(table)])
+        {
+            parts.drain(..parts.len() - 2);
+        }
+        ControlFlow::<std::convert::Infallible>::Continue(())
+    });
+    Ok(Some(dialect_marks::marked(&written(&query)?, dialect_marks::unmarked(&view.definition).0)))
+}
+
+/// Returns the names by which a view knows the columns of a table, up to the last that differs.
+fn old_columns(view: &View, renamed: &Renamed, table: &TableSchema) -> Vec<String> {
+    let present: Vec<&String> = match table.ordinary() {
+        Some(table) => table.columns.iter().map(|column| &column.name).collect(),
+        None => table.columns.iter().map(|column| &column.name).collect(),
+    };
+    let applies = |(old, new): &&(String, String)| {
+        present.contains(&new) && !(prefers_names(view) && present.contains(&old))
+    };
+    let pairs: Vec<_> = renamed.columns.iter().filter(applies).collect();
+    let mut names: Vec<String> = Vec::new();
+    for own in &present {
+        let mut name = (*own).clone();
+        if let Some((old, _)) = pairs.iter().find(|(_, new)| *new == name) {
+            name.clone_from(old);
+        } else if pairs.iter().any(|(old, _)| *old == name) {
+            // It has taken the old name of another.
+            while present.contains(&&name) || names.contains(&name) {
+                name.push('_');
+            }
+        }
+        names.push(name);
+    }
+    let last = names.iter().zip(&present).rposition(|(name, own)| name != *own);
+    names.truncate(last.map_or(0, |last| last + 1));
+    names
+}

@@ -1,0 +1,253 @@
+//! Turns DDL into new definitions and the catalog commands that store them. It reads no rows and changes nothing.
+//!
+//! | module        | holds                                                       |
+//! |---------------|-------------------------------------------------------------|
+//! | `draft`       | the catalog with a statement's changes so far               |
+//! | `tables`      | CREATE TABLE, DROP TABLE, TRUNCATE                          |
+//! | `hypertables` | hypertables, their settings and their layout                |
+//! | `like`        | CREATE TABLE with LIKE                                      |
+//! | `columns`     | columns and their defaults                                  |
+//! | `constraints` | keys, checks, foreign keys and indexes                      |
+//! | `triggers`    | triggers                                                    |
+//! | `sequences`   | sequences and identities                                    |
+//! | `expressions` | what defaults, checks and indexes may contain               |
+//! | `times`       | which expressions depend on the writer's clock or zone      |
+//! | `conversions` | which types can be assigned and compared; types of a query  |
+//! | `names`       | the names that PostgreSQL gives to unnamed objects          |
+//! | `undecided`   | which statements make an undecided table ordinary           |
+//!
+//! Invariant: a statement also redefines what it starts to depend on, so concurrent DDL cannot leave a dangling id.
+
+mod columns;
+mod constraints;
+mod conversions;
+mod draft;
+mod expressions;
+mod hypertables;
+mod like;
+mod names;
+mod sequences;
+mod tables;
+mod times;
+mod triggers;
+pub mod undecided;
+
+use std::sync::Arc;
+
+use datafusion::execution::SessionState;
+use datafusion::sql::sqlparser::ast;
+use meta::{AlterTable, Catalog, Command};
+use model::ordinary::Relation;
+use model::{ColumnId, DatabaseId, TableId, TableSchema};
+use sql::statement::ordinary::{ColumnAction, Ddl, ObjectKind, TableAction};
+use values::error::{Error, Result};
+
+pub use conversions::{columns_of_query, keeps_fields, temporary_type};
+use draft::Draft;
+pub use expressions::Probe;
+use expressions::names_column;
+pub use hypertables::not_hypertable;
+pub use like::like_ordinary;
+
+/// Where ids begin while they are only counted.
+pub const UNRESERVED: TableId = TableId(0xF000_0000);
+
+/// Returns the database of a dotted name, and its last part.
+pub type Resolve<'a> = dyn Fn(&[String]) -> Result<(DatabaseId, String)> + 'a;
+
+/// What gives names their meaning, and who may change what.
+pub struct Scope<'a> {
+    pub catalog: &'a Catalog,
+    /// Has the functions.
+    pub state: &'a SessionState,
+    /// Decides what a `numeric` without digits is.
+    pub dialect: model::Dialect,
+    pub resolve: &'a Resolve<'a>,
+    pub resolve_function: &'a Resolve<'a>,
+    /// Gives the users' functions of a default their schemas.
+    pub bind: &'a dyn Fn(&mut ast::Expr) -> Result<()>,
+    /// Refuses a change of a relation, or a new one in a database.
+    pub allow: &'a dyn Fn(DatabaseId, Option<TableId>) -> Result<()>,
+}
+
+/// What a statement does.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// How many ids it takes.
+    pub ids_count: u32,
+    /// Queries that show whether new expressions are valid. They need the catalog as it is after all steps.
+    pub probes: Vec<Probe>,
+    pub steps: Vec<Step>,
+    /// New sequences that do not begin at their start, each with its first number.
+    pub restarts: Vec<(TableId, i64)>,
+    pub notices: Vec<String>,
+}
+
+/// The change of one relation.
+#[derive(Debug, Default)]
+pub struct Step {
+    pub old: Option<Arc<TableSchema>>,
+    pub new: Option<TableSchema>,
+    /// What becomes of stored data; `None` if the catalog alone changes.
+    pub rows: Option<RowsChange>,
+    pub commands: Vec<Command>,
+}
+
+/// What becomes of the rows of a table.
+#[derive(Clone, Debug)]
+pub enum RowsChange {
+    /// They stay; some columns get the values of expressions over the old row.
+    Keep(Vec<(ColumnId, ast::Expr)>),
+    Truncate,
+}
+
+impl Plan {
+    /// Returns the commands of all steps.
+    pub fn commands(&self) -> Vec<Command> {
+        self.steps.iter().flat_map(|step| step.commands.iter().cloned()).collect()
+    }
+}
+
+/// Makes the commands of a step store another definition than the planned one.
+pub fn define_as(commands: &mut [Command], table: &TableSchema) {
+    for command in commands {
+        if let (Command::AlterTable { change: AlterTable::Define(relation), .. }, Some(chosen)) =
+            (command, &table.relation)
+        {
+            relation.clone_from(chosen);
+        }
+    }
+}
+
+/// Adapts commands to a reservation of spaces that has come before them, and has raised the version of their table.
+pub fn follow_reservation(commands: &mut [Command], id: TableId, next_space: u32) {
+    for command in commands {
+        match command {
+            Command::ExpectTable { table, version } if *table == id => *version += 1,
+            Command::AlterTable { table, change: AlterTable::Define(relation) } if *table == id => {
+                if let Relation::Table(table) = relation.as_mut() {
+                    table.next_space = table.next_space.max(next_space);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns whether an action may spare the rows a rewrite once `Formats::HYPERTABLES` is in use.
+pub fn fills_or_converts(action: &TableAction) -> bool {
+    match action {
+        TableAction::AddColumn { column, .. } => column.default.is_some(),
+        other => matches!(other, TableAction::AlterColumn(_, ColumnAction::Type(..))),
+    }
+}
+
+/// Plans a statement. New objects get ids from `first_id` on.
+///
+/// # Errors
+/// What PostgreSQL says of the statement without looking at rows.
+pub fn plan(scope: &Scope<'_>, ddl: &Ddl, first_id: TableId) -> Result<Plan> {
+    let mut draft = Draft::new(scope, first_id);
+    match ddl {
+        Ddl::CreateTable(table) => draft.create_table(table).map(drop)?,
+        Ddl::CreateHypertable(table, options) => draft.create_hypertable(table, options)?,
+        Ddl::MakeHypertable { name, options } => draft.make_hypertable(name, options)?,
+        Ddl::AlterTable { name, action } => alter_table(&mut draft, name, action)?,
+        Ddl::CreateIndex(index) => draft.create_index(index)?,
+        Ddl::RenameIndex { name, if_exists, to } => draft.rename_index(name, *if_exists, to)?,
+        Ddl::CreateSequence { name, if_not_exists, options } => {
+            draft.create_sequence(name, *if_not_exists, options)?;
+        }
+        Ddl::AlterSequence { name, if_exists, options } => {
+            if let Some(id) = draft.find_allowed(ObjectKind::Sequence, name, *if_exists)? {
+                draft.alter_sequence(id, options)?;
+            }
+        }
+        Ddl::RenameSequence { name, if_exists, to } => {
+            if let Some(id) = draft.find_allowed(ObjectKind::Sequence, name, *if_exists)? {
+                draft.rename(id, to)?;
+            }
+        }
+        Ddl::Drop { kind, names, if_exists, cascade } => {
+            draft.drop_objects(*kind, names, (*if_exists, *cascade))?;
+        }
+        Ddl::Truncate { names, restarts, cascade } => {
+            draft.truncate(names, (*restarts, *cascade))?
+        }
+    }
+    draft.finish()
+}
+
+fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> Result<()> {
+    if let TableAction::Rename(to) = action
+        && let Some(sequence) = draft.find_allowed(ObjectKind::Sequence, name, false).ok().flatten()
+    {
+        return draft.rename(sequence, to);
+    }
+    let id = draft.allowed_table(name)?;
+    match action {
+        TableAction::AddColumn { column, if_not_exists: true, .. }
+            if draft.table(id)?.definition.column(&column.name).is_some() =>
+        {
+            draft.notice(format!("column \"{}\" already exists, skipping", column.name));
+            Ok(())
+        }
+        TableAction::AddColumn { column, constraints, .. } => {
+            draft.add_column(id, column)?;
+            draft.add_constraints(id, constraints)
+        }
+        TableAction::DropColumn { name, if_exists, cascade } => {
+            draft.drop_column(id, name, (*if_exists, *cascade))
+        }
+        TableAction::AlterColumn(column, action) => draft.alter_column(id, column, action),
+        TableAction::AddConstraint(constraint) => draft.add_constraint(id, constraint),
+        TableAction::ValidateConstraint(name) => draft.validate_constraint(id, name),
+        TableAction::DropConstraint { name, if_exists, cascade } => {
+            draft.drop_constraint(id, name, (*if_exists, *cascade))
+        }
+        TableAction::RenameColumn(from, to) => draft.rename_column(id, from, to),
+        TableAction::RenameConstraint(from, to) => draft.rename_constraint(id, from, to),
+        TableAction::Rename(to) => draft.rename(id, to),
+        TableAction::Options(options) => draft.set_options(id, options),
+        TableAction::Trigger(action) => draft.change_triggers(id, action),
+        TableAction::AlterConstraint(name, timing) => draft.set_timing(id, name, *timing),
+        TableAction::AdoptIndex { name, index, is_primary } => {
+            draft.adopt_index(id, index, name.as_deref(), *is_primary)
+        }
+        TableAction::Owner | TableAction::Storage => Ok(()),
+    }
+}
+
+/// Returns the statements that the actions of an ALTER TABLE stand for, in PostgreSQL's order: drops come first, and
+/// constraints follow the columns that they need.
+///
+/// # Errors
+/// 0A000 if USING would read a column that an earlier action has converted.
+pub fn alterations(name: &[String], actions: &[TableAction]) -> Result<Vec<Ddl>> {
+    use sql::statement::ordinary::ColumnAction::{Default, DropIdentity, NotNull, Type};
+    let mut converted: Vec<&String> = Vec::new();
+    for action in actions {
+        let TableAction::AlterColumn(column, Type(change)) = action else { continue };
+        let text = change.using.as_deref().map(sql::written::written_expression).transpose()?;
+        let is_read = |name: &&&String| text.as_ref().is_some_and(|text| names_column(text, name));
+        if let Some(name) = converted.iter().find(is_read) {
+            let what =
+                format!("USING with column \"{name}\", whose type the statement changes too,");
+            return Err(Error::unsupported(what).hint("change one type a statement"));
+        }
+        converted.push(column);
+    }
+    let mut actions = actions.to_vec();
+    actions.sort_by_key(|action| match action {
+        TableAction::DropColumn { .. }
+        | TableAction::DropConstraint { .. }
+        | TableAction::AlterColumn(_, Default(None) | NotNull(false) | DropIdentity { .. }) => 0,
+        TableAction::AlterColumn(_, Type(..)) => 1,
+        TableAction::AddColumn { .. } => 2,
+        TableAction::AlterColumn(_, NotNull(true)) => 3,
+        TableAction::AddConstraint(constraint) if constraint.rule.key().is_some() => 4,
+        TableAction::Rename(_) => 6,
+        _ => 5,
+    });
+    Ok(actions.into_iter().map(|action| Ddl::AlterTable { name: name.to_vec(), action }).collect())
+}

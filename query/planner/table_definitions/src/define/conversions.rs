@@ -1,0 +1,176 @@
+//! Which types can be assigned to or compared with which, and the column types that hold the result of a query.
+
+use datafusion::arrow::datatypes::{DataType, Field, Schema, TimeUnit};
+use datafusion::sql::sqlparser::ast;
+use model::ordinary::ColumnType;
+use sql::statement::ordinary::FREE_NUMERIC;
+use sql::statement::ordinary::NewColumn;
+use values::error::{Error, Result};
+use values::numeric::arrays::is_free;
+use values::pg_type::{self, type_oid};
+
+use values::column_types::arrow_type;
+
+/// Returns the columns of CREATE TABLE AS.
+///
+/// # Errors
+/// 0A000 for a type that no column can have.
+pub fn columns_of_query(schema: &Schema) -> Result<Vec<NewColumn>> {
+    let column = |field: &Field| Ok(NewColumn::new(field.name().clone(), type_of(field)?));
+    schema.fields().iter().map(|field| column(field)).collect()
+}
+
+/// Returns the type in which a temporary table holds a column of a query. Under `cnosdb` it is the
+/// very form of the values.
+pub fn temporary_type(field: &Field, dialect: model::Dialect) -> ColumnType {
+    let (form, is_postgresql) = (field.data_type(), dialect == model::Dialect::Postgresql);
+    match (type_of(field), form) {
+        (_, DataType::Null) => ColumnType::Text,
+        (_, DataType::Int32) => ColumnType::I32,
+        (_, DataType::Utf8) if !is_postgresql => ColumnType::Text,
+        (Ok(usual), DataType::Timestamp(TimeUnit::Nanosecond, _)) => usual,
+        (_, DataType::Timestamp(TimeUnit::Microsecond, None)) => ColumnType::WideTimestamp,
+        (_, DataType::Timestamp(TimeUnit::Microsecond, Some(_))) => ColumnType::WideTimestampTz,
+        (Ok(usual), _) if is_postgresql || arrow_type(&usual) == *form => usual,
+        _ => ColumnType::Native(form.clone()),
+    }
+}
+
+pub(super) fn type_of(field: &Field) -> Result<ColumnType> {
+    let unsupported = || {
+        let what = format!("column \"{}\" of type {}", field.name(), field.data_type());
+        Err(Error::unsupported(what).hint("cast it to text"))
+    };
+    Ok(match (field.data_type(), type_oid(field)) {
+        (DataType::List(item) | DataType::LargeList(item), _) => match type_of(item)? {
+            ColumnType::Array(_) => return unsupported(),
+            element => ColumnType::Array(Box::new(element)),
+        },
+        (form, _) if is_free(form) => ColumnType::FreeNumeric(None),
+        (other, _) if other.is_nested() => return unsupported(),
+        (digits, _) if *digits == arrow_type(&ColumnType::Numeric(None)) => {
+            ColumnType::Numeric(None)
+        }
+        (DataType::Decimal128(precision, scale), _) => {
+            ColumnType::Numeric(Some((*precision, *scale)))
+        }
+        (DataType::UInt64, _) => ColumnType::Numeric(Some((20, 0))),
+        (_, pg_type::BOOL) => ColumnType::Bool,
+        (_, pg_type::INT2) => ColumnType::I16,
+        (_, pg_type::INT4) => ColumnType::I32,
+        (_, pg_type::INT8) => ColumnType::I64,
+        (_, pg_type::FLOAT4) => ColumnType::F32,
+        (_, pg_type::FLOAT8) => ColumnType::F64,
+        (_, pg_type::BYTEA) => ColumnType::Bytes,
+        (_, pg_type::DATE) => ColumnType::Date,
+        (_, pg_type::TIME) => ColumnType::Time,
+        (_, pg_type::TIMESTAMP) => ColumnType::Timestamp,
+        (_, pg_type::TIMESTAMPTZ) => ColumnType::TimestampTz,
+        (_, pg_type::INTERVAL) => ColumnType::Interval,
+        (_, pg_type::UUID) => ColumnType::Uuid,
+        (_, pg_type::JSON) => ColumnType::Json,
+        (_, pg_type::JSONB) => ColumnType::Jsonb,
+        (_, pg_type::BPCHAR) => pg_type::width(field).map_or(ColumnType::Text, ColumnType::Char),
+        (_, pg_type::VARCHAR) => ColumnType::Varchar(None),
+        _ => ColumnType::Text,
+    })
+}
+
+fn is_integer(of: &ColumnType) -> bool {
+    matches!(of, ColumnType::I16 | ColumnType::I32 | ColumnType::I64)
+}
+
+fn is_number(of: &ColumnType) -> bool {
+    is_integer(of)
+        || matches!(
+            of,
+            ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_) | ColumnType::FreeNumeric(_)
+        )
+}
+
+fn is_text(of: &ColumnType) -> bool {
+    matches!(of, ColumnType::Text | ColumnType::Varchar(_) | ColumnType::Char(_))
+}
+
+/// Returns whether PostgreSQL has an assignment cast.
+pub(super) fn is_assignable(from: &ColumnType, to: &ColumnType) -> bool {
+    use ColumnType::{Array, Date, Interval, Json, Jsonb, Time, Timestamp, TimestampTz};
+    match (&from.narrow(), &to.narrow()) {
+        (Array(from), Array(to)) => is_assignable(from, to),
+        (ColumnType::Native(_), _) | (_, ColumnType::Native(_)) => true,
+        (ColumnType::Enum(from), ColumnType::Enum(to)) => from.name == to.name,
+        (Date | Timestamp | TimestampTz, Date | Timestamp | TimestampTz)
+        | (Timestamp | TimestampTz | Interval, Time)
+        | (Time, Interval)
+        | (Json | Jsonb, Json | Jsonb) => true,
+        _ => from == to || is_text(to) || (is_number(from) && is_number(to)),
+    }
+}
+
+/// Returns whether all stored values of one type are values of another as they are.
+pub(super) fn keeps_values(from: &ColumnType, to: &ColumnType) -> bool {
+    match (from, to) {
+        (ColumnType::Varchar(Some(from)), ColumnType::Varchar(Some(to))) => from <= to,
+        (_, ColumnType::Text | ColumnType::Varchar(None)) => is_text(from),
+        _ => from == to,
+    }
+}
+
+/// Returns whether the cells and index keys of one type of number or time can be read as those of another.
+pub(super) fn is_wider(from: &ColumnType, to: &ColumnType) -> bool {
+    use ColumnType::{F32, F64, I16, I32, I64, Numeric};
+    match (from, to) {
+        (Numeric(Some((digits, scale))), Numeric(Some((more, same)))) => {
+            digits <= more && scale == same
+        }
+        _ => {
+            matches!((from, to), (I16, I32 | I64) | (I32, I64) | (F32, F64))
+                || (from != to && *from == to.narrow())
+        }
+    }
+}
+
+/// Returns whether what a hypertable stores for one type can be read as another.
+pub fn keeps_fields(from: &ColumnType, to: &ColumnType) -> bool {
+    (keeps_values(from, to) || is_wider(from, to)) && from.stored() == to.stored()
+}
+
+/// Returns whether equal values of two types have equal bytes in an index.
+pub(super) fn have_same_keys(one: &ColumnType, other: &ColumnType) -> bool {
+    match (one, other) {
+        (ColumnType::FreeNumeric(_), ColumnType::FreeNumeric(_)) => true,
+        (ColumnType::Numeric(_), ColumnType::Numeric(_)) => arrow_type(one) == arrow_type(other),
+        _ => {
+            one.narrow() == other.narrow()
+                || (is_integer(one) && is_integer(other))
+                || (is_text(one) && is_text(other))
+        }
+    }
+}
+
+/// Returns USING with casts to `numeric` that keep every digit, if its column does, in the dialect `cnosdb` too.
+pub(super) fn keeping_digits(using: &ast::Expr, to: &ColumnType) -> ast::Expr {
+    struct FreeCasts;
+    impl ast::VisitorMut for FreeCasts {
+        type Break = ();
+
+        fn post_visit_expr(&mut self, part: &mut ast::Expr) -> std::ops::ControlFlow<()> {
+            use ast::DataType::{Custom, Decimal, Numeric};
+            if let ast::Expr::Cast { data_type, .. } = part
+                && matches!(
+                    data_type,
+                    Numeric(ast::ExactNumberInfo::None) | Decimal(ast::ExactNumberInfo::None)
+                )
+            {
+                *data_type = Custom(vec![ast::Ident::new(FREE_NUMERIC)].into(), Vec::new());
+            }
+            std::ops::ControlFlow::Continue(())
+        }
+    }
+    let mut using = using.clone();
+    if matches!(to, ColumnType::FreeNumeric(_)) {
+        let walked = sql::visit::visit_mut(&mut using, &mut FreeCasts);
+        debug_assert!(walked.is_continue(), "nothing stops the walk");
+    }
+    using
+}

@@ -1,0 +1,390 @@
+//! The SQL expressions of a definition: what they may contain, the columns that they name, and their types.
+
+use std::ops::ControlFlow;
+
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::logical_expr::Volatility;
+use datafusion::sql::sqlparser::ast::{self, Expr};
+use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
+use model::Dialect;
+use model::ordinary::{ColumnType, OrdinaryColumn};
+use sql::ast::literal_text;
+use sql::ast::{cast_to, quoted, select_from_all};
+use sql::dialect_marks::{read_marked, split_dialect, stored_text, written_marked};
+use sql::parser::fold;
+use sql::statement::Statement;
+use sql::statement::routines::read_type;
+use sql::visit::{change_expressions, visit_expressions};
+use sql::written::read_expression;
+use values::error::{Error, Result};
+
+use super::conversions::{is_assignable, type_of};
+use super::draft::{Draft, Table};
+use super::times::{Instants, depends_on_clock, is_instant};
+
+/// Functions that are not immutable, although the planner may not say so.
+const SPELLINGS_OF_STATE: &str = "age clock_timestamp current_catalog current_date current_role current_schema current_time \
+    current_timestamp current_user localtime localtimestamp session_user statement_timestamp to_char transaction_timestamp user \
+    gen_random_uuid timeofday uuid_generate_v4";
+
+/// Where an expression stands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Default(OrdinaryColumn),
+    Check,
+    IndexKey,
+    Predicate,
+    Generated(OrdinaryColumn),
+    /// Within the place of this name, whose value is stored.
+    PartOf(&'static str),
+    Using,
+}
+
+/// A query of one column that shows whether an expression is valid.
+#[derive(Debug)]
+pub struct Probe {
+    pub query: Statement,
+    /// Whether it is run too, not only planned: it is a constant, which may be invalid.
+    pub is_run: bool,
+    /// The dialect in which it is read.
+    pub dialect: Dialect,
+    place: Place,
+}
+
+impl Probe {
+    /// Checks the type of the query's column.
+    ///
+    /// # Errors
+    /// 42804; 42P17 for a part of a stored value that depends on the time zone.
+    pub fn accept(&self, column: &Field) -> Result<()> {
+        if *column.data_type() == DataType::Null {
+            return Ok(());
+        }
+        if let Place::PartOf(_) = self.place {
+            let form = match column.data_type() {
+                DataType::List(item) if self.dialect == Dialect::Postgresql => item.data_type(),
+                other => other,
+            };
+            let is_instant = matches!(form, DataType::Timestamp(_, Some(_)));
+            return if is_instant { Err(depends_on_session(&self.place)) } else { Ok(()) };
+        }
+        let found = type_of(column)?;
+        match &self.place {
+            // A text may be a uuid or a document, which Arrow does not tell.
+            Place::Default(of) | Place::Generated(of) if may_be(&found, &of.column_type) => Ok(()),
+            Place::Default(of) | Place::Generated(of) => Err(default_mismatch(of, &found)),
+            Place::Check | Place::Predicate if found != ColumnType::Bool => {
+                let (place, found) = (self.place.name(), found.sql());
+                Err(Error::new("42804", format!("{place} must be type boolean, not type {found}")))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn may_be(found: &ColumnType, wanted: &ColumnType) -> bool {
+    match (found, wanted) {
+        (
+            ColumnType::Text,
+            ColumnType::Uuid | ColumnType::Json | ColumnType::Jsonb | ColumnType::Enum(_),
+        ) => true,
+        (ColumnType::Array(found), ColumnType::Array(wanted)) => may_be(found, wanted),
+        _ => is_assignable(found, wanted),
+    }
+}
+
+pub(super) fn default_mismatch(column: &OrdinaryColumn, found: &ColumnType) -> Error {
+    let (name, wanted, found) = (&column.name, column.column_type.sql(), found.sql());
+    let message =
+        format!("column \"{name}\" is of type {wanted} but default expression is of type {found}");
+    Error::new("42804", message).hint("cast the expression, or drop it first")
+}
+
+impl Place {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Default(_) => "DEFAULT expression",
+            Self::Check => "check constraint",
+            Self::PartOf(name) => name,
+            Self::IndexKey => "index expression",
+            Self::Predicate => "index predicate",
+            Self::Generated(_) => "column generation expression",
+            Self::Using => "transform expression",
+        }
+    }
+
+    fn is_stored(&self) -> bool {
+        matches!(self, Self::IndexKey | Self::Predicate | Self::Generated(_))
+    }
+}
+
+impl Draft<'_> {
+    /// Checks an expression as far as its syntax tells, leaves a probe for the rest, and returns the text to store.
+    pub(super) fn expression(
+        &mut self,
+        table: &Table,
+        expression: &Expr,
+        place: Place,
+    ) -> Result<String> {
+        // Older nodes read every expression in `cnosdb`, and all must compute the same keys.
+        let usual = if self.is_upgraded() { self.scope.dialect } else { Dialect::Cnosdb };
+        let dialect = split_dialect(expression).0.unwrap_or(usual);
+        let mut expression = unnested(expression).clone();
+        change_expressions(&mut expression, &mut |part| {
+            if let Expr::CompoundIdentifier(parts) = part
+                && let [.., of, column] = parts.as_slice()
+                && fold(of) == table.name
+            {
+                *part = Expr::Identifier(column.clone());
+            }
+        });
+        let mut has_calls = false;
+        let checked = visit_expressions(&expression, |part| {
+            has_calls |= matches!(part, Expr::Function(_));
+            self.check_part(table, part, &place)
+                .map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        });
+        checked.break_value().map_or(Ok(()), Err)?;
+        if place.is_stored() {
+            self.check_times(table, (&expression, dialect), &place)?;
+        }
+        let is_run = match place {
+            Place::Default(_) => !has_calls,
+            Place::Generated(_) => literal_text(&expression).is_some(),
+            _ => false,
+        };
+        self.probe(table, (&expression, dialect), (place, is_run))
+    }
+
+    /// Refuses a stored value that depends on the clock or the zone, or leaves probes that will.
+    fn check_times(
+        &mut self,
+        table: &Table,
+        (expression, dialect): (&Expr, Dialect),
+        place: &Place,
+    ) -> Result<()> {
+        use ColumnType::{Date, Time, Timestamp, TimestampTz};
+        let (mut value, mut keeps_instant) = (expression.clone(), *place == Place::IndexKey);
+        if let Place::Generated(column) = place {
+            let own = column.column_type.narrow();
+            keeps_instant = is_instant(&own);
+            if let ColumnType::Array(element) = &own
+                && matches!(**element, Date | Time | Timestamp | TimestampTz)
+                && literal_text(expression).is_some_and(|text| text != "{}")
+            {
+                return Err(Error::unsupported("a quoted array of times as a generated value")
+                    .hint("make it the column's default, with ISO dates and offsets"));
+            }
+            // In `postgresql` the session writes such a literal out before it is stored.
+            let is_read_by_writers = match own {
+                Date | Timestamp | TimestampTz => dialect == Dialect::Cnosdb,
+                _ => own == Time,
+            };
+            if is_read_by_writers && literal_text(expression).is_some() {
+                value = cast_to(value, read_type(&own.sql())?);
+            }
+        }
+        let instants = Instants { table, is_upgraded: self.is_upgraded() };
+        let parts =
+            instants.doubtful_parts(if keeps_instant { &value } else { expression }, keeps_instant);
+        // 0.2.0 takes an index of a date or a text AT TIME ZONE.
+        let is_released = dialect == Dialect::Cnosdb && !matches!(place, Place::Generated(_));
+        let needs_zone = |part| {
+            column_named(part).is_some() || (!is_released && instants.converts_local_time(part))
+        };
+        if parts.iter().any(needs_zone) || depends_on_clock(table, &value) {
+            return Err(depends_on_session(place));
+        }
+        for part in &parts {
+            self.probe(table, (part, dialect), (Place::PartOf(place.name()), false))?;
+        }
+        Ok(())
+    }
+
+    /// Leaves a probe for an expression, and returns its text.
+    fn probe(
+        &mut self,
+        table: &Table,
+        (expression, dialect): (&Expr, Dialect),
+        (place, is_run): (Place, bool),
+    ) -> Result<String> {
+        let text = stored_text(expression, dialect)?;
+        let database = self.scope.catalog.database_by_id(table.database);
+        let database = database.map_or("", |database| &database.name);
+        let (from, value) = match &place {
+            Place::Using => return Ok(text),
+            Place::Default(column) | Place::Generated(column)
+                if literal_text(expression).is_some() =>
+            {
+                (Vec::new(), cast_to(expression.clone(), type_name(database, &column.column_type)?))
+            }
+            Place::Default(_) => (Vec::new(), expression.clone()),
+            _ => {
+                let name = vec![quoted(database), quoted(&table.name)];
+                (vec![sql::ast::table(name.into())], expression.clone())
+            }
+        };
+        let query = select_from_all(from, None, vec![ast::SelectItem::UnnamedExpr(value)]);
+        self.plan.probes.push(Probe { query, is_run, dialect, place });
+        Ok(text)
+    }
+
+    fn is_routine(&self, table: &Table, name: &str) -> bool {
+        let catalog = self.scope.catalog;
+        let databases = catalog
+            .database_by_id(table.database)
+            .into_iter()
+            .flat_map(|own| catalog.databases(own.tenant));
+        databases.flat_map(|database| &database.routines).any(|one| one.name == name)
+    }
+
+    fn check_part(&self, table: &Table, part: &Expr, place: &Place) -> Result<()> {
+        let refused = |sqlstate, what: &str| {
+            Err(Error::new(sqlstate, format!("cannot use {what} in {}", place.name())))
+        };
+        match part {
+            Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => {
+                refused("0A000", "subquery")
+            }
+            Expr::Identifier(_) | Expr::CompoundIdentifier(_)
+                if matches!(place, Place::Default(_)) =>
+            {
+                refused("0A000", "column reference")
+            }
+            Expr::Identifier(name) => table.column(&fold(name)).map(drop),
+            Expr::CompoundIdentifier(_) => refused("42P01", "a column of another table"),
+            Expr::Function(function) => {
+                let name = function_name(function);
+                let state = self.scope.state;
+                let scalar = state.scalar_functions().get(&name);
+                let varies = scalar
+                    .is_some_and(|one| one.signature().volatility != Volatility::Immutable)
+                    || SPELLINGS_OF_STATE.split_whitespace().any(|other| other == name);
+                if matches!(function.args, ast::FunctionArguments::Subquery(_)) {
+                    refused("0A000", "subquery")
+                } else if scalar.is_none()
+                    && !matches!(place, Place::Default(_))
+                    && self.is_routine(table, &name)
+                {
+                    refused("0A000", "a function of CREATE FUNCTION")
+                } else if function.over.is_some() {
+                    refused("42P20", "window functions")
+                } else if scalar.is_none() && state.aggregate_functions().contains_key(&name) {
+                    refused("42803", "aggregate functions")
+                } else if ["unnest", "generate_series"].contains(&name.as_str()) {
+                    refused("0A000", "set-returning functions")
+                } else if varies && place.is_stored() {
+                    Err(not_immutable(place))
+                } else {
+                    Ok(())
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn type_name(database: &str, column_type: &ColumnType) -> Result<ast::DataType> {
+    if let ColumnType::Enum(own) = column_type {
+        return Ok(ast::DataType::Custom(
+            vec![quoted(database), quoted(&own.name)].into(),
+            Vec::new(),
+        ));
+    }
+    // The other types are written with keywords, numbers and quoted names alone.
+    match read_expression(&format!("CAST(NULL AS {})", column_type.sql()))? {
+        Expr::Cast { data_type, .. } => Ok(data_type),
+        _ => Err(Error::internal("a cast was expected")),
+    }
+}
+
+fn not_immutable(place: &Place) -> Error {
+    Error::new("42P17", format!("functions in {} must be marked IMMUTABLE", place.name()))
+}
+
+fn depends_on_session(place: &Place) -> Error {
+    not_immutable(place).hint(
+        "compute with a timestamptz AT TIME ZONE 'UTC', and write times as '2026-01-02 00:00+01'::timestamptz",
+    )
+}
+
+pub(super) fn function_name(function: &ast::Function) -> String {
+    function.name.0.last().and_then(|part| part.as_ident()).map(fold).unwrap_or_default()
+}
+
+/// Returns the arguments of a call if all are expressions without names.
+pub(super) fn arguments(function: &ast::Function) -> Option<Vec<&Expr>> {
+    let ast::FunctionArguments::List(list) = &function.args else { return None };
+    let each = list.args.iter().map(|argument| match argument {
+        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)) => Some(value),
+        _ => None,
+    });
+    each.collect()
+}
+
+/// Returns an expression without its dialect and its outer parentheses.
+pub(super) fn unnested(expression: &Expr) -> &Expr {
+    sql::ast::bare(split_dialect(expression).1)
+}
+
+/// Returns the column that an expression is.
+pub(super) fn column_named(expression: &Expr) -> Option<String> {
+    match expression {
+        Expr::Identifier(name) => Some(fold(name)),
+        _ => None,
+    }
+}
+
+/// Returns the columns that a stored expression names, each once.
+pub(super) fn columns_named(text: &str) -> Vec<String> {
+    let mut names = Vec::new();
+    if let Ok(expression) = read_expression(text) {
+        each_part(&expression, &mut |part| names.extend(column_named(part)));
+    }
+    names.sort();
+    names.dedup();
+    names
+}
+
+pub(super) fn names_column(text: &str, column: &str) -> bool {
+    columns_named(text).iter().any(|name| name == column)
+}
+
+/// Returns a stored expression with another name for a column.
+pub(super) fn renamed(text: &str, from: &str, to: &str) -> Result<String> {
+    let is_plain = to.starts_with(|c: char| c.is_ascii_lowercase())
+        && to.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_'))
+        && !ALL_KEYWORDS.contains(&to.to_ascii_uppercase().as_str());
+    let name = if is_plain { ast::Ident::new(to) } else { quoted(to) };
+    let mut expression = read_marked(text)?;
+    change_expressions(&mut expression, &mut |part| {
+        if column_named(part).is_some_and(|column| column == from) {
+            *part = Expr::Identifier(name.clone());
+        }
+    });
+    written_marked(&expression)
+}
+
+/// Returns the dotted name in `nextval('name')` or `nextval('name'::regclass)`.
+pub(super) fn sequence_of(expression: &Expr) -> Option<Vec<String>> {
+    let Expr::Function(function) = unnested(expression) else { return None };
+    let [argument] = arguments(function)?[..] else { return None };
+    let mut argument = unnested(argument);
+    while let Expr::Cast { expr, .. } = argument {
+        argument = unnested(expr);
+    }
+    let name = literal_text(argument).filter(|_| function_name(function) == "nextval")?;
+    match read_expression(name).ok()? {
+        Expr::Identifier(name) => Some(vec![fold(&name)]),
+        Expr::CompoundIdentifier(parts) => Some(parts.iter().map(fold).collect()),
+        _ => None,
+    }
+}
+
+pub(super) fn each_part(expression: &Expr, call: &mut dyn FnMut(&Expr)) {
+    let walked = visit_expressions(expression, |part| {
+        call(part);
+        ControlFlow::<()>::Continue(())
+    });
+    debug_assert!(walked.is_continue(), "nothing stops the walk");
+}

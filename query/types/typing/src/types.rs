@@ -1,0 +1,323 @@
+//! The type of an expression: PostgreSQL's, which decides what operators and functions mean, and the Arrow form in which
+//! its values are computed.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
+use model::Dialect;
+use values::enums;
+use values::named::is_reg;
+use values::numeric::arrays::is_free;
+use values::pg_type::{self as pg, arrow_type, pg_metadata, type_oid};
+
+use crate::released::Reach;
+use crate::signatures::SIGNATURES;
+
+/// The type of NULL, of a quoted literal and of a parameter, until their place gives them one.
+pub const UNKNOWN: i32 = 705;
+pub const BPCHAR: i32 = pg::BPCHAR;
+pub const RECORD: i32 = 2249;
+/// An argument that may have any type.
+pub const ANY: i32 = 2276;
+/// Stands for every enum type; [`SqlType::labels`] tells which.
+pub const ENUM: i32 = -1;
+pub(crate) const ENUM_ARRAY: i32 = -2;
+
+/// The form of a `numeric` whose digits nothing tells.
+const NUMERIC_FORM: DataType = DataType::Decimal128(38, 10);
+
+/// The types with values here, beside those of OIDs and arrays.
+const SUPPORTED: [i32; 23] = [
+    pg::BOOL,
+    pg::BYTEA,
+    pg::CHAR,
+    pg::NAME,
+    pg::INT2,
+    pg::INT4,
+    pg::INT8,
+    pg::FLOAT4,
+    pg::FLOAT8,
+    pg::NUMERIC,
+    pg::TEXT,
+    pg::VARCHAR,
+    BPCHAR,
+    pg::DATE,
+    pg::TIME,
+    pg::TIMESTAMP,
+    pg::TIMESTAMPTZ,
+    pg::INTERVAL,
+    pg::TID,
+    pg::UUID,
+    pg::JSON,
+    pg::JSONB,
+    ENUM,
+];
+
+/// The type of an expression or a column.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SqlType {
+    /// PostgreSQL's type; of an array, that of its elements.
+    pub base: i32,
+    /// It may be another than the usual one of `base`: in the dialect `cnosdb`, the `integer` 1 has 64 bits.
+    pub form: DataType,
+    /// The definition of an enum type.
+    pub labels: Option<Arc<str>>,
+    /// The types of the fields of a record, where they are known beyond their forms.
+    pub fields: Option<Arc<[SqlType]>>,
+    pub reach: Reach,
+    /// Whether it is a sum of `bigint`. That is a `numeric` in PostgreSQL, so its quotients have fractions.
+    pub is_sum: bool,
+    pub detail: Detail,
+}
+
+/// What the dialect `postgresql` must know of values beyond their type and their form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detail {
+    None,
+    /// Values of `char(n)` that are held without their last blanks. Any other `char` has its blanks.
+    Width(u32),
+    /// An array that is cast from a vector, so that its subscripts begin at 0.
+    FromZero,
+    /// A text that is a `pg_lsn`, which sorts as a number.
+    LogPosition,
+}
+
+impl SqlType {
+    pub fn new(base: i32, form: DataType) -> Self {
+        Self {
+            base,
+            form,
+            labels: None,
+            fields: None,
+            reach: Reach::Nowhere,
+            is_sum: false,
+            detail: Detail::None,
+        }
+    }
+
+    /// Returns the type that an Arrow form has by itself.
+    pub fn of_form(form: DataType) -> Self {
+        let base = match innermost(&form) {
+            DataType::Null => UNKNOWN,
+            form if is_free(form) => pg::NUMERIC,
+            DataType::Struct(_) | DataType::Map(..) => RECORD,
+            DataType::Decimal32(..) | DataType::Decimal64(..) | DataType::Decimal256(..) => {
+                pg::NUMERIC
+            }
+            other => type_oid(&Field::new("", other.clone(), true)),
+        };
+        Self::new(base, form)
+    }
+
+    /// Returns the type that a field has in both dialects.
+    pub fn of_field(field: &Field) -> Self {
+        let plain = Self::of_form(field.data_type().clone());
+        if field.metadata().is_empty() {
+            return plain;
+        }
+        if let Some(definition) = enums::definition_of(field) {
+            return Self { form: plain.form, ..Self::of_enum(definition) };
+        }
+        let oid = type_oid(field);
+        let base = SIGNATURES.element(oid).filter(|_| !is_vector(oid)).unwrap_or(oid);
+        let is_told = field.metadata().contains_key(pg::PG_TYPE) && base != plain.base;
+        if is_told { Self { base, reach: Reach::Stored, ..plain } } else { plain }
+    }
+
+    /// Returns the type of a table's column. Released versions take an array of UUIDs or documents for one of texts.
+    pub fn of_column(field: &Field, dialect: Dialect) -> Self {
+        let ty = Self::of_field(field);
+        let element = pg::element(field).filter(|_| dialect == Dialect::Postgresql);
+        let base = element.unwrap_or(ty.base);
+        let width = pg::width(field).filter(|_| base == BPCHAR);
+        Self { base, detail: width.map_or(Detail::None, Detail::Width), ..ty }
+    }
+
+    pub fn of_enum(definition: &str) -> Self {
+        Self { labels: Some(definition.into()), ..Self::new(ENUM, DataType::Utf8) }
+    }
+
+    /// Returns a type in its usual form, with instants in a zone; `None` if it has no values here.
+    pub fn of_oid(oid: i32, zone: &str) -> Option<Self> {
+        if let Some(element) = SIGNATURES.element(oid).filter(|_| !is_vector(oid)) {
+            return Self::of_oid(element, zone).map(Self::array);
+        }
+        let usual = Self::new(
+            oid,
+            match oid {
+                pg::NUMERIC => NUMERIC_FORM,
+                pg::TIMESTAMPTZ => DataType::Timestamp(TimeUnit::Nanosecond, Some(zone.into())),
+                other => arrow_type(other),
+            },
+        );
+        (SUPPORTED.contains(&oid) || usual.is_object()).then_some(usual)
+    }
+
+    /// Returns PostgreSQL's OID, which for an array is that of the array type.
+    pub fn oid(&self) -> i32 {
+        match self.is_array() && !is_vector(self.base) {
+            true => SIGNATURES.array(self.base).unwrap_or(pg::TEXT_ARRAY),
+            false => self.base,
+        }
+    }
+
+    pub fn is_unknown(&self) -> bool {
+        self.base == UNKNOWN && !self.is_array()
+    }
+
+    pub fn is_array(&self) -> bool {
+        item(&self.form).is_some()
+    }
+
+    /// Returns whether it is a `numeric` in the free form.
+    pub fn is_free(&self) -> bool {
+        is_free(&self.form)
+    }
+
+    pub fn is_number(&self) -> bool {
+        self.form.is_numeric() || self.is_free()
+    }
+
+    pub fn is_json(&self) -> bool {
+        matches!(self.base, pg::JSON | pg::JSONB) && !self.is_array()
+    }
+
+    /// Returns whether its values are OIDs: `oid`, `xid`, `regclass` and the like.
+    pub fn is_object(&self) -> bool {
+        (matches!(self.base, pg::OID | pg::XID) || is_reg(self.base)) && !self.is_array()
+    }
+
+    /// Returns whether it is an `int2vector` or an `oidvector`, whose subscripts begin at 0.
+    pub fn is_vector(&self) -> bool {
+        is_vector(self.base)
+    }
+
+    /// Returns whether it is one `pg_lsn`.
+    pub fn is_log_position(&self) -> bool {
+        self.detail == Detail::LogPosition && !self.is_array()
+    }
+
+    /// Returns whether it is an array whose subscripts begin at 0.
+    pub fn is_from_zero(&self) -> bool {
+        self.is_vector() || self.detail == Detail::FromZero
+    }
+
+    #[must_use]
+    pub fn with_detail(self, detail: Detail) -> Self {
+        Self { detail, ..self }
+    }
+
+    /// Returns the type of arrays of this one.
+    #[must_use]
+    pub fn array(self) -> Self {
+        Self { form: DataType::new_list(self.form, true), is_sum: false, ..self }
+    }
+
+    /// Returns the type of what a subscript of an array gives, which may be an array again.
+    pub fn item(&self) -> Option<Self> {
+        let form = item(&self.form)?.clone();
+        let base = match self.base {
+            pg::INT2VECTOR => pg::INT2,
+            pg::OIDVECTOR => pg::OID,
+            other => other,
+        };
+        Some(Self {
+            labels: self.labels.clone(),
+            fields: self.fields.clone(),
+            detail: if self.detail == Detail::FromZero { Detail::None } else { self.detail },
+            ..Self::new(base, form)
+        })
+    }
+
+    /// Returns the type of the elements through all dimensions, or this one if it is no array.
+    #[must_use]
+    pub fn element(&self) -> Self {
+        self.item().map_or_else(|| self.clone(), |item| item.element())
+    }
+
+    /// Returns the names and types of the fields of a record; `None` for any other type.
+    pub fn record_fields(&self) -> Option<Vec<(String, Self)>> {
+        let (DataType::Struct(fields), RECORD) = (&self.form, self.base) else { return None };
+        let typed = fields.iter().enumerate().map(|(at, field)| {
+            let plain = Self::of_form(field.data_type().clone());
+            let known = self.fields.as_ref().and_then(|known| known.get(at)).filter(|known| {
+                known.form == plain.form || (known.base, plain.base) == (RECORD, RECORD)
+            });
+            (
+                field.name().clone(),
+                Self { form: plain.form.clone(), ..known.cloned().unwrap_or(plain) },
+            )
+        });
+        Some(typed.collect())
+    }
+
+    pub fn dimensions(&self) -> usize {
+        std::iter::successors(item(&self.form), |form| item(form)).count()
+    }
+
+    #[must_use]
+    pub fn with_reach(self, reach: Reach) -> Self {
+        Self { reach, ..self }
+    }
+
+    /// Returns a field whose metadata has what clients are told beyond the form, and the labels of an enum.
+    pub fn field(&self, name: &str, dialect: Dialect) -> Field {
+        let field = Field::new(name, self.form.clone(), true);
+        if let Some(definition) = self.labels.as_deref() {
+            return field.with_metadata(enums::metadata(definition.to_owned()));
+        }
+        if dialect == Dialect::Cnosdb && self.reach == Reach::Nowhere && self.base != pg::TID {
+            return field;
+        }
+        let oid = self.oid();
+        let is_told = oid != UNKNOWN && oid != type_oid(&field) && pg::is_held_in(oid, &self.form);
+        match is_told {
+            true => field.with_metadata(pg_metadata(oid)),
+            false if self.is_array() && dialect == Dialect::Postgresql => {
+                pg::with_element(field, self.base)
+            }
+            false => field,
+        }
+    }
+
+    /// Returns the name that PostgreSQL's messages have for it.
+    pub fn name(&self) -> String {
+        let base = match (self.base, &self.labels) {
+            (_, Some(definition)) => enums::name(definition),
+            (pg::VARCHAR, _) => "character varying",
+            (BPCHAR, _) => "character",
+            (pg::CHAR, _) => "\"char\"",
+            (
+                pg::BOOL
+                | pg::INT2
+                | pg::INT4
+                | pg::INT8
+                | pg::FLOAT4
+                | pg::FLOAT8
+                | pg::TIME
+                | pg::TIMESTAMP
+                | pg::TIMESTAMPTZ,
+                _,
+            ) => values::types::pg_name(&arrow_type(self.base)),
+            (other, _) => SIGNATURES.name(other),
+        };
+        if self.is_array() && !self.is_vector() { format!("{base}[]") } else { base.to_owned() }
+    }
+}
+
+fn is_vector(oid: i32) -> bool {
+    matches!(oid, pg::INT2VECTOR | pg::OIDVECTOR)
+}
+
+fn item(form: &DataType) -> Option<&DataType> {
+    match form {
+        DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => {
+            Some(item.data_type())
+        }
+        _ => None,
+    }
+}
+
+fn innermost(form: &DataType) -> &DataType {
+    item(form).map_or(form, innermost)
+}
