@@ -22,6 +22,13 @@ def restore(url, _folder):
         connection.execute("RESTORE ALL FROM 'archive'")
 
 
+def text_rows(connection, query):
+    """Returns each value as the server writes it in the text format, and None for NULL."""
+    result = connection.execute(query, prepare=False).pgresult
+    rows = [[result.get_value(row, column) for column in range(result.nfields)] for row in range(result.ntuples)]
+    return [[None if value is None else value.decode() for value in row] for row in rows]
+
+
 def ask(url, folder):
     """Compares the answers with those of the version that stored the rows."""
     folder = pathlib.Path(folder)
@@ -34,7 +41,10 @@ def ask(url, folder):
             # As that version wrote times.
             connection.execute("SET timestamp_precision = 9")
         for name, question in questions.items():
-            rows = [[str(value) for value in row] for row in connection.execute(question).fetchall()]
+            if folder.name in ("6eabc9d", "6a1771a"):
+                rows = [[str(value) for value in row] for row in connection.execute(question).fetchall()]
+            else:
+                rows = text_rows(connection, question)
             assert rows == answers[name], f"{name}: {rows[:3]} instead of {answers[name][:3]}"
     ann = url.replace("root@", "ann:correct-horse-1@")
     with psycopg.connect(ann, autocommit=True) as connection:

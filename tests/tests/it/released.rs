@@ -8,9 +8,13 @@ use tests::{Server, binary};
 
 use crate::clients::python;
 
-/// Returns the folders of the versions that have an archive of this name.
+/// The version that needs a webhook and a second server. Its script starts all of them.
+const WITH_SERVICES: &str = "released/bce45ee";
+
+/// Returns the directories of the other versions that have an archive of this name.
 fn versions_with(archive: &str) -> Vec<PathBuf> {
     let all = std::fs::read_dir("released").unwrap().map(|entry| entry.unwrap().path());
+    let all = all.filter(|version| !version.ends_with(WITH_SERVICES));
     let found: Vec<_> = all.filter(|version| version.join(archive).is_file()).collect();
     assert!(!found.is_empty(), "no version has {archive}");
     found
@@ -47,6 +51,11 @@ fn check(server: Server, folder: &Path, version: &Path) {
     run("change", &server, version);
 }
 
+fn check_with_services(origin: &str) {
+    let arguments = [text(&binary("cnosdb")), WITH_SERVICES.to_owned(), origin.to_owned()];
+    python("released_services.py", &arguments);
+}
+
 #[test]
 fn what_released_versions_stored_opens_with_the_same_answers() {
     for version in versions_with("data.tar.xz") {
@@ -63,6 +72,21 @@ fn backups_of_released_versions_are_restored_with_the_same_answers() {
         run("restore", &server, &version);
         check(server, folder.path(), &version);
     }
+}
+
+#[test]
+fn a_released_node_keeps_its_answers_and_resumes_its_slot_subscription_and_archive() {
+    check_with_services("data");
+}
+
+#[test]
+fn a_released_archive_is_restored_to_its_latest_change() {
+    check_with_services("archive");
+}
+
+#[test]
+fn a_released_encrypted_backup_is_restored_with_its_key() {
+    check_with_services("vault");
 }
 
 /// `CNOSDB_RECORD_SAMPLE` sets how many cases are played, `CNOSDB_RANDOM_SEED` which.
