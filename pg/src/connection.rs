@@ -4,21 +4,17 @@
 //! Invariant: an error before the session exists is FATAL and ends the connection.
 
 use std::collections::{HashMap, HashSet};
-use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use async_trait::async_trait;
-use futures::{Sink, SinkExt};
+use futures::SinkExt;
 use model::sqlstate::{ADMIN_SHUTDOWN, CANNOT_CONNECT_NOW, INVALID_AUTHORIZATION_SPECIFICATION};
 use parking_lot::Mutex;
 use pgwire::api::auth::{
-    ServerParameterProvider, StartupHandler, finish_authentication,
-    save_startup_parameters_to_metadata,
+    ServerParameterProvider, finish_authentication, save_startup_parameters_to_metadata,
 };
-use pgwire::api::cancel::CancelHandler;
 use pgwire::api::{ClientInfo, PgWireConnectionState as State, PidSecretKeyGenerator};
 use pgwire::error::{ErrorInfo, PgWireError, PgWireResult};
 use pgwire::messages::cancel::CancelRequest;
@@ -28,9 +24,7 @@ use pgwire::messages::startup::{
 };
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage, ProtocolVersion};
 use pgwire::tokio::TlsAcceptor;
-use pgwire::tokio::server::{
-    MaybeTls, PgWireMessageServerCodec, negotiate_tls, process_error, process_message,
-};
+use pgwire::tokio::server::{MaybeTls, PgWireMessageServerCodec, negotiate_tls, process_error};
 use query::{
     CertifiedName, CopyIn, Encoding, Error, LoginMethod, LoginScope, Notice, Notification, Session,
     TOKEN_BYTES_MAX, Verifier,
@@ -43,6 +37,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::auth::{BINDING_MECHANISM, Challenge, MECHANISM, mock_verifier};
 use crate::certificate::Certificate;
+use crate::dispatch::dispatch;
 use crate::extended::WireStatement;
 use crate::inbox::{Inbox, Incoming};
 use crate::outlet::Outlet;
@@ -163,12 +158,12 @@ impl Connection {
     }
 
     /// Returns what a login can be bound to.
-    fn end_point(&self, client: &impl ClientInfo) -> Option<&[u8]> {
+    fn end_point(&self, client: &Socket) -> Option<&[u8]> {
         self.certificate.as_ref()?.end_point().filter(|_| client.is_secure())
     }
 
     /// Refuses a client whatever user it names.
-    fn check_admission(&self, client: &impl ClientInfo) -> PgWireResult<()> {
+    fn check_admission(&self, client: &Socket) -> PgWireResult<()> {
         if self.shared.drain.is_cancelled() {
             return Err(fatal(CANNOT_CONNECT_NOW, "the database system is shutting down"));
         }
@@ -216,12 +211,7 @@ impl Connection {
         if first { Ok(()) } else { Err(fatal("08P01", "a second login")) }
     }
 
-    async fn enter<C>(&self, client: &mut C, params: &Params) -> PgWireResult<()>
-    where
-        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    async fn enter(&self, client: &mut Socket, params: &Params) -> PgWireResult<()> {
         self.open_session(params)?;
         let session = self.session()?;
         if params.get("replication").is_some_and(|kind| kind == "database") {
@@ -241,12 +231,7 @@ impl Connection {
     }
 
     /// Asks for the proof that the user's login method needs, or lets the client in.
-    async fn begin_login<C>(&self, client: &mut C, params: Params) -> PgWireResult<()>
-    where
-        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    async fn begin_login(&self, client: &mut Socket, params: Params) -> PgWireResult<()> {
         let (database, from) = (&self.shared.database, self.peer.ip());
         let user = params.get("user").cloned().unwrap_or_default();
         let refused = |error| user_error(error, "FATAL");
@@ -298,12 +283,11 @@ impl Connection {
         Ok(socket)
     }
 
-    async fn login<C>(&self, client: &mut C, message: PgWireFrontendMessage) -> PgWireResult<()>
-    where
-        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    pub(crate) async fn login(
+        &self,
+        client: &mut Socket,
+        message: PgWireFrontendMessage,
+    ) -> PgWireResult<()> {
         // After any error the state stays `Done`, in which nothing works.
         let login = std::mem::replace(&mut *self.login.lock(), Login::Done);
         match (login, message) {
@@ -357,12 +341,16 @@ impl Connection {
         }
     }
 
+    /// Cancels the statement of the session that has the key. A wrong key gets no answer.
+    pub(crate) fn cancel(&self, request: &CancelRequest) {
+        let key = (request.pid, request.secret_key.to_bytes().to_vec());
+        if let Some(handle) = self.shared.cancels.lock().get(&key) {
+            handle.cancel();
+        }
+    }
+
     /// Sends what the session wants to be said.
-    pub(crate) async fn send_asides<C>(&self, client: &mut C) -> PgWireResult<()>
-    where
-        C: Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    pub(crate) async fn send_asides(&self, client: &mut Socket) -> PgWireResult<()> {
         let session = self.session()?;
         for Notice { severity, sqlstate, message } in session.take_notices() {
             let mut info = ErrorInfo::new(severity.to_owned(), sqlstate.to_owned(), message);
@@ -398,12 +386,7 @@ impl ServerParameterProvider for Reported {
 }
 
 /// Agrees on a version of the protocol, and tells the client which of its options for the protocol are unknown.
-async fn negotiate<C>(client: &mut C, startup: &Startup) -> PgWireResult<()>
-where
-    C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-    C::Error: Debug,
-    PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-{
+async fn negotiate(client: &mut Socket, startup: &Startup) -> PgWireResult<()> {
     let (major, minor) = (startup.protocol_number_major, startup.protocol_number_minor);
     let known = ProtocolVersion::from_version_number(major, minor);
     let unknown = startup.parameters.keys().filter(|name| name.starts_with("_pq_."));
@@ -417,12 +400,7 @@ where
     Ok(())
 }
 
-async fn startup_params<C>(client: &mut C, startup: &Startup) -> PgWireResult<Params>
-where
-    C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-    C::Error: Debug,
-    PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-{
+async fn startup_params(client: &mut Socket, startup: &Startup) -> PgWireResult<Params> {
     negotiate(client, startup).await?;
     save_startup_parameters_to_metadata(client, startup);
     let params: Params =
@@ -471,33 +449,6 @@ fn options(text: &str) -> PgWireResult<Vec<(String, String)>> {
         found.push((name.replace('-', "_"), value.to_owned()));
     }
     Ok(found)
-}
-
-#[async_trait]
-impl StartupHandler for Connection {
-    async fn on_startup<C>(
-        &self,
-        client: &mut C,
-        message: PgWireFrontendMessage,
-    ) -> PgWireResult<()>
-    where
-        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
-        self.login(client, message).await
-    }
-}
-
-#[async_trait]
-impl CancelHandler for Connection {
-    async fn on_cancel_request(&self, request: CancelRequest) {
-        let key = (request.pid, request.secret_key.to_bytes().to_vec());
-        // Whoever knows the key may cancel; a wrong one is answered by silence.
-        if let Some(handle) = self.shared.cancels.lock().get(&key) {
-            handle.cancel();
-        }
-    }
 }
 
 pub(crate) async fn close_fatally(socket: &mut Socket, error: PgWireError) {
@@ -584,11 +535,7 @@ impl Connection {
     }
 
     /// Sends what other sessions told this one, unless a block of statements is open.
-    pub(crate) async fn send_notifications<C>(&self, client: &mut C) -> PgWireResult<()>
-    where
-        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    pub(crate) async fn send_notifications(&self, client: &mut Socket) -> PgWireResult<()> {
         if client.transaction_status() != TransactionStatus::Idle {
             self.session()?.flush_released_locks().await;
             return Ok(());
@@ -730,7 +677,7 @@ pub(crate) async fn serve(tcp: TcpStream, connection: Arc<Connection>) -> std::i
         connection.begin_pipeline(&message, &mut inbox, &mut socket).await;
 
         let processed = tokio::select! {
-            processed = process(&connection, message, &mut socket, &mut inbox) => processed,
+            processed = dispatch(&connection, message, &mut socket, &mut inbox) => processed,
             interrupted = connection.interrupted() => interrupted,
             () = gone(&watch, &connection) => return Ok(()),
         };
@@ -749,22 +696,6 @@ pub(crate) async fn serve(tcp: TcpStream, connection: Arc<Connection>) -> std::i
             return Ok(());
         }
     }
-}
-
-async fn process(
-    connection: &Arc<Connection>,
-    message: PgWireFrontendMessage,
-    socket: &mut Socket,
-    inbox: &mut Inbox,
-) -> PgWireResult<()> {
-    if matches!(socket.state(), State::ReadyForQuery)
-        && let Some(text) = crate::replication::command_of(connection, &message)
-    {
-        return Box::pin(crate::replication::answer(connection, text, socket, inbox)).await;
-    }
-    let handlers = || Arc::clone(connection);
-    let (a, b, c, d, e) = (handlers(), handlers(), handlers(), handlers(), handlers());
-    process_message(message, socket, a, b, c, d, e).await
 }
 
 /// Returns whether a client waits to be told that it may go on, once it has sent a message.

@@ -1,12 +1,8 @@
 //! COPY, both ways: bytes to the session, and rows to text, csv and binary.
 
-use std::fmt::Debug;
-
-use async_trait::async_trait;
 use bytes::{BufMut, BytesMut};
-use futures::{Sink, SinkExt, StreamExt};
-use pgwire::api::ClientInfo;
-use pgwire::api::copy::{CopyHandler, send_copy_in_response};
+use futures::{SinkExt, StreamExt};
+use pgwire::api::copy::send_copy_in_response;
 use pgwire::api::query::send_execution_response;
 use pgwire::api::results::{CopyResponse, FieldFormat, Tag};
 use pgwire::error::{PgWireError, PgWireResult};
@@ -14,17 +10,12 @@ use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyFail, CopyOutResponse};
 use query::{CopyFormat, CopyIn, CopyOut, Encoding, Error, Session, TypedColumn, typed_columns};
 
-use crate::connection::{Connection, wire_error};
+use crate::connection::{Connection, Socket, wire_error};
 use crate::encode::{Form, encode_from, put_field};
 use crate::simple::copying;
 
 /// Tells the client to send rows.
-pub(crate) async fn begin<C>(client: &mut C, rows: &CopyIn, extended: bool) -> PgWireResult<()>
-where
-    C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-    C::Error: Debug,
-    PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-{
+pub(crate) async fn begin(client: &mut Socket, rows: &CopyIn, extended: bool) -> PgWireResult<()> {
     let (is_binary, columns) = rows.shape();
     let nothing = futures::stream::empty();
     send_copy_in_response(client, CopyResponse::new(i8::from(is_binary), columns, nothing)).await?;
@@ -32,26 +23,15 @@ where
     Ok(())
 }
 
-#[async_trait]
-impl CopyHandler for Connection {
-    async fn on_copy_data<C>(&self, _client: &mut C, data: CopyData) -> PgWireResult<()>
-    where
-        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+impl Connection {
+    pub(crate) async fn on_copy_data(&self, data: CopyData) -> PgWireResult<()> {
         match self.copy.lock().await.as_mut() {
             Some(rows) => rows.push(&data.data).await.map_err(wire_error),
             None => Ok(()),
         }
     }
 
-    async fn on_copy_done<C>(&self, client: &mut C, _done: CopyDone) -> PgWireResult<()>
-    where
-        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    pub(crate) async fn on_copy_done(&self, client: &mut Socket) -> PgWireResult<()> {
         let Some(rows) = self.copy.lock().await.take() else { return Ok(()) };
         let stored = rows.finish().await.map_err(wire_error)?;
         self.commit_implicit(client).await?;
@@ -59,12 +39,7 @@ impl CopyHandler for Connection {
         send_execution_response(client, Tag::new("COPY").with_rows(stored as usize)).await
     }
 
-    async fn on_copy_fail<C>(&self, _client: &mut C, fail: CopyFail) -> PgWireError
-    where
-        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    pub(crate) async fn on_copy_fail(&self, fail: CopyFail) -> PgWireError {
         drop(self.copy.lock().await.take());
         let message = format!("COPY from stdin failed: {}", fail.message);
         wire_error(Error::new("57014", message))
@@ -72,12 +47,11 @@ impl CopyHandler for Connection {
 }
 
 /// Sends rows in the format that was asked for.
-pub(crate) async fn send<C>(client: &mut C, mut out: CopyOut, session: &Session) -> PgWireResult<()>
-where
-    C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-    C::Error: Debug,
-    PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-{
+pub(crate) async fn send(
+    client: &mut Socket,
+    mut out: CopyOut,
+    session: &Session,
+) -> PgWireResult<()> {
     let columns = out.schema().fields().len();
     let is_binary = out.format == CopyFormat::Binary;
     let format = i16::from(is_binary);

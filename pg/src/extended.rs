@@ -3,28 +3,26 @@
 //! pgwire's own handlers gather all rows before they send the first, and trust the counts that
 //! clients send; these do neither.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use futures::{Sink, SinkExt, StreamExt};
+use futures::{SinkExt, StreamExt};
 use pgwire::api::portal::{Format, Portal, PortalExecutionState};
-use pgwire::api::query::{ExtendedQueryHandler, send_execution_response, send_ready_for_query};
-use pgwire::api::results::{FieldInfo, QueryResponse, Response, Tag};
-use pgwire::api::stmt::{QueryParser, StoredStatement};
-use pgwire::api::store::{Entry, MemPortalStore, PortalStore};
+use pgwire::api::query::{send_execution_response, send_ready_for_query};
+use pgwire::api::results::{FieldInfo, QueryResponse, Tag};
+use pgwire::api::stmt::StoredStatement;
+use pgwire::api::store::{Entry, PortalStore};
 use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME, Type};
 use pgwire::error::{ErrorInfo, PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{
     Bind, BindComplete, Close, CloseComplete, Describe, Execute, Parse, ParseComplete,
-    PortalSuspended, Sync as SyncMessage, TARGET_TYPE_BYTE_STATEMENT,
+    PortalSuspended, TARGET_TYPE_BYTE_STATEMENT,
 };
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use query::{Error, FetchCount, Output, Prepared, ScalarValue, Statement};
 
-use crate::connection::{Connection, wire_error};
+use crate::connection::{Connection, Socket, wire_error};
 use crate::data_rows::data_rows;
 use crate::encode::{Form, Style};
 use crate::simple::{copying, fields, row_description, tag, tag_of_rows};
@@ -39,42 +37,6 @@ const NAMES_BETWEEN_SWEEPS: usize = 256;
 pub(crate) struct WireStatement {
     prepared: Arc<Prepared>,
     parameters: Vec<Type>,
-}
-
-/// pgwire asks for a parser; statements are parsed by the session instead.
-pub(crate) struct NoParser;
-
-fn unused() -> PgWireError {
-    wire_error(Error::new("XX000", "on_parse prepares"))
-}
-
-#[async_trait]
-impl QueryParser for NoParser {
-    type Statement = WireStatement;
-
-    async fn parse_sql<C>(
-        &self,
-        _client: &C,
-        _sql: &str,
-        _types: &[Option<Type>],
-    ) -> PgWireResult<Option<WireStatement>>
-    where
-        C: ClientInfo + Unpin + Send + Sync,
-    {
-        Err(unused())
-    }
-
-    fn get_parameter_types(&self, statement: &WireStatement) -> PgWireResult<Vec<Type>> {
-        Ok(statement.parameters.clone())
-    }
-
-    fn get_result_schema(
-        &self,
-        _statement: &WireStatement,
-        _format: Option<&Format>,
-    ) -> PgWireResult<Vec<FieldInfo>> {
-        Err(unused())
-    }
 }
 
 fn missing_statement(name: &str) -> PgWireError {
@@ -113,22 +75,8 @@ fn check_bind(bind: &Bind, statement: &WireStatement) -> PgWireResult<()> {
     Ok(())
 }
 
-#[async_trait]
-impl ExtendedQueryHandler for Connection {
-    type Statement = WireStatement;
-    type QueryParser = NoParser;
-
-    fn query_parser(&self) -> Arc<NoParser> {
-        Arc::new(NoParser)
-    }
-
-    async fn on_parse<C>(&self, client: &mut C, message: Parse) -> PgWireResult<()>
-    where
-        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::PortalStore: PortalStore<Statement = Self::Statement>,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+impl Connection {
+    pub(crate) async fn on_parse(&self, client: &mut Socket, message: Parse) -> PgWireResult<()> {
         let declared: Vec<Option<Type>> = message
             .type_oids
             .iter()
@@ -151,13 +99,7 @@ impl ExtendedQueryHandler for Connection {
         Ok(())
     }
 
-    async fn on_bind<C>(&self, client: &mut C, message: Bind) -> PgWireResult<()>
-    where
-        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::PortalStore: PortalStore<Statement = Self::Statement>,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    pub(crate) async fn on_bind(&self, client: &mut Socket, message: Bind) -> PgWireResult<()> {
         let portal_name = message.portal_name.as_deref().unwrap_or(DEFAULT_NAME);
         match self.statement(client, message.statement_name.as_deref())? {
             Entry::Value(statement) => {
@@ -171,13 +113,11 @@ impl ExtendedQueryHandler for Connection {
         Ok(())
     }
 
-    async fn on_describe<C>(&self, client: &mut C, message: Describe) -> PgWireResult<()>
-    where
-        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::PortalStore: PortalStore<Statement = Self::Statement>,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    pub(crate) async fn on_describe(
+        &self,
+        client: &mut Socket,
+        message: Describe,
+    ) -> PgWireResult<()> {
         let name = message.name.as_deref().unwrap_or(DEFAULT_NAME);
         let mut of_cursor = None;
         let (statement, format) = if message.target_type == TARGET_TYPE_BYTE_STATEMENT {
@@ -223,13 +163,11 @@ impl ExtendedQueryHandler for Connection {
         Ok(())
     }
 
-    async fn on_execute<C>(&self, client: &mut C, message: Execute) -> PgWireResult<()>
-    where
-        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::PortalStore: PortalStore<Statement = Self::Statement>,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    pub(crate) async fn on_execute(
+        &self,
+        client: &mut Socket,
+        message: Execute,
+    ) -> PgWireResult<()> {
         let name = message.name.as_deref().unwrap_or(DEFAULT_NAME);
         let portal = match client.portal_store().get_portal(name) {
             Some(Entry::Value(portal)) => portal,
@@ -272,13 +210,7 @@ impl ExtendedQueryHandler for Connection {
         }
     }
 
-    async fn on_close<C>(&self, client: &mut C, message: Close) -> PgWireResult<()>
-    where
-        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::PortalStore: PortalStore<Statement = Self::Statement>,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    pub(crate) async fn on_close(&self, client: &mut Socket, message: Close) -> PgWireResult<()> {
         let name = message.name.as_deref().unwrap_or(DEFAULT_NAME);
         // What is not there is closed already.
         if message.target_type == TARGET_TYPE_BYTE_STATEMENT {
@@ -292,13 +224,7 @@ impl ExtendedQueryHandler for Connection {
         Ok(())
     }
 
-    async fn on_sync<C>(&self, client: &mut C, _: SyncMessage) -> PgWireResult<()>
-    where
-        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::PortalStore: PortalStore<Statement = Self::Statement>,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    pub(crate) async fn on_sync(&self, client: &mut Socket) -> PgWireResult<()> {
         if let Err(error) = self.commit_implicit(client).await {
             // Sent here: after an error that is returned, the connection waits for another Sync.
             client.feed(PgWireBackendMessage::ErrorResponse(ErrorInfo::from(error).into())).await?;
@@ -311,33 +237,15 @@ impl ExtendedQueryHandler for Connection {
         self.send_notifications(client).await?;
         send_ready_for_query(client, status).await
     }
-
-    async fn do_query<C>(
-        &self,
-        _client: &mut C,
-        _portal: &Portal<Self::Statement>,
-        _max_rows: usize,
-    ) -> PgWireResult<Response>
-    where
-        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::PortalStore: PortalStore<Statement = Self::Statement>,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
-        Err(wire_error(Error::new("XX000", "on_execute answers")))
-    }
 }
 
 /// Keeps a statement for the messages to come.
-fn put_statement<C>(
-    client: &mut C,
+fn put_statement(
+    client: &mut Socket,
     name: Option<&str>,
     prepared: Arc<Prepared>,
     declared: &[Option<Type>],
-) where
-    C: ClientPortalStore,
-    C::PortalStore: PortalStore<Statement = WireStatement>,
-{
+) {
     let name = name.unwrap_or(DEFAULT_NAME);
     if prepared.statement.is_none() {
         return client.portal_store().put_empty_statement(name);
@@ -378,11 +286,7 @@ fn named_type(name: &str) -> Option<Type> {
 
 impl Connection {
     /// Notes the name of a statement that pgwire keeps, and now and then drops those that were deallocated.
-    fn note_statement<C>(&self, client: &C, name: &str) -> PgWireResult<()>
-    where
-        C: ClientPortalStore,
-        C::PortalStore: PortalStore,
-    {
+    fn note_statement(&self, client: &Socket, name: &str) -> PgWireResult<()> {
         let (session, mut names) = (self.session()?, self.statement_names.lock());
         if names.insert(name.to_owned()) && names.len().is_multiple_of(NAMES_BETWEEN_SWEEPS) {
             for gone in names.extract_if(|name| session.kept_prepared(name).is_none()) {
@@ -393,15 +297,11 @@ impl Connection {
     }
 
     /// Returns a prepared statement. What has a name is the session's: PREPARE and DEALLOCATE know it too.
-    fn statement<C>(
+    fn statement(
         &self,
-        client: &mut C,
+        client: &mut Socket,
         name: Option<&str>,
-    ) -> PgWireResult<Entry<StoredStatement<WireStatement>>>
-    where
-        C: ClientPortalStore,
-        C::PortalStore: PortalStore<Statement = WireStatement>,
-    {
+    ) -> PgWireResult<Entry<StoredStatement<WireStatement>>> {
         let Some(name) = name else {
             let found = client.portal_store().get_statement(DEFAULT_NAME);
             return found.ok_or_else(|| missing_statement(""));
@@ -423,25 +323,16 @@ impl Connection {
     }
 
     /// Passes over rows of a portal, or closes it, where a statement names one as if it were a cursor.
-    pub(crate) async fn use_as_cursor<C>(
+    pub(crate) async fn use_as_cursor(
         &self,
-        client: &mut C,
+        client: &mut Socket,
         statement: &Statement,
-    ) -> PgWireResult<Option<Tag>>
-    where
-        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::PortalStore: PortalStore,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    ) -> PgWireResult<Option<Tag>> {
         let (Statement::Move(name, _) | Statement::Close(Some(name))) = statement else {
             return Ok(None);
         };
-        let portals =
-            client.portal_store().as_any().downcast_ref::<MemPortalStore<WireStatement>>();
-        let portal = match portals.and_then(|portals| portals.get_portal(name)) {
-            Some(Entry::Value(portal)) => portal,
-            _ => return Ok(None),
+        let Some(Entry::Value(portal)) = client.portal_store().get_portal(name) else {
+            return Ok(None);
         };
         let left = match statement {
             Statement::Move(_, FetchCount::Rows(rows)) => *rows,
@@ -468,12 +359,7 @@ impl Connection {
     }
 
     /// Sends rows of a cursor of DECLARE, which is a portal.
-    async fn fetch<C>(&self, client: &mut C, name: &str, rows_max: i32) -> PgWireResult<()>
-    where
-        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    async fn fetch(&self, client: &mut Socket, name: &str, rows_max: i32) -> PgWireResult<()> {
         let session = self.session()?;
         if session.cursor_columns(name).is_none() {
             return Err(missing_portal(name));
@@ -498,16 +384,11 @@ impl Connection {
     }
 
     /// Runs a portal's statement. Answers by itself where there are no rows.
-    async fn start<C>(
+    async fn start(
         &self,
-        client: &mut C,
+        client: &mut Socket,
         portal: &Portal<WireStatement>,
-    ) -> PgWireResult<Option<QueryResponse>>
-    where
-        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    ) -> PgWireResult<Option<QueryResponse>> {
         let prepared = &portal.statement.statement.prepared;
         let Some(statement) = &prepared.statement else { return Ok(None) };
         let session = self.session()?;
@@ -577,15 +458,11 @@ fn check_described(prepared: &Prepared, found: &[FieldInfo], format: &Format) ->
 }
 
 /// Sends up to `rows_max` rows, all where it is 0. Returns how many, and whether there may be more.
-async fn send_rows<C>(
-    client: &mut C,
+async fn send_rows(
+    client: &mut Socket,
     rows: &mut QueryResponse,
     rows_max: usize,
-) -> PgWireResult<(usize, bool)>
-where
-    C: Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-    PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-{
+) -> PgWireResult<(usize, bool)> {
     let mut sent = 0;
     loop {
         if rows_max != 0 && sent >= rows_max {

@@ -4,6 +4,7 @@
 //! |--------------|------------------------------------------------------------------------|
 //! | `server`     | accepts connections, limits and stops them                             |
 //! | `connection` | the loop of one connection                                             |
+//! | `dispatch`   | the handler of each message, by the state of the connection            |
 //! | `inbox`      | messages as they come, statements made UTF-8                           |
 //! | `outlet`     | names and messages in the client's encoding                            |
 //! | `auth`       | SCRAM-SHA-256 and loopback trust                                       |
@@ -28,6 +29,7 @@ mod connection;
 mod copy;
 mod data_rows;
 mod decode;
+mod dispatch;
 mod encode;
 mod extended;
 mod inbox;

@@ -1,38 +1,28 @@
 //! The simple query protocol: a text of statements, answers in text.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
-use async_trait::async_trait;
-use futures::{Sink, SinkExt, StreamExt};
+use futures::{SinkExt, StreamExt};
 use pgwire::api::portal::Format;
-use pgwire::api::query::{SimpleQueryHandler, send_execution_response, send_ready_for_query};
-use pgwire::api::results::{FieldInfo, Response, Tag};
-use pgwire::api::store::PortalStore;
-use pgwire::api::{ClientInfo, ClientPortalStore, PgWireConnectionState as State};
-use pgwire::error::{PgWireError, PgWireResult};
+use pgwire::api::query::{send_execution_response, send_ready_for_query};
+use pgwire::api::results::{FieldInfo, Tag};
+use pgwire::api::{ClientInfo, PgWireConnectionState as State};
+use pgwire::error::PgWireResult;
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::data::{FieldDescription, RowDescription};
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use pgwire::messages::simplequery::Query;
 use query::{Error, Output, Session, Statement, TransactionState};
 
-use crate::connection::{Connection, wire_error};
+use crate::connection::{Connection, Socket, wire_error};
 use crate::copy;
 use crate::data_rows::data_rows;
 use crate::encode::{Form, Style};
 use crate::types::field_info;
 
-#[async_trait]
-impl SimpleQueryHandler for Connection {
-    async fn on_query<C>(&self, client: &mut C, query: Query) -> PgWireResult<()>
-    where
-        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::PortalStore: PortalStore,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+impl Connection {
+    pub(crate) async fn on_query(&self, client: &mut Socket, query: Query) -> PgWireResult<()> {
         let text = query.query.as_str();
         let statements = query::parse(self.session()?, text).map_err(wire_error)?;
         if statements.is_empty() {
@@ -78,29 +68,14 @@ impl SimpleQueryHandler for Connection {
         send_ready_for_query(client, status).await
     }
 
-    async fn do_query<C>(&self, _client: &mut C, _query: &str) -> PgWireResult<Vec<Response>>
-    where
-        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::PortalStore: PortalStore,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
-        Err(wire_error(Error::new("XX000", "on_query answers")))
-    }
-}
-
-impl Connection {
     /// Runs a statement. `text` is where errors are looked for.
-    pub(crate) async fn execute<C>(
+    pub(crate) async fn execute(
         &self,
-        client: &mut C,
+        client: &mut Socket,
         statement: &Statement,
         params: &[query::ScalarValue],
         text: &str,
-    ) -> PgWireResult<Output>
-    where
-        C: ClientInfo + Unpin + Send + Sync,
-    {
+    ) -> PgWireResult<Output> {
         let session = self.session()?;
         let copy = query::copy_from_snapshot(session, statement);
         let output = copy.unwrap_or_else(|| query::execute(session, statement, params)).await;
@@ -109,11 +84,7 @@ impl Connection {
     }
 
     /// Commits the statements of a message or a pipeline, unless they are in a transaction block.
-    pub(crate) async fn commit_implicit<C>(&self, client: &mut C) -> PgWireResult<()>
-    where
-        C: Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    pub(crate) async fn commit_implicit(&self, client: &mut Socket) -> PgWireResult<()> {
         let session = self.session()?;
         if session.transaction_state() != TransactionState::Implicit {
             return Ok(());
@@ -124,17 +95,12 @@ impl Connection {
     }
 
     /// Sends the rows of a statement. Returns the command tag that is still to be sent.
-    async fn answer<C>(
+    async fn answer(
         &self,
-        client: &mut C,
+        client: &mut Socket,
         statement: &Statement,
         output: Output,
-    ) -> PgWireResult<Option<Tag>>
-    where
-        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
-        C::Error: Debug,
-        PgWireError: From<<C as Sink<PgWireBackendMessage>>::Error>,
-    {
+    ) -> PgWireResult<Option<Tag>> {
         match output {
             Output::Rows(rows) | Output::Fetched(rows) | Output::Returned(_, rows) => {
                 let fields = fields(&rows.schema(), &Format::UnifiedText);
@@ -234,6 +200,6 @@ pub(crate) fn row_description(
 }
 
 /// Puts the connection into COPY's state.
-pub(crate) fn copying<C: ClientInfo>(client: &mut C, extended: bool) {
+pub(crate) fn copying(client: &mut Socket, extended: bool) {
     client.set_state(State::CopyInProgress(extended));
 }
