@@ -8,14 +8,14 @@ use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{
-    self, Expr, FunctionArg, FunctionArgExpr, SelectItem, VisitMut, VisitorMut,
+    self, Expr, FunctionArg, FunctionArgExpr, SelectItem, VisitorMut,
 };
 use model::sqlstate;
 use sql::ast::{cast_to, parts, quoted, template};
 use sql::fragment::Fragment;
 use sql::parser::fold;
 use sql::statement::routines::{UNLESS_COLUMN, VARIABLE, read_type};
-use sql::visit::visit_mut;
+use sql::visit::{SyntaxNode, visit_mut};
 use typing::SqlType;
 use values::error::{Error, Result};
 use values::named::{is_named, reads_otherwise};
@@ -215,7 +215,7 @@ impl Variables {
     /// Replaces the variables of a tree by parameters, and returns their values. `has_table` is true for a write.
     pub(crate) fn bind(
         &self,
-        tree: &mut impl VisitMut,
+        tree: &mut impl SyntaxNode,
         has_table: bool,
     ) -> Result<Vec<ScalarValue>> {
         let mut binding = Binding {

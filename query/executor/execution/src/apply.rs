@@ -30,10 +30,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::Field;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchema, DFSchemaRef, JoinType, Result};
 use datafusion::logical_expr::builder::build_join_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore};
+use expressions::walk::{Walk, WalkPlan};
 
 use crate::apply::shared::SharedRows;
 use crate::plan_nodes::{each_once, only, places_of};
@@ -182,7 +183,7 @@ impl fmt::Display for Output {
 fn is_volatile(plan: &LogicalPlan) -> bool {
     let is_call = |expr: &Expr| Ok(expr.is_volatile_node());
     let stop_if = |found| if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue };
-    let walked = plan.apply_with_subqueries(|node| {
+    let walked = plan.inspect_with_subqueries(&mut |node| {
         if let LogicalPlan::Extension(extension) = node
             && extension
                 .node

@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 use expressions::functions::asof_match::MATCH_FUNCTION;
+use expressions::walk::WalkPlan;
 use values::error::Error;
 
 use crate::plan_nodes::{each_once, places_of};
@@ -110,11 +111,11 @@ pub struct AsOfJoins;
 
 impl AnalyzerRule for AsOfJoins {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewrite = |plan| match plan {
+        let mut rewrite = |plan| match plan {
             LogicalPlan::Join(join) if has_marker(&join) => join_of(&join).map(Transformed::yes),
             other => Ok(Transformed::no(other)),
         };
-        plan.transform_up_with_subqueries(rewrite).data()
+        plan.rewrite_up_with_subqueries(&mut rewrite).data()
     }
 
     fn name(&self) -> &'static str {

@@ -21,6 +21,7 @@ use datafusion::logical_expr::{
     TableProviderFilterPushDown, UserDefinedLogicalNodeCore,
 };
 use datafusion::optimizer::AnalyzerRule;
+use expressions::walk::WalkPlan;
 use model::schema::ColumnKind;
 
 use crate::plan_nodes::{each_once, only, places_of};
@@ -77,11 +78,11 @@ pub struct NewestRows;
 
 impl AnalyzerRule for NewestRows {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewrite = |plan| match plan {
+        let mut rewrite = |plan| match plan {
             LogicalPlan::Distinct(Distinct::On(distinct)) => newest(distinct),
             other => Ok(Transformed::no(other)),
         };
-        plan.transform_up_with_subqueries(rewrite).data()
+        plan.rewrite_up_with_subqueries(&mut rewrite).data()
     }
 
     fn name(&self) -> &'static str {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, Result};
 use datafusion::logical_expr::expr::{Between, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -28,6 +28,7 @@ use expressions::functions::keys::FIRST_OF_EQUAL;
 use expressions::functions::time_window::{
     DATE_BIN_GAPFILL, INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL, TIME_WINDOW_GAPFILL,
 };
+use expressions::walk::{Walk, WalkPlan};
 use values::error::Error;
 
 use crate::gap_fill::windows::{Request, Windows};
@@ -129,12 +130,12 @@ pub struct GapFilling;
 
 impl AnalyzerRule for GapFilling {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewrite = |plan| match plan {
+        let mut rewrite = |plan| match plan {
             LogicalPlan::Aggregate(aggregate) => fill_aggregate(aggregate),
             LogicalPlan::Projection(_) => fill_columns(plan),
             other => Ok(Transformed::no(other)),
         };
-        plan.transform_up_with_subqueries(rewrite).data()
+        plan.rewrite_up_with_subqueries(&mut rewrite).data()
     }
 
     fn name(&self) -> &'static str {

@@ -8,7 +8,7 @@ pub mod joins;
 use std::mem::take;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use expressions::rules::walk::columns_read;
+use expressions::walk::{Walk, WalkPlan};
 
 use crate::plan_template::SLOT;
 
@@ -104,13 +105,13 @@ impl OptimizerRule for SafeTermsFirst {
 
 /// Rewrites the conditions of an optimized plan. Returns `None` if none needs it.
 pub(crate) fn lazy_plan(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
-    let search = plan.apply_with_subqueries(|node| {
+    let search = plan.inspect_with_subqueries(&mut |node| {
         Ok(if is_eager(node)? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     })?;
     if search != TreeNodeRecursion::Stop {
         return Ok(None);
     }
-    plan.clone().transform_up_with_subqueries(lazy_node).data().map(Some)
+    plan.clone().rewrite_up_with_subqueries(&mut lazy_node).data().map(Some)
 }
 
 /// Rewrites the conditions within a value.
@@ -165,7 +166,7 @@ fn lazy_node(mut node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         }
         _ => {
             let names = NamePreserver::new(&node);
-            return node.map_expressions(|expr| {
+            return node.rewrite_expressions(&mut |expr| {
                 let new = lazy_value(expr.clone(), &schema)?;
                 // The nodes above keep their schemas.
                 Ok(if new == expr || new.nullable(&schema)? != expr.nullable(&schema)? {

@@ -9,7 +9,7 @@ pub mod lists;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Schema};
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::expr::{Placeholder, ScalarFunction};
 use datafusion::logical_expr::utils::split_conjunction;
@@ -33,6 +33,7 @@ use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
 use expressions::rules::walk::for_each_expression;
+use expressions::walk::{Walk, WalkPlan};
 use values::error::Error;
 use values::parameter::placeholder;
 
@@ -91,7 +92,7 @@ pub fn is_immutable(plan: &LogicalPlan) -> Result<bool> {
 /// aggregation without groups, which gives a row even of none.
 fn tests_parameters_alone(plan: &LogicalPlan) -> Result<bool> {
     let mut found = false;
-    plan.apply_with_subqueries(|node| {
+    plan.inspect_with_subqueries(&mut |node| {
         let conditions = match node {
             LogicalPlan::Filter(filter) => split_conjunction(&filter.predicate),
             LogicalPlan::TableScan(scan) => scan.filters.iter().collect(),

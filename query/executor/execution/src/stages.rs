@@ -30,7 +30,7 @@ use async_trait::async_trait;
 use cluster::{Cluster, ReadFrom};
 use datafusion::catalog::Session as PlanningSession;
 use datafusion::common::extensions_options;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::config::{ConfigExtension, ConfigOptions};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::context::QueryPlanner;
@@ -45,6 +45,7 @@ use datafusion_distributed::{
     RouteTasksEventResponse, SessionStateBuilderExt, Worker, WorkerChannel, WorkerResolver,
 };
 use expressions::rules::checked_arithmetic::checked_functions;
+use expressions::walk::Walk;
 use meta::{Formats, Node, NodeState};
 use model::sqlstate::CANNOT_CONNECT_NOW;
 use model::{NodeId, TenantId};

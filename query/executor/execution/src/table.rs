@@ -18,7 +18,7 @@ use cluster::{
 };
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Column, Result, ScalarValue, project_schema};
 use datafusion::logical_expr::expr::{Cast, InList, Placeholder};
 use datafusion::logical_expr::simplify::SimplifyContext;
@@ -27,6 +27,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::prelude::SessionConfig;
+use expressions::walk::Walk;
 use model::time::{DAY_NS, Span};
 use model::{ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange};
 use values::error::Error;

@@ -6,10 +6,12 @@
 //! | `numeric`    | functions of numerics with any number of digits                            |
 //! | `wide_times` | functions of times of any year, and of infinity                            |
 //! | `rules`      | logical rules that make DataFusion's expressions mean what PostgreSQL's do |
+//! | `walk`       | walks over expressions and plans, for all crates above                     |
 //!
 //! Nothing here knows tables, sessions or storage. Types, texts of values and errors are in the crate `values`.
 
 pub mod functions;
 pub mod numeric;
 pub mod rules;
+pub mod walk;
 pub mod wide_times;

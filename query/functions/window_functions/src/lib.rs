@@ -30,10 +30,11 @@ mod shifts;
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::config::ConfigOptions;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
+use expressions::walk::Walk;
 
 pub use by_row::{ByRow, Computes};
 pub use calendar::FiltersAsArguments;

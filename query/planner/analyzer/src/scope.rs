@@ -6,9 +6,10 @@
 use std::collections::HashSet;
 
 use datafusion::common::Column;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast;
+use expressions::walk::{Walk, WalkPlan};
 use sql::parser::fold;
 use typing::SqlType;
 use values::error::{Error, Result};
@@ -116,7 +117,7 @@ pub(crate) fn subquery_of(expr: &Expr) -> Option<&LogicalPlan> {
 /// Returns the columns of other queries that a plan or its subqueries read.
 pub(crate) fn outer_columns(plan: &LogicalPlan) -> Result<HashSet<Column>> {
     let mut found = HashSet::new();
-    plan.apply_with_subqueries(|node| {
+    plan.inspect_with_subqueries(&mut |node| {
         node.apply_expressions(|expr| {
             expr.apply(|part| {
                 if let Expr::OuterReferenceColumn(_, column) = part {

@@ -14,7 +14,7 @@ use values::parameter::{PARAMETERS_MAX, placeholder};
 use values::time_zone::{Zone, parse_zoned_timestamp};
 
 use crate::ast::cast_to;
-use crate::visit::{visit, visit_mut};
+use crate::visit::{SyntaxNode, visit, visit_mut};
 
 /// Texts that are another time whenever they are read.
 const MOVING: [&str; 4] = ["now", "today", "tomorrow", "yesterday"];
@@ -252,7 +252,7 @@ pub fn is_moving(text: &str) -> bool {
 }
 
 /// Returns whether no string of a node [`is_moving`].
-pub fn is_still(node: &impl ast::Visit) -> bool {
+pub fn is_still(node: &impl SyntaxNode) -> bool {
     visit(node, &mut Still).is_continue()
 }
 

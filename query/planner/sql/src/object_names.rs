@@ -5,6 +5,8 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{self, ArrayElemTypeDef, DataType, Expr, TableFactor};
 use values::error::{Error, Result};
 
+use crate::visit::SyntaxNode;
+
 /// The functions whose first argument names a sequence.
 const OF_SEQUENCES: [&str; 3] = ["currval", "nextval", "setval"];
 
@@ -20,10 +22,7 @@ pub enum Name<'a> {
 ///
 /// # Errors
 /// The first that `visit` gives.
-pub fn each_name(
-    node: &mut impl ast::VisitMut,
-    visit: &dyn Fn(Name<'_>) -> Result<()>,
-) -> Result<()> {
+pub fn each_name(node: &mut impl SyntaxNode, visit: &dyn Fn(Name<'_>) -> Result<()>) -> Result<()> {
     crate::visit::visit_mut(node, &mut Names(visit)).break_value().map_or(Ok(()), Err)
 }
 

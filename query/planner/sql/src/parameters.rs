@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast::{self, Visit, VisitorMut};
+use datafusion::sql::sqlparser::ast::{self, VisitorMut};
 use expressions::functions::CHOOSING;
 use values::parameter::placeholder;
 use values::pg_type;
@@ -13,7 +13,7 @@ use values::types::{NUMERIC, short_name, sql_type};
 
 use crate::ast::cast_to;
 use crate::ast::{element_type, plain};
-use crate::visit::{visit, visit_mut};
+use crate::visit::{SyntaxNode, visit, visit_mut};
 
 /// What the place of a parameter tells of its type: PostgreSQL's short name of it, behind `_` that of an array of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,7 +151,7 @@ fn scalar(name: &str) -> Option<DataType> {
 
 /// Finds out where each parameter of a statement stands: what it is cast to, which argument of a function it is,
 /// whether it counts rows. The first place that tells something is the one that counts, as in PostgreSQL.
-pub fn places(node: &impl Visit) -> Vec<Place> {
+pub fn places(node: &impl SyntaxNode) -> Vec<Place> {
     let mut found = Places(BTreeMap::new());
     let walked = visit(node, &mut found);
     debug_assert!(walked.is_continue());
@@ -384,7 +384,7 @@ pub fn with_types(query: DfStatement, declared: &[Option<DataType>]) -> DfStatem
 }
 
 /// Casts the parameters within a node to their types.
-pub fn cast_parameters(node: &mut impl ast::VisitMut, types: &[Option<DataType>]) {
+pub fn cast_parameters(node: &mut impl SyntaxNode, types: &[Option<DataType>]) {
     let walked = visit_mut(node, &mut Typed { declared: types });
     debug_assert!(walked.is_continue());
 }

@@ -3,12 +3,12 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{self, VisitMut, VisitorMut};
+use datafusion::sql::sqlparser::ast::{self, VisitorMut};
 use values::error::{Error, Result};
 
 use crate::ast::parts;
 use crate::parser::fold;
-use crate::visit::visit_mut;
+use crate::visit::{SyntaxNode, visit_mut};
 
 /// The most relations a query reads, its views and WITH names written out.
 pub const RELATIONS_MAX: usize = 1_024;
@@ -25,7 +25,7 @@ pub fn too_many_relations() -> Error {
 ///
 /// # Errors
 /// The first that `visit` gives.
-pub fn each_table<T: VisitMut>(
+pub fn each_table<T: SyntaxNode>(
     node: &mut T,
     visit: impl FnMut(&[String], &mut ast::TableFactor) -> Result<()>,
 ) -> Result<()> {
@@ -39,7 +39,7 @@ pub fn each_table<T: VisitMut>(
 ///
 /// # Errors
 /// The first that `visit` gives.
-pub fn each_source<T: VisitMut>(
+pub fn each_source<T: SyntaxNode>(
     node: &mut T,
     visit: impl FnMut(&[String], &mut ast::TableFactor) -> Result<()>,
 ) -> Result<()> {

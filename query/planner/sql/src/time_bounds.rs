@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use datafusion::common::ScalarValue;
 use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr, Visit};
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr};
 use expressions::functions::CHOOSING;
 use values::error::Result;
 use values::infinity::misplaced_bound;
@@ -12,7 +12,7 @@ use values::parameter::placeholder;
 
 use crate::ast::call;
 use crate::statement::Statement;
-use crate::visit::visit_expressions;
+use crate::visit::{SyntaxNode, visit_expressions};
 
 /// Checks the parameters that are the first or the last timestamp, which stand for all beyond.
 ///
@@ -41,7 +41,7 @@ pub fn check(statement: &Statement, params: &[ScalarValue]) -> Result<()> {
     Ok(())
 }
 
-fn is_only_compared(node: &impl Visit, number: usize) -> bool {
+fn is_only_compared(node: &impl SyntaxNode, number: usize) -> bool {
     use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
     let (mut all, mut compared) = (0, 0);
     let walked = visit_expressions(node, |expr| {

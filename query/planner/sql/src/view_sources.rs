@@ -6,7 +6,6 @@
 pub mod later_columns;
 
 use std::borrow::Cow;
-use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -117,14 +116,13 @@ fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
     })?;
     later_columns::keep_out_of_wildcards(&mut query);
     // An alias has no database.
-    let ControlFlow::Continue(()) = ast::visit_expressions_mut(&mut query, |expr| {
+    crate::visit::change_expressions(&mut query, &mut |expr| {
         if let ast::Expr::CompoundIdentifier(parts) = expr
             && let [.., database, table, _] = parts.as_slice()
             && aliased.contains(&vec![fold(database), fold(table)])
         {
             parts.drain(..parts.len() - 2);
         }
-        ControlFlow::<std::convert::Infallible>::Continue(())
     });
     Ok(Some(dialect_marks::marked(&written(&query)?, dialect_marks::unmarked(&view.definition).0)))
 }

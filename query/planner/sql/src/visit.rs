@@ -2,11 +2,12 @@
 //!
 //! The parser's own `visit` is compiled anew for each type of visitor, all kinds of nodes included: some fifty of them were more
 //! than half of this crate's machine code. Here all visitors share one walk, which calls them through a trait object.
+//! [`SyntaxNode`] has no type parameters, so that this walk is compiled here and not in each crate that calls it.
 
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, Visit, VisitMut,
+    self, Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, Visit, VisitMut,
     Visitor, VisitorMut,
 };
 
@@ -47,7 +48,7 @@ macro_rules! shared_walk {
 shared_walk!(
     Visitor,
     Shared,
-    PreservedSide,
+    BreakRecorder,
     pre_visit_query(&Query),
     post_visit_query(&Query),
     pre_visit_select(&Select),
@@ -67,7 +68,7 @@ shared_walk!(
 shared_walk!(
     VisitorMut,
     SharedMut,
-    KeptMut,
+    BreakRecorderMut,
     pre_visit_query(&mut Query),
     post_visit_query(&mut Query),
     pre_visit_select(&mut Select),
@@ -84,10 +85,86 @@ shared_walk!(
     post_visit_value(&mut ValueWithSpan),
 );
 
+/// A node at which a walk can begin.
+pub trait SyntaxNode {
+    /// Shows a visitor the node and all below it.
+    fn walk(&self, visitor: &mut dyn Visitor<Break = ()>) -> ControlFlow<()>;
+
+    /// Lets a visitor change the node and all below it.
+    fn walk_mut(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()>;
+}
+
+/// A blanket implementation would be generic again.
+macro_rules! impl_syntax_node {
+    ($($node:ty),+ $(,)?) => {$(
+        #[allow(clippy::disallowed_methods, reason = "this is the one caller of the parser's walks")]
+        impl SyntaxNode for $node {
+            fn walk(&self, visitor: &mut dyn Visitor<Break = ()>) -> ControlFlow<()> {
+                Visit::visit(self, &mut Shared(visitor))
+            }
+
+            fn walk_mut(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()> {
+                VisitMut::visit(self, &mut SharedMut(visitor))
+            }
+        }
+    )+};
+}
+
+impl_syntax_node!(
+    Expr,
+    ObjectName,
+    Query,
+    Select,
+    Statement,
+    TableFactor,
+    ast::Assignment,
+    ast::DataType,
+    ast::Delete,
+    ast::DoUpdate,
+    ast::Insert,
+    ast::Merge,
+    ast::MergeClause,
+    ast::OnInsert,
+    ast::SelectItem,
+    ast::SetExpr,
+    ast::TableWithJoins,
+    ast::Update,
+);
+
+impl<Node: SyntaxNode> SyntaxNode for Box<Node> {
+    fn walk(&self, visitor: &mut dyn Visitor<Break = ()>) -> ControlFlow<()> {
+        Node::walk(self, visitor)
+    }
+
+    fn walk_mut(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()> {
+        Node::walk_mut(self, visitor)
+    }
+}
+
+impl<Node: SyntaxNode> SyntaxNode for Option<Node> {
+    fn walk(&self, visitor: &mut dyn Visitor<Break = ()>) -> ControlFlow<()> {
+        self.iter().try_for_each(|node| node.walk(visitor))
+    }
+
+    fn walk_mut(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()> {
+        self.iter_mut().try_for_each(|node| node.walk_mut(visitor))
+    }
+}
+
+impl<Node: SyntaxNode> SyntaxNode for Vec<Node> {
+    fn walk(&self, visitor: &mut dyn Visitor<Break = ()>) -> ControlFlow<()> {
+        self.iter().try_for_each(|node| node.walk(visitor))
+    }
+
+    fn walk_mut(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()> {
+        self.iter_mut().try_for_each(|node| node.walk_mut(visitor))
+    }
+}
+
 /// Shows a visitor a node and all below it.
-pub fn visit<V: Visitor>(node: &impl Visit, visitor: &mut V) -> ControlFlow<V::Break> {
-    let mut kept = PreservedSide { visitor, broke: None };
-    match node.visit(&mut Shared(&mut kept)) {
+pub fn visit<V: Visitor>(node: &impl SyntaxNode, visitor: &mut V) -> ControlFlow<V::Break> {
+    let mut kept = BreakRecorder { visitor, broke: None };
+    match node.walk(&mut kept) {
         ControlFlow::Continue(()) => ControlFlow::Continue(()),
         ControlFlow::Break(()) => kept.broke.map_or(ControlFlow::Continue(()), ControlFlow::Break),
     }
@@ -95,11 +172,11 @@ pub fn visit<V: Visitor>(node: &impl Visit, visitor: &mut V) -> ControlFlow<V::B
 
 /// Shows a visitor a node and all below it, to be changed.
 pub fn visit_mut<V: VisitorMut>(
-    node: &mut impl VisitMut,
+    node: &mut impl SyntaxNode,
     visitor: &mut V,
 ) -> ControlFlow<V::Break> {
-    let mut kept = KeptMut { visitor, broke: None };
-    match node.visit(&mut SharedMut(&mut kept)) {
+    let mut kept = BreakRecorderMut { visitor, broke: None };
+    match node.walk_mut(&mut kept) {
         ControlFlow::Continue(()) => ControlFlow::Continue(()),
         ControlFlow::Break(()) => kept.broke.map_or(ControlFlow::Continue(()), ControlFlow::Break),
     }
@@ -107,7 +184,7 @@ pub fn visit_mut<V: VisitorMut>(
 
 /// Calls a function with each expression of a node, until it breaks.
 pub fn visit_expressions<B>(
-    node: &impl Visit,
+    node: &impl SyntaxNode,
     call: impl FnMut(&Expr) -> ControlFlow<B>,
 ) -> ControlFlow<B> {
     struct Expressions<F>(F);
@@ -122,8 +199,8 @@ pub fn visit_expressions<B>(
     visit(node, &mut Expressions(call))
 }
 
-/// Lets `call` change each part of an expression, the innermost first.
-pub fn change_expressions(expression: &mut Expr, call: &mut dyn FnMut(&mut Expr)) {
+/// Lets `call` change each expression of a node, the innermost first.
+pub fn change_expressions(node: &mut impl SyntaxNode, call: &mut dyn FnMut(&mut Expr)) {
     struct Parts<'a>(&'a mut dyn FnMut(&mut Expr));
 
     impl VisitorMut for Parts<'_> {
@@ -134,6 +211,6 @@ pub fn change_expressions(expression: &mut Expr, call: &mut dyn FnMut(&mut Expr)
             ControlFlow::Continue(())
         }
     }
-    let walked = visit_mut(expression, &mut Parts(call));
+    let walked = visit_mut(node, &mut Parts(call));
     debug_assert!(walked.is_continue(), "nothing stops the walk");
 }

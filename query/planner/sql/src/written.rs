@@ -8,15 +8,16 @@ mod standard;
 use std::fmt::Display;
 
 use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast::{self, Expr, VisitMut};
+use datafusion::sql::sqlparser::ast::{self, Expr};
 use values::error::{Error, Result};
 
 use crate::ast::template;
 use crate::parser::parse_one;
 use crate::statement::Statement;
+use crate::visit::SyntaxNode;
 
 /// Returns the text of a part of a query. Different parts have different texts.
-pub fn exact_text<Node: Clone + Display + VisitMut>(node: &Node) -> String {
+pub fn exact_text<Node: Clone + Display + SyntaxNode>(node: &Node) -> String {
     let text = node.to_string();
     if !escapes::may_be_inexact(&text) {
         return text;

@@ -9,6 +9,7 @@ use model::sqlstate::UNDEFINED_OBJECT;
 use sql::ast::{parts, quoted};
 use sql::object_names::{Name, each_name};
 use sql::statement::ordinary::{ColumnAction, Ddl, TableAction, enum_of_other_schema};
+use sql::visit::SyntaxNode;
 use values::error::{Error, Result};
 use values::named::ObjectNames;
 use values::pg_type::REGCLASS;
@@ -37,7 +38,7 @@ pub fn bind_names(session: &Session, query: &mut ast::Query) -> Result<()> {
 }
 
 /// Qualifies only the users' functions, as [`bind_names`] does.
-pub fn bind_functions(session: &Session, node: &mut impl ast::VisitMut) -> Result<()> {
+pub fn bind_functions(session: &Session, node: &mut impl SyntaxNode) -> Result<()> {
     each_name(node, &|name| match name {
         Name::Function(name) => bind_function(session, name),
         Name::Type(_) | Name::Relation(_) => Ok(()),

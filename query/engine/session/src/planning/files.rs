@@ -14,7 +14,7 @@ use datafusion::catalog::{
 };
 use datafusion::execution::SessionState;
 use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast::{self, Visit, Visitor, VisitorMut};
+use datafusion::sql::sqlparser::ast::{self, Visitor, VisitorMut};
 use intake::report::Report;
 use model::sqlstate;
 use runtime::access::Need;
@@ -24,7 +24,7 @@ use runtime::files::location::locate;
 use sql::ast::quoted;
 use sql::parser::external::add_option;
 use sql::parser::fold;
-use sql::visit::{visit, visit_mut};
+use sql::visit::{SyntaxNode, visit, visit_mut};
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -230,7 +230,7 @@ fn named(argument: &ast::FunctionArg) -> Option<(String, &ast::Expr)> {
     }
 }
 
-fn first_call(node: &impl Visit) -> Option<&'static str> {
+fn first_call(node: &impl SyntaxNode) -> Option<&'static str> {
     visit(node, &mut FirstCall).break_value()
 }
 

@@ -19,7 +19,7 @@ use sql::statement::Statement;
 use sql::statement::ordinary::Ddl;
 use sql::statement::routines::read_type;
 use sql::stored_expressions::{Stored, stored_expressions};
-use sql::visit::visit_mut;
+use sql::visit::{SyntaxNode, visit_mut};
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
@@ -95,7 +95,7 @@ enum Rewritten {
 
 /// Rewrites the literals of `node` as they are read within `query`. The analyzer reads only the first of several
 /// equal subqueries or keys, so each of these takes a pass.
-async fn fix<Node: ast::VisitMut + Clone + PartialEq>(
+async fn fix<Node: SyntaxNode + Clone + PartialEq>(
     session: &Session,
     node: &mut Node,
     rewritten: Rewritten,

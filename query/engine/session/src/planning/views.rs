@@ -8,6 +8,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
+use expressions::walk::WalkPlan;
 use meta::{Catalog, View};
 use model::UserId;
 use model::sqlstate::INVALID_OBJECT_DEFINITION;
@@ -108,7 +109,7 @@ pub async fn columns_read(session: &Session, view: &View) -> Result<BTreeSet<(St
     let (dialect, _) = dialect_marks::unmarked(&view.definition);
     let plan = session.analyze(&state, &query, dialect, Parameters::Values(&[])).await?.plan;
     let mut columns = BTreeSet::new();
-    state.optimize(&plan)?.apply_with_subqueries(|node| {
+    state.optimize(&plan)?.inspect_with_subqueries(&mut |node| {
         if let LogicalPlan::TableScan(scan) = node {
             let listed = scan.projected_schema.fields().iter().map(|field| field.name());
             let tested = scan.filters.iter().flat_map(Expr::column_refs).map(|one| &one.name);

@@ -24,7 +24,7 @@ use model::{Column, ColumnId, ColumnKind, Points, TableSchema, series_key};
 use ordinary_tables::write::Relation;
 use runtime::database::threads::beside_the_network;
 use sql::ast::{ROW_NUMBER, joined, quoted, select_from_all};
-use sql::visit::visit;
+use sql::visit::{SyntaxNode, visit};
 use values::error::{Error, Result};
 
 use crate::planning;
@@ -98,7 +98,7 @@ impl Session {
     }
 
     /// Refuses aggregate and window functions outside of subqueries.
-    pub(crate) fn refuse_aggregates(&self, node: &impl ast::Visit, clause: &str) -> Result<()> {
+    pub(crate) fn refuse_aggregates(&self, node: &impl SyntaxNode, clause: &str) -> Result<()> {
         let aggregates = self.database().template().aggregate_functions();
         let is_aggregate = |name: &str| aggregates.contains_key(name);
         visit(node, &mut OfRows { is_aggregate, clause, queries: 0 })

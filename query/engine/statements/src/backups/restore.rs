@@ -16,6 +16,7 @@ use sql::dialect_marks;
 use sql::object_names::{Name, each_name};
 use sql::relations::each_source;
 use sql::statement::backups::{BackupStatement, RestoreTarget, Restored};
+use sql::visit::SyntaxNode;
 use sql::written::written;
 use values::error::{Error, Result};
 use values::time_zone::parse_zoned_timestamp;
@@ -276,7 +277,7 @@ fn call_copy(table: &mut model::TableSchema, names: (&str, &str)) -> Result<()> 
     Ok(())
 }
 
-fn rename_schema(node: &mut impl ast::VisitMut, (old, new): (&str, &str)) -> Result<()> {
+fn rename_schema(node: &mut impl SyntaxNode, (old, new): (&str, &str)) -> Result<()> {
     let [old_prefix, new_prefix] =
         [old, new].map(|name| catalog::pg_catalog::names::quoted(name) + ".");
     each_name(node, &|name| {

@@ -8,6 +8,7 @@ use meta::{Command, Database, Formats};
 use sql::statement::Statement;
 use sql::statement::definition::EnumAction;
 use sql::statement::routines::read_type;
+use sql::visit::SyntaxNode;
 use sql::written::read_expression;
 use values::error::{Error, Result};
 use values::quoting::{self, dotted};
@@ -150,7 +151,7 @@ fn query_casts_to(query: &str, name: &str) -> bool {
     matches!(&*query, DfStatement::Statement(tree) if casts_to(tree, name))
 }
 
-fn casts_to(tree: &impl ast::Visit, name: &str) -> bool {
+fn casts_to(tree: &impl SyntaxNode, name: &str) -> bool {
     let walked = sql::visit::visit_expressions(tree, |part| match part {
         Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. })
             if is_type(data_type, name) =>

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{DFSchema, Result, ScalarValue, Spans};
 use datafusion::functions_aggregate::expr_fn::count;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
@@ -16,6 +16,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 use expressions::rules::walk::{for_each_expression, rewrite_expressions};
+use expressions::walk::{Walk, WalkPlan};
 
 use crate::apply::is_volatile;
 use crate::apply::joined::{Wanted, compares_columns, is_correlated, is_joined};
@@ -30,7 +31,7 @@ pub struct CountedSubqueries;
 
 impl AnalyzerRule for CountedSubqueries {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.transform_up_with_subqueries(rewrite).data()
+        plan.rewrite_up_with_subqueries(&mut rewrite).data()
     }
 
     fn name(&self) -> &'static str {

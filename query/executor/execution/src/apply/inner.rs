@@ -18,6 +18,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, T
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::SessionConfig;
+use expressions::walk::WalkPlan;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use model::points::array_bytes;
@@ -74,13 +75,13 @@ impl InnerQuery {
         let takes = config.get_extension::<TakesParameters>();
         *state.config_mut() = config;
         let plan = inner.clone();
-        let plan = plan.transform_up_with_subqueries(|node| {
+        let plan = plan.rewrite_up_with_subqueries(&mut |node| {
             read_by(node, (&values, takes.as_deref()), &mut cluster)
         });
         let plan = state.optimizer().optimize(plan.data()?, &state, |_, _| {})?;
         expect_scans(&plan, state.config())?;
         // Storage is asked with the values themselves.
-        let plan = plan.transform_up_with_subqueries(|node| match node {
+        let plan = plan.rewrite_up_with_subqueries(&mut |node| match node {
             LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
             node => values.read_by(node),
         });
@@ -150,7 +151,7 @@ impl InnerQuery {
     /// such as a count of 0, which is no answer for other values.
     fn has_all_scans(&self, plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
         let mut asked = 0;
-        self.plan.apply_with_subqueries(|node| {
+        self.plan.inspect_with_subqueries(&mut |node| {
             if let LogicalPlan::TableScan(scan) = node
                 && source_as_provider(&scan.source).is_ok_and(|table| table.is::<TskvTable>())
             {
@@ -203,7 +204,7 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>) -> bool {
 
 /// Makes the scans of an inner query part of the statement's view.
 fn expect_scans(plan: &LogicalPlan, config: &SessionConfig) -> Result<()> {
-    plan.apply_with_subqueries(|node| {
+    plan.inspect_with_subqueries(&mut |node| {
         if let LogicalPlan::TableScan(scan) = node
             && let Ok(provider) = source_as_provider(&scan.source)
             && let Some(table) = provider.downcast_ref::<TskvTable>()

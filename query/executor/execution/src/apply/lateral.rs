@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Column, JoinType, Result, ScalarValue};
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
@@ -10,6 +10,7 @@ use datafusion::logical_expr::{
     SubqueryAlias, ident,
 };
 use expressions::rules::walk::for_each_expression;
+use expressions::walk::Walk;
 use values::error::Error;
 
 use crate::apply::joined::{Wanted, is_joined};

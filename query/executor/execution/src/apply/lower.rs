@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, Result, ScalarValue};
 use datafusion::functions_aggregate::expr_fn::{bool_or, count};
 use datafusion::logical_expr::expr::{
@@ -18,6 +18,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 use expressions::functions::array_of::ARRAY_OF;
+use expressions::walk::{Walk, WalkPlan};
 use values::error::Error;
 
 use crate::apply::joined::{Place, is_correlated, is_left};
@@ -37,7 +38,8 @@ impl AnalyzerRule for LowerSubqueries {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let plan = plan.transform_down_with_subqueries(lateral::unwrapped).data()?;
         let volatile = VolatileQueries::of(&plan)?;
-        plan.transform_up_with_subqueries(|plan| volatile.share(plan)?.transform_data(lower)).data()
+        plan.rewrite_up_with_subqueries(&mut |plan| volatile.share(plan)?.transform_data(lower))
+            .data()
     }
 
     fn name(&self) -> &'static str {

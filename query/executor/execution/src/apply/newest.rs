@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{
     BinaryExpr, DistinctOn, Expr, FetchType, Filter, LogicalPlan, Operator, Projection, SkipType,
     Sort, SortExpr, ident,
 };
+use expressions::walk::Walk;
 
 use crate::apply::is_volatile;
 use crate::first_rows::newest;

@@ -10,12 +10,13 @@ use std::sync::Arc;
 
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::{Extension, LogicalPlan, LogicalPlanBuilder};
 use expressions::rules::random_once::ONCE_PREFIX;
+use expressions::walk::Walk;
 use tokio::sync::OnceCell;
 use values::error::Error;
 

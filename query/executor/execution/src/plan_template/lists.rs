@@ -7,6 +7,7 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 use expressions::rules::walk::for_each_expression;
+use expressions::walk::WalkPlan;
 
 /// What lists and constants are compared with.
 #[derive(Default)]
@@ -23,7 +24,7 @@ pub fn meet(plan: &LogicalPlan) -> Result<bool> {
     let mut compared = Compared::default();
     for_each_expression(plan, |expr| compared.add(expr))?;
     // Conditions cross joins and unions to columns of other names.
-    let combines = plan.apply_with_subqueries(|node| {
+    let combines = plan.inspect_with_subqueries(&mut |node| {
         let has_subquery = node.apply_subqueries(|_| Ok(TreeNodeRecursion::Stop))?;
         Ok(if node.inputs().len() > 1 { TreeNodeRecursion::Stop } else { has_subquery })
     })?;

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use cluster::{Scan, ScanPart};
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use expressions::walk::{Walk, WalkPlan};
 use meta::{Catalog, Retained, States};
 use model::time::{Span, exact_span};
 use model::windows::WindowSet;
@@ -255,7 +256,7 @@ fn lacks_only_fields(states: &States, need: &States) -> bool {
 
 /// Marks the scans below an aggregation that groups by something made of the time.
 pub(crate) fn mark_windowed(plan: LogicalPlan) -> Result<LogicalPlan> {
-    plan.transform_up_with_subqueries(|node| {
+    plan.rewrite_up_with_subqueries(&mut |node| {
         let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
         let has_columns = aggregate.group_expr.iter().any(Expr::any_column_refs);
         if !has_columns {
@@ -269,7 +270,7 @@ pub(crate) fn mark_windowed(plan: LogicalPlan) -> Result<LogicalPlan> {
 /// Returns whether a plan reads a table that has history.
 pub(crate) fn may_have_history(plan: &LogicalPlan) -> Result<bool> {
     let mut found = false;
-    plan.apply_with_subqueries(|node| {
+    plan.inspect_with_subqueries(&mut |node| {
         if let LogicalPlan::TableScan(scan) = node
             && let Ok(provider) = source_as_provider(&scan.source)
         {

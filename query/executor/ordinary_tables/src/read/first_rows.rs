@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster::KeyRange;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result as PlanResult};
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::utils::split_conjunction;
@@ -15,6 +15,7 @@ use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, SortExpr, TableScan
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use datafusion::physical_expr::PhysicalExpr;
+use expressions::walk::Walk as _;
 use model::ColumnId;
 use model::ordinary::Index;
 use values::error::{Error, Result};

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::stats::Precision;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Result as PlanResult, ScalarValue, Statistics};
 use datafusion::physical_plan::metrics::{Count, Metric, MetricValue, MetricsSet};
 use execution::scan::slices::in_slices;
 use execution::table::context::ScanContext;
 use execution::table::key_filter::{JoinKeys, KeyFilter};
+use expressions::walk::Walk;
 
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Expr;

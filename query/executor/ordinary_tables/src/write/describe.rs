@@ -8,13 +8,13 @@ use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast::{self, Expr, Visit};
+use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::TableSchema;
 use model::ordinary::ColumnType;
 use sql::ast::{of_query, quoted, select_from_all, table_as};
 use sql::parameters::{declared_by_place, places};
 use sql::statement::Statement;
-use sql::visit::visit_expressions;
+use sql::visit::{SyntaxNode, visit_expressions};
 use values::error::{Error, Result};
 use values::parameter::placeholder;
 use values::types::NUMERIC;
@@ -315,7 +315,7 @@ pub(super) fn parameter(expression: &Expr) -> Option<usize> {
     placeholder(name).map(|number| number - 1)
 }
 
-fn mentioned(node: &impl Visit) -> Vec<usize> {
+fn mentioned(node: &impl SyntaxNode) -> Vec<usize> {
     let mut found = Vec::new();
     let ControlFlow::<Infallible>::Continue(()) = visit_expressions(node, |expression| {
         found.extend(parameter(expression));

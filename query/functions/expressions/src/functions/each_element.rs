@@ -7,7 +7,6 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, UInt32Array};
 use datafusion::arrow::compute::take;
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::utils::list_ndims;
 use datafusion::common::{Result, ToDFSchema};
 use datafusion::execution::SessionState;
@@ -21,6 +20,7 @@ use datafusion::physical_plan::PhysicalExpr;
 use values::error::Error;
 
 use crate::functions::scalar_if;
+use crate::walk::Walk;
 
 /// The column by which the expression reads an element.
 pub const ELEMENT: &str = "element";

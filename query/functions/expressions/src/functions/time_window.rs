@@ -15,7 +15,7 @@ use datafusion::arrow::datatypes::{
     DataType, Field, Fields, IntervalMonthDayNano, TimestampNanosecondType,
 };
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Column, Result, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -29,6 +29,7 @@ use model::schema::TIME_ZONE;
 
 use crate::functions::{as_time, no_such_call, scalar_if, session_time_type, time_type};
 use crate::functions::{interval_type, structure_type};
+use crate::walk::{Walk, WalkPlan};
 use model::time::DAY_NS;
 use values::error::Error;
 
@@ -426,7 +427,7 @@ pub struct SlidingWindows;
 
 impl AnalyzerRule for SlidingWindows {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.transform_up_with_subqueries(expand).data()
+        plan.rewrite_up_with_subqueries(&mut expand).data()
     }
 
     fn name(&self) -> &'static str {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::utils::base_type;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::Operator::{Gt, GtEq, Lt, LtEq};
@@ -20,6 +20,7 @@ use datafusion::optimizer::AnalyzerRule;
 
 use crate::functions::array_search::order_key;
 use crate::rules::walk::{columns_read, rewrite_expressions};
+use crate::walk::{Walk, WalkPlan};
 
 /// Replaces arrays by keys wherever Arrow would order them otherwise.
 #[derive(Debug)]
@@ -27,7 +28,7 @@ pub struct ArrayOrders;
 
 impl AnalyzerRule for ArrayOrders {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.transform_up_with_subqueries(|plan| {
+        let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
             if !has_order(&plan)? {
                 return Ok(Transformed::no(plan));
             }

@@ -35,6 +35,7 @@ use crate::functions::checked_domain;
 use crate::functions::size_limits::{Sizes, check};
 use crate::rules::opaque_casts::hidden;
 use crate::rules::walk::{columns_read, rewrite_expressions};
+use crate::walk::WalkPlan;
 use values::error::Error;
 use values::types::pg_name;
 
@@ -44,7 +45,7 @@ pub struct CheckedArithmetic;
 
 impl AnalyzerRule for CheckedArithmetic {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.transform_up_with_subqueries(rewrite_plan).data()
+        plan.rewrite_up_with_subqueries(&mut rewrite_plan).data()
     }
 
     fn name(&self) -> &'static str {

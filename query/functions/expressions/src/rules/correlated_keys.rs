@@ -6,12 +6,14 @@
 
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     BinaryExpr, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Operator, ident,
 };
 use datafusion::optimizer::AnalyzerRule;
+
+use crate::walk::{Walk, WalkPlan};
 
 /// What the columns are called, with a number behind it.
 const NAME: &str = "__correlated_";
@@ -22,7 +24,7 @@ pub struct CorrelatedKeys;
 
 impl AnalyzerRule for CorrelatedKeys {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.transform_up_with_subqueries(rewrite).data()
+        plan.rewrite_up_with_subqueries(&mut rewrite).data()
     }
 
     fn name(&self) -> &'static str {

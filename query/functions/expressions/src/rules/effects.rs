@@ -8,7 +8,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -20,6 +20,7 @@ use datafusion::logical_expr::{
 
 use crate::functions::clock::CLOCK;
 use crate::rules::walk::rewrite_expressions;
+use crate::walk::Walk;
 
 /// What the columns are called, with a number behind it.
 const COLUMN: &str = "__effect_";

@@ -2,7 +2,7 @@
 //!
 //! DataFusion compares their bits. It also makes lists of comparisons joined by OR, so an analyzer rule would be too early.
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{Case, InList, ScalarFunction};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
@@ -11,6 +11,7 @@ use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
 use crate::rules::checked_arithmetic::{is_unsigned_zero, unsigned_zero};
 use crate::rules::walk::{columns_read, rewrite_expressions};
+use crate::walk::Walk;
 
 /// Matches floats without the sign of a zero.
 #[derive(Debug)]

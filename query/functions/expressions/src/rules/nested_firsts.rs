@@ -11,7 +11,7 @@ use datafusion::arrow::array::{
 use datafusion::arrow::compute::{interleave, take};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::functions_aggregate::first_last::{FirstValue, first_value_udaf};
 use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{EmitTo, Expr, ExprSchemable, GroupsAccumulator, LogicalPlan};
@@ -19,6 +19,7 @@ use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
 use crate::functions::replaced::{Parts, replaced};
+use crate::walk::{Walk, WalkPlan};
 
 /// Replaces the functions of such calls.
 #[derive(Debug)]
@@ -51,7 +52,7 @@ impl OptimizerRule for NestedFirsts {
             }
             Ok(Transformed::no(expr))
         };
-        plan.map_expressions(|expr| expr.transform_up(replace))
+        plan.rewrite_expressions(&mut |expr| expr.transform_up(replace))
     }
 }
 

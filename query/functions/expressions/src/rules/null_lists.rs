@@ -5,7 +5,7 @@
 //! columns is compared by itself: DataFusion takes it for a constant that differs from all others, and a CASE for NULL.
 
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::utils::split_binary;
@@ -13,6 +13,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit, whe
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::rules::walk::{for_each_expression, rewrite_expressions};
+use crate::walk::{Walk, WalkPlan};
 
 /// Keeps lists apart where they may be NULL.
 #[derive(Debug)]
@@ -25,7 +26,7 @@ impl AnalyzerRule for NullLists {
         if !any {
             return Ok(plan);
         }
-        plan.transform_up_with_subqueries(rewrite_plan).data()
+        plan.rewrite_up_with_subqueries(&mut rewrite_plan).data()
     }
 
     fn name(&self) -> &'static str {
@@ -168,7 +169,7 @@ fn asks_for_null(plan: &LogicalPlan) -> Result<bool> {
                 part,
                 Expr::Alias(_)
                     | Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. })
-            ) && part.apply_children(|child| {
+            ) && part.apply_children(&mut |child| {
                 Ok(if may_be_list(child) {
                     TreeNodeRecursion::Stop
                 } else {

@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::rules::walk::rewrite_expressions;
+use crate::walk::WalkPlan;
 
 /// Makes what may be missing NULL.
 #[derive(Debug)]
@@ -24,8 +25,8 @@ pub struct NullableSubqueries;
 
 impl AnalyzerRule for NullableSubqueries {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewrite = |plan| rewrite_expressions(plan, may_be_null);
-        plan.transform_up_with_subqueries(rewrite).data()
+        let mut rewrite = |plan| rewrite_expressions(plan, may_be_null);
+        plan.rewrite_up_with_subqueries(&mut rewrite).data()
     }
 
     fn name(&self) -> &'static str {

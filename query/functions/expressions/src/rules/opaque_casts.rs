@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::{Cast, ScalarFunction};
 use datafusion::logical_expr::{
@@ -19,6 +19,7 @@ use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
 use crate::rules::timestamps::is_utc;
 use crate::rules::walk::{columns_read, rewrite_expressions};
+use crate::walk::Walk;
 
 /// Puts a function in the place of such casts.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::logical_expr::expr::{AggregateFunction, WindowFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
@@ -20,6 +20,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::rules::effects;
+use crate::walk::{Walk, WalkPlan};
 
 const STRING_AGG: &str = "string_agg";
 /// The window functions that go by the places of rows.
@@ -41,14 +42,14 @@ pub struct OrderedInputs;
 
 impl AnalyzerRule for OrderedInputs {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewrite = |plan: LogicalPlan| {
+        let mut rewrite = |plan: LogicalPlan| {
             order_aggregates(plan)?
                 .transform_data(order_distinct)?
                 .transform_data(order_windows)?
                 .transform_data(unsort_inputs)?
                 .transform_data(effects::after_sort)
         };
-        plan.transform_up_with_subqueries(rewrite).data()
+        plan.rewrite_up_with_subqueries(&mut rewrite).data()
     }
 
     fn name(&self) -> &'static str {

@@ -13,6 +13,7 @@ use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan, LogicalPlan
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::rules::effects;
+use crate::walk::WalkPlan;
 
 /// What the alias of a volatile WITH query begins with, which runs once for all its readers.
 pub const ONCE_PREFIX: &str = "?once?";
@@ -40,8 +41,10 @@ impl AnalyzerRule for RandomOnce {
             }
             other => Ok(Transformed::no(other)),
         };
-        plan.transform_up_with_subqueries(|plan| effects::numbered(plan)?.transform_data(rewrite))
-            .data()
+        plan.rewrite_up_with_subqueries(&mut |plan| {
+            effects::numbered(plan)?.transform_data(rewrite)
+        })
+        .data()
     }
 
     fn name(&self) -> &'static str {

@@ -22,6 +22,7 @@ use values::numeric::arrays::is_free;
 
 use crate::functions::{scalar_if, text_input};
 use crate::rules::walk::{columns_read, rewrite_expressions};
+use crate::walk::WalkPlan;
 use values::array::parse_nested;
 use values::error::Error;
 use values::interval_style::IntervalStyle;
@@ -35,7 +36,7 @@ pub struct TextCasts;
 impl AnalyzerRule for TextCasts {
     fn analyze(&self, plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
         let zone = Zone::of_query(options);
-        let rewritten = plan.transform_up_with_subqueries(|plan| {
+        let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
             let schema = columns_read(&plan)?;
             rewrite_expressions(plan, |expr| {
                 let Expr::Cast(Cast { expr: inner, field }) = expr else {

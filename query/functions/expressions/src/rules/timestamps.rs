@@ -29,6 +29,7 @@ use crate::functions::CHOOSING;
 use crate::functions::{OVERLAPS, no_such_call, scalar_if, session_time_type, time_type};
 use crate::rules::newer_zones;
 use crate::rules::walk::{columns_read, rewrite_expressions};
+use crate::walk::WalkPlan;
 use values::error::Error;
 use values::infinity::{bound, infinity};
 use values::time_zone::{Zone, parse_date, parse_wall, parse_zoned_timestamp};
@@ -51,7 +52,7 @@ impl AnalyzerRule for TimestampLiterals {
     fn analyze(&self, plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
         let zone = Zone::of_query(options);
         let now_ns = chrono::Utc::now().timestamp_nanos_opt().unwrap_or_default();
-        let rewritten = plan.transform_up_with_subqueries(|plan| {
+        let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
             let schema = columns_read(&plan)?;
             let is_filter = matches!(plan, LogicalPlan::Filter(_));
             // First of all: the rewrites below hide the casts.

@@ -1,17 +1,19 @@
 //! The expressions of plans: walked, and, by analyzer rules, rewritten under their names.
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+
+use crate::walk::{Walk, WalkPlan};
 
 /// Calls `look` with each expression of a plan and of its subqueries, and with each part of one.
 ///
 /// # Errors
 /// None of its own.
 pub fn for_each_expression(plan: &LogicalPlan, mut look: impl FnMut(&Expr)) -> Result<()> {
-    plan.apply_with_subqueries(|node| {
+    plan.inspect_with_subqueries(&mut |node| {
         node.apply_expressions(|expr| {
             expr.apply(|expr| {
                 look(expr);
@@ -45,7 +47,7 @@ pub fn rewrite_expressions(
     mut rewrite: impl FnMut(Expr) -> Result<Transformed<Expr>>,
 ) -> Result<Transformed<LogicalPlan>> {
     let names = NamePreserver::new(&plan);
-    let rewritten = plan.map_expressions(|expr| {
+    let rewritten = plan.rewrite_expressions(&mut |expr| {
         let name = names.save(&expr);
         let rewritten = expr.transform_up(&mut rewrite)?;
         Ok(rewritten.update_data(|expr| name.restore(expr)))

@@ -2,10 +2,11 @@
 //! far years.
 
 use crate::rules::walk::{columns_read, rewrite_expressions};
+use crate::walk::{Walk, WalkPlan};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::utils::base_type;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
@@ -20,7 +21,7 @@ pub struct ReplaceWideCasts;
 
 impl AnalyzerRule for ReplaceWideCasts {
     fn analyze(&self, plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.transform_up_with_subqueries(|plan| {
+        let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
             if !casts_to_time(&plan)? {
                 return Ok(Transformed::no(plan));
             }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::compute::filter;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -18,6 +18,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 use expressions::rules::walk::for_each_expression;
+use expressions::walk::{Walk, WalkPlan};
 
 /// Moves the filters of such calls into their arguments.
 #[derive(Debug)]
@@ -30,10 +31,10 @@ impl AnalyzerRule for FiltersAsArguments {
         if !is_needed {
             return Ok(plan);
         }
-        let rewrite = |node: LogicalPlan| {
+        let mut rewrite = |node: LogicalPlan| {
             let LogicalPlan::Window(window) = &node else { return Ok(Transformed::no(node)) };
             let (names, input) = (NamePreserver::new(&node), Arc::clone(window.input.schema()));
-            node.map_expressions(|expr| {
+            node.rewrite_expressions(&mut |expr| {
                 let (name, (_, result)) = (names.save(&expr), expr.to_field(&input)?);
                 let moved = expr.transform_down(|expr| {
                     Ok(moved(expr, result.data_type(), result.is_nullable()))
@@ -41,7 +42,7 @@ impl AnalyzerRule for FiltersAsArguments {
                 Ok(moved.update_data(|expr| name.restore(expr)))
             })
         };
-        plan.transform_up_with_subqueries(rewrite).data()
+        plan.rewrite_up_with_subqueries(&mut rewrite).data()
     }
 
     fn name(&self) -> &'static str {

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Case, Expr, Operator, lit};
 use expressions::functions::array_search::order_key;
 use expressions::functions::keys::ByKey;
 use expressions::functions::percentiles::{CONTINUOUS, DISCRETE};
 use expressions::rules::checked_arithmetic::length_of;
+use expressions::walk::Walk;
 use model::sqlstate::{
     FEATURE_NOT_SUPPORTED, GROUPING_ERROR, INVALID_COLUMN_REFERENCE, WRONG_OBJECT_TYPE,
 };
@@ -70,7 +71,7 @@ fn counted(arguments: Vec<Typed>, clauses: &Clauses) -> Vec<Typed> {
 
 /// Refuses what may not stand within an aggregate.
 fn check_within(call: &Expr) -> Result<()> {
-    call.apply_children(|argument| {
+    call.apply_children(&mut |argument| {
         argument.apply(|part| {
             let (sqlstate, message) = match part {
                 Expr::AggregateFunction(_) => {

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::expr::{NullTreatment, WindowFunction};
 use datafusion::logical_expr::{Expr, WindowFunctionDefinition, lit};
+use expressions::walk::Walk;
 use sql::exclusion::Exclusion;
 use values::error::Result;
 use values::pg_type as pg;

@@ -2,7 +2,6 @@
 
 use bigdecimal::{RoundingMode, ToPrimitive};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{Expr, cast};
 use expressions::functions::arrays::WITHOUT;
 use expressions::functions::postgres::DATE_BY_PATTERN;
@@ -10,6 +9,7 @@ use expressions::functions::postgres::quoted_ident;
 use expressions::functions::texts::ESCAPED;
 use expressions::numeric::{FloatOperation, Kernel};
 use expressions::rules::timestamps::INSTANT_OF;
+use expressions::walk::Walk;
 use model::sqlstate::WRONG_OBJECT_TYPE;
 use typing::{Reach, SqlType};
 use values::error::{Error, Result};

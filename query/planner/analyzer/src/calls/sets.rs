@@ -1,11 +1,11 @@
 //! Functions that return sets. Each is the array of its rows under `Expr::Unnest`, which `query::set_returning` replaces.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Unnest;
 use expressions::functions::json;
 use expressions::functions::regex::ALL_MATCHES;
+use expressions::walk::Walk;
 use model::sqlstate::FEATURE_NOT_SUPPORTED;
 use typing::{Reach, SqlType};
 use values::error::{Error, Result};

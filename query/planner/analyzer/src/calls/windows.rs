@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::expr::{WindowFunction, WindowFunctionParams};
 use datafusion::logical_expr::function::WindowUDFFieldArgs;
 use datafusion::logical_expr::{
@@ -15,6 +14,7 @@ use datafusion::sql::sqlparser::ast;
 use expressions::functions::moving::FILTERED_BY_CASE;
 use expressions::functions::without_shortcuts;
 use expressions::rules::checked_arithmetic::length_of;
+use expressions::walk::Walk;
 use model::sqlstate::{
     INVALID_COLUMN_REFERENCE, INVALID_PRECEDING_OR_FOLLOWING_SIZE, NULL_VALUE_NOT_ALLOWED,
     UNDEFINED_OBJECT, WINDOWING_ERROR, WRONG_OBJECT_TYPE,

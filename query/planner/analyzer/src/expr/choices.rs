@@ -1,12 +1,12 @@
 //! Several values that become one column: the results of CASE, `coalesce` and its like, arrays, VALUES and UNION.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::binary::{
     binary_numeric_coercion, comparison_coercion, type_union_coercion, type_union_resolution,
 };
 use datafusion::logical_expr::{Case, Expr, cast, lit};
 use datafusion::sql::sqlparser::ast;
+use expressions::walk::Walk;
 use model::sqlstate::{CANNOT_COERCE, DATATYPE_MISMATCH};
 use typing::{Detail, Reach, SqlType, common_type};
 use values::error::{Error, Result};

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, ScalarValue, Spans};
 use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison, SetQuantifier};
 use datafusion::logical_expr::{Case, Expr, Filter, LogicalPlan, Operator, Subquery, lit};
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::array_of::ARRAY_OF;
+use expressions::walk::Walk;
 use typing::Reach;
 use values::error::{Error, Result};
 use values::pg_type::{NAME, OID};

@@ -5,8 +5,8 @@
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{Expr, Operator, cast, lit};
+use expressions::walk::Walk;
 use expressions::wide_times::Kernel;
 use model::time::DAY_NS;
 use typing::SqlType;

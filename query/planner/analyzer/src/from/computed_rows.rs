@@ -3,9 +3,10 @@
 //! would move a condition on a plain column ahead of those that keep it from failing, such as `x <> 0` before `1 / x`.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::logical_expr::expr::Unnest;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use expressions::walk::Walk;
 use values::error::Result;
 
 use crate::analyzer::Analyzer;

@@ -4,8 +4,9 @@
 //! sorted by it.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, ident};
+use expressions::walk::Walk;
 use values::error::Result;
 
 use super::extended;

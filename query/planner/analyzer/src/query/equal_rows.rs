@@ -7,7 +7,6 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, IntervalUnit};
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, DFSchema};
 use datafusion::functions::core::expr_fn::r#struct;
 use datafusion::functions_aggregate::expr_fn::first_value;
@@ -20,6 +19,7 @@ use expressions::functions::extremes::greatest;
 use expressions::functions::keys::{ByKey, FIRST_OF_EQUAL, ROW_KEY};
 use expressions::numeric::Kernel;
 use expressions::rules::checked_arithmetic::length_of;
+use expressions::walk::Walk;
 use typing::SqlType;
 use values::error::Result;
 use values::numeric::arrays::has_free;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::functions_aggregate::expr_fn::count;
 use datafusion::functions_window::expr_fn::first_value;
 use datafusion::logical_expr::{
@@ -12,6 +12,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Location;
+use expressions::walk::Walk;
 use model::sqlstate::{GROUPING_ERROR, STATEMENT_TOO_COMPLEX, WINDOWING_ERROR};
 use sql::ast::call;
 use values::error::{Error, Result};

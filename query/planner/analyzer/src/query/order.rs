@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{
     Distinct, DistinctOn, Expr, Limit, LogicalPlan, LogicalPlanBuilder, Projection, Sort, SortExpr,
     ident,
 };
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::row_count::{self, ROW_COUNT};
+use expressions::walk::Walk;
 use model::sqlstate::{AMBIGUOUS_COLUMN, INVALID_COLUMN_REFERENCE};
 use values::error::{Error, Result};
 use values::pg_type::INT8;

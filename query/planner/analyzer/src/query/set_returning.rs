@@ -1,10 +1,11 @@
 //! Makes rows of the set-returning functions among some expressions. Those side by side run in step, and the shorter
 //! ones end in NULLs; one within another runs first.
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, NullHandling, UnnestOptions};
 use datafusion::logical_expr::expr::Unnest;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, ident};
+use expressions::walk::Walk;
 use values::error::Result;
 
 use super::{extended, opaque};

@@ -3,13 +3,14 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::{
     Expr, LogicalPlan, LogicalPlanBuilder, Window, WindowFrameUnits, WindowFunctionDefinition,
     ident,
 };
 use expressions::rules::ordered_inputs::with_keys;
+use expressions::walk::Walk;
 use values::error::Result;
 
 use crate::analyzer::Analyzer;

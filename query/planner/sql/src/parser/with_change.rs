@@ -10,6 +10,7 @@ use crate::compound::{has_changes, is_change};
 use crate::parser::fold;
 use crate::relations::each_table;
 use crate::statement::Statement;
+use crate::visit::SyntaxNode;
 
 /// How often an UPDATE or DELETE may refer to common table expressions. Each reference gets a copy of them.
 const REFERENCES_MAX: usize = 32;
@@ -77,7 +78,7 @@ pub(crate) fn under(with: &ast::With, mut query: Box<ast::Query>) -> Box<ast::Qu
 }
 
 /// Replaces each reference to a common table expression by `(WITH … SELECT * FROM name)`.
-pub(crate) fn inlined<T: ast::VisitMut>(mut statement: T, with: &ast::With) -> Result<T> {
+pub(crate) fn inlined<T: SyntaxNode>(mut statement: T, with: &ast::With) -> Result<T> {
     if with.cte_tables.iter().any(|cte| is_change(&cte.query)) {
         return Err(Error::unsupported("a change within a WITH that is not at the top level"));
     }

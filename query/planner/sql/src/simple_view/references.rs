@@ -13,7 +13,7 @@ use values::error::{Error, Result};
 use super::{SimpleView, TABLE};
 use crate::ast::{name_of, parts, quoted};
 use crate::parser::fold;
-use crate::visit::{visit, visit_mut};
+use crate::visit::{SyntaxNode, visit, visit_mut};
 
 /// The most text that replaces the references in one query or statement.
 const INSERTED_BYTES_MAX: usize = 256 << 10;
@@ -56,7 +56,7 @@ impl<'a> References<'a> {
         }
     }
 
-    pub(super) fn replace(&mut self, node: &mut (impl ast::Visit + ast::VisitMut)) -> Result<()> {
+    pub(super) fn replace(&mut self, node: &mut impl SyntaxNode) -> Result<()> {
         self.is_shadowed = visit(&*node, &mut FindRelation(self.alias)).is_break();
         visit_mut(node, self).break_value().map_or(Ok(()), Err)
     }

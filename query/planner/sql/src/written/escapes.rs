@@ -8,11 +8,11 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     self, Expr, Ident, JoinOperator, ObjectName, TableFactor, UnaryOperator, Value, ValueWithSpan,
-    VisitMut, VisitorMut,
+    VisitorMut,
 };
 use values::quoting;
 
-use crate::visit::visit_mut;
+use crate::visit::{SyntaxNode, visit_mut};
 
 /// Returns whether `Display` may have written a text that is read as something else.
 pub(super) fn may_be_inexact(text: &str) -> bool {
@@ -22,7 +22,7 @@ pub(super) fn may_be_inexact(text: &str) -> bool {
 }
 
 /// Changes a tree into one that is good for `Display` alone.
-pub(super) fn prepare(node: &mut impl VisitMut) {
+pub(super) fn prepare(node: &mut impl SyntaxNode) {
     let walked = visit_mut(node, &mut Escapes);
     debug_assert!(walked.is_continue(), "nothing stops the walk");
 }

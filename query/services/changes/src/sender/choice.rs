@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, StringArray};
 use datafusion::arrow::datatypes::{Field, Int64Type, Schema};
-use datafusion::sql::sqlparser::ast::{self, Expr, Ident, SelectItem};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem};
 use feeds::definition::{Options, Subscription};
 use model::TableId;
 use session::Session;
@@ -51,7 +51,7 @@ impl Choice {
             subscription.filter.as_deref().map(sql::written::read_expression).transpose()?,
             Vec::new(),
         );
-        let ControlFlow::Continue(()) = ast::visit_expressions(&filter, |expression| {
+        let ControlFlow::Continue(()) = sql::visit::visit_expressions(&filter, |expression| {
             match expression {
                 Expr::Identifier(name) => tested.push(sql::parser::fold(name)),
                 Expr::CompoundIdentifier(parts) => {
