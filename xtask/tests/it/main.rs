@@ -586,6 +586,38 @@ fn the_test_script_runs_or_lists_the_ignored_tests_of_every_file() {
 }
 
 #[test]
+fn a_crate_is_compiled_as_a_test_exactly_if_it_has_unit_tests() {
+    let (metadata, sources) = (metadata(), sources());
+    let packages = metadata["packages"].as_array().unwrap().iter();
+    let ours = packages.filter(|package| package["source"].is_null());
+    let mut seen = 0;
+    for target in ours.flat_map(|package| package["targets"].as_array().unwrap()) {
+        let main = PathBuf::from(text(target, "src_path"));
+        let folder = main.parent().unwrap().strip_prefix(root()).unwrap();
+        if folder.ends_with("src") {
+            let has_tests = sources.iter().any(|(path, text)| {
+                path.starts_with(folder)
+                    && (text.contains("#[test]") || text.contains("#[tokio::test"))
+            });
+            assert_eq!(target["test"], has_tests, "correct `test` in the manifest of {folder:?}");
+            seen += 1;
+        }
+    }
+    assert!(seen > 40, "{seen} crates were found");
+}
+
+#[test]
+fn no_doc_comment_has_a_test_because_none_would_run() {
+    for (path, text) in sources() {
+        let fences = text.lines().filter_map(|line| {
+            ["/// ```", "//! ```"].iter().find_map(|fence| line.trim().strip_prefix(fence))
+        });
+        let is_rust = |language: &str| language.is_empty() || language.starts_with("rust");
+        assert!(!fences.step_by(2).any(is_rust), "{}: make it a unit test", path.display());
+    }
+}
+
+#[test]
 fn every_sqlstate_is_on_the_page_of_errors() {
     let page = std::fs::read_to_string(root().join("docs/errors.md")).unwrap();
     let mut codes = BTreeSet::new();

@@ -17,10 +17,8 @@
 //! | `hypertable` | rows of hypertables to points; unique keys                                   |
 //! | `commit`     | COMMIT: locks, checks of what was read, and changes to the cluster           |
 //! | `returned`   | RETURNING: expressions over the rows that a statement changed                |
-//! | `coalesce`   | rows in fewer batches                                                        |
 
 pub mod change;
-pub mod coalesce;
 pub mod commit;
 pub mod conflict;
 pub mod copy;

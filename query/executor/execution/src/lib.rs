@@ -19,6 +19,7 @@
 //! | `extension_planner`    | physical nodes of our own logical ones                        |
 //! | `plan_nodes`           | what our nodes of plans share                                 |
 //! | `plan_template`        | plans whose constants are put in later                        |
+//! | `coalesce`             | rows in fewer batches                                         |
 //! | `cancellation`         | what lets a query be stopped amid its work                    |
 //! | `storage_error`        | errors of the cluster, as PostgreSQL reports them             |
 //!
@@ -27,6 +28,7 @@
 pub mod apply;
 pub mod asof_join;
 pub mod cancellation;
+pub mod coalesce;
 pub mod extension_planner;
 pub mod first_rows;
 pub mod gap_fill;

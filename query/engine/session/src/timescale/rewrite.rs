@@ -12,6 +12,7 @@ use cluster::{RowChange, SeriesFilter, UncommittedChange};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
+use execution::coalesce::coalesce_batches;
 use execution::storage_error::storage_error;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -30,7 +31,6 @@ use crate::planning;
 use crate::state::Session;
 use crate::state::unfinished::{Unfinished, copy_name};
 use crate::timescale::chunks::bound_of;
-use crate::write::coalesce::coalesce_batches;
 use crate::write::commit::commit;
 use crate::write::ordinary::{copy_rows, paused_rows};
 

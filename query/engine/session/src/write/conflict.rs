@@ -14,6 +14,7 @@ use datafusion::arrow::datatypes::UInt64Type;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
+use execution::coalesce::coalesce_batches;
 use execution::storage_error::storage_error;
 use expressions::functions::characters::without_blanks;
 use futures::StreamExt;
@@ -33,7 +34,6 @@ use crate::state::transaction::checks::{Expected, Matched, Reading, ReadingLeade
 use crate::state::transaction::held::{shrunk, writes};
 use crate::write::change::changed::Assignments;
 use crate::write::change::{Computed, converted, keys};
-use crate::write::coalesce::coalesce_batches;
 use crate::write::hypertable::has_row_constraints;
 use crate::write::insert::name_of;
 use crate::write::ordinary::check_hypertable_rows;

@@ -14,9 +14,11 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::util::display::FormatOptions;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
+use execution::coalesce::coalesce_batches;
 use expressions::functions::stored::to_stored;
 use expressions::rules::checked_arithmetic::round_double;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use intake::cells::Cell;
 use model::ordinary::{ColumnType, OrdinaryColumn};
@@ -34,7 +36,6 @@ use crate::planning;
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::state::transaction::held::LOAD_BYTES_MAX;
-use crate::write::coalesce::coalesce_batches;
 use crate::write::commit::commit;
 use crate::write::conflict::{OnConflict, insert_knowing, on_conflict};
 use crate::write::defaults;
@@ -64,19 +65,21 @@ struct NewRows {
 }
 
 /// Runs an INSERT.
-pub async fn insert(
-    session: &Arc<Session>,
-    insert: &ast::Insert,
-    params: &[ScalarValue],
-) -> Result<ChangedRows> {
-    let mut attempts = 1;
-    loop {
-        // Each attempt finds the table as it is now.
-        match insert_once(session, insert, params).await {
-            Err(error) if session.may_retry(&error, attempts) => attempts += 1,
-            done => return done,
+pub fn insert<'a>(
+    session: &'a Arc<Session>,
+    insert: &'a ast::Insert,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<ChangedRows>> {
+    Box::pin(async move {
+        let mut attempts = 1;
+        loop {
+            // Each attempt finds the table as it is now.
+            match insert_once(session, insert, params).await {
+                Err(error) if session.may_retry(&error, attempts) => attempts += 1,
+                done => return done,
+            }
         }
-    }
+    })
 }
 
 async fn insert_once(

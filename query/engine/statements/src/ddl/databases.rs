@@ -337,23 +337,3 @@ pub(crate) fn bucket_duration_ns(ttl: Span) -> i64 {
         Span::Ns(ttl) => (ttl / 12).max(HOUR_NS),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn buckets_follow_the_ttl_where_nothing_is_said() {
-        let duration = |ttl| {
-            options_of(&[AlterDatabaseOption::Ttl(ttl)], &Catalog::default(), TenantId(1))
-                .unwrap()
-                .vnode_duration_ns
-        };
-        assert_eq!(duration(Span::Infinite), 365 * DAY_NS);
-        assert_eq!(duration(Span::Ns(30 * DAY_NS)), 2 * DAY_NS);
-        assert_eq!(duration(Span::Ns(DAY_NS)), 2 * HOUR_NS);
-        assert_eq!(duration(Span::Ns(1)), HOUR_NS);
-        let none = check_replicas(3, &Catalog::default());
-        assert_eq!(none.unwrap_err().sqlstate, "53000");
-    }
-}

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cluster::Fill;
 use datafusion::sql::sqlparser::ast;
+use execution::coalesce::coalesce_batches;
 use futures::{StreamExt, TryStreamExt};
 use meta::{AlterTable, Command, Formats};
 use model::hypertable::Hypertable;
@@ -21,7 +22,6 @@ use session::timescale::aggregates::aggregates_of;
 use session::timescale::chunks::schedule_retention;
 use session::timescale::rewrite::Rewrite;
 use session::write::change;
-use session::write::coalesce::coalesce_batches;
 use session::write::fill::{self, fill_of};
 use session::write::first_row::has_rows;
 use session::write::ordinary::{check_deferred, check_foreign_key, copy_rows, redefine};

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::Int64Type;
+use execution::coalesce::coalesce_batches;
 use futures::{StreamExt, TryStreamExt};
 use meta::{AlterTable, Command, NewColumn};
 use model::time::Span;
@@ -22,7 +23,6 @@ use session::Session;
 use session::planning;
 use session::state::transaction::checks::ReadingLeaders;
 use session::state::unfinished::{Unfinished, drop_at_version};
-use session::write::coalesce::coalesce_batches;
 use session::write::insert::convert;
 use session::write::points::{Target, WriteContext, store};
 

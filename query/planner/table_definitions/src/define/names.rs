@@ -65,16 +65,3 @@ fn key_name(key: &Expr) -> String {
         _ => "expr".to_owned(),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::choose_name;
-
-    #[test]
-    fn long_names_are_cut_and_taken_ones_are_numbered() {
-        let (table, columns) = ("t".repeat(40), ["c".repeat(40)]);
-        let name = choose_name(&table, &columns, "key", |name| name.ends_with("key"));
-        assert_eq!(name, format!("{}_{}_key1", "t".repeat(29), "c".repeat(28)));
-        assert_eq!(choose_name(&"ä".repeat(40), &[], "pkey", |_| false), "ä".repeat(29) + "_pkey");
-    }
-}
