@@ -242,27 +242,32 @@ impl MetaClient {
     }
 
     /// Asks the member of this process, else those of others, one after another.
-    pub(crate) async fn ask(&self, request: Request) -> std::result::Result<Response, String> {
-        if let Some(here) = &self.here {
-            return Ok(here.answer(request).await);
-        }
-        let Some(transport) = &self.transport else { return Err("no meta member".to_owned()) };
-        let catalog = self.catalog();
-        let request = encode(&request);
-        let mut failed = "no meta member is known".to_owned();
-        let mut members: Vec<_> = catalog.nodes().filter(|node| node.roles.meta).collect();
-        let first = self.first_asked.load(Ordering::Relaxed) % members.len().max(1);
-        members.rotate_left(first);
-        for node in members {
-            let asked = transport.call(node.id, META, request.clone(), COMMAND_TIMEOUT).await;
-            match asked.and_then(|answer| decode(&answer)) {
-                Ok(Response::NoLeader) => failed = format!("node {} knows no leader", node.id),
-                Ok(response) => return Ok(response),
-                Err(CallError::Unknown { reason, .. }) => return Ok(Response::Unknown(reason)),
-                Err(error) => failed = error.to_string(),
+    pub(crate) fn ask(
+        &self,
+        request: Request,
+    ) -> BoxFuture<'_, std::result::Result<Response, String>> {
+        Box::pin(async move {
+            if let Some(here) = &self.here {
+                return Ok(here.answer(request).await);
             }
-        }
-        Err(failed)
+            let Some(transport) = &self.transport else { return Err("no meta member".to_owned()) };
+            let catalog = self.catalog();
+            let request = encode(&request);
+            let mut failed = "no meta member is known".to_owned();
+            let mut members: Vec<_> = catalog.nodes().filter(|node| node.roles.meta).collect();
+            let first = self.first_asked.load(Ordering::Relaxed) % members.len().max(1);
+            members.rotate_left(first);
+            for node in members {
+                let asked = transport.call(node.id, META, request.clone(), COMMAND_TIMEOUT).await;
+                match asked.and_then(|answer| decode(&answer)) {
+                    Ok(Response::NoLeader) => failed = format!("node {} knows no leader", node.id),
+                    Ok(response) => return Ok(response),
+                    Err(CallError::Unknown { reason, .. }) => return Ok(Response::Unknown(reason)),
+                    Err(error) => failed = error.to_string(),
+                }
+            }
+            Err(failed)
+        })
     }
 
     /// Waits until the cache has a version that is known to exist.

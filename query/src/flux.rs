@@ -16,6 +16,7 @@ mod storage;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use runtime::access::Need;
@@ -60,28 +61,34 @@ impl ScriptThreads {
     ///
     /// # Errors
     /// 42601 for a script that is wrong; what its reads and writes say.
-    pub async fn run(&self, session: &Arc<Session>, script: Script) -> Result<Answer> {
-        session.check_password()?;
-        session.check(Need::See)?;
-        let supervision = Supervision::begin(session, KIND, script.text.clone())?;
-        let thread =
-            Arc::clone(&self.0).acquire_owned().map(|permit| permit.map_err(Error::internal));
-        let thread = supervision.run(Some(Counted::Queries), thread.boxed()).await?;
-        let (sender, mut pieces) = mpsc::channel(PIECES_AHEAD);
-        let (run, dialect) = (Run::new(session, supervision, sender), script.dialect.clone());
-        let ended = session.database().query_threads().spawn_blocking(move || {
-            let _until_ended = thread;
-            run.answer(&script)
-        });
-        let last = ended.map(|ended| ended.map_err(Error::internal)?);
-        let Some(first) = pieces.recv().await else {
-            return Ok(Answer { first: last.await?, rest: None });
-        };
-        let last = last.map(move |last| {
-            last.unwrap_or_else(|error| dialect.error_table(&error.message).into())
-        });
-        let rest =
-            stream::poll_fn(move |context| pieces.poll_recv(context)).chain(stream::once(last));
-        Ok(Answer { first, rest: Some(rest.boxed()) })
+    pub fn run<'a>(
+        &'a self,
+        session: &'a Arc<Session>,
+        script: Script,
+    ) -> BoxFuture<'a, Result<Answer>> {
+        Box::pin(async move {
+            session.check_password()?;
+            session.check(Need::See)?;
+            let supervision = Supervision::begin(session, KIND, script.text.clone())?;
+            let thread =
+                Arc::clone(&self.0).acquire_owned().map(|permit| permit.map_err(Error::internal));
+            let thread = supervision.run(Some(Counted::Queries), thread.boxed()).await?;
+            let (sender, mut pieces) = mpsc::channel(PIECES_AHEAD);
+            let (run, dialect) = (Run::new(session, supervision, sender), script.dialect.clone());
+            let ended = session.database().query_threads().spawn_blocking(move || {
+                let _until_ended = thread;
+                run.answer(&script)
+            });
+            let last = ended.map(|ended| ended.map_err(Error::internal)?);
+            let Some(first) = pieces.recv().await else {
+                return Ok(Answer { first: last.await?, rest: None });
+            };
+            let last = last.map(move |last| {
+                last.unwrap_or_else(|error| dialect.error_table(&error.message).into())
+            });
+            let rest =
+                stream::poll_fn(move |context| pieces.poll_recv(context)).chain(stream::once(last));
+            Ok(Answer { first, rest: Some(rest.boxed()) })
+        })
     }
 }

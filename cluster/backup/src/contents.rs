@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use cluster::SpooledQueue;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{CatalogRow, Database, Excerpt, Table};
 use model::{ReplicaSetId, VnodeId};
@@ -188,9 +189,11 @@ impl Backup {
     ///
     /// # Errors
     /// `Damaged`, naming the first chunk that is; what the store says.
-    pub async fn verify(&self, progress: &Progress) -> Result<()> {
-        self.verify_chunks(self.contents.chunks().copied().collect(), progress).await?;
-        Box::pin(recovery::verify(self, progress)).await
+    pub fn verify<'a>(&'a self, progress: &'a Progress) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            self.verify_chunks(self.contents.chunks().copied().collect(), progress).await?;
+            Box::pin(recovery::verify(self, progress)).await
+        })
     }
 
     pub(crate) async fn verify_chunks(

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use cluster::Staging;
 use cold::SentBase;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{CatalogRow, Command, Database, Excerpt, Formats, ReplicaSet, Reply, RoleCommand};
 use model::{ErrorKind, TableId, TenantId, VnodeId};
@@ -61,36 +62,38 @@ impl Restore {
     ///
     /// # Errors
     /// `Damaged`; a name that is taken, or a cluster that is not empty; what the store or a node says.
-    pub async fn stage(
-        job: &Job,
-        backup: &Backup,
+    pub fn stage<'a>(
+        job: &'a Job,
+        backup: &'a Backup,
         mut excerpt: Excerpt,
         into: Option<TenantId>,
-    ) -> Result<Self> {
-        job.check_upgraded().await?;
-        if let Some(version) = formats_needed(&excerpt)
-            && !job.cluster.enable_formats(version).await
-        {
-            return Err(Error::NotUpgraded);
-        }
-        let nodes = job.cluster.ready_nodes().await?;
-        job.meta.refresh().await;
-        let catalog = job.meta.catalog();
-        let mut notices = excerpt.place(&catalog, &nodes)?;
-        notices.extend(schedule_notices(&mut excerpt, into));
-        notices.extend(bases::check_stores(job, &mut excerpt).await?);
-        // What the catalog would refuse at the end, it refuses before any file is read.
-        let (tables, views, buckets) = Default::default();
-        let bare = Box::new(Excerpt { tables, views, buckets, ..excerpt.clone() });
-        catalog.with(&Command::Restore { into, excerpt: bare })?;
-        check_size(&excerpt)?;
-        let keeps_ids = into.is_none() && catalog.excerpt().last_table == 0;
-        let ids = reserve(job, &mut excerpt, keeps_ids).await?;
-        if let Some(ids) = &ids {
-            excerpt.renumber(ids).map_err(|error| Error::damaged(&backup.list.name, error))?;
-        }
-        let command = Command::Restore { into, excerpt: Box::new(excerpt.clone()) };
-        Self::stage_files(job, backup, &excerpt, ids.as_ref(), command, notices).await
+    ) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            job.check_upgraded().await?;
+            if let Some(version) = formats_needed(&excerpt)
+                && !job.cluster.enable_formats(version).await
+            {
+                return Err(Error::NotUpgraded);
+            }
+            let nodes = job.cluster.ready_nodes().await?;
+            job.meta.refresh().await;
+            let catalog = job.meta.catalog();
+            let mut notices = excerpt.place(&catalog, &nodes)?;
+            notices.extend(schedule_notices(&mut excerpt, into));
+            notices.extend(bases::check_stores(job, &mut excerpt).await?);
+            // What the catalog would refuse at the end, it refuses before any file is read.
+            let (tables, views, buckets) = Default::default();
+            let bare = Box::new(Excerpt { tables, views, buckets, ..excerpt.clone() });
+            catalog.with(&Command::Restore { into, excerpt: bare })?;
+            check_size(&excerpt)?;
+            let keeps_ids = into.is_none() && catalog.excerpt().last_table == 0;
+            let ids = reserve(job, &mut excerpt, keeps_ids).await?;
+            if let Some(ids) = &ids {
+                excerpt.renumber(ids).map_err(|error| Error::damaged(&backup.list.name, error))?;
+            }
+            let command = Command::Restore { into, excerpt: Box::new(excerpt.clone()) };
+            Self::stage_files(job, backup, &excerpt, ids.as_ref(), command, notices).await
+        })
     }
 
     /// Stages everything under the ids of the backup, for the command that `load` makes of the placed rows.

@@ -14,6 +14,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use cluster::PinnedSet;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{Catalog, Excerpt, LogScope, ReaderName};
 use model::{DatabaseId, ErrorKind, ReplicaSetId, VnodeId};
@@ -73,11 +74,13 @@ struct Taking<'a> {
 ///
 /// # Errors
 /// `Busy`; what the store says; a replica set that stays without a leader. There is no new backup then.
-pub async fn take(job: &Job, store: &Store, wanted: &Wanted) -> Result<List> {
-    job.check_upgraded().await?;
-    let lease = Lease::take(store, wanted.patience, &job.progress).await?;
-    let taken = Box::pin(take_under(&lease, job, store, wanted)).await;
-    lease.release(taken).await
+pub fn take<'a>(job: &'a Job, store: &'a Store, wanted: &'a Wanted) -> BoxFuture<'a, Result<List>> {
+    Box::pin(async move {
+        job.check_upgraded().await?;
+        let lease = Lease::take(store, wanted.patience, &job.progress).await?;
+        let taken = Box::pin(take_under(&lease, job, store, wanted)).await;
+        lease.release(taken).await
+    })
 }
 
 async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) -> Result<List> {

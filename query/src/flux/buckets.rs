@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use flux::Bucket;
+use futures::future::BoxFuture;
 use influxql::{PolicyOptions, Statement};
 use meta::Database;
 use model::sqlstate::{DUPLICATE_SCHEMA, UNDEFINED_OBJECT};
@@ -75,51 +76,66 @@ pub async fn named(session: &Session, name: &str) -> Result<Bucket> {
 ///
 /// # Errors
 /// 42P06 if it exists; what CREATE DATABASE says.
-pub async fn create(session: &Arc<Session>, name: &str, retention_ns: i64) -> Result<Bucket> {
-    session.database().meta().refresh().await;
-    let (database, policy) = split(name);
-    if retention::resolve(session, database, policy).is_ok() {
-        let message = format!("bucket with name {name} already exists");
-        return Err(Error::new(DUPLICATE_SCHEMA, message));
-    }
-    let existing = retention::database(session, database).ok();
-    let default = existing.as_ref().map_or(meta::FIRST_POLICY, |one| one.retention.default_name());
-    let (database, policy) =
-        (database.to_owned(), options(policy.unwrap_or(default), retention_ns));
-    let statement = match existing {
-        Some(_) => Statement::CreateRetentionPolicy { database, policy },
-        None => Statement::CreateDatabase { name: database, policy: Some(policy) },
-    };
-    run(session, statement).await?;
-    Ok(Bucket { name: name.to_owned(), ..named(session, name).await? })
+pub fn create<'a>(
+    session: &'a Arc<Session>,
+    name: &'a str,
+    retention_ns: i64,
+) -> BoxFuture<'a, Result<Bucket>> {
+    Box::pin(async move {
+        session.database().meta().refresh().await;
+        let (database, policy) = split(name);
+        if retention::resolve(session, database, policy).is_ok() {
+            let message = format!("bucket with name {name} already exists");
+            return Err(Error::new(DUPLICATE_SCHEMA, message));
+        }
+        let existing = retention::database(session, database).ok();
+        let default =
+            existing.as_ref().map_or(meta::FIRST_POLICY, |one| one.retention.default_name());
+        let (database, policy) =
+            (database.to_owned(), options(policy.unwrap_or(default), retention_ns));
+        let statement = match existing {
+            Some(_) => Statement::CreateRetentionPolicy { database, policy },
+            None => Statement::CreateDatabase { name: database, policy: Some(policy) },
+        };
+        run(session, statement).await?;
+        Ok(Bucket { name: name.to_owned(), ..named(session, name).await? })
+    })
 }
 
 /// Changes how long a bucket keeps rows.
 ///
 /// # Errors
 /// What ALTER RETENTION POLICY says.
-pub async fn retain(session: &Arc<Session>, bucket: &Bucket, retention_ns: i64) -> Result<()> {
-    let database = split(&bucket.name).0.to_owned();
-    let policy = options(&bucket.retention_policy, retention_ns);
-    run(session, Statement::AlterRetentionPolicy { database, policy }).await
+pub fn retain<'a>(
+    session: &'a Arc<Session>,
+    bucket: &'a Bucket,
+    retention_ns: i64,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let database = split(&bucket.name).0.to_owned();
+        let policy = options(&bucket.retention_policy, retention_ns);
+        run(session, Statement::AlterRetentionPolicy { database, policy }).await
+    })
 }
 
 /// Drops a bucket. Its database goes with its last bucket.
 ///
 /// # Errors
 /// What DROP DATABASE says.
-pub async fn remove(session: &Arc<Session>, bucket: &Bucket) -> Result<()> {
-    session.database().meta().refresh().await;
-    let database = retention::database(session, split(&bucket.name).0)?;
-    let name = bucket.retention_policy.clone();
-    let is_last =
-        session.catalog().retention_policies(&database).iter().all(|one| one.name == name);
-    let database = database.name.clone();
-    let statement = match is_last {
-        true => Statement::DropDatabase { name: database },
-        false => Statement::DropRetentionPolicy { database, name },
-    };
-    run(session, statement).await
+pub fn remove<'a>(session: &'a Arc<Session>, bucket: &'a Bucket) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        session.database().meta().refresh().await;
+        let database = retention::database(session, split(&bucket.name).0)?;
+        let name = bucket.retention_policy.clone();
+        let is_last =
+            session.catalog().retention_policies(&database).iter().all(|one| one.name == name);
+        let database = database.name.clone();
+        let statement = match is_last {
+            true => Statement::DropDatabase { name: database },
+            false => Statement::DropRetentionPolicy { database, name },
+        };
+        run(session, statement).await
+    })
 }
 
 /// Finds the database that holds the rows of a bucket: the one that writes to it go to.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use influxql::{Condition, DataType, Expr, Operator, TimeRange, Variable, format_time};
 use model::sqlstate::SYNTAX_ERROR;
 use runtime::access::{Need, Object};
@@ -28,38 +29,40 @@ struct Term {
 ///
 /// # Errors
 /// 42601 for an invalid predicate; what DELETE says.
-pub async fn delete(
-    session: &Arc<Session>,
-    bucket: &str,
+pub fn delete<'a>(
+    session: &'a Arc<Session>,
+    bucket: &'a str,
     times: TimeRange,
-    predicate: &str,
-) -> Result<()> {
-    let (names, tags): (Vec<_>, Vec<_>) =
-        parse(predicate)?.into_iter().partition(|term| term.key == "_measurement");
-    let work = async {
-        session.check_password()?;
-        session.check(Need::See)?;
-        // A table that this node does not know yet would keep its rows.
-        session.database().meta().refresh().await;
-        let (database, catalog) = (buckets::holder(session, bucket).await?, session.catalog());
-        let is_chosen = |name: &str| names.iter().all(|term| term.passes(name));
-        let chosen = catalog.tables(database.id).filter(|table| is_chosen(&table.name));
-        let tables: Vec<_> = chosen.map(|schema| Table::new(&database, schema)).collect();
-        if tables.is_empty() {
-            session.check(Need::Write(Object::database(database.id)))?;
-        }
-        tables.iter().try_for_each(|table| session.check(Need::Write(table.object())))?;
-        refuse_fields(&tables, &tags)?;
-        for table in &tables {
-            if let Some(condition) = condition(table, &tags, times) {
-                crate::influxql::delete::matching(session, table, &condition).await?;
+    predicate: &'a str,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let (names, tags): (Vec<_>, Vec<_>) =
+            parse(predicate)?.into_iter().partition(|term| term.key == "_measurement");
+        let work = async {
+            session.check_password()?;
+            session.check(Need::See)?;
+            // A table that this node does not know yet would keep its rows.
+            session.database().meta().refresh().await;
+            let (database, catalog) = (buckets::holder(session, bucket).await?, session.catalog());
+            let is_chosen = |name: &str| names.iter().all(|term| term.passes(name));
+            let chosen = catalog.tables(database.id).filter(|table| is_chosen(&table.name));
+            let tables: Vec<_> = chosen.map(|schema| Table::new(&database, schema)).collect();
+            if tables.is_empty() {
+                session.check(Need::Write(Object::database(database.id)))?;
             }
-        }
-        Ok(())
-    };
-    let [start, stop] = [times.min, times.max].map(|time| format_time(time, None));
-    let text = format!("delete from {bucket}, {start} to {stop}: {predicate}");
-    Supervision::begin(session, KIND, text)?.run(Some(Counted::Writes), work.boxed()).await
+            tables.iter().try_for_each(|table| session.check(Need::Write(table.object())))?;
+            refuse_fields(&tables, &tags)?;
+            for table in &tables {
+                if let Some(condition) = condition(table, &tags, times) {
+                    crate::influxql::delete::matching(session, table, &condition).await?;
+                }
+            }
+            Ok(())
+        };
+        let [start, stop] = [times.min, times.max].map(|time| format_time(time, None));
+        let text = format!("delete from {bucket}, {start} to {stop}: {predicate}");
+        Supervision::begin(session, KIND, text)?.run(Some(Counted::Writes), work.boxed()).await
+    })
 }
 
 impl Term {

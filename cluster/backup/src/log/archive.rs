@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use blob_store::NamedStore;
 use cluster::{ChangeLog, CutStream};
+use futures::future::BoxFuture;
 use meta::{Command, NewReader, Reader, ReaderName, ReaderState, ReaderUpdate, RoleCommand};
 use model::DatabaseId;
 use serde::{Deserialize, Serialize};
@@ -73,65 +74,73 @@ struct Writer<'a> {
 
 impl Archive {
     /// Writes the log. Returns once another writer has appended to it, or the cluster is fenced.
-    pub async fn run(&self, job: &Job, named: &NamedStore) -> Result<()> {
-        let changes = ChangeLog::new(&job.cluster);
-        let (mut reader, is_new) = match changes.reader(&self.reader).await? {
-            Some(reader) => (reader, false),
-            None => (self.create_reader(job).await?, true),
-        };
-        let history = History::of(changes.readers().await?.history, &self.reader);
-        let log = Log::new(&Store::named(named, &self.store).await?, history);
-        let mut last =
-            log.last(Note::of(&reader).map_or(0, |note| note.object)).await?.unwrap_or_default();
-        if last.ended_by.is_some() {
-            return fence(job).await;
-        }
-        if reader.state != ReaderState::Active
-            || last.reader != reader.id
-            || last.last_cut < reader.position
-        {
-            if !is_new {
-                reader = changes.restart_reader(&self.reader).await?;
-            }
-            if last.number > 0 {
-                tracing::warn!(
-                    store = self.store,
-                    "the log has a gap, and goes on with a new backup"
-                );
-            }
-            let (number, until_ns) = (last.number + 1, job.cluster.now_ns());
-            last = LogObject {
-                number,
-                reader: reader.id,
-                span_start: number,
-                last_cut: reader.position,
-                until_ns,
-                ..LogObject::default()
+    pub fn run<'a>(&'a self, job: &'a Job, named: &'a NamedStore) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let changes = ChangeLog::new(&job.cluster);
+            let (mut reader, is_new) = match changes.reader(&self.reader).await? {
+                Some(reader) => (reader, false),
+                None => (self.create_reader(job).await?, true),
             };
-            if !log.append(&last).await? {
-                return Ok(());
+            let history = History::of(changes.readers().await?.history, &self.reader);
+            let log = Log::new(&Store::named(named, &self.store).await?, history);
+            let mut last = log
+                .last(Note::of(&reader).map_or(0, |note| note.object))
+                .await?
+                .unwrap_or_default();
+            if last.ended_by.is_some() {
+                return fence(job).await;
             }
-        }
-        let has_backup = Note::of(&reader).is_some_and(|note| note.has_backup);
-        let note = Note {
-            reader: reader.id,
-            store: self.store.clone(),
-            object: last.number,
-            has_backup,
-            backup_error: None,
-        };
-        // An earlier error stays until an object is stored.
-        changes
-            .update_reader(
-                &reader,
-                ReaderUpdate { position: Some(last.last_cut), last_error: None, ..note.update()? },
-            )
-            .await?;
-        let writer = Writer { archive: self, job, changes, reader, note: Mutex::new(note) };
-        tokio::select! {
-            ended = Box::pin(writer.write_all(log, named, last)) => ended,
-            failed = Box::pin(writer.keep_backed_up(named, history)) => failed,
-        }
+            if reader.state != ReaderState::Active
+                || last.reader != reader.id
+                || last.last_cut < reader.position
+            {
+                if !is_new {
+                    reader = changes.restart_reader(&self.reader).await?;
+                }
+                if last.number > 0 {
+                    tracing::warn!(
+                        store = self.store,
+                        "the log has a gap, and goes on with a new backup"
+                    );
+                }
+                let (number, until_ns) = (last.number + 1, job.cluster.now_ns());
+                last = LogObject {
+                    number,
+                    reader: reader.id,
+                    span_start: number,
+                    last_cut: reader.position,
+                    until_ns,
+                    ..LogObject::default()
+                };
+                if !log.append(&last).await? {
+                    return Ok(());
+                }
+            }
+            let has_backup = Note::of(&reader).is_some_and(|note| note.has_backup);
+            let note = Note {
+                reader: reader.id,
+                store: self.store.clone(),
+                object: last.number,
+                has_backup,
+                backup_error: None,
+            };
+            // An earlier error stays until an object is stored.
+            changes
+                .update_reader(
+                    &reader,
+                    ReaderUpdate {
+                        position: Some(last.last_cut),
+                        last_error: None,
+                        ..note.update()?
+                    },
+                )
+                .await?;
+            let writer = Writer { archive: self, job, changes, reader, note: Mutex::new(note) };
+            tokio::select! {
+                ended = Box::pin(writer.write_all(log, named, last)) => ended,
+                failed = Box::pin(writer.keep_backed_up(named, history)) => failed,
+            }
+        })
     }
 
     /// Returns whether the store can restore all up to the position of an archive's reader.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::StandbyCommit;
+use futures::future::BoxFuture;
 use meta::{Catalog, CatalogRow, ClusterRole, Command, RoleCommand, Standby};
 use model::ErrorKind;
 use tokio::time::{Instant, sleep};
@@ -32,39 +33,49 @@ const MARKER_ATTEMPTS_MAX: u32 = 100;
 ///
 /// # Errors
 /// `OutsideLog` if there is no log to follow; as [`Restore::stage`].
-pub async fn stage_standby(job: &Job, store: &Store, backup: Option<&str>) -> Result<Restore> {
-    let catalog = job.meta.catalog();
-    let is_wanted = |list: &List| {
-        list.scope == Scope::All
-            && list.cluster != catalog.cluster()
-            && backup.is_none_or(|name| name == list.name)
-    };
-    let ranges = restore_ranges(store, &is_wanted).await?;
-    let problem = match ranges.last() {
-        Some(range) if range.end == RangeEnd::Open => {
-            range.check_has_no_rival(ranges.iter())?;
-            return stage(job, range).await;
-        }
-        Some(_) => "no backup since its last gap or promotion yet",
-        None => "no backup of another cluster that BACKUP ALL … LOG took",
-    };
-    Err(Error::OutsideLog(format!("store \"{}\" has {problem}", store.name())))
+pub fn stage_standby<'a>(
+    job: &'a Job,
+    store: &'a Store,
+    backup: Option<&'a str>,
+) -> BoxFuture<'a, Result<Restore>> {
+    Box::pin(async move {
+        let catalog = job.meta.catalog();
+        let is_wanted = |list: &List| {
+            list.scope == Scope::All
+                && list.cluster != catalog.cluster()
+                && backup.is_none_or(|name| name == list.name)
+        };
+        let ranges = restore_ranges(store, &is_wanted).await?;
+        let problem = match ranges.last() {
+            Some(range) if range.end == RangeEnd::Open => {
+                range.check_has_no_rival(ranges.iter())?;
+                return stage(job, range).await;
+            }
+            Some(_) => "no backup since its last gap or promotion yet",
+            None => "no backup of another cluster that BACKUP ALL … LOG took",
+        };
+        Err(Error::OutsideLog(format!("store \"{}\" has {problem}", store.name())))
+    })
 }
 
 /// Applies the log for as long as the cluster is a standby of this store.
-pub async fn follow(job: &Job, store: &Store) -> Result<()> {
-    let mut listed_at = None::<Instant>;
-    loop {
-        let catalog = job.meta.catalog();
-        let Some(standby) = catalog.standby().filter(|one| one.store == store.name()) else {
-            return Ok(());
-        };
-        let log = Log::new(store, History(standby.history));
-        match Box::pin(step(job, &log, standby, &mut listed_at)).await {
-            Err(Error::LogDamaged(reason)) => Box::pin(reload(job, &log, standby, &reason)).await?,
-            stepped => stepped?,
+pub fn follow<'a>(job: &'a Job, store: &'a Store) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let mut listed_at = None::<Instant>;
+        loop {
+            let catalog = job.meta.catalog();
+            let Some(standby) = catalog.standby().filter(|one| one.store == store.name()) else {
+                return Ok(());
+            };
+            let log = Log::new(store, History(standby.history));
+            match Box::pin(step(job, &log, standby, &mut listed_at)).await {
+                Err(Error::LogDamaged(reason)) => {
+                    Box::pin(reload(job, &log, standby, &reason)).await?
+                }
+                stepped => stepped?,
+            }
         }
-    }
+    })
 }
 
 /// Lets `SHOW READERS` say why the standby does not go on; `None` if it does.

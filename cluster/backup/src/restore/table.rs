@@ -10,6 +10,7 @@ use std::sync::Arc;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::TimestampNanosecondType;
 use cluster::{Consistency, StagedTable};
+use futures::future::BoxFuture;
 use meta::{AlterTable, Command, NewColumn, Reply, Table};
 use model::points::{PointsColumn, SeriesDictionary, array_bytes};
 use model::time::Span;
@@ -38,34 +39,37 @@ impl Restore {
     ///
     /// # Errors
     /// `Damaged`, before anything is written; a name that is taken; what the store or a node says.
-    pub async fn stage_table(
-        job: &Job,
-        backup: &Backup,
-        old: &Table,
-        new: &NewTable,
-    ) -> Result<Self> {
-        job.check_upgraded().await?;
-        let buckets = backup.contents.catalog.buckets.iter();
-        let buckets = buckets
-            .filter(|one| one.database == old.database && one.holds_tables() != old.is_series());
-        let sets = buckets.flat_map(|bucket| &bucket.replica_sets);
-        let images: Vec<&SetImage> = sets.map(|set| &backup.contents.sets[&set.id]).collect();
-        job.meta.refresh().await;
-        if old.is_series() && old.hypertable().is_none() {
-            job.meta.catalog().with(&create(old, new.database, new.name.clone()))?;
-        }
-        let chunks = || images.iter().flat_map(|image| image.chunks());
-        backup.verify_chunks(chunks().copied().collect(), &job.progress).await?;
-        job.progress.begin("copying rows", bytes_of(chunks()));
-        let (staging, mut notices) = (job.cluster.begin_staging().await?, Vec::new());
-        let fetching = Fetching::new(job, backup, &staging);
-        let commands = if old.is_series() {
-            Box::pin(fetching.copy_series(&images, (old, new), &mut notices)).await
-        } else {
-            Box::pin(fetching.copy_ordinary(images.first().copied(), (old, new), &mut notices))
-                .await
-        };
-        Self::of(staging, commands, notices).await
+    pub fn stage_table<'a>(
+        job: &'a Job,
+        backup: &'a Backup,
+        old: &'a Table,
+        new: &'a NewTable,
+    ) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            job.check_upgraded().await?;
+            let buckets = backup.contents.catalog.buckets.iter();
+            let buckets = buckets.filter(|one| {
+                one.database == old.database && one.holds_tables() != old.is_series()
+            });
+            let sets = buckets.flat_map(|bucket| &bucket.replica_sets);
+            let images: Vec<&SetImage> = sets.map(|set| &backup.contents.sets[&set.id]).collect();
+            job.meta.refresh().await;
+            if old.is_series() && old.hypertable().is_none() {
+                job.meta.catalog().with(&create(old, new.database, new.name.clone()))?;
+            }
+            let chunks = || images.iter().flat_map(|image| image.chunks());
+            backup.verify_chunks(chunks().copied().collect(), &job.progress).await?;
+            job.progress.begin("copying rows", bytes_of(chunks()));
+            let (staging, mut notices) = (job.cluster.begin_staging().await?, Vec::new());
+            let fetching = Fetching::new(job, backup, &staging);
+            let commands = if old.is_series() {
+                Box::pin(fetching.copy_series(&images, (old, new), &mut notices)).await
+            } else {
+                Box::pin(fetching.copy_ordinary(images.first().copied(), (old, new), &mut notices))
+                    .await
+            };
+            Self::of(staging, commands, notices).await
+        })
     }
 }
 

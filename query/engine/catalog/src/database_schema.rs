@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::catalog::{SchemaProvider, TableProvider};
 use datafusion::common::Result;
 use datafusion::logical_expr::TableType;
 use execution::table::TskvTable;
+use futures::future::BoxFuture;
 use model::schema::TIME_ZONE;
 use model::{TableSchema, UserId};
 use ordinary_tables::read::sequence::SequenceRow;
@@ -26,7 +26,65 @@ pub(crate) struct DatabaseSchema {
     pub(super) database: Arc<meta::Database>,
 }
 
-#[async_trait]
+impl DatabaseSchema {
+    fn find_table<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
+        Box::pin(async move {
+            let catalog = self.catalogs.system.catalog();
+            let found = self.catalogs.system.readable(&catalog, self.database.id, name);
+            if let Some(table) = found.filter(|table| table.is_series()) {
+                let object = Object::table(self.database.id, table.id);
+                check(&catalog, self.catalogs.identity, Need::Read(object))?;
+                let schema = in_zone(&values::declared::schema(table), &self.catalogs.zone);
+                let cluster = Arc::clone(self.catalogs.database.cluster());
+                return Ok(Some(Arc::new(TskvTable::new(
+                    (Arc::clone(&self.database), Arc::clone(table)),
+                    schema,
+                    cluster,
+                    self.catalogs.bound.clone(),
+                )) as Arc<dyn TableProvider>));
+            }
+            if let Some(relation) = found {
+                if let Some(rows) = ordinary_rows(&self.catalogs, relation)? {
+                    return Ok(Some(Arc::new(rows)));
+                }
+                let database = &self.catalogs.database;
+                return Ok(Some(Arc::new(SequenceRow {
+                    sequence: Arc::clone(relation),
+                    sequences: Arc::clone(self.catalogs.system.sequences(relation)),
+                    cluster: Arc::clone(database.cluster()),
+                })));
+            }
+            if let Some(view) = catalog.view(self.database.id, name) {
+                if view.external {
+                    let object = Object::table(self.database.id, view.id);
+                    check(&catalog, self.catalogs.identity, Need::Read(object))?;
+                    let (database, who) = (&self.catalogs.database, self.catalogs.identity);
+                    return Ok(Some(Arc::new(ExternalTable::of(database, who, view)?)));
+                }
+                return Ok(Some(Arc::new(ViewShape::of(view))));
+            }
+            if name.starts_with("pg_") {
+                // As PostgreSQL does: pg_catalog is searched, whatever the search path says.
+                return self.catalogs.pg_catalog().table(name).await;
+            }
+            Ok(None)
+        })
+    }
+
+    fn find_type<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<TableType>>> {
+        Box::pin(async move {
+            let catalog = self.catalogs.system.catalog();
+            if catalog.view(self.database.id, name).is_some_and(|view| !view.external) {
+                return Ok(Some(TableType::View));
+            }
+            Ok(self.table_exist(name).then_some(TableType::Base))
+        })
+    }
+}
+
 impl SchemaProvider for DatabaseSchema {
     fn table_names(&self) -> Vec<String> {
         let catalog = self.catalogs.system.catalog();
@@ -35,54 +93,10 @@ impl SchemaProvider for DatabaseSchema {
         tables.chain(views).collect()
     }
 
-    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        let catalog = self.catalogs.system.catalog();
-        let found = self.catalogs.system.readable(&catalog, self.database.id, name);
-        if let Some(table) = found.filter(|table| table.is_series()) {
-            let object = Object::table(self.database.id, table.id);
-            check(&catalog, self.catalogs.identity, Need::Read(object))?;
-            let schema = in_zone(&values::declared::schema(table), &self.catalogs.zone);
-            let cluster = Arc::clone(self.catalogs.database.cluster());
-            return Ok(Some(Arc::new(TskvTable::new(
-                (Arc::clone(&self.database), Arc::clone(table)),
-                schema,
-                cluster,
-                self.catalogs.bound.clone(),
-            ))));
-        }
-        if let Some(relation) = found {
-            if let Some(rows) = ordinary_rows(&self.catalogs, relation)? {
-                return Ok(Some(Arc::new(rows)));
-            }
-            let database = &self.catalogs.database;
-            return Ok(Some(Arc::new(SequenceRow {
-                sequence: Arc::clone(relation),
-                sequences: Arc::clone(self.catalogs.system.sequences(relation)),
-                cluster: Arc::clone(database.cluster()),
-            })));
-        }
-        if let Some(view) = catalog.view(self.database.id, name) {
-            if view.external {
-                let object = Object::table(self.database.id, view.id);
-                check(&catalog, self.catalogs.identity, Need::Read(object))?;
-                let (database, who) = (&self.catalogs.database, self.catalogs.identity);
-                return Ok(Some(Arc::new(ExternalTable::of(database, who, view)?)));
-            }
-            return Ok(Some(Arc::new(ViewShape::of(view))));
-        }
-        if name.starts_with("pg_") {
-            // As PostgreSQL does: pg_catalog is searched, whatever the search path says.
-            return self.catalogs.pg_catalog().table(name).await;
-        }
-        Ok(None)
-    }
+    execution::table_by!(find_table);
 
-    async fn table_type(&self, name: &str) -> Result<Option<TableType>> {
-        let catalog = self.catalogs.system.catalog();
-        if catalog.view(self.database.id, name).is_some_and(|view| !view.external) {
-            return Ok(Some(TableType::View));
-        }
-        Ok(self.table_exist(name).then_some(TableType::Base))
+    execution::forward_async! {
+        fn table_type<'a>(&self, name: &'a str) -> Option<TableType> => find_type
     }
 
     fn table_exist(&self, name: &str) -> bool {
@@ -114,19 +128,25 @@ impl StoredSchema {
         let is_own = catalog.database_by_id(table.database)?.tenant == self.0.identity.tenant;
         is_own.then(|| (Arc::clone(table), selection))
     }
+
+    fn find_table<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
+        Box::pin(async move {
+            let Some((table, selection)) = self.find(name) else { return Ok(None) };
+            Ok(ordinary_rows(&self.0, &table)?
+                .map(|rows| Arc::new(rows.selected(selection)) as Arc<dyn TableProvider>))
+        })
+    }
 }
 
-#[async_trait]
 impl SchemaProvider for StoredSchema {
     fn table_names(&self) -> Vec<String> {
         Vec::new()
     }
 
-    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        let Some((table, selection)) = self.find(name) else { return Ok(None) };
-        Ok(ordinary_rows(&self.0, &table)?
-            .map(|rows| Arc::new(rows.selected(selection)) as Arc<dyn TableProvider>))
-    }
+    execution::table_by!(find_table);
 
     fn table_exist(&self, name: &str) -> bool {
         self.find(name).is_some()

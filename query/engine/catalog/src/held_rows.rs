@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use async_trait::async_trait;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use datafusion::sql::sqlparser::ast;
+use futures::future::BoxFuture;
 use model::points::array_bytes;
 use parking_lot::Mutex;
 use sql::ast::{HELD_SCHEMA, quoted};
@@ -61,6 +61,15 @@ impl HeldRows {
     pub fn restore(&self, saved: &SavedRows) {
         self.tables.lock().clone_from(saved);
     }
+
+    fn find_table<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, datafusion::common::Result<Option<Arc<dyn TableProvider>>>> {
+        Box::pin(
+            async move { Ok(self.tables.lock().0.get(name).map(|(table, _)| Arc::clone(table))) },
+        )
+    }
 }
 
 impl HeldTable {
@@ -76,18 +85,12 @@ impl Drop for HeldTable {
     }
 }
 
-#[async_trait]
 impl SchemaProvider for HeldRows {
     fn table_names(&self) -> Vec<String> {
         Vec::new()
     }
 
-    async fn table(
-        &self,
-        name: &str,
-    ) -> datafusion::common::Result<Option<Arc<dyn TableProvider>>> {
-        Ok(self.tables.lock().0.get(name).map(|(table, _)| Arc::clone(table)))
-    }
+    execution::table_by!(find_table);
 
     fn table_exist(&self, name: &str) -> bool {
         self.tables.lock().0.contains_key(name)

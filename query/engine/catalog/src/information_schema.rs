@@ -7,13 +7,13 @@ mod usage;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::array::{ArrayRef, StringArray};
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
 use datafusion::common::Result;
 use datafusion::logical_expr::Documentation;
+use futures::future::BoxFuture;
 use values::pg_type::VARCHAR;
 
 use crate::descriptions::{self, OPTIONS, options_in_words};
@@ -50,7 +50,6 @@ const MORE: [(&str, &[(&str, i32)]); 2] = [
 #[derive(Debug)]
 pub(super) struct InformationSchema(pub(super) SessionCatalogs);
 
-#[async_trait]
 impl SchemaProvider for InformationSchema {
     fn table_names(&self) -> Vec<String> {
         let standard = exported().map(|exported| exported.table_names(exported.information_schema));
@@ -58,24 +57,7 @@ impl SchemaProvider for InformationSchema {
         own.chain(standard.unwrap_or_default()).collect()
     }
 
-    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        let batches = match name {
-            "databases" => vec![self.databases()?],
-            "roles" => vec![self.roles()?],
-            "enabled_roles" => vec![texts(&["role_name"], &self.enabled_roles())?],
-            "members" => vec![self.members()?],
-            "queries" => {
-                let lines = running::lines(&self.0.database, self.0.identity);
-                vec![texts(&running::COLUMNS, &lines)?]
-            }
-            "resource_status" => vec![self.resource_status()?],
-            "placement_policys" => vec![self.placement_policies()?],
-            "database_privileges" => vec![self.database_privileges()?],
-            _ => return self.standard(name),
-        };
-        let table = MemTable::try_new(batches[0].schema(), vec![batches])?;
-        Ok(Some(Arc::new(table)))
-    }
+    execution::table_by!(find_table);
 
     fn table_exist(&self, name: &str) -> bool {
         let is_standard = exported()
@@ -261,5 +243,29 @@ impl InformationSchema {
         let rows: Vec<Vec<String>> = grants.unwrap_or_default().into_iter().map(row).collect();
         let names = ["tenant_name", "database_name", "table_name", "privilege_type", "role_name"];
         texts(&names, &rows)
+    }
+
+    fn find_table<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
+        Box::pin(async move {
+            let batches = match name {
+                "databases" => vec![self.databases()?],
+                "roles" => vec![self.roles()?],
+                "enabled_roles" => vec![texts(&["role_name"], &self.enabled_roles())?],
+                "members" => vec![self.members()?],
+                "queries" => {
+                    let lines = running::lines(&self.0.database, self.0.identity);
+                    vec![texts(&running::COLUMNS, &lines)?]
+                }
+                "resource_status" => vec![self.resource_status()?],
+                "placement_policys" => vec![self.placement_policies()?],
+                "database_privileges" => vec![self.database_privileges()?],
+                _ => return self.standard(name),
+            };
+            let table = MemTable::try_new(batches[0].schema(), vec![batches])?;
+            Ok(Some(Arc::new(table)))
+        })
     }
 }

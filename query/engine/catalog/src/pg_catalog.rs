@@ -48,10 +48,10 @@ use std::collections::HashMap;
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 
-use async_trait::async_trait;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
 use datafusion::common::Result;
+use futures::future::BoxFuture;
 use meta::Catalog;
 use model::{DatabaseId, TableId, TableSchema};
 use ordinary_tables::sequences::Sequences;
@@ -340,24 +340,33 @@ pub fn has_table(name: &str) -> bool {
 #[derive(Debug)]
 pub(crate) struct PgCatalog(pub(crate) Arc<SystemCatalog>);
 
-#[async_trait]
+impl PgCatalog {
+    fn find_table<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
+        Box::pin(async move {
+            if [replication::SLOTS, replication::CURRENT_LSN].contains(&name) {
+                return Ok(Some(Arc::new(replication::positions(&self.0, name).await?)
+                    as Arc<dyn TableProvider>));
+            }
+            if name == sessions::PG_LOCKS {
+                return Ok(Some(Arc::new(sessions::locks(&self.0).await?)));
+            }
+            if name == sequences::PG_SEQUENCES {
+                return Ok(Some(Arc::new(sequences::listed(&self.0).await?)));
+            }
+            Ok(self.0.shown_table(name)?)
+        })
+    }
+}
+
 impl SchemaProvider for PgCatalog {
     fn table_names(&self) -> Vec<String> {
         exported().map(|exported| exported.table_names(PG_CATALOG_OID)).unwrap_or_default()
     }
 
-    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        if [replication::SLOTS, replication::CURRENT_LSN].contains(&name) {
-            return Ok(Some(Arc::new(replication::positions(&self.0, name).await?)));
-        }
-        if name == sessions::PG_LOCKS {
-            return Ok(Some(Arc::new(sessions::locks(&self.0).await?)));
-        }
-        if name == sequences::PG_SEQUENCES {
-            return Ok(Some(Arc::new(sequences::listed(&self.0).await?)));
-        }
-        Ok(self.0.shown_table(name)?)
-    }
+    execution::table_by!(find_table);
 
     fn table_exist(&self, name: &str) -> bool {
         has_table(name)

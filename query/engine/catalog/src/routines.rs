@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::array::{ArrayRef, ListBuilder, StringArray, StringBuilder};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result as PlanResult;
@@ -15,6 +14,7 @@ use datafusion::logical_expr::{
 };
 use futures::SinkExt;
 use futures::channel::{mpsc, oneshot};
+use futures::future::BoxFuture;
 use model::routine::{Routine, VOID};
 use model::{DatabaseId, sqlstate};
 use ordinary_tables::write::Firing;
@@ -156,6 +156,39 @@ impl Function {
         Error::unsupported(format!("{} at this place", self.name))
             .hint("call it in the select list or in WHERE")
     }
+
+    fn invoke(&self, args: ScalarFunctionArgs) -> BoxFuture<'_, PlanResult<ColumnarValue>> {
+        Box::pin(async move {
+            let arguments = args
+                .args
+                .iter()
+                .map(|one| one.to_array(args.number_rows))
+                .collect::<PlanResult<_>>()?;
+            let (mut statement, (answer, answered)) =
+                (self.statement.clone().ok_or_else(|| self.misplaced())?, oneshot::channel());
+            statement
+                .send(Request { callee: Arc::clone(&self.callee), arguments, answer })
+                .await
+                .map_err(|_| self.misplaced())?;
+            let Answer::Results(results) = answered.await.map_err(|_| self.misplaced())?? else {
+                return Err(Error::internal("results were expected").into());
+            };
+            if !self.as_rows {
+                let values: StringArray =
+                    results.into_iter().map(|mut rows| rows.pop()?.pop()?).collect();
+                return Ok(ColumnarValue::Array(Arc::new(values)));
+            }
+            let mut all = ListBuilder::new(ListBuilder::new(StringBuilder::new()));
+            for mut rows in results {
+                if !self.callee.routine.returns_set {
+                    rows.resize(1, vec![None; self.callee.columns.len()]);
+                }
+                rows.into_iter().for_each(|row| all.values().append_value(row));
+                all.append(true);
+            }
+            Ok(ColumnarValue::Array(Arc::new(all.finish())))
+        })
+    }
 }
 
 impl PartialEq for Function {
@@ -194,36 +227,6 @@ impl ScalarUDFImpl for Function {
     }
 }
 
-#[async_trait]
 impl AsyncScalarUDFImpl for Function {
-    async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> PlanResult<ColumnarValue> {
-        let arguments = args
-            .args
-            .iter()
-            .map(|one| one.to_array(args.number_rows))
-            .collect::<PlanResult<_>>()?;
-        let (mut statement, (answer, answered)) =
-            (self.statement.clone().ok_or_else(|| self.misplaced())?, oneshot::channel());
-        statement
-            .send(Request { callee: Arc::clone(&self.callee), arguments, answer })
-            .await
-            .map_err(|_| self.misplaced())?;
-        let Answer::Results(results) = answered.await.map_err(|_| self.misplaced())?? else {
-            return Err(Error::internal("results were expected").into());
-        };
-        if !self.as_rows {
-            let values: StringArray =
-                results.into_iter().map(|mut rows| rows.pop()?.pop()?).collect();
-            return Ok(ColumnarValue::Array(Arc::new(values)));
-        }
-        let mut all = ListBuilder::new(ListBuilder::new(StringBuilder::new()));
-        for mut rows in results {
-            if !self.callee.routine.returns_set {
-                rows.resize(1, vec![None; self.callee.columns.len()]);
-            }
-            rows.into_iter().for_each(|row| all.values().append_value(row));
-            all.append(true);
-        }
-        Ok(ColumnarValue::Array(Arc::new(all.finish())))
-    }
+    execution::invoke_by!(invoke);
 }

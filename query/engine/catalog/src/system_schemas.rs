@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::array::{ArrayRef, StringArray, TimestampNanosecondArray, UInt64Array};
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
 use datafusion::common::Result;
+use futures::future::BoxFuture;
 use model::schema::{TIME_ZONE, time_type};
 use model::time::span_in_words;
 
@@ -42,27 +42,13 @@ struct Reading {
     value: u64,
 }
 
-#[async_trait]
 impl SchemaProvider for UsageSchema {
     fn table_names(&self) -> Vec<String> {
         let counters = COUNTED.into_iter().map(Counted::name);
         counters.chain(VNODES).map(str::to_owned).collect()
     }
 
-    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        let batch = if let Some(counted) = COUNTED.into_iter().find(|one| one.name() == name) {
-            let labels = ["database", "node_id", "tenant", "user", "api"];
-            let shown = if counted.by_route() { labels.len() } else { labels.len() - 1 };
-            self.batch(&labels[..shown], self.counters(counted))?
-        } else if VNODES.contains(&name) {
-            let readings = self.vnodes(name).await;
-            self.batch(&["database", "node_id", "tenant", "vnode_id"], readings)?
-        } else {
-            return Ok(None);
-        };
-        let table = MemTable::try_new(batch.schema(), vec![vec![batch]])?;
-        Ok(Some(Arc::new(table)))
-    }
+    execution::table_by!(find_table);
 
     fn table_exist(&self, name: &str) -> bool {
         VNODES.contains(&name) || COUNTED.into_iter().any(|counted| counted.name() == name)
@@ -129,29 +115,34 @@ impl UsageSchema {
         columns.push(Arc::new(UInt64Array::from_iter_values(values)));
         Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?)
     }
+
+    fn find_table<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
+        Box::pin(async move {
+            let batch = if let Some(counted) = COUNTED.into_iter().find(|one| one.name() == name) {
+                let labels = ["database", "node_id", "tenant", "user", "api"];
+                let shown = if counted.by_route() { labels.len() } else { labels.len() - 1 };
+                self.batch(&labels[..shown], self.counters(counted))?
+            } else if VNODES.contains(&name) {
+                let readings = self.vnodes(name).await;
+                self.batch(&["database", "node_id", "tenant", "vnode_id"], readings)?
+            } else {
+                return Ok(None);
+            };
+            let table = MemTable::try_new(batch.schema(), vec![vec![batch]])?;
+            Ok(Some(Arc::new(table) as Arc<dyn TableProvider>))
+        })
+    }
 }
 
-#[async_trait]
 impl SchemaProvider for ClusterSchema {
     fn table_names(&self) -> Vec<String> {
         CLUSTER.map(str::to_owned).to_vec()
     }
 
-    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        if !self.table_exist(name) {
-            return Ok(None);
-        }
-        let catalog = self.0.system.catalog();
-        check(&catalog, self.0.identity, Need::Administer)?;
-        let batch = match name {
-            "tenants" => self.tenants(),
-            "users" => self.users(),
-            "hand_off" => self.hand_off().await,
-            _ => texts(&running::COLUMNS, &self.0.database.running().history()),
-        }?;
-        let table = MemTable::try_new(batch.schema(), vec![vec![batch]])?;
-        Ok(Some(Arc::new(table)))
-    }
+    execution::table_by!(find_table);
 
     fn table_exist(&self, name: &str) -> bool {
         CLUSTER.contains(&name)
@@ -229,5 +220,26 @@ impl ClusterSchema {
             vec![user.name.clone(), user.admin.to_string(), options.to_string()]
         });
         texts(&["user_name", "is_admin", "user_options"], &rows.collect::<Vec<_>>())
+    }
+
+    fn find_table<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
+        Box::pin(async move {
+            if !self.table_exist(name) {
+                return Ok(None);
+            }
+            let catalog = self.0.system.catalog();
+            check(&catalog, self.0.identity, Need::Administer)?;
+            let batch = match name {
+                "tenants" => self.tenants(),
+                "users" => self.users(),
+                "hand_off" => self.hand_off().await,
+                _ => texts(&running::COLUMNS, &self.0.database.running().history()),
+            }?;
+            let table = MemTable::try_new(batch.schema(), vec![vec![batch]])?;
+            Ok(Some(Arc::new(table) as Arc<dyn TableProvider>))
+        })
     }
 }

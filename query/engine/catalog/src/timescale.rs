@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::array::{ArrayRef, AsArray, new_empty_array};
 use datafusion::arrow::datatypes::{
     DataType, IntervalMonthDayNano, IntervalUnit, TimestampNanosecondType,
@@ -16,6 +15,7 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::physical_plan::execute_stream;
 use execution::table::{BoundValues, TskvTable};
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use meta::{Catalog, Schedule, ScheduleKind};
 use model::hypertable::Hypertable;
 use model::schema::{TIME_ZONE, time_type};
@@ -156,30 +156,12 @@ pub fn job_id(table: &TableSchema) -> i32 {
     FIRST.saturating_add_unsigned(table.id.0)
 }
 
-#[async_trait]
 impl SchemaProvider for TimescaleSchema {
     fn table_names(&self) -> Vec<String> {
         VIEWS.iter().map(|(name, _)| (*name).to_owned()).collect()
     }
 
-    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        let Some((_, columns)) = VIEWS.iter().find(|(view, _)| *view == name) else {
-            return Ok(None);
-        };
-        let (catalog, mut rows) = (self.0.system.catalog(), Vec::new());
-        for one in self.listed(&catalog) {
-            let head = [one.database.name.as_str().into(), one.table.name.as_str().into()];
-            let own = self.rows(name, &catalog, &one).await?;
-            rows.extend(own.into_iter().map(|row| head.iter().cloned().chain(row).collect()));
-        }
-        let batch = batch_of(columns, &rows)?;
-        let schema = crate::in_zone(&batch.schema(), &self.0.zone);
-        let columns = batch.columns().iter().zip(schema.fields());
-        let columns = columns
-            .map(|(values, field)| datafusion::arrow::compute::cast(values, field.data_type()));
-        let batch = RecordBatch::try_new(Arc::clone(&schema), columns.collect::<Result<_, _>>()?)?;
-        Ok(Some(Arc::new(MemTable::try_new(schema, vec![vec![batch]])?)))
-    }
+    execution::table_by!(find_table);
 
     fn table_exist(&self, name: &str) -> bool {
         VIEWS.iter().any(|(view, _)| *view == name)
@@ -269,6 +251,33 @@ impl TimescaleSchema {
                 let both = hypertable.drop_after.as_deref().zip(schedule);
                 Vec::from_iter(both.map(|(age, schedule)| job_row(view, table, age, schedule)))
             }
+        })
+    }
+
+    fn find_table<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
+        Box::pin(async move {
+            let Some((_, columns)) = VIEWS.iter().find(|(view, _)| *view == name) else {
+                return Ok(None);
+            };
+            let (catalog, mut rows) = (self.0.system.catalog(), Vec::new());
+            for one in self.listed(&catalog) {
+                let head = [one.database.name.as_str().into(), one.table.name.as_str().into()];
+                let own = self.rows(name, &catalog, &one).await?;
+                rows.extend(own.into_iter().map(|row| head.iter().cloned().chain(row).collect()));
+            }
+            let batch = batch_of(columns, &rows)?;
+            let schema = crate::in_zone(&batch.schema(), &self.0.zone);
+            let columns = batch.columns().iter().zip(schema.fields());
+            let columns = columns
+                .map(|(values, field)| datafusion::arrow::compute::cast(values, field.data_type()));
+            let batch =
+                RecordBatch::try_new(Arc::clone(&schema), columns.collect::<Result<_, _>>()?)?;
+            Ok(Some(
+                Arc::new(MemTable::try_new(schema, vec![vec![batch]])?) as Arc<dyn TableProvider>
+            ))
         })
     }
 }

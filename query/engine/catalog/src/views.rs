@@ -3,11 +3,11 @@
 use std::str::FromStr;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session as Planning, TableProvider};
 use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
+use futures::future::BoxFuture;
 use meta::View;
 use sql::simple_view::SimpleView;
 use values::error::Error;
@@ -22,9 +22,20 @@ impl ViewShape {
     pub(crate) fn of(view: &View) -> Self {
         Self(view_schema(view))
     }
+
+    fn plan_scan<'a>(
+        &'a self,
+        _: &'a dyn Planning,
+        _: Option<&'a Vec<usize>>,
+        _: &'a [Expr],
+        _: Option<usize>,
+    ) -> BoxFuture<'a, datafusion::common::Result<Arc<dyn ExecutionPlan>>> {
+        Box::pin(async move {
+            Err(Error::internal("a view was not put in the place of its name").into())
+        })
+    }
 }
 
-#[async_trait]
 impl TableProvider for ViewShape {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.0)
@@ -34,15 +45,7 @@ impl TableProvider for ViewShape {
         TableType::View
     }
 
-    async fn scan(
-        &self,
-        _: &dyn Planning,
-        _: Option<&Vec<usize>>,
-        _: &[Expr],
-        _: Option<usize>,
-    ) -> datafusion::common::Result<Arc<dyn ExecutionPlan>> {
-        Err(Error::internal("a view was not put in the place of its name").into())
-    }
+    execution::scan_by!(plan_scan);
 }
 
 /// Returns the columns of a view.

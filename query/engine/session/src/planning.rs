@@ -97,12 +97,14 @@ fn is_out_of_memory(error: &DataFusionError) -> bool {
 }
 
 /// Runs a query whose rows go to the client.
-pub async fn answer(
-    session: &Arc<Session>,
-    statement: &Statement,
-    params: &[ScalarValue],
-) -> Result<SendableRecordBatchStream> {
-    Ok(integers::narrowed_rows(padded_query(session, statement, params).await?))
+pub fn answer<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
+    Box::pin(
+        async move { Ok(integers::narrowed_rows(padded_query(session, statement, params).await?)) },
+    )
 }
 
 /// Runs a query that the server has written, whose reader expects the types of the dialect `cnosdb`.
@@ -214,15 +216,17 @@ async fn run_query(
 }
 
 /// Plans a query without running it.
-pub async fn physical_plan(
-    session: &Session,
-    query: &Statement,
+pub fn physical_plan<'a>(
+    session: &'a Session,
+    query: &'a Statement,
     params: Vec<ScalarValue>,
-) -> Result<Arc<dyn ExecutionPlan>> {
-    let Statement::Query(query) = query else {
-        return Err(Error::internal("a query was expected"));
-    };
-    Ok(session.physical_plan_in(&session.state()?, query, &params).await?.0)
+) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>> {
+    Box::pin(async move {
+        let Statement::Query(query) = query else {
+            return Err(Error::internal("a query was expected"));
+        };
+        Ok(session.physical_plan_in(&session.state()?, query, &params).await?.0)
+    })
 }
 
 impl Session {

@@ -16,6 +16,7 @@ pub(crate) mod undecided;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use meta::{Command, Formats, NewUser, User, UserChange};
 use model::Dialect;
 use model::UserId;
@@ -44,7 +45,14 @@ use session::state::notice::Notice;
 pub const KEYED_COPY_PREFIX: &str = "__add_primary_key_";
 
 /// Runs a definition.
-pub async fn define(session: &Arc<Session>, definition: &Definition) -> Result<Output> {
+pub fn define<'a>(
+    session: &'a Arc<Session>,
+    definition: &'a Definition,
+) -> BoxFuture<'a, Result<Output>> {
+    Box::pin(run_definition(session, definition))
+}
+
+async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Result<Output> {
     use Definition as Def;
     match definition {
         Def::CreateTenant { .. }

@@ -142,38 +142,40 @@ fn needs_catalog(session: &Session, statement: &Statement) -> bool {
 }
 
 /// Runs a statement, and once more if it names an object that another node has just created.
-pub async fn run_refreshed(
-    session: &Arc<Session>,
-    statement: &Statement,
-    params: &[ScalarValue],
-) -> Result<Output> {
-    let progress = || {
-        (
-            session.held().map_or(0, |held| held.additions()),
-            session.deferred().map(|deferred| deferred.commands_count()),
-        )
-    };
-    let before = progress();
-    let mut outcome = run(session, statement, params).await;
-    for _ in 0..OUTDATED_ATTEMPTS {
-        let only_reads = matches!(statement, Statement::Query(_) | Statement::Copy(_));
-        if !only_reads || !outcome.as_ref().is_err_and(ordinary_tables::is_outdated) {
-            break;
+pub fn run_refreshed<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<Output>> {
+    Box::pin(async move {
+        let progress = || {
+            (
+                session.held().map_or(0, |held| held.additions()),
+                session.deferred().map(|deferred| deferred.commands_count()),
+            )
+        };
+        let before = progress();
+        let mut outcome = run(session, statement, params).await;
+        for _ in 0..OUTDATED_ATTEMPTS {
+            let only_reads = matches!(statement, Statement::Query(_) | Statement::Copy(_));
+            if !only_reads || !outcome.as_ref().is_err_and(ordinary_tables::is_outdated) {
+                break;
+            }
+            session.database.meta().refresh().await;
+            outcome = run(session, statement, params).await;
         }
-        session.database.meta().refresh().await;
-        outcome = run(session, statement, params).await;
-    }
-    match outcome {
-        Err(error)
-            if error.names_unknown()
-                && !transaction::ends(statement)
-                && progress() == before
-                && session.database.meta().refresh().await =>
-        {
-            run(session, statement, params).await
+        match outcome {
+            Err(error)
+                if error.names_unknown()
+                    && !transaction::ends(statement)
+                    && progress() == before
+                    && session.database.meta().refresh().await =>
+            {
+                run(session, statement, params).await
+            }
+            other => other,
         }
-        other => other,
-    }
+    })
 }
 
 pub(crate) async fn run(

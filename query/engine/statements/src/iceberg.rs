@@ -8,6 +8,7 @@ mod source;
 use std::sync::Arc;
 
 use cluster::ReadFrom;
+use futures::future::BoxFuture;
 use intake::options::switch;
 use lake::Directory;
 use meta::{Database, Formats, Schedule, ScheduleDefinition, ScheduleKind};
@@ -78,14 +79,21 @@ pub(crate) async fn copy_into(
 }
 
 /// Runs the statement of a schedule once.
-pub async fn run_scheduled(session: &Arc<Session>, schedule: &Schedule) -> Result<()> {
-    let ScheduleDefinition { name, text, .. } = &schedule.definition;
-    let broken =
-        || Error::new(sqlstate::DATA_CORRUPTED, format!("schedule \"{name}\" cannot be read"));
-    let Some(Statement::CopyInto(mut statement)) = parse_one(text)? else { return Err(broken()) };
-    let CopyIntoWhat::Iceberg(what) = &mut statement.what else { return Err(broken()) };
-    what.every_ns = None;
-    crate::copy_into::copy_into(session, &statement).await.map(drop)
+pub fn run_scheduled<'a>(
+    session: &'a Arc<Session>,
+    schedule: &'a Schedule,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let ScheduleDefinition { name, text, .. } = &schedule.definition;
+        let broken =
+            || Error::new(sqlstate::DATA_CORRUPTED, format!("schedule \"{name}\" cannot be read"));
+        let Some(Statement::CopyInto(mut statement)) = parse_one(text)? else {
+            return Err(broken());
+        };
+        let CopyIntoWhat::Iceberg(what) = &mut statement.what else { return Err(broken()) };
+        what.every_ns = None;
+        crate::copy_into::copy_into(session, &statement).await.map(drop)
+    })
 }
 
 impl Options {

@@ -25,61 +25,71 @@ const SAMPLE_BYTES: usize = 16;
 ///
 /// # Errors
 /// 42601 for an invalid query, 22000 if the data does not fit it, 54000 above a limit; those of any statement.
-pub async fn evaluate(
-    session: &Session,
-    text: &str,
+pub fn evaluate<'a>(
+    session: &'a Session,
+    text: &'a str,
     steps: Steps,
     options: Options,
-) -> Result<Evaluated> {
-    let scope = session.promql_scope();
-    let work = async {
-        // Many regular expressions take a while to compile.
-        let query = beside_if_long(text, || Query::new(text, steps, options)).map_err(error)?;
-        scope.evaluate(Arc::new(query)).await
-    };
-    supervised(session, text.to_owned(), Box::pin(work), |evaluated| {
-        let rows = match &evaluated.answer().value {
-            Value::Scalar(_) | Value::Text(_) => 1,
-            Value::Series(all) => all.iter().map(|series| series.points().count()).sum(),
-            Value::Samples(all) => {
-                all.iter().map(|it| it.samples.len() + it.histograms.len()).sum()
-            }
+) -> BoxFuture<'a, Result<Evaluated>> {
+    Box::pin(async move {
+        let scope = session.promql_scope();
+        let work = async {
+            // Many regular expressions take a while to compile.
+            let query = beside_if_long(text, || Query::new(text, steps, options)).map_err(error)?;
+            scope.evaluate(Arc::new(query)).await
         };
-        (rows, rows * SAMPLE_BYTES)
+        supervised(session, text.to_owned(), Box::pin(work), |evaluated| {
+            let rows = match &evaluated.answer().value {
+                Value::Scalar(_) | Value::Text(_) => 1,
+                Value::Series(all) => all.iter().map(|series| series.points().count()).sum(),
+                Value::Samples(all) => {
+                    all.iter().map(|it| it.samples.len() + it.histograms.len()).sum()
+                }
+            };
+            (rows, rows * SAMPLE_BYTES)
+        })
+        .await
     })
-    .await
 }
 
 /// Lists the labels of series.
 ///
 /// # Errors
 /// Those of any statement.
-pub async fn series(session: &Session, listed: &Listed) -> Result<BTreeSet<Labels>> {
-    let size = |all: &BTreeSet<Labels>| (all.len(), all.iter().map(Labels::size_bytes).sum());
-    let scope = session.promql_scope();
-    let found = supervised(session, described("series", listed), scope.series(listed), size).await;
-    tell_of_left_out(session, &scope);
-    found
+pub fn series<'a>(
+    session: &'a Session,
+    listed: &'a Listed,
+) -> BoxFuture<'a, Result<BTreeSet<Labels>>> {
+    Box::pin(async move {
+        let size = |all: &BTreeSet<Labels>| (all.len(), all.iter().map(Labels::size_bytes).sum());
+        let scope = session.promql_scope();
+        let found =
+            supervised(session, described("series", listed), scope.series(listed), size).await;
+        tell_of_left_out(session, &scope);
+        found
+    })
 }
 
 /// Lists the values of a label, or the names of all labels if none is given.
 ///
 /// # Errors
 /// Those of any statement.
-pub async fn labels(
-    session: &Session,
-    label: Option<&str>,
-    listed: &Listed,
-) -> Result<BTreeSet<String>> {
-    let scope = session.promql_scope();
-    let (what, work) = match label {
-        Some(label) => (format!("values of {label}"), scope.label_values(label, listed)),
-        None => ("labels".to_owned(), scope.label_names(listed)),
-    };
-    let size = |all: &BTreeSet<String>| (all.len(), all.iter().map(String::len).sum());
-    let found = supervised(session, described(&what, listed), work, size).await;
-    tell_of_left_out(session, &scope);
-    found
+pub fn labels<'a>(
+    session: &'a Session,
+    label: Option<&'a str>,
+    listed: &'a Listed,
+) -> BoxFuture<'a, Result<BTreeSet<String>>> {
+    Box::pin(async move {
+        let scope = session.promql_scope();
+        let (what, work) = match label {
+            Some(label) => (format!("values of {label}"), scope.label_values(label, listed)),
+            None => ("labels".to_owned(), scope.label_names(listed)),
+        };
+        let size = |all: &BTreeSet<String>| (all.len(), all.iter().map(String::len).sum());
+        let found = supervised(session, described(&what, listed), work, size).await;
+        tell_of_left_out(session, &scope);
+        found
+    })
 }
 
 fn tell_of_left_out(session: &Session, scope: &Scope) {

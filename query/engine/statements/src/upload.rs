@@ -98,19 +98,21 @@ impl Upload {
     ///
     /// # Errors
     /// 54000 for too many bytes, 53100 if the disk or the budget for spilled files is full.
-    pub async fn append(&self, bytes: Bytes) -> Result<()> {
-        Self::check_size(self.file.size().unwrap_or(0) + bytes.len() as u64)?;
-        // The task holds the file, so that what it writes is taken off the budget even if the request has ended.
-        let file = Arc::clone(&self.file);
-        let write = move || {
-            let mut writer: Box<dyn SpillWriter> = file.open_writer()?;
-            writer.write_all(&bytes).map_err(|error| {
-                tracing::debug!(%error, "an upload was not written");
-                Error::new(sqlstate::DISK_FULL, "there is no room for the uploaded file")
-                    .hint("free disk space, or raise query.spill_bytes")
-            })
-        };
-        tokio::task::spawn_blocking(write).await.map_err(Error::internal)?
+    pub fn append(&self, bytes: Bytes) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            Self::check_size(self.file.size().unwrap_or(0) + bytes.len() as u64)?;
+            // The task holds the file, so that what it writes is taken off the budget even if the request has ended.
+            let file = Arc::clone(&self.file);
+            let write = move || {
+                let mut writer: Box<dyn SpillWriter> = file.open_writer()?;
+                writer.write_all(&bytes).map_err(|error| {
+                    tracing::debug!(%error, "an upload was not written");
+                    Error::new(sqlstate::DISK_FULL, "there is no room for the uploaded file")
+                        .hint("free disk space, or raise query.spill_bytes")
+                })
+            };
+            tokio::task::spawn_blocking(write).await.map_err(Error::internal)?
+        })
     }
 
     /// Loads the file into a table, or previews that.

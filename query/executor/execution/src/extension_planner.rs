@@ -24,30 +24,27 @@ use crate::window_states::history::{mark_windowed, may_have_history};
 pub struct Planner;
 
 impl QueryPlanner for Planner {
-    // Written out, for the reason that `scan_by` tells.
-    fn create_physical_plan<'life0, 'life1, 'life2, 'async_trait>(
-        &'life0 self,
-        plan: &'life1 LogicalPlan,
-        session: &'life2 dyn Session,
-    ) -> PlannedPlan<'async_trait>
-    where
-        Self: 'async_trait,
-        'life0: 'async_trait,
-        'life1: 'async_trait,
-        'life2: 'async_trait,
-    {
-        physical_plan(plan, session)
+    crate::forward_async! {
+        fn create_physical_plan<'a, 'b>(&self, plan: &'a LogicalPlan, session: &'b dyn Session)
+            -> Arc<dyn ExecutionPlan> => physical_plan
     }
 }
 
-fn physical_plan<'a>(plan: &'a LogicalPlan, session: &'a dyn Session) -> PlannedPlan<'a> {
-    Box::pin(async move {
-        let planner = DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Nodes)]);
-        let marked = may_have_history(plan)?.then(|| mark_windowed(plan.clone())).transpose()?;
-        let plan = marked.as_ref().unwrap_or(plan);
-        let lazy = lazy_plan(plan)?;
-        planner.create_physical_plan(lazy.as_ref().unwrap_or(plan), session).await
-    })
+impl Planner {
+    fn physical_plan<'a>(
+        &self,
+        plan: &'a LogicalPlan,
+        session: &'a dyn Session,
+    ) -> PlannedPlan<'a> {
+        Box::pin(async move {
+            let planner = DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Nodes)]);
+            let marked =
+                may_have_history(plan)?.then(|| mark_windowed(plan.clone())).transpose()?;
+            let plan = marked.as_ref().unwrap_or(plan);
+            let lazy = lazy_plan(plan)?;
+            planner.create_physical_plan(lazy.as_ref().unwrap_or(plan), session).await
+        })
+    }
 }
 
 struct Nodes;

@@ -18,6 +18,7 @@
 //! | `lazy_conditions`      | AND and OR that keep rows from a term which would fail        |
 //! | `extension_planner`    | physical nodes of our own logical ones                        |
 //! | `plan_nodes`           | what our nodes of plans share                                 |
+//! | `async_methods`        | async methods of traits, in a form that compiles quickly      |
 //! | `plan_template`        | plans whose constants are put in later                        |
 //! | `coalesce`             | rows in fewer batches                                         |
 //! | `cancellation`         | what lets a query be stopped amid its work                    |
@@ -27,6 +28,7 @@
 
 pub mod apply;
 pub mod asof_join;
+mod async_methods;
 pub mod cancellation;
 pub mod coalesce;
 pub mod extension_planner;

@@ -86,29 +86,3 @@ pub(crate) fn each_once(mut places: Vec<usize>) -> Vec<usize> {
 
 /// What planning comes to, a whole query or the scan of a table.
 pub type PlannedPlan<'a> = BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>>;
-
-/// Defines `TableProvider::scan` by a method with the same arguments that gives a [`PlannedPlan`].
-///
-/// `async_trait` puts the future into a function with bounds on lifetimes. There the compiler keeps nothing that it has
-/// proved: that a future with expressions in it may go to another thread takes it ten seconds for each table.
-#[macro_export]
-macro_rules! scan_by {
-    ($method:ident) => {
-        fn scan<'life0, 'life1, 'life2, 'life3, 'async_trait>(
-            &'life0 self,
-            state: &'life1 dyn datafusion::catalog::Session,
-            projection: Option<&'life2 Vec<usize>>,
-            filters: &'life3 [datafusion::logical_expr::Expr],
-            limit: Option<usize>,
-        ) -> $crate::plan_nodes::PlannedPlan<'async_trait>
-        where
-            Self: 'async_trait,
-            'life0: 'async_trait,
-            'life1: 'async_trait,
-            'life2: 'async_trait,
-            'life3: 'async_trait,
-        {
-            self.$method(state, projection, filters, limit)
-        }
-    };
-}

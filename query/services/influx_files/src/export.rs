@@ -11,6 +11,7 @@ use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use influxql::{format_duration, quote_identifier};
 use intake::influx::{LeftOut, LineWriter, export_context, export_header};
 use intake::options::switch;
@@ -51,43 +52,51 @@ struct Options {
 }
 
 /// Runs COPY INTO a file of line protocol. Returns the number of lines.
-pub async fn export(
-    session: &Arc<Session>,
-    copy: &CopyInto,
-    (of, selection): (&LinesOf, Option<&ast::Expr>),
-) -> Result<u64> {
-    session.check(Need::Govern)?;
-    let options = Options::of(copy)?;
-    let compression = compression_of(options.compression.as_deref(), &copy.url)?;
-    let (name, sections) = sections(session, of, options.has_headers)?;
-    let location =
-        locate(session.database(), session.identity(), &copy.url, &copy.connection).await?;
-    let old = location.objects().await.map_err(files_error)?;
-    if copy.url.ends_with('/')
-        || location.path.filename().is_none()
-        || old.iter().any(|one| one.location != location.path)
-    {
-        let error = Error::new("22023", format!("\"{}\" is a folder", copy.url));
-        return Err(error.hint("line protocol is written to one file: name it"));
-    }
-    if !old.is_empty() && !options.overwrite {
-        let message = format!("there is a file \"{}\" already", location.path);
-        return Err(Error::new("42P07", message).hint("COPY_OPTIONS = (overwrite = true)"));
-    }
-    let (pieces, receiver) = mpsc::channel(PIECES_AHEAD);
-    let bytes = futures::stream::unfold(receiver, |mut receiver| async move {
-        receiver.recv().await.map(|piece| (piece, receiver))
-    });
-    let bytes = compression.convert_to_compress_stream(bytes.boxed())?;
-    let sending = send(Arc::clone(&location.store), location.path.clone(), bytes);
-    let progress = session.begin_copy(("COPY TO", "FILE"), 0);
-    let file =
-        LinesFile { session, selection, pieces, progress, lines: 0, left_out: LeftOut::default() };
-    let writing = file.write(&sections, options.has_headers.then_some(&name));
-    let (sent, lines) = futures::try_join!(sending, writing)?;
-    let path = sent.complete().await.map_err(files_error)?;
-    sync(&location, &[path]).await?;
-    Ok(lines)
+pub fn export<'a>(
+    session: &'a Arc<Session>,
+    copy: &'a CopyInto,
+    (of, selection): (&'a LinesOf, Option<&'a ast::Expr>),
+) -> BoxFuture<'a, Result<u64>> {
+    Box::pin(async move {
+        session.check(Need::Govern)?;
+        let options = Options::of(copy)?;
+        let compression = compression_of(options.compression.as_deref(), &copy.url)?;
+        let (name, sections) = sections(session, of, options.has_headers)?;
+        let location =
+            locate(session.database(), session.identity(), &copy.url, &copy.connection).await?;
+        let old = location.objects().await.map_err(files_error)?;
+        if copy.url.ends_with('/')
+            || location.path.filename().is_none()
+            || old.iter().any(|one| one.location != location.path)
+        {
+            let error = Error::new("22023", format!("\"{}\" is a folder", copy.url));
+            return Err(error.hint("line protocol is written to one file: name it"));
+        }
+        if !old.is_empty() && !options.overwrite {
+            let message = format!("there is a file \"{}\" already", location.path);
+            return Err(Error::new("42P07", message).hint("COPY_OPTIONS = (overwrite = true)"));
+        }
+        let (pieces, receiver) = mpsc::channel(PIECES_AHEAD);
+        let bytes = futures::stream::unfold(receiver, |mut receiver| async move {
+            receiver.recv().await.map(|piece| (piece, receiver))
+        });
+        let bytes = compression.convert_to_compress_stream(bytes.boxed())?;
+        let sending = send(Arc::clone(&location.store), location.path.clone(), bytes);
+        let progress = session.begin_copy(("COPY TO", "FILE"), 0);
+        let file = LinesFile {
+            session,
+            selection,
+            pieces,
+            progress,
+            lines: 0,
+            left_out: LeftOut::default(),
+        };
+        let writing = file.write(&sections, options.has_headers.then_some(&name));
+        let (sent, lines) = futures::try_join!(sending, writing)?;
+        let path = sent.complete().await.map_err(files_error)?;
+        sync(&location, &[path]).await?;
+        Ok(lines)
+    })
 }
 
 impl Options {

@@ -108,40 +108,42 @@ pub type Define =
     for<'a> fn(&'a Arc<Session>, &'a str, Vec<PolicyOptions>) -> BoxFuture<'a, Result<()>>;
 
 /// Runs COPY INTO DATABASE. Returns the number of stored values.
-pub async fn import(
-    session: &Arc<Session>,
-    copy: &CopyInto,
-    name: &str,
+pub fn import<'a>(
+    session: &'a Arc<Session>,
+    copy: &'a CopyInto,
+    name: &'a str,
     define: Define,
-) -> Result<u64> {
-    session.check(Need::Govern)?;
-    if session.is_in_block() {
-        let message = "COPY INTO DATABASE cannot run inside a transaction block";
-        return Err(Error::new("25001", message).hint("run it with autocommit on"));
-    }
-    let request = Request::of(copy, name)?;
-    let location =
-        locate(session.database(), session.identity(), &copy.url, &copy.connection).await?;
-    let (reader, progress) = match Folder::find(session, copy, &location).await? {
-        Found::Folder(folder) => folder.reader(session, &request)?,
-        Found::Manifests(paths) => {
-            Backup::open(location, paths).await?.reader(session, &request).await?
+) -> BoxFuture<'a, Result<u64>> {
+    Box::pin(async move {
+        session.check(Need::Govern)?;
+        if session.is_in_block() {
+            let message = "COPY INTO DATABASE cannot run inside a transaction block";
+            return Err(Error::new("25001", message).hint("run it with autocommit on"));
         }
-        Found::Other => text::reader(session, (location, &copy.url), &request).await?,
-    };
-    let (sender, mut messages) = mpsc::channel(GROUPS_AHEAD);
-    let reading = tokio::task::spawn_blocking(move || reader(&Outbox(sender)));
-    let mut target = Target { session, name, progress, define, loads: HashMap::new() };
-    let stored = async {
-        while let Some(message) = messages.recv().await {
-            target.take(message).await?;
-        }
-        reading.await.map_err(Error::internal)??;
-        // Files without rows give an empty database.
-        target.define(Vec::new()).await
-    };
-    let stored = stored.await;
-    target.finish(stored)
+        let request = Request::of(copy, name)?;
+        let location =
+            locate(session.database(), session.identity(), &copy.url, &copy.connection).await?;
+        let (reader, progress) = match Folder::find(session, copy, &location).await? {
+            Found::Folder(folder) => folder.reader(session, &request)?,
+            Found::Manifests(paths) => {
+                Backup::open(location, paths).await?.reader(session, &request).await?
+            }
+            Found::Other => text::reader(session, (location, &copy.url), &request).await?,
+        };
+        let (sender, mut messages) = mpsc::channel(GROUPS_AHEAD);
+        let reading = tokio::task::spawn_blocking(move || reader(&Outbox(sender)));
+        let mut target = Target { session, name, progress, define, loads: HashMap::new() };
+        let stored = async {
+            while let Some(message) = messages.recv().await {
+                target.take(message).await?;
+            }
+            reading.await.map_err(Error::internal)??;
+            // Files without rows give an empty database.
+            target.define(Vec::new()).await
+        };
+        let stored = stored.await;
+        target.finish(stored)
+    })
 }
 
 impl Request {

@@ -5,7 +5,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::Result as PlanResult;
@@ -15,6 +14,7 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature,
     Volatility,
 };
+use futures::future::BoxFuture;
 use model::{TableId, TableSchema};
 use parking_lot::Mutex;
 use values::error::{Error, Result};
@@ -184,20 +184,8 @@ impl ScalarUDFImpl for Function {
     }
 }
 
-#[async_trait]
 impl AsyncScalarUDFImpl for Function {
-    async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> PlanResult<ColumnarValue> {
-        let types = [DataType::Utf8, DataType::Int64, DataType::Boolean];
-        let arrays = args
-            .args
-            .iter()
-            .zip(&types)
-            .map(|(arg, of)| arg.cast_to(of, None)?.to_array(args.number_rows));
-        let arrays = arrays.collect::<PlanResult<Vec<_>>>()?;
-        let context = args.config_options.extensions.get::<SessionContext>().cloned();
-        let context = context.ok_or_else(|| Error::internal("a query has its session"))?;
-        Ok(ColumnarValue::Array(Arc::new(self.each_row(&context, &arrays).await?)))
-    }
+    execution::invoke_by!(invoke);
 }
 
 impl Function {
@@ -247,5 +235,20 @@ impl Function {
             }
         }
         Ok(answers.into())
+    }
+
+    fn invoke(&self, args: ScalarFunctionArgs) -> BoxFuture<'_, PlanResult<ColumnarValue>> {
+        Box::pin(async move {
+            let types = [DataType::Utf8, DataType::Int64, DataType::Boolean];
+            let arrays = args
+                .args
+                .iter()
+                .zip(&types)
+                .map(|(arg, of)| arg.cast_to(of, None)?.to_array(args.number_rows));
+            let arrays = arrays.collect::<PlanResult<Vec<_>>>()?;
+            let context = args.config_options.extensions.get::<SessionContext>().cloned();
+            let context = context.ok_or_else(|| Error::internal("a query has its session"))?;
+            Ok(ColumnarValue::Array(Arc::new(self.each_row(&context, &arrays).await?)))
+        })
     }
 }

@@ -4,6 +4,7 @@ use analyzer::{Analyzed, Parameters};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::sql::parser::Statement as DfStatement;
 use execution::table::BoundValues;
+use futures::future::BoxFuture;
 use runtime::database::threads::leave_connection_thread;
 use sql::parameters::with_types;
 use values::date_style::DateOrder;
@@ -25,28 +26,30 @@ pub struct Described {
 
 impl Session {
     /// Finds the types of a query's parameters: declared, else that of their place, else text.
-    pub async fn describe(
-        &self,
-        query: &DfStatement,
-        declared: &[Option<DataType>],
-    ) -> Result<Described> {
-        let mut analyzed = self.analyze_types(query, declared).await?;
-        let casts = analyzed.parameters.iter().map(|found| found.told).collect();
-        let form = |found: &analyzer::Parameter| {
-            found.form.clone().filter(|form| !form.is_null()).unwrap_or(DataType::Utf8)
-        };
-        let parameters: Vec<DataType> = analyzed.parameters.iter().map(form).collect();
-        let known: Vec<_> = parameters.iter().cloned().map(Some).collect();
-        if known != declared
-            && analyzed.parameters.iter().any(|found| found.is_local == Some(false))
-        {
-            // The statement will run with values of these types, at each place of a parameter.
-            analyzed = self.analyze_types(query, &known).await?;
-        }
-        Ok(Described {
-            parameters,
-            casts,
-            columns: origins::noted(self, &analyzed.plan, &analyzed.columns),
+    pub fn describe<'a>(
+        &'a self,
+        query: &'a DfStatement,
+        declared: &'a [Option<DataType>],
+    ) -> BoxFuture<'a, Result<Described>> {
+        Box::pin(async move {
+            let mut analyzed = self.analyze_types(query, declared).await?;
+            let casts = analyzed.parameters.iter().map(|found| found.told).collect();
+            let form = |found: &analyzer::Parameter| {
+                found.form.clone().filter(|form| !form.is_null()).unwrap_or(DataType::Utf8)
+            };
+            let parameters: Vec<DataType> = analyzed.parameters.iter().map(form).collect();
+            let known: Vec<_> = parameters.iter().cloned().map(Some).collect();
+            if known != declared
+                && analyzed.parameters.iter().any(|found| found.is_local == Some(false))
+            {
+                // The statement will run with values of these types, at each place of a parameter.
+                analyzed = self.analyze_types(query, &known).await?;
+            }
+            Ok(Described {
+                parameters,
+                casts,
+                columns: origins::noted(self, &analyzed.plan, &analyzed.columns),
+            })
         })
     }
 

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use cluster::{LockKey as Key, LockMode as Mode};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringArray};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
@@ -15,6 +14,7 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature,
     Volatility,
 };
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use values::error::Error;
@@ -189,30 +189,8 @@ impl ScalarUDFImpl for Function {
     }
 }
 
-#[async_trait]
 impl AsyncScalarUDFImpl for Function {
-    async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let arrays = each_row(&args, self.action)?;
-        let (mode, until, if_busy) = match self.action {
-            Action::Lock(mode, until) => {
-                (mode, until, IfBusy::Wait(self.actor.settings.lock().lock_timeout()))
-            }
-            Action::Try(mode, until) => (mode, until, IfBusy::GiveUp),
-            Action::Signal(signal) => return self.signal_each(&arrays, signal).await,
-            _ => return self.invoke_with_args(args),
-        };
-        let mut taken = Vec::new();
-        for key in keys(&arrays)? {
-            taken.push(match key {
-                Some(key) => Some(self.actor.owner.lock(key, mode, until, if_busy).await?),
-                None => None,
-            });
-        }
-        Ok(ColumnarValue::Array(match if_busy {
-            IfBusy::Wait(_) => nothing(&arrays, args.number_rows),
-            IfBusy::GiveUp => Arc::new(BooleanArray::from(taken)),
-        }))
-    }
+    execution::invoke_by!(invoke);
 }
 
 impl Function {
@@ -255,6 +233,31 @@ impl Function {
             self.actor.mailbox.tell(channel, payload, in_block)?;
         }
         Ok(())
+    }
+
+    fn invoke(&self, args: ScalarFunctionArgs) -> BoxFuture<'_, Result<ColumnarValue>> {
+        Box::pin(async move {
+            let arrays = each_row(&args, self.action)?;
+            let (mode, until, if_busy) = match self.action {
+                Action::Lock(mode, until) => {
+                    (mode, until, IfBusy::Wait(self.actor.settings.lock().lock_timeout()))
+                }
+                Action::Try(mode, until) => (mode, until, IfBusy::GiveUp),
+                Action::Signal(signal) => return self.signal_each(&arrays, signal).await,
+                _ => return self.invoke_with_args(args),
+            };
+            let mut taken = Vec::new();
+            for key in keys(&arrays)? {
+                taken.push(match key {
+                    Some(key) => Some(self.actor.owner.lock(key, mode, until, if_busy).await?),
+                    None => None,
+                });
+            }
+            Ok(ColumnarValue::Array(match if_busy {
+                IfBusy::Wait(_) => nothing(&arrays, args.number_rows),
+                IfBusy::GiveUp => Arc::new(BooleanArray::from(taken)),
+            }))
+        })
     }
 }
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use blob_store::Location;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use intake::batches::TextKind;
 use intake::decoder::Decoder;
 use intake::names::Destination;
@@ -50,36 +51,41 @@ pub struct Import {
 
 impl Import {
     /// Loads files. Returns the number of their rows.
-    pub async fn files(&self, files: &[ObjectMeta]) -> Result<u64> {
-        let (to, remarks) = (self.destination()?, Remarks::new(&self.session));
-        let mut rows = 0;
-        for file in files {
-            let mut report = Report::new(self.form.reading.clone());
-            let loaded = self.file(file, &to, &mut report).await;
-            remarks.tell(report);
-            rows += loaded.map_err(|error| {
-                let error = in_file(error, &file.location);
-                if let Some(held) = self
-                    .session
-                    .held()
-                    .filter(|held| held.loaded_rows() > 0 && !held.changes().is_empty())
-                {
-                    return with_kept(
-                        error,
-                        &format!("of all files, the first {} rows are kept", held.loaded_rows()),
-                    );
-                }
-                self.with_kept(error, rows, |rows| {
-                    format!("from the files before this one, {rows} rows are kept")
-                })
-            })?;
-        }
-        remarks.finish();
-        let replaced = self.replaced.lock().warning();
-        if let Some(message) = replaced {
-            self.session.notice(Notice::warning("01000", message));
-        }
-        Ok(rows)
+    pub fn files<'a>(&'a self, files: &'a [ObjectMeta]) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            let (to, remarks) = (self.destination()?, Remarks::new(&self.session));
+            let mut rows = 0;
+            for file in files {
+                let mut report = Report::new(self.form.reading.clone());
+                let loaded = self.file(file, &to, &mut report).await;
+                remarks.tell(report);
+                rows += loaded.map_err(|error| {
+                    let error = in_file(error, &file.location);
+                    if let Some(held) = self
+                        .session
+                        .held()
+                        .filter(|held| held.loaded_rows() > 0 && !held.changes().is_empty())
+                    {
+                        return with_kept(
+                            error,
+                            &format!(
+                                "of all files, the first {} rows are kept",
+                                held.loaded_rows()
+                            ),
+                        );
+                    }
+                    self.with_kept(error, rows, |rows| {
+                        format!("from the files before this one, {rows} rows are kept")
+                    })
+                })?;
+            }
+            remarks.finish();
+            let replaced = self.replaced.lock().warning();
+            if let Some(message) = replaced {
+                self.session.notice(Notice::warning("01000", message));
+            }
+            Ok(rows)
+        })
     }
 
     async fn file(&self, file: &ObjectMeta, to: &Destination, report: &mut Report) -> Result<u64> {

@@ -148,13 +148,16 @@ pub fn change<'a>(
 }
 
 /// Runs a MERGE as a part of a statement. Returns its count.
-pub async fn merge(
-    session: &Arc<Session>,
-    table: &TableSchema,
-    statement: &ast::Merge,
-    params: &[ScalarValue],
-) -> Result<u64> {
-    ordinary_tables::write::merge(&Writing::of(session).context()?, table, statement, params).await
+pub fn merge<'a>(
+    session: &'a Arc<Session>,
+    table: &'a TableSchema,
+    statement: &'a ast::Merge,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<u64>> {
+    Box::pin(async move {
+        ordinary_tables::write::merge(&Writing::of(session).context()?, table, statement, params)
+            .await
+    })
 }
 
 /// Checks the foreign keys of all parts of a statement, and runs their AFTER triggers.
@@ -246,8 +249,10 @@ async fn until_current<'a, T>(
 }
 
 /// The rows' side of a change of definition. It is called inside [`atomically`], before the step's commands are submitted.
-pub async fn redefine(session: &Arc<Session>, step: &mut Step) -> Result<()> {
-    ordinary_tables::write::redefine(&Writing::of(session).context()?, step).await
+pub fn redefine<'a>(session: &'a Arc<Session>, step: &'a mut Step) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        ordinary_tables::write::redefine(&Writing::of(session).context()?, step).await
+    })
 }
 
 /// Runs the BEFORE or the AFTER triggers of TRUNCATE.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerts::{Alert, Origin, State, Tick};
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use meta::Run;
 use model::sqlstate;
@@ -23,35 +24,39 @@ const QUERY_TIMEOUT_NS_MIN: i64 = MINUTE_NS;
 ///
 /// # Errors
 /// That of the first step that failed.
-pub async fn run(session: &Arc<Session>, run: &Run) -> Result<()> {
-    let (id, schedule) = (run.schedule.id, &run.schedule.definition);
-    let alert = Alert::decode(&schedule.text).map_err(error)?;
-    let tick = Tick { name: &schedule.name, time_ns: run.due, every_ns: schedule.every_ns };
-    let cache = session.database().alert_states();
-    let (before, was_stored) = match cache.get(id) {
-        Some(cached) => cached,
-        None => {
-            (tables::read_state(session, &session.database_name(), schedule, &alert).await?, true)
+pub fn run<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let (id, schedule) = (run.schedule.id, &run.schedule.definition);
+        let alert = Alert::decode(&schedule.text).map_err(error)?;
+        let tick = Tick { name: &schedule.name, time_ns: run.due, every_ns: schedule.every_ns };
+        let cache = session.database().alert_states();
+        let (before, was_stored) = match cache.get(id) {
+            Some(cached) => cached,
+            None => (
+                tables::read_state(session, &session.database_name(), schedule, &alert).await?,
+                true,
+            ),
+        };
+        let (state, evaluated) = match next_state(session, &alert, tick, &before).await {
+            Ok(state) => (state, Ok(())),
+            Err(error) => (before.clone(), Err(error)),
+        };
+        let mut stored = Ok(());
+        if !(was_stored && before.instances.is_empty() && state.instances.is_empty()) {
+            // The run may be cancelled at any point from here on.
+            cache.put(id, &state, false);
+            let mut rows = tables::metric_rows(tick, [&before, &state]);
+            rows.push(tables::state_row(tick, &state));
+            stored = tables::write(session, &rows).await;
         }
-    };
-    let (state, evaluated) = match next_state(session, &alert, tick, &before).await {
-        Ok(state) => (state, Ok(())),
-        Err(error) => (before.clone(), Err(error)),
-    };
-    let mut stored = Ok(());
-    if !(was_stored && before.instances.is_empty() && state.instances.is_empty()) {
-        // The run may be cancelled at any point from here on.
-        cache.put(id, &state, false);
-        let mut rows = tables::metric_rows(tick, [&before, &state]);
-        rows.push(tables::state_row(tick, &state));
-        stored = tables::write(session, &rows).await;
-    }
-    let (delivered, notified) = notify(session, &alert, tick, &state).await;
-    if delivered != state {
-        stored = stored.and(tables::write(session, &[tables::state_row(tick, &delivered)]).await);
-    }
-    cache.put(id, &delivered, stored.is_ok());
-    evaluated.and(notified).and(stored)
+        let (delivered, notified) = notify(session, &alert, tick, &state).await;
+        if delivered != state {
+            stored =
+                stored.and(tables::write(session, &[tables::state_row(tick, &delivered)]).await);
+        }
+        cache.put(id, &delivered, stored.is_ok());
+        evaluated.and(notified).and(stored)
+    })
 }
 
 async fn next_state(

@@ -7,6 +7,7 @@ use std::time::Duration;
 use backup::{Archive, Store};
 use cluster::ChangeLog;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use meta::{Catalog, ClusterRole, ReaderKind, ReaderName};
 use runtime::database::QueryRuntime;
 use runtime::database::threads::caught;
@@ -32,32 +33,35 @@ enum Task {
 }
 
 /// Keeps the due tasks in `tasks`, which the caller shuts down.
-pub async fn run(runtime: &Arc<QueryRuntime>, tasks: &mut JoinSet<()>) {
-    let (meta, mut running) = (runtime.meta(), Vec::<(Task, AbortHandle)>::new());
-    let (mut followed, mut tidied) = (None, None);
-    let may_have_tasks =
-        |catalog: &Arc<Catalog>| catalog.log_epoch() > 0 || !archives(catalog).is_empty();
-    if meta.watch().wait_for(may_have_tasks).await.is_err() {
-        return;
-    }
-    loop {
-        let (catalog, term) = (meta.catalog(), meta.leading_term());
-        if followed.replace((term, catalog.version())) != Some((term, catalog.version())) {
-            let mut due = if term.is_some() { due_tasks(&catalog) } else { Vec::new() };
-            running
-                .extract_if(.., |(task, _)| !due.contains(task))
-                .for_each(|(_, handle)| handle.abort());
-            due.retain(|task| running.iter().all(|(other, _)| other != task));
-            for task in due {
-                running.push((task.clone(), tasks.spawn(keep_running(Arc::clone(runtime), task))));
+pub fn run<'a>(runtime: &'a Arc<QueryRuntime>, tasks: &'a mut JoinSet<()>) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let (meta, mut running) = (runtime.meta(), Vec::<(Task, AbortHandle)>::new());
+        let (mut followed, mut tidied) = (None, None);
+        let may_have_tasks =
+            |catalog: &Arc<Catalog>| catalog.log_epoch() > 0 || !archives(catalog).is_empty();
+        if meta.watch().wait_for(may_have_tasks).await.is_err() {
+            return;
+        }
+        loop {
+            let (catalog, term) = (meta.catalog(), meta.leading_term());
+            if followed.replace((term, catalog.version())) != Some((term, catalog.version())) {
+                let mut due = if term.is_some() { due_tasks(&catalog) } else { Vec::new() };
+                running
+                    .extract_if(.., |(task, _)| !due.contains(task))
+                    .for_each(|(_, handle)| handle.abort());
+                due.retain(|task| running.iter().all(|(other, _)| other != task));
+                for task in due {
+                    running
+                        .push((task.clone(), tasks.spawn(keep_running(Arc::clone(runtime), task))));
+                }
             }
+            while tasks.try_join_next().is_some() {}
+            if term.is_some() && tidied != followed && drop_unused_readers(runtime).await.is_ok() {
+                tidied = followed;
+            }
+            sleep(LOOK_EVERY).await;
         }
-        while tasks.try_join_next().is_some() {}
-        if term.is_some() && tidied != followed && drop_unused_readers(runtime).await.is_ok() {
-            tidied = followed;
-        }
-        sleep(LOOK_EVERY).await;
-    }
+    })
 }
 
 fn archives(catalog: &Catalog) -> BTreeMap<ReaderName, Archive> {

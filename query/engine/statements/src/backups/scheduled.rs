@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use backup::{Archive, Removed, Wanted};
+use futures::future::BoxFuture;
 use meta::{Command, Formats, ReaderKind, ReaderName, Schedule, ScheduleDefinition, ScheduleKind};
 use model::time::{MINUTE_NS, SECOND_NS, Span, exact_span};
 use runtime::access::Need;
@@ -110,22 +111,28 @@ pub(super) fn archive_of(definition: &ScheduleDefinition) -> Option<Archive> {
 }
 
 /// Takes a backup, then removes those of the schedule that are too old.
-pub async fn run(session: &Session, schedule: &Schedule) -> Result<()> {
-    let ScheduleDefinition { name, database, text, .. } = &schedule.definition;
-    let broken = || Error::new("XX001", format!("schedule \"{name}\" cannot be read"));
-    let Some(Statement::Backup(statement)) = parse_one(text)? else { return Err(broken()) };
-    let BackupAction::Take(_, Some(regularly)) = statement.action else { return Err(broken()) };
-    let (store, job) = (named_store(session, &statement.store).await?, begin(session)?);
-    let archive = archive_of(&schedule.definition).map(|archive| archive.reader);
-    let wanted =
-        Wanted { archive, database: *database, schedule: Some(name.clone()), patience: TIMEOUT };
-    let list = Box::pin(backup::take(&job, &store, &wanted)).await.map_err(backup_error)?;
-    let Some(keep_ns) = regularly.keep_ns else { return Ok(()) };
-    let before_ns = session.database().old_by_ns().saturating_sub(keep_ns);
-    let removed = backup::remove_old(&store, (&list, before_ns), TIMEOUT, &job.progress);
-    let Removed { kept_for, .. } = Box::pin(removed).await.map_err(backup_error)?;
-    let not_freed = |error| {
-        Error::new("XX001", format!("the backup was taken, but no space was freed: {error}"))
-    };
-    kept_for.map_or(Ok(()), |error| Err(not_freed(error)))
+pub fn run<'a>(session: &'a Session, schedule: &'a Schedule) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let ScheduleDefinition { name, database, text, .. } = &schedule.definition;
+        let broken = || Error::new("XX001", format!("schedule \"{name}\" cannot be read"));
+        let Some(Statement::Backup(statement)) = parse_one(text)? else { return Err(broken()) };
+        let BackupAction::Take(_, Some(regularly)) = statement.action else { return Err(broken()) };
+        let (store, job) = (named_store(session, &statement.store).await?, begin(session)?);
+        let archive = archive_of(&schedule.definition).map(|archive| archive.reader);
+        let wanted = Wanted {
+            archive,
+            database: *database,
+            schedule: Some(name.clone()),
+            patience: TIMEOUT,
+        };
+        let list = Box::pin(backup::take(&job, &store, &wanted)).await.map_err(backup_error)?;
+        let Some(keep_ns) = regularly.keep_ns else { return Ok(()) };
+        let before_ns = session.database().old_by_ns().saturating_sub(keep_ns);
+        let removed = backup::remove_old(&store, (&list, before_ns), TIMEOUT, &job.progress);
+        let Removed { kept_for, .. } = Box::pin(removed).await.map_err(backup_error)?;
+        let not_freed = |error| {
+            Error::new("XX001", format!("the backup was taken, but no space was freed: {error}"))
+        };
+        kept_for.map_or(Ok(()), |error| Err(not_freed(error)))
+    })
 }

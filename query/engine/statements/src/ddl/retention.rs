@@ -45,8 +45,11 @@ pub fn resolve(session: &Session, name: &str, policy: Option<&str>) -> Result<Ar
 ///
 /// # Errors
 /// 3F000 for a database, 42704 for a policy that does not exist.
-pub async fn write_target(session: &Session, policy: Option<&str>) -> Result<Arc<Database>> {
-    target(session, &session.database_name(), policy).await
+pub fn write_target<'a>(
+    session: &'a Session,
+    policy: Option<&'a str>,
+) -> BoxFuture<'a, Result<Arc<Database>>> {
+    Box::pin(async move { target(session, &session.database_name(), policy).await })
 }
 
 /// Does the same for any database.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use connectors::{Connection, Source};
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use meta::{Command, Progress, Schedule};
 use model::ScheduleId;
 use runtime::access::{Need, Object};
@@ -86,8 +87,8 @@ impl SourceRun {
     ///
     /// # Errors
     /// 40001 if another run has taken over. After any error the run must end.
-    pub async fn commit(&self, advance: Advance) -> Result<()> {
-        self.commit_despite(advance, None).await
+    pub fn commit(&self, advance: Advance) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move { self.commit_despite(advance, None).await })
     }
 
     /// Like [`Self::commit`], for a source of which a part may be failing.

@@ -62,16 +62,8 @@ struct StageSessions {
 }
 
 impl WorkerSessionBuilder for StageSessions {
-    // Written out, for the reason that `scan_by` tells.
-    fn build_session_state<'life0, 'async_trait>(
-        &'life0 self,
-        context: WorkerQueryContext,
-    ) -> BoxFuture<'async_trait, Result<SessionState>>
-    where
-        Self: 'async_trait,
-        'life0: 'async_trait,
-    {
-        self.ready(context)
+    crate::forward_async! {
+        fn build_session_state<>(&self, context: WorkerQueryContext) -> SessionState => ready
     }
 }
 

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::{MemTable, Session, TableProvider};
@@ -11,6 +10,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use deparser::Style;
+use futures::future::BoxFuture;
 
 use super::Texts;
 use crate::SystemCatalog;
@@ -59,6 +59,18 @@ impl OnDemand {
         };
         Ok(Arc::new(MemTable::try_new(Arc::clone(&self.schema), vec![(self.make_rows)(&texts)?])?))
     }
+
+    fn plan_scan<'a>(
+        &'a self,
+        state: &'a dyn Session,
+        projection: Option<&'a Vec<usize>>,
+        filters: &'a [Expr],
+        limit: Option<usize>,
+    ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>> {
+        Box::pin(
+            async move { self.rows(projection)?.scan(state, projection, filters, limit).await },
+        )
+    }
 }
 
 impl fmt::Debug for OnDemand {
@@ -67,7 +79,6 @@ impl fmt::Debug for OnDemand {
     }
 }
 
-#[async_trait]
 impl TableProvider for OnDemand {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
@@ -77,13 +88,5 @@ impl TableProvider for OnDemand {
         TableType::Base
     }
 
-    async fn scan(
-        &self,
-        state: &dyn Session,
-        projection: Option<&Vec<usize>>,
-        filters: &[Expr],
-        limit: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        self.rows(projection)?.scan(state, projection, filters, limit).await
-    }
+    execution::scan_by!(plan_scan);
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::DataType;
+use futures::future::BoxFuture;
 use intake::influx::TableRows;
 use model::sqlstate;
 use model::time::{DAY_NS, SECOND_NS};
@@ -44,60 +45,67 @@ impl Load {
     ///
     /// # Errors
     /// Something that is not the fault of some rows.
-    pub async fn store(
-        &mut self,
-        session: &Arc<Session>,
-        database: &Arc<meta::Database>,
+    pub fn store<'a>(
+        &'a mut self,
+        session: &'a Arc<Session>,
+        database: &'a Arc<meta::Database>,
         batches: Vec<TableRows>,
-    ) -> Result<()> {
-        let (oldest, mut new_types) = (oldest_kept(database, session.now_ns()), HashMap::new());
-        let mut kept = Vec::with_capacity(batches.len());
-        for TableRows { table, series, row_series, times, fields } in batches {
-            let series = series.iter().map(|tags| TagSet::new(tags)).collect();
-            let mut batch = RowBatch { table, series, row_series, times, fields };
-            if batch.times.iter().any(|time| *time < oldest) {
-                let count = batch.times.len();
-                let rows = (0..count as u32).filter(|row| batch.times[*row as usize] >= oldest);
-                let rows: Vec<u32> = rows.collect();
-                self.too_old += ((count - rows.len()) * batch.fields.len()) as u64;
-                batch = batch.select(&rows).into_owned();
-            }
-            if batch.times.is_empty() {
-                continue;
-            }
-            let table = session.catalog().table(database.id, &batch.table).cloned();
-            if table.as_ref().is_some_and(|table| table.keyless) {
-                let message = format!(
-                    "table \"{}\" has no key, so fields cannot be joined by time",
-                    batch.table
-                );
-                return Err(Error::new("42809", message)
-                    .hint("rename the table, or load into another database"));
-            }
-            self.fit_types(&mut batch, table.as_deref(), &mut new_types)?;
-            wait_for_buckets(session.database(), database, &batch.times, &session.running_now())
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let (oldest, mut new_types) = (oldest_kept(database, session.now_ns()), HashMap::new());
+            let mut kept = Vec::with_capacity(batches.len());
+            for TableRows { table, series, row_series, times, fields } in batches {
+                let series = series.iter().map(|tags| TagSet::new(tags)).collect();
+                let mut batch = RowBatch { table, series, row_series, times, fields };
+                if batch.times.iter().any(|time| *time < oldest) {
+                    let count = batch.times.len();
+                    let rows = (0..count as u32).filter(|row| batch.times[*row as usize] >= oldest);
+                    let rows: Vec<u32> = rows.collect();
+                    self.too_old += ((count - rows.len()) * batch.fields.len()) as u64;
+                    batch = batch.select(&rows).into_owned();
+                }
+                if batch.times.is_empty() {
+                    continue;
+                }
+                let table = session.catalog().table(database.id, &batch.table).cloned();
+                if table.as_ref().is_some_and(|table| table.keyless) {
+                    let message = format!(
+                        "table \"{}\" has no key, so fields cannot be joined by time",
+                        batch.table
+                    );
+                    return Err(Error::new("42809", message)
+                        .hint("rename the table, or load into another database"));
+                }
+                self.fit_types(&mut batch, table.as_deref(), &mut new_types)?;
+                wait_for_buckets(
+                    session.database(),
+                    database,
+                    &batch.times,
+                    &session.running_now(),
+                )
                 .await?;
-            kept.push(batch);
-        }
-        let written = session.write_batches_to(database, &kept).await?;
-        for batch in &kept {
-            let in_1970 = batch.times.iter().filter(|time| YEAR_1970_NS.contains(time)).count();
-            self.values_in_1970 += (in_1970 * batch.fields.len()) as u64;
-            self.values += (batch.times.len() * batch.fields.len()) as u64;
-        }
-        for (part, mut error) in written.refused {
-            let batch = &kept[part.batch];
-            let values = (part.rows.len() * batch.fields.len()) as u64;
-            self.values -= values;
-            // The TTL may have passed over them since they were looked at.
-            if error.sqlstate == sqlstate::DATETIME_FIELD_OVERFLOW {
-                self.too_old += values;
-                continue;
+                kept.push(batch);
             }
-            error.message = format!("table \"{}\": {}", batch.table, error.message);
-            self.refused.get_or_insert((0, error)).0 += values;
-        }
-        Ok(())
+            let written = session.write_batches_to(database, &kept).await?;
+            for batch in &kept {
+                let in_1970 = batch.times.iter().filter(|time| YEAR_1970_NS.contains(time)).count();
+                self.values_in_1970 += (in_1970 * batch.fields.len()) as u64;
+                self.values += (batch.times.len() * batch.fields.len()) as u64;
+            }
+            for (part, mut error) in written.refused {
+                let batch = &kept[part.batch];
+                let values = (part.rows.len() * batch.fields.len()) as u64;
+                self.values -= values;
+                // The TTL may have passed over them since they were looked at.
+                if error.sqlstate == sqlstate::DATETIME_FIELD_OVERFLOW {
+                    self.too_old += values;
+                    continue;
+                }
+                error.message = format!("table \"{}\": {}", batch.table, error.message);
+                self.refused.get_or_insert((0, error)).0 += values;
+            }
+            Ok(())
+        })
     }
 
     /// Tells the client what was loaded, and what was not.

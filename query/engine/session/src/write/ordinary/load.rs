@@ -59,13 +59,15 @@ impl OrdinaryCopy {
         Ok(Self { loader: Loader::new(session), rows, progress, running: None })
     }
 
-    pub async fn push(&mut self, bytes: &[u8]) -> Result<()> {
-        self.running.as_ref().map_or(Ok(()), |running| running.check())?;
-        let before = self.rows.count();
-        self.rows.push(bytes)?;
-        self.progress.add_rows(self.rows.count() - before);
-        self.progress.add_bytes(bytes.len() as u64);
-        self.loader.relieve(self.rows.load()).await
+    pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            self.running.as_ref().map_or(Ok(()), |running| running.check())?;
+            let before = self.rows.count();
+            self.rows.push(bytes)?;
+            self.progress.add_rows(self.rows.count() - before);
+            self.progress.add_bytes(bytes.len() as u64);
+            self.loader.relieve(self.rows.load()).await
+        })
     }
 
     pub(crate) async fn push_batch(&mut self, batch: &RecordBatch) -> Result<()> {
@@ -75,11 +77,13 @@ impl OrdinaryCopy {
         self.loader.relieve(self.rows.load()).await
     }
 
-    pub async fn finish(self) -> Result<u64> {
-        let (load, report) = self.rows.finish()?;
-        let count = self.loader.finish(&load).await?;
-        Remarks::new(&self.loader.session).tell(report);
-        Ok(count)
+    pub fn finish(self) -> BoxFuture<'static, Result<u64>> {
+        Box::pin(async move {
+            let (load, report) = self.rows.finish()?;
+            let count = self.loader.finish(&load).await?;
+            Remarks::new(&self.loader.session).tell(report);
+            Ok(count)
+        })
     }
 }
 
