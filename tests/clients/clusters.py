@@ -18,6 +18,7 @@ import servers
 PIECE_BYTES = 64 << 10
 #: What a link queues before it makes a sender wait.
 QUEUE_SECONDS = 0.02
+POLL_SECONDS = 0.03
 
 
 class Link:
@@ -158,7 +159,8 @@ def rows(db, query):
 
 
 def until(is_done, seconds=60):
-    """Asks until something is so."""
+    """Asks until something is so, and leaves the processor to the servers in between."""
     deadline = time.monotonic() + seconds
     while not is_done():
         assert time.monotonic() < deadline, f"not within {seconds} s"
+        time.sleep(POLL_SECONDS)

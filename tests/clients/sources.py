@@ -20,6 +20,7 @@ import pulsar
 import scripted_kafka
 import scripted_pulsar
 from brokers import connection
+from clusters import until
 from psycopg import errors
 
 PASSWORD = "planted_password"
@@ -29,11 +30,6 @@ KEYLESS = "CREATE TABLE {} (time timestamptz NOT NULL, n bigint) USING series"
 
 def numbered(numbers):
     return [json.dumps({"time": 1_700_000_000, "n": n}) for n in numbers]
-
-
-def until(is_done, seconds=60):
-    """Leaves the processor to the server between its questions."""
-    clusters.until(lambda: is_done() or threading.Event().wait(0.03), seconds)
 
 
 class Sources(unittest.TestCase):

@@ -5,13 +5,15 @@
 pub mod flips;
 
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
-/// Linux gives ports from 32,768 on to who names none.
-const PORTS: std::ops::Range<u16> = 20_000..32_000;
+use socket2::{Domain, Socket, Type};
+
+/// The time between two checks of a condition that a test waits for.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A running `cnosdb`.
 pub struct Server {
@@ -61,6 +63,11 @@ pub fn http(port: u16, request: &str, headers: &[&str], body: &[u8]) -> io::Resu
     Ok(HttpAnswer { status: status.expect("a head has a status"), body: body.to_owned() })
 }
 
+/// Leaves the processor to the servers and to other tests, between two checks of a condition.
+pub async fn before_next_poll() {
+    tokio::time::sleep(POLL_INTERVAL).await;
+}
+
 /// Returns a binary of the workspace, built beside the running test.
 pub fn binary(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("a running test has a path");
@@ -68,19 +75,20 @@ pub fn binary(name: &str) -> PathBuf {
     folder.join(name)
 }
 
-/// Returns a port that is free, and that nobody gets who asks the system for any: those lie higher.
+/// Reserves a port until this process ends, also while the server that gets it is down.
+///
+/// The port stays bound, so Linux gives it to no other test. The socket never listens, so a server
+/// with `SO_REUSEADDR` can bind the port too, and connections are refused while none does.
 ///
 /// # Panics
-/// Where none is free.
+/// If no port is free.
 pub fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let first = std::process::id().wrapping_mul(97);
-    let ports = (0..PORTS.len()).map(|_| {
-        let next = first.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));
-        PORTS.start + (next % PORTS.len() as u32) as u16
-    });
-    let mut free = ports.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
-    free.next().expect("a port is free")
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket can be opened");
+    socket.set_reuse_address(true).expect("a new socket takes options");
+    socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a port is free");
+    let address = socket.local_addr().ok().and_then(|address| address.as_socket());
+    std::mem::forget(socket);
+    address.expect("a bound socket has an address").port()
 }
 
 /// Makes a library of C that a server loads before the system's own (`LD_PRELOAD`). Returns its path.

@@ -52,6 +52,7 @@ async fn a_wrong_clock_among_three_removes_nothing() {
             assert_eq!(rows(&nodes.client(node).await).await, "364", "node {node}");
         }
         assert!(Instant::now() < deadline, "nothing is ever looked for");
+        tests::before_next_poll().await;
     }
     assert_eq!(rows(&client).await, "364");
     assert_replicas_agree(&client, 3).await;
@@ -68,6 +69,7 @@ async fn a_single_wrong_clock_is_told_and_believed_once_it_is_confirmed() {
     while !lines(&client, shown).await[0].iter().any(|column| column == "in doubt") {
         assert_eq!(rows(&client).await, "364");
         assert!(Instant::now() < deadline, "{:?}", lines(&client, shown).await);
+        tests::before_next_poll().await;
     }
     assert_eq!(rows(&client).await, "364");
     lines(&client, "ALTER SYSTEM CONFIRM CLOCK").await;

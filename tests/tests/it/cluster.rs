@@ -155,7 +155,7 @@ async fn buckets_end_under_writers_and_every_row_is_there_once() {
         let before = count(&written);
         while count(&written).iter().zip(&before).any(|(now, before)| *now < before + 10) {
             assert!(writers.iter().all(|writer| !writer.is_finished()), "a write failed");
-            tokio::task::yield_now().await;
+            tests::before_next_poll().await;
         }
         lines(&client, &format!("ALTER DATABASE hot SET SHARD {}", 1 + round % 3)).await;
         let other = nodes.client(round % 3).await;
@@ -639,6 +639,6 @@ async fn wait_until(
             return;
         }
         assert!(Instant::now() < deadline, "{sql}: {rows:?}");
-        tokio::task::yield_now().await;
+        tests::before_next_poll().await;
     }
 }

@@ -279,7 +279,7 @@ impl ClusterWriters {
                     };
                     turn += 1;
                     client = connect(port).await.ok();
-                    tokio::task::yield_now().await;
+                    tests::before_next_poll().await;
                     continue;
                 };
                 let rows = (0..ROWS).map(|row| (batch * STEP + row, batch));

@@ -80,7 +80,7 @@ fn prometheus_reads_back_by_remote_read_what_it_wrote_by_remote_write() {
                 break;
             }
             assert!(Instant::now() < deadline, "{query} at {time}: {own:?} but {read:?}");
-            std::thread::yield_now();
+            std::thread::sleep(tests::POLL_INTERVAL);
         }
     }
 }

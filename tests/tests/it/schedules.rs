@@ -36,6 +36,7 @@ async fn wait_for(client: &Client, sql: &str, wanted: &str) {
             return;
         }
         assert!(Instant::now() < deadline, "{sql}: {answer:?}");
+        tests::before_next_poll().await;
     }
 }
 
