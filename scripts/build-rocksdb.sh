@@ -1,25 +1,45 @@
 #!/usr/bin/env bash
-# Builds librocksdb.a of the locked version from the crate's own sources into the folder given.
-# Takes 20 to 25 minutes on two cores; it is done once for a machine.
+# Builds librocksdb.a from the sources in the locked crate librocksdb-sys. Usage: build-rocksdb.sh DIRECTORY
+#
+# The crate's build script compiles each of 340 files alone, and spends most of its time on the same headers.
+# Here they are compiled in groups, with that script's defines. CXX and AR name other tools.
 set -euo pipefail
-to=$1
-here=$(cd "$(dirname "$0")/.." && pwd)
-build=$HOME/.cache/cnosdb/rocksdb-build
-echo "Building RocksDB once for this machine (20 to 25 minutes on two cores)…"
-cd "$here"
-(
-  # Every half minute a sign of life.
-  while sleep 30; do
-    echo "  … $(find "$build" -name '*.o' 2>/dev/null | wc -l) of about 345 files"
+mkdir -p "$1"
+to=$(realpath "$1")
+cd "$(dirname "$0")/.."
+files_per_group=22
+kib_per_compiler=$((2 << 20))
+
+metadata=$(cargo metadata --locked --quiet --format-version 1 --filter-platform "$(rustc --print host-tuple)")
+crate_directory() { grep -oP "\"manifest_path\":\"\K[^\"]*/$1[^/\"]*(?=/Cargo.toml)" <<<"$metadata"; }
+crate=$(crate_directory librocksdb-sys)
+# The catalog is read from memory, so a higher level than -O1 gains nothing.
+flags=(
+  -std=c++20 -O1 -w -fPIC -ffunction-sections -fdata-sections -include cstdint
+  -I"$crate/rocksdb/include" -I"$crate/rocksdb" -I"$crate" -I"$(crate_directory lz4-sys)/liblz4/lib"
+  -DNDEBUG -DLZ4 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX
+  -DROCKSDB_LIB_IO_POSIX -DROCKSDB_{SCHED_GETCPU,AUXV_GETAUXVAL,FALLOCATE,RANGESYNC}_PRESENT
+)
+
+work=$(mktemp -d "$to/build.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+cd "$work"
+# The crate has its own build_version.cc.
+{ grep -vE '^(tools/|test_util/|util/build_version.cc|$)' "$crate/rocksdb_lib_sources.txt"; echo build_version.cc; } |
+  sed 's/.*/#include "&"/' | split --lines=$files_per_group --additional-suffix=.cc - group-
+groups=(group-*.cc)
+
+jobs=$(($(awk '$1 == "MemAvailable:" { print $2 }' /proc/meminfo) / kib_per_compiler))
+jobs=$((jobs > $(nproc) ? $(nproc) : jobs < 1 ? 1 : jobs))
+echo "Compiling RocksDB, once for this machine."
+SECONDS=0
+# shellcheck disable=SC2086 # CXX may be a command with arguments, such as `ccache g++`.
+printf '%s\n' "${groups[@]}" |
+  xargs -n 1 -P "$jobs" sh -c '"$@" || exit 255; echo' compile ${CXX:-c++} "${flags[@]}" -c |
+  while read -r; do
+    finished=$((${finished:-0} + 1))
+    left=$((SECONDS * (${#groups[@]} - finished) / (finished < jobs ? jobs : finished)))
+    echo "  RocksDB: $finished of ${#groups[@]} parts, about $(((left + 59) / 60)) min left"
   done
-) &
-tick=$!
-trap 'kill $tick 2>/dev/null || true' EXIT
-env -u ROCKSDB_LIB_DIR -u ROCKSDB_STATIC CARGO_TARGET_DIR="$build" \
-  cargo build --release --locked -p librocksdb-sys --quiet
-mkdir -p "$to"
-found=$(find "$build" -name librocksdb.a | head -n 1)
-cp "$found" "$to/librocksdb.a.new"
-strip --strip-debug "$to/librocksdb.a.new"
-mv "$to/librocksdb.a.new" "$to/librocksdb.a"
-rm -rf "$build"
+"${AR:-ar}" crs librocksdb.a group-*.o
+mv librocksdb.a "$to/"
