@@ -166,7 +166,7 @@ fn lazy_node(mut node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         }
         _ => {
             let names = NamePreserver::new(&node);
-            return node.rewrite_expressions(&mut |expr| {
+            return node.map_own_expressions(&mut |expr| {
                 let new = lazy_value(expr.clone(), &schema)?;
                 // The nodes above keep their schemas.
                 Ok(if new == expr || new.nullable(&schema)? != expr.nullable(&schema)? {

@@ -130,7 +130,7 @@ pub trait WalkPlan: Sized {
     fn rewrite_up_with_subqueries(self, call: Rewrite<'_, Self>) -> Result<Transformed<Self>>;
 
     /// See [`LogicalPlan::map_expressions`].
-    fn rewrite_expressions(self, call: Rewrite<'_, Expr>) -> Result<Transformed<Self>>;
+    fn map_own_expressions(self, call: Rewrite<'_, Expr>) -> Result<Transformed<Self>>;
 }
 
 impl WalkPlan for LogicalPlan {
@@ -145,7 +145,7 @@ impl WalkPlan for LogicalPlan {
         self.transform_up_with_subqueries(call)
     }
 
-    fn rewrite_expressions(self, call: Rewrite<'_, Expr>) -> Result<Transformed<Self>> {
+    fn map_own_expressions(self, call: Rewrite<'_, Expr>) -> Result<Transformed<Self>> {
         self.map_expressions(call)
     }
 }

@@ -52,7 +52,7 @@ impl OptimizerRule for NestedFirsts {
             }
             Ok(Transformed::no(expr))
         };
-        plan.rewrite_expressions(&mut |expr| expr.transform_up(replace))
+        plan.map_own_expressions(&mut |expr| expr.transform_up(replace))
     }
 }
 

@@ -47,7 +47,7 @@ pub fn rewrite_expressions(
     mut rewrite: impl FnMut(Expr) -> Result<Transformed<Expr>>,
 ) -> Result<Transformed<LogicalPlan>> {
     let names = NamePreserver::new(&plan);
-    let rewritten = plan.rewrite_expressions(&mut |expr| {
+    let rewritten = plan.map_own_expressions(&mut |expr| {
         let name = names.save(&expr);
         let rewritten = expr.transform_up(&mut rewrite)?;
         Ok(rewritten.update_data(|expr| name.restore(expr)))

@@ -34,7 +34,7 @@ impl AnalyzerRule for FiltersAsArguments {
         let mut rewrite = |node: LogicalPlan| {
             let LogicalPlan::Window(window) = &node else { return Ok(Transformed::no(node)) };
             let (names, input) = (NamePreserver::new(&node), Arc::clone(window.input.schema()));
-            node.rewrite_expressions(&mut |expr| {
+            node.map_own_expressions(&mut |expr| {
                 let (name, (_, result)) = (names.save(&expr), expr.to_field(&input)?);
                 let moved = expr.transform_down(|expr| {
                     Ok(moved(expr, result.data_type(), result.is_nullable()))
