@@ -1,9 +1,13 @@
-# The five things one does with this repository. Long steps show their progress.
-.PHONY: run cluster test release print-target-dir
+# The things one does with this repository. Long steps show their progress.
+.PHONY: run dev cluster test release print-target-dir
 
 # Builds and starts the database: singleton, data in ./data, loopback. Prints how to connect.
 run:
 	@scripts/run.sh
+
+# The same without optimizations: it builds sooner and runs slower. `make test` uses this build too.
+dev:
+	@scripts/run.sh dev
 
 # Builds and starts three nodes of one cluster on loopback; Ctrl-C stops them.
 cluster:

@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
 # Builds the database and starts it: data in ./data, on loopback, on the next free
-# ports from 5432 (PostgreSQL) and 8902 (HTTP) on.
+# ports from 5432 (PostgreSQL) and 8902 (HTTP) on. `run.sh dev` builds it without optimizations.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-scripts/build.sh
-. scripts/env.sh
+scripts/build.sh "${1:-release}"
 data=${CNOSDB_DATA_DIR:-./data}
 # Sets `port` to the first free one from $1 on.
 free_port() {
@@ -19,5 +18,5 @@ pg_port=$port
 free_port 8902
 echo "Starting CnosDB with its data in $data; Ctrl-C stops it."
 echo "Connect from another terminal with: ./cnosdb-cli -p $pg_port"
-exec "$CARGO_TARGET_DIR/release/cnosdb" run --data-dir "$data" --pg-addr "127.0.0.1:$pg_port" \
+exec "$(dirname "$(readlink cnosdb-cli)")/cnosdb" run --data-dir "$data" --pg-addr "127.0.0.1:$pg_port" \
   --http-addr "127.0.0.1:$port"
