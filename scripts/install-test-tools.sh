@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Lists what the tests need and this machine lacks, then installs it. `--dry-run` stops after the list.
+# So does `--ask`, once sudo has the password: the installation can then run in the background.
 #
 # Clients and libraries are installed by apt-get. Servers are only unpacked under ~/.cache/cnosdb,
 # because installing their packages would create users and start services.
@@ -9,25 +10,7 @@ cd "$(dirname "$0")/.."
 . scripts/test-env.sh
 servers=$HOME/.cache/cnosdb/servers
 clients=$HOME/.cache/cnosdb/clients
-
-python_packages=(
-  'psycopg[binary]>=3.1,<4' 'asyncpg>=0.29,<1' 'influxdb>=5.3,<6' 'influxdb-client>=1.50,<2' 'opentsdb-py>=0.6,<1'
-  'sqlalchemy>=2,<3' 'alembic<2' 'django>=5.2,<6' 'pyarrow<30' brotli lz4 python-snappy zstandard
-  'moto[server,s3]>=5,<6' cryptography 'joserfc>=1,<2'
-  'pyiceberg>=0.12,<0.13' pytz duckdb{,-extension-{avro,httpfs,iceberg}}==1.5.5
-  'confluent-kafka>=2.16,<2.17' 'paho-mqtt>=2.1,<2.2' 'pulsar-client>=3.13,<4' pulsar-lite==0.2.0
-  'opentelemetry-sdk>=1.46,<1.47' opentelemetry-exporter-otlp-proto-http opentelemetry-exporter-otlp-proto-grpc
-  'opentelemetry-exporter-prometheus>=0.67b0,<0.68' 'adbc-driver-flightsql>=1.13,<2' 'influxdb3-python>=0.21,<0.22'
-)
-python_modules='asyncpg, psycopg, sqlalchemy, alembic, django, influxdb, influxdb_client, opentsdb, pyarrow, brotli,'
-python_modules+=' lz4, snappy, zstandard, moto.server, boto3, cryptography, joserfc'
-python_modules+=', opentelemetry.exporter.prometheus, adbc_driver_flightsql, influxdb_client_3'
-python_modules+=', pyiceberg, duckdb_extension_iceberg, confluent_kafka, paho.mqtt, pulsar_lite'
-
-has() {
-  local program
-  for program in "$@"; do command -v "$program" >/dev/null || return 1; done
-}
+requirements=tests/clients/requirements.txt
 
 has_postgresql() {
   compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ||
@@ -71,13 +54,12 @@ unpack() {
 }
 
 to_install=()
-if has apt-get && ! has_libclang; then to_install+=(libclang-dev); fi
 has psql pg_dump pg_restore || to_install+=(postgresql-client)
 has_node || to_install+=(nodejs npm)
 has "${CNOSDB_CHROMIUM:-chromium-headless-shell}" || to_install+=(chromium-headless-shell fonts-dejavu-core)
 has openssl || to_install+=(openssl)
 has curl || to_install+=(curl)
-type -P kill >/dev/null || to_install+=(procps)
+has pgrep || to_install+=(procps)
 has java javac || to_install+=(default-jdk-headless)
 [ -f /usr/share/java/postgresql.jar ] || to_install+=(libpostgresql-jdbc-java)
 [ -d /usr/share/zoneinfo ] || to_install+=(tzdata)
@@ -93,7 +75,7 @@ has influxd || to_unpack+=(influxdb)
 has influx || to_unpack+=(influxdb-client)
 
 to_pip_install=()
-"$CNOSDB_CLIENTS_PYTHON" -c "import $python_modules" 2>/dev/null || to_pip_install=("${python_packages[@]}")
+cmp -s $requirements "$clients/installed.txt" || mapfile -t to_pip_install < <(sed '/^#/d; /^$/Q' $requirements)
 
 if ((${#to_install[@]} + ${#to_unpack[@]} + ${#to_pip_install[@]} == 0)); then
   echo "The clients and servers that the tests need are there; nothing will be installed."
@@ -112,7 +94,7 @@ if ((${#to_unpack[@]})); then
 fi
 if ((${#to_pip_install[@]})); then
   echo "  Into the virtual environment $clients, by pip:"
-  echo "    ${to_pip_install[*]%%[[<>]*}"
+  echo "    ${to_pip_install[*]%%[[=]*}"
 fi
 if [ "${1:-}" = --dry-run ]; then exit; fi
 
@@ -123,6 +105,8 @@ if ((${#to_install[@]} + ${#to_unpack[@]})); then
   fi
   apt_get update
 fi
+if [ "${1:-}" = --ask ]; then exit; fi
+
 if ((${#to_install[@]})); then
   echo "Installing packages…"
   apt_install "${to_install[@]}"
@@ -134,5 +118,6 @@ fi
 if ((${#to_pip_install[@]})); then
   echo "Installing Python packages…"
   python3 -m venv "$clients"
-  "$clients/bin/pip" install --quiet "${to_pip_install[@]}"
+  "$clients/bin/pip" install --quiet --disable-pip-version-check --requirement $requirements
+  cp $requirements "$clients/installed.txt"
 fi

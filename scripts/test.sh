@@ -1,11 +1,17 @@
 #!/usr/bin/env bash
 # Installs what the tests need, runs them, and lists those that were not run.
-# With arguments, it passes them to `cargo test` and runs only what they select.
+#
+#   scripts/test.sh [NAME ...]       all tests, or those whose names contain one of these
+#   scripts/test.sh sql [FILE ...]   only SQL cases: it installs no clients, and builds no other test
 #
 # Tests that mount a file system are marked #[ignore], so that they never pass without having run.
 # They are run here if this user can mount. CNOSDB_REQUIRE_MOUNTS=1 makes it an error if not.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+if [ "${1:-}" = sql ]; then
+  . scripts/env.sh
+  exec cargo xtask test "$@"
+fi
 
 # Mounts a scratch file system of the type $1 and unmounts it. A failure prints its reason.
 try_mount() (
@@ -43,19 +49,19 @@ sort_tests full_disk:: tmpfs
 sort_tests power_cut:: ext4
 not_run+=("transactions::a_first_message_without* (a long run: see docs/long-runs.md)")
 
-scripts/install-test-tools.sh
-. scripts/env.sh
+. scripts/variables.sh
 . scripts/test-env.sh
-# One feature set for binaries and tests, so that nothing is built twice.
-cargo build --locked --workspace --all-targets
-if (($#)); then exec cargo test --locked --workspace "$@"; fi
-cargo test --locked --workspace
-echo "Running the tests of the web console in Chromium."
-scripts/console.sh test "$CARGO_TARGET_DIR/debug/cnosdb"
-# One call for each filter, because the harness of sqllogictest takes only one.
-for filter in "${mounting[@]}"; do
-  echo "Running the tests $filter*, which mount a file system."
-  cargo test --locked --workspace --test it -- --ignored "$filter"
-done
+. scripts/packages.sh
+. scripts/timed.sh
+# First, because two calls of apt-get cannot run at once. The downloads then run beside the build.
+ensure_build_tools
+scripts/install-test-tools.sh --ask
+scripts/install-test-tools.sh >/dev/null &
+timed build scripts/build.sh test
+wait $!
+
+status=0
+timed tests cargo xtask test "$@" "${mounting[@]/#/--with-ignored=}" || status=$?
 echo "These tests were NOT RUN:"
 printf '  %s\n' "${not_run[@]}"
+exit $status

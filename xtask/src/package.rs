@@ -181,7 +181,6 @@ fn copy(from: &Path, to: &Path) -> Result<(), String> {
     Ok(())
 }
 
-#[allow(clippy::disallowed_methods, reason = "a package that is not whole is made again")]
 fn write(to: &Path, text: &str) -> Result<(), String> {
     make_folder(to)?;
     fs::write(to, text).map_err(|error| format!("{}: {error}", to.display()))

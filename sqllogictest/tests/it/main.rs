@@ -11,11 +11,14 @@ mod engine;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use engine::{Engine, Protocol};
 use libtest_mimic::{Arguments, Failed, Trial};
 use sqllogictest::Runner;
+
+/// A file that begins with this is not run on three nodes.
+const ONE_NODE_ONLY: &str = "# One node only";
 
 struct Server {
     child: Child,
@@ -23,11 +26,11 @@ struct Server {
     rpc_port: Option<u16>,
 }
 
-/// The singleton and the nodes of a cluster, and where their data lies.
+/// The singleton and the nodes of a cluster, each started by the first case that needs it.
 struct Servers {
-    alone: Server,
-    nodes: Vec<Server>,
-    _folder: tempfile::TempDir,
+    alone: OnceLock<Server>,
+    nodes: OnceLock<Vec<Server>>,
+    folder: tempfile::TempDir,
 }
 
 /// What a case file runs on.
@@ -44,6 +47,11 @@ impl Way {
             Self::Alone(protocol) => protocol.label(),
             Self::Nodes => "nodes",
         }
+    }
+
+    fn applies_to(self, path: &Path) -> bool {
+        self != Self::Nodes
+            || !std::fs::read_to_string(path).is_ok_and(|text| text.starts_with(ONE_NODE_ONLY))
     }
 
     fn protocol(self) -> Protocol {
@@ -87,11 +95,23 @@ fn start(data_dir: &Path, arguments: &[String]) -> Server {
     Server { child, port: port.expect("the server says its port"), rpc_port }
 }
 
-fn start_all() -> Servers {
-    let folder = tempfile::tempdir().expect("a folder for the data");
-    let secret = folder.path().join("secret");
+impl Servers {
+    /// Returns the port for the case with that number.
+    fn port(&self, way: Way, number: usize) -> u16 {
+        let folder = self.folder.path();
+        match way {
+            Way::Alone(_) => self.alone.get_or_init(|| start(&folder.join("alone"), &[])).port,
+            Way::Nodes => {
+                let nodes = self.nodes.get_or_init(|| start_nodes(folder));
+                nodes[number % nodes.len()].port
+            }
+        }
+    }
+}
+
+fn start_nodes(folder: &Path) -> Vec<Server> {
+    let secret = folder.join("secret");
     std::fs::write(&secret, "s".repeat(32)).expect("a secret");
-    let alone = start(&folder.path().join("alone"), &[]);
     let mut nodes: Vec<Server> = Vec::new();
     for number in 0..3 {
         let mut arguments = vec!["--rpc-addr".to_owned(), "127.0.0.1:0".to_owned()];
@@ -99,9 +119,9 @@ fn start_all() -> Servers {
         if let Some(first) = nodes.first().and_then(|first| first.rpc_port) {
             arguments.extend(["--join".to_owned(), format!("127.0.0.1:{first}")]);
         }
-        nodes.push(start(&folder.path().join(format!("node{number}")), &arguments));
+        nodes.push(start(&folder.join(format!("node{number}")), &arguments));
     }
-    Servers { alone, nodes, _folder: folder }
+    nodes
 }
 
 fn files(folder: &Path, found: &mut Vec<PathBuf>) {
@@ -159,21 +179,18 @@ fn main() {
     let mut found = Vec::new();
     files(Path::new("cases"), &mut found);
     found.sort();
-    let servers = Arc::new(start_all());
+    let folder = tempfile::tempdir().expect("a folder for the data");
+    let servers = Arc::new(Servers { alone: OnceLock::new(), nodes: OnceLock::new(), folder });
     let mut ways = vec![Way::Alone(Protocol::Simple)];
     if std::env::var_os("CNOSDB_SLT_COMPLETE").is_none() {
         ways.extend([Way::Alone(Protocol::Extended), Way::Nodes]);
     }
     let trials = ways.iter().flat_map(|way| {
-        found.iter().enumerate().map(|(number, path)| {
+        found.iter().filter(|path| way.applies_to(path)).enumerate().map(|(number, path)| {
             let name = format!("{} {}", way.label(), path.display());
-            let nodes = &servers.nodes;
-            let port = match way {
-                Way::Alone(_) => servers.alone.port,
-                Way::Nodes => nodes[number % nodes.len()].port,
-            };
+            let servers = Arc::clone(&servers);
             let (path, way, handle) = (path.clone(), *way, runtime.handle().clone());
-            Trial::test(name, move || handle.block_on(run(port, path, way)))
+            Trial::test(name, move || handle.block_on(run(servers.port(way, number), path, way)))
         })
     });
     let conclusion = libtest_mimic::run(&arguments, trials.collect());
