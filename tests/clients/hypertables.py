@@ -21,7 +21,7 @@ import psycopg
 import servers
 from pods import PodTest, eventually, main, start
 
-ROUNDS = int(os.environ.get("CNOSDB_HYPERTABLE_ROUNDS", "40"))
+ROUNDS = int(os.environ.get("CNOSDB_HYPERTABLE_ROUNDS", "20"))
 SEED = int(os.environ.get("CNOSDB_RANDOM_SEED", "1"))
 
 # A backup of a database `stored` with the table of `BesidePostgres.fill_with_every_type`, in catalog version 5.

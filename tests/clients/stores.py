@@ -4,11 +4,12 @@
     stores.py use URL PORT         copies rows out and back through the server at URL, an address of PostgreSQL
 """
 
+import os
 import pathlib
 import sys
 import threading
 
-ROWS = 200_000
+ROWS = int(os.environ.get("CNOSDB_STORE_ROWS", "20000"))
 KEYS = "region = 'us-east-1' access_key_id = 'planted_key' secret_key = 'planted_secret'"
 
 

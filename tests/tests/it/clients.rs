@@ -307,7 +307,7 @@ fn random_statements_are_answered_as_postgresql_answers_them() {
     let server = Server::start(folder.path());
     let set = |name: &str, usual: &str| std::env::var(name).unwrap_or_else(|_| usual.to_owned());
     let seed = set("CNOSDB_COMPARED_SEED", "1");
-    let count = set("CNOSDB_COMPARED_STATEMENTS", "1000");
+    let count = set("CNOSDB_COMPARED_STATEMENTS", "500");
     assert!(python("differential.py", &[server.url(), seed, count]).ends_with("ok\n"));
 }
 

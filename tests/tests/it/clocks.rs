@@ -46,13 +46,14 @@ async fn a_wrong_clock_among_three_removes_nothing() {
     lines(&client, "DROP DATABASE soon AFTER '1s'").await;
     let waiting = "SELECT count(*) FROM information_schema.resource_status WHERE name = 'soon'";
     let deadline = Instant::now() + TIMEOUT;
+    let mut polls = tokio::time::interval(Duration::from_secs(2));
     // What was really to go goes once old things were looked for.
     while lines(&client, waiting).await[0][0] != "0" {
         for node in 0..3 {
             assert_eq!(rows(&nodes.client(node).await).await, "364", "node {node}");
         }
         assert!(Instant::now() < deadline, "nothing is ever looked for");
-        tests::before_next_poll().await;
+        polls.tick().await;
     }
     assert_eq!(rows(&client).await, "364");
     assert_replicas_agree(&client, 3).await;

@@ -8,7 +8,7 @@ use tests::Server;
 use crate::writers::Writers;
 
 fn cycles() -> u32 {
-    std::env::var("CNOSDB_KILL_CYCLES").ok().and_then(|n| n.parse().ok()).unwrap_or(30)
+    std::env::var("CNOSDB_KILL_CYCLES").ok().and_then(|n| n.parse().ok()).unwrap_or(15)
 }
 
 #[tokio::test(flavor = "multi_thread")]

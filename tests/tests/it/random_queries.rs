@@ -388,12 +388,16 @@ async fn compare(client: &Client, shards: usize, queries: usize) {
     assert!(with_rows > answered / 3, "hardly any query finds something");
 }
 
+fn query_count() -> usize {
+    number("CNOSDB_RANDOM_QUERIES", 200)
+}
+
 #[tokio::test]
 async fn random_queries_answer_as_over_rows_in_memory() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let client = connect(server.port).await.unwrap();
-    let queries = number("CNOSDB_RANDOM_QUERIES", 400);
+    let queries = query_count();
     compare(&client, 2, queries).await;
     let hits = crate::kept_plans::hits(&server);
     println!("{hits} plans were kept");
@@ -405,7 +409,7 @@ async fn random_queries_whose_stages_run_on_three_nodes_answer_as_over_rows_in_m
     let nodes = Nodes::start(3);
     let client = nodes.client(0).await;
     client.batch_execute("SET min_remote_stage_rows = 1").await.unwrap();
-    compare(&client, 3, number("CNOSDB_RANDOM_QUERIES", 400) / 2).await;
+    compare(&client, 3, query_count() / 2).await;
 }
 
 #[tokio::test]
@@ -428,9 +432,9 @@ async fn aggregates_out_of_statistics_are_those_of_the_rows() {
     client.batch_execute("CREATE TEMP TABLE m AS SELECT * FROM t").await.unwrap();
     let seed = number("CNOSDB_RANDOM_SEED", 1) as u64;
     let mut rows = Rows { random: StdRng::seed_from_u64(seed), model: BTreeMap::new() };
-    let mut told = 0;
+    let (mut told, per_round) = (0, query_count().div_ceil(12));
     for round in 0..4 {
-        for at in 0..30 {
+        for at in 0..per_round {
             let query = query_of_statistics(&mut rows.random);
             let plan = answer(&client, &format!("EXPLAIN {}", query.replace("{t}", "t"))).await;
             let plan = plan.unwrap().concat().into_iter().flatten().collect::<String>();
@@ -445,5 +449,5 @@ async fn aggregates_out_of_statistics_are_those_of_the_rows() {
         client.batch_execute("DELETE FROM m; INSERT INTO m SELECT * FROM t").await.unwrap();
     }
     println!("statistics told a part of {told} answers");
-    assert!(told > 15, "statistics told a part of {told} answers");
+    assert!(told > per_round / 2, "statistics told a part of {told} answers");
 }

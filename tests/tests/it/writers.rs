@@ -128,14 +128,14 @@ impl Writers {
         self.running = (0..).zip(&self.next).map(start).collect();
         while acks.load(Ordering::SeqCst) < BATCHES {
             assert!(self.running.iter().any(|one| !one.is_finished()), "every writer ended early");
-            tokio::task::yield_now().await;
+            tests::before_next_poll().await;
         }
     }
 
     /// Waits until each of them has ended, as they do where a batch is not acknowledged.
     pub(crate) async fn finished(&self) {
         while self.running.iter().any(|one| !one.is_finished()) {
-            tokio::task::yield_now().await;
+            tests::before_next_poll().await;
         }
     }
 
