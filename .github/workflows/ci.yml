@@ -27,8 +27,6 @@ jobs:
       options: --init --privileged --volume /dev:/dev
     env:
       CNOSDB_REQUIRE_MOUNTS: "1"
-      # Saves disk space; nothing is compiled twice here.
-      CARGO_INCREMENTAL: "0"
     steps:
       - uses: actions/checkout@v4
         with:
@@ -48,7 +46,16 @@ jobs:
           path: ~/.cache/cnosdb/rocksdb-*-linux-gnu
           key: rocksdb-bookworm-${{ hashFiles('Cargo.lock') }}
           restore-keys: rocksdb-bookworm-
+      - name: Cache the compiled dependencies
+        uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/registry
+            ~/.cache/cnosdb/target
+          key: dependencies-bookworm-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: .ci/run
+      - name: Leave our own crates out of the cache
+        run: cargo clean --workspace --target-dir ~/.cache/cnosdb/target
 
   deny:
     runs-on: ubuntu-24.04
