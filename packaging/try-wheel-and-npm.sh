@@ -4,6 +4,7 @@
 set -euo pipefail
 wheel=$(realpath "$1") tarball=$(realpath "$2")
 seconds_max=30
+packaging=$(realpath "$(dirname "$0")")
 folder=$(mktemp -d) server=
 trap '[ -z "$server" ] || kill "$server"; rm -rf "$folder"' EXIT
 cd "$folder"
@@ -26,6 +27,7 @@ try() {
   # Binaries that were built without npm answer 501.
   curl --fail --silent --show-error --output /dev/null "$(sed -n 's/^The web console is at //p' "$1.out")console/"
   "$2/cnosdb-cli" -h 127.0.0.1 -p "$port" ready
+  "$packaging/try-readme.sh" "$2/cnosdb-cli" "$port"
   kill "$server" && wait "$server"
   server=
 }

@@ -49,6 +49,7 @@ ask "CREATE TABLE air (temperature DOUBLE, TAGS(station))" >/dev/null
 ask "INSERT INTO air VALUES ('2026-01-01', 'a', 21.5)" >/dev/null
 expect "$(ask 'SELECT temperature FROM air' | tail -1)" 21.5
 echo "First answer after $(( ($(date +%s%N) - begun) / 1000000 )) ms"
+packaging/try-readme.sh cnosdb-cli "$port"
 stop
 bash -n /usr/share/bash-completion/completions/cnosdb
 dpkg -i cnosdb.deb >/dev/null
@@ -84,6 +85,7 @@ unshare --mount bash -euo pipefail -c '
   mount --bind /dev "$work/root/dev"
   mkdir "$work/root/trial"
   cp "$work/inside.sh" packaging/container.toml "$work/root/trial"
+  cp -r --parents README.md docs/guide/data packaging/try-readme.sh "$work/root/trial"
   cp "$1" "$work/root/trial/cnosdb.deb"
   cp "$2" "$work/root/trial/cnosdb.tar.xz"
   chroot "$work/root" bash /trial/inside.sh

@@ -2,8 +2,12 @@
 # Runs `cargo build` with the given arguments so that the binaries need only glibc 2.28, and no libstdc++.
 #
 # conda-forge's GCC compiles and links against the headers and libraries of that glibc. RocksDB is compiled again,
-# because the library of scripts/build-rocksdb.sh has this machine's symbols. Use a CARGO_TARGET_DIR of its own.
+# because the library of scripts/env.sh has this machine's symbols. Use a CARGO_TARGET_DIR of its own.
 set -euo pipefail
+cd "$(dirname "$0")/.."
+. scripts/variables.sh
+. scripts/packages.sh
+ensure_build_tools
 toolchain=$HOME/.cache/cnosdb/toolchain
 machine=$(uname -m)
 tools=$toolchain/bin/$machine-conda-linux-gnu
@@ -26,5 +30,6 @@ ln -sf "$("$tools-g++" -print-file-name=libstdc++.a)" "$toolchain/static/"
 
 export CC=$tools-gcc CXX=$tools-g++ AR=$tools-ar
 export RUSTFLAGS="-C linker=$CC -C link-arg=-specs=$toolchain/static/specs -L native=$toolchain/static"
-unset ROCKSDB_LIB_DIR ROCKSDB_STATIC
+export ROCKSDB_LIB_DIR=$toolchain/rocksdb-$ROCKSDB_VERSION ROCKSDB_STATIC=1
+has_rocksdb || scripts/build-rocksdb.sh "$ROCKSDB_LIB_DIR"
 exec cargo build "$@"
