@@ -669,11 +669,11 @@ pub(crate) async fn serve(tcp: TcpStream, connection: Arc<Connection>) -> std::i
             Some(Ok(Incoming::Message(message))) => message,
         };
         let is_cancel = matches!(message, PgWireFrontendMessage::CancelRequest(_));
-        let is_last = in_startup || ends_request(&message);
         let is_extended = match socket.state() {
             State::CopyInProgress(extended) => extended,
             _ => message.is_extended_query(),
         };
+        let is_last = in_startup || ends_request(&message, is_extended);
         connection.begin_pipeline(&message, &mut inbox, &mut socket).await;
 
         let processed = tokio::select! {
@@ -699,7 +699,8 @@ pub(crate) async fn serve(tcp: TcpStream, connection: Arc<Connection>) -> std::i
 }
 
 /// Returns whether a client waits to be told that it may go on, once it has sent a message.
-fn ends_request(message: &PgWireFrontendMessage) -> bool {
+fn ends_request(message: &PgWireFrontendMessage, is_extended: bool) -> bool {
     use PgWireFrontendMessage::{CopyDone, CopyFail, Query, Sync};
-    matches!(message, Query(_) | Sync(_) | CopyDone(_) | CopyFail(_))
+    matches!(message, Query(_) | Sync(_))
+        || (!is_extended && matches!(message, CopyDone(_) | CopyFail(_)))
 }

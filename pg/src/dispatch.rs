@@ -69,11 +69,11 @@ async fn during_copy(
         Message::CopyData(data) => connection.on_copy_data(data).await,
         Message::CopyDone(_) => {
             connection.on_copy_done(socket).await?;
+            socket.set_state(State::ReadyForQuery);
             if is_extended {
-                socket.set_state(State::AwaitingSync);
+                // The pipeline goes on until its Sync.
                 return Ok(());
             }
-            socket.set_state(State::ReadyForQuery);
             let status = socket.transaction_status();
             send_ready_for_query(socket, status).await
         }

@@ -60,9 +60,9 @@ class Connection:
             kind, body = chr(head[0]), self.file.read(struct.unpack("!i", head[1:])[0] - 4)
             if kind == "S":
                 self.settings.update([body.decode().split("\0")[:2]])
-            elif kind == "G":
+            elif kind == "G" and copied is not None:
                 self.socket.sendall(message(b"d", copied) + message(b"c"))
-            elif kind not in "KNR":
+            elif kind not in "GKNR":
                 answers.append((kind, self.compared(kind, body)))
             if kind == "Z":
                 break
@@ -162,6 +162,10 @@ def copies(dsn):
         yield options, connection.query(f"COPY c FROM STDIN (FORMAT csv, {options})", rows)
     for options in ("FORCE_QUOTE (s)", "FORCE_QUOTE *, HEADER", "ENCODING 'LATIN1'"):
         yield options, connection.query(f"COPY (SELECT * FROM c ORDER BY time) TO STDOUT (FORMAT csv, {options})")
+    pipeline = [parse("COPY c FROM STDIN"), bind(), execute(), message(b"d", b"2024-02-01\tcopied\n"), message(b"c")]
+    pipeline += [parse("INSERT INTO c VALUES ('2024-02-02', 'inserted')"), bind(), execute(), message(b"S")]
+    yield "a statement after COPY in a pipeline", connection.send(b"".join(pipeline), copied=None)
+    yield "the rows of that pipeline", connection.query("SELECT s FROM c WHERE time >= '2024-02-01' ORDER BY time")
 
 
 def compare(url, judge):
