@@ -361,7 +361,7 @@ fn reword_stop(error: Error) -> Error {
 
 /// Runs a definition of SQL.
 async fn define(session: &Arc<Session>, definition: Definition) -> Result<()> {
-    Box::pin(ddl::define(session, &definition)).await.map(drop)
+    ddl::define(session, &definition).await.map(drop)
 }
 
 fn invalid(message: impl Into<String>) -> Error {

@@ -49,7 +49,7 @@ pub(crate) async fn matching(
         terms.extend(time_terms(table.schema.time_name(), condition.times));
         let delete =
             Fragment::fill("DELETE FROM {0} {1}", &[&table.quoted(), &where_clause(terms)]);
-        Box::pin(run_refreshed(session, &delete.statement()?, &[])).await?;
+        run_refreshed(session, &delete.statement()?, &[]).await?;
     }
     Ok(())
 }

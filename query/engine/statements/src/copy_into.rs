@@ -52,7 +52,7 @@ pub(crate) async fn copy_from(
                 moving_in::copy(&session, &copy, name).await
             }
             CopyIntoWhat::Database(name) => {
-                let values = Box::pin(influx_files::import(&session, &copy, name, create_missing));
+                let values = influx_files::import(&session, &copy, name, create_missing);
                 Ok(Output::Affected("COPY", values.await?))
             }
             CopyIntoWhat::Iceberg(what) => {

@@ -231,7 +231,7 @@ async fn run_by_kind(
         }
         Statement::Copy(copy) => copy::copy(session, copy, params).await,
         Statement::CopyInto(copy) => Box::pin(copy_into::copy_into(session, copy)).await,
-        Statement::Definition(definition) => Box::pin(ddl::define(session, definition)).await,
+        Statement::Definition(definition) => ddl::define(session, definition).await,
         Statement::Delete(_) => {
             Ok(output::changed("DELETE", change::change(session, statement, params).await?))
         }

@@ -133,7 +133,7 @@ pub(crate) async fn run_insert(session: &Arc<Session>, statement: &Statement) ->
             _ => return Err(Error::internal("an INSERT tells its count")),
         },
         Statement::Insert(rows) if ordinary::target(session, statement).is_none() => {
-            Box::pin(insert::insert(session, rows, &[])).await?.count
+            insert::insert(session, rows, &[]).await?.count
         }
         _ => ordinary::change(session, statement, &[]).await?.count,
     };

@@ -125,7 +125,7 @@ pub fn run<'a>(session: &'a Session, schedule: &'a Schedule) -> BoxFuture<'a, Re
             schedule: Some(name.clone()),
             patience: TIMEOUT,
         };
-        let list = Box::pin(backup::take(&job, &store, &wanted)).await.map_err(backup_error)?;
+        let list = backup::take(&job, &store, &wanted).await.map_err(backup_error)?;
         let Some(keep_ns) = regularly.keep_ns else { return Ok(()) };
         let before_ns = session.database().old_by_ns().saturating_sub(keep_ns);
         let removed = backup::remove_old(&store, (&list, before_ns), TIMEOUT, &job.progress);

@@ -40,8 +40,7 @@ pub(super) async fn follow(
     if matches!(session.catalog().role(), ClusterRole::Demoted | ClusterRole::Fenced) {
         check_all_archived(session).await?;
     }
-    let mut staged =
-        Box::pin(backup::stage_standby(&job, &store, backup)).await.map_err(backup_error)?;
+    let mut staged = backup::stage_standby(&job, &store, backup).await.map_err(backup_error)?;
     session.check(Need::Administer)?;
     if let Some(running) = session.running_now().upgrade() {
         running.begin_to_apply()?;

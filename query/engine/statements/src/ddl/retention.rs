@@ -103,7 +103,7 @@ pub async fn create_database(
     let Some(policy) = policy else {
         let (name, options) = (name.to_owned(), Vec::new());
         let create = Definition::CreateDatabase { name, if_not_exists: true, options };
-        return Box::pin(ddl::define(session, &create)).await.map(drop);
+        return ddl::define(session, &create).await.map(drop);
     };
     let own = if policy.name.is_empty() { FIRST_POLICY } else { &policy.name };
     check_name(own)?;
@@ -137,12 +137,9 @@ pub async fn drop_database(session: &Arc<Session>, name: &str) -> Result<()> {
         return Ok(());
     }
     let (name, spelling) = (name.to_owned(), DropSpelling::Cascade);
-    Box::pin(ddl::define(
-        session,
-        &Definition::DropDatabase { name, if_exists: true, spelling, after: None },
-    ))
-    .await
-    .map(drop)
+    ddl::define(session, &Definition::DropDatabase { name, if_exists: true, spelling, after: None })
+        .await
+        .map(drop)
 }
 
 /// Runs CREATE RETENTION POLICY. The policy has the other options of its database, such as SHARD.
