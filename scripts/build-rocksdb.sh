@@ -31,7 +31,7 @@ groups=(group-*.cc)
 
 jobs=$(($(awk '$1 == "MemAvailable:" { print $2 }' /proc/meminfo) / kib_per_compiler))
 jobs=$((jobs > $(nproc) ? $(nproc) : jobs < 1 ? 1 : jobs))
-echo "Compiling RocksDB, once for this machine."
+echo "Compiling RocksDB once for this machine, into $to."
 SECONDS=0
 # shellcheck disable=SC2086 # CXX may be a command with arguments, such as `ccache g++`.
 printf '%s\n' "${groups[@]}" |

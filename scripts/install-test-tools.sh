@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lists what the tests need and this machine lacks, then installs it. `--dry-run` stops after the list.
-# So does `--ask`, once sudo has the password: the installation can then run in the background.
+# So does `--ask`, once sudo has the password: `--asked` then does the rest, and can run in the background.
 #
 # Clients and libraries are installed by apt-get. Servers are only unpacked under ~/.cache/cnosdb,
 # because installing their packages would create users and start services.
@@ -77,35 +77,44 @@ has influx || to_unpack+=(influxdb-client)
 to_pip_install=()
 cmp -s $requirements "$clients/installed.txt" || mapfile -t to_pip_install < <(sed '/^#/d; /^$/Q' $requirements)
 
-if ((${#to_install[@]} + ${#to_unpack[@]} + ${#to_pip_install[@]} == 0)); then
-  echo "The clients and servers that the tests need are there; nothing will be installed."
-  exit
-fi
-apt_get_name=apt-get
-[ "$(id -u)" = 0 ] || apt_get_name='sudo apt-get'
-echo "The tests need the following, which will now be installed. No service is started."
-if ((${#to_install[@]})); then
-  echo "  On this machine, by $apt_get_name:"
-  echo "    ${to_install[*]}"
-fi
-if ((${#to_unpack[@]})); then
-  echo "  Unpacked into $servers (missing shared libraries by $apt_get_name):"
-  echo "    ${to_unpack[*]}"
-fi
-if ((${#to_pip_install[@]})); then
-  echo "  Into the virtual environment $clients, by pip:"
-  echo "    ${to_pip_install[*]%%[[=]*}"
-fi
-if [ "${1:-}" = --dry-run ]; then exit; fi
-
-if ((${#to_install[@]} + ${#to_unpack[@]})); then
-  if ! has apt-get; then
-    echo "There is no apt-get. Install these programs with this system's package manager." >&2
-    exit 1
+list_missing() {
+  if ((${#to_install[@]} + ${#to_unpack[@]} + ${#to_pip_install[@]} == 0)); then
+    echo "The clients and servers that the tests need are there; nothing will be installed."
+    return
   fi
-  apt_get update
-fi
-if [ "${1:-}" = --ask ]; then exit; fi
+  local apt_get_name=apt-get
+  [ "$(id -u)" = 0 ] || apt_get_name='sudo apt-get'
+  echo "The tests need the following, which will now be installed. No service is started."
+  if ((${#to_install[@]})); then
+    echo "  On this machine, by $apt_get_name:"
+    echo "    ${to_install[*]}"
+  fi
+  if ((${#to_unpack[@]})); then
+    echo "  Unpacked into $servers (missing shared libraries by $apt_get_name):"
+    echo "    ${to_unpack[*]}"
+  fi
+  if ((${#to_pip_install[@]})); then
+    echo "  Into the virtual environment $clients, by pip:"
+    echo "    ${to_pip_install[*]%%[[=]*}"
+  fi
+}
+
+prepare_apt() {
+  if ((${#to_install[@]} + ${#to_unpack[@]})); then
+    if ! has apt-get; then
+      echo "There is no apt-get. Install these programs with this system's package manager." >&2
+      exit 1
+    fi
+    apt_get update
+  fi
+}
+
+case ${1:-} in
+  --dry-run) list_missing; exit ;;
+  --ask) list_missing; prepare_apt; exit ;;
+  --asked) ;;
+  *) list_missing; prepare_apt ;;
+esac
 
 if ((${#to_install[@]})); then
   echo "Installing packages…"

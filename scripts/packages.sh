@@ -53,8 +53,12 @@ install_packages() {
     line=$(sed 's/apt-get/zypper/; s/g++/gcc-c++/; s/libclang-dev/clang-devel/' <<<"$line")
   elif has pacman; then
     line=$(sed 's/apt-get install/pacman -S/; s/g++/gcc/; s/libclang-dev/clang/' <<<"$line")
+  else
+    echo "Some tools are missing. Install what Debian calls: $*" >&2
+    return 1
   fi
-  printf 'Some tools are missing. Install them, and try again:\n  sudo %s\n' "$line" >&2
+  if has sudo; then line="sudo $line"; fi
+  printf 'Some tools are missing. Install them as root, and try again:\n  %s\n' "$line" >&2
   return 1
 }
 
@@ -89,6 +93,10 @@ ensure_build_tools() {
     else
       echo "  curl --proto '=https' -sSf https://sh.rustup.rs | sh && . ~/.cargo/env" >&2
     fi
+    return 1
+  fi
+  if [ -n "${CXX:-}" ] && ! has "${CXX%% *}"; then
+    echo "CXX names $CXX, which is not installed. Install it, or unset CXX." >&2
     return 1
   fi
   has cc ar "${compiler%% *}" || missing+=(g++)

@@ -56,9 +56,15 @@ not_run+=("transactions::a_first_message_without* (a long run: see docs/long-run
 # First, because two calls of apt-get cannot run at once. The downloads then run beside the build.
 ensure_build_tools
 scripts/install-test-tools.sh --ask
-scripts/install-test-tools.sh >/dev/null &
+# Bash would let a background job ignore Ctrl-C. After a failed build it may finish, because apt-get must not be killed.
+(trap - INT && exec scripts/install-test-tools.sh --asked) &
+installer=$!
+trap wait EXIT
 timed build scripts/build.sh test
-wait $!
+if ! wait $installer; then
+  echo "The tools of the tests could not be installed. scripts/install-test-tools.sh tries again, and shows why." >&2
+  exit 1
+fi
 
 status=0
 timed tests cargo xtask test "$@" "${mounting[@]/#/--with-ignored=}" || status=$?

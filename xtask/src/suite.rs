@@ -33,7 +33,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<bool> {
     let selection = Selection::parse(arguments)?;
     let mut jobs = jobs::build_and_list(&selection, &target)?;
     if jobs.is_empty() {
-        return Err(Error::other("no test that can run here has such a name"));
+        return Err(Error::other("no tests were found"));
     }
     // The longest jobs of the last run start first, so that none of them runs alone at the end.
     let times = target.join("test-times.txt");

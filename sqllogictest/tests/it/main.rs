@@ -17,7 +17,7 @@ use engine::{Engine, Protocol};
 use libtest_mimic::{Arguments, Failed, Trial};
 use sqllogictest::Runner;
 
-/// A file that begins with this is not run on three nodes.
+/// A file that begins with this is not run on three nodes, as long as it creates nothing.
 const ONE_NODE_ONLY: &str = "# One node only";
 
 struct Server {
@@ -51,7 +51,8 @@ impl Way {
 
     fn applies_to(self, path: &Path) -> bool {
         self != Self::Nodes
-            || !std::fs::read_to_string(path).is_ok_and(|text| text.starts_with(ONE_NODE_ONLY))
+            || !std::fs::read_to_string(path)
+                .is_ok_and(|text| text.starts_with(ONE_NODE_ONLY) && !text.contains("CREATE "))
     }
 
     fn protocol(self) -> Protocol {

@@ -20,7 +20,7 @@ async fn kill_9_loses_doubles_and_invents_nothing() {
         writers.start(&server).await;
         server.kill();
         if cycle % 5 == 4 {
-            Server::kill_in_recovery(folder.path(), cycle * 2_000);
+            Server::kill_in_recovery(folder.path(), cycle * 4_000);
         }
         server = Server::start(folder.path());
         if let Err(wrong) = writers.check(server.port).await {

@@ -76,7 +76,14 @@ pub(super) fn build_and_list(selection: &Selection, target: &Path) -> Result<Vec
     for program in &programs {
         jobs.extend(program.jobs(selection)?);
     }
-    Ok(jobs)
+    let selects = |name: &&String| jobs.iter().any(|job| job.name.contains(*name));
+    let named = if selection.is_whole() { &selection.ignored_prefixes } else { &selection.filters };
+    match named.iter().find(|name| !selects(name)) {
+        Some(name) => {
+            Err(Error::other(format!("no test that can run here has {name:?} in its name")))
+        }
+        None => Ok(jobs),
+    }
 }
 
 fn build(selection: &Selection) -> Result<Vec<Program>> {

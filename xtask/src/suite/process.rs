@@ -11,9 +11,8 @@ const TICK_MS: u64 = 10;
 /// Returns the CPU time of a child that has ended, with that of the children which it waited for.
 /// Returns `None` while it runs. The caller must not have waited for it yet.
 pub(super) fn final_cpu_time(pid: u32) -> Result<Option<Duration>> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The state follows the program's name, which is in parentheses and may contain spaces.
-    let mut fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+    let fields = status_fields(&pid.to_string())?;
+    let mut fields = fields.iter().map(String::as_str);
     if fields.next() != Some("Z") {
         return Ok(None);
     }
@@ -21,10 +20,13 @@ pub(super) fn final_cpu_time(pid: u32) -> Result<Option<Duration>> {
     sum_of_ticks(fields.skip(10).take(4)).map(Some)
 }
 
-/// Returns how long all processors together have been free for tests: `nice`, `idle` and `iowait`.
+/// Returns how long all processors together have been free for tests.
 pub(super) fn idle_time() -> Result<Duration> {
     let stat = fs::read_to_string("/proc/stat")?;
-    sum_of_ticks([2, 4, 5].into_iter().filter_map(|column| stat.split_whitespace().nth(column)))
+    // `nice`, `idle` and `iowait`. Niced programs give way, unless the tests are among them.
+    let is_niced = status_fields("self")?.get(16).is_some_and(|nice| nice != "0");
+    let columns = [2, 4, 5].into_iter().skip(usize::from(is_niced));
+    sum_of_ticks(columns.filter_map(|column| stat.split_whitespace().nth(column)))
 }
 
 /// Kills a process and all below it. Jobs have no process groups, so that Ctrl-C reaches them.
@@ -32,6 +34,12 @@ pub(super) fn kill_tree(pid: u32) -> Result<()> {
     let children = Command::new("pgrep").args(["-P", &pid.to_string()]).output()?.stdout;
     Command::new("kill").args(["-KILL", &pid.to_string()]).output()?;
     String::from_utf8_lossy(&children).lines().flat_map(str::parse).try_for_each(kill_tree)
+}
+
+/// Returns the fields after the program's name, which is in parentheses and may contain spaces.
+fn status_fields(process: &str) -> Result<Vec<String>> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
+    Ok(stat.rsplit(')').next().unwrap_or_default().split_whitespace().map(str::to_owned).collect())
 }
 
 fn sum_of_ticks<'a>(fields: impl Iterator<Item = &'a str>) -> Result<Duration> {
