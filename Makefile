@@ -5,7 +5,7 @@
 run:
 	@scripts/run.sh
 
-# The same without optimizations: it builds sooner and runs slower. `make test` uses this build too.
+# The same with the debug build: it builds sooner and runs slower. `make test` uses this build too.
 dev:
 	@scripts/run.sh dev
 

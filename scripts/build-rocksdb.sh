@@ -13,7 +13,7 @@ kib_per_compiler=$((2 << 20))
 metadata=$(cargo metadata --locked --quiet --format-version 1 --filter-platform "$(rustc --print host-tuple)")
 crate_directory() { grep -oP "\"manifest_path\":\"\K[^\"]*/$1[^/\"]*(?=/Cargo.toml)" <<<"$metadata"; }
 crate=$(crate_directory librocksdb-sys)
-# The catalog is read from memory, so a higher level than -O1 gains nothing.
+# The catalog is read from memory, so -O1 is enough.
 flags=(
   -std=c++20 -O1 -w -fPIC -ffunction-sections -fdata-sections -include cstdint
   -I"$crate/rocksdb/include" -I"$crate/rocksdb" -I"$crate" -I"$(crate_directory lz4-sys)/liblz4/lib"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the database and starts it: data in ./data, on loopback, on the next free
-# ports from 5432 (PostgreSQL) and 8902 (HTTP) on. `run.sh dev` builds it without optimizations.
+# ports from 5432 (PostgreSQL) and 8902 (HTTP) on. `run.sh dev` uses the debug build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 scripts/build.sh "${1:-release}"
