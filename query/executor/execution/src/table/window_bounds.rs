@@ -50,7 +50,8 @@ fn distance(expr: &Expr, time: &str) -> Option<(i64, i64)> {
                 "year" => 366,
                 _ => return None,
             };
-            (0, days * DAY_NS + ZONE_NS - 1)
+            // Where clocks repeat midnight, a day begins at the second one.
+            (ZONE_NS, days * DAY_NS + ZONE_NS - 1)
         }
         (TIMEZONE, _) => (ZONE_NS, ZONE_NS),
         _ => return None,

@@ -1,8 +1,8 @@
-//! `date_trunc(unit, t)` of many instants: DataFusion's, which asks the zone about each of them.
+//! `date_trunc(unit, t)` of many instants. DataFusion's function cuts what the clocks show, and is told of no zone.
 //!
-//! In UTC no zone need be asked, and neighbours mostly fall into one window. Elsewhere instants that ascend are
-//! cut in stretches: where the first and the last of a stretch are cut to the same, so are all between, for
-//! cutting keeps the order.
+//! In UTC neighbours mostly fall into one window. Elsewhere instants that ascend are cut in stretches: where the first
+//! and the last of a stretch are cut to the same, so are all between. Where clocks repeat midnight, the day begins at the
+//! second one for all its instants, as in PostgreSQL.
 
 use std::sync::Arc;
 
@@ -28,6 +28,8 @@ use datafusion::logical_expr::{
 use crate::functions::interval_type;
 use crate::functions::{scalar_if, time_type};
 use crate::rules::timestamps::is_utc;
+use crate::wide_times::Unit;
+use model::sqlstate::{DATETIME_FIELD_OVERFLOW, FEATURE_NOT_SUPPORTED};
 use model::time::SECOND_NS;
 use values::error::Error;
 use values::time_zone::Zone;
@@ -115,9 +117,10 @@ impl ScalarUDFImpl for DateTrunc {
         if let Some(DataType::Timestamp(TimeUnit::Nanosecond, Some(name))) =
             args.args.get(1).map(ColumnarValue::data_type)
             && !is_utc(&name)
-            && let Some(zone) = Zone::named(&name).filter(Zone::is_misread_by_arrow)
+            && let Some(zone) = Zone::named(&name)
         {
-            return self.cut_walls(args, &name, &zone);
+            let cut = self.cut_in_zone(&args, &zone)?.with_timezone(name);
+            return scalar_if(&args.args, Arc::new(cut));
         }
         let width = width_of(args.args.first());
         let Some(ColumnarValue::Array(instants)) = args.args.get_mut(1) else {
@@ -137,14 +140,7 @@ impl ScalarUDFImpl for DateTrunc {
             let cut = cut.as_primitive::<TimestampNanosecondType>().clone();
             return Ok(ColumnarValue::Array(Arc::new(cut.with_timezone(zone))));
         }
-        if given.null_count() > 0 || !given.values().is_sorted() {
-            return self.one_by_one.invoke_with_args(args);
-        }
-        let given = given.values().clone();
-        let mut cut = Vec::with_capacity(given.len());
-        self.cut_ascending(&args, &zone, &given, &mut cut)?;
-        let cut = TimestampNanosecondArray::from(cut).with_timezone(zone);
-        Ok(ColumnarValue::Array(Arc::new(cut)))
+        self.one_by_one.invoke_with_args(args)
     }
 }
 
@@ -166,19 +162,23 @@ fn cut_interval(
     span: IntervalMonthDayNano,
 ) -> values::error::Result<IntervalMonthDayNano> {
     let of_months = |each: i32| Ok(IntervalMonthDayNano::new(span.months / each * each, 0, 0));
-    let width = match unit.to_ascii_lowercase().as_str() {
-        "microsecond" => 1_000,
-        "millisecond" => 1_000_000,
-        "second" => SECOND_NS,
-        "minute" => 60 * SECOND_NS,
-        "hour" => 3_600 * SECOND_NS,
-        "day" => return Ok(IntervalMonthDayNano::new(span.months, span.days, 0)),
-        "month" => return of_months(1),
-        "quarter" => return of_months(3),
-        "year" => return of_months(12),
-        other => {
-            let message = format!("unit \"{other}\" not supported for type interval");
-            return Err(Error::new("0A000", message));
+    let width = match Unit::named(unit) {
+        Ok(Unit::Microsecond) => 1_000,
+        Ok(Unit::Millisecond) => 1_000_000,
+        Ok(Unit::Second) => SECOND_NS,
+        Ok(Unit::Minute) => 60 * SECOND_NS,
+        Ok(Unit::Hour) => 3_600 * SECOND_NS,
+        Ok(Unit::Day) => return Ok(IntervalMonthDayNano::new(span.months, span.days, 0)),
+        Ok(Unit::Month) => return of_months(1),
+        Ok(Unit::Quarter) => return of_months(3),
+        Ok(Unit::Year) => return of_months(12),
+        Ok(Unit::Decade) => return of_months(120),
+        Ok(Unit::Century) => return of_months(1_200),
+        Ok(Unit::Millennium) => return of_months(12_000),
+        _ => {
+            let message =
+                format!("unit \"{}\" not supported for type interval", unit.to_ascii_lowercase());
+            return Err(Error::new(FEATURE_NOT_SUPPORTED, message));
         }
     };
     let ns = span.nanoseconds / width * width;
@@ -260,73 +260,70 @@ impl DateTrunc {
         Ok(concat(&runs.iter().map(AsRef::as_ref).collect::<Vec<_>>())?)
     }
 
-    /// Cuts what the clocks of a zone show, where Arrow has other rules for it.
+    fn cut_in_zone(
+        &self,
+        call: &ScalarFunctionArgs,
+        zone: &Zone,
+    ) -> Result<TimestampNanosecondArray> {
+        let instants = call.args[1].to_array(1)?;
+        let instants = instants.as_primitive::<TimestampNanosecondType>();
+        if instants.null_count() > 0 || !instants.values().is_sorted() {
+            return self.cut_walls(call, zone, instants);
+        }
+        let mut cut = Vec::with_capacity(instants.len());
+        self.cut_ascending(call, zone, instants.values(), &mut cut)?;
+        Ok(cut.into())
+    }
+
+    /// Cuts what the clocks of a zone show.
     fn cut_walls(
         &self,
-        mut args: ScalarFunctionArgs,
-        name: &Arc<str>,
+        call: &ScalarFunctionArgs,
         zone: &Zone,
-    ) -> Result<ColumnarValue> {
-        let given = args.args.clone();
-        let instants = given[1].to_array(args.number_rows)?;
-        let instants = instants.as_primitive::<TimestampNanosecondType>();
+        instants: &TimestampNanosecondArray,
+    ) -> Result<TimestampNanosecondArray> {
         let offset = |ns: i64| i64::from(zone.offset_at(ns)) * SECOND_NS;
         let walls: TimestampNanosecondArray = instants.unary(|ns| ns.saturating_add(offset(ns)));
-        args.args[1] = ColumnarValue::Array(Arc::new(walls));
-        let cut = self.one_by_one.invoke_with_args(args)?;
-        let cut = cut.into_array(instants.len())?;
-        let keeps_offset = is_within_days(&given[0]);
+        let args = vec![call.args[0].clone(), ColumnarValue::Array(Arc::new(walls))];
+        let of_walls = ScalarFunctionArgs { args, number_rows: instants.len(), ..call.clone() };
+        let cut = self.one_by_one.invoke_with_args(of_walls)?.into_array(instants.len())?;
+        let keeps_offset = is_within_days(&call.args[0]);
         let pairs = instants.iter().zip(cut.as_primitive::<TimestampNanosecondType>());
-        let back = pairs.map(|(ns, wall)| {
-            let (ns, wall) = (ns?, wall?);
-            if keeps_offset {
-                return wall.checked_sub(offset(ns));
-            }
-            zone.instant(&DateTime::from_timestamp_nanos(wall).naive_utc())
+        let back = pairs.map(|pair| {
+            let (Some(ns), Some(wall)) = pair else { return Ok(None) };
+            let start = match keeps_offset {
+                true => wall.checked_sub(offset(ns)),
+                false => zone.instant(&DateTime::from_timestamp_nanos(wall).naive_utc()),
+            };
+            start
+                .map(Some)
+                .ok_or_else(|| Error::new(DATETIME_FIELD_OVERFLOW, "timestamp out of range"))
         });
-        let back: TimestampNanosecondArray = back.collect();
-        scalar_if(&given, Arc::new(back.with_timezone(Arc::clone(name))) as ArrayRef)
+        Ok(back.collect::<values::error::Result<_>>()?)
     }
 
     /// Cuts instants that ascend.
     fn cut_ascending(
         &self,
-        args: &ScalarFunctionArgs,
-        zone: &Arc<str>,
+        call: &ScalarFunctionArgs,
+        zone: &Zone,
         instants: &[i64],
         out: &mut Vec<i64>,
     ) -> Result<()> {
         let (Some(first), Some(last)) = (instants.first(), instants.last()) else { return Ok(()) };
         if instants.len() <= STRETCH_MIN {
-            out.extend(self.cut_each(args, zone, instants.to_vec())?);
+            out.extend(self.cut_walls(call, zone, &instants.to_vec().into())?.values());
             return Ok(());
         }
-        if let [one, other] = self.cut_each(args, zone, vec![*first, *last])?[..]
+        if let [one, other] = self.cut_walls(call, zone, &vec![*first, *last].into())?.values()[..]
             && one == other
         {
             out.resize(out.len() + instants.len(), one);
             return Ok(());
         }
         let (earlier, later) = instants.split_at(instants.len() / 2);
-        self.cut_ascending(args, zone, earlier, out)?;
-        self.cut_ascending(args, zone, later, out)
-    }
-
-    fn cut_each(
-        &self,
-        args: &ScalarFunctionArgs,
-        zone: &Arc<str>,
-        instants: Vec<i64>,
-    ) -> Result<Vec<i64>> {
-        let rows = instants.len();
-        let instants = TimestampNanosecondArray::from(instants).with_timezone(Arc::clone(zone));
-        let mut args = args.clone();
-        args.number_rows = rows;
-        let unit = args.args.first().cloned();
-        let unit = unit.ok_or_else(|| Error::internal("date_trunc has a unit"))?;
-        args.args = vec![unit, ColumnarValue::Array(Arc::new(instants) as ArrayRef)];
-        let cut = self.one_by_one.invoke_with_args(args)?.into_array(rows)?;
-        Ok(cut.as_primitive::<TimestampNanosecondType>().values().to_vec())
+        self.cut_ascending(call, zone, earlier, out)?;
+        self.cut_ascending(call, zone, later, out)
     }
 }
 
@@ -367,15 +364,17 @@ mod tests {
             around(-1_000_000_007, 90 * 24 * HOUR_NS),
             vec![Some(5), None, Some(3 * HOUR_NS)],
             vec![Some(7 * HOUR_NS), Some(-HOUR_NS), Some(HOUR_NS)],
-            vec![Some(i64::MAX - HOUR_NS), Some(i64::MIN + 400 * 24 * HOUR_NS)],
+            vec![Some(i64::MAX - 24 * HOUR_NS), Some(i64::MIN + 400 * 24 * HOUR_NS)],
         ];
         for zone in zones {
             for unit in ["second", "minute", "hour", "day", "week", "month", "quarter", "year"] {
                 for instants in &stretches {
                     let asked = || args(unit, zone, instants.clone());
                     let cut = function.invoke_with_args(asked()).unwrap().into_array(1).unwrap();
-                    let each = function.one_by_one.invoke_with_args(asked()).unwrap();
-                    assert_eq!(&cut, &each.into_array(1).unwrap(), "{unit} in {zone}");
+                    let cut = cut.as_primitive::<TimestampNanosecondType>();
+                    let each = TimestampNanosecondArray::from(instants.clone());
+                    let each = function.cut_walls(&asked(), &Zone::named(zone).unwrap(), &each);
+                    assert_eq!(cut, &each.unwrap().with_timezone(zone), "{unit} in {zone}");
                 }
             }
         }

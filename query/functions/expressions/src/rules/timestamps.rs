@@ -228,7 +228,10 @@ fn by_the_clock(expr: Expr, zone: &Zone, schema: &DFSchema) -> Result<Transforme
 
 /// Makes a wall time of an instant, or the other way round, by the clocks of a zone.
 pub(crate) fn between_clocks(time: Expr, zone: &Zone) -> Expr {
-    let zone = Expr::Literal(ScalarValue::from(zone.name()), None);
+    // The function reads a bare offset with the other sign.
+    let is_offset = zone.name().starts_with(['+', '-']);
+    let name = if is_offset { zone.posix_name() } else { zone.name().to_owned() };
+    let zone = Expr::Literal(ScalarValue::from(name), None);
     let func = Arc::new(function());
     Expr::ScalarFunction(ScalarFunction { func, args: vec![zone, time] })
 }

@@ -81,6 +81,9 @@ impl Analyzer<'_> {
             ("date_trunc", [_, day]) if day.ty.base == pg::DATE => {
                 self.expand("date_trunc($1, $2::timestamptz)", arguments.to_vec())?
             }
+            ("date_trunc", [_, span]) if span.ty.oid() == pg::INTERVAL => {
+                self.implementation(name, arguments.to_vec())?
+            }
             ("date_trunc", [unit, time]) => {
                 let Some(unit) = unit.text().map(str::to_ascii_lowercase) else { return Ok(None) };
                 let Some((_, first, length)) =
