@@ -22,7 +22,7 @@
 //! | `keys`            | equality and order of records, and of arrays of `jsonb` or intervals     |
 //! | `each_element`    | an expression of each element of an array                                |
 //! | `moving`          | `avg`, `stddev` and the like over frames that move                       |
-//! | `variance`        | `stddev` and `variance` that keep the digits of large values             |
+//! | `variance`        | `stddev`, `corr` and the like that keep the digits of large values       |
 //! | `shifts`          | `lead` and `lag` that ignore NULLs                                       |
 //! | `text_input`      | texts that are cast to other types                                       |
 //! | `record_input`    | the fields in the text of a record                                       |

@@ -22,11 +22,11 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, GroupsAccumulator};
 
 use crate::functions::interval_sums::Total;
 use crate::functions::replaced::{Parts, replaced};
-use crate::functions::variance::Spread;
+pub use crate::functions::variance::Moments;
 use values::error::Error;
 
 /// So many rows are added anew each time.
-const FEW: usize = 64;
+pub(super) const FEW: usize = 64;
 
 /// Over a window, the analyzer writes the FILTER of these aggregates as a CASE around the argument.
 /// Only they may have a kernel, because DataFusion does not show the filter of a planned window.
@@ -53,7 +53,31 @@ pub(super) fn moving() -> impl Iterator<Item = Arc<AggregateUDF>> {
         (regr::regr_syy_udaf(), Statistic::Syy),
         (regr::regr_sxy_udaf(), Statistic::Sxy),
     ];
-    all.into_iter().map(|(inner, statistic)| replaced(inner, statistic))
+    all.into_iter().map(|(inner, statistic)| replaced(inner, statistic)).chain([correlation()])
+}
+
+/// Returns the aggregate that our plans have in the place of `corr`.
+///
+/// In groups, the partial results of `corr` are raw sums, which nodes of 0.3.0 send and expect. They refuse this name.
+pub(crate) fn correlation() -> Arc<AggregateUDF> {
+    replaced(corr_udaf(), Correlation)
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Correlation;
+
+impl Parts for Correlation {
+    fn name(&self) -> Option<&'static str> {
+        Some("__corr")
+    }
+
+    fn all(&self, args: &AccumulatorArgs<'_>) -> Option<Box<dyn Accumulator>> {
+        Statistic::Corr.all(args)
+    }
+
+    fn groups(&self, args: &AccumulatorArgs<'_>) -> Option<Box<dyn GroupsAccumulator>> {
+        takes_all_doubles(args).then(|| Statistic::Corr.groups_accumulator())
+    }
 }
 
 /// Makes what sums the rows of a frame.
@@ -88,22 +112,14 @@ fn takes_all_doubles(args: &AccumulatorArgs<'_>) -> bool {
     !args.is_distinct && fields.all(|field| *field.data_type() == DataType::Float64)
 }
 
-impl Statistic {
-    fn spread(self, args: &AccumulatorArgs<'_>) -> Option<Spread> {
-        let is_of_sample = matches!(self, Self::VarSamp | Self::StddevSamp);
-        let is_deviation = matches!(self, Self::StddevSamp | Self::StddevPop);
-        let is_spread = is_of_sample || is_deviation || self == Self::VarPop;
-        (is_spread && takes_all_doubles(args)).then_some(Spread { is_of_sample, is_deviation })
-    }
-}
-
 impl Parts for Statistic {
     fn all(&self, args: &AccumulatorArgs<'_>) -> Option<Box<dyn Accumulator>> {
-        self.spread(args).map(Spread::accumulator)
+        (*self != Self::Mean && takes_all_doubles(args)).then(|| self.accumulator())
     }
 
     fn groups(&self, args: &AccumulatorArgs<'_>) -> Option<Box<dyn GroupsAccumulator>> {
-        self.spread(args).map(Spread::groups_accumulator)
+        let is_own = !matches!(self, Self::Mean | Self::Corr) && takes_all_doubles(args);
+        is_own.then(|| self.groups_accumulator())
     }
 
     fn of_intervals(&self) -> Option<Total> {
@@ -163,71 +179,6 @@ impl FloatSummary for Sum {
     fn finish(self, statistic: Statistic) -> Option<f64> {
         let divisor = if statistic == Statistic::Mean { self.count } else { 1.0 };
         (self.count > 0.0).then(|| self.sum / divisor)
-    }
-}
-
-/// Means, and sums of the products of distances to them: `y` is the first argument, `x` the second.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Moments {
-    count: f64,
-    x: f64,
-    y: f64,
-    sxx: f64,
-    syy: f64,
-    sxy: f64,
-}
-
-impl Summary for Moments {
-    const IN_ORDER_ROWS: usize = FEW;
-
-    #[inline]
-    fn join(self, later: Self) -> Self {
-        if self.count == 0.0 {
-            return later;
-        }
-        let count = self.count + later.count;
-        let (share, weight) = (later.count / count, self.count * later.count / count);
-        let (x, y) = (later.x - self.x, later.y - self.y);
-        Self {
-            count,
-            x: self.x + x * share,
-            y: self.y + y * share,
-            sxx: self.sxx + later.sxx + x * x * weight,
-            syy: self.syy + later.syy + y * y * weight,
-            sxy: self.sxy + later.sxy + x * y * weight,
-        }
-    }
-}
-
-impl FloatSummary for Moments {
-    fn of(first: f64, second: f64) -> Self {
-        // No spread, or NaN where one is not finite.
-        let (x, y) = (second * 0.0, first * 0.0);
-        Self { count: 1.0, x: second, y: first, sxx: x, syy: y, sxy: x + y }
-    }
-
-    fn finish(self, statistic: Statistic) -> Option<f64> {
-        let Self { count, x, y, sxx, syy, sxy } = self;
-        let ratio = |of: f64, to: f64| (to != 0.0).then(|| of / to);
-        let sample = |sum: f64| (count > 1.0).then(|| sum / (count - 1.0));
-        match statistic {
-            Statistic::VarSamp => sample(syy),
-            Statistic::VarPop => ratio(syy, count),
-            Statistic::StddevSamp => sample(syy).map(f64::sqrt),
-            Statistic::StddevPop => ratio(syy, count).map(f64::sqrt),
-            Statistic::CovarSamp => sample(sxy),
-            Statistic::CovarPop => ratio(sxy, count),
-            Statistic::Corr => ratio(sxy, sxx.sqrt() * syy.sqrt()),
-            Statistic::Slope => ratio(sxy, sxx),
-            Statistic::Intercept => ratio(sxy, sxx).map(|slope| y - slope * x),
-            Statistic::R2 => ratio(sxy * sxy, sxx * syy),
-            Statistic::MeanX => (count > 0.0).then_some(x),
-            Statistic::MeanY | Statistic::Mean => (count > 0.0).then_some(y),
-            Statistic::Sxx => (count > 0.0).then_some(sxx),
-            Statistic::Syy => (count > 0.0).then_some(syy),
-            Statistic::Sxy => (count > 0.0).then_some(sxy),
-            Statistic::Sum => (count > 0.0).then_some(y * count),
-        }
     }
 }
 

@@ -19,6 +19,11 @@ use values::error::Error;
 
 /// The parts that are our own; `None` leaves a call to DataFusion.
 pub(crate) trait Parts: Debug + PartialEq + Eq + Hash + Send + Sync + 'static {
+    /// Returns another name for the aggregate.
+    fn name(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Returns the type of the result.
     fn return_type(&self, _: &[DataType]) -> Option<DataType> {
         None
@@ -103,7 +108,7 @@ fn interval_accumulator(total: Total, args: &AccumulatorArgs<'_>) -> Result<Box<
 
 impl<P: Parts> AggregateUDFImpl for Replaced<P> {
     fn name(&self) -> &str {
-        self.inner.name()
+        self.parts.name().unwrap_or_else(|| self.inner.name())
     }
 
     fn aliases(&self) -> &[String] {

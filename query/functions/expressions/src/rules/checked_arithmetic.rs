@@ -240,7 +240,12 @@ fn rewrite_expr(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
         {
             return Ok(Transformed::yes(outermost_span(found.clone())));
         }
-        if ORDERLESS.contains(&found.func.name()) && !found.params.order_by.is_empty() {
+        let is_corr = found.func.name() == "corr";
+        if is_corr || (ORDERLESS.contains(&found.func.name()) && !found.params.order_by.is_empty())
+        {
+            if is_corr {
+                found.func = crate::functions::moving::correlation();
+            }
             found.params.order_by.clear();
             compares_by_other(&mut expr, schema);
             return Ok(Transformed::yes(expr));
