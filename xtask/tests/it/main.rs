@@ -73,6 +73,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "connectors",
             "cold",
             "alerts",
+            "analyzer",
             "window_functions",
             "series_functions",
             "model",

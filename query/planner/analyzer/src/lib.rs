@@ -33,6 +33,6 @@ mod typed;
 
 pub use catalog::{Callable, Catalog, Relation, TimeSteps, View};
 pub use output::{Analyzed, Reading, analyze, answer_form, literal_value};
-pub use parameters::{Parameter, Parameters};
+pub use parameters::{Parameter, Parameters, SlotCheck};
 pub use typing::Dialect;
 pub use typing::is_built_in;

@@ -4,16 +4,19 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::ScalarValue;
+use datafusion::execution::SessionState;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Placeholder;
 use model::sqlstate::UNDEFINED_PARAMETER;
-use typing::{SqlType, UNKNOWN};
+use typing::{Dialect, SqlType, UNKNOWN};
 use values::error::{Error, Result};
 use values::named::is_reg;
 use values::parameter::placeholder;
 use values::pg_type as pg;
+use values::time_zone::Zone;
 
 use crate::analyzer::Analyzer;
+use crate::catalog::Catalog;
 use crate::scope::Clause;
 use crate::typed::{Origin, Typed};
 
@@ -36,6 +39,42 @@ pub struct Parameter {
     pub told: Option<&'static str>,
     /// Whether its type cannot matter to the rest of the statement: it stands once, in WHERE or LIMIT.
     pub is_local: Option<bool>,
+    /// The types that a text in its places is read as.
+    read_as: Vec<SqlType>,
+}
+
+/// Tells whether the text of a constant or a parameter may fill its slot in a cached plan.
+pub struct SlotCheck<'a>(Analyzer<'a>);
+
+impl<'a> SlotCheck<'a> {
+    /// Makes the check for a session's dialect and zone.
+    pub fn new(
+        (state, catalog): (&'a SessionState, &'a dyn Catalog),
+        dialect: Dialect,
+        zone: Zone,
+    ) -> Self {
+        let mut analyzer = Analyzer::new(state, catalog, dialect, Parameters::Values(&[]).into());
+        analyzer.zone = zone;
+        Self(analyzer)
+    }
+
+    /// Returns whether a new plan would accept the text in each place of a parameter, and read it as `value`.
+    pub fn admits(&mut self, parameter: &Parameter, text: &str, value: &ScalarValue) -> bool {
+        parameter.read_as.iter().all(|ty| {
+            let Ok(read) = self.0.input(text, ty) else { return false };
+            // The plan itself converts a value of another form, and spells UUIDs and documents.
+            let is_converted = ty.base == pg::UUID || ty.is_json();
+            let literal = read.expr.as_literal().filter(|_| !is_converted);
+            literal.is_none_or(|read| read == value || read.data_type() != value.data_type())
+        })
+    }
+}
+
+impl Parameter {
+    /// Returns whether some texts are no values of it, or other values than they seem.
+    pub fn needs_check(&self) -> bool {
+        !self.read_as.is_empty()
+    }
 }
 
 /// The parameters, as far as the analysis has found them.
@@ -49,11 +88,9 @@ impl<'a> From<Parameters<'a>> for Found<'a> {
         match parameters {
             Parameters::Values(values) => Self { values: Some(values), types: Vec::new() },
             Parameters::Types(types) => {
-                let types = types.iter().map(|form| Parameter {
-                    form: form.clone(),
-                    told: None,
-                    is_local: None,
-                });
+                let types = types
+                    .iter()
+                    .map(|form| Parameter { form: form.clone(), ..Parameter::default() });
                 Self { values: None, types: types.collect() }
             }
         }
@@ -125,6 +162,10 @@ impl Analyzer<'_> {
         let is_postgresql = self.is_postgresql();
         let Origin::Parameter(number) = value.origin else { return value };
         let Some(found) = self.parameters.types.get_mut(number - 1) else { return value };
+        let is_text = wanted.is_unknown() || matches!(wanted.oid(), pg::TEXT | pg::VARCHAR);
+        if !is_text && !found.read_as.contains(wanted) {
+            found.read_as.push(wanted.clone());
+        }
         if found.form.is_none() && !wanted.is_unknown() {
             // The value of a `regclass` is a name, and that of a record its text.
             let is_name = is_reg(wanted.oid()) || wanted.fields.is_some();

@@ -45,8 +45,9 @@ impl Constant {
             (Self::Number(number), DataType::Float64) => {
                 // A whole number is one before it is a double: -0 is 0.
                 let whole = number.parse::<i64>().map(|whole| whole as f64);
-                let number = whole.or_else(|_| number.parse::<f64>()).ok()?;
-                number.is_finite().then(|| number.into())
+                let double = whole.or_else(|_| number.parse::<f64>()).ok()?;
+                let is_zero = number.bytes().all(|byte| b"-.0".contains(&byte));
+                (double.is_normal() || is_zero).then(|| double.into())
             }
             (Self::Text(digits), DataType::Int16 | DataType::Int32 | DataType::Int64) => {
                 Self::Number(digits.clone()).value(data_type, zone, now_ns)

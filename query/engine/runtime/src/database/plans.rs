@@ -111,7 +111,7 @@ pub struct CachedQuery {
     /// If it reads views, the only catalog under which it holds.
     pub catalog: Option<Weak<meta::Catalog>>,
     /// The type of each parameter and constant.
-    pub types: Vec<DataType>,
+    pub types: Vec<analyzer::Parameter>,
     /// The names and types of the columns of its rows, for clients.
     pub columns: SchemaRef,
     /// What a client that asks is told.

@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 
-use analyzer::{Analyzed, Parameters};
+use analyzer::{Analyzed, Parameter, Parameters, SlotCheck};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{ScalarValue, TableReference};
 use datafusion::execution::{SessionState, TaskContext};
@@ -33,6 +33,7 @@ use values::error::Result;
 use values::types::sql_type;
 
 use crate::planning::Ready;
+use crate::planning::relations::Relations;
 use crate::planning::{files, origins, views};
 use crate::state::Session;
 use runtime::access::{Need, Object, check};
@@ -104,6 +105,8 @@ struct CacheLookup<'a> {
     parameters: usize,
     params: &'a [ScalarValue],
     constants: Vec<Constant>,
+    /// What `now()` stands for.
+    now_ns: i64,
     /// `None` if the query is only described.
     scans: Option<Arc<ScanContext>>,
 }
@@ -131,21 +134,46 @@ impl CacheLookup<'_> {
 
     /// Returns parameters and constants as values of their types; `None` where one is not exactly that, or
     /// NULL.
-    fn values(&self, types: &[DataType], session: &Session) -> Option<Vec<ScalarValue>> {
-        let (zone, now_ns) = (session.zone(), session.now_ns() / 1_000 * 1_000);
+    fn values(&self, types: &[Parameter], session: &Session) -> Option<Vec<ScalarValue>> {
+        let (zone, now_ns) = (session.zone(), self.now_ns);
         let (of_params, of_constants) = types.split_at_checked(self.parameters)?;
         if self.params.len() != self.parameters {
             return None;
         }
         let params = self.params.iter().zip(of_params);
-        let params = params
-            .map(|(param, data_type)| (param.data_type() == *data_type).then(|| param.clone()));
+        let params = params.map(|(param, slot)| {
+            (param.data_type() == *slot.form.as_ref()?).then(|| param.clone())
+        });
         let constants = self.constants.iter().zip(of_constants);
         let constants =
-            constants.map(|(constant, data_type)| constant.value(data_type, &zone, now_ns));
+            constants.map(|(constant, slot)| constant.value(slot.form.as_ref()?, &zone, now_ns));
         // What is compared with NULL is not asked of storage, and never holds.
         let values: Vec<ScalarValue> = params.chain(constants).collect::<Option<_>>()?;
-        (!values.iter().any(ScalarValue::is_null)).then_some(values)
+        let fit =
+            !values.iter().any(ScalarValue::is_null) && self.are_admitted(types, &values, session);
+        fit.then_some(values)
+    }
+
+    /// Returns whether a new plan would read the texts among the parameters and constants as these values.
+    fn are_admitted(&self, types: &[Parameter], values: &[ScalarValue], session: &Session) -> bool {
+        let of_params = self.params.iter().map(|param| param.try_as_str().flatten());
+        let of_constants = self.constants.iter().map(|constant| match constant {
+            Constant::Text(text) => Some(text.as_str()),
+            Constant::Number(_) | Constant::Now => None,
+        });
+        let state = session.database().template();
+        let relations = Relations::new(session, state.catalog_list().as_ref());
+        let mut check = None;
+        of_params.chain(of_constants).zip(types).zip(values).all(|((text, slot), value)| {
+            let Some(text) = text.filter(|_| slot.needs_check()) else { return true };
+            let check = check.get_or_insert_with(|| {
+                let zone = session.zone();
+                // Both must read `now` as the same time.
+                let now_ns = zone.now_ns().unwrap_or(self.now_ns);
+                SlotCheck::new((state, &relations), session.dialect(), zone.with_now(Some(now_ns)))
+            });
+            check.admits(slot, text, value)
+        })
     }
 }
 
@@ -257,8 +285,8 @@ impl Session {
             parameters: taken.parameters,
         };
         let NormalizedQuery { query, parameters, constants } = taken;
-        let asked =
-            CacheLookup { kind: Arc::new(kind), query, parameters, params, constants, scans: None };
+        let (kind, now_ns) = (Arc::new(kind), self.now_ns() / 1_000 * 1_000);
+        let asked = CacheLookup { kind, query, parameters, params, constants, now_ns, scans: None };
         (asked.kind.text.len() <= TEXT_BYTES_MAX).then_some(asked)
     }
 
@@ -393,16 +421,11 @@ impl Session {
         }
         let mut sent: Vec<_> = asked.params.iter().map(|param| Some(param.data_type())).collect();
         sent.resize(asked.parameters + asked.constants.len(), None);
-        let Analyzed { plan, columns, parameters, is_specific, .. } =
+        let Analyzed { plan, columns, parameters: types, is_specific, .. } =
             self.analyze(&state, &asked.query, self.dialect(), Parameters::Types(&sent)).await?;
         if is_specific || !plan_template::is_immutable(&plan)? || lists::meet(&plan)? {
             return Ok(None);
         }
-        let Some(types) =
-            parameters.into_iter().map(|found| found.form).collect::<Option<Vec<DataType>>>()
-        else {
-            return Ok(None);
-        };
         let Some(values) = asked.values(&types, self) else { return Ok(None) };
         bound.set(values.clone());
         let columns = origins::with_modifiers(self, &plan, &columns);

@@ -86,7 +86,7 @@ impl Analyzer<'_> {
 
     fn type_operand(&mut self, value: Typed, beside: &SqlType) -> Result<Typed> {
         match (&value.origin, &beside.form) {
-            // A label that no value has matches nothing; its check would keep the plan from being kept.
+            // Storage can look up a bare slot. `SlotCheck` checks its label.
             (Origin::Parameter(_), _)
                 if beside.labels.is_some() && !beside.is_array() && value.text().is_none() =>
             {
