@@ -477,6 +477,17 @@ impl Settings {
         options.auto_detect = options.auto_detect.or(detects);
     }
 
+    /// Returns whether queries get all rules, or only those that they need to run.
+    pub fn optimizes(&self) -> bool {
+        self.changed.get("cnosdb.optimizer").is_none_or(|value| value == "on")
+    }
+
+    /// Returns whether queries may use cached plans.
+    pub fn caches_plans(&self) -> bool {
+        let mode = self.changed.get("plan_cache_mode");
+        self.optimizes() && mode.is_none_or(|mode| mode != "force_custom_plan")
+    }
+
     /// Returns what writes wait for.
     pub fn consistency(&self) -> Consistency {
         match self.changed.get(CONSISTENCY).map(String::as_str) {

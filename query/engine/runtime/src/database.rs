@@ -396,9 +396,9 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
         .with_information_schema(false)
         .with_collect_statistics(false)
         .with_extension(Arc::new(TakesParameters(|table| table.is::<OrdinaryRows>())))
-        .with_extension(Arc::new(ColumnCache::new(config.column_cache_bytes)))
-        .with_prefer_existing_sort(true);
+        .with_extension(Arc::new(ColumnCache::new(config.column_cache_bytes)));
     let options = session.options_mut();
+    options.optimizer = rules::options();
     options.sql_parser.dialect = datafusion::config::Dialect::PostgreSQL;
     options.sql_parser.map_string_types_to_utf8view = false;
     options.execution.time_zone = Some(TIME_ZONE.to_owned());

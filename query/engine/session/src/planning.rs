@@ -401,7 +401,7 @@ impl Session {
     /// Returns from how many rows on other nodes those work on what they read; `None` where there are no
     /// others.
     pub(crate) fn stage_rows_min(&self) -> Result<Option<usize>> {
-        if !self.database().has_stages() {
+        if !self.database().has_stages() || !self.settings.lock().optimizes() {
             return Ok(None);
         }
         let rows = self.settings.lock().get(STAGE_ROWS)?;

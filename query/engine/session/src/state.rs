@@ -408,6 +408,9 @@ impl Session {
         if let Some(order) = self.settings.lock().date_order() {
             options.extensions.insert(DateStyle(order));
         }
+        if !self.settings.lock().optimizes() {
+            options.extensions.insert(expressions::rules::Unoptimized);
+        }
         options.extensions.insert(SessionObjects(Arc::clone(&names) as Arc<dyn ObjectNames>));
         options.extensions.insert(SessionContext { names, pid: self.pid() });
         config

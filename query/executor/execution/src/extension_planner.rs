@@ -16,6 +16,7 @@ use crate::asof_join::{self, AsOfJoin};
 use crate::first_rows::{self, FirstRows};
 use crate::gap_fill::{self, GapFill};
 use crate::lazy_conditions::lazy_plan;
+use crate::opaque_terms::with_opaque_terms;
 use crate::plan_nodes::PlannedPlan;
 use crate::window_states::history::{mark_windowed, may_have_history};
 
@@ -42,7 +43,9 @@ impl Planner {
                 may_have_history(plan)?.then(|| mark_windowed(plan.clone())).transpose()?;
             let plan = marked.as_ref().unwrap_or(plan);
             let lazy = lazy_plan(plan)?;
-            planner.create_physical_plan(lazy.as_ref().unwrap_or(plan), session).await
+            let plan = lazy.as_ref().unwrap_or(plan);
+            let opaque = with_opaque_terms(plan)?;
+            planner.create_physical_plan(opaque.as_ref().unwrap_or(plan), session).await
         })
     }
 }

@@ -16,6 +16,7 @@
 //! | `first_rows`           | DISTINCT ON of the newest rows                                |
 //! | `widening`             | the first rows by time, from as few times as possible         |
 //! | `lazy_conditions`      | AND and OR that keep rows from a term which would fail        |
+//! | `opaque_terms`         | terms of filters that the physical planner must not look into |
 //! | `extension_planner`    | physical nodes of our own logical ones                        |
 //! | `plan_nodes`           | what our nodes of plans share                                 |
 //! | `async_methods`        | async methods of traits, in a form that compiles quickly      |
@@ -35,6 +36,7 @@ pub mod extension_planner;
 pub mod first_rows;
 pub mod gap_fill;
 pub mod lazy_conditions;
+mod opaque_terms;
 pub mod plan_nodes;
 pub mod plan_template;
 pub mod rules;

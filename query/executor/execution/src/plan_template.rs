@@ -4,7 +4,6 @@
 //! filled one would share.
 
 mod few_rows;
-pub mod lists;
 
 use std::sync::Arc;
 
@@ -17,7 +16,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, Extension, Filter, LogicalPlan, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility,
 };
-use datafusion::physical_expr::expressions::{DynamicFilterPhysicalExpr, InListExpr, in_list, lit};
+use datafusion::physical_expr::expressions::{InListExpr, in_list, lit};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -160,10 +159,7 @@ pub fn layouts(
             // Of rows that are known a plan may tell all before it runs.
             fits &= scan.reopening().is_some() && !scan.is_known() && !scan.has_left_out();
             layouts.push(scan.layout());
-        } else if let Some(filter) = node.downcast_ref::<FilterExec>() {
-            fits &=
-                !filter.predicate().exists(|expr| Ok(expr.is::<DynamicFilterPhysicalExpr>()))?;
-        } else {
+        } else if !node.is::<FilterExec>() {
             fits &= (is_plain(node) || is_reusable(node)) && !has_slots(node)?;
         }
         Ok(if fits { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
@@ -172,11 +168,8 @@ pub fn layouts(
 }
 
 fn is_plain(node: &Arc<dyn ExecutionPlan>) -> bool {
-    if node.is::<AggregateExec>() {
-        // What it tells of its groups while it runs, a filled one would tell of others.
-        return node.dynamic_expressions_produced().is_empty();
-    }
     node.is::<ProjectionExec>()
+        || node.is::<AggregateExec>()
         || node.is::<SortExec>()
         || node.is::<SortPreservingMergeExec>()
         || node.is::<CoalescePartitionsExec>()

@@ -123,7 +123,7 @@ impl StretchAggregateExec {
         let aggregate = node.downcast_ref::<AggregateExec>()?;
         let groups = aggregate.group_expr();
         let has_groups = groups.is_single() && !groups.is_empty();
-        if !has_groups || !is_partial(node, aggregate) || !has_plain_functions(aggregate) {
+        if !has_groups || !is_partial(aggregate) || !has_plain_functions(aggregate) {
             return None;
         }
         let keys: Vec<&Arc<dyn PhysicalExpr>> = groups.expr().iter().map(|(key, _)| key).collect();
@@ -167,15 +167,14 @@ pub(crate) fn is_final(aggregate: &AggregateExec) -> bool {
 }
 
 /// Returns whether an aggregation is the first half of one, of all rows as they are.
-pub fn is_plain(node: &Arc<dyn ExecutionPlan>, aggregate: &AggregateExec) -> bool {
-    is_partial(node, aggregate) && aggregate.filter_expr().iter().all(Option::is_none)
+pub fn is_plain(aggregate: &AggregateExec) -> bool {
+    is_partial(aggregate) && aggregate.filter_expr().iter().all(Option::is_none)
 }
 
 /// Returns whether an aggregation is the first half of one, without a limit or DISTINCT.
-fn is_partial(node: &Arc<dyn ExecutionPlan>, aggregate: &AggregateExec) -> bool {
+fn is_partial(aggregate: &AggregateExec) -> bool {
     *aggregate.mode() == AggregateMode::Partial
         && aggregate.limit_options().is_none()
-        && node.dynamic_expressions_produced().is_empty()
         && aggregate.aggr_expr().iter().all(|function| !function.is_distinct())
 }
 

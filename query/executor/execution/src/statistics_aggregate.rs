@@ -100,7 +100,7 @@ impl<'a> Asked<'a> {
         let (input, groups) = (aggregate.input(), aggregate.group_expr());
         let scan = scan_below(input)?;
         let is_asked = scan.may_know_groups()
-            && is_plain(node, aggregate)
+            && is_plain(aggregate)
             && (groups.is_single() || groups.is_empty());
         if !is_asked {
             return None;

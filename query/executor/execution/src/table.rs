@@ -280,6 +280,15 @@ impl TskvTable {
             || self.cluster.catalog().has_thin_buckets(database.id)
     }
 
+    /// Returns whether states of it outlive its rows, or will.
+    pub(crate) fn is_downsampled(&self) -> bool {
+        let ReadTable { database, table, .. } = &self.table;
+        let catalog = self.cluster.catalog();
+        catalog.has_thin_buckets(database.id)
+            || (database.options.ttl != Span::Infinite
+                && catalog.retained(database.id).iter().any(|one| one.states.are_of(table.id)))
+    }
+
     /// Returns whether tags or a value index find the rows of a join's keys.
     pub fn finds_keys(&self, filter: &KeyFilter) -> bool {
         self.table.finds_keys(filter)

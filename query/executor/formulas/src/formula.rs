@@ -16,12 +16,12 @@ use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Volatility};
-use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use datafusion::sql::sqlparser::ast;
-use execution::plan_template::{lists, slot, with_constants};
+use execution::plan_template::{slot, with_constants};
 use expressions::functions::characters::PADDED;
 use expressions::rules::float_matches::with_float_matches;
+use expressions::rules::simplify::simplified;
 use expressions::walk::Walk;
 use model::UserId;
 use sql::normalize::{is_moving, is_still};
@@ -77,8 +77,7 @@ impl Formula {
         let context = SimplifyContext::builder()
             .with_schema(Arc::clone(&schema))
             .with_config_options(Arc::clone(state.config_options()));
-        let expression =
-            ExprSimplifier::new(context.build()).simplify(expression).ok().filter(can_be_kept)?;
+        let expression = simplified(expression, context.build()).ok().filter(can_be_kept)?;
         let rounds = expression.exists(|node| Ok(is_call_of(node, "round_double"))).ok()?;
         let expression =
             with_float_matches(expression, &schema).ok()?.transform_up(slot).ok()?.data;
@@ -140,7 +139,7 @@ fn analyzed(
     let found =
         analyzer::analyze(&query, (state, &relations), scope.dialect, Parameters::Types(inputs))
             .ok()?;
-    if found.is_specific || !is_still(tree) || lists::meet(&found.plan).ok()? {
+    if found.is_specific || !is_still(tree) {
         return None;
     }
     let plan = state.analyzer().execute_and_check(found.plan, state.config_options(), |_, _| {});

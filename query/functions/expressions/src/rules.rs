@@ -4,7 +4,7 @@ pub mod array_orders;
 pub mod checked_arithmetic;
 pub mod correlated_keys;
 mod effects;
-pub mod float_join_keys;
+pub mod empty_sorts;
 pub mod float_matches;
 pub mod guarded;
 pub mod nested_firsts;
@@ -15,7 +15,22 @@ pub mod nullable_subqueries;
 pub mod opaque_casts;
 pub mod ordered_inputs;
 pub mod random_once;
-pub mod sort_keys;
+pub mod simplify;
 pub mod text_casts;
 pub mod timestamps;
 pub mod walk;
+
+use datafusion::config::ConfigOptions;
+
+/// Stands among the options of a query whose session has turned `cnosdb.optimizer` off.
+#[derive(Clone, Copy, Debug)]
+pub struct Unoptimized;
+
+values::session_option!(Unoptimized, "unoptimized");
+
+impl Unoptimized {
+    /// Returns whether a query gets only the rules that it needs to run.
+    pub fn is_in(options: &ConfigOptions) -> bool {
+        options.extensions.get::<Self>().is_some()
+    }
+}

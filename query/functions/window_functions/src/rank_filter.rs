@@ -10,16 +10,13 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{UInt32Array, make_comparator};
 use datafusion::arrow::compute::{partition, take_record_batch};
-use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
-use datafusion::physical_expr::{
-    PhysicalExpr, PhysicalSortExpr, ScalarFunctionExpr, split_conjunction,
-};
+use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr, split_conjunction};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -100,16 +97,17 @@ fn reordering(mut node: &Plan) -> (Vec<&Plan>, &Plan) {
 fn upper_bound(condition: &Expression) -> Option<(usize, usize)> {
     let comparison = condition.downcast_ref::<BinaryExpr>()?;
     let limit = match comparison.right().downcast_ref::<Literal>()?.value() {
+        // `IS TRUE`
+        ScalarValue::Boolean(Some(true)) if *comparison.op() == Operator::IsNotDistinctFrom => {
+            return upper_bound(comparison.left());
+        }
         ScalarValue::Int64(limit) => usize::try_from((*limit)?).ok()?,
         ScalarValue::UInt64(limit) => usize::try_from((*limit)?).ok()?,
         _ => return None,
     };
     let left = comparison.left();
-    let is_cast = left.is::<CastExpr>()
-        || left.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| {
-            call.name() == "hidden_cast" && *call.return_type() == DataType::Int64
-        });
-    let rank = if is_cast { left.children().pop()? } else { left }.downcast_ref::<Column>()?;
+    let rank = if left.is::<CastExpr>() { left.children().pop()? } else { left };
+    let rank = rank.downcast_ref::<Column>()?;
     let is_bound = matches!(comparison.op(), Operator::Lt | Operator::LtEq | Operator::Eq);
     is_bound.then_some((rank.index(), limit))
 }

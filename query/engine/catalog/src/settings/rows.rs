@@ -5,7 +5,7 @@
 //! and its category, as the columns of `pg_settings`.
 //! Invariant: rows are in the order of their names in lower case.
 
-pub(super) const ROWS: [&str; 360] = [
+pub(super) const ROWS: [&str; 361] = [
     "allow_in_place_tablespaces|bool||superuser||||off|Developer Options",
     "allow_system_table_mods|bool||superuser||||off|Developer Options",
     "application_name|string||user|||||Reporting and Logging / What to Log",
@@ -52,6 +52,7 @@ pub(super) const ROWS: [&str; 360] = [
     "client_min_messages|enum||user|||debug5,debug4,debug3,debug2,debug1,log,notice,warning,error|notice|Client Connection Defaults / Statement Behavior",
     "cluster_name|string||postmaster|||||Reporting and Logging / Process Title",
     "cnosdb.dialect|enum||user|||cnosdb,postgresql|cnosdb|CnosDB",
+    "cnosdb.optimizer|bool||user||||on|CnosDB",
     "commit_delay|integer||superuser|0|100000||0|Write-Ahead Log / Settings",
     "commit_siblings|integer||user|0|1000||5|Write-Ahead Log / Settings",
     "compute_query_id|enum||superuser|||auto,regress,on,off|auto|Statistics / Monitoring",

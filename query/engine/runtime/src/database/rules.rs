@@ -1,32 +1,33 @@
-//! Every rule that rewrites a plan, in the order in which it runs.
+//! Every rule that rewrites a plan, in the order in which it runs, and every option of DataFusion's optimizer.
 //!
-//! A comment says why a rule depends on its place; what it does is in its own file. EXPLAIN VERBOSE
-//! prints the plan after each rule.
+//! These lists allow: a rule that a new DataFusion adds is off until it is named here, and a new option does not compile.
+//! A comment says why a rule depends on its place; what it does is in its own file. EXPLAIN VERBOSE prints the plan after
+//! each rule. Between the logical and the physical rules, `execution::extension_planner` prepares the conditions.
+//!
+//! Left out, because they give wrong results or change no plan of ours: `EliminateDuplicatedExpr`, `FilterNullJoinKeys`,
+//! `UnionsToFilter`, `ExtractLeafExpressions`, `PushDownLeafProjections`, `TopKAggregation`, `WindowTopN` and
+//! `HashJoinBuffering`.
+
+mod listed;
 
 use std::sync::Arc;
 
+use datafusion::config::OptimizerOptions;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
-use datafusion::optimizer::{AnalyzerRule, Optimizer, OptimizerRule};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
-use execution::rules::requirements::KeepSortsBelowCalls;
+use datafusion::optimizer::{self as logical, AnalyzerRule, OptimizerRule};
+use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
+use datafusion::physical_optimizer::output_requirements::OutputRequirements;
+use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
+use datafusion::physical_optimizer::{self as physical, PhysicalOptimizerRule};
+use execution::lazy_conditions::joins::OnTheirOwnSide;
+use execution::rules::false_orders::FalseOrders;
+use execution::rules::filters_first::FiltersFirst;
+use execution::rules::guarded::{self, Only};
+use execution::window_states::history::KeepAggregates;
 use expressions::rules;
-use expressions::rules::guarded::guarded;
+use expressions::rules::guarded::{PushFiltersDown, SingleDistinct};
 
-type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
-type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
-
-/// DataFusion's rule that chooses the build side of a join. The rules after it rely on orderings.
-const JOIN_SELECTION: &str = "join_selection";
-
-/// DataFusion's rule that makes keys of the conditions of a join.
-const EXTRACTS_KEYS: &str = "extract_equijoin_predicate";
-
-/// DataFusion's rule that moves conditions towards the tables.
-const PUSHES_FILTERS: &str = "push_down_filter";
-
-/// DataFusion's rule that computes a repeated expression once.
-const SHARES_EXPRESSIONS: &str = "common_sub_expression_eliminate";
+use self::listed::{faster, needed, unoptimized};
 
 /// Returns the rules that choose kernels and operators for the plan of the analyzer. Each runs once, and changes no type.
 pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
@@ -55,81 +56,148 @@ pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
     ]
 }
 
-/// Returns DataFusion's rules for logical plans, then ours. The list runs until nothing changes.
-pub(super) fn optimizer_rules() -> Vec<LogicalRule> {
-    // It takes the place of DataFusion's rule of the same name.
-    let sort_keys: LogicalRule = Arc::new(rules::sort_keys::DuplicatedExpressions::default());
-    let replace = |rule: LogicalRule| -> LogicalRule {
-        match rule.name() {
-            name if name == sort_keys.name() => Arc::clone(&sort_keys),
-            PUSHES_FILTERS => {
-                Arc::new(execution::lazy_conditions::joins::OnTheirOwnSide(guarded(rule)))
-            }
-            _ => guarded(rule),
-        }
-    };
-    let own: [LogicalRule; 6] = [
-        Arc::new(rules::nested_firsts::NestedFirsts),
-        // Before the next one, which looks at keys.
-        Arc::new(rules::null_safe_joins::NullSafeKeys),
-        Arc::new(rules::float_join_keys::FloatJoinKeys),
+/// Returns the rules for logical plans. The list runs until nothing changes, three times at most.
+pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
+    vec![
+        needed(logical::rewrite_set_comparison::RewriteSetComparison::new()),
+        faster(logical::optimize_unions::OptimizeUnions::new()),
+        faster(rules::simplify::Simplify::default()),
+        unoptimized(rules::simplify::ExpandCalls),
+        needed(logical::replace_distinct_aggregate::ReplaceDistinctWithAggregate::new()),
+        faster(logical::eliminate_join::EliminateJoin::new()),
+        needed(logical::decorrelate_predicate_subquery::DecorrelatePredicateSubquery::new()),
+        needed(logical::scalar_subquery_to_join::ScalarSubqueryToJoin::new()),
+        needed(logical::decorrelate_lateral_join::DecorrelateLateralJoin::new()),
+        // The join of NOT IN must have a key.
+        needed(logical::extract_equijoin_predicate::ExtractEquijoinPredicate::new()),
+        needed(rules::null_safe_joins::NullSafeConditions),
+        needed(rules::empty_sorts::LimitEmptySorts),
+        faster(logical::eliminate_filter::EliminateFilter::new()),
+        faster(logical::eliminate_cross_join::EliminateCrossJoin::new()),
+        faster(logical::eliminate_limit::EliminateLimit::new()),
+        faster(logical::propagate_empty_relation::PropagateEmptyRelation::new()),
+        faster(logical::eliminate_outer_join::EliminateOuterJoin::new()),
+        faster(logical::push_down_limit::PushDownLimit::new()),
+        faster(OnTheirOwnSide(Arc::new(PushFiltersDown::default()))),
+        faster(SingleDistinct::default()),
+        faster(logical::eliminate_group_by_constant::EliminateGroupByConstant::new()),
+        faster(execution::lazy_conditions::SafeTermsFirst),
+        faster(logical::common_subexpr_eliminate::CommonSubexprEliminate::new()),
+        faster(KeepAggregates(Arc::new(logical::optimize_projections::OptimizeProjections::new()))),
+        faster(rules::nested_firsts::NestedFirsts),
+        faster(rules::null_safe_joins::NullSafeKeys),
         // After simplification, which makes IN lists of comparisons joined by OR.
-        Arc::new(rules::float_matches::FloatMatches),
-        // After the rules that unwrap casts and push filters down.
-        Arc::new(rules::opaque_casts::OpaqueCasts),
+        needed(rules::float_matches::FloatMatches),
+        // After the rules that unwrap casts.
+        needed(rules::opaque_casts::OpaqueCasts),
         // After filters and limits have been pushed down.
-        Arc::new(ordinary_tables::read::FirstRowsByIndex),
-    ];
-    let mut all: Vec<_> = Optimizer::new().rules.into_iter().map(replace).chain(own).collect();
-    let extraction = all.iter().position(|rule| rule.name() == EXTRACTS_KEYS);
-    all.insert(
-        extraction.map_or(0, |place| place + 1),
-        Arc::new(rules::null_safe_joins::NullSafeConditions),
-    );
-    let sharing = all.iter().position(|rule| rule.name() == SHARES_EXPRESSIONS);
-    all.insert(sharing.unwrap_or(0), Arc::new(execution::lazy_conditions::SafeTermsFirst));
-    all
+        faster(ordinary_tables::read::FirstRowsByIndex),
+    ]
 }
 
 /// Returns the rules for physical plans. Each runs once.
-pub(super) fn physical_rules() -> Vec<PhysicalRule> {
-    // First, while an aggregate still stands directly above its scan.
-    let first: PhysicalRule = Arc::new(execution::window_states::WindowStates);
-    // After DataFusion's rules, because they match the final sorts, limits and partial aggregates.
-    let last: Vec<PhysicalRule> = vec![
-        Arc::new(execution::rules::generated_order::GeneratedOrder),
-        Arc::new(execution::rules::last_rows::LastRows),
-        Arc::new(execution::rules::float_keys::FloatKeys),
-        Arc::new(execution::rules::far_pages::FarPages),
+pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
+    use execution::rules as own;
+    let projections = || FiltersFirst(Arc::new(ProjectionPushdown::new()));
+    let statistics = physical::aggregate_statistics::AggregateStatistics::new();
+    let window_limits = physical::limit_pushdown_past_window::LimitPushPastWindows::new();
+    vec![
+        // First, while an aggregate still stands directly above its scan. Only it reads downsampled times.
+        needed(execution::window_states::WindowStates),
+        needed(OutputRequirements::new_add_mode()),
+        faster(Only::new(statistics, guarded::has_plain_totals)),
+        needed(own::requirements::KeepSortsBelowCalls),
+        faster(own::slot_estimates::SlotEstimates),
+        faster(own::join_order::JoinOrder(ordinary_tables::read::RowScanExec::is_unique)),
+        needed(physical::join_selection::JoinSelection::new()),
+        // After the sides of joins are chosen, and before the rules that rely on orders.
+        faster(FalseOrders::Doubtful),
+        unoptimized(FalseOrders::All),
+        faster(physical::limited_distinct_aggregation::LimitedDistinctAggregation::new()),
+        faster(Only::new(FilterPushdown::new(), guarded::can_filter_files)),
+        needed(physical::ensure_requirements::EnsureRequirements::new()),
+        faster(physical::combine_partial_final_agg::CombinePartialFinalAggregate::new()),
+        needed(physical::update_aggr_exprs::OptimizeAggregateOrder::new()),
+        faster(projections()),
+        needed(OutputRequirements::new_remove_mode()),
+        faster(own::top_groups::TopGroups),
+        faster(Only::new(window_limits, guarded::has_lone_windows)),
+        faster(physical::limit_pushdown::LimitPushdown::new()),
+        faster(physical::topk_repartition::TopKRepartition::new()),
+        faster(Only::new(projections(), guarded::has_distinct_names)),
+        faster(physical::pushdown_sort::PushdownSort::new()),
+        needed(physical::ensure_coop::EnsureCooperative::new()),
+        faster(Only::new(FilterPushdown::new_post_optimization(), guarded::can_filter_files)),
+        needed(own::requirements::RestoreRequirements::default()),
+        // The rest matches the final sorts, limits and partial aggregates.
+        needed(own::generated_order::GeneratedOrder),
+        faster(own::last_rows::LastRows),
+        faster(own::far_pages::FarPages),
         // Before `RunAggregation`, which replaces the partial aggregate that it looks for.
-        Arc::new(execution::statistics_aggregate::StatisticsAggregation),
+        faster(execution::statistics_aggregate::StatisticsAggregation),
         // After `StatisticsAggregation`, which adds partitions.
-        Arc::new(execution::rules::series_partitions::KeepSeriesPartitions),
+        faster(own::series_partitions::KeepSeriesPartitions),
         // After that, because a repartition hides the order of a scan.
-        Arc::new(execution::rules::first_tag_order::FirstTagOrder),
-        Arc::new(execution::run_aggregate::RunAggregation),
-        // After the rules that look for DataFusion's windows.
-        Arc::new(window_functions::UseWindowKernels),
-        Arc::new(execution::rules::retained_batches::RetainedBatches),
-        Arc::new(execution::rules::early_rows::EarlyRows),
-        Arc::new(execution::rules::limited_locks::StopLocksAtLimit),
-        Arc::new(execution::widening::Widening),
+        faster(own::first_tag_order::FirstTagOrder),
+        faster(execution::run_aggregate::RunAggregation),
+        // After the rules that look for DataFusion's windows. Only it has frames by a zone's calendar.
+        needed(window_functions::UseWindowKernels),
+        needed(own::retained_batches::RetainedBatches),
+        faster(own::early_rows::EarlyRows),
+        needed(own::limited_locks::StopLocksAtLimit),
+        faster(execution::widening::Widening),
         // After all rules that change partitions.
-        Arc::new(execution::rules::keyed_recursion::DeduplicateRecursionByKey),
-    ];
-    std::iter::once(first).chain(datafusion_physical_rules()).chain(last).collect()
+        needed(own::keyed_recursion::DeduplicateRecursionByKey),
+    ]
 }
 
-/// Returns DataFusion's rules for physical plans, with guards against their wrong results.
-fn datafusion_physical_rules() -> Vec<PhysicalRule> {
-    let mut rules = execution::rules::guarded::guarded(PhysicalOptimizer::new().rules);
-    let selection = rules.iter().position(|rule| rule.name() == JOIN_SELECTION);
-    let false_orders = Arc::new(execution::rules::false_orders::FalseOrders);
-    rules.insert(selection.map_or(0, |place| place + 1), false_orders);
-    let order =
-        execution::rules::join_order::JoinOrder(ordinary_tables::read::RowScanExec::is_unique);
-    rules.insert(selection.unwrap_or(0), Arc::new(order));
-    rules.insert(selection.unwrap_or(0), Arc::new(execution::rules::slot_estimates::SlotEstimates));
-    rules.insert(selection.unwrap_or(0), Arc::new(KeepSortsBelowCalls));
-    rules
+/// Returns the options of DataFusion's rules and of its physical planner.
+pub(super) fn options() -> OptimizerOptions {
+    OptimizerOptions {
+        max_passes: 3,
+        skip_failed_rules: false,
+        // Switches within the rules of the lists.
+        enable_distinct_aggregation_soft_limit: true,
+        enable_window_limits: true,
+        enable_topk_repartition: true,
+        enable_sort_pushdown: true,
+        enable_physical_uncorrelated_scalar_subquery: true,
+        // Those of rules that are left out.
+        enable_topk_aggregation: false,
+        enable_window_topn: false,
+        enable_leaf_expression_pushdown: false,
+        enable_unions_to_filter: false,
+        filter_null_join_keys: false,
+        expand_views_at_output: false,
+        // Only scans of files take filters that change while a query runs. That of a join tells 0 from -0.
+        enable_dynamic_filter_pushdown: true,
+        enable_topk_dynamic_filter_pushdown: true,
+        enable_join_dynamic_filter_pushdown: false,
+        enable_aggregate_dynamic_filter_pushdown: false,
+        hash_join_inlist_pushdown_max_size: 0,
+        hash_join_inlist_pushdown_max_distinct_values: 0,
+        // Joins. `FalseOrders` knows those by hash and by nested loops.
+        prefer_hash_join: true,
+        enable_piecewise_merge_join: false,
+        allow_symmetric_joins_without_pruning: false,
+        join_reordering: true,
+        top_down_join_key_reordering: true,
+        hash_join_single_partition_threshold: 1 << 20,
+        hash_join_single_partition_threshold_rows: 128 << 10,
+        // Estimates.
+        use_statistics_registry: false,
+        default_filter_selectivity: 20,
+        // Partitions.
+        enable_round_robin_repartition: true,
+        repartition_aggregations: true,
+        repartition_joins: true,
+        repartition_windows: true,
+        repartition_sorts: true,
+        repartition_file_scans: true,
+        repartition_file_min_size: 1 << 20,
+        preserve_file_partitions: 0,
+        subset_repartition_threshold: 4,
+        prefer_existing_sort: true,
+        prefer_existing_union: false,
+    }
 }

@@ -19,7 +19,7 @@ use datafusion::common::{ScalarValue, TableReference};
 use datafusion::execution::{SessionState, TaskContext};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::sql::parser::Statement as DfStatement;
-use execution::plan_template::{self, lists};
+use execution::plan_template;
 use execution::scan::TskvScanExec;
 use execution::table::key_filter::JoinKeys;
 use ordinary_tables::STORED_SCHEMA;
@@ -261,7 +261,7 @@ impl Session {
 
     fn asked<'a>(&self, query: &DfStatement, params: &'a [ScalarValue]) -> Option<CacheLookup<'a>> {
         let is_array = |param: &ScalarValue| matches!(param.data_type(), DataType::List(_));
-        if params.iter().any(is_array) {
+        if params.iter().any(is_array) || !self.settings.lock().caches_plans() {
             return None;
         }
         let taken = normalize(query)?;
@@ -423,7 +423,7 @@ impl Session {
         sent.resize(asked.parameters + asked.constants.len(), None);
         let Analyzed { plan, columns, parameters: types, is_specific, .. } =
             self.analyze(&state, &asked.query, self.dialect(), Parameters::Types(&sent)).await?;
-        if is_specific || !plan_template::is_immutable(&plan)? || lists::meet(&plan)? {
+        if is_specific || !plan_template::is_immutable(&plan)? {
             return Ok(None);
         }
         let Some(values) = asked.values(&types, self) else { return Ok(None) };

@@ -65,11 +65,8 @@ impl InnerQuery {
         let mut config = state.config().clone().with_target_partitions(1);
         let options = config.options_mut();
         stages::forbid(options);
-        // They would tell of the rows of an earlier run.
-        options.optimizer.enable_dynamic_filter_pushdown = false;
+        // It would tell of the rows of an earlier run.
         options.optimizer.enable_topk_dynamic_filter_pushdown = false;
-        options.optimizer.enable_join_dynamic_filter_pushdown = false;
-        options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
         let (values, mut cluster) = (OuterValues::default(), None);
         config.set_extension(Arc::new(values.clone()));
         let takes = config.get_extension::<TakesParameters>();

@@ -13,6 +13,7 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Expr, Filter, Join, LogicalPlan};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use expressions::rules::guarded;
 
 use super::may_fail;
 
@@ -34,7 +35,9 @@ impl OptimizerRule for OnTheirOwnSide {
         plan: LogicalPlan,
         config: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
-        let Some((above, join)) = filtered_join(&plan) else { return self.0.rewrite(plan, config) };
+        let (above, LogicalPlan::Join(join)) = guarded::filtered(&plan) else {
+            return self.0.rewrite(plan, config);
+        };
         let on: Vec<&Expr> = join.filter.iter().flat_map(split_conjunction).collect();
         if !above.iter().chain(&on).any(|term| must_stay(term, join)) {
             return self.0.rewrite(plan, config);
@@ -54,19 +57,6 @@ impl OptimizerRule for OnTheirOwnSide {
             join.on.iter_mut().for_each(|(key, _)| *key = take(key).unalias());
         });
         Ok(Transformed::yes(plan))
-    }
-}
-
-/// Returns the join below any number of filters, and their terms, the lowest first.
-fn filtered_join(plan: &LogicalPlan) -> Option<(Vec<&Expr>, &Join)> {
-    match plan {
-        LogicalPlan::Join(join) => Some((Vec::new(), join)),
-        LogicalPlan::Filter(filter) => {
-            let (mut terms, join) = filtered_join(&filter.input)?;
-            terms.extend(split_conjunction(&filter.predicate));
-            Some((terms, join))
-        }
-        _ => None,
     }
 }
 

@@ -4,6 +4,7 @@
 //! they are not where rows of the first are equal (its issue 25052). Of ROLLUP and the like it says that a column stays in order
 //! and equal to what it was equal to, though it is NULL in some groups (its issue 24421). Who relied on that left out sorts, and made several groups of one.
 //! An outer join passes on that a column equals a constant, though it is NULL beside rows without a match.
+//! Above a UNION, a sort drops the keys that are constant in each partition, though its partitions share one threshold of a LIMIT.
 //! So what such a node reads is put below one that hides its order.
 //!
 //! So is an OFFSET below a sort. DataFusion would move the sort below it, and there keep only as many rows as LIMIT says.
@@ -15,15 +16,19 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::common::{JoinType, Result};
 use datafusion::config::ConfigOptions;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_expr::{
+    AcrossPartitions, EquivalenceProperties, OrderingRequirements, PhysicalExpr,
+    PhysicalSortRequirement,
+};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter_pushdown::{
     ChildPushdownResult, FilterDescription, FilterPushdownPhase, FilterPushdownPropagation,
 };
-use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
@@ -34,8 +39,13 @@ use expressions::walk::Walk;
 use crate::plan_nodes::{only, recomputed};
 
 /// Hides orders that nodes above would claim wrongly.
-#[derive(Debug)]
-pub struct FalseOrders;
+#[derive(Debug, PartialEq, Eq)]
+pub enum FalseOrders {
+    /// Hides those that may be false.
+    Doubtful,
+    /// Also hides all orders and constants from sorts, windows and groups.
+    All,
+}
 
 impl PhysicalOptimizerRule for FalseOrders {
     fn optimize(
@@ -48,7 +58,11 @@ impl PhysicalOptimizerRule for FalseOrders {
             .transform_up(|plan| {
                 let mut children: Vec<_> = plan.children().into_iter().map(Arc::clone).collect();
                 let mut hidden = false;
-                for (child, misread) in children.iter_mut().zip(misread(&plan)) {
+                let misread = match self {
+                    Self::All if uses_order(&plan) => [Misread::ALL; 2],
+                    _ => misread(&plan),
+                };
+                for (child, misread) in children.iter_mut().zip(misread) {
                     let claims = child.equivalence_properties();
                     let claims_equality =
                         !claims.constants().is_empty() || !claims.eq_group().is_empty();
@@ -98,18 +112,50 @@ struct Misread {
     equality: bool,
 }
 
+impl Misread {
+    const ALL: Self = Self { order: true, equality: true };
+}
+
+fn uses_order(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    plan.is::<SortExec>()
+        || plan.is::<WindowAggExec>()
+        || plan.is::<BoundedWindowAggExec>()
+        || plan.is::<AggregateExec>()
+}
+
+/// Returns whether a node sorts by a value that is constant in each branch of a UNION below it, or needs such an order.
+fn sorts_by_branch(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    let [input] = plan.children()[..] else { return false };
+    let keys: Vec<PhysicalSortRequirement> = match plan.downcast_ref::<SortExec>() {
+        Some(sort) => sort.expr().iter().cloned().map(Into::into).collect(),
+        None => {
+            let required = plan.required_input_ordering().into_iter().flatten();
+            required.flat_map(OrderingRequirements::into_single).collect()
+        }
+    };
+    let known = input.equivalence_properties();
+    keys.iter()
+        .any(|key| known.is_expr_constant(&key.expr) == Some(AcrossPartitions::Heterogeneous))
+        && input.exists(|node| Ok(node.is::<UnionExec>())).unwrap_or(true)
+}
+
 /// Returns what a node would pass on wrongly, for each of its first two children.
 fn misread(plan: &Arc<dyn ExecutionPlan>) -> [Misread; 2] {
     let kept = Misread::default();
-    if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
-        let nullable = Misread { order: false, equality: true };
-        return match join.join_type() {
-            JoinType::Inner => [Misread { order: true, equality: false }, kept],
-            JoinType::Right => [Misread { order: true, equality: true }, kept],
-            JoinType::Left => [kept, nullable],
-            JoinType::Full => [nullable, nullable],
-            _ => [kept, kept],
-        };
+    let by_hash = plan.downcast_ref::<HashJoinExec>().map(HashJoinExec::join_type);
+    let by_loops = plan.downcast_ref::<NestedLoopJoinExec>().map(NestedLoopJoinExec::join_type);
+    if let Some(join_type) = by_hash.or(by_loops) {
+        let order = by_hash.is_some() && matches!(join_type, JoinType::Inner | JoinType::Right);
+        return [
+            Misread { order, equality: matches!(join_type, JoinType::Right | JoinType::Full) },
+            Misread {
+                order: false,
+                equality: matches!(join_type, JoinType::Left | JoinType::Full),
+            },
+        ];
+    }
+    if sorts_by_branch(plan) {
+        return [Misread::ALL, kept];
     }
     if plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>() {
         return [
@@ -121,9 +167,7 @@ fn misread(plan: &Arc<dyn ExecutionPlan>) -> [Misread; 2] {
         ];
     }
     match plan.downcast_ref::<AggregateExec>() {
-        Some(aggregate) if !aggregate.group_expr().is_single() => {
-            [Misread { order: true, equality: true }, kept]
-        }
+        Some(aggregate) if !aggregate.group_expr().is_single() => [Misread::ALL, kept],
         _ => [kept, kept],
     }
 }

@@ -1,89 +1,108 @@
-//! Physical rules of DataFusion that skip the plans which they would rewrite wrongly.
+//! The plans for which some physical rules of DataFusion are sound. Those rules skip all other plans.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::config::ConfigOptions;
+use datafusion::datasource::physical_plan::FileScanConfig;
+use datafusion::datasource::source::DataSourceExec;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::windows::BoundedWindowAggExec;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use expressions::walk::Walk;
 
-use crate::rules::filters_first::FiltersFirst;
-use crate::rules::requirements::RestoreRequirements;
+type Plan = Arc<dyn ExecutionPlan>;
 
-type Rule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
+/// How many copies of a column a filter may get on its way down through projections.
+const COPIES_MAX: usize = 4_096;
 
-/// What the names of DataFusion's rules that push filters down begin with: there is one before the plan is final, and one
-/// after.
-const PUSHES_FILTERS: &str = "FilterPushdown";
-
-/// The name of the rule that pushes projections down.
-const PUSHES_PROJECTIONS: &str = "ProjectionPushdown";
-
-/// The name of the rule that answers aggregates from statistics.
-const READS_STATISTICS: &str = "aggregate_statistics";
-
-/// Gives each rule the guard that it needs, if any.
-pub fn guarded(rules: Vec<Rule>) -> Vec<Rule> {
-    let check: Rule = Arc::new(RestoreRequirements::default());
-    let last_projections = rules.iter().rposition(|rule| rule.name() == PUSHES_PROJECTIONS);
-    let guard = |(place, rule): (usize, Rule)| -> Rule {
-        match rule.name() {
-            PUSHES_PROJECTIONS if Some(place) == last_projections => {
-                Arc::new(Unless(Arc::new(FiltersFirst(rule)), repeats_a_name))
-            }
-            PUSHES_PROJECTIONS => Arc::new(FiltersFirst(rule)),
-            READS_STATISTICS => Arc::new(Unless(rule, filters_an_aggregation)),
-            name if name.starts_with(PUSHES_FILTERS) => Arc::new(Unless(rule, repeats_a_name)),
-            name if name == check.name() => Arc::clone(&check),
-            _ => rule,
-        }
-    };
-    rules.into_iter().enumerate().map(guard).collect()
+/// Applies a rule only to the plans that pass a test.
+#[derive(Debug)]
+pub struct Only {
+    rule: Box<dyn PhysicalOptimizerRule + Send + Sync>,
+    test: fn(&Plan) -> bool,
 }
 
-/// Applies a rule unless a test holds for a node of the plan.
-#[derive(Debug)]
-struct Unless(Rule, fn(&Arc<dyn ExecutionPlan>) -> bool);
+impl Only {
+    pub fn new(rule: impl PhysicalOptimizerRule + Send + Sync, test: fn(&Plan) -> bool) -> Self {
+        Self { rule: Box::new(rule), test }
+    }
+}
 
-impl PhysicalOptimizerRule for Unless {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        options: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        if plan.exists(|node| Ok(self.1(node)))? {
-            return Ok(plan);
-        }
-        self.0.optimize(plan, options)
+impl PhysicalOptimizerRule for Only {
+    fn optimize(&self, plan: Plan, options: &ConfigOptions) -> Result<Plan> {
+        if (self.test)(&plan) { self.rule.optimize(plan, options) } else { Ok(plan) }
     }
 
     fn name(&self) -> &str {
-        self.0.name()
+        self.rule.name()
     }
 
     fn schema_check(&self) -> bool {
-        self.0.schema_check()
+        self.rule.schema_check()
     }
 }
 
-/// Tells whether a total with FILTER reads another aggregation, whose statistics would be taken for its answer.
-fn filters_an_aggregation(node: &Arc<dyn ExecutionPlan>) -> bool {
-    node.downcast_ref::<AggregateExec>().is_some_and(|total| {
-        total.mode().input_mode() == AggregateInputMode::Raw
-            && total.group_expr().is_empty()
-            && total.filter_expr().iter().any(Option::is_some)
-            && total.input().exists(|below| Ok(below.is::<AggregateExec>())).unwrap_or(true)
+/// Tells that no total with FILTER reads another aggregation, whose statistics would be taken for its answer.
+pub fn has_plain_totals(plan: &Plan) -> bool {
+    !has_node(plan, |node| {
+        node.downcast_ref::<AggregateExec>().is_some_and(|total| {
+            total.mode().input_mode() == AggregateInputMode::Raw
+                && total.group_expr().is_empty()
+                && total.filter_expr().iter().any(Option::is_some)
+                && has_node(total.input(), |below| below.is::<AggregateExec>())
+        })
     })
 }
 
-/// Tells whether two columns of a node have the same name.
+/// Tells that no two columns of a node have the same name.
 ///
 /// Pushing filters down looks columns up by name, so a filter of the second is applied to the first (DataFusion's issue
 /// 25296). Projections are pushed down twice, the second time past filters that have one, which mixes the columns up.
-fn repeats_a_name(node: &Arc<dyn ExecutionPlan>) -> bool {
-    let mut seen = HashSet::new();
-    !node.schema().fields().iter().all(|field| seen.insert(field.name().clone()))
+pub fn has_distinct_names(plan: &Plan) -> bool {
+    !has_node(plan, |node| {
+        let mut seen = HashSet::new();
+        !node.schema().fields().iter().all(|field| seen.insert(field.name().clone()))
+    })
+}
+
+/// Tells that filters can be pushed into a scan of files. All other scans got theirs from the logical plan.
+pub fn can_filter_files(plan: &Plan) -> bool {
+    let reads_files = |node: &Plan| {
+        let scan = node.downcast_ref::<DataSourceExec>();
+        scan.is_some_and(|scan| scan.data_source().is::<FileScanConfig>())
+    };
+    has_node(plan, reads_files) && has_distinct_names(plan) && copies(plan) <= COPIES_MAX
+}
+
+/// Tells that each window reads one partition, and no other window.
+///
+/// Only then does a limit below it keep the rows that it needs. The partitions of a sort share one threshold, so each may
+/// have gaps, and the rows that several frames look ahead are not added up.
+pub fn has_lone_windows(plan: &Plan) -> bool {
+    !has_node(plan, |node| {
+        node.downcast_ref::<BoundedWindowAggExec>().is_some_and(|window| {
+            window.input().output_partitioning().partition_count() > 1
+                || has_node(window.input(), |below| below.is::<BoundedWindowAggExec>())
+        })
+    })
+}
+
+fn has_node(plan: &Plan, test: fn(&Plan) -> bool) -> bool {
+    plan.exists(|node| Ok(test(node))).unwrap_or(true)
+}
+
+/// Returns at most how many columns of a scan one column of a node is written out as.
+fn copies(node: &Plan) -> usize {
+    fn columns(expr: &Arc<dyn PhysicalExpr>) -> usize {
+        usize::from(expr.is::<Column>()) + expr.children().into_iter().map(columns).sum::<usize>()
+    }
+    let list = node.downcast_ref::<ProjectionExec>().map_or(&[][..], ProjectionExec::expr);
+    let own = list.iter().map(|item| columns(&item.expr)).fold(1, usize::max);
+    own.saturating_mul(node.children().into_iter().map(copies).fold(1, usize::max))
 }

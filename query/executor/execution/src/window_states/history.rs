@@ -9,7 +9,9 @@ use cluster::{Scan, ScanPart};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::datasource::{provider_as_source, source_as_provider};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::expr::InList;
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan, lit};
+use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use expressions::walk::{Walk, WalkPlan};
 use meta::{Catalog, Retained, States};
 use model::time::{Span, exact_span};
@@ -267,14 +269,67 @@ pub(crate) fn mark_windowed(plan: LogicalPlan) -> Result<LogicalPlan> {
     .data()
 }
 
+/// Applies the rule that drops unused columns, but keeps all aggregates of groups that may be downsampled.
+///
+/// Its aggregates decide whether an aggregation reads history. So a view with `stddev` would have more rows for
+/// `count(*)` than for `SELECT *`. While the rule runs, a filter above such an aggregation reads them all.
+#[derive(Debug)]
+pub struct KeepAggregates(pub Arc<dyn OptimizerRule + Send + Sync>);
+
+/// What tells that filter from those of the query: a text of SQL has no NUL.
+const KEEPS_AGGREGATES: &str = "\0aggregates";
+
+impl OptimizerRule for KeepAggregates {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn rewrite(
+        &self,
+        plan: LogicalPlan,
+        config: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
+        if !reads_table(&plan, TskvTable::is_downsampled)? {
+            return self.0.rewrite(plan, config);
+        }
+        let plan =
+            self.0.rewrite(plan.rewrite_up_with_subqueries(&mut read_aggregates)?.data, config)?;
+        let plan = plan.data.rewrite_up_with_subqueries(&mut |node| match node {
+            LogicalPlan::Filter(Filter {
+                predicate: Expr::InList(InList { expr, .. }),
+                input,
+                ..
+            }) if *expr == lit(KEEPS_AGGREGATES) => {
+                Ok(Transformed::yes(Arc::unwrap_or_clone(input)))
+            }
+            other => Ok(Transformed::no(other)),
+        });
+        plan.data().map(Transformed::yes)
+    }
+}
+
+fn read_aggregates(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Aggregate(groups) = &node else { return Ok(Transformed::no(node)) };
+    if groups.group_expr.is_empty() || !reads_table(&node, TskvTable::is_downsampled)? {
+        return Ok(Transformed::no(node));
+    }
+    let columns = node.schema().columns().into_iter().map(Expr::Column).collect();
+    let filter = Filter::try_new(lit(KEEPS_AGGREGATES).in_list(columns, false), Arc::new(node))?;
+    Ok(Transformed::yes(LogicalPlan::Filter(filter)))
+}
+
 /// Returns whether a plan reads a table that has history.
 pub(crate) fn may_have_history(plan: &LogicalPlan) -> Result<bool> {
+    reads_table(plan, TskvTable::may_have_history)
+}
+
+fn reads_table(plan: &LogicalPlan, test: fn(&TskvTable) -> bool) -> Result<bool> {
     let mut found = false;
     plan.inspect_with_subqueries(&mut |node| {
         if let LogicalPlan::TableScan(scan) = node
             && let Ok(provider) = source_as_provider(&scan.source)
         {
-            found |= provider.downcast_ref::<TskvTable>().is_some_and(TskvTable::may_have_history);
+            found |= provider.downcast_ref::<TskvTable>().is_some_and(test);
         }
         Ok(TreeNodeRecursion::Continue)
     })?;

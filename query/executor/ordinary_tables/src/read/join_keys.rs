@@ -21,6 +21,7 @@ use datafusion::physical_plan::{ExecutionPlan, collect};
 use execution::plan_template::{filled_by_size, with_slots};
 use execution::table::TskvTable;
 use execution::table::key_filter::KeyFilter;
+use expressions::rules::Unoptimized;
 use expressions::walk::Walk;
 use futures::future::BoxFuture;
 use model::ColumnKind;
@@ -102,6 +103,9 @@ pub async fn read_keys(
 
 impl Planner<'_> {
     async fn narrowed(&mut self, mut plan: LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
+        if Unoptimized::is_in(self.state.config_options()) {
+            return self.physical(plan).await;
+        }
         for number in 0..JOINS_MAX {
             let Some(mut join) = nth_join(&plan, number)? else { break };
             let (mut narrowed_side, before) = (None, self.keys.len());

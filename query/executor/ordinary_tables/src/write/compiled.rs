@@ -10,11 +10,11 @@ use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
-use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
 use execution::lazy_conditions::lazy_value;
 use expressions::rules::float_matches::with_float_matches;
+use expressions::rules::simplify::simplified;
 use expressions::walk::Walk;
 use model::Dialect;
 use parking_lot::Mutex;
@@ -202,8 +202,7 @@ impl Context<'_> {
             .with_schema(Arc::clone(schema))
             .with_config_options(Arc::clone(state.config_options()))
             .with_query_execution_start_time(state.execution_props().query_execution_start_time);
-        let simplified =
-            ExprSimplifier::new(simplifying.build()).simplify(expression.clone().unalias())?;
+        let simplified = simplified(expression.clone().unalias(), simplifying.build())?;
         let guarded = lazy_value(with_float_matches(simplified, schema)?, schema)?;
         let expression = state.create_physical_expr(guarded, schema)?;
         Ok(Some(Planned { expression, is_reusable: !varies }))

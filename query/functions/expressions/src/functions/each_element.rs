@@ -15,11 +15,11 @@ use datafusion::logical_expr::{
     ColumnarValue, EmptyRelation, Expr, LogicalPlan, Projection, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility,
 };
-use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_plan::PhysicalExpr;
 use values::error::Error;
 
 use crate::functions::scalar_if;
+use crate::rules::simplify::simplified;
 use crate::walk::Walk;
 
 /// The column by which the expression reads an element.
@@ -46,7 +46,7 @@ pub fn function(body: Expr, from: DataType, state: &SessionState) -> Result<Scal
         .with_schema(Arc::clone(&schema))
         .with_config_options(Arc::clone(state.config_options()))
         .with_query_execution_start_time(state.execution_props().query_execution_start_time);
-    let body = ExprSimplifier::new(context.build()).simplify(body.unalias())?;
+    let body = simplified(body.unalias(), context.build())?;
     let body = state.create_physical_expr(body, &schema)?;
     let signature =
         Signature::any(1, if varies { Volatility::Stable } else { Volatility::Immutable });

@@ -1,28 +1,33 @@
-//! An analyzer rule: IN and NOT IN stay NULL where they are.
+//! An analyzer rule: NULL, and elements that read columns, are taken out of the lists of IN and NOT IN.
 //!
-//! DataFusion makes one list of two that the same value is looked up in. It forgets a NULL among the others, and where
-//! nothing is left of the lists that a NULL is in none of them either (its issue 24246). What stands in a list and reads
-//! columns is compared by itself: DataFusion takes it for a constant that differs from all others, and a CASE for NULL.
+//! Storage looks up only lists of constants, and DataFusion takes a CASE in a list for the constant NULL. Very many
+//! computed elements stay a list, because its rules would nest their comparisons until the stack overflows.
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::expr::InList;
-use datafusion::logical_expr::utils::split_binary;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit, when};
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
+    Signature, Volatility, lit,
+};
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::rules::walk::{for_each_expression, rewrite_expressions};
-use crate::walk::{Walk, WalkPlan};
+use crate::walk::WalkPlan;
 
-/// Keeps lists apart where they may be NULL.
+/// The most computed elements of a list that become comparisons.
+const COMPARISONS_MAX: usize = 64;
+
+/// Rewrites such lists.
 #[derive(Debug)]
 pub struct NullLists;
 
 impl AnalyzerRule for NullLists {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let mut any = false;
-        for_each_expression(&plan, |expr| any |= may_be_list(expr))?;
+        for_each_expression(&plan, |expr| any |= matches!(expr, Expr::InList(_)))?;
         if !any {
             return Ok(plan);
         }
@@ -34,24 +39,40 @@ impl AnalyzerRule for NullLists {
     }
 }
 
-fn rewrite_plan(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-    // Where rows are chosen it makes no difference whether something is false or NULL, unless it is asked for.
-    let chooses = matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Join(_));
-    let tells_null = !chooses || asks_for_null(&plan)?;
-    rewrite_expressions(plan, |expr| match expr {
-        Expr::InList(list) if list.list.iter().any(is_computed) && !list.expr.is_volatile() => {
-            Ok(Transformed::yes(one_by_one(list)))
+fn rewrite_plan(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let is_changed = match &mut plan {
+        LogicalPlan::Filter(filter) => drop_nulls(&mut filter.predicate),
+        _ => false,
+    };
+    let mut plan = rewrite_expressions(plan, |expr| match expr {
+        Expr::InList(list) if list.list.iter().any(is_computed) => {
+            let is_short =
+                list.list.iter().filter(|one| is_computed(one)).count() <= COMPARISONS_MAX;
+            let is_split = is_short && !list.expr.is_volatile();
+            Ok(Transformed::yes(if is_split { one_by_one(list) } else { for_each_row(list) }))
         }
-        Expr::InList(list) if list.list.iter().any(is_null) => {
-            Ok(Transformed::yes(apart(list, tells_null)))
-        }
-        Expr::BinaryExpr(ref binary) if tells_null => {
-            let Some(tested) = tested_twice(binary) else { return Ok(Transformed::no(expr)) };
-            let is_null = tested.clone().is_null();
-            when(is_null, unknown()).otherwise(expr).map(Transformed::yes)
-        }
+        Expr::InList(list) if list.list.iter().any(is_null) => Ok(Transformed::yes(apart(list))),
         other => Ok(Transformed::no(other)),
-    })
+    })?;
+    plan.transformed |= is_changed;
+    Ok(plan)
+}
+
+/// Removes NULL from the lists of a condition where it is as good as false. Returns whether there was any.
+fn drop_nulls(condition: &mut Expr) -> bool {
+    let (mut terms, mut any) = (vec![condition], false);
+    while let Some(term) = terms.pop() {
+        match term {
+            Expr::BinaryExpr(both) if matches!(both.op, Operator::And | Operator::Or) => {
+                terms.extend([both.left.as_mut(), both.right.as_mut()]);
+            }
+            Expr::InList(InList { list, negated: false, .. }) if !list.iter().all(is_null) => {
+                any |= list.extract_if(.., |one| is_null(one)).count() > 0;
+            }
+            _ => {}
+        }
+    }
+    any
 }
 
 fn unknown() -> Expr {
@@ -63,11 +84,6 @@ fn is_computed(expr: &Expr) -> bool {
     expr.any_column_refs() || expr.contains_outer()
 }
 
-/// Returns whether an expression is a list, or an OR that may become one.
-fn may_be_list(expr: &Expr) -> bool {
-    matches!(expr, Expr::InList(_) | Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }))
-}
-
 /// Compares a value with what is computed in a list, and looks it up among the others.
 fn one_by_one(InList { expr, list, negated }: InList) -> Expr {
     let (computed, others): (Vec<Expr>, Vec<Expr>) = list.into_iter().partition(is_computed);
@@ -76,7 +92,7 @@ fn one_by_one(InList { expr, list, negated }: InList) -> Expr {
     if !others.is_empty() {
         let others = InList { expr, list: others, negated: false };
         let has_null = others.list.iter().any(is_null);
-        found.push(if has_null { apart(others, true) } else { Expr::InList(others) });
+        found.push(if has_null { apart(others) } else { Expr::InList(others) });
     }
     // In pairs, so that long lists are no deep expressions.
     while found.len() > 1 {
@@ -94,6 +110,15 @@ fn one_by_one(InList { expr, list, negated }: InList) -> Expr {
     if negated { !found } else { found }
 }
 
+/// Keeps a list from being taken for one of constants.
+fn for_each_row(mut list: InList) -> Expr {
+    if let Some(first) = list.list.iter_mut().find(|one| is_computed(one)) {
+        let function = ScalarUDF::from(EachRow(Signature::any(1, Volatility::Immutable)));
+        *first = function.call(vec![std::mem::take(first)]);
+    }
+    Expr::InList(list)
+}
+
 fn is_null(expr: &Expr) -> bool {
     match expr {
         Expr::Literal(value, _) => value.is_null(),
@@ -102,94 +127,34 @@ fn is_null(expr: &Expr) -> bool {
     }
 }
 
-/// Writes the NULL of a list apart, or leaves it out where it is as good as false.
-fn apart(InList { expr, mut list, negated }: InList, tells_null: bool) -> Expr {
+/// Writes the NULL of a list apart.
+fn apart(InList { expr, mut list, negated }: InList) -> Expr {
     list.retain(|one| !is_null(one));
-    if !tells_null && (negated || list.is_empty()) {
-        return lit(false);
-    }
     if list.is_empty() {
         return unknown();
     }
     let others = Expr::InList(InList { expr, list, negated });
-    match negated {
-        true => others.and(unknown()),
-        false if tells_null => others.or(unknown()),
-        false => others,
-    }
+    if negated { others.and(unknown()) } else { others.or(unknown()) }
 }
 
-/// Returns what both sides of AND or OR look up in lists, or one in a list while the other compares it.
-fn tested_twice(BinaryExpr { left, op, right }: &BinaryExpr) -> Option<&Expr> {
-    fn tested(side: &Expr) -> Option<(&Expr, bool)> {
-        match side {
-            Expr::InList(list) => Some((&list.expr, list.negated)),
-            Expr::BinaryExpr(BinaryExpr { op: Operator::Or, right, .. }) => {
-                tested(right).filter(|(_, negated)| !negated && is_chain(side))
-            }
-            Expr::BinaryExpr(BinaryExpr { left, op, right })
-                if matches!(**right, Expr::Literal(..)) =>
-            {
-                match op {
-                    Operator::Eq => Some((left, false)),
-                    Operator::NotEq => Some((left, true)),
-                    _ => None,
-                }
-            }
-            _ => None,
-        }
-    }
-    /// Returns whether all terms of an OR test the same value.
-    fn is_chain(side: &Expr) -> bool {
-        let terms = split_binary(side, Operator::Or);
-        terms.iter().all(|term| tested(term) == tested(terms[0]))
-    }
-    let is_list = |side: &Expr| {
-        matches!(side, Expr::InList(_)) || (*op == Operator::And && may_be_list(side))
-    };
-    if !is_list(left) && !is_list(right) {
-        return None;
-    }
-    let ((first, negated), (second, other_negated)) = (tested(left)?, tested(right)?);
-    let may_be_empty = match op {
-        Operator::And => !negated || !other_negated,
-        Operator::Or => negated || other_negated,
-        _ => false,
-    };
-    let is_same = first == second && !matches!(first, Expr::Literal(..));
-    (may_be_empty && is_same).then_some(first)
-}
+/// `each_row(x)`: x, as a column also where it is one value.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct EachRow(Signature);
 
-/// Returns whether an expression of a node tells NULL from false.
-fn asks_for_null(plan: &LogicalPlan) -> Result<bool> {
-    let mut asks = false;
-    plan.apply_expressions(|expr| {
-        asks |= expr.exists(|part| {
-            let is_compared = !matches!(
-                part,
-                Expr::Alias(_)
-                    | Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. })
-            ) && part.apply_children(&mut |child| {
-                Ok(if may_be_list(child) {
-                    TreeNodeRecursion::Stop
-                } else {
-                    TreeNodeRecursion::Continue
-                })
-            })? == TreeNodeRecursion::Stop;
-            Ok(is_compared
-                || !matches!(
-                    part,
-                    Expr::Column(_)
-                        | Expr::Literal(..)
-                        | Expr::BinaryExpr(_)
-                        | Expr::InList(_)
-                        | Expr::Between(_)
-                        | Expr::Like(_)
-                        | Expr::Cast(_)
-                        | Expr::Alias(_)
-                ))
-        })?;
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    Ok(asks)
+impl ScalarUDFImpl for EachRow {
+    fn name(&self) -> &'static str {
+        "each_row"
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.0
+    }
+
+    fn return_type(&self, args: &[DataType]) -> Result<DataType> {
+        Ok(args[0].clone())
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        args.args[0].to_array(args.number_rows).map(ColumnarValue::Array)
+    }
 }

@@ -1,8 +1,6 @@
-//! An optimizer rule, the last: casts are hidden that the planner takes for what they are not.
+//! An optimizer rule: casts are hidden that the planner takes to keep the order of their values, though they do not.
 //!
-//! In filters it reasons backwards through those that make one value of several: of `time::date = '2024-03-31'`
-//! it takes `time` to be one instant, and neither sorts nor partitions by it any more. Everywhere it takes all
-//! casts among instants, dates and times of day to keep their order, and does not sort `time::time`.
+//! It believes that of all casts among instants, dates and times of day, and would not sort `time::time`.
 
 use std::sync::Arc;
 
@@ -39,15 +37,12 @@ impl OptimizerRule for OpaqueCasts {
         plan: LogicalPlan,
         _: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
-        let keeps = if matches!(plan, LogicalPlan::Filter(_)) {
-            tells_apart
-        } else if has_cast_of_times(&plan)? {
-            keeps_order
-        } else {
+        // The terms of filters are hidden whole, after the optimizer.
+        if matches!(plan, LogicalPlan::Filter(_)) || !has_cast_of_times(&plan)? {
             return Ok(Transformed::no(plan));
-        };
+        }
         let schema = columns_read(&plan)?;
-        rewrite_expressions(plan, |expr| hide(expr, &schema, keeps))
+        rewrite_expressions(plan, |expr| hide(expr, &schema))
     }
 }
 
@@ -62,14 +57,10 @@ fn has_cast_of_times(plan: &LogicalPlan) -> Result<bool> {
     Ok(found)
 }
 
-fn hide(
-    expr: Expr,
-    schema: &DFSchema,
-    keeps: fn(&DataType, &DataType) -> bool,
-) -> Result<Transformed<Expr>> {
+fn hide(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let Expr::Cast(Cast { expr: inner, field }) = expr else { return Ok(Transformed::no(expr)) };
     let is_seen = inner.column_refs().is_empty()
-        || inner.get_type(schema).is_ok_and(|from| keeps(&from, field.data_type()));
+        || inner.get_type(schema).is_ok_and(|from| keeps_order(&from, field.data_type()));
     if is_seen {
         return Ok(Transformed::no(Expr::Cast(Cast { expr: inner, field })));
     }
@@ -81,26 +72,6 @@ pub fn hidden(Cast { expr, field }: Cast) -> Expr {
     let signature = Signature::any(1, Volatility::Immutable);
     let func = Arc::new(ScalarUDF::from(HiddenCast { to: field, signature }));
     Expr::ScalarFunction(ScalarFunction { func, args: vec![*expr] })
-}
-
-/// Returns whether a cast gives different values for different ones.
-fn tells_apart(from: &DataType, to: &DataType) -> bool {
-    use DataType::{
-        Decimal128, Float32, Float64, Int8, Int16, Int32, Int64, Timestamp, UInt8, UInt16, UInt32,
-        UInt64, Utf8,
-    };
-    match (from, to) {
-        (from, to) if from == to => true,
-        (Timestamp(from, _), Timestamp(to, _)) => from == to,
-        (Int8 | Int16 | Int32 | Int64, Int64) | (Float32, Float64) => true,
-        (Int8 | Int16, Int32) | (Int8, Int16) => true,
-        (UInt8 | UInt16 | UInt32, Int64 | UInt64) | (UInt8 | UInt16, Int32) => true,
-        // Beyond 2^53 a double stands for several whole numbers.
-        (Int8 | Int16 | Int32 | UInt8 | UInt16 | UInt32, Float64) => true,
-        (from, Utf8) => from.is_integer(),
-        (from, Decimal128(_, scale)) => from.is_integer() && *scale >= 0,
-        _ => false,
-    }
 }
 
 /// Returns whether a cast keeps the order of values, among those that the planner believes it of.
