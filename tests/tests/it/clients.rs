@@ -247,6 +247,11 @@ fn nested_queries_give_the_rows_of_postgresql() {
 }
 
 #[test]
+fn queries_give_the_same_rows_without_the_optimizer_from_a_cached_plan_and_in_parts() {
+    python("random_plans.py", &[binary("cnosdb").display().to_string()]);
+}
+
+#[test]
 fn the_catalog_spells_sql_as_postgresql_does() {
     python("catalog_texts.py", &[binary("cnosdb").display().to_string()]);
 }
