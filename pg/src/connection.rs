@@ -74,9 +74,11 @@ pub(crate) struct Connection {
     pub(crate) copy: AsyncMutex<Option<Box<CopyIn>>>,
     /// The named statements in pgwire's store.
     pub(crate) statement_names: Mutex<HashSet<String>>,
+    /// The memory of the named portals in that store.
+    pub(crate) portal_memory: Mutex<HashMap<String, query::Lease>>,
     /// What a cancel request must name, while the session lives.
     key: OnceLock<(i32, Vec<u8>)>,
-    permit: OnceLock<(tokio::sync::OwnedSemaphorePermit, TaskTrackerToken)>,
+    permit: OnceLock<(crate::places::Place, TaskTrackerToken)>,
 }
 
 enum Login {
@@ -125,6 +127,7 @@ impl Connection {
             copy: AsyncMutex::new(None),
             statement_names: Mutex::default(),
             key: OnceLock::new(),
+            portal_memory: Mutex::default(),
             permit: OnceLock::new(),
         }
     }
@@ -177,8 +180,6 @@ impl Connection {
 
     /// Opens the session and applies what the client asked for when it connected.
     fn open_session(&self, params: &Params) -> PgWireResult<()> {
-        let permit = Arc::clone(&self.shared.sessions).try_acquire_owned();
-        let permit = permit.map_err(|_| fatal("53300", "sorry, too many clients already"))?;
         let user = params.get("user").map(String::as_str).unwrap_or_default();
         let name = params.get("database").map_or(user, String::as_str);
         let mut settings: Vec<(String, String)> = Vec::new();
@@ -194,6 +195,8 @@ impl Connection {
         let tenant = chosen.map(|at| settings.remove(at).1);
         let session = Session::connect(&self.shared.database, user, name, tenant.as_deref());
         let session = session.map_err(|error| user_error(error, "FATAL"))?;
+        let permit =
+            self.shared.places.take(&session).map_err(|error| user_error(error, "FATAL"))?;
         for (name, value) in settings {
             match session.set(&name, Some(&value)) {
                 Ok(()) => {}

@@ -20,7 +20,7 @@ use pgwire::messages::extendedquery::{
     PortalSuspended, TARGET_TYPE_BYTE_STATEMENT,
 };
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
-use query::{Error, FetchCount, Output, Prepared, ScalarValue, Statement};
+use query::{Error, FetchCount, Output, Prepared, ScalarValue, Session, Statement};
 
 use crate::connection::{Connection, Socket, wire_error};
 use crate::data_rows::data_rows;
@@ -28,9 +28,6 @@ use crate::encode::{Form, Style};
 use crate::simple::{copying, fields, row_description, tag, tag_of_rows};
 use crate::types::{arrow_type, is_same, wire_type};
 use crate::{copy, decode};
-
-/// Deallocated statements are dropped after at most so many new ones.
-const NAMES_BETWEEN_SWEEPS: usize = 256;
 
 /// A prepared statement, as pgwire keeps it.
 #[derive(Clone, Debug)]
@@ -92,7 +89,7 @@ impl Connection {
             session
                 .keep_prepared(name, &prepared, query::PreparedBy::Protocol(&message.query))
                 .map_err(wire_error)?;
-            self.note_statement(client, name)?;
+            self.statement_names.lock().insert(name.to_owned());
         }
         put_statement(client, message.name.as_deref(), prepared, &declared);
         client.feed(PgWireBackendMessage::ParseComplete(ParseComplete::new())).await?;
@@ -104,6 +101,12 @@ impl Connection {
         match self.statement(client, message.statement_name.as_deref())? {
             Entry::Value(statement) => {
                 check_bind(&message, &statement.statement)?;
+                if let Some(name) = &message.portal_name {
+                    let values = message.parameters.iter().flatten().map(|value| value.len());
+                    let bytes = values.sum::<usize>() + statement.statement.prepared.size_bytes();
+                    let lease = self.session()?.system.memory.lease(bytes + 2 * name.len());
+                    self.portal_memory.lock().insert(name.clone(), lease.map_err(wire_error)?);
+                }
                 let portal = Portal::try_new(&message, statement)?;
                 client.portal_store().put_portal(Arc::new(portal));
             }
@@ -214,10 +217,11 @@ impl Connection {
         let name = message.name.as_deref().unwrap_or(DEFAULT_NAME);
         // What is not there is closed already.
         if message.target_type == TARGET_TYPE_BYTE_STATEMENT {
-            client.portal_store().rm_statement(name);
+            self.drop_statement(client, name);
             self.session()?.forget_prepared(name);
         } else {
             client.portal_store().rm_portal(name);
+            self.portal_memory.lock().remove(name);
             self.session()?.close_cursor(name);
         }
         client.feed(PgWireBackendMessage::CloseComplete(CloseComplete::new())).await?;
@@ -233,6 +237,7 @@ impl Connection {
         if status == TransactionStatus::Idle {
             // Portals end with the block of statements that they are of.
             client.portal_store().clear_portals();
+            self.portal_memory.lock().clear();
         }
         self.send_notifications(client).await?;
         send_ready_for_query(client, status).await
@@ -285,15 +290,21 @@ fn named_type(name: &str) -> Option<Type> {
 }
 
 impl Connection {
-    /// Notes the name of a statement that pgwire keeps, and now and then drops those that were deallocated.
-    fn note_statement(&self, client: &Socket, name: &str) -> PgWireResult<()> {
-        let (session, mut names) = (self.session()?, self.statement_names.lock());
-        if names.insert(name.to_owned()) && names.len().is_multiple_of(NAMES_BETWEEN_SWEEPS) {
+    /// Drops what pgwire keeps of deallocated statements, whose memory is no longer counted.
+    pub(crate) fn drop_deallocated(&self, client: &Socket, session: &Session, done: &Statement) {
+        let mut names = self.statement_names.lock();
+        if matches!(done, Statement::Deallocate(_) | Statement::DiscardAll)
+            || names.len() > session.kept.prepared.lock().len()
+        {
             for gone in names.extract_if(|name| session.kept_prepared(name).is_none()) {
                 client.portal_store().rm_statement(&gone);
             }
         }
-        Ok(())
+    }
+
+    fn drop_statement(&self, client: &Socket, name: &str) {
+        self.statement_names.lock().remove(name);
+        client.portal_store().rm_statement(name);
     }
 
     /// Returns a prepared statement. What has a name is the session's: PREPARE and DEALLOCATE know it too.
@@ -307,7 +318,7 @@ impl Connection {
             return found.ok_or_else(|| missing_statement(""));
         };
         let Some(kept) = self.session()?.kept_prepared(name) else {
-            client.portal_store().rm_statement(name);
+            self.drop_statement(client, name);
             return Err(missing_statement(name));
         };
         let is_same = match client.portal_store().get_statement(name) {
@@ -316,7 +327,7 @@ impl Connection {
             None => false,
         };
         if !is_same {
-            self.note_statement(client, name)?;
+            self.statement_names.lock().insert(name.to_owned());
             put_statement(client, Some(name), kept, &[]);
         }
         client.portal_store().get_statement(name).ok_or_else(|| missing_statement(name))
@@ -340,6 +351,7 @@ impl Connection {
             Statement::Move(..) => return Ok(None),
             _ => {
                 client.portal_store().rm_portal(name);
+                self.portal_memory.lock().remove(name);
                 return Ok(Some(Tag::new("CLOSE CURSOR")));
             }
         };

@@ -3,6 +3,7 @@
 //! | module       | holds                                                                  |
 //! |--------------|------------------------------------------------------------------------|
 //! | `server`     | accepts connections, limits and stops them                             |
+//! | `places`     | how many sessions may be open                                          |
 //! | `connection` | the loop of one connection                                             |
 //! | `dispatch`   | the handler of each message, by the state of the connection            |
 //! | `inbox`      | messages as they come, statements made UTF-8                           |
@@ -34,6 +35,7 @@ mod encode;
 mod extended;
 mod inbox;
 mod outlet;
+mod places;
 mod replication;
 mod server;
 mod simple;

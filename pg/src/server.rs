@@ -10,13 +10,13 @@ use pgwire::api::RandomPidSecretKeyGenerator;
 use query::{CancelHandle, QueryRuntime};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::certificate::Certificates;
 use crate::connection::{Connection, serve};
+use crate::places::Places;
 
 /// Sockets that are open at once, logged in or not.
 const SOCKETS_OVER_SESSIONS: usize = 64;
@@ -35,6 +35,10 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 pub struct PgConfig {
     /// Sessions at once.
     pub sessions_max: usize,
+    /// Further sessions that only administrators get.
+    pub admin_sessions: usize,
+    /// Sessions at once of the members of one tenant.
+    pub tenant_sessions_max: usize,
     /// Encrypts connections whose clients ask for it.
     pub certificates: Option<Certificates>,
     /// Whether clients that do not ask for it are refused.
@@ -51,7 +55,7 @@ pub(crate) struct Shared {
     pub(crate) mock_secret: [u8; 32],
     pub(crate) certificates: Option<Certificates>,
     pub(crate) requires_tls: bool,
-    pub(crate) sessions: Arc<Semaphore>,
+    pub(crate) places: Places,
     /// Has a token for each session.
     pub(crate) open_sessions: TaskTracker,
     /// Refuses logins, and ends each session once it is idle outside of a transaction.
@@ -70,6 +74,7 @@ impl PgServer {
     /// Serves clients of `listener` until it is closed.
     pub fn start(listener: TcpListener, database: Arc<QueryRuntime>, config: PgConfig) -> Self {
         let shared = Arc::new(Shared {
+            places: Places::new(&config),
             database,
             cancels: Mutex::default(),
             pids: RandomPidSecretKeyGenerator::default(),
@@ -78,10 +83,12 @@ impl PgServer {
             requires_tls: config.requires_tls,
             open_sessions: TaskTracker::new(),
             drain: CancellationToken::new(),
-            sessions: Arc::new(Semaphore::new(config.sessions_max)),
             stop: CancellationToken::new(),
         });
-        let (own, sockets_max) = (Arc::clone(&shared), config.sessions_max + SOCKETS_OVER_SESSIONS);
+        let (own, sockets_max) = (
+            Arc::clone(&shared),
+            config.sessions_max + config.admin_sessions + SOCKETS_OVER_SESSIONS,
+        );
         let accepting = tokio::spawn(async move {
             let serve = |tcp, peer| serve_client(tcp, peer, Arc::clone(&own));
             accept(listener, sockets_max, &own.stop, serve).await;

@@ -80,6 +80,7 @@ impl Connection {
         let copy = query::copy_from_snapshot(session, statement);
         let output = copy.unwrap_or_else(|| query::execute(session, statement, params)).await;
         client.set_transaction_status(transaction_status(session));
+        self.drop_deallocated(client, session, statement);
         output.map_err(|error| wire_error(query::located(error, text)))
     }
 

@@ -20,6 +20,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use runtime::access::Need;
+use runtime::database::quotas::TenantPlaces;
 use runtime::database::usage::Counted;
 use session::Session;
 use tokio::sync::{Semaphore, mpsc};
@@ -36,11 +37,16 @@ pub const PUSHDOWN: &str = "flux.pushdown";
 const KIND: &str = "FLUX";
 /// Scans need threads of the same pool, which has 512. Scripts that held them all would wait for ever.
 const SCRIPTS_MAX: usize = 128;
+/// A tenant whose clients do not read leaves the other threads to others.
+const TENANT_SCRIPTS_MAX: usize = SCRIPTS_MAX / 2;
 /// Pieces of an answer that may wait for the client.
 const PIECES_AHEAD: usize = 2;
 
 /// The threads on which a node runs scripts.
-pub struct ScriptThreads(Arc<Semaphore>);
+pub struct ScriptThreads {
+    all: Arc<Semaphore>,
+    tenants: TenantPlaces,
+}
 
 /// Annotated CSV.
 pub struct Answer {
@@ -52,7 +58,8 @@ pub struct Answer {
 
 impl Default for ScriptThreads {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(SCRIPTS_MAX)))
+        let all = Arc::new(Semaphore::new(SCRIPTS_MAX));
+        Self { all, tenants: TenantPlaces::new(TENANT_SCRIPTS_MAX) }
     }
 }
 
@@ -70,14 +77,18 @@ impl ScriptThreads {
             session.check_password()?;
             session.check(Need::See)?;
             let supervision = Supervision::begin(session, KIND, script.text.clone())?;
-            let thread =
-                Arc::clone(&self.0).acquire_owned().map(|permit| permit.map_err(Error::internal));
+            let thread = async {
+                let own = self.tenants.of(session.identity().tenant).acquire_owned().await;
+                let shared = Arc::clone(&self.all).acquire_owned().await;
+                Ok([own.map_err(Error::internal)?, shared.map_err(Error::internal)?])
+            };
             let thread = supervision.run(Some(Counted::Queries), thread.boxed()).await?;
             let (sender, mut pieces) = mpsc::channel(PIECES_AHEAD);
+            let token = Arc::clone(&supervision.running.token);
             let (run, dialect) = (Run::new(session, supervision, sender), script.dialect.clone());
             let ended = session.database().query_threads().spawn_blocking(move || {
                 let _until_ended = thread;
-                run.answer(&script)
+                token.enter(|| run.answer(&script))
             });
             let last = ended.map(|ended| ended.map_err(Error::internal)?);
             let Some(first) = pieces.recv().await else {

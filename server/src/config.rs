@@ -106,6 +106,8 @@ pub(crate) struct Config {
 pub(crate) struct Pg {
     pub(crate) addr: String,
     pub(crate) connections_max: usize,
+    pub(crate) admin_connections: usize,
+    pub(crate) tenant_connections_max: usize,
 }
 
 /// The HTTP front end.

@@ -26,7 +26,9 @@ use tokio::runtime::{Handle, Runtime};
 /// How long what runs off the async threads may take once everything else has stopped.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Threads that plan and run queries need room for deep plans.
-const STACK_BYTES: usize = 16 << 20;
+const STACK_BYTES: usize = 64 << 20;
+/// Walks that grow their stack leave so much for those below them that cannot, such as a clone.
+const STACK_BYTES_LEFT_MIN: usize = STACK_BYTES / 2;
 const _: () = assert!(STACK_BYTES >= query::flux::STACK_BYTES);
 /// A lower limit of open files gets a warning: the default numbers of connections take 1,100.
 const OPEN_FILES_MIN: u64 = 4_096;
@@ -117,6 +119,8 @@ fn run(config: Config) -> Result<(), String> {
     if rustls::crypto::ring::default_provider().install_default().is_err() {
         return Err("another TLS provider is installed".to_owned());
     }
+    recursive::set_minimum_stack_size(STACK_BYTES_LEFT_MIN);
+    recursive::set_stack_allocation_size(STACK_BYTES);
     // Queries have threads of their own: one that computes for long holds up no connection.
     let (runtime, queries) = (threads("cnosdb")?, threads("query")?);
     let outcome = runtime.block_on(serve(config, queries.handle().clone()));

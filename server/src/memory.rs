@@ -3,19 +3,21 @@
 //! from another.
 //!
 //! Beside the budget lies what does not grow with load: the program, the catalog, footers of files, and the
-//! unit that each compaction or scan works on.
+//! unit that each compaction or scan works on. The ceiling leaves room for that. Statements that take the
+//! process beyond it are stopped.
 
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use heap::{Ceiling, Counting};
 use tikv_jemallocator::Jemalloc;
 
 use crate::config::Config;
 
 #[global_allocator]
-static ALLOCATOR: Jemalloc = Jemalloc;
+static ALLOCATOR: Counting<Jemalloc> = Counting(Jemalloc);
 
 /// Where the allocator reads its options from, before the program begins.
 const ALLOCATOR_OPTIONS: &str = "_RJEM_MALLOC_CONF";
@@ -29,11 +31,16 @@ const BYTES_UNKNOWN: u64 = 4 << 30;
 const MEMCACHE_BYTES_MAX: u64 = 1 << 30;
 const FLUSH_BYTES_MAX: u64 = 64 << 20;
 const BODIES_BYTES_MAX: u64 = 512 << 20;
+const PLAN_CACHE_BYTES_MAX: u64 = 64 << 20;
+/// The least room between the budget and the ceiling.
+const HEADROOM_BYTES_MIN: usize = 64 << 20;
 const SERIES_CACHE_BYTES_MAX: u64 = 128 << 20;
 
 /// Who may take how many bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shares {
+    /// The whole budget.
+    pub(crate) whole: usize,
     /// Rows not in files yet, over all vnodes.
     pub(crate) memcache: usize,
     /// Rows of one vnode from which on it is flushed.
@@ -50,6 +57,19 @@ pub(crate) struct Shares {
     pub(crate) column_cache: usize,
     /// Compiled expressions of writes.
     pub(crate) formulas: usize,
+    /// Plans of queries.
+    pub(crate) plan_cache: usize,
+    /// Rows of `pg_catalog`.
+    pub(crate) system_tables: usize,
+}
+
+impl Shares {
+    fn sum(&self) -> usize {
+        let Self { memcache, queries, bodies, formulas, plan_cache, .. } = *self;
+        let caches = [self.series_cache, self.decoded_cache, self.column_cache, self.system_tables];
+        let others = [memcache, queries, bodies, formulas, plan_cache];
+        others.into_iter().chain(caches).fold(0, usize::saturating_add)
+    }
 }
 
 /// Returns the shares that the settings give, and for what they leave open those of the whole.
@@ -67,12 +87,13 @@ pub(crate) fn shares(config: &Config) -> Result<Shares, String> {
     let percent = |share: u64| whole / 100 * share;
     let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     let or = |set: usize, share: u64| if set == 0 { size(share) } else { set };
-    let memcache = or(config.storage.memcache_bytes, percent(20).min(MEMCACHE_BYTES_MAX));
+    let memcache = or(config.storage.memcache_bytes, percent(17).min(MEMCACHE_BYTES_MAX));
     let flush = or(config.storage.flush_bytes, (memcache as u64 / 4).clamp(1, FLUSH_BYTES_MAX));
     if flush > memcache {
         return Err("storage.flush_bytes is above storage.memcache_bytes".to_owned());
     }
     Ok(Shares {
+        whole: size(whole),
         memcache,
         flush,
         queries: or(config.query.memory_bytes, percent(50)),
@@ -81,7 +102,24 @@ pub(crate) fn shares(config: &Config) -> Result<Shares, String> {
         decoded_cache: or(config.storage.decoded_cache_bytes, percent(3)),
         column_cache: or(config.query.column_cache_bytes, percent(3) / 2),
         formulas: size(percent(1) / 2),
+        plan_cache: size(percent(1).min(PLAN_CACHE_BYTES_MAX)),
+        system_tables: size(percent(2)),
     })
+}
+
+/// Gives the allocator its ceiling: an eighth above the budget, or above the shares if settings have raised those.
+pub(crate) fn set_ceiling(config: &Config, shares: &Shares) {
+    let budget = shares.whole.max(shares.sum());
+    heap::set_ceiling(Ceiling {
+        bytes: budget.saturating_add((budget / 8).max(HEADROOM_BYTES_MIN)),
+        overflow_dir: spill_dir(config),
+        overflow_bytes_max: usize::try_from(config.query.spill_bytes).unwrap_or(usize::MAX),
+    });
+}
+
+/// Returns the directory of what does not fit into memory.
+pub(crate) fn spill_dir(config: &Config) -> PathBuf {
+    config.data_dir.join("spill")
 }
 
 /// Returns whether a control group limits the memory of the process, as in most containers.
@@ -196,10 +234,9 @@ mod tests {
         config.memory.bytes = 1_000 << 20;
         let found = shares(&config).unwrap();
         assert_eq!(found.queries, 500 << 20);
-        assert_eq!(found.memcache, 200 << 20);
-        assert_eq!(found.flush, 50 << 20);
-        let caches = found.series_cache + found.decoded_cache + found.column_cache + found.formulas;
-        assert!(found.memcache + found.queries + found.bodies + caches <= 1_000 << 20);
+        assert_eq!(found.memcache, 170 << 20);
+        assert_eq!(found.flush, (170 << 20) / 4);
+        assert!(found.sum() <= 1_000 << 20);
         config.query.memory_bytes = 7;
         assert_eq!(shares(&config).unwrap().queries, 7);
         config.storage.flush_bytes = 201 << 20;

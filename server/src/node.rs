@@ -100,6 +100,7 @@ impl Node {
             false => None,
         };
         let shares = memory::shares(&config)?;
+        memory::set_ceiling(&config, &shares);
         health.set_starting("opening the catalog, which needs a majority of its nodes");
         let membership = Membership::start(&config, &*disk).await?;
         health.set_starting("replaying the write-ahead log");
@@ -258,7 +259,17 @@ impl FrontEnds {
         };
         let http = Some(HttpServer::start(http_listener, Arc::clone(&database), http));
         let (sessions_max, requires_tls) = (config.pg.connections_max, config.security.require_tls);
-        let pg = PgConfig { sessions_max, certificates, requires_tls, mock_secret };
+        let pg = PgConfig {
+            sessions_max,
+            admin_sessions: config.pg.admin_connections,
+            tenant_sessions_max: match config.pg.tenant_connections_max {
+                0 => sessions_max,
+                set => set,
+            },
+            certificates,
+            requires_tls,
+            mock_secret,
+        };
         let (telnet, telnet_addr) = telnet
             .map(|(listener, addr)| (start_telnet(config, listener, &database), addr))
             .unzip();
@@ -458,8 +469,10 @@ fn database_config(
         memory_bytes: shares.queries,
         column_cache_bytes: shares.column_cache,
         formula_bytes: shares.formulas,
+        plan_cache_bytes: shares.plan_cache,
+        system_table_bytes: shares.system_tables,
         spill_bytes: config.query.spill_bytes,
-        spill_dir: config.data_dir.join("spill"),
+        spill_dir: memory::spill_dir(config),
         files: files_config(config)?,
         cold,
         audit: config.data_dir.join("audit.log"),

@@ -128,10 +128,13 @@ pub(crate) fn error(error: influxql::Error) -> Error {
 }
 
 fn meter(session: &Session, abandoned: CancellationToken) -> Meter {
-    let killed = session.running.lock().clone();
+    let killed = session.cancel_handle().token();
     let memory = MemoryConsumer::new("InfluxQL").register(&session.runtime().memory_pool);
     Meter::new(move |bytes| {
-        if abandoned.is_cancelled() || killed.is_cancelled() {
+        if abandoned.is_cancelled()
+            || killed.as_ref().is_some_and(|token| token.is_cancelled())
+            || values::token::check().is_err()
+        {
             return Err(influxql::Error::Interrupted);
         }
         let refused = |error| influxql::Error::Memory(Error::from(error).message);

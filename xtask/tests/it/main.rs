@@ -31,6 +31,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("cold", &["model", "tskv", "replication", "meta", "cluster", "blob_store"]),
     ("backup", &["model", "cold", "rowstore", "tskv", "meta", "cluster", "blob_store"]),
     ("intake", &["model"]),
+    ("heap", &[]),
     ("histogram", &[]),
     // `intake` is for the test that compares the two parsers of line protocol.
     ("protocols", &["model", "histogram", "intake"]),
@@ -38,7 +39,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("influxql", &["go_regex"]),
     ("flux", &["go_regex", "influxql"]),
     ("promql", &["histogram", "go_regex"]),
-    ("values", &["model"]),
+    ("values", &["model", "heap"]),
     ("expressions", &["model", "window_states", "values"]),
     ("sql", &["model", "meta", "values", "expressions"]),
     ("typing", &["model", "values"]),
@@ -70,6 +71,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "runtime",
         &[
+            "heap",
             "connectors",
             "cold",
             "alerts",
@@ -91,6 +93,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "catalog",
         &[
+            "heap",
             "deparser",
             "model",
             "meta",
@@ -111,6 +114,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "session",
         &[
+            "heap",
             "model",
             "meta",
             "cluster",
@@ -258,6 +262,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "cnosdb",
         &[
+            "heap",
             "model",
             "tskv",
             "replication",

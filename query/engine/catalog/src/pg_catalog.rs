@@ -4,6 +4,7 @@
 //! |-------------|--------------------------------------------------------------------------|
 //! | `exported`  | what PostgreSQL says of its own types, functions and system tables       |
 //! | `objects`   | what a tenant has, under OIDs                                            |
+//! | `cache`     | the objects and rows that sessions share                                 |
 //! | `parts`     | the indexes, constraints and sequence of a relation                      |
 //! | `definitions` | ordinary tables and sequences as relations                             |
 //! | `acl`       | roles and their grants, as access control lists                          |
@@ -24,6 +25,7 @@
 //! and kept until the catalog changes.
 
 pub mod acl;
+mod cache;
 mod comments;
 mod constraints;
 mod definitions;
@@ -44,7 +46,6 @@ mod sessions;
 pub(crate) mod texts;
 pub mod types;
 
-use std::collections::HashMap;
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 
@@ -60,6 +61,7 @@ use values::error::Error;
 use values::time_zone::Zone;
 
 use crate::deferred::Deferred;
+use crate::pg_catalog::cache::CachedCatalog;
 use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
 use crate::pg_catalog::names::CatalogNames;
 use crate::pg_catalog::objects::{Objects, user_oid};
@@ -71,6 +73,7 @@ use crate::settings::role::CurrentRole;
 use crate::temporary::Temporary;
 use runtime::access::{Identity, may_enter};
 use runtime::database::QueryRuntime;
+use runtime::database::session_memory::SessionMemory;
 use runtime::database::transaction_ids::CurrentTransaction;
 
 /// The settings of a session, for `pg_settings`.
@@ -101,6 +104,8 @@ pub struct SystemCatalog {
     /// The database name of the connection, if it is another: drivers look for it in `pg_database`.
     pub alias: OnceLock<String>,
     pub temporary: Arc<Temporary>,
+    /// Counts what the session keeps.
+    pub memory: SessionMemory,
     pub(crate) role: CurrentRole,
     pub prepared: prepared::PreparedTexts,
     pub transaction: Mutex<CurrentTransaction>,
@@ -109,17 +114,6 @@ pub struct SystemCatalog {
     deferred: Mutex<Option<Arc<Deferred>>>,
     /// The unfinished copies of tables that the session fills.
     copies: Mutex<Vec<TableId>>,
-}
-
-/// What was made of the catalog at one version.
-#[derive(Debug, Default)]
-struct CachedCatalog {
-    version: Option<u64>,
-    temporary: Option<Arc<meta::TemporaryObjects>>,
-    objects: Option<Arc<Objects>>,
-    /// By name, and by whether the dialect was `postgresql`.
-    /// Behind the trait, because a `MemTable` in a session is slow to compile (docs/building.md).
-    tables: HashMap<(String, bool), Arc<dyn TableProvider>>,
 }
 
 impl SystemCatalog {
@@ -131,6 +125,7 @@ impl SystemCatalog {
         settings: Arc<dyn ShownSettings>,
     ) -> Self {
         Self {
+            memory: SessionMemory::new(&database, identity.tenant),
             database,
             identity,
             name,
@@ -216,24 +211,6 @@ impl SystemCatalog {
         }
     }
 
-    /// Returns what the tenant has now.
-    pub fn objects(&self) -> Arc<Objects> {
-        let catalog = self.catalog();
-        let temporary = self.temporary.objects();
-        let mut kept = self.kept.lock();
-        if kept.version != Some(catalog.version())
-            || kept.temporary.as_ref().map(Arc::as_ptr) != temporary.as_ref().map(Arc::as_ptr)
-        {
-            *kept = CachedCatalog {
-                version: Some(catalog.version()),
-                temporary,
-                ..CachedCatalog::default()
-            };
-        }
-        let made = || Arc::new(Objects::of(&catalog, self.identity));
-        Arc::clone(kept.objects.get_or_insert_with(made))
-    }
-
     /// Returns the schemas, PostgreSQL's own among them: OIDs and names.
     pub fn schemas(&self) -> Vec<(i32, String)> {
         let own = exported().map(|exported| exported.fields("pg_namespace", [0, 1]));
@@ -306,28 +283,15 @@ impl SystemCatalog {
         if server::add(&mut rows, name, self, exported) {
             return batches(None, rows.finish()?).map(Some);
         }
-        let objects = self.objects();
-        let key = (name.to_owned(), self.settings.is_postgresql());
-        let of_version = |kept: &CachedCatalog| {
-            kept.objects.as_ref().is_some_and(|own| Arc::ptr_eq(own, &objects))
+        let make = |objects: &Objects| {
+            let (names, mut rows) = (self.names(), Rows::new(table));
+            let texts = Texts::stored(&names);
+            if !relations::add(&mut rows, name, objects, exported, &texts)? {
+                listings::add(&mut rows, name, objects, exported, &texts);
+            }
+            batches(exported.batch(table)?, rows.finish()?)
         };
-        let kept = self.kept.lock();
-        if let Some(kept) = kept.tables.get(&key).filter(|_| of_version(&kept)) {
-            return Ok(Some(Arc::clone(kept)));
-        }
-        drop(kept);
-        let names = self.names();
-        let texts = Texts::stored(&names);
-        if !relations::add(&mut rows, name, &objects, exported, &texts)? {
-            listings::add(&mut rows, name, &objects, exported, &texts);
-        }
-        let made = batches(exported.batch(table)?, rows.finish()?)?;
-        let mut kept = self.kept.lock();
-        if of_version(&kept) {
-            kept.tables.insert(key, Arc::clone(&made));
-        }
-        drop(kept);
-        Ok(Some(made))
+        self.cached_table(name, make).map(Some)
     }
 }
 

@@ -2,6 +2,7 @@
 //! has a dot in it.
 
 pub mod definition;
+mod memory;
 pub(crate) mod role;
 mod rows;
 pub mod texts;
@@ -78,6 +79,7 @@ pub struct Settings {
     /// The values that a local `set_config` replaced outside of a block.
     statement_local: Replaced,
     system: Weak<crate::SystemCatalog>,
+    memory: memory::Counted,
 }
 
 type Values = BTreeMap<Cow<'static, str>, String>;
@@ -178,6 +180,7 @@ impl Settings {
 
     fn change(&mut self, name: &str, value: Option<&str>) -> Result<()> {
         let (key, known) = key(name)?;
+        self.reserve(name.len() + value.map_or(0, str::len))?;
         self.note_told();
         let Some(known) = known else {
             if self.changed.len() >= OWN_MAX && !self.changed.contains_key(&key) {
@@ -307,6 +310,7 @@ impl Settings {
     pub fn end_statement(&mut self) {
         let local = std::mem::take(&mut self.statement_local);
         self.put_back(local);
+        self.release();
     }
 
     fn put_back(&mut self, local: Replaced) {

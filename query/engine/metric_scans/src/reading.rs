@@ -165,7 +165,8 @@ impl Scope {
         work: impl FnOnce(&Budget) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let budget = Arc::clone(&memory.budget);
-        let done = self.instance.query_threads().spawn_blocking(move || work(&budget)).await;
+        let work = values::token::inherit_blocking(move || work(&budget));
+        let done = self.instance.query_threads().spawn_blocking(work).await;
         done.map_err(Error::internal)?
             .map_err(|error| memory.failure.get().cloned().unwrap_or(error))
     }

@@ -163,6 +163,7 @@ impl Frame<'_> {
         with_stack(Box::pin(async move {
             // A loop that never waits must still let a cancel and a timeout in.
             tokio::task::consume_budget().await;
+            values::token::check()?;
             for step in steps {
                 match self.step(step).await? {
                     Flow::Next => {}

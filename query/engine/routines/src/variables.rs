@@ -21,6 +21,10 @@ use values::error::{Error, Result};
 use values::named::{is_named, reads_otherwise};
 use values::pg_type::type_oid;
 
+/// The most levels of a record within a variable, and the most fields of all levels.
+const RECORD_DEPTH_MAX: usize = 128;
+const RECORD_FIELDS_MAX: usize = 16_384;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Value {
     /// It has one row.
@@ -94,10 +98,28 @@ impl Value {
         let value = if self.is_null() {
             ast::Value::Null
         } else {
+            check_size(self.array.data_type(), 0, &mut 0)?;
             params.push(self.scalar()?);
             ast::Value::Placeholder(format!("${}", params.len()))
         };
         Ok(self.ty.iter().cloned().fold(Expr::value(value), cast_to))
+    }
+}
+
+/// Refuses the type of a record that has grown by being put into itself again and again.
+fn check_size(form: &DataType, depth: usize, fields_count: &mut usize) -> Result<()> {
+    *fields_count += 1;
+    if depth > RECORD_DEPTH_MAX || *fields_count > RECORD_FIELDS_MAX {
+        let message = format!(
+            "a record has more than {RECORD_DEPTH_MAX} levels or {RECORD_FIELDS_MAX} fields"
+        );
+        return Err(Error::new(sqlstate::STATEMENT_TOO_COMPLEX, message));
+    }
+    let mut check = |field: &Arc<Field>| check_size(field.data_type(), depth + 1, fields_count);
+    match form {
+        DataType::Struct(fields) => fields.iter().try_for_each(check),
+        DataType::List(item) => check(item),
+        _ => Ok(()),
     }
 }
 

@@ -13,12 +13,15 @@ pub mod quotas;
 pub mod row_changes;
 mod rules;
 pub mod running;
+pub mod session_memory;
 mod sleep;
 pub mod slots;
 pub mod sources;
+pub mod system_tables;
 pub mod threads;
 pub mod transaction_ids;
 pub mod usage;
+pub mod watchdog;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -59,7 +62,9 @@ use crate::database::notifications::Listeners;
 use crate::database::plans::PlanCache;
 use crate::database::quotas::Quotas;
 use crate::database::running::AllRunning;
+use crate::database::system_tables::SystemTableCache;
 use crate::database::usage::Usage;
+use crate::database::watchdog::Watchdog;
 
 /// Consumers named when memory runs out.
 const CONSUMERS_NAMED: std::num::NonZeroUsize =
@@ -74,6 +79,10 @@ pub struct DatabaseConfig {
     pub column_cache_bytes: usize,
     /// Bytes of memory for the formulas of all sessions.
     pub formula_bytes: usize,
+    /// Bytes of memory for cached plans.
+    pub plan_cache_bytes: usize,
+    /// Bytes of memory for the rows of `pg_catalog`.
+    pub system_table_bytes: usize,
     /// Bytes of disk all queries may spill to.
     pub spill_bytes: u64,
     /// Where they spill.
@@ -129,6 +138,7 @@ pub struct QueryRuntime {
     template: Box<dyn Template>,
     threads: Handle,
     running: Arc<AllRunning>,
+    watchdog: Arc<Watchdog>,
     usage: Usage,
     files: FilesConfig,
     stale_catalog: StaleCatalog,
@@ -144,6 +154,9 @@ pub struct QueryRuntime {
     /// What part of queries other nodes do; `None` where there are none.
     stages: Option<Stages>,
     plans: PlanCache,
+    system_tables: SystemTableCache,
+    /// What all sessions keep between statements.
+    session_memory: Arc<dyn MemoryPool>,
     formula_memory: Arc<dyn MemoryPool>,
     commit_queues: commit_groups::Queues,
     listeners: Arc<Listeners>,
@@ -189,6 +202,7 @@ impl QueryRuntime {
             template: Box::new(template),
             threads,
             running,
+            watchdog: Watchdog::start()?,
             usage,
             files: config.files.clone(),
             cold: Arc::clone(&config.cold),
@@ -204,7 +218,9 @@ impl QueryRuntime {
             quotas,
             stages,
             transaction_ids: transaction_ids::TransactionIds::default(),
-            plans: PlanCache::default(),
+            plans: PlanCache::new(config.plan_cache_bytes),
+            system_tables: SystemTableCache::new(config.system_table_bytes),
+            session_memory: Arc::new(GreedyMemoryPool::new(config.memory_bytes / 2)),
             formula_memory: Arc::new(GreedyMemoryPool::new(config.formula_bytes)),
             commit_queues: commit_groups::Queues::default(),
             listeners,
@@ -215,7 +231,10 @@ impl QueryRuntime {
 
     /// Returns the service that takes stages of other nodes' queries, where there are others.
     pub fn stage_service(&self) -> Option<StageService> {
-        Some(self.stages.as_ref()?.service(self.threads.clone()))
+        let watchdog = Arc::clone(&self.watchdog);
+        Some(
+            self.stages.as_ref()?.service(self.threads.clone(), Arc::new(move || watchdog.token())),
+        )
     }
 
     /// Returns whether other nodes may do part of a query.
@@ -281,6 +300,11 @@ impl QueryRuntime {
         &self.plans
     }
 
+    /// Returns the rows of `pg_catalog` that sessions share.
+    pub fn system_tables(&self) -> &SystemTableCache {
+        &self.system_tables
+    }
+
     pub fn quotas(&self) -> &Quotas {
         &self.quotas
     }
@@ -291,6 +315,11 @@ impl QueryRuntime {
 
     pub fn running(&self) -> &Arc<AllRunning> {
         &self.running
+    }
+
+    /// Returns what stops statements that are out of time or memory.
+    pub fn watchdog(&self) -> &Watchdog {
+        &self.watchdog
     }
 
     pub fn usage(&self) -> &Usage {

@@ -53,9 +53,10 @@ use futures::{FutureExt, StreamExt, stream};
 use ordinary_tables::read::with_build_keys;
 use sql::locking::skip::skips_locked;
 use sql::statement::Statement;
-use tokio_util::sync::CancellationToken;
+use tokio::runtime::Handle;
 use values::error::{Error, Result};
 use values::named::NamedColumns;
+use values::token::{CancelOnDrop, StatementToken};
 
 use crate::planning::relations::Relations;
 use crate::state::Session;
@@ -65,6 +66,8 @@ use runtime::database::threads::{begin_here, caught, leave_connection_thread};
 
 /// Batches a query may be ahead of its client.
 const BATCHES_AHEAD: usize = 2;
+/// A query whose first batches take more is only one batch ahead.
+const AHEAD_BYTES_MAX: usize = 4 << 20;
 /// An answer of no more rows needs no task of its own, which would wait behind long queries.
 const ANSWER_ROWS_FEW: usize = 8_192;
 
@@ -171,10 +174,10 @@ async fn run_query(
     };
     let (threads, is_brief) = (session.database().query_threads(), session.names_one_row(query));
     let (session, query, params) = (Arc::clone(session), query.clone(), params.to_vec());
-    let interrupt = CancellationToken::new();
-    let stopped_unread = interrupt.clone().drop_guard();
+    let token = StatementToken::of_part();
+    let stopped_unread = CancelOnDrop(Arc::clone(&token));
     let run = async move {
-        let mut rows = session.start_query(&query, params, &interrupt).await?;
+        let mut rows = session.start_query(&query, params).await?;
         let (mut first, mut count, mut next) = (Vec::new(), 0, Some(rows.next().await));
         let ended = loop {
             let Some(ready) = next else { break false };
@@ -183,36 +186,60 @@ async fn run_query(
             first.push(batch);
             let Some(added) = added else { break true };
             count += added;
-            if count > ANSWER_ROWS_FEW || first.len() > 2 * BATCHES_AHEAD {
+            if count > ANSWER_ROWS_FEW || first.len() > 2 * BATCHES_AHEAD || is_large(&first) {
                 break false;
             }
             next = rows.next().now_or_never();
         };
         Ok((first, rows, ended))
     };
-    let (first, mut rows, ended) = begin_here(threads, Box::pin(caught(run)), is_brief).await?;
+    let run = Box::pin(token.scope(caught(run).boxed()));
+    let (first, rows, ended) = begin_here(threads, run, is_brief).await?;
     let schema = rows.schema();
+    let batches_ahead = if !ended && is_large(&first) { 1 } else { BATCHES_AHEAD + 1 };
     let first = stream::iter(first);
     if ended {
         return Ok(Box::pin(RecordBatchStreamAdapter::new(schema, first)));
     }
-    let mut builder = RecordBatchReceiverStreamBuilder::new(rows.schema(), BATCHES_AHEAD);
-    let sender = builder.tx();
-    builder.spawn_on(
-        async move {
-            while let Some(batch) = rows.next().await {
-                if sender.send(batch).await.is_err() {
-                    break;
-                }
-            }
-            Ok(())
-        },
-        threads,
-    );
-    let rows = first.chain(builder.build()).inspect(move |_| {
+    let rows = first.chain(read_ahead(rows, batches_ahead, &token, threads)).inspect(move |_| {
         let _until_dropped = &stopped_unread;
     });
     Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows)))
+}
+
+fn is_large(batches: &[datafusion::common::Result<RecordBatch>]) -> bool {
+    let bytes = batches.iter().flatten().map(model::points::batch_bytes);
+    bytes.sum::<usize>() > AHEAD_BYTES_MAX
+}
+
+/// Computes the next batches on the threads of queries. If the statement is stopped, its operators
+/// free their memory at once, also while nobody reads.
+fn read_ahead(
+    mut rows: SendableRecordBatchStream,
+    batches_ahead: usize,
+    token: &Arc<StatementToken>,
+    threads: &Handle,
+) -> SendableRecordBatchStream {
+    let mut builder = RecordBatchReceiverStreamBuilder::new(rows.schema(), batches_ahead);
+    let (sender, own) = (builder.tx(), Arc::clone(token));
+    let send = async move {
+        while let Ok(place) = sender.reserve().await
+            && let Some(batch) = rows.next().await
+        {
+            place.send(batch);
+        }
+    };
+    let task = async move {
+        let stopped = own.statement().cancelled();
+        tokio::select! {
+            () = send => Ok(()),
+            Some(reason) = stopped.map(|reason| (!own.statement().applies()).then_some(reason)) => {
+                Err(DataFusionError::from(reason))
+            }
+        }
+    };
+    token.enter(|| builder.spawn_on(task, threads));
+    builder.build()
 }
 
 /// Plans a query without running it.
@@ -248,10 +275,9 @@ impl Session {
         self: &Arc<Self>,
         query: &DfStatement,
         params: Vec<ScalarValue>,
-        interrupt: &CancellationToken,
     ) -> Result<SendableRecordBatchStream> {
         let explained = explained::Planning::begin(self, query, &params);
-        let (mut rows, columns) = self.rows(query, params, interrupt, explained.as_ref()).await?;
+        let (mut rows, columns) = self.rows(query, params, explained.as_ref()).await?;
         if let Some(explained) = explained {
             rows = explained.added_to(rows);
         }
@@ -276,7 +302,6 @@ impl Session {
         self: &Arc<Self>,
         query: &DfStatement,
         params: Vec<ScalarValue>,
-        interrupt: &CancellationToken,
         explained: Option<&explained::Planning>,
     ) -> Result<(SendableRecordBatchStream, SchemaRef)> {
         let transaction = self.transaction_scans();
@@ -290,10 +315,7 @@ impl Session {
                 leave_connection_thread().await;
             }
             return Ok((
-                execute_stream(
-                    interruptible(with_build_keys(plan)?, interrupt)?,
-                    self.context_to_run(),
-                )?,
+                execute_stream(interruptible(with_build_keys(plan)?)?, self.context_to_run())?,
                 columns,
             ));
         }
@@ -304,13 +326,10 @@ impl Session {
             explained.end();
         }
         if !stages::has_stages(&plan)? {
-            let rows = execute_stream(
-                interruptible(with_build_keys(plan)?, interrupt)?,
-                state.task_ctx(),
-            )?;
+            let rows = execute_stream(interruptible(with_build_keys(plan)?)?, state.task_ctx())?;
             return Ok((self.telling(notices, rows), columns));
         }
-        let plan = interruptible(stages::finished(plan, &mut state).await?, interrupt)?;
+        let plan = interruptible(stages::finished(plan, &mut state).await?)?;
         let mut rows = self.telling(notices, execute_stream(plan, state.task_ctx())?);
         let schema = rows.schema();
         match rows.next().await {
@@ -327,8 +346,7 @@ impl Session {
         let (mut state, scans) = (self.state()?, self.scan_context(transaction));
         let notices = scans.notices.clone();
         let (plan, columns) = self.consistent_plan(&mut state, (query, &params), scans).await?;
-        let rows =
-            execute_stream(interruptible(with_build_keys(plan)?, interrupt)?, state.task_ctx())?;
+        let rows = execute_stream(interruptible(with_build_keys(plan)?)?, state.task_ctx())?;
         Ok((self.telling(notices, rows), columns))
     }
 

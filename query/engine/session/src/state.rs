@@ -34,7 +34,6 @@ use metric_scans::Scope;
 use model::schema::TIME_ZONE;
 use ordinary_tables::write::Compiled;
 use parking_lot::Mutex;
-use tokio_util::sync::CancellationToken;
 use values::date_style::DateStyle;
 use values::error::{Error, Result};
 use values::named::{ObjectNames, SessionObjects};
@@ -55,6 +54,7 @@ use catalog::temporary::Temporary;
 use runtime::access::{Identity, Need, check};
 use runtime::database::QueryRuntime;
 use runtime::database::advisory_locks::Until;
+use runtime::database::backends::CancelHandle;
 use runtime::database::notifications::Notification;
 use runtime::database::quotas::Admission;
 use runtime::database::running::{CopyProgress, Running};
@@ -71,7 +71,6 @@ pub struct Session {
     pub system: Arc<SystemCatalog>,
     pub temporary: Arc<Temporary>,
     held_rows: Arc<HeldRows>,
-    pub running: Arc<Mutex<CancellationToken>>,
     pub running_now: Mutex<Weak<Running>>,
     notices: Mutex<Vec<Notice>>,
     pub transaction: Mutex<Transaction>,
@@ -90,17 +89,6 @@ pub struct Session {
 impl std::fmt::Debug for Session {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Session").field("user", &self.user).finish_non_exhaustive()
-    }
-}
-
-/// Stops what a session runs.
-#[derive(Clone, Debug)]
-pub struct CancelHandle(Arc<Mutex<CancellationToken>>);
-
-impl CancelHandle {
-    /// Ends the running statement with 57014; does nothing where none runs.
-    pub fn cancel(&self) {
-        self.0.lock().cancel();
     }
 }
 
@@ -135,7 +123,6 @@ impl Session {
             temporary: Arc::clone(&system.temporary),
             held_rows: Arc::default(),
             system,
-            running: Arc::clone(&actor.backend.running),
             running_now: Mutex::default(),
             notices: Mutex::default(),
             transaction: Mutex::default(),
@@ -151,7 +138,7 @@ impl Session {
 
     /// Returns what stops this session's statements.
     pub fn cancel_handle(&self) -> CancelHandle {
-        CancelHandle(Arc::clone(&self.running))
+        self.actor.backend.running.clone()
     }
 
     /// Returns what was to be said since the last call.

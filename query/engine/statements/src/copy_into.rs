@@ -64,7 +64,7 @@ pub(crate) async fn copy_from(
             }
         }
     };
-    AbortOnDrop(threads.spawn(run)).finish().await
+    AbortOnDrop(threads.spawn(values::token::inherit(Box::pin(run)))).finish().await
 }
 
 /// Runs COPY INTO a table.

@@ -9,8 +9,9 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast;
-use futures::{TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use model::Dialect;
+use model::points::batch_bytes;
 use model::sqlstate;
 use session::state::cursor::{CursorRows, Remaining, Scrolling};
 use session::state::prepared::{CURSORS_MAX, Cursor, Validity};
@@ -92,6 +93,7 @@ async fn declare(
     };
     let mut stream = planning::answer(session, query, &[]).await?;
     compute_calls(session, &mut stream).await?;
+    let stream = counted(session, stream)?;
     let (schema, validity) = (stream.schema(), validity(session, query)?);
     let memory = MemoryConsumer::new("cursor").register(&session.runtime().memory_pool);
     let rows = Arc::new(Mutex::new(CursorRows::new(stream, scrolling, memory)));
@@ -105,6 +107,24 @@ async fn declare(
     session.system.prepared.list_cursor(&listed);
     session.kept.cursors.lock().insert(name.to_owned(), Cursor { schema, listed, rows, validity });
     Ok(Output::Done("DECLARE CURSOR"))
+}
+
+/// Counts the batches that wait in a cursor: its current one, and the next, which is computed ahead.
+fn counted(
+    session: &Session,
+    mut rows: SendableRecordBatchStream,
+) -> Result<SendableRecordBatchStream> {
+    let (memory, schema) = (session.system.memory.clone(), rows.schema());
+    let (first, has_ended) = match rows.next().now_or_never() {
+        Some(None) => (None, true),
+        ready => (ready.flatten(), false),
+    };
+    let mut lease = memory.lease(2 * first.iter().flatten().map(batch_bytes).sum::<usize>())?;
+    let rest = rows.take(if has_ended { 0 } else { usize::MAX }).map(move |batch| {
+        memory.resize(&mut lease, 2 * batch.as_ref().map_or(0, batch_bytes))?;
+        batch
+    });
+    Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream::iter(first).chain(rest))))
 }
 
 /// Returns whether a query has no FROM. PostgreSQL scrolls such a one only on request.

@@ -7,6 +7,7 @@ use datafusion::common::ScalarValue;
 use futures::future::{BoxFuture, FutureExt};
 use sql::parser::DISCARD_TEMP;
 use sql::statement::definition::{Definition, UserAction};
+use sql::statement::routines::RoutineStatement;
 use sql::statement::{Show, Statement};
 use values::error::Result;
 
@@ -107,7 +108,7 @@ async fn execute_supervised(
         Output::Fetched(rows) => Output::Fetched(supervision.guard(rows)),
         Output::Returned(tag, rows) => Output::Returned(tag, supervision.guard(rows)),
         Output::CopyIn(mut copy) => {
-            copy.keep_running(supervision.running);
+            copy.keep_running(Arc::clone(&supervision.running));
             Output::CopyIn(copy)
         }
         Output::CopyOut(mut copy) => {
@@ -365,6 +366,9 @@ fn counted(statement: &Statement) -> Option<Counted> {
         | Statement::ExplainExecute(_)
         | Statement::Declare(..)
         | Statement::CreateTemporary(_) => Some(Counted::Queries),
+        Statement::Routine(routine) if matches!(**routine, RoutineStatement::Do(_)) => {
+            Some(Counted::Queries)
+        }
         Statement::Insert(_)
         | Statement::Delete(_)
         | Statement::Update(_)

@@ -18,6 +18,7 @@ use crate::backups;
 use crate::ddl::{api_tokens, undecided};
 use crate::describe_rows;
 use crate::returning;
+use crate::supervision::Preparation;
 use crate::transaction;
 use crate::{copy_into, explain, show};
 use runtime::database::threads::{caught, run_inline_first};
@@ -38,7 +39,13 @@ pub fn prepare<'a>(
     declared: &'a [Option<DataType>],
     oids: &'a [u32],
 ) -> BoxFuture<'a, Result<Prepared>> {
-    Box::pin(prepare_text(session, text, declared, oids))
+    Box::pin(async move {
+        let work = prepare_text(session, text, declared, oids).boxed();
+        match Preparation::begin(session) {
+            Some(preparation) => preparation.run(work).await,
+            None => work.await,
+        }
+    })
 }
 
 async fn prepare_text(

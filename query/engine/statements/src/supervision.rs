@@ -2,8 +2,10 @@
 
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
+use catalog::pg_catalog::SystemCatalog;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -19,11 +21,13 @@ use runtime::database::usage::{Counted, Counters};
 use session::Session;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
-use tokio_util::sync::CancellationToken;
-use values::error::{Error, Result};
+use values::error::Result;
+use values::token::{self, StatementToken, timed_out};
 
 /// The longest text that is kept of a statement.
 const TEXT_BYTES_MAX: usize = 4_096;
+/// The least time for parsing or describing, so that a tiny `statement_timeout` can be reset.
+const PREPARATION_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 
 /// One running statement. It is listed until this value, or the stream that it guards, is dropped.
 pub struct Supervision {
@@ -31,14 +35,21 @@ pub struct Supervision {
     deadline: Option<Instant>,
     usage: Arc<Counters>,
     admission: Admission,
+    system: Arc<SystemCatalog>,
+}
+
+impl Drop for Supervision {
+    fn drop(&mut self) {
+        self.system.unpin();
+    }
 }
 
 impl Supervision {
     /// Lists a statement as running and starts its `statement_timeout`. Other users may see `text`.
     pub fn begin(session: &Session, kind: &'static str, mut text: String) -> Result<Self> {
         session.routines.interpreter.get_or_init(|| crate::functions::interpret);
-        let token = CancellationToken::new();
-        *session.running.lock() = token.clone();
+        let token = session.database().watchdog().token();
+        session.cancel_handle().replace(Arc::downgrade(&token));
         session.check_not_terminated()?;
         if text.len() > TEXT_BYTES_MAX {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
@@ -58,7 +69,6 @@ impl Supervision {
             database: session.database_name(),
             since,
             token,
-            applies: AtomicBool::new(false),
             overdue: Notify::new(),
             waits: AtomicBool::new(false),
             copy: OnceLock::new(),
@@ -68,7 +78,8 @@ impl Supervision {
         all.statements.lock().insert(id, Arc::downgrade(&running));
         *session.running_now.lock() = Arc::downgrade(&running);
         let deadline = session.settings.lock().statement_timeout().map(|timeout| since + timeout);
-        Ok(Self { running, deadline, usage: session.usage(), admission: session.admission() })
+        let (usage, admission) = (session.usage(), session.admission());
+        Ok(Self { running, deadline, usage, admission, system: Arc::clone(&session.system) })
     }
 
     /// Does the statement's work within the tenant's limits, until it is cancelled or out of time.
@@ -80,18 +91,23 @@ impl Supervision {
         if let Some(counted) = counted {
             self.usage.add(counted, 1);
         }
-        let mut run = pin!(async {
+        let token = &self.running.token;
+        // Work that does not yield keeps the timer below from being polled.
+        let _deadline = WatchedDeadline::set(token, self.deadline);
+        let run = pin!(async {
             if let Some(group) = counted.and_then(rate_group) {
                 self.admission.statement(&self.running, group).await?;
             }
             caught(work).await
         });
+        let mut run = token.scope(run);
         let stopped = tokio::select! {
-            output = &mut run => return output,
-            () = self.running.token.cancelled() => canceled(),
+            output = &mut run => return with_reason(token, output),
+            reason = token.cancelled() => reason,
             () = sleep_until(self.deadline) => timed_out(),
         };
         if !self.running.applies() {
+            token.stop(stopped.clone());
             return Err(stopped);
         }
         // Half a change would be worse than a late answer.
@@ -103,9 +119,7 @@ impl Supervision {
 
     /// Fails once the statement is cancelled or out of time. Work that never waits calls this regularly.
     pub fn check(&self) -> Result<()> {
-        if self.running.token.is_cancelled() {
-            return Err(canceled());
-        }
+        self.running.check()?;
         if self.deadline.is_some_and(|deadline| deadline <= Instant::now()) {
             Err(timed_out())
         } else {
@@ -127,8 +141,11 @@ impl Supervision {
             let (mut rows, this) = state?;
             let next = tokio::select! {
                 biased;
-                () = this.running.token.cancelled() => Err(canceled()),
-                next = caught(next_before(&mut rows, this.deadline)) => next,
+                reason = this.running.token.cancelled() => Err(reason),
+                next = async {
+                    let next = pin!(caught(next_before(&mut rows, this.deadline)));
+                    this.running.token.scope(next).await
+                } => next,
             };
             if let Ok(Some(Ok(batch))) = &next
                 && let Err(error) =
@@ -147,12 +164,65 @@ impl Supervision {
     }
 }
 
-fn canceled() -> Error {
-    Error::new("57014", "canceling statement due to user request")
+/// Parsing or describing a statement before it runs. That is not listed, but stops like a statement.
+pub(crate) struct Preparation<'a> {
+    session: &'a Session,
+    token: Arc<StatementToken>,
+    /// That of a portal which may go on afterwards.
+    previous: Weak<StatementToken>,
 }
 
-fn timed_out() -> Error {
-    Error::new("57014", "canceling statement due to statement timeout")
+impl<'a> Preparation<'a> {
+    /// Returns `None` within a statement or another preparation, whose token serves.
+    pub(crate) fn begin(session: &'a Session) -> Option<Self> {
+        if token::current().is_some() {
+            return None;
+        }
+        let token = session.database().watchdog().token();
+        let timeout = session.settings.lock().statement_timeout();
+        token.set_deadline(timeout.map(|time| Instant::now() + time.max(PREPARATION_TIMEOUT_MIN)));
+        let previous = session.cancel_handle().replace(Arc::downgrade(&token));
+        Some(Self { session, token, previous })
+    }
+
+    pub(crate) fn compute<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        with_reason(&self.token, self.token.enter(work))
+    }
+
+    pub(crate) async fn run<T>(&self, work: BoxFuture<'_, Result<T>>) -> Result<T> {
+        tokio::select! {
+            output = self.token.scope(work) => with_reason(&self.token, output),
+            reason = self.token.cancelled() => Err(reason),
+        }
+    }
+}
+
+impl Drop for Preparation<'_> {
+    fn drop(&mut self) {
+        self.session.cancel_handle().replace(std::mem::take(&mut self.previous));
+        self.session.system.unpin();
+    }
+}
+
+/// Has the watchdog enforce a deadline until it is dropped. A cursor outlives that of its DECLARE.
+struct WatchedDeadline<'a>(&'a StatementToken);
+
+impl<'a> WatchedDeadline<'a> {
+    fn set(token: &'a StatementToken, deadline: Option<Instant>) -> Self {
+        token.set_deadline(deadline);
+        Self(token)
+    }
+}
+
+impl Drop for WatchedDeadline<'_> {
+    fn drop(&mut self) {
+        self.0.set_deadline(None);
+    }
+}
+
+/// Reports why work was stopped, instead of the error that it has made of that.
+fn with_reason<T>(token: &StatementToken, output: Result<T>) -> Result<T> {
+    output.map_err(|error| token.reason().filter(|_| !token.applies()).cloned().unwrap_or(error))
 }
 
 async fn sleep_until(deadline: Option<Instant>) {

@@ -3,7 +3,6 @@
 //! The state is in `session::transaction`; `write::commit` stores the changes.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
@@ -69,7 +68,7 @@ pub(crate) fn admit<'a>(
                 session.end_transaction();
                 // The commit made the statement uncancellable.
                 if let Some(running) = session.running_now().upgrade() {
-                    running.applies.store(false, Ordering::Release);
+                    running.token.set_applies(false);
                 }
                 return Ok(());
             }

@@ -1,7 +1,7 @@
-//! What lets a query be stopped amid its work: joins that make many rows of few, or of many none.
+//! Where the operators of a query look at its token, and give way to other tasks.
 //!
-//! A task gives way where it reads a source. A join may take hours between two reads: so each batch it
-//! gives counts as a read, and its filter asks before each batch of pairs whether anybody still waits.
+//! Our scans do so by themselves. DataFusion's sources do it here, after each batch. So do joins, which
+//! may take hours between two reads of a source, and their filters before each batch of pairs.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -10,70 +10,141 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, FieldRef, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TransformedResult};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
+use datafusion::datasource::source::DataSourceExec;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{
     CrossJoinExec, HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder, SortMergeJoinExec,
 };
+use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::unnest::UnnestExec;
-use datafusion::physical_plan::{ExecutionPlan, PhysicalExpr};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PhysicalExpr, PlanProperties,
+    ReplaceChildrenOptions,
+};
 use expressions::walk::Walk;
-use tokio_util::sync::CancellationToken;
-use values::error::Error;
+use futures::StreamExt;
+use values::token;
 
 use crate::apply::exec::ApplyExec;
 use crate::asof_join::exec::AsOfJoinExec;
-use crate::plan_nodes::only;
+use crate::plan_nodes::{only, recomputed};
+use crate::scan::slices::in_slices;
+use crate::stages::has_stages;
 
-/// Makes a plan one that `interrupt` stops soon.
+/// Makes a plan one that stops soon after the statement that runs it.
 ///
 /// # Errors
 /// None that a plan which was made has not shown before.
-pub fn interruptible(
-    plan: Arc<dyn ExecutionPlan>,
-    interrupt: &CancellationToken,
-) -> Result<Arc<dyn ExecutionPlan>> {
-    let asking = |filter: Option<&JoinFilter>| filter.map(|filter| asking(filter, interrupt));
+pub fn interruptible(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    // Other nodes know only DataFusion's operator, which gives way but knows no token.
+    let is_sent = has_stages(&plan)?;
+    let giving_way = |plan| -> Transformed<Arc<dyn ExecutionPlan>> {
+        match is_sent {
+            true => Transformed::yes(Arc::new(CooperativeExec::new(plan))),
+            false => Transformed::yes(Arc::new(CheckedExec(plan))),
+        }
+    };
     let wrap = |plan: Arc<dyn ExecutionPlan>| {
         if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
-            let join = NestedLoopJoinExecBuilder::from(join).with_filter(asking(join.filter()));
-            return Ok(Transformed::yes(giving_way(Arc::new(join.build()?))));
+            let join = NestedLoopJoinExecBuilder::from(join).with_filter(join.filter().map(asking));
+            return Ok(giving_way(Arc::new(join.build()?)));
         }
         if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
-            let join = join.builder().with_filter(asking(join.filter())).build_exec()?;
-            return Ok(Transformed::yes(giving_way(join)));
-        }
-        if let Some(apply) = plan.downcast_ref::<ApplyExec>() {
-            return Ok(Transformed::yes(giving_way(Arc::new(apply.stopped_by(interrupt)))));
+            let join = join.builder().with_filter(join.filter().map(asking)).build_exec()?;
+            return Ok(giving_way(join));
         }
         let expands = plan.is::<CrossJoinExec>()
             || plan.is::<SortMergeJoinExec>()
+            || plan.is::<ApplyExec>()
             || plan.is::<AsOfJoinExec>()
             || plan.is::<RecursiveQueryExec>()
             || plan.is::<UnnestExec>();
-        Ok(if expands { Transformed::yes(giving_way(plan)) } else { Transformed::no(plan) })
+        let is_source = !is_sent && (plan.is::<LazyMemoryExec>() || plan.is::<DataSourceExec>());
+        Ok(if expands || is_source { giving_way(plan) } else { Transformed::no(plan) })
     };
     plan.transform_up(wrap).data()
 }
 
-fn giving_way(plan: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
-    Arc::new(CooperativeExec::new(plan))
-}
-
-fn asking(filter: &JoinFilter, interrupt: &CancellationToken) -> JoinFilter {
-    let inner = Arc::clone(filter.expression());
-    let asking = Arc::new(CancellableFilter { inner, interrupt: interrupt.clone() });
+fn asking(filter: &JoinFilter) -> JoinFilter {
+    let asking = Arc::new(CancellableFilter { inner: Arc::clone(filter.expression()) });
     JoinFilter::new(asking, filter.column_indices().to_vec(), Arc::clone(filter.schema()))
 }
 
-/// An expression that fails once nobody waits for it.
+/// Passes on the batches of its input in time slices, until the statement has to stop.
+#[derive(Debug)]
+struct CheckedExec(Arc<dyn ExecutionPlan>);
+
+impl DisplayAs for CheckedExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for CheckedExec {
+    /// EXPLAIN ANALYZE shows it as the operator whose place it takes.
+    fn name(&self) -> &'static str {
+        "CooperativeExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.0.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.0]
+    }
+
+    fn maintains_input_order(&self) -> Vec<bool> {
+        vec![true]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn replace_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+        _: ReplaceChildrenOptions,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(Self(only(children)?)))
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        self.replace_children(children, recomputed())
+    }
+
+    fn execute(
+        &self,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        let input = self.0.execute(partition, context)?;
+        let schema = input.schema();
+        let checked = in_slices(input).map(|batch| {
+            token::check()?;
+            batch
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, checked)))
+    }
+}
+
+/// An expression that fails once the statement has to stop.
 #[derive(Debug)]
 struct CancellableFilter {
     inner: Arc<dyn PhysicalExpr>,
-    interrupt: CancellationToken,
 }
 
 impl PartialEq for CancellableFilter {
@@ -110,9 +181,7 @@ impl PhysicalExpr for CancellableFilter {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ColumnarValue> {
-        if self.interrupt.is_cancelled() {
-            return Err(Error::new("57014", "nobody waits for this query").into());
-        }
+        token::check()?;
         self.inner.evaluate(batch)
     }
 
@@ -124,7 +193,7 @@ impl PhysicalExpr for CancellableFilter {
         self: Arc<Self>,
         children: Vec<Arc<dyn PhysicalExpr>>,
     ) -> Result<Arc<dyn PhysicalExpr>> {
-        Ok(Arc::new(Self { inner: only(children)?, interrupt: self.interrupt.clone() }))
+        Ok(Arc::new(Self { inner: only(children)? }))
     }
 
     fn fmt_sql(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -59,7 +59,7 @@ use crate::scan::TskvScanExec;
 use crate::stages::cut::CutStages;
 use crate::stages::worker::{BUILD_HEADER, RuntimeOf, TENANT_HEADER, ZONE_HEADER, build_name};
 
-pub use worker::StageService;
+pub use worker::{NewToken, StageService};
 
 /// The name of the service that takes stages, as the paths of its requests say.
 pub const STAGE_SERVICE: &str = "worker.WorkerService";
@@ -230,8 +230,8 @@ impl Stages {
     }
 
     /// Returns the service that takes stages of other nodes; they run on `threads`.
-    pub fn service(&self, threads: Handle) -> StageService {
-        StageService::new(self.worker.clone(), threads)
+    pub fn service(&self, threads: Handle, new_token: NewToken) -> StageService {
+        StageService::new(self.worker.clone(), threads, new_token)
     }
 }
 

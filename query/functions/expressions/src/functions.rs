@@ -3,6 +3,7 @@
 //! | module            | holds                                                                    |
 //! |-------------------|--------------------------------------------------------------------------|
 //! | `size_limits`     | DataFusion's functions that could make texts without end                 |
+//! | `quadratic`       | DataFusion's functions whose time is the product of two lengths          |
 //! | `of_texts`        | DataFusion's functions of texts that take numbers as well                |
 //! | `domains`         | functions of numbers outside of where they are defined                   |
 //! | `date_part`       | `date_part` that is compared with any year                               |
@@ -87,6 +88,7 @@ pub mod parts_assigned;
 pub mod pattern_arrays;
 pub mod percentiles;
 pub mod postgres;
+mod quadratic;
 pub mod record_input;
 pub mod regex;
 mod repeated;

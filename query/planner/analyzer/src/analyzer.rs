@@ -21,8 +21,13 @@ use crate::query::with::NamedQuery;
 use crate::scope::Level;
 use crate::typed::Typed;
 
-/// The most nodes that a statement's expressions may gain by being written out more than once.
-const COPIED_NODES_MAX: usize = 1 << 18;
+/// The most nodes that a plan may have beyond those of the statement's own text: from views, from
+/// WITH queries that are read more than once, and from operands that are repeated.
+const GAINED_NODES_MAX: usize = 1 << 20;
+/// What a query counts, for the operators that it becomes.
+pub(crate) const QUERY_NODES: usize = 64;
+/// What a node of a repeated operand counts, because one expression is slower to plan than many.
+const COPY_NODES: usize = 4;
 
 /// What takes twice the time with each level, in the analyzer or in the optimizer.
 #[derive(Clone, Copy)]
@@ -90,7 +95,10 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) routines: Vec<model::routine::Routine>,
     names: UniqueNames,
     depths: [usize; 4],
-    copied_nodes: usize,
+    /// How many nodes the plan has so far, with views and WITH queries written out.
+    pub(crate) nodes: usize,
+    /// How many nodes the statement's own text has so far.
+    own_nodes: usize,
 }
 
 /// Hands out names that differ from each other.
@@ -168,7 +176,8 @@ impl<'a> Analyzer<'a> {
             routines: Vec::new(),
             names: UniqueNames::default(),
             depths: [0; 4],
-            copied_nodes: 0,
+            nodes: 0,
+            own_nodes: 0,
         }
     }
 
@@ -234,17 +243,35 @@ impl<'a> Analyzer<'a> {
         analyzed.map_err(Error::without_place)
     }
 
+    /// Counts nodes that are being analyzed, and fails if the statement has to stop.
+    pub(crate) fn count_nodes(&mut self, count: usize) -> Result<()> {
+        values::token::check()?;
+        if self.depths[Nested::Views as usize] == 0 {
+            self.own_nodes += count;
+        }
+        self.repeat_nodes(count)
+    }
+
+    /// Counts nodes that the plan gets once more.
+    pub(crate) fn repeat_nodes(&mut self, count: usize) -> Result<()> {
+        self.nodes += count;
+        if self.nodes > self.own_nodes + GAINED_NODES_MAX {
+            let message =
+                "the plan is too large, because views, WITH queries or operands repeat too often";
+            let hint = "compute a repeated operand in a subquery, and keep the rows of a repeated query in a temporary table";
+            return Err(Error::new(STATEMENT_TOO_COMPLEX, message).hint(hint));
+        }
+        Ok(())
+    }
+
     /// Returns a value for one more use in the same expression.
     pub(crate) fn copy(&mut self, value: &Typed) -> Result<Typed> {
+        let mut count = 0;
         value.expr.apply(|_| {
-            self.copied_nodes += 1;
+            count += COPY_NODES;
             Ok(TreeNodeRecursion::Continue)
         })?;
-        if self.copied_nodes > COPIED_NODES_MAX {
-            let error =
-                Error::new(STATEMENT_TOO_COMPLEX, "an expression repeats its operands too often");
-            return Err(error.hint("compute the operand in a subquery, or join with VALUES"));
-        }
+        self.repeat_nodes(count)?;
         Ok(value.clone())
     }
 

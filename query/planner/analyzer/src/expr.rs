@@ -64,6 +64,7 @@ pub(crate) fn negated_if(negated: bool, condition: Expr) -> Typed {
 impl Analyzer<'_> {
     #[recursive::recursive]
     pub(crate) fn expr(&mut self, tree: &ast::Expr) -> Result<Typed> {
+        self.count_nodes(1)?;
         let (Some(dialect), stored) = split_dialect(tree) else {
             return self.dispatch(tree).at(tree);
         };

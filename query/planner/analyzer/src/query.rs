@@ -140,6 +140,7 @@ impl Rows {
 impl Analyzer<'_> {
     #[recursive::recursive]
     pub(crate) fn query(&mut self, query: &ast::Query) -> Result<Rows> {
+        self.count_nodes(crate::analyzer::QUERY_NODES)?;
         // The session takes the locks, by `sql::locking`.
         let ast::Query {
             with,
@@ -181,6 +182,7 @@ impl Analyzer<'_> {
     #[recursive::recursive]
     #[deny(clippy::wildcard_enum_match_arm)]
     fn body(&mut self, body: &ast::SetExpr) -> Result<Rows> {
+        self.count_nodes(crate::analyzer::QUERY_NODES)?;
         match body {
             ast::SetExpr::Select(select) => self.select(select, &[], false),
             ast::SetExpr::Query(query) => {

@@ -11,6 +11,9 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 /// The dialect of every text.
 pub(crate) const DIALECT: Postgres = Postgres;
 
+/// A text with fewer tokens is always read to its end, as the server's own templates must be.
+const UNSTOPPED_TOKENS: usize = 32;
+
 /// PostgreSQL. Some things are said otherwise than the parser's own dialect does.
 ///
 /// The name of a named argument is an identifier: where it may be any expression, each argument is read
@@ -242,6 +245,10 @@ impl Dialect for Postgres {
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
+        // The parser tries alternatives after any other error, which can take exponential time.
+        if parser.index() >= UNSTOPPED_TOKENS && values::token::check().is_err() {
+            return Some(Err(ParserError::RecursionLimitExceeded));
+        }
         if is_before_isnull(parser) {
             return Some(Ok(self.prec_value(Precedence::Is)));
         }

@@ -115,6 +115,7 @@ pub fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
     if text.len() > limits::SQL_BYTES_MAX && !first.eq_ignore_ascii_case("insert") {
         return Err(Error::new("54000", "statement is longer than 1 MiB"));
     }
+    limits::check_room(text)?;
     let tokens = Tokenizer::new(&DIALECT, text).tokenize_with_location();
     tokens.map_err(|error| Error::parser(&ParserError::from(error), text))
 }
@@ -123,9 +124,11 @@ fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan
     limits::check(&tokens)?;
     let tokens = joined_texts(tokens, text)?;
     let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));
+    values::token::check()?;
     let mut tokens = names_alone(qualified::without_schema(tokens));
     plan_format(&mut tokens);
     let tokens = traversals::rewrite(crate::locking::tokens::rewrite(tokens));
+    values::token::check()?;
     latest_on::rewrite(insert::rewrite(from_items::rewrite(merge::rewrite(elements::rewrite(
         tokens,
     )))))
@@ -278,7 +281,10 @@ type Parsed<T> = std::result::Result<T, Failure>;
 impl Failure {
     fn into_error(self, text: &str) -> Error {
         match self {
-            Self::Parser(error) => Error::parser(&error, text),
+            // The dialect ends the parser in this way if the statement has to stop.
+            Self::Parser(error) => {
+                values::token::check().err().unwrap_or_else(|| Error::parser(&error, text))
+            }
             Self::Own(error) => error,
         }
     }
@@ -765,7 +771,9 @@ mod tests {
         let deep = format!("SELECT {}1{}", "(".repeat(1_000), ")".repeat(1_000));
         let union = "SELECT 1".to_owned() + &" UNION ALL SELECT 1".repeat(5_000);
         let list = "SELECT 1 FROM (VALUES (1)) a".to_owned() + &", (VALUES (1)) b".repeat(5_000);
-        for text in [chain, deep, union, list] {
+        let others = ["|1", "->0", "[0]", " NOTNULL", ", 1 UNION SELECT 1"]
+            .map(|link| format!("SELECT 1{}", link.repeat(30_000)));
+        for text in [chain, deep, union, list].into_iter().chain(others) {
             assert_eq!(parse(&text).unwrap_err().sqlstate, "54001");
         }
         assert_eq!(parse(&" ".repeat(2 << 20)).unwrap_err().sqlstate, "54000");

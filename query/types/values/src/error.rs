@@ -433,7 +433,9 @@ fn execution(message: &str) -> &'static str {
 
 /// Returns the name nearest to `wanted`, if it is near enough to be a slip.
 pub fn nearest<'a>(wanted: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let near = names.map(|name| (distance(wanted, name), name)).min()?;
+    // The distance takes the product of two lengths, and no object has a longer name.
+    let is_short = |name: &&str| name.len().max(wanted.len()) <= usize::from(u8::MAX);
+    let near = names.filter(is_short).map(|name| (distance(wanted, name), name)).min()?;
     (near.0 <= 1 + wanted.len() / 4).then_some(near.1)
 }
 

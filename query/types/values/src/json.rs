@@ -16,6 +16,8 @@ pub use order::{has_trailing_zeros, order_key};
 pub const BYTES_MAX: usize = 16 << 20;
 /// The most values of a document that is read: as many as [`BYTES_MAX`] can hold.
 const VALUES_MAX: usize = BYTES_MAX / 2;
+/// How often a reader looks whether its statement has to stop.
+const VALUES_BETWEEN_CHECKS: usize = 1_024;
 /// How deep a document may be nested.
 const DEPTH_MAX: usize = 500;
 /// The most digits that an exponent of a number may stand for.
@@ -411,6 +413,9 @@ impl<'a> Reader<'a> {
         self.values += 1;
         if self.values > VALUES_MAX {
             return Err(too_large());
+        }
+        if self.values.is_multiple_of(VALUES_BETWEEN_CHECKS) {
+            crate::token::check()?;
         }
         self.skip_blanks();
         Ok(self.text.as_bytes().get(self.at).copied())

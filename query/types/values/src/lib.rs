@@ -3,6 +3,7 @@
 //! | module                                             | holds                                            |
 //! |----------------------------------------------------|--------------------------------------------------|
 //! | `error`                                            | errors with a SQLSTATE, for every crate above    |
+//! | `token`                                            | whether the running statement has to stop        |
 //! | `types`, `pg_type`, `named`, `parameter`           | Arrow's types under PostgreSQL's names and OIDs  |
 //! | `column_types`, `declared`                         | the Arrow types of the columns of tables         |
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
@@ -46,5 +47,6 @@ pub mod strict;
 pub mod text;
 pub mod tid;
 pub mod time_zone;
+pub mod token;
 pub mod types;
 pub mod zone_rules;

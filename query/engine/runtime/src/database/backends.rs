@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use values::error::{Error, Result};
+use values::token::StatementToken;
 
 use crate::access::{Identity, Need, check};
 
@@ -37,6 +38,27 @@ pub enum Signalled {
     Denied,
 }
 
+/// Stops what a session runs.
+#[derive(Clone, Debug, Default)]
+pub struct CancelHandle(Arc<Mutex<Weak<StatementToken>>>);
+
+impl CancelHandle {
+    /// Ends the running statement with 57014; does nothing where none runs.
+    pub fn cancel(&self) {
+        self.token().inspect(|token| token.cancel());
+    }
+
+    /// Returns the token that it cancels.
+    pub fn token(&self) -> Option<Arc<StatementToken>> {
+        self.0.lock().upgrade()
+    }
+
+    /// Cancels another token from now on, and returns the previous one.
+    pub fn replace(&self, token: Weak<StatementToken>) -> Weak<StatementToken> {
+        std::mem::replace(&mut self.0.lock(), token)
+    }
+}
+
 /// A session as other sessions see it.
 #[derive(Debug)]
 pub struct Backend {
@@ -44,7 +66,7 @@ pub struct Backend {
     /// Unset if the session has no connection of its own, as over HTTP.
     registered: OnceLock<(i32, Arc<Backends>)>,
     /// Cancels the statement that runs.
-    pub running: Arc<Mutex<CancellationToken>>,
+    pub running: CancelHandle,
     reason: OnceLock<Error>,
     terminated: CancellationToken,
 }
@@ -64,7 +86,7 @@ impl Backend {
     pub(crate) fn terminate(&self, reason: Error) {
         self.reason.get_or_init(|| reason);
         self.terminated.cancel();
-        self.running.lock().cancel();
+        self.running.cancel();
     }
 
     /// Fails with the reason if the session was terminated.
@@ -146,7 +168,7 @@ impl Backends {
         }
         match signal {
             Signal::Probe => {}
-            Signal::Cancel => backend.running.lock().cancel(),
+            Signal::Cancel => backend.running.cancel(),
             Signal::Terminate => {
                 let message = "terminating connection due to administrator command";
                 backend.terminate(Error::new("57P01", message));

@@ -116,7 +116,10 @@ impl QueryRuntime {
             let columns = self.template().config().get_extension::<ColumnCache>();
             measures.extend(
                 [
-                    ("queries", pool.reserved()),
+                    ("queries", pool.reserved().saturating_sub(self.session_memory.reserved())),
+                    ("sessions", self.session_memory.reserved()),
+                    ("plan_cache", self.plans().bytes()),
+                    ("system_tables", self.system_tables().bytes()),
                     ("memcache", storage.memcache),
                     ("log_tail", storage.log_tail),
                     ("series_cache", storage.series_cache),
@@ -126,6 +129,7 @@ impl QueryRuntime {
                 ]
                 .map(|(consumer, bytes)| Metric::memory(consumer, bytes as f64)),
             );
+            measures.extend(self.heap_measures());
             measures.extend(self.catalog_measures());
             measures.extend(self.cache_measures());
             measures.extend(self.group_measures().await);
@@ -141,6 +145,15 @@ impl QueryRuntime {
             measures.extend(self.vnode_measures().await);
             measures
         })
+    }
+
+    fn heap_measures(&self) -> [Metric; 3] {
+        let (allocated, stops) = (heap::allocated_bytes(), self.watchdog().memory_stops());
+        [
+            Metric::gauge("heap_bytes", "Memory that the process has allocated", allocated as f64),
+            Metric::gauge("heap_ceiling_bytes", "Its ceiling", heap::ceiling_bytes() as f64),
+            Metric::counter("memory_stops", "Statements stopped at that ceiling", stops as f64),
+        ]
     }
 
     fn cold_measures(&self) -> Vec<Metric> {

@@ -18,8 +18,10 @@ use window_functions::{RankFilterExec, SortedWindowExec, with_rank_filters};
 
 use crate::access::Identity;
 
-/// Kinds of queries that are known at most, about.
-const KINDS_MAX: usize = 512;
+/// Estimates of what a plan takes for each operator, for each of its columns, and for each byte of its query.
+const OPERATOR_BYTES: usize = 1_024;
+const COLUMN_BYTES: usize = 128;
+const TEXT_FACTOR: usize = 32;
 /// Plans of a kind of query, for as many layouts of its scans.
 const LAYOUTS_MAX: usize = 4;
 /// A plan with more scans, or more columns of a table, is not kept: it is large.
@@ -36,7 +38,11 @@ pub type Description = (Vec<DataType>, SchemaRef);
 /// The plans of a node's sessions.
 #[derive(Debug)]
 pub struct PlanCache {
-    pub kinds: Mutex<Generations<Arc<QueryKind>, CacheEntry>>,
+    kinds: Mutex<Generations<Arc<QueryKind>, (CacheEntry, Arc<()>)>>,
+    /// Each entry has a clone, by which they are counted.
+    counter: Arc<()>,
+    /// A larger entry is not cached.
+    entry_bytes_max: usize,
     pub hits: AtomicU64,
     pub misses: AtomicU64,
 }
@@ -45,22 +51,49 @@ impl PlanCache {
     /// Returns what became of queries so far.
     pub(crate) fn totals(&self) -> PlanTotals {
         PlanTotals {
-            kinds: self.kinds.lock().cost(),
+            kinds: Arc::strong_count(&self.counter) - 1,
             hits: self.hits.load(Ordering::Relaxed),
             misses: self.misses.load(Ordering::Relaxed),
         }
     }
 
-    pub fn put(&self, kind: &Arc<QueryKind>, known: CacheEntry) {
-        self.kinds.lock().put(Arc::clone(kind), known, 1);
+    pub(super) fn new(bytes_max: usize) -> Self {
+        let (counter, hits, misses) = Default::default();
+        let kinds = Mutex::new(Generations::new(bytes_max / 2));
+        Self { kinds, counter, entry_bytes_max: bytes_max / 2, hits, misses }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.kinds.lock().cost()
+    }
+
+    /// Returns what is known of a kind of query.
+    pub fn get(&self, kind: &QueryKind) -> Option<CacheEntry> {
+        self.kinds.lock().get(kind).map(|(known, _)| known)
+    }
+
+    /// Caches an entry, or notes its new size.
+    pub fn put(&self, kind: &Arc<QueryKind>, mut known: CacheEntry) {
+        let key_bytes = OPERATOR_BYTES + kind.text.len();
+        let mut bytes = key_bytes;
+        if let CacheEntry::Cached(query) = &known {
+            let plans = query.plans.lock();
+            let all = plans.iter().flat_map(|one| one.key_queries.iter().chain([&one.plan]));
+            bytes +=
+                all.map(plan_bytes).sum::<usize>() + plans.len() * TEXT_FACTOR * kind.text.len();
+        }
+        if bytes > self.entry_bytes_max {
+            (known, bytes) = (CacheEntry::Seen(u32::MAX), key_bytes);
+        }
+        if bytes <= self.entry_bytes_max {
+            self.kinds.lock().put(Arc::clone(kind), (known, Arc::clone(&self.counter)), bytes);
+        }
     }
 }
 
-impl Default for PlanCache {
-    fn default() -> Self {
-        let kinds = Mutex::new(Generations::new(KINDS_MAX / 2));
-        Self { kinds, hits: AtomicU64::new(0), misses: AtomicU64::new(0) }
-    }
+fn plan_bytes(plan: &Arc<dyn ExecutionPlan>) -> usize {
+    let below: usize = plan.children().into_iter().map(plan_bytes).sum();
+    OPERATOR_BYTES + COLUMN_BYTES * plan.schema().fields().len() + below
 }
 
 /// What became of queries that were looked for.

@@ -6,8 +6,8 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use datafusion::common::{DataFusionError, Result as DfResult};
@@ -19,6 +19,7 @@ use futures::future::BoxFuture;
 use meta::{Rate, RateGroup, Tenant};
 use model::TenantId;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use values::error::{Error, Result};
 
@@ -30,6 +31,31 @@ use crate::database::running::Running;
 pub struct Quotas {
     buckets: Mutex<HashMap<(TenantId, RateGroup), Arc<Bucket>>>,
     memory: Mutex<HashMap<TenantId, Arc<AtomicUsize>>>,
+}
+
+/// The most of some resource of a node, such as threads or sessions, that each tenant may hold.
+#[derive(Debug)]
+pub struct TenantPlaces {
+    places_max: usize,
+    in_use: Mutex<HashMap<TenantId, Weak<Semaphore>>>,
+}
+
+impl TenantPlaces {
+    /// Gives each tenant so many places.
+    pub fn new(places_max: usize) -> Self {
+        Self { places_max, in_use: Mutex::default() }
+    }
+
+    /// Returns the places of a tenant. Take owned permits: the count lives as long as they do.
+    pub fn of(&self, tenant: TenantId) -> Arc<Semaphore> {
+        let mut in_use = self.in_use.lock();
+        in_use.get(&tenant).and_then(Weak::upgrade).unwrap_or_else(|| {
+            in_use.retain(|_, places| places.strong_count() > 0);
+            let places = Arc::new(Semaphore::new(self.places_max));
+            in_use.insert(tenant, Arc::downgrade(&places));
+            places
+        })
+    }
 }
 
 /// How long a statement waits for tokens of the shared bucket before it passes without.

@@ -11,8 +11,8 @@ use model::{TenantId, UserId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use values::error::{Error, Result};
+use values::error::Result;
+use values::token::StatementToken;
 
 use crate::access::{Identity, Need, check};
 use crate::database::QueryRuntime;
@@ -38,9 +38,7 @@ pub struct Running {
     pub tenant: String,
     pub database: String,
     pub since: Instant,
-    pub token: CancellationToken,
-    /// Whether it changes rows by now, which is done to the end.
-    pub applies: AtomicBool,
+    pub token: Arc<StatementToken>,
     /// Signalled if it is cancelled or times out while it applies. What can undo its work may still stop.
     pub overdue: Notify,
     /// Whether it waits for new buckets.
@@ -81,6 +79,7 @@ impl CopyProgress {
 
 impl Drop for Running {
     fn drop(&mut self) {
+        self.token.end();
         if let Some(all) = self.all.upgrade() {
             all.statements.lock().remove(&self.id);
             if self.since.elapsed() >= SLOW {
@@ -202,10 +201,7 @@ pub const COLUMNS: [&str; 8] = [
 impl Running {
     /// Fails where somebody stopped it.
     pub fn check(&self) -> Result<()> {
-        if self.token.is_cancelled() {
-            return Err(Error::new("57014", "canceling statement due to user request"));
-        }
-        Ok(())
+        self.token.reason().cloned().map_or(Ok(()), Err)
     }
 
     /// Notes that rows are changed from now on.
@@ -214,13 +210,13 @@ impl Running {
     /// 57014 where somebody stopped it before.
     pub fn begin_to_apply(&self) -> Result<()> {
         self.check()?;
-        self.applies.store(true, Ordering::Release);
+        self.token.set_applies(true);
         Ok(())
     }
 
     /// Returns whether it changes rows, so that nobody can stop it.
     pub fn applies(&self) -> bool {
-        self.applies.load(Ordering::Acquire)
+        self.token.applies()
     }
 
     /// Tells of the statement, as people see it.

@@ -4,15 +4,14 @@ use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use values::error::{Error, Result};
+use values::token;
 
 /// Runs what takes long where other tasks of the thread go on elsewhere meanwhile.
 pub fn beside_the_network<T>(work: impl FnOnce() -> T) -> T {
-    let several = Handle::try_current()
-        .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
-    if several { tokio::task::block_in_place(work) } else { work() }
+    token::without_other_tasks(work)
 }
 
 /// A task that ends with who waits for it.
@@ -58,7 +57,7 @@ pub async fn begin_here<T: Send + 'static>(
     let done = if is_brief { begin() } else { beside_the_network(begin) };
     match done {
         Some(done) => done,
-        None => AbortOnDrop(threads.spawn(work)).finish().await,
+        None => AbortOnDrop(threads.spawn(token::inherit(work))).finish().await,
     }
 }
 

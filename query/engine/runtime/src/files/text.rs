@@ -77,8 +77,11 @@ impl FileBytes {
             }
         }
         let convert = move || workbook::to_csv(&whole, sheet.as_deref(), &options);
-        let csv =
-            Bytes::from(tokio::task::spawn_blocking(convert).await.map_err(Error::internal)??);
+        let csv = Bytes::from(
+            tokio::task::spawn_blocking(values::token::inherit_blocking(convert))
+                .await
+                .map_err(Error::internal)??,
+        );
         let starts = (0..csv.len()).step_by(DISK_PIECE_BYTES);
         let pieces = starts.map(move |at| Ok(csv.slice(at..csv.len().min(at + DISK_PIECE_BYTES))));
         Ok(Self(futures::stream::iter(pieces).boxed()))

@@ -236,7 +236,7 @@ impl Session {
 
     /// Returns what is known of a kind of query; nothing where its tables are no more what they were.
     fn known(&self, kind: &QueryKind) -> Option<CacheEntry> {
-        let known = self.database().plans().kinds.lock().get(kind)?;
+        let known = self.database().plans().get(kind)?;
         let holds = match &known {
             CacheEntry::Cached(kept) => holds(kept, self),
             CacheEntry::Seen(_) => true,
@@ -320,7 +320,10 @@ impl Session {
             (None, None) => cache.put(&asked.kind, CacheEntry::Seen(times.saturating_add(1))),
             (None, Some(_)) => {}
             (Some(planned), None) => cache.put(&asked.kind, CacheEntry::Cached(Arc::new(planned))),
-            (Some(planned), Some(kept)) => kept.add(planned),
+            (Some(planned), Some(kept)) => {
+                kept.add(planned);
+                cache.put(&asked.kind, CacheEntry::Cached(kept));
+            }
         }
         plan
     }

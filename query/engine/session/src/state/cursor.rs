@@ -126,13 +126,17 @@ impl CursorRows {
 
     async fn forward(&mut self, count_max: usize) -> Result<Option<RecordBatch>> {
         while self.position >= self.read_count {
-            let Some(stream) = &mut self.stream else {
+            let Some(mut stream) = self.stream.take() else {
                 self.position = self.read_count + 1;
                 return Ok(None);
             };
-            match stream.try_next().await.inspect_err(|_| self.has_failed = true)? {
-                Some(batch) => self.keep(batch)?,
-                None => self.stream = None,
+            // A FETCH that is stopped meanwhile drops the stream, and so stops the query.
+            self.has_failed = true;
+            let next = stream.try_next().await?;
+            self.has_failed = false;
+            if let Some(batch) = next {
+                self.stream = Some(stream);
+                self.keep(batch)?;
             }
         }
         let (batch, offset) = self.place_of(self.position + 1);

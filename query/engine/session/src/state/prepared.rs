@@ -7,6 +7,7 @@ use catalog::pg_catalog::prepared::{CursorText, PreparedText};
 use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
 use model::TableId;
 use parking_lot::Mutex as SyncMutex;
+use runtime::database::session_memory::Lease;
 use sql::statement::Statement;
 use tokio::sync::Mutex;
 use values::error::{Error, Result};
@@ -22,7 +23,7 @@ pub const CURSORS_MAX: usize = 64;
 /// What a session keeps by name.
 #[derive(Default)]
 pub struct PreparedStatements {
-    pub prepared: SyncMutex<HashMap<String, Arc<Prepared>>>,
+    pub prepared: SyncMutex<HashMap<String, (Arc<Prepared>, Lease)>>,
     pub cursors: SyncMutex<HashMap<String, Cursor>>,
 }
 
@@ -75,7 +76,7 @@ impl PreparedStatements {
     }
 
     pub fn prepared(&self, name: &str) -> Result<Arc<Prepared>> {
-        let found = self.prepared.lock().get(name).map(Arc::clone);
+        let found = self.prepared.lock().get(name).map(|(prepared, _)| Arc::clone(prepared));
         found.ok_or_else(|| {
             Error::new("26000", format!("prepared statement \"{name}\" does not exist"))
         })
@@ -125,7 +126,7 @@ impl Session {
     /// Keeps a statement that a client prepared by the protocol: EXECUTE runs it, DEALLOCATE forgets it.
     ///
     /// # Errors
-    /// 42P05 for a name that another one has, 53400 for too many statements.
+    /// 42P05 for a name that another one has, 53400 for too many statements, 53200 for too large ones.
     pub fn keep_prepared(
         &self,
         name: &str,
@@ -140,11 +141,15 @@ impl Session {
             let message = format!("more than {PREPARED_MAX} prepared statements");
             return Err(Error::new("53400", message).hint("close or DEALLOCATE those not needed"));
         }
-        kept.insert(name.to_owned(), Arc::clone(prepared));
         let (text, is_from_sql) = match source {
             PreparedBy::Sql(text) => (Arc::clone(text), true),
             PreparedBy::Protocol(text) => (text.into(), false),
         };
+        // The statements of one text share it.
+        let text_bytes = text.len() / (Arc::strong_count(&text) - 1).max(1);
+        let memory =
+            self.system.memory.lease(prepared.size_bytes() + text_bytes + 3 * name.len())?;
+        kept.insert(name.to_owned(), (Arc::clone(prepared), memory));
         let oid = |form: &DataType| values::pg_type::type_oid(&Field::new("", form.clone(), true));
         let (parameter_oids, prepared_ns) =
             (prepared.parameters.iter().map(oid).collect(), self.now_ns());
@@ -156,7 +161,7 @@ impl Session {
 
     /// Returns a statement that was prepared under a name, by the protocol or by PREPARE.
     pub fn kept_prepared(&self, name: &str) -> Option<Arc<Prepared>> {
-        self.kept.prepared.lock().get(name).map(Arc::clone)
+        self.kept.prepared.lock().get(name).map(|(prepared, _)| Arc::clone(prepared))
     }
 
     /// Forgets a statement that must be there, or all.
@@ -197,4 +202,14 @@ pub struct Prepared {
     pub casts: Vec<Option<&'static str>>,
     /// The columns of the rows it gives, if it gives rows.
     pub columns: Option<SchemaRef>,
+}
+
+impl Prepared {
+    /// Returns about how much memory it takes.
+    pub fn size_bytes(&self) -> usize {
+        // A copy has no spare capacity, of which the original may have as much again.
+        let (_, tree_bytes) = heap::measure(|| self.statement.as_deref().cloned());
+        let columns_bytes = self.columns.as_ref().map_or(0, |schema| schema.fields().size());
+        size_of::<Statement>() + tree_bytes + tree_bytes / 2 + columns_bytes
+    }
 }

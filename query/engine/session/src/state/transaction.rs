@@ -335,6 +335,8 @@ impl Session {
     }
 
     pub fn set_savepoint(&self, name: &str) -> Result<()> {
+        let settings_bytes = self.settings.lock().counted_bytes();
+        values::token::check_room(settings_bytes)?;
         let savepoint = self.savepoint();
         let mut transaction = self.transaction.lock();
         if transaction.savepoints.len() == SAVEPOINTS_MAX {

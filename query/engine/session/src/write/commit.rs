@@ -6,7 +6,6 @@ mod recheck;
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster::{ChangeLock, Consistency, RowChange, Transaction, UncommittedChange};
@@ -108,7 +107,7 @@ impl Session {
 
     pub(crate) fn allow_cancel(&self) {
         if let Some(running) = self.running_now().upgrade() {
-            running.applies.store(false, Ordering::Release);
+            running.token.set_applies(false);
         }
     }
 

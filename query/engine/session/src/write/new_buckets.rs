@@ -48,7 +48,7 @@ pub(crate) async fn wait_for_buckets(
         running.waits.store(true, Ordering::Release);
         tokio::select! {
             () = pause => {}
-            () = running.token.cancelled() => {}
+            _ = running.token.cancelled() => {}
         }
         running.waits.store(false, Ordering::Release);
         running.check()?;

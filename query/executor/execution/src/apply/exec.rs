@@ -30,7 +30,6 @@ use datafusion::physical_plan::{
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::task::coop::consume_budget;
-use tokio_util::sync::CancellationToken;
 use values::error::Error;
 
 use crate::apply::inner::InnerQuery;
@@ -76,7 +75,6 @@ pub(crate) struct ApplyExec {
     shared: Option<SharedRows>,
     output: Output,
     properties: Arc<PlanProperties>,
-    interrupt: Option<CancellationToken>,
 }
 
 impl ApplyExec {
@@ -101,13 +99,7 @@ impl ApplyExec {
             shared: None,
             output,
             properties: Arc::new(properties),
-            interrupt: None,
         }
-    }
-
-    /// Returns the node with runs that `interrupt` stops.
-    pub(crate) fn stopped_by(&self, interrupt: &CancellationToken) -> Self {
-        Self { interrupt: Some(interrupt.clone()), ..self.clone() }
     }
 }
 
@@ -271,9 +263,7 @@ impl Runs {
         }
         // A run may read memory alone, and so never wait.
         consume_budget().await;
-        if self.node.interrupt.as_ref().is_some_and(CancellationToken::is_cancelled) {
-            return Err(Error::new("57014", "nobody waits for this query").into());
-        }
+        values::token::check()?;
         if let Some(shared) = &self.node.shared {
             let (rows, _) = shared.0.get_or_try_init(|| self.run_for_all()).await?;
             return Ok(Answer { run: 0, rows: rows.clone() });
@@ -282,13 +272,12 @@ impl Runs {
         let values = values.collect::<Result<Vec<_>>>()?;
         let rows_max = if matches!(self.node.output, Output::Value(_)) { 2 } else { usize::MAX };
         let context = Arc::clone(&self.context);
-        let interrupt = self.node.interrupt.as_ref();
         let is_skipped =
             self.node.is_guarded && values.last() != Some(&ScalarValue::Boolean(Some(true)));
         let given = if is_skipped {
             Vec::new()
         } else {
-            self.node.inner.rows(values, rows_max, context, interrupt).await?
+            self.node.inner.rows(values, rows_max, context).await?
         };
         let rows_given = self.kept(&given)?;
         let bytes = rows_given.get_array_memory_size() + rows.keys[at].len();
@@ -306,8 +295,8 @@ impl Runs {
 
     /// Runs an inner query whose rows other nodes read too.
     async fn run_for_all(&self) -> Result<(RecordBatch, MemoryReservation)> {
-        let (context, interrupt) = (Arc::clone(&self.context), self.node.interrupt.as_ref());
-        let given = self.node.inner.rows(Vec::new(), usize::MAX, context, interrupt).await?;
+        let context = Arc::clone(&self.context);
+        let given = self.node.inner.rows(Vec::new(), usize::MAX, context).await?;
         let (rows, memory) = (self.kept(&given)?, self.memory.new_empty());
         memory.try_grow(rows.get_array_memory_size())?;
         Ok((rows, memory))

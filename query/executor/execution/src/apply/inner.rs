@@ -23,7 +23,6 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use model::points::array_bytes;
 use tokio::sync::Mutex;
-use tokio_util::sync::CancellationToken;
 use values::error::Error;
 
 use crate::apply::is_volatile;
@@ -98,13 +97,11 @@ impl InnerQuery {
         values: Vec<ScalarValue>,
         rows_max: usize,
         context: Arc<TaskContext>,
-        interrupt: Option<&CancellationToken>,
     ) -> BoxFuture<'_, Result<Vec<RecordBatch>>> {
-        let interrupt = interrupt.cloned();
         Box::pin(async move {
             let mut kept = self.kept.lock().await;
             self.values.set(values);
-            let plan = self.physical_plan(&mut kept, &context, interrupt.as_ref()).await?;
+            let plan = self.physical_plan(&mut kept, &context).await?;
             if let Some(scans) = self.state.config().get_extension::<ScanContext>() {
                 scans.notices.take().into_iter().for_each(|text| scans.notices.add_late(text));
             }
@@ -126,7 +123,6 @@ impl InnerQuery {
         &self,
         kept: &mut Vec<Arc<dyn ExecutionPlan>>,
         context: &TaskContext,
-        interrupt: Option<&CancellationToken>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         for plan in kept.iter() {
             if let Some(plan) = self.plan_again(plan, context).await? {
@@ -134,10 +130,7 @@ impl InnerQuery {
             }
         }
         let plan = self.state.query_planner().create_physical_plan(&self.plan, &self.state).await?;
-        let plan = match interrupt {
-            Some(interrupt) => interruptible(plan, interrupt)?,
-            None => plan,
-        };
+        let plan = interruptible(plan)?;
         if kept.len() < PLANS_MAX && can_run_again(&plan) && self.has_all_scans(&plan)? {
             kept.push(Arc::clone(&plan));
         }

@@ -1,7 +1,8 @@
 //! Errors of stages on their way to the client's node.
 //!
 //! datafusion-distributed sends only the message of an error of ours. So a stage puts the SQLSTATE
-//! and the hint into a context around it, which older releases ignore.
+//! and the hint into a context around it, which older releases ignore. The same operator runs the
+//! stage with its token, so that a stop becomes such an error.
 // FORMAT: docs/formats/rpc.md, v1
 
 use std::fmt;
@@ -17,9 +18,10 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions,
 };
 use datafusion_distributed::{WorkerPlanRewriteEvent, WorkerPlanRewriteEventResponse};
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use model::sqlstate;
 use values::error::Error;
+use values::token::{self, StatementToken};
 
 use crate::plan_nodes::{only, recomputed};
 
@@ -29,13 +31,14 @@ const PREFIX: &str = "SQLSTATE ";
 pub(super) fn send_codes(
     event: WorkerPlanRewriteEvent<'_>,
 ) -> Result<WorkerPlanRewriteEventResponse> {
+    let token = token::current().unwrap_or_default();
     // The library replaces a repartition at the root, so that must stay there.
     let plan: Arc<dyn ExecutionPlan> = match event.plan.downcast_ref::<RepartitionExec>() {
         Some(root) => {
-            let input = Arc::new(ErrorCodesExec(Arc::clone(root.input())));
+            let input = Arc::new(ErrorCodesExec(Arc::clone(root.input()), token));
             event.plan.replace_children(vec![input], recomputed())?
         }
-        None => Arc::new(ErrorCodesExec(event.plan)),
+        None => Arc::new(ErrorCodesExec(event.plan, token)),
     };
     Ok(WorkerPlanRewriteEventResponse::new(plan))
 }
@@ -64,7 +67,7 @@ pub(super) fn received(error: &DataFusionError) -> Option<Error> {
 }
 
 #[derive(Debug)]
-struct ErrorCodesExec(Arc<dyn ExecutionPlan>);
+struct ErrorCodesExec(Arc<dyn ExecutionPlan>, Arc<StatementToken>);
 
 impl DisplayAs for ErrorCodesExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -97,7 +100,7 @@ impl ExecutionPlan for ErrorCodesExec {
         children: Vec<Arc<dyn ExecutionPlan>>,
         _: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(Self(only(children)?)))
+        Ok(Arc::new(Self(only(children)?, Arc::clone(&self.1))))
     }
 
     fn with_new_children(
@@ -112,7 +115,10 @@ impl ExecutionPlan for ErrorCodesExec {
         partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        let rows = self.0.execute(partition, context)?;
-        Ok(Box::pin(RecordBatchStreamAdapter::new(rows.schema(), rows.map_err(with_code))))
+        let token = Arc::clone(&self.1);
+        let mut rows = token.enter(|| self.0.execute(partition, context))?;
+        let schema = rows.schema();
+        let rows = stream::poll_fn(move |context| token.enter(|| rows.poll_next_unpin(context)));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows.map_err(with_code))))
     }
 }

@@ -13,12 +13,14 @@ use datafusion_distributed::{
 };
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use http_body_util::BodyExt;
 use model::TenantId;
 use tokio::runtime::Handle;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use values::error::Error;
+use values::token::{CancelOnDrop, StatementToken};
 
 use crate::stages::StageNetwork;
 use crate::stages::codec::ScanCodec;
@@ -32,6 +34,10 @@ pub(super) const TENANT_HEADER: &str = "x-cnosdb-tenant";
 pub(super) const BUILD_HEADER: &str = "x-cnosdb-build";
 /// Gives the memory of a tenant's queries.
 pub(super) type RuntimeOf = Arc<dyn Fn(TenantId) -> Arc<RuntimeEnv> + Send + Sync>;
+/// Makes a token that the node's watchdog knows.
+pub type NewToken = Arc<dyn Fn() -> Arc<StatementToken> + Send + Sync>;
+/// The request that brings the plan of a stage. Its body ends when the query does.
+const PLAN_PATH: &str = "/worker.WorkerService/CoordinatorChannel";
 /// The most bytes of a plan.
 const PLAN_BYTES_MAX: usize = 64 << 20;
 
@@ -112,11 +118,12 @@ impl StageSessions {
 pub struct StageService {
     worker: Worker,
     threads: Handle,
+    new_token: NewToken,
 }
 
 impl StageService {
-    pub(super) fn new(worker: Worker, threads: Handle) -> Self {
-        Self { worker, threads }
+    pub(super) fn new(worker: Worker, threads: Handle, new_token: NewToken) -> Self {
+        Self { worker, threads, new_token }
     }
 }
 
@@ -132,7 +139,19 @@ impl Service<http::Request<Body>> for StageService {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let server = self.worker.clone().into_worker_server();
         let mut server = server.max_decoding_message_size(PLAN_BYTES_MAX);
-        let answered = self.threads.spawn(async move { server.call(request).await });
+        let answered = if request.uri().path() == PLAN_PATH {
+            let token = (self.new_token)();
+            let stopped_with_query = CancelOnDrop(Arc::clone(&token));
+            let request = request.map(|body| {
+                Body::new(body.map_frame(move |frame| {
+                    let _until_dropped = &stopped_with_query;
+                    frame
+                }))
+            });
+            self.threads.spawn(token.scope(async move { server.call(request).await }.boxed()))
+        } else {
+            self.threads.spawn(async move { server.call(request).await })
+        };
         async move {
             answered
                 .await

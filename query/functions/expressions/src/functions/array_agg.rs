@@ -53,7 +53,7 @@ impl AggregateUDFImpl for ArrayAgg {
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
         match Gathered::of(&args)? {
             Some(own) => Ok(Box::new(OneGroup(own))),
-            None => self.0.accumulator(args),
+            None => Ok(Box::new(Stoppable(self.0.accumulator(args)?))),
         }
     }
 
@@ -268,12 +268,48 @@ impl Accumulator for OneGroup {
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {
+        values::token::check()?;
         let state = self.0.clone().state(EmitTo::First(1))?;
         state.iter().map(|list| ScalarValue::try_from_array(list, 0)).collect()
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
         Ok(self.state()?.swap_remove(0))
+    }
+
+    fn size(&self) -> usize {
+        self.0.size()
+    }
+}
+
+/// DataFusion's accumulator. A window asks it for a whole array for each row, without a pause.
+#[derive(Debug)]
+struct Stoppable(Box<dyn Accumulator>);
+
+impl Accumulator for Stoppable {
+    fn update_batch(&mut self, columns: &[ArrayRef]) -> Result<()> {
+        self.0.update_batch(columns)
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
+        self.0.merge_batch(states)
+    }
+
+    fn retract_batch(&mut self, columns: &[ArrayRef]) -> Result<()> {
+        self.0.retract_batch(columns)
+    }
+
+    fn supports_retract_batch(&self) -> bool {
+        self.0.supports_retract_batch()
+    }
+
+    fn state(&mut self) -> Result<Vec<ScalarValue>> {
+        self.0.state()
+    }
+
+    fn evaluate(&mut self) -> Result<ScalarValue> {
+        values::token::check()?;
+        self.0.evaluate()
     }
 
     fn size(&self) -> usize {

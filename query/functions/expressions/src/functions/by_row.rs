@@ -20,10 +20,11 @@ use datafusion::logical_expr::{
 };
 
 use crate::functions::repeated::of_distinct;
-use crate::functions::size_limits::{BATCH_BYTES_MAX, check};
+use crate::functions::size_limits::{check, check_batch, too_large};
 use crate::functions::{as_number, no_such_call, scalar_if};
 use values::array::parse_array;
 use values::error::{self, Error};
+use values::token;
 
 /// The longest text that is made.
 const TEXT_BYTES_MAX: usize = 16 << 20;
@@ -278,7 +279,7 @@ fn each<'a, T, C: FromIterator<Option<T>>>(
     rows: impl Iterator<Item = Option<Row<'a>>>,
     make: impl Fn(&Row<'a>) -> error::Result<Option<T>>,
 ) -> error::Result<C> {
-    rows.map(|row| row.map_or(Ok(None), |row| make(&row))).collect()
+    rows.map(|row| row.map_or(Ok(None), |row| token::check().and_then(|()| make(&row)))).collect()
 }
 
 impl ByRow {
@@ -308,6 +309,7 @@ impl ByRow {
             Make::Texts(make) => {
                 let mut lists = ListBuilder::new(StringBuilder::new());
                 for row in rows {
+                    token::check()?;
                     let texts = row.map(|row| make(&row)).transpose()?;
                     bytes.add(texts.iter().flatten().flatten())?;
                     lists.append_option(texts);
@@ -328,6 +330,7 @@ fn pairs(rows: impl Iterator<Item = error::Result<Option<Pairs>>>) -> Result<Arr
     let (mut keys, mut values) = (StringBuilder::new(), StringBuilder::new());
     let (mut lengths, mut valid) = (Vec::new(), Vec::new());
     for row in rows {
+        token::check()?;
         let row = row?;
         valid.push(row.is_some());
         let row = row.unwrap_or_default();
@@ -347,15 +350,16 @@ fn pairs(rows: impl Iterator<Item = error::Result<Option<Pairs>>>) -> Result<Arr
 
 /// The bytes of the texts that were made of one batch.
 #[derive(Default)]
-struct MadeBytes(Cell<i64>);
+struct MadeBytes(Cell<usize>);
 
 impl MadeBytes {
     fn add<'a>(&self, texts: impl IntoIterator<Item = &'a String>) -> error::Result<()> {
         for text in texts {
-            self.0.set(self.0.get() + text.len() as i64);
-            if text.len() > TEXT_BYTES_MAX || self.0.get() > BATCH_BYTES_MAX {
-                return Err(Error::new("54000", "requested length too large"));
+            if text.len() > TEXT_BYTES_MAX {
+                return Err(too_large());
             }
+            self.0.set(self.0.get() + text.len());
+            check_batch(self.0.get(), text.len())?;
         }
         Ok(())
     }

@@ -206,7 +206,11 @@ type ReadShape = fn(&str) -> Result<Geometry<f64>>;
 /// Computes of each text; NULL of NULL.
 fn each<T>(texts: &ArrayRef, of: impl Fn(&str) -> Result<T>) -> Result<Vec<Option<T>>> {
     let texts = texts.as_string::<i32>().iter();
-    texts.map(|text| text.map(&of).transpose()).collect()
+    let of_row = |text: Option<&str>| {
+        values::token::check()?;
+        text.map(&of).transpose()
+    };
+    texts.map(of_row).collect()
 }
 
 /// Computes of each two shapes. One that is compared with many in turn is read once.
@@ -219,6 +223,7 @@ fn pairs<T>(
     let (mut left, mut right) = (Last::default(), Last::default());
     let mut all = Vec::with_capacity(lefts.len());
     for row in 0..lefts.len() {
+        values::token::check()?;
         if lefts.is_null(row) || rights.is_null(row) {
             all.push(None);
             continue;

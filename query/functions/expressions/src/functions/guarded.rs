@@ -7,7 +7,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::{
-    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    ColumnarValue, Documentation, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
 };
 
 /// What looks at the arguments of a function.
@@ -17,6 +17,14 @@ pub(super) trait Guard: Debug + PartialEq + Eq + Hash + Send + Sync + 'static {
     /// # Errors
     /// Why the function is not called.
     fn look(&self, name: &str, args: &mut ScalarFunctionArgs) -> Result<()>;
+
+    /// Calls the function, or computes its result in another way.
+    ///
+    /// # Errors
+    /// Those of the function.
+    fn call(&self, function: &ScalarUDF, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        function.invoke_with_args(args)
+    }
 }
 
 /// A function behind a guard; in all else it is as it was.
@@ -44,6 +52,10 @@ impl<G: Guard> ScalarUDFImpl for Guarded<G> {
         self.inner.signature()
     }
 
+    fn documentation(&self) -> Option<&Documentation> {
+        self.inner.documentation()
+    }
+
     fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {
         self.inner.return_type(arguments)
     }
@@ -54,6 +66,6 @@ impl<G: Guard> ScalarUDFImpl for Guarded<G> {
 
     fn invoke_with_args(&self, mut args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         self.guard.look(self.name(), &mut args)?;
-        self.inner.invoke_with_args(args)
+        self.guard.call(&self.inner, args)
     }
 }

@@ -19,7 +19,6 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use model::sqlstate::PROGRAM_LIMIT_EXCEEDED;
 use values::error::Error;
 use values::floats::with_one_nan;
 use values::numeric::arrays::{self as numerics, is_free};
@@ -27,7 +26,7 @@ use values::numeric::arrays::{self as numerics, is_free};
 use crate::functions::by_row::marked;
 use crate::functions::json::AS_VALUE;
 use crate::functions::scalar_if;
-use crate::functions::size_limits::BATCH_BYTES_MAX;
+use crate::functions::size_limits::check_batch;
 use crate::rules::checked_arithmetic::length;
 
 /// The hint of a document. That of an enum is its definition, and that of other strings is empty.
@@ -272,13 +271,8 @@ fn collect(values: &ArrayRef, put: impl Fn(usize, &mut Vec<u8>)) -> Result<Binar
     for row in 0..values.len() {
         bytes.clear();
         put(row, &mut bytes);
-        if (all.values_slice().len() + bytes.len()) as i64 > BATCH_BYTES_MAX {
-            let error = Error::new(
-                PROGRAM_LIMIT_EXCEEDED,
-                "the records or arrays of one batch are too large to compare",
-            );
-            return Err(error.hint("compare some of their fields").into());
-        }
+        check_batch(all.values_slice().len() + bytes.len(), bytes.len())
+            .map_err(|error| error.hint("compare some of the fields of these records or arrays"))?;
         all.append_option(nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row)).then_some(&bytes));
     }
     Ok(all.finish())

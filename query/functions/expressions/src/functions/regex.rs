@@ -22,9 +22,8 @@ pub const ALL_MATCHES: &str = "__regexp_all_matches";
 const PARTS_MAX: usize = 100_000;
 /// The most compiled patterns that are kept for the rows of a batch.
 const PATTERNS_MAX: usize = 256;
-/// The longest text that is made, and all of one batch.
+/// The longest text that is made.
 const TEXT_BYTES_MAX: usize = 64 << 20;
-const BATCH_BYTES_MAX: usize = 512 << 20;
 
 pub(super) fn scalar() -> Vec<Arc<ScalarUDF>> {
     let make = |kind| {
@@ -269,6 +268,7 @@ impl Made {
     }
 
     fn append(&mut self, call: &Call<'_>, regex: &Matcher) -> error::Result<()> {
+        values::token::check()?;
         let is_global = || call.text(Role::Flags).is_some_and(|flags| flags.contains('g'));
         match self {
             Self::Bools(made) => made.append_value(regex.is_match(call.subject())?),
@@ -281,9 +281,7 @@ impl Made {
             Self::Texts(made, all) if call.array(Role::Replacement).is_some() => {
                 let text = replaced(call, regex, is_global())?;
                 *all += text.len();
-                if *all > BATCH_BYTES_MAX {
-                    return Err(too_long());
-                }
+                super::size_limits::check_batch(*all, text.len())?;
                 made.append_value(text);
             }
             Self::Texts(made, _) => {

@@ -12,13 +12,16 @@ use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF};
 
 use crate::functions::guarded::{Guard, guarded};
 use crate::functions::of_texts::lenient;
+use crate::functions::quadratic;
+use model::sqlstate::{INVALID_PARAMETER_VALUE, PROGRAM_LIMIT_EXCEEDED};
 use values::error::Error;
 
-/// The longest text a function makes, and all it makes of one batch.
+/// The longest text a function makes.
 const TEXT_BYTES_MAX: i64 = 64 << 20;
-pub(super) const BATCH_BYTES_MAX: i64 = 512 << 20;
+/// The offsets of an array have 32 bits.
+const BATCH_BYTES_MAX: usize = i32::MAX as usize;
 /// They may make far more than they are given.
-const BOUNDED: [&str; 10] = [
+const BOUNDED: [&str; 12] = [
     "repeat",
     "lpad",
     "rpad",
@@ -27,6 +30,8 @@ const BOUNDED: [&str; 10] = [
     "concat_ws",
     "overlay",
     "array_repeat",
+    "array_resize",
+    "array_to_string",
     "range",
     "generate_series",
 ];
@@ -51,6 +56,7 @@ pub(super) fn scalar() -> Vec<Arc<ScalarUDF>> {
     let kept = all.filter(|function| !LEFT_OUT.contains(&function.name()));
     let bound = |function: Arc<ScalarUDF>| {
         let is_bounded = BOUNDED.contains(&function.name());
+        let function = quadratic::stoppable(function);
         lenient(if is_bounded { guarded(function, Bounded) } else { function })
     };
     kept.map(bound).collect()
@@ -84,7 +90,16 @@ struct Bounded;
 impl Guard for Bounded {
     fn look(&self, name: &str, args: &mut ScalarFunctionArgs) -> Result<()> {
         let sizes: Vec<Sizes> = args.args.iter().map(Sizes::of).collect::<Result<_>>()?;
-        check(args.number_rows, |row| result_bytes(name, &sizes, row))?;
+        if name == "array_resize" && (0..args.number_rows).any(|row| sizes[1].number(row) < 0) {
+            let message = "the size of an array must not be negative";
+            return Err(Error::new(INVALID_PARAMETER_VALUE, message).into());
+        }
+        let bytes = |row| result_bytes(name, &sizes, row);
+        match name {
+            // `string_agg` with an order is among their callers, and may make a longer text.
+            "array_resize" | "array_to_string" => check_rows(args.number_rows, bytes)?,
+            _ => check(args.number_rows, bytes)?,
+        }
         if matches!(name, "repeat" | "lpad" | "rpad")
             && let Some(count) = args.args.get_mut(1)
         {
@@ -97,17 +112,33 @@ impl Guard for Bounded {
 /// Refuses what would make too much, before it is made.
 ///
 /// # Errors
-/// 54000.
+/// 54000, and those of [`check_batch`].
 pub fn check(rows: usize, bytes: impl Fn(usize) -> i64) -> Result<()> {
-    let mut all = 0_i64;
-    for row in 0..rows {
-        let bytes = bytes(row);
-        all = all.saturating_add(bytes);
-        if bytes > TEXT_BYTES_MAX || all > BATCH_BYTES_MAX {
-            return Err(Error::new("54000", "requested length too large").into());
-        }
+    check_rows(rows, |row| {
+        Some(bytes(row)).filter(|one| *one <= TEXT_BYTES_MAX).unwrap_or(i64::MAX)
+    })
+}
+
+/// Like [`check`], without a limit for one value.
+pub(super) fn check_rows(rows: usize, bytes: impl Fn(usize) -> i64) -> Result<()> {
+    let all =
+        usize::try_from((0..rows).map(bytes).fold(0, i64::saturating_add)).unwrap_or_default();
+    Ok(check_batch(all, all)?)
+}
+
+/// Refuses to add bytes to the results of one batch, which then take `total_bytes`.
+///
+/// # Errors
+/// 54000 if no array holds so much, 53200 if the server has no room, 57014 if the statement was stopped.
+pub(super) fn check_batch(total_bytes: usize, added_bytes: usize) -> values::error::Result<()> {
+    if total_bytes > BATCH_BYTES_MAX {
+        return Err(too_large());
     }
-    Ok(())
+    values::token::check_room(added_bytes)
+}
+
+pub(super) fn too_large() -> Error {
+    Error::new(PROGRAM_LIMIT_EXCEEDED, "requested length too large")
 }
 
 /// Returns the most bytes a function makes of one row.
@@ -123,6 +154,8 @@ fn result_bytes(name: &str, sizes: &[Sizes], row: usize) -> i64 {
             size(0).saturating_add(times.saturating_mul(size(2)))
         }
         "array_repeat" => size(0).max(8).saturating_mul(number(1).max(0)),
+        "array_resize" => number(1).saturating_mul(size(2).max(8)),
+        "array_to_string" => number(0).saturating_mul(size(1).max(size(2))),
         "range" | "generate_series" => {
             let (from, to) = if sizes.len() < 2 { (0, number(0)) } else { (number(0), number(1)) };
             let step = if sizes.len() < 3 { 1 } else { number(2).saturating_abs().max(1) };
@@ -153,7 +186,11 @@ impl Sizes {
             // Of other types a text is short, but for lists, of which none is made here.
             _ => vec![32],
         };
-        let numbers = if array.data_type().is_integer() {
+        let numbers = if let Some(lists) = array.as_list_opt::<i32>() {
+            lists.offsets().lengths().map(|length| length as i64).collect()
+        } else if let Some(lists) = array.as_list_opt::<i64>() {
+            lists.offsets().lengths().map(|length| length as i64).collect()
+        } else if array.data_type().is_integer() {
             let numbers = cast(&array, &DataType::Int64)?;
             numbers.as_primitive::<Int64Type>().iter().map(|n| n.unwrap_or(0)).collect()
         } else {
@@ -166,7 +203,8 @@ impl Sizes {
         self.bytes.get(row).or(self.bytes.first()).copied().unwrap_or(0)
     }
 
-    fn number(&self, row: usize) -> i64 {
+    /// Returns an integer, or the number of elements of an array.
+    pub(crate) fn number(&self, row: usize) -> i64 {
         self.numbers.get(row).or(self.numbers.first()).copied().unwrap_or(0)
     }
 }

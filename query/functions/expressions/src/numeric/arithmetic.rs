@@ -61,15 +61,15 @@ pub(crate) fn of_stand_in(value: f64) -> Numeric {
 fn aligned(
     left: &BigDecimal,
     right: &BigDecimal,
-    compute: fn(BigInt, BigInt) -> BigInt,
+    compute: fn(BigInt, BigInt) -> Result<BigInt>,
 ) -> Result<Numeric> {
     let scale = scale(left).max(scale(right));
-    Numeric::new(BigDecimal::new(compute(shifted(left, scale), shifted(right, scale)), scale))
+    Numeric::new(BigDecimal::new(compute(shifted(left, scale), shifted(right, scale))?, scale))
 }
 
 pub(crate) fn add(left: &Numeric, right: &Numeric) -> Result<Numeric> {
     match (left, right) {
-        (Finite(left), Finite(right)) => aligned(left, right, |left, right| left + right),
+        (Finite(left), Finite(right)) => aligned(left, right, |left, right| Ok(left + right)),
         _ => Ok(of_stand_in(stand_in(left) + stand_in(right))),
     }
 }
@@ -138,7 +138,7 @@ pub(crate) fn divide_whole(left: &Numeric, right: &Numeric) -> Result<Numeric> {
 pub(crate) fn remainder(left: &Numeric, right: &Numeric) -> Result<Numeric> {
     check_divisor(left, right)?;
     match (left, right) {
-        (Finite(left), Finite(right)) => aligned(left, right, |left, right| left % right),
+        (Finite(left), Finite(right)) => aligned(left, right, |left, right| Ok(left % right)),
         (Finite(_), Infinity | NegativeInfinity) => Ok(left.clone()),
         _ => Ok(NaN),
     }
@@ -158,12 +158,13 @@ pub(crate) fn round(arguments: &[Numeric], mode: RoundingMode) -> Result<Numeric
     }
 }
 
-fn common_divisor(mut left: BigInt, mut right: BigInt) -> BigInt {
+fn common_divisor(mut left: BigInt, mut right: BigInt) -> Result<BigInt> {
     while !right.is_zero() {
+        values::token::check()?;
         left %= &right;
         std::mem::swap(&mut left, &mut right);
     }
-    left.abs()
+    Ok(left.abs())
 }
 
 pub(crate) fn gcd(left: &Numeric, right: &Numeric) -> Result<Numeric> {
@@ -174,7 +175,7 @@ pub(crate) fn gcd(left: &Numeric, right: &Numeric) -> Result<Numeric> {
 pub(crate) fn lcm(left: &Numeric, right: &Numeric) -> Result<Numeric> {
     let (Finite(left), Finite(right)) = (left, right) else { return Ok(NaN) };
     aligned(left, right, |left, right| {
-        (&left * &right).abs().checked_div(&common_divisor(left, right)).unwrap_or_default()
+        Ok((&left * &right).abs().checked_div(&common_divisor(left, right)?).unwrap_or_default())
     })
 }
 

@@ -8,6 +8,7 @@ use model::sqlstate::PROGRAM_LIMIT_EXCEEDED;
 use values::error::{Error, Result};
 use values::numeric::Numeric::{self, Finite, Infinity, NaN, NegativeInfinity};
 use values::numeric::{WHOLE_DIGITS_MAX, magnitude, overflow};
+use values::token;
 
 use crate::numeric::arithmetic::{
     INEXACT_SCALE_MAX, by_zero, divide, inexact_scale, negate, of_stand_in, quotient, shifted,
@@ -190,6 +191,7 @@ fn exponential(number: &BigDecimal, scale: i64) -> Result<Numeric> {
     let small = shifted(number, places) >> halvings;
     let (mut sum, mut term, mut count) = (one.clone(), small.clone(), 1_u32);
     while !term.is_zero() {
+        token::check()?;
         sum += &term;
         count += 1;
         term = term * &small / &one / count;
@@ -202,22 +204,23 @@ fn exponential(number: &BigDecimal, scale: i64) -> Result<Numeric> {
 fn logarithm(number: &BigDecimal, scale: i64) -> Result<BigDecimal> {
     let (places, size) = (scale + GUARD_DIGITS, magnitude(number));
     let one = unit(places)?;
-    let mut sum = small_logarithm(shifted(number, places - size), &one);
+    let mut sum = small_logarithm(shifted(number, places - size), &one)?;
     if size != 0 {
-        sum += small_logarithm(&one * 10, &one) * size;
+        sum += small_logarithm(&one * 10, &one)? * size;
     }
     Ok(BigDecimal::new(sum, places))
 }
 
 /// Brings a number from 1 to 10 near 1 by square roots, where `ln x = 2 artanh((x - 1) / (x + 1))` converges fast.
-fn small_logarithm(number: BigInt, one: &BigInt) -> BigInt {
+fn small_logarithm(number: BigInt, one: &BigInt) -> Result<BigInt> {
     const ROOTS: u32 = 5;
     let near = (0..ROOTS).fold(number, |number, _| (number * one).sqrt());
     let mut term = (&near - one) * one / (&near + one);
     let (square, mut sum, mut odd) = (&term * &term / one, BigInt::ZERO, 1_u32);
     while !term.is_zero() {
+        token::check()?;
         sum += &term / odd;
         (term, odd) = (term * &square / one, odd + 2);
     }
-    sum << (ROOTS + 1)
+    Ok(sum << (ROOTS + 1))
 }

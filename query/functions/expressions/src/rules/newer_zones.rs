@@ -209,7 +209,7 @@ impl ScalarUDFImpl for Steps {
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let ColumnarValue::Scalar(zone) = &args.args[0] else {
-            return Err(Error::internal("the zone is a literal").into());
+            return Err(Error::unsupported("a time zone that is no constant here").into());
         };
         let zone = zone.try_as_str().flatten().and_then(Zone::named).unwrap_or_default();
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;
@@ -253,7 +253,7 @@ impl ScalarUDFImpl for Moved {
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let ColumnarValue::Scalar(zone) = &args.args[0] else {
-            return Err(Error::internal("the zone is a literal").into());
+            return Err(Error::unsupported("a time zone that is no constant here").into());
         };
         let zone = zone.try_as_str().flatten().and_then(Zone::named).unwrap_or_default();
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;

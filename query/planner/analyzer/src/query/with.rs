@@ -40,6 +40,8 @@ pub(crate) struct NamedQuery {
     rows: Readable,
     /// How many relations it reads.
     relations: usize,
+    /// How many nodes its plan has.
+    nodes: usize,
     /// How often it has been read.
     readers: usize,
 }
@@ -90,7 +92,7 @@ impl Analyzer<'_> {
         for named in order.into_iter().map(|at| &cte_tables[at]) {
             let ast::Cte { alias, query, from, materialized: _, closing_paren_token: _ } = named;
             refuse(&[(from.is_some(), "FROM behind a WITH query")])?;
-            let (name, before) = (fold(&alias.name), self.relations);
+            let (name, before, nodes_before) = (fold(&alias.name), self.relations, self.nodes);
             if self.context.with[known..].iter().any(|other| other.name == name) {
                 return Err(Error::new(
                     DUPLICATE_ALIAS,
@@ -118,6 +120,7 @@ impl Analyzer<'_> {
                 name,
                 rows: Some(rows),
                 relations: relations.max(1),
+                nodes: std::mem::replace(&mut self.nodes, nodes_before) - nodes_before,
                 readers: 0,
             });
         }
@@ -138,8 +141,9 @@ impl Analyzer<'_> {
             Error::new(INVALID_RECURSION, message)
         })?;
         named.readers += 1;
-        let relations = named.relations;
+        let (relations, nodes) = (named.relations, named.nodes);
         self.count_relations(relations)?;
+        self.repeat_nodes(nodes)?;
         Ok(Some(rows))
     }
 
@@ -155,6 +159,7 @@ impl Analyzer<'_> {
             name: name.to_owned(),
             rows,
             relations: 1,
+            nodes: 0,
             readers: 0,
         });
         let analyzed = analyze(self)?;

@@ -58,6 +58,7 @@ struct Scope<'s, 'a> {
 
 impl<'a> Scope<'_, 'a> {
     fn charge(&self, work: usize) -> Result<()> {
+        crate::token::check()?;
         self.work.set(self.work.get() + work);
         if self.work.get() > WORK_MAX {
             return Err(Error::new("54000", "a JSON path takes too many steps"));

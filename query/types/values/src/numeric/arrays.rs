@@ -100,8 +100,10 @@ pub fn decode(bytes: &[u8]) -> Result<Numeric> {
 /// An array of another type.
 pub fn read(array: &dyn Array) -> Result<impl Iterator<Item = Result<Option<Numeric>>> + use<>> {
     let bytes = to_bytes(array)?;
-    Ok((0..bytes.len())
-        .map(move |row| bytes.is_valid(row).then(|| decode(bytes.value(row))).transpose()))
+    Ok((0..bytes.len()).map(move |row| {
+        crate::token::check()?;
+        bytes.is_valid(row).then(|| decode(bytes.value(row))).transpose()
+    }))
 }
 
 /// Makes an array of values.
@@ -207,6 +209,7 @@ fn map_leaves(
 }
 
 fn check_size(size_bytes: usize) -> Result<()> {
+    crate::token::check()?;
     if size_bytes > ARRAY_BYTES_MAX {
         let error =
             Error::new(PROGRAM_LIMIT_EXCEEDED, "the numerics of one batch have too many digits");

@@ -121,6 +121,7 @@ impl Search<'_> {
     }
 
     fn charge(&self, steps: usize) -> Result<()> {
+        crate::token::check()?;
         let left = self.steps_left.get().checked_sub(steps);
         self.steps_left.set(left.ok_or_else(|| {
             Error::new("54000", "a regular expression takes too many steps")

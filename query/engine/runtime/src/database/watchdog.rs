@@ -1,0 +1,116 @@
+//! Stops statements that are out of time, and those that take the process beyond its ceiling of memory.
+//!
+//! It has a thread of its own, because the work that it stops may hold any other. It is the last
+//! guard: it goes by the allocator's figures, so it also sees what no operator reserves.
+
+use std::any::Any;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use values::error::{Error, Result};
+use values::token::{self, StatementToken};
+
+/// How often it looks.
+const TICK: Duration = Duration::from_millis(10);
+/// How long the memory of a stopped statement counts as free already.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A statement is spared if it has less than the ceiling divided by this.
+const SPARED_DIVISOR: usize = 64;
+/// The same, once the ceiling is exceeded by an eighth: many small statements add up too.
+const ALWAYS_SPARED_DIVISOR: usize = 512;
+
+/// Watches the tokens of a node's statements. Its thread ends when it is dropped.
+#[derive(Debug, Default)]
+pub struct Watchdog {
+    tokens: Mutex<Vec<Weak<StatementToken>>>,
+    memory_stops: AtomicU64,
+}
+
+impl Watchdog {
+    pub(super) fn start() -> Result<Arc<Self>> {
+        if set_join_set_tracer(&InheritToken).is_err() {
+            tracing::debug!("DataFusion's tasks inherit tokens already");
+        }
+        let watchdog = Arc::<Self>::default();
+        let weak = Arc::downgrade(&watchdog);
+        let thread = std::thread::Builder::new().name("watchdog".to_owned()).spawn(move || {
+            while weak.upgrade().inspect(|watchdog| watchdog.look()).is_some() {
+                std::thread::park_timeout(TICK);
+            }
+        });
+        thread.map_err(Error::internal)?;
+        Ok(watchdog)
+    }
+
+    /// Makes a token that is watched as long as it lives.
+    pub fn token(&self) -> Arc<StatementToken> {
+        let token = Arc::default();
+        self.tokens.lock().push(Arc::downgrade(&token));
+        token
+    }
+
+    /// Returns how many statements it has stopped for their memory.
+    pub(super) fn memory_stops(&self) -> u64 {
+        self.memory_stops.load(Ordering::Relaxed)
+    }
+
+    fn look(&self) {
+        token::tick();
+        let (mut live, now) = (Vec::new(), Instant::now());
+        self.tokens.lock().retain(|token| token.upgrade().map(|token| live.push(token)).is_some());
+        live.iter().for_each(|token| token.stop_if_overdue(now));
+        self.relieve_memory(&live, now);
+        heap::release_overflow_pages();
+    }
+
+    /// Stops the largest statements, until the others fit below the ceiling.
+    fn relieve_memory(&self, live: &[Arc<StatementToken>], now: Instant) {
+        let (mut needed, ceiling) = (heap::allocated_bytes(), heap::ceiling_bytes());
+        for token in live {
+            match token.stopped_at() {
+                None => needed += token.account().overflow_bytes(),
+                Some(at) if now < at + RELEASE_TIMEOUT => {
+                    needed = needed.saturating_sub(token.account().heap_bytes());
+                }
+                Some(_) => {}
+            }
+        }
+        while needed > ceiling {
+            let is_far = needed - ceiling > ceiling / 8;
+            let spared = ceiling / if is_far { ALWAYS_SPARED_DIVISOR } else { SPARED_DIVISOR };
+            let stoppable = live.iter().filter(|token| !token.is_cancelled() && !token.applies());
+            let sized = stoppable.map(|token| {
+                (token.account().heap_bytes() + token.account().overflow_bytes(), token)
+            });
+            let largest = sized.max_by_key(|(bytes, _)| *bytes);
+            let Some((bytes, token)) = largest.filter(|(bytes, _)| *bytes >= spared) else { break };
+            let cause = format!("this statement has allocated the most, {} MiB", bytes >> 20);
+            token.stop(token::out_of_memory(&cause));
+            self.memory_stops.fetch_add(1, Ordering::Relaxed);
+            needed = needed.saturating_sub(bytes);
+        }
+    }
+}
+
+/// Gives each task that DataFusion spawns the token of the task that spawns it.
+struct InheritToken;
+
+type Output = Box<dyn Any + Send>;
+
+impl JoinSetTracer for InheritToken {
+    fn trace_future(&self, task: BoxFuture<'static, Output>) -> BoxFuture<'static, Output> {
+        Box::pin(token::inherit(task))
+    }
+
+    fn trace_block(
+        &self,
+        work: Box<dyn FnOnce() -> Output + Send>,
+    ) -> Box<dyn FnOnce() -> Output + Send> {
+        Box::new(token::inherit_blocking(work))
+    }
+}
