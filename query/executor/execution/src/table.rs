@@ -289,6 +289,20 @@ impl TskvTable {
                 && catalog.retained(database.id).iter().any(|one| one.states.are_of(table.id)))
     }
 
+    /// Returns whether a column is a numeric field that all states have which outlive the rows.
+    pub(crate) fn outlives_rows(&self, name: &str) -> bool {
+        let ReadTable { database, table, .. } = &self.table;
+        let Some(column) = table.column(name) else { return false };
+        let has_field = |kept: &meta::Retained| match &kept.states {
+            meta::States::Set(of, set) if *of == table.id => {
+                set.fields.iter().any(|field| field.0 == column.id)
+            }
+            _ => true,
+        };
+        matches!(column.kind, ColumnKind::Field(of) if of.arrow().is_numeric())
+            && self.cluster.catalog().retained(database.id).iter().all(has_field)
+    }
+
     /// Returns whether tags or a value index find the rows of a join's keys.
     pub fn finds_keys(&self, filter: &KeyFilter) -> bool {
         self.table.finds_keys(filter)

@@ -9,7 +9,7 @@ use cluster::{Scan, ScanPart};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::datasource::{provider_as_source, source_as_provider};
-use datafusion::logical_expr::expr::InList;
+use datafusion::logical_expr::expr::{AggregateFunction, InList};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, lit};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use expressions::walk::{Walk, WalkPlan};
@@ -269,10 +269,10 @@ pub(crate) fn mark_windowed(plan: LogicalPlan) -> Result<LogicalPlan> {
     .data()
 }
 
-/// Applies the rule that drops unused columns, but keeps all aggregates of groups that may be downsampled.
+/// Applies the rule that drops unused columns, but keeps the aggregates that downsampled times may lack.
 ///
 /// Its aggregates decide whether an aggregation reads history. So a view with `stddev` would have more rows for
-/// `count(*)` than for `SELECT *`. While the rule runs, a filter above such an aggregation reads them all.
+/// `count(*)` than for `SELECT *`. While the rule runs, a filter above such an aggregation reads them.
 #[derive(Debug)]
 pub struct KeepAggregates(pub Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -289,7 +289,7 @@ impl OptimizerRule for KeepAggregates {
         plan: LogicalPlan,
         config: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
-        if !reads_table(&plan, TskvTable::is_downsampled)? {
+        if !reads_table(&plan, &TskvTable::is_downsampled)? {
             return self.0.rewrite(plan, config);
         }
         let plan =
@@ -310,20 +310,50 @@ impl OptimizerRule for KeepAggregates {
 
 fn read_aggregates(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Aggregate(groups) = &node else { return Ok(Transformed::no(node)) };
-    if groups.group_expr.is_empty() || !reads_table(&node, TskvTable::is_downsampled)? {
+    if groups.group_expr.is_empty() || !reads_table(&node, &TskvTable::is_downsampled)? {
         return Ok(Transformed::no(node));
     }
-    let columns = node.schema().columns().into_iter().map(Expr::Column).collect();
+    let mut columns = Vec::new();
+    for (call, column) in
+        groups.aggr_expr.iter().rev().zip(node.schema().columns().into_iter().rev())
+    {
+        if !is_in_all_states(call, &groups.input)? {
+            columns.push(Expr::Column(column));
+        }
+    }
     let filter = Filter::try_new(lit(KEEPS_AGGREGATES).in_list(columns, false), Arc::new(node))?;
     Ok(Transformed::yes(LogicalPlan::Filter(filter)))
 }
 
-/// Returns whether a plan reads a table that has history.
-pub(crate) fn may_have_history(plan: &LogicalPlan) -> Result<bool> {
-    reads_table(plan, TskvTable::may_have_history)
+/// Returns whether an aggregate surely has a value at all downsampled times.
+fn is_in_all_states(call: &Expr, input: &LogicalPlan) -> Result<bool> {
+    let Expr::AggregateFunction(AggregateFunction { func, params }) = call.clone().unalias() else {
+        return Ok(false);
+    };
+    let is_plain = ["avg", "count", "max", "min", "sum"].contains(&func.name())
+        && !params.distinct
+        && params.filter.is_none();
+    let argument = match params.args.as_slice() {
+        [Expr::Literal(..)] if is_plain => return Ok(func.name() == "count"),
+        [Expr::Cast(cast)] if cast.field.data_type().is_floating() => cast.expr.as_ref(),
+        [argument] => argument,
+        _ => return Ok(false),
+    };
+    let Some(column) = argument.try_as_col().filter(|_| is_plain) else { return Ok(false) };
+    let is_computed = input.exists(|node| {
+        let is_alias =
+            |item: &Expr| matches!(item, Expr::Alias(alias) if alias.name == column.name);
+        Ok(matches!(node, LogicalPlan::Projection(list) if list.expr.iter().any(is_alias)))
+    })?;
+    Ok(!is_computed && reads_table(input, &|table| table.outlives_rows(&column.name))?)
 }
 
-fn reads_table(plan: &LogicalPlan, test: fn(&TskvTable) -> bool) -> Result<bool> {
+/// Returns whether a plan reads a table that has history.
+pub(crate) fn may_have_history(plan: &LogicalPlan) -> Result<bool> {
+    reads_table(plan, &TskvTable::may_have_history)
+}
+
+fn reads_table(plan: &LogicalPlan, test: &dyn Fn(&TskvTable) -> bool) -> Result<bool> {
     let mut found = false;
     plan.inspect_with_subqueries(&mut |node| {
         if let LogicalPlan::TableScan(scan) = node
