@@ -11,7 +11,7 @@ use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, IntervalMonthDayNanoArray, PrimitiveArray, TimestampNanosecondArray,
     new_null_array,
 };
-use datafusion::arrow::compute::{concat, partition};
+use datafusion::arrow::compute::{cast, concat, partition};
 use datafusion::arrow::datatypes::{
     DataType, Field, FieldRef, IntervalMonthDayNano, IntervalMonthDayNanoType, TimeUnit,
     TimestampNanosecondType,
@@ -114,13 +114,13 @@ impl ScalarUDFImpl for DateTrunc {
                 .cut_by_units(&args, units, &times.to_array(units.len())?)
                 .map(ColumnarValue::Array);
         }
-        if let Some(DataType::Timestamp(TimeUnit::Nanosecond, Some(name))) =
+        if let Some(DataType::Timestamp(_, Some(name))) =
             args.args.get(1).map(ColumnarValue::data_type)
             && !is_utc(&name)
             && let Some(zone) = Zone::named(&name)
         {
             let cut = self.cut_in_zone(&args, &zone)?.with_timezone(name);
-            return scalar_if(&args.args, Arc::new(cut));
+            return scalar_if(&args.args, cast(&cut, args.return_type())?);
         }
         let width = width_of(args.args.first());
         let Some(ColumnarValue::Array(instants)) = args.args.get_mut(1) else {
@@ -265,7 +265,8 @@ impl DateTrunc {
         call: &ScalarFunctionArgs,
         zone: &Zone,
     ) -> Result<TimestampNanosecondArray> {
-        let instants = call.args[1].to_array(1)?;
+        let form = DataType::Timestamp(TimeUnit::Nanosecond, Some(zone.arrow().into()));
+        let instants = call.args[1].cast_to(&form, None)?.into_array(1)?;
         let instants = instants.as_primitive::<TimestampNanosecondType>();
         if instants.null_count() > 0 || !instants.values().is_sorted() {
             return self.cut_walls(call, zone, instants);
