@@ -111,14 +111,19 @@ fn expand(expr: Expr, context: &SimplifyContext) -> Result<Transformed<Expr>> {
 }
 
 fn has_two_lists(expr: &Expr) -> Result<bool> {
-    let mut count = 0;
+    let (mut hidden, mut united) = (0, 0);
     expr.exists(|whole| {
         let connective = Connective::of(whole);
         whole.apply_children(&mut |part| {
-            count += usize::from(connective.hides(part)?);
+            if connective.hides(part)? {
+                hidden += 1;
+            } else if connective == Connective::Or && looks_up(part) {
+                // Under a NOT, it meets the other terms of its OR.
+                united += 1;
+            }
             Ok(TreeNodeRecursion::Continue)
         })?;
-        Ok(count > 1)
+        Ok(hidden > 0 && hidden + united > 1)
     })
 }
 
