@@ -1,4 +1,6 @@
 //! An entry of the lists of rules: it runs its rule or skips it, by the setting `cnosdb.optimizer`.
+//!
+//! Before that it stops a statement that was cancelled, or is out of time.
 
 use std::sync::Arc;
 
@@ -68,6 +70,7 @@ impl<Rule: OptimizerRule> OptimizerRule for Listed<Rule> {
         plan: LogicalPlan,
         config: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
+        values::token::check()?;
         if !self.runs.with(&config.options()) {
             return Ok(Transformed::no(plan));
         }
@@ -81,6 +84,7 @@ impl<Rule: PhysicalOptimizerRule> PhysicalOptimizerRule for Listed<Rule> {
         plan: Arc<dyn ExecutionPlan>,
         options: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        values::token::check()?;
         if !self.runs.with(options) {
             return Ok(plan);
         }
