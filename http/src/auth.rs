@@ -137,7 +137,7 @@ impl Authenticator {
         }
         if let Some(consistency) = parameters.consistency.as_deref().filter(|name| !name.is_empty())
         {
-            session.set("consistency", Some(consistency))?;
+            session.set_initial("consistency", consistency)?;
         }
         Ok(Arc::new(session))
     }

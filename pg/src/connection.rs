@@ -198,7 +198,7 @@ impl Connection {
         let permit =
             self.shared.places.take(&session).map_err(|error| user_error(error, "FATAL"))?;
         for (name, value) in settings {
-            match session.set(&name, Some(&value)) {
+            match session.set_initial(&name, &value) {
                 Ok(()) => {}
                 // Drivers send the zone of their machine unasked: it must not keep them out.
                 Err(_) if name.eq_ignore_ascii_case("timezone") => {
@@ -207,7 +207,6 @@ impl Connection {
                 Err(error) => return Err(user_error(error, "FATAL")),
             }
         }
-        session.settings.lock().keep_initial_path();
         drop(session.take_reports());
         let permit = (permit, self.shared.open_sessions.token());
         let first = self.session.set(Arc::new(session)).is_ok() && self.permit.set(permit).is_ok();

@@ -67,9 +67,10 @@ async fn the_default_dialect_is_the_users_else_the_tenants_else_the_servers_and_
     let ann = connect(nodes.port(2), &with("cnosdb")).await.unwrap();
     for reset in ["RESET cnosdb.dialect", "RESET ALL", "DISCARD ALL"] {
         assert_eq!(shown(&ann).await, "cnosdb");
+        lines(&ann, "SET cnosdb.dialect = 'postgresql'").await;
+        assert_eq!(shown(&ann).await, "postgresql");
         lines(&ann, reset).await;
-        assert_eq!(shown(&ann).await, "postgresql", "{reset}");
-        lines(&ann, "SET cnosdb.dialect = 'cnosdb'").await;
+        assert_eq!(shown(&ann).await, "cnosdb", "{reset}");
     }
 
     let dump = lines(&root, "SHOW DDL").await.concat();

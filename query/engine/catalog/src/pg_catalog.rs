@@ -81,6 +81,9 @@ pub trait ShownSettings: Debug + Send + Sync {
     /// Returns all settings with their values.
     fn shown(&self) -> Vec<(String, String)>;
 
+    /// Returns the value that the client sent for a setting when it connected.
+    fn initial(&self, name: &str) -> Option<String>;
+
     /// Returns the search path, with the schemas that do not exist.
     fn search_path(&self) -> SearchPath;
 

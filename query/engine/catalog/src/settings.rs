@@ -76,6 +76,8 @@ pub struct Settings {
     is_hot_standby: bool,
     /// The search path that the session began with.
     initial_path: Option<String>,
+    /// What the client set when it connected. RESET returns to it.
+    initial: Values,
     /// The values that a local `set_config` replaced outside of a block.
     statement_local: Replaced,
     system: Weak<crate::SystemCatalog>,
@@ -135,6 +137,10 @@ impl ShownSettings for Mutex<Settings> {
         all.into_iter().map(|(known, value)| (known.name.to_owned(), value)).collect()
     }
 
+    fn initial(&self, name: &str) -> Option<String> {
+        self.lock().initial.get(name).cloned()
+    }
+
     fn search_path(&self) -> SearchPath {
         self.lock().search_path()
     }
@@ -166,7 +172,7 @@ impl Settings {
         }
     }
 
-    /// Changes a setting; `None` gives it its default.
+    /// Changes a setting; `None` gives it the value that the session began with.
     pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<()> {
         self.change(name, value)?;
         // It outlasts an earlier SET LOCAL.
@@ -178,6 +184,26 @@ impl Settings {
         Ok(())
     }
 
+    /// Changes a setting as a client does when it connects, so that RESET returns to the value.
+    pub fn set_initial(&mut self, name: &str, value: &str) -> Result<()> {
+        self.change(name, Some(value))?;
+        let (key, _) = key(name)?;
+        // The modes of a transaction end with it.
+        let is_mode = Modes::SETTINGS.iter().any(|mode| mode.0 == key);
+        match self.changed.get(&key).filter(|_| !is_mode) {
+            Some(value) => drop(self.initial.insert(key, value.clone())),
+            None => drop(self.initial.remove(&key)),
+        }
+        Ok(())
+    }
+
+    /// Returns the value that RESET gives a setting, unless that is its default.
+    fn reset_value(&self, key: &str) -> Option<String> {
+        let path =
+            || self.initial_path.as_ref().filter(|_| key == SEARCH_PATH && self.is_postgresql());
+        self.initial.get(key).or_else(path).cloned()
+    }
+
     fn change(&mut self, name: &str, value: Option<&str>) -> Result<()> {
         let (key, known) = key(name)?;
         self.reserve(name.len() + value.map_or(0, str::len))?;
@@ -187,14 +213,16 @@ impl Settings {
                 return Err(Error::new("53400", format!("more than {OWN_MAX} settings are set")));
             }
             // As in PostgreSQL one that was set once is empty afterwards, not unknown.
-            self.changed.insert(key, value.unwrap_or_default().to_owned());
+            let value = value.map(str::to_owned).or_else(|| self.reset_value(&key));
+            self.changed.insert(key, value.unwrap_or_default());
             return Ok(());
         };
         known.check_changes()?;
-        let checked = value.map(|value| self.checked(&known, value)).transpose()?.flatten();
-        let initial =
-            self.initial_path.as_ref().filter(|_| key == SEARCH_PATH && self.is_postgresql());
-        match checked.or_else(|| initial.cloned()) {
+        let checked = match value {
+            Some(value) => self.checked(&known, value)?,
+            None => self.reset_value(&key),
+        };
+        match checked {
             None => drop(self.changed.remove(&key)),
             Some(value) => drop(self.changed.insert(key, value)),
         }
@@ -433,12 +461,11 @@ impl Settings {
         Definition::all().map(|known| (known, self.written(&known))).collect()
     }
 
-    /// Gives all settings but the role their defaults. The dialect `cnosdb` keeps the search path.
+    /// Gives all settings but the role the values that the session began with. The dialect `cnosdb`
+    /// keeps the search path, unless the client sent one.
     pub fn reset(&mut self) {
         self.note_told();
-        if let Some(initial) = self.initial_path.clone().filter(|_| self.is_postgresql()) {
-            self.changed.insert(SEARCH_PATH.into(), initial);
-        }
+        let path = self.reset_value(SEARCH_PATH);
         // A transaction keeps its modes.
         let in_block = self.block.is_some();
         self.changed.retain(|name, _| {
@@ -446,6 +473,11 @@ impl Settings {
                 || *name == ROLE
                 || (in_block && Modes::SETTINGS.iter().any(|mode| mode.0 == name))
         });
+        let initial = self.initial.iter().filter(|(name, _)| *name != ROLE);
+        self.changed.extend(initial.map(|(name, value)| (name.clone(), value.clone())));
+        if let Some(path) = path.or_else(|| self.reset_value(SEARCH_PATH)) {
+            self.changed.insert(SEARCH_PATH.into(), path);
+        }
     }
 
     /// Makes the present search path the one that RESET returns to in the dialect `postgresql`.

@@ -156,7 +156,15 @@ impl Session {
         self.settings.lock().reported()
     }
 
-    /// Changes a setting, as a client does when it connects.
+    /// Changes a setting as a client does when it connects: RESET returns to the value.
+    ///
+    /// # Errors
+    /// As [`Self::set`].
+    pub fn set_initial(&self, name: &str, value: &str) -> Result<()> {
+        self.settings.lock().set_initial(name, value)
+    }
+
+    /// Changes a setting; `None` resets it.
     ///
     /// # Errors
     /// An unknown name, a value that does not fit.

@@ -622,11 +622,15 @@ fn setting(set: ast::Set) -> Parsed<Statement> {
         }
         ast::Set::SetNamesDefault {} => Statement::Set("client_encoding".to_owned(), None),
         ast::Set::SetRole { context_modifier: Some(ast::ContextModifier::Local), role_name } => {
-            Statement::SetLocal("role".to_owned(), role_name.as_ref().map(fold))
+            Statement::SetLocal(
+                "role".to_owned(),
+                Some(role_name.as_ref().map_or("none".to_owned(), fold)),
+            )
         }
-        ast::Set::SetRole { role_name, .. } => {
-            Statement::Set("role".to_owned(), role_name.as_ref().map(fold))
-        }
+        ast::Set::SetRole { role_name, .. } => Statement::Set(
+            "role".to_owned(),
+            Some(role_name.as_ref().map_or("none".to_owned(), fold)),
+        ),
         ast::Set::SetSessionAuthorization(who) => {
             let user = match &who.kind {
                 ast::SetSessionAuthorizationParamKind::Default => None,

@@ -242,16 +242,21 @@ fn settings(rows: &mut Rows<'_>, system: &SystemCatalog, exported: &Exported) {
     let mut set: BTreeMap<String, String> = system.settings.shown().into_iter().collect();
     for mut row in exported.cells("pg_settings") {
         if let Some(value) = row[0].as_deref().and_then(|name| set.remove(name)) {
-            // The fields of `setting` and `source`.
+            // The fields of `setting`, `source` and `reset_val`.
+            let initial = row[0].as_deref().and_then(|name| system.settings.initial(name));
+            let is_initial = initial.as_ref() == Some(&value);
             let changed = row[1].as_deref() != Some(&value);
             row[1] = Some(value.into());
             row[8] = changed.then(|| "session".into()).or_else(|| row[8].take());
+            row[8] = is_initial.then(|| "client".into()).or_else(|| row[8].take());
+            row[13] = initial.map(Into::into).or_else(|| row[13].take());
         }
         rows.add_all(row.into_iter().map(Cell::from));
     }
     for (name, value) in set {
         let known = Definition::find(&name).filter(|known| known.kind == "enum");
         rows.add([
+            ("reset_val", system.settings.initial(&name).into()),
             ("name", name.into()),
             ("setting", value.into()),
             ("category", "CnosDB".into()),
