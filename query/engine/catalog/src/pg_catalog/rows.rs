@@ -8,7 +8,7 @@ use datafusion::arrow::array::{ArrayRef, ListBuilder, StringArray, StringBuilder
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use values::array::parse_array;
+use values::array::parse_nested;
 use values::error::{Error, Result};
 use values::pg_type::{arrow_type, pg_field};
 
@@ -59,8 +59,7 @@ impl Cell<'_> {
 
     /// Writes an array.
     pub fn array<T: ToString>(elements: impl IntoIterator<Item = T>) -> Self {
-        let elements: Vec<String> = elements.into_iter().map(|one| one.to_string()).collect();
-        Cell(Some(format!("{{{}}}", elements.join(",")).into()))
+        text_array(elements.into_iter().map(|one| one.to_string())).into()
     }
 
     /// Writes an array of texts, or NULL.
@@ -207,7 +206,11 @@ pub fn column(texts: &StringArray, name: &str, type_oid: i32) -> Result<ArrayRef
     let options = CastOptions { safe: false, ..CastOptions::default() };
     let read = if matches!(wanted, DataType::List(_)) {
         let mut lists = ListBuilder::new(StringBuilder::new());
-        texts.iter().for_each(|text| lists.append_option(text.map(elements)));
+        for text in texts {
+            let no_array = |text| Error::internal(format!("{name}: {text} is no array"));
+            let read = text.map(|text| elements(text).ok_or_else(|| no_array(text)));
+            lists.append_option(read.transpose()?);
+        }
         cast_with_options(&lists.finish(), &wanted, &options)
     } else {
         cast_with_options(texts, &wanted, &options)
@@ -216,9 +219,10 @@ pub fn column(texts: &StringArray, name: &str, type_oid: i32) -> Result<ArrayRef
 }
 
 /// Returns the elements of an array, `{1,2}`, or of a vector, `1 2`.
-fn elements(text: &str) -> Vec<Option<String>> {
+fn elements(text: &str) -> Option<Vec<Option<String>>> {
     if text.starts_with('{') {
-        return parse_array(text).unwrap_or_default();
+        let array = parse_nested(text).ok().filter(|array| array.lengths.len() <= 1);
+        return array.map(|array| array.elements);
     }
-    text.split(' ').filter(|one| !one.is_empty()).map(|one| Some(one.to_owned())).collect()
+    Some(text.split(' ').filter(|one| !one.is_empty()).map(|one| Some(one.to_owned())).collect())
 }
