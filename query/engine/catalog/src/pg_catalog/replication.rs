@@ -25,7 +25,8 @@ pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &SystemCata
     let Some(tenant) = catalog.tenant_by_id(system.identity.tenant) else { return };
     for (name, publication) in &tenant.publications {
         let oid = oid_of(name, 0);
-        let published = objects.relations.iter().filter_map(|relation| {
+        let published = objects.relations.iter().filter(|one| one.takes_rows());
+        let published = published.filter_map(|relation| {
             let table = catalog.table_by_id(relation.object?.table?)?;
             publication.has(table).then_some((relation, table.id))
         });

@@ -61,6 +61,12 @@ fn subscription(p: &mut Parser<'_>) -> Parsed<NewSource> {
     while p.consume_token(&Token::Comma) {
         names.push(name(p)?);
     }
+    // FORMAT: docs/formats/sources.md. Older nodes read the names that need no quotes.
+    let listed = |name: &String| {
+        let is_plain = name == name.trim() && !name.contains(',') && !name.starts_with('"');
+        if is_plain { name.clone() } else { values::quoting::name(name) }
+    };
+    let names: Vec<String> = names.iter().map(listed).collect();
     Ok(NewSource { options: vec![("publication".to_owned(), names.join(","))], ..new })
 }
 

@@ -12,7 +12,7 @@ use values::quoting;
 use crate::copy::{Reader, Snapshot, define_enums, index, unfinished};
 use crate::endpoint::Endpoint;
 use crate::ledger::Follows;
-use crate::options::{Options, invalid, list};
+use crate::options::{Options, invalid};
 use crate::plan::Plan;
 use crate::postgres::client::{Client, Mode, malformed};
 use crate::postgres::pgoutput::Lsn;
@@ -34,7 +34,7 @@ impl Subscription {
         let (mut publications, mut options) = (Vec::new(), Options::default());
         for (option, value) in &source.options {
             match option.as_str() {
-                "publication" => publications = list(value),
+                "publication" => publications = names_in(value),
                 _ => options.set(option, value)?,
             }
         }
@@ -167,4 +167,21 @@ impl Subscription {
             self.slot
         )
     }
+}
+
+/// Reads names with commas between them. One in double quotes keeps its commas and white space.
+fn names_in(list: &str) -> Vec<String> {
+    let (mut names, mut start, mut in_quotes) = (Vec::new(), 0, false);
+    for (at, sign) in list.char_indices().chain([(list.len(), ',')]) {
+        let item = list[start..at].trim();
+        if sign == '"' && (item.is_empty() || item.starts_with('"')) {
+            in_quotes = !in_quotes;
+        } else if sign == ',' && (!in_quotes || at == list.len()) {
+            let quoted = item.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+            names.push(quoted.map_or_else(|| item.to_owned(), |name| name.replace("\"\"", "\"")));
+            start = at + 1;
+        }
+    }
+    names.retain(|name| !name.is_empty());
+    names
 }
