@@ -147,6 +147,9 @@ pub(crate) fn padded_query<'a>(
     query: &'a Statement,
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
+    if let Err(error) = checked::check_may_lock(session, query) {
+        return Box::pin(std::future::ready(Err(error)));
+    }
     if let Some(skipping) = sql::locking::tree(query).filter(|query| skips_locked(query)) {
         return skip_locked::query(session, skipping, params);
     }

@@ -79,7 +79,9 @@ pub enum Protects {
 
 /// Waits for the transactions that have locked these keys, and locks them.
 #[derive(Clone)]
-pub struct Locker(pub Arc<dyn Fn(Vec<Bytes>) -> BoxFuture<'static, Result<()>> + Send + Sync>);
+pub struct Locker(pub Arc<LockKeys>);
+
+type LockKeys = dyn Fn(&TableSchema, Vec<Bytes>) -> BoxFuture<'static, Result<()>> + Send + Sync;
 
 impl std::fmt::Debug for Locker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -305,7 +307,8 @@ impl OrdinaryRows {
             {
                 let locked = locked();
                 let condition = self.condition(&locked)?;
-                locker.0(Box::pin(self.keys_to_lock(changes, &locked, condition)).await?).await?;
+                let keys = Box::pin(self.keys_to_lock(changes, &locked, condition)).await?;
+                locker.0(&self.table, keys).await?;
             }
             let (access, checked) = scans.enter(self, config.get_extension().as_deref()).await?;
             let is_claimed =

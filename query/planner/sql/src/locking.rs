@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Visitor};
 
-use crate::ast::of_query;
+use crate::ast::{of_query, parts};
 use crate::parser::fold;
 use crate::statement::Statement;
 use crate::visit::visit;
@@ -31,6 +31,18 @@ pub fn update_lock(query: &Statement) -> Option<Waiting> {
 /// Returns whether a query or one of its subqueries has a locking clause.
 pub fn locks_rows(query: &Statement) -> bool {
     tree(query).is_some_and(|query| visit(query, &mut FindLock).is_break())
+}
+
+/// Returns the names of the relations that the locking clauses of a query and its subqueries apply to.
+pub fn locked_relations(query: &Statement) -> Vec<Vec<String>> {
+    let mut found = LockedRelations::default();
+    if let Some(query) = tree(query).filter(|_| locks_rows(query)) {
+        let walked = visit(query, &mut found);
+        debug_assert!(walked.is_continue(), "nothing stops the walk");
+    }
+    let LockedRelations { mut names, with_names } = found;
+    names.retain(|name| !matches!(name.as_slice(), [bare] if with_names.contains(bare)));
+    names
 }
 
 /// Returns the query for all columns of the rows that a query locks, if it selects only some.
@@ -93,5 +105,63 @@ impl Visitor for FindLock {
 
     fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
         if query.locks.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    }
+}
+
+#[derive(Default)]
+struct LockedRelations {
+    names: Vec<Vec<String>>,
+    /// The names of WITH queries, which hide relations.
+    with_names: Vec<String>,
+}
+
+impl LockedRelations {
+    /// Adds what a query reads in FROM: all of it, or the item that OF names.
+    fn add_body(&mut self, body: &ast::SetExpr, of: Option<&str>) {
+        match body {
+            ast::SetExpr::Select(select) => {
+                select.from.iter().for_each(|from| self.add_joins(from, of))
+            }
+            ast::SetExpr::Query(query) => self.add_body(&query.body, of),
+            _ => {}
+        }
+    }
+
+    fn add_joins(&mut self, from: &ast::TableWithJoins, of: Option<&str>) {
+        let is_meant = |name: Option<String>| of.is_none() || of == name.as_deref();
+        let named = |alias: &Option<ast::TableAlias>| alias.as_ref().map(|alias| fold(&alias.name));
+        for item in
+            std::iter::once(&from.relation).chain(from.joins.iter().map(|join| &join.relation))
+        {
+            match item {
+                ast::TableFactor::Table { name, alias, args: None, .. } => {
+                    let name = parts(name).unwrap_or_default();
+                    if is_meant(named(alias).or_else(|| name.last().cloned())) {
+                        self.names.push(name);
+                    }
+                }
+                ast::TableFactor::Derived { subquery, alias, .. } if is_meant(named(alias)) => {
+                    self.add_body(&subquery.body, None);
+                }
+                ast::TableFactor::NestedJoin { table_with_joins, .. } => {
+                    self.add_joins(table_with_joins, of);
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Visitor for LockedRelations {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
+        let with = query.with.iter().flat_map(|with| &with.cte_tables);
+        self.with_names.extend(with.map(|one| fold(&one.alias.name)));
+        for lock in &query.locks {
+            let of = lock.of.as_ref().and_then(|name| parts(name).ok()?.pop());
+            self.add_body(&query.body, of.as_deref());
+        }
+        ControlFlow::Continue(())
     }
 }

@@ -10,8 +10,11 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use execution::table::context::ScanObserver;
 use futures::future::BoxFuture;
 use futures::{TryStreamExt, stream};
+use meta::Catalog;
+use model::{Dialect, TableSchema};
 use ordinary_tables::read::Locker;
-use sql::locking::{Waiting, locks_rows, update_lock, whole_rows};
+use runtime::access::{Identity, Need, Object, check};
+use sql::locking::{Waiting, locked_relations, locks_rows, update_lock, whole_rows};
 use sql::statement::Statement;
 use values::error::Result;
 
@@ -32,9 +35,22 @@ impl<'a> Locking<'a> {
             Waiting::Refused => Some(Duration::ZERO),
         };
         let owner = Arc::clone(&session.actor.owner);
-        session.transaction.lock().locker = Some(Locker(Arc::new(move |keys| {
+        let (catalog, who) = (session.catalog(), session.identity());
+        session.transaction.lock().locker = Some(Locker(Arc::new(move |table, keys| {
             let owner = Arc::clone(&owner);
-            Box::pin(async move { owner.lock_rows(&keys, LockMode::Exclusive, limit, false).await })
+            let may_hold = may_hold_rows(&catalog, who, table);
+            Box::pin(async move {
+                if may_hold {
+                    return owner.lock_rows(&keys, LockMode::Exclusive, limit, false).await;
+                }
+                // It waits for the writers of each row, but no writer waits for it.
+                for key in keys {
+                    let count = owner.rows_count();
+                    owner.lock_rows(&[key], LockMode::Exclusive, limit, false).await?;
+                    owner.unlock_rows_after(count);
+                }
+                Ok(())
+            })
         })));
         Some(Self(session))
     }
@@ -44,6 +60,24 @@ impl Drop for Locking<'_> {
     fn drop(&mut self) {
         self.0.transaction.lock().locker = None;
     }
+}
+
+/// Returns whether a user's locks on the rows of a table may hold up its writers.
+pub(super) fn may_hold_rows(catalog: &Catalog, who: Identity, table: &TableSchema) -> bool {
+    check(catalog, who, Need::Write(Object::table(table.database, table.id))).is_ok()
+}
+
+/// Refuses, in the dialect `postgresql`, a locking clause for a relation that the user may not write.
+pub(super) fn check_may_lock(session: &Session, query: &Statement) -> Result<()> {
+    if session.dialect() != Dialect::Postgresql {
+        return Ok(());
+    }
+    for name in locked_relations(query) {
+        let view = session.view_named(&name).map(|view| Object::table(view.database, view.id));
+        let table = || session.relation_named(&name).map(|one| Object::table(one.database, one.id));
+        view.or_else(table).map_or(Ok(()), |object| session.check(Need::Write(object)))?;
+    }
+    Ok(())
 }
 
 /// Runs a query of a transaction, and notes its rows if COMMIT has to check them.

@@ -261,8 +261,13 @@ impl<'a> Claimer<'a> {
                 .ok_or_else(|| Error::internal("only ordinary tables are locked"))?
                 .rows;
             let mode = if locked.is_exclusive { LockMode::Exclusive } else { LockMode::Shared };
-            if !self.session.actor.owner.try_lock_row(&row_key(table.id, rows, *id), mode).await? {
+            let (session, owner) = (self.session, &self.session.actor.owner);
+            let count = owner.rows_count();
+            if !owner.try_lock_row(&row_key(table.id, rows, *id), mode).await? {
                 return Ok(false);
+            }
+            if !planning::checked::may_hold_rows(&session.catalog(), session.identity(), table) {
+                owner.unlock_rows_after(count);
             }
         }
         Ok(true)
