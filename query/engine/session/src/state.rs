@@ -208,7 +208,13 @@ impl Session {
             );
             self.notice(Notice::warning("54000", message));
         }
-        self.actor.mailbox.take_heard()
+        let mut heard = self.actor.mailbox.take_heard();
+        // A listener sends no statement, with which it would meet the loss of its privileges.
+        if !heard.is_empty() && check(&self.database.catalog(), self.identity(), Need::See).is_err()
+        {
+            heard.clear();
+        }
+        heard
     }
 
     /// Returns what writes wait for.
