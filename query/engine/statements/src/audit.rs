@@ -11,12 +11,13 @@ use sql::statement::{CopyIntoWhat, NodeStatement, Statement};
 use values::error::Result;
 use values::quoting::{self, dotted};
 
+use crate::secrets::without_secrets;
 use runtime::database::audit::TEXT_BYTES_MAX;
 use session::Session;
 
 /// Returns what is told of a statement; `None` of one that is not told.
 fn told(statement: &Statement) -> Option<String> {
-    let mut text = match statement {
+    let text = match statement {
         Statement::Definition(definition) => defined(definition),
         Statement::Backup(statement) if !statement.action.only_reads() => statement.to_string(),
         Statement::Nodes(statement) => of_nodes(statement),
@@ -41,6 +42,7 @@ fn told(statement: &Statement) -> Option<String> {
         Statement::Kill(id, Some(node)) => format!("KILL QUERY {id} ON NODE {node}"),
         _ => return None,
     };
+    let mut text = without_secrets(text);
     if text.len() > TEXT_BYTES_MAX {
         text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     }

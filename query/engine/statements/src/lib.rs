@@ -48,6 +48,7 @@ mod returning;
 pub mod roles;
 pub mod running;
 mod schedules;
+mod secrets;
 pub mod series;
 mod show;
 pub mod sources;

@@ -8,6 +8,7 @@ use sql::statement::Statement;
 use values::error::{Error, Result};
 
 use crate::output::Output;
+use crate::secrets::without_secrets;
 use runtime::access::Need;
 use runtime::database::messages::{kill_query, list_queries};
 use runtime::database::running::{COLUMNS, lines};
@@ -18,7 +19,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns what people may see of a statement; never a definition, which may hold a password.
 pub(crate) fn text_of(statement: &Statement) -> (&'static str, String) {
-    match statement {
+    let (kind, text) = match statement {
         Statement::Query(query) => ("SELECT", query.to_string()),
         Statement::Insert(insert) => ("INSERT", format!("INSERT INTO {} …", insert.table)),
         Statement::Delete(delete) => ("DELETE", delete.to_string()),
@@ -35,7 +36,8 @@ pub(crate) fn text_of(statement: &Statement) -> (&'static str, String) {
         Statement::Execute(name, _) => ("EXECUTE", format!("EXECUTE {name}")),
         Statement::Definition(_) => ("DEFINITION", "…".to_owned()),
         _ => ("OTHER", "…".to_owned()),
-    }
+    };
+    (kind, without_secrets(text))
 }
 
 /// Stops a statement of this node: it ends with 57014.
