@@ -161,7 +161,7 @@ impl Listing {
     fn format(&self, name: &str, columns: Option<&Schema>) -> Arc<dyn FileFormat> {
         let compression = self.form.compression(name);
         match self.form.kind {
-            FileKind::Parquet => Arc::new(ParquetFormat::new().with_force_view_types(false)),
+            FileKind::Parquet => Arc::new(parquet_format()),
             FileKind::Avro => Arc::new(AvroFormat),
             FileKind::Text(TextKind::Json) if columns.is_none_or(has_nested) => {
                 Arc::new(JsonFormat::default().with_file_compression_type(compression))
@@ -205,6 +205,16 @@ impl Listing {
         }
         Ok(files)
     }
+}
+
+/// Returns the reader of Parquet. A time of the type INT96, which Spark, Hive and Impala write, is an
+/// instant, although the file names no zone.
+fn parquet_format() -> ParquetFormat {
+    let format = ParquetFormat::new().with_force_view_types(false);
+    let mut options = format.options().clone();
+    options.global.coerce_int96 = Some("ns".to_owned());
+    options.global.coerce_int96_tz = Some("UTC".to_owned());
+    format.with_options(options)
 }
 
 /// Returns whether there are objects or arrays, for which JSON needs DataFusion's reader.
