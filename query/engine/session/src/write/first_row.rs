@@ -19,6 +19,7 @@ use values::time_zone::parse_zoned_timestamp;
 
 use crate::planning;
 use crate::state::Session;
+use crate::state::notice::Notice;
 use crate::state::transaction::checks::ReadingLeaders;
 
 /// A number that is closer to 1970 is not meant as a time.
@@ -53,26 +54,40 @@ pub async fn with_column_list(
     let is_values = matches!(source.body.as_ref(), ast::SetExpr::Values(_));
     let schema = rows.schema();
     let is_time = matches!(schema.field(0).data_type(), DataType::Timestamp(..) | DataType::Date32);
-    if is_time
-        || !(is_values || schema.fields().len() == declared.len())
-        || has_rows(session, &name).await?
-    {
+    if !(is_values || schema.fields().len() == declared.len()) || has_rows(session, &name).await? {
+        return Ok(None);
+    }
+    if is_time {
+        session.notice(shift_warning(&table));
         return Ok(None);
     }
     while let Some(batch) = rows.try_next().await? {
         if batch.num_rows() > 0 {
-            let lacks_time = !is_meant_as_time(
-                session,
-                &table,
-                &ScalarValue::try_from_array(batch.column(0), 0)?,
-            );
+            let first = ScalarValue::try_from_array(batch.column(0), 0)?;
+            if is_meant_as_time(session, &table, &first) {
+                session.notice(shift_warning(&table));
+                return Ok(None);
+            }
             let columns =
                 declared.into_iter().map(|name| ast::ObjectName::from(vec![name])).collect();
-            return Ok(lacks_time
-                .then(|| Statement::Insert(Box::new(ast::Insert { columns, ..insert.clone() }))));
+            return Ok(Some(Statement::Insert(Box::new(ast::Insert {
+                columns,
+                ..insert.clone()
+            }))));
         }
     }
     Ok(None)
+}
+
+/// Tells that the values do not go into the columns that were declared for them.
+fn shift_warning(table: &TableSchema) -> Notice {
+    let message = format!(
+        "the first value looks like a time, so \"{}\" is a series table: that value goes into the column \"time\", \
+         the others move one column to the left, and a row replaces another of its time. \
+         To keep the declared columns, name them in the INSERT, or create the table with USING heap",
+        table.name
+    );
+    Notice::warning(model::sqlstate::WARNING, message)
 }
 
 fn is_meant_as_time(session: &Session, table: &TableSchema, value: &ScalarValue) -> bool {
