@@ -74,7 +74,6 @@ impl ScriptThreads {
         script: Script,
     ) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
-            session.check_password()?;
             session.check(Need::See)?;
             let supervision = Supervision::begin(session, KIND, script.text.clone())?;
             let thread = async {

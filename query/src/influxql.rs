@@ -151,9 +151,8 @@ async fn run_refreshed(
     defaults: &Defaults,
 ) -> Result<SeriesStream> {
     if !matches!(statement, Statement::SetPassword { name, .. } if name == session.user_name()) {
-        session.check_password()?;
+        session.check(Need::See)?;
     }
-    session.check(Need::See)?;
     let meta = session.database().meta();
     // A DROP of what this node does not know yet would succeed and do nothing.
     if Effect::of(statement) != Effect::Reads {

@@ -28,7 +28,6 @@ pub fn organization_id(session: &Session) -> String {
 /// # Errors
 /// 42501 for a user who is no member of the tenant.
 pub fn list(session: &Session) -> Result<Vec<Bucket>> {
-    session.check_password()?;
     session.check(Need::See)?;
     let (catalog, mut buckets) = (session.catalog(), Vec::new());
     for database in all_databases(session) {

@@ -39,7 +39,6 @@ pub fn delete<'a>(
         let (names, tags): (Vec<_>, Vec<_>) =
             parse(predicate)?.into_iter().partition(|term| term.key == "_measurement");
         let work = async {
-            session.check_password()?;
             session.check(Need::See)?;
             // A table that this node does not know yet would keep its rows.
             session.database().meta().refresh().await;

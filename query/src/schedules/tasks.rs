@@ -69,7 +69,7 @@ pub(crate) fn owner_session(
         Some(id) => &catalog.database_by_id(id).ok_or_else(dropped)?.name,
         None => meta::FIRST_DATABASE,
     };
-    Session::connect(database, &owner.name, name, Some(&tenant.name)).map_err(|_| {
+    Session::of_owner(database, owner, tenant, name).map_err(|_| {
         let message = format!("the owner \"{}\" is not a member of the tenant", owner.name);
         Error::new("42501", message)
     })

@@ -26,12 +26,14 @@ pub struct Identity {
     pub tenant: TenantId,
     /// The role that SET ROLE has chosen.
     pub role: Option<RoleKey>,
+    /// Whether the user has logged in. If not, a view or a schedule only uses its privileges.
+    pub is_client: bool,
 }
 
 impl Identity {
     /// Returns a user with its own privileges.
     pub fn of(user: UserId, tenant: TenantId) -> Self {
-        Self { user, tenant, role: None }
+        Self { user, tenant, role: None, is_client: false }
     }
 }
 
@@ -75,6 +77,7 @@ pub fn check(catalog: &Catalog, who: Identity, need: Need) -> Result<()> {
     let Some(user) = catalog.user_by_id(who.user) else {
         return Err(Error::new("28000", "the user of this session was dropped"));
     };
+    check_password_of(user, who)?;
     let hidden = catalog.tenant_by_id(who.tenant).is_some_and(|tenant| tenant.drop_at.is_some());
     if hidden && need != Need::Administer {
         return Err(Error::new("3D000", "the tenant of this session was dropped"));
@@ -102,6 +105,19 @@ pub fn check(catalog: &Catalog, who: Identity, need: Need) -> Result<()> {
         }
     };
     if allowed { Ok(()) } else { Err(denied(catalog, need)) }
+}
+
+/// Refuses a client that must change its password first. [`check`] does this for every need.
+pub fn check_password(catalog: &Catalog, who: Identity) -> Result<()> {
+    catalog.user_by_id(who.user).map_or(Ok(()), |user| check_password_of(user, who))
+}
+
+fn check_password_of(user: &User, who: Identity) -> Result<()> {
+    if who.is_client && user.must_change_password {
+        return Err(Error::new("28P01", "the password must be changed first")
+            .hint(format!("ALTER USER {} PASSWORD '…'", user.name)));
+    }
+    Ok(())
 }
 
 /// Returns whether a user's role had a grant on a table when that was dropped.

@@ -288,16 +288,6 @@ impl Session {
         self.notices.lock().truncate(count);
     }
 
-    /// Refuses everything to a user who must change the password.
-    pub fn check_password(&self) -> Result<()> {
-        let catalog = self.catalog();
-        if catalog.user_by_id(self.identity.user).is_some_and(|user| user.must_change_password) {
-            return Err(Error::new("28P01", "the password must be changed first")
-                .hint(format!("ALTER USER {} PASSWORD '…'", self.user)));
-        }
-        Ok(())
-    }
-
     /// Returns the statement that runs.
     pub fn running_now(&self) -> Weak<Running> {
         Weak::clone(&self.running_now.lock())
@@ -508,7 +498,6 @@ impl Session {
     /// # Errors
     /// 42501.
     pub fn check_watches(&self) -> Result<()> {
-        self.check_password()?;
         self.check(Need::Administer)
     }
 

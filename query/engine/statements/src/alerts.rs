@@ -60,7 +60,7 @@ pub struct AlertStatus {
 /// # Errors
 /// Those of any statement.
 pub async fn of_database(session: &Arc<Session>) -> Result<Vec<AlertStatus>> {
-    session.check_password()?;
+    session.check(Need::See)?;
     let supervision = Supervision::begin(session, "PROMQL", "alerts".to_owned())?;
     supervision.run(Some(Counted::Queries), statuses(session, Some(session.database_name()))).await
 }

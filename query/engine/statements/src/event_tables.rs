@@ -37,7 +37,6 @@ impl EventTable {
         name: &'a str,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            session.check_password()?;
             let database = session.user_database(&session.database_name())?;
             let name = [name.to_owned()];
             let found = session.relation_named(&name);

@@ -307,7 +307,7 @@ fn discard_all(session: &Session) -> Result<Output> {
     Ok(Output::Done("DISCARD ALL"))
 }
 
-/// Refuses everything but a new password to a user who must change it.
+/// Refuses a user who must change the password even the statements that need no privilege.
 fn check_password_changed(session: &Session, statement: &Statement) -> Result<()> {
     let own_password = |definition: &Definition| {
         matches!(definition, Definition::AlterUser { name, action: UserAction::Set(options) }
@@ -315,7 +315,7 @@ fn check_password_changed(session: &Session, statement: &Statement) -> Result<()
     };
     match statement {
         Statement::Definition(definition) if own_password(definition) => Ok(()),
-        _ => session.check_password(),
+        _ => runtime::access::check_password(&session.catalog(), session.identity()),
     }
 }
 

@@ -153,7 +153,6 @@ async fn supervised<T>(
     work: BoxFuture<'_, Result<T>>,
     size: impl FnOnce(&T) -> (usize, usize),
 ) -> Result<T> {
-    session.check_password()?;
     let supervision = Supervision::begin(session, "PROMQL", text)?;
     let result = supervision.run(Some(Counted::Queries), work).await?;
     let (rows, bytes) = size(&result);

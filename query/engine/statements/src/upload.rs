@@ -62,7 +62,6 @@ impl Upload {
         options: FileOptions,
         table: Option<&str>,
     ) -> Result<Self> {
-        session.check_password()?;
         session.check(match table {
             None => {
                 Need::Define(Object::database(session.user_database(&session.database_name())?.id))

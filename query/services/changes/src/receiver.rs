@@ -59,7 +59,6 @@ pub fn receive<'a>(
 
 async fn accept(session: &Arc<Session>, bytes: &[u8]) -> Result<Receipt> {
     let database = session.user_database(&session.database_name())?;
-    session.check_password()?;
     session.check(Need::Define(Object::database(database.id)))?;
     SETTINGS.iter().try_for_each(|(name, value)| session.set(name, Some(value)))?;
     let memory = MemoryConsumer::new("changes").register(&session.runtime().memory_pool);

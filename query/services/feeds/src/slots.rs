@@ -38,7 +38,6 @@ pub struct LockedSlot {
 
 /// Refuses a session that may not use slots.
 pub fn check(session: &Session) -> Result<()> {
-    session.check_password()?;
     check_replicates(&session.database().catalog(), session.identity())
 }
 

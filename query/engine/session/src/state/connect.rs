@@ -13,6 +13,12 @@ use runtime::database::QueryRuntime;
 const DEFAULT_TENANT: &str = "cnosdb";
 const DEFAULT_DATABASE: &str = "public";
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Opener {
+    Client,
+    Server,
+}
+
 impl Session {
     /// Opens a session for a user who has proved to be that user. `name` is what the client calls the
     /// database, `tenant` what it chose besides.
@@ -24,6 +30,29 @@ impl Session {
         user: &str,
         name: &str,
         tenant: Option<&str>,
+    ) -> Result<Self> {
+        Self::open(shared, user, name, tenant, Opener::Client)
+    }
+
+    /// Opens a session in which the server works with the privileges of the owner of an object.
+    ///
+    /// # Errors
+    /// As [`Self::connect`].
+    pub fn of_owner(
+        shared: &Arc<QueryRuntime>,
+        owner: &User,
+        tenant: &Tenant,
+        database: &str,
+    ) -> Result<Self> {
+        Self::open(shared, &owner.name, database, Some(&tenant.name), Opener::Server)
+    }
+
+    fn open(
+        shared: &Arc<QueryRuntime>,
+        user: &str,
+        name: &str,
+        tenant: Option<&str>,
+        opener: Opener,
     ) -> Result<Self> {
         let catalog = shared.catalog();
         let Some(user) = catalog.user(user) else {
@@ -39,7 +68,8 @@ impl Session {
         let Some((tenant, entered_as, database)) = found else {
             return Err(Error::new("3D000", format!("database \"{name}\" does not exist")));
         };
-        let identity = Identity::of(user.id, tenant.id);
+        let identity =
+            Identity { is_client: opener == Opener::Client, ..Identity::of(user.id, tenant.id) };
         let entry = Entry { identity, user: user.name.clone(), tenant: entered_as, database };
         let session = Self::new(Arc::clone(shared), entry)?;
         let dialect = user.dialect.or(tenant.dialect);

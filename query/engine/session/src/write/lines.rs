@@ -71,7 +71,6 @@ impl Session {
         batches: &'a [RowBatch],
     ) -> BoxFuture<'a, Result<Written>> {
         Box::pin(async move {
-            self.check_password()?;
             let mut written = Written::default();
             if batches.is_empty() {
                 return Ok(written);
