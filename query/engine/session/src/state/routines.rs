@@ -28,8 +28,30 @@ pub struct Routines {
 
 impl Session {
     /// Does the work of a statement, and meanwhile answers the calls of its plans.
-    pub async fn serving_calls<T>(
-        self: &Arc<Self>,
+    pub async fn serving_calls<T>(self: &Arc<Self>, work: BoxFuture<'_, Result<T>>) -> Result<T> {
+        self.serving_calls_in(Ok(self), work).await
+    }
+
+    /// Opens a read-only session of another user, which runs functions for this one's statement.
+    pub(crate) fn for_functions_of(&self, owner: &meta::User) -> Result<Arc<Self>> {
+        let catalog = self.catalog();
+        let tenant = catalog.tenant_by_id(self.identity.tenant);
+        let tenant = tenant.ok_or_else(|| Error::internal("a session has its tenant"))?;
+        let session = Self::of_owner(&self.database, owner, tenant, &self.database_name())?;
+        session.set(sql::statement::READ_ONLY_DEFAULT, Some("on"))?;
+        session.set(model::Dialect::SETTING, Some(self.dialect().name()))?;
+        session.set("TimeZone", Some(&self.setting("TimeZone")?))?;
+        *session.running_now.lock() = self.running_now();
+        if let Some(interpreter) = self.routines.interpreter.get() {
+            session.routines.interpreter.get_or_init(|| *interpreter);
+        }
+        Ok(Arc::new(session))
+    }
+
+    /// Does [`Self::serving_calls`] with the functions running in `runner`. If that is an error, so is each call.
+    pub(crate) async fn serving_calls_in<T>(
+        &self,
+        runner: std::result::Result<&Arc<Self>, &Error>,
         mut work: BoxFuture<'_, Result<T>>,
     ) -> Result<T> {
         let mut level = self.routines.calls.enter()?;
@@ -39,7 +61,8 @@ impl Session {
                 done = &mut work => return done,
                 Some(request) = level.requests.next() => request,
             };
-            let answer = self.invoke(Invocation::Calls(&request.callee, &request.arguments)).await;
+            let calls = Invocation::Calls(&request.callee, &request.arguments);
+            let answer = runner.map_err(Error::clone)?.invoke(calls).await;
             // A plan with LIMIT may have stopped waiting, but half a function must not be committed.
             if let Err(Err(error)) = request.answer.send(answer) {
                 return Err(error);

@@ -10,6 +10,7 @@ use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use meta::{AlterTable, Catalog, Command, View};
 use model::hypertable::Hypertable;
 use model::ordinary::{OrdinaryColumn, OrdinaryTable, Relation};
@@ -156,6 +157,29 @@ impl Aggregate {
         let are_near = tables_of(&definition(&catalog, view)).iter().all(is_near);
         let (view, table) = (Arc::clone(view), Arc::clone(catalog.table_by_id(table.id)?));
         are_near.then_some(Self { view, database, table, window })
+    }
+
+    /// Does work that computes the view. The users' functions in it run with the privileges of the
+    /// view's owner, who has chosen them, and not with those of whoever drops chunks.
+    pub(super) async fn computing<T>(
+        &self,
+        session: &Arc<Session>,
+        work: BoxFuture<'_, Result<T>>,
+    ) -> Result<T> {
+        let (catalog, who) = (session.catalog(), session.identity());
+        let runner = match self.view.owner.and_then(|id| catalog.user_by_id(id)) {
+            Some(owner) if owner.id != who.user => session.for_functions_of(owner).ok(),
+            None if !who.is_client => None,
+            _ => Some(Arc::clone(session)),
+        };
+        let runner = runner.ok_or_else(|| {
+            let name = &self.view.name;
+            let message =
+                format!("view \"{name}\" calls a function, and has no owner in this tenant");
+            Error::new(model::sqlstate::INSUFFICIENT_PRIVILEGE, message)
+                .hint("GRANT it to a role: that makes you its owner")
+        });
+        session.serving_calls_in(runner.as_ref(), work).await
     }
 
     /// Returns the start of the window that a time lies in.

@@ -106,15 +106,17 @@ impl Selection {
             matches!(time_value(&self.table, 0), ScalarValue::TimestampNanosecond(_, Some(_)));
         let asked = asked.min(time_of(session, "0 seconds", has_zone).await?);
         for aggregate in &aggregates {
-            self.older_than =
-                self.older_than.min(Some(aggregate.window_start(session, asked).await?));
+            let start = Box::pin(aggregate.window_start(session, asked));
+            self.older_than = self.older_than.min(Some(aggregate.computing(session, start).await?));
         }
         let (names, end) =
             (self.names(session).await?, self.start_of(self.older_than.unwrap_or(asked)));
         let work = || -> BoxFuture<'_, _> {
             Box::pin(async {
                 for aggregate in &aggregates {
-                    aggregate.store_until(session, end).await?;
+                    aggregate
+                        .computing(session, Box::pin(aggregate.store_until(session, end)))
+                        .await?;
                 }
                 self.delete(session).await
             })
