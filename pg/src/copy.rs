@@ -31,10 +31,17 @@ impl Connection {
         }
     }
 
-    pub(crate) async fn on_copy_done(&self, client: &mut Socket) -> PgWireResult<()> {
+    pub(crate) async fn on_copy_done(
+        &self,
+        client: &mut Socket,
+        is_extended: bool,
+    ) -> PgWireResult<()> {
         let Some(rows) = self.copy.lock().await.take() else { return Ok(()) };
         let stored = rows.finish().await.map_err(wire_error)?;
-        self.commit_implicit(client).await?;
+        // A pipeline commits at its Sync.
+        if !is_extended {
+            self.commit_implicit(client).await?;
+        }
         self.send_asides(client).await?;
         send_execution_response(client, Tag::new("COPY").with_rows(stored as usize)).await
     }

@@ -68,7 +68,7 @@ async fn during_copy(
     match message {
         Message::CopyData(data) => connection.on_copy_data(data).await,
         Message::CopyDone(_) => {
-            connection.on_copy_done(socket).await?;
+            connection.on_copy_done(socket, is_extended).await?;
             socket.set_state(State::ReadyForQuery);
             if is_extended {
                 // The pipeline goes on until its Sync.

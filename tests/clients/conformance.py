@@ -166,6 +166,13 @@ def copies(dsn):
     pipeline += [parse("INSERT INTO c VALUES ('2024-02-02', 'inserted')"), bind(), execute(), message(b"S")]
     yield "a statement after COPY in a pipeline", connection.send(b"".join(pipeline), copied=None)
     yield "the rows of that pipeline", connection.query("SELECT s FROM c WHERE time >= '2024-02-01' ORDER BY time")
+    connection.query("CREATE TABLE piped (id int PRIMARY KEY)")
+    for table, row in ("c", b"2024-03-01\tundone\n"), ("piped", b"2\n"):
+        pipeline = [parse("INSERT INTO piped VALUES (1)"), bind(), execute()]
+        pipeline += [parse(f"COPY {table} FROM STDIN"), bind(), execute(), message(b"d", row), message(b"c")]
+        pipeline += [parse("INSERT INTO piped VALUES (1)"), bind(), execute(), message(b"S")]
+        yield "an error after COPY in a pipeline", connection.send(b"".join(pipeline), copied=None)
+        yield "it undoes the pipeline", connection.query("SELECT id::text FROM piped UNION ALL SELECT s FROM c WHERE s = 'undone'")
 
 
 def compare(url, judge):
