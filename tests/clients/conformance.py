@@ -108,6 +108,23 @@ def startup(dsn):
         yield encoding, connection.settings["client_encoding"]
         yield encoding, connection.query(b"SELECT '%s' AS \"%s\", ascii('%s')" % (letter, letter, letter))
         yield encoding, connection.query("SELECT chr(26085)")
+    yield from resets(dsn)
+
+
+def resets(dsn):
+    options = r"-c statement_timeout=7s -c default_transaction_read_only=on -c my.own=first -c search_path=a"
+    connection = Connection(dsn, TimeZone="Asia/Tokyo", DateStyle="ISO, DMY", application_name="pool", options=options)
+    others = {"TimeZone": "UTC", "DateStyle": "ISO, MDY", "application_name": "other", "statement_timeout": "1min"}
+    others |= {"default_transaction_read_only": "off", "my.own": "second", "search_path": "b", "lock_timeout": "3s"}
+    shown = "SELECT " + ", ".join(f"current_setting('{name}') AS s" for name in others)
+    each = ["RESET {}", "SET {} TO DEFAULT", "SELECT set_config('{}', NULL, false)"]
+    for reset in [["RESET ALL"], ["DISCARD ALL"], *([form.format(name) for name in others] for form in each)]:
+        for statement in [*(f"SET {name} = '{value}'" for name, value in others.items()), *reset]:
+            connection.query(statement)
+        yield reset[0], connection.query(shown)
+        yield f"the reports after {reset[0]}", [connection.settings.get(name) for name in others if name != "search_path"]
+    yield "RESET that is rolled back", connection.query(f"SET my.own = 'kept'; COMMIT; BEGIN; RESET ALL; ROLLBACK; {shown}")[-3]
+    yield "reset_val", connection.query("SELECT reset_val, source FROM pg_catalog.pg_settings WHERE name = 'statement_timeout'")
 
 
 def parameters(dsn):

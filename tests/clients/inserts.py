@@ -61,4 +61,19 @@ with psycopg.connect(sys.argv[1], autocommit=True) as connection, connection.cur
     deleted = cursor.execute("DELETE FROM p WHERE host = %s RETURNING *", ("b",))
     assert [column.name for column in deleted.description] == ["time", "host", "n", "s"]
     assert deleted.statusmessage == "DELETE 2" and len(deleted.fetchall()) == 2
+
+    # A first value that is taken for the time shifts the others, with a warning.
+    warnings = []
+    connection.add_notice_handler(lambda notice: warnings.append("one column to the left" in notice.message_primary))
+    for source, shifts in {
+        "VALUES (1541815603606036480, 7)": True,
+        "VALUES ('2026-01-06', 7)": True,
+        "SELECT now(), 7": True,
+        "VALUES (1, 7)": False,
+        "VALUES (now(), 1, 7)": False,
+        "(a, b) VALUES (1541815603606036480, 7)": False,
+    }.items():
+        warnings.clear()
+        cursor.execute(f"DROP TABLE IF EXISTS post; CREATE TABLE post (a bigint, b bigint); INSERT INTO post {source}")
+        assert sum(warnings) == shifts, source
 print("ok")

@@ -430,6 +430,24 @@ class Workbooks(Case):
         self.refused("unpacks to more than 256 MiB", workbook(257, Data=self.TABLE), "xlsx")
 
 
+class Spark(unittest.TestCase):
+    def test_int96_times_are_instants_for_every_reader(self):
+        times = pyarrow.array([datetime.datetime(2024, 1, 31, hour, tzinfo=datetime.UTC) for hour in (6, 7)])
+        table, file = pyarrow.table({"time": times, "meter": ["a", "a"], "kwh": [1.5, 2.5]}), io.BytesIO()
+        pyarrow.parquet.write_table(table, file, use_deprecated_int96_timestamps=True, store_schema=False)
+        name = save(file.getvalue(), "parquet")
+        db.execute("SET TIME ZONE 'Asia/Tokyo'")
+        self.addCleanup(db.execute, "RESET TIME ZONE")
+        for target in "t", "keyless", "ordinary":
+            self.assertEqual(load(file.getvalue(), "parquet", "type = 'parquet'", "(time, meter, kwh)", target), ROWS)
+            reset(target)
+            db.execute(f"INSERT INTO {target} (time, meter, kwh) SELECT * FROM read_parquet('{name}')")
+            self.assertEqual(rows(target), ROWS)
+        for at, columns in enumerate(["", "(time TIMESTAMPTZ, meter TEXT, kwh DOUBLE)"]):
+            db.execute(f"CREATE EXTERNAL TABLE spark{at} {columns} STORED AS PARQUET LOCATION '{name}'")
+            self.assertEqual(rows(f"(SELECT * FROM spark{at} WHERE time >= '2024-01-31 15:00') x"), ROWS)
+
+
 db.execute("CREATE TABLE t (kwh DOUBLE, note STRING, TAGS(meter))")
 db.execute("CREATE TABLE keyless (time TIMESTAMPTZ, meter TEXT, kwh DOUBLE)")
 db.execute("CREATE TABLE ordinary (id SERIAL PRIMARY KEY, time TIMESTAMPTZ, meter TEXT, kwh DOUBLE PRECISION)")

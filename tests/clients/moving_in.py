@@ -361,6 +361,16 @@ class Subscriptions(MoveTest):
         self.assertRaises(errors.CheckViolation, self.new.execute, "UPDATE orders SET total = 99")
         self.assert_shop_works()
 
+    def test_the_names_of_publications_keep_their_commas_quotes_and_blanks(self):
+        names = ['"a,b"', '"c "', '"""d"', '"e""f"']
+        for at, name in enumerate(names):
+            self.old.execute(f"CREATE TABLE t{at} (id int PRIMARY KEY); CREATE PUBLICATION {name} FOR TABLE t{at}")
+        self.new.execute(f"CREATE DATABASE IF NOT EXISTS {self.name}")
+        self.new.execute(f"CREATE SUBSCRIPTION s CONNECTION '{self.name}' PUBLICATION {', '.join(names)}")
+        for value in 1, 2:
+            self.old.execute("".join(f"INSERT INTO t{at} VALUES ({value});" for at in range(len(names))))
+            self.wait_until_equal("t0", "t1", "t2", "t3")
+
     def test_a_renamed_label_and_a_replaced_column_stop_the_subscription(self):
         self.old.execute("CREATE TYPE e AS ENUM ('a'); CREATE TABLE t AS SELECT 'a'::e AS e, 1 AS n")
         self.subscribe()
