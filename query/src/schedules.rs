@@ -14,6 +14,7 @@ use meta::{Catalog, Command, Outcome, Run, Timetable};
 use model::{DatabaseId, ScheduleId};
 use runtime::database::QueryRuntime;
 use session::state::unfinished::drop_abandoned_copies;
+use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -21,6 +22,9 @@ use tokio_util::sync::CancellationToken;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long a node that stops waits for its progress to be recorded.
 const LAST_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a node that starts keeps clients waiting for the rebuild of outdated indexes.
+const REBUILD_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The task that runs schedules.
 #[derive(Debug)]
@@ -30,10 +34,16 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
-    /// Starts the task.
-    pub fn start(database: Arc<QueryRuntime>) -> Self {
-        let stop = CancellationToken::new();
-        Self { task: tokio::spawn(run(database, stop.clone())), stop }
+    /// Starts the task. It returns once the indexes of an earlier version are rebuilt, unless that takes long.
+    pub async fn start(database: Arc<QueryRuntime>) -> Self {
+        let (stop, rebuilt) = (CancellationToken::new(), Arc::new(Notify::new()));
+        let task = tokio::spawn(run(database, stop.clone(), Arc::clone(&rebuilt)));
+        if tokio::time::timeout(REBUILD_WAIT_MAX, rebuilt.notified()).await.is_err() {
+            tracing::info!(
+                "the indexes of an earlier version are rebuilt while clients are served"
+            );
+        }
+        Self { stop, task }
     }
 
     /// Cancels what runs, and records how far the schedules have come.
@@ -45,12 +55,13 @@ impl Scheduler {
     }
 }
 
-/// Archives and the follower of a standby run all the time, beside the timetable.
-async fn run(database: Arc<QueryRuntime>, stop: CancellationToken) {
+/// Archives, the follower of a standby and the rebuild of indexes run all the time, beside the timetable.
+async fn run(database: Arc<QueryRuntime>, stop: CancellationToken, rebuilt: Arc<Notify>) {
     let mut tasks = JoinSet::new();
     let log = stop
         .run_until_cancelled(Box::pin(statements::backups::log_tasks::run(&database, &mut tasks)));
-    tokio::join!(log, Box::pin(watch(Arc::clone(&database), stop.clone())));
+    let indexes = stop.run_until_cancelled(statements::outdated_indexes::watch(&database, rebuilt));
+    tokio::join!(log, indexes, Box::pin(watch(Arc::clone(&database), stop.clone())));
     tasks.shutdown().await;
 }
 

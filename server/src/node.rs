@@ -123,7 +123,7 @@ impl Node {
             init_sql.run(Arc::clone(&database)).await?;
         }
         let sources = SourceRunner::start(Arc::clone(&database));
-        let scheduler = Scheduler::start(Arc::clone(&database));
+        let scheduler = Scheduler::start(Arc::clone(&database)).await;
         let front = match ports {
             Some(ports) => {
                 let database = Arc::clone(&database);

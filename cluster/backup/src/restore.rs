@@ -192,7 +192,10 @@ fn check_size(excerpt: &Excerpt) -> Result<()> {
 fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
     let Excerpt { users, tenants, databases, views, .. } = excerpt;
     let mut kinds = excerpt.schedules.iter().map(|schedule| schedule.definition.kind);
+    let definitions = excerpt.tables.iter().filter_map(|table| table.definition());
+    let mut indexes = definitions.flat_map(|table| &table.indexes);
     let needs = [
+        (Formats::KEY_RULES, indexes.any(|index| index.key_rules.is_some())),
         (Formats::SOURCES, kinds.clone().any(|kind| !kind.is_timed())),
         (
             Formats::SOURCES, /*CHANGES*/

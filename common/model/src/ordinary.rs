@@ -228,6 +228,45 @@ pub struct Index {
     /// The columns of `INCLUDE`. Entries do not hold them: each scan reads the row.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub included: Vec<ColumnId>,
+    /// How its entries are computed, if it has expressions. Versions up to 0.3.0 do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_rules: Option<Box<KeyRules>>,
+}
+
+/// All that decides the entries of an index with expressions, besides the rows.
+// FORMAT: docs/formats/meta.md, version 6
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyRules {
+    /// The version of the catalog that was in use when the index was built. It stands for the
+    /// results that functions had then.
+    pub version: u32,
+    /// What all writers compute with, instead of their own settings.
+    pub settings: KeySettings,
+    /// Whether a rebuild found rows that share a key of this unique index.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_duplicates: bool,
+}
+
+/// The settings of a session that can change the value of an expression.
+// FORMAT: docs/formats/meta.md, version 6
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct KeySettings {
+    /// A zone of the IANA database, or an offset ahead of UTC such as `+02:00`.
+    pub time_zone: String,
+    /// `MDY`, `DMY` or `YMD`.
+    pub date_order: String,
+    /// A value of `IntervalStyle`.
+    pub interval_style: String,
+}
+
+impl Default for KeySettings {
+    fn default() -> Self {
+        Self {
+            time_zone: crate::schema::TIME_ZONE.to_owned(),
+            date_order: crate::calendar::DateOrder::MonthFirst.name().to_owned(),
+            interval_style: "postgres".to_owned(),
+        }
+    }
 }
 
 /// What follows a key in `CREATE INDEX`.
@@ -433,12 +472,8 @@ impl OrdinaryTable {
             ColumnDefault::Expression(text) | ColumnDefault::Generated(text) => Some(text),
             ColumnDefault::Serial(_) | ColumnDefault::Identity { .. } => None,
         });
-        let keys = self.indexes.iter().flat_map(|index| &index.keys).filter_map(|key| match key {
-            IndexKey::Expression(text) => Some(text),
-            IndexKey::Column(..) => None,
-        });
-        let predicates = self.indexes.iter().filter_map(|index| index.predicate.as_ref());
-        defaults.chain(keys).chain(predicates).chain(self.checks.iter().map(|one| &one.condition))
+        let indexes = self.indexes.iter().flat_map(Index::expressions);
+        defaults.chain(indexes).chain(self.checks.iter().map(|one| &one.condition))
     }
 
     /// Returns a column of an enum.
@@ -464,6 +499,9 @@ impl OrdinaryTable {
         self.rows = self.new_space();
         for at in 0..self.indexes.len() {
             self.indexes[at].space = self.new_space();
+            if let Some(rules) = &mut self.indexes[at].key_rules {
+                rules.has_duplicates = false;
+            }
         }
         self.columns.iter_mut().for_each(|column| column.missing = None);
     }
@@ -490,6 +528,26 @@ impl Index {
             let implied = KeyOrder { is_descending, has_nulls_first: is_descending };
             (key, self.orders.get(at).copied().unwrap_or(implied))
         })
+    }
+
+    /// Returns the SQL of the expressions among its keys, and of its predicate.
+    pub fn expressions(&self) -> impl Iterator<Item = &String> {
+        let keys = self.keys.iter().filter_map(|key| match key {
+            IndexKey::Expression(text) => Some(text),
+            IndexKey::Column(..) => None,
+        });
+        keys.chain(&self.predicate)
+    }
+
+    /// Returns whether functions older than a version of the catalog have computed its entries.
+    pub fn is_older_than(&self, version: u32) -> bool {
+        self.expressions().next().is_some()
+            && self.key_rules.as_ref().is_none_or(|rules| rules.version < version)
+    }
+
+    /// Returns whether older rows may share a key although it is unique.
+    pub fn has_duplicates(&self) -> bool {
+        self.key_rules.as_ref().is_some_and(|rules| rules.has_duplicates)
     }
 
     /// Returns whether two rows may not share a key that has no NULL.

@@ -229,6 +229,7 @@ mod tests {
             predicate: None,
             orders: Vec::new(),
             included: Vec::new(),
+            key_rules: None,
         };
         let indexes = names.iter().map(index).collect();
         Box::new(Relation::Table(OrdinaryTable { indexes, ..OrdinaryTable::default() }))

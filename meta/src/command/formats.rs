@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 pub struct Formats {
     /// Commands of the catalog. 1: CREATE TABLE says where `time` stands. 2: it makes tables without a key; who reads
     /// that reads their rows. 3: columns have defaults, and fields refuse NULL. 4: transactions and ordinary
-    /// tables, here and in vnodes. 5: what needs [`crate::Command::EnableFormats`].
+    /// tables, here and in vnodes. 5 and later: what needs [`crate::Command::EnableFormats`].
     pub catalog: u32,
 }
 
 impl Formats {
     /// What this version reads.
-    pub const OWN: Self = Self { catalog: Self::TTL_GRACE };
+    pub const OWN: Self = Self { catalog: Self::KEY_RULES };
     /// Since which version of the catalog there are tables without a key.
     pub const KEYLESS: u32 = 2;
     /// Since which version of the catalog columns have defaults and fields refuse NULL.
@@ -68,4 +68,9 @@ impl Formats {
     pub const LAKE: u32 = 5;
     /// The first version with the change log and its readers.
     pub const CHANGES: u32 = 5;
+    /// The first version in which an index says how its entries are computed.
+    pub const KEY_RULES: u32 = 6;
+    /// The last version that corrected the result of a function or a cast. A release that corrects
+    /// one sets this to its own version, and so has all older indexes of expressions rebuilt.
+    pub const FUNCTION_RESULTS: u32 = 6;
 }

@@ -5,6 +5,7 @@ pub mod definition;
 mod memory;
 pub(crate) mod role;
 mod rows;
+mod stored_with_indexes;
 pub mod texts;
 
 use std::borrow::Cow;

@@ -320,7 +320,7 @@ mod tests {
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 90;
+    const KINDS: usize = 91;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {

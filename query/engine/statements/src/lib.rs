@@ -8,6 +8,8 @@
 //! | `promql`      | the requests of PromQL, and the check of a rule                          |
 //! | `parameters`, `columns` | what front ends need to bind values and to describe tables     |
 //! | `ingest`, `event_tables` | tables for Arrow batches, and for log records and spans       |
+//! | `outdated_indexes` | the rebuild of the indexes of an earlier version                    |
+//! | `secrets`     | the text of a statement without keys                                     |
 //! | the others    | one kind of statement each                                               |
 //!
 //! Change a statement: also touch `runtime::access`, docs/sql/statements.md and sqllogictest/cases.
@@ -37,6 +39,7 @@ mod lock;
 mod materialized;
 pub mod moving_in;
 mod nodes;
+pub mod outdated_indexes;
 pub mod output;
 pub mod parameters;
 pub mod parsing;

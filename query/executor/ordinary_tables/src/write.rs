@@ -317,18 +317,7 @@ impl<'a> Context<'a> {
 
     /// Returns rows as queries see them: their instants are in the session's zone.
     fn in_zone(&self, rows: &RecordBatch) -> Result<RecordBatch> {
-        if self.clock.zone.arrow() == TIME_ZONE {
-            return Ok(rows.clone());
-        }
-        let (mut fields, mut columns) = (rows.schema().fields().to_vec(), rows.columns().to_vec());
-        for (field, column) in fields.iter_mut().zip(&mut columns) {
-            if let DataType::Timestamp(unit, Some(_)) = field.data_type() {
-                let shown = DataType::Timestamp(*unit, Some(self.clock.zone.arrow().into()));
-                *column = cast(column, &shown)?;
-                *field = Arc::new(field.as_ref().clone().with_data_type(shown));
-            }
-        }
-        batch_of(Arc::new(Schema::new(fields)), columns, rows.num_rows())
+        with_zone(rows, self.clock.zone.arrow())
     }
 
     /// Locks keys unless they are too many.
@@ -424,6 +413,22 @@ fn parameter_types(params: &[ScalarValue]) -> Vec<Option<DataType>> {
         .iter()
         .map(|param| Some(param.data_type()).filter(|found| *found != DataType::Utf8))
         .collect()
+}
+
+/// Returns rows whose instants are in a zone, which is named as Arrow reads it.
+fn with_zone(rows: &RecordBatch, zone: &str) -> Result<RecordBatch> {
+    if zone == TIME_ZONE {
+        return Ok(rows.clone());
+    }
+    let (mut fields, mut columns) = (rows.schema().fields().to_vec(), rows.columns().to_vec());
+    for (field, column) in fields.iter_mut().zip(&mut columns) {
+        if let DataType::Timestamp(unit, Some(_)) = field.data_type() {
+            let shown = DataType::Timestamp(*unit, Some(zone.into()));
+            *column = cast(column, &shown)?;
+            *field = Arc::new(field.as_ref().clone().with_data_type(shown));
+        }
+    }
+    batch_of(Arc::new(Schema::new(fields)), columns, rows.num_rows())
 }
 
 fn batch_of(schema: SchemaRef, columns: Vec<ArrayRef>, count: usize) -> Result<RecordBatch> {

@@ -433,6 +433,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("INSERT", _) => insert(p),
         ("COMMENT", _) => upkeep::comment(p),
         ("VACUUM" | "ANALYZE" | "ANALYSE", _) => upkeep::maintain(p),
+        ("REINDEX", _) => ordinary::indexes::reindex(p),
         ("LOCK", _) => tables::lock(p),
         ("COMPACT", _) => compact(p),
         ("KILL", "JOB") => nodes::kill_job(p),

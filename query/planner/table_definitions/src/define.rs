@@ -8,6 +8,7 @@
 //! | `like`        | CREATE TABLE with LIKE                                      |
 //! | `columns`     | columns and their defaults                                  |
 //! | `constraints` | keys, checks, foreign keys and indexes                      |
+//! | `key_rules`   | what the expressions of an index are computed with; REINDEX |
 //! | `triggers`    | triggers                                                    |
 //! | `sequences`   | sequences and identities                                    |
 //! | `expressions` | what defaults, checks and indexes may contain               |
@@ -24,6 +25,7 @@ mod conversions;
 mod draft;
 mod expressions;
 mod hypertables;
+mod key_rules;
 mod like;
 mod names;
 mod sequences;
@@ -62,6 +64,8 @@ pub struct Scope<'a> {
     pub state: &'a SessionState,
     /// Decides what a `numeric` without digits is.
     pub dialect: model::Dialect,
+    /// The settings of the session, which a new index keeps.
+    pub settings: &'a model::ordinary::KeySettings,
     pub resolve: &'a Resolve<'a>,
     pub resolve_function: &'a Resolve<'a>,
     /// Gives the users' functions of a default their schemas.
@@ -154,6 +158,7 @@ pub fn plan(scope: &Scope<'_>, ddl: &Ddl, first_id: TableId) -> Result<Plan> {
         Ddl::MakeHypertable { name, options } => draft.make_hypertable(name, options)?,
         Ddl::AlterTable { name, action } => alter_table(&mut draft, name, action)?,
         Ddl::CreateIndex(index) => draft.create_index(index)?,
+        Ddl::Reindex { kind, name, cause } => draft.reindex(*kind, name, *cause)?,
         Ddl::RenameIndex { name, if_exists, to } => draft.rename_index(name, *if_exists, to)?,
         Ddl::CreateSequence { name, if_not_exists, options } => {
             draft.create_sequence(name, *if_not_exists, options)?;

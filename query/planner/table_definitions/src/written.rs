@@ -5,7 +5,7 @@ mod expression;
 
 use model::ColumnId;
 use model::ordinary::{
-    Action, Check, ColumnDefault, ColumnType, ForeignKey, Index, IndexKey, IndexKind,
+    Action, Check, ColumnDefault, ColumnType, ForeignKey, Index, IndexKey, IndexKind, KeySettings,
     OrdinaryTable, Timing,
 };
 use model::routine::Trigger;
@@ -64,7 +64,8 @@ impl Writer<'_> {
         let keys: Vec<String> = keys.collect();
         let rows = index.predicate.as_ref().map(|text| format!(" WHERE {}", self.expression(text)));
         let included = self.included(index);
-        format!("USING btree ({}){included}{}", keys.join(", "), rows.unwrap_or_default())
+        let settings = index_settings(index).map(|text| format!(" {text}")).unwrap_or_default();
+        format!("USING btree ({}){included}{settings}{}", keys.join(", "), rows.unwrap_or_default())
     }
 
     fn included(&self, index: &Index) -> String {
@@ -145,6 +146,20 @@ impl Writer<'_> {
             expression::literal(text, column_type).or_else(|| expression::respelled(self, text))
         })
     }
+}
+
+/// Writes the settings of an index as a clause of CREATE INDEX, unless they are the default ones.
+pub fn index_settings(index: &Index) -> Option<String> {
+    let (own, usual) = (&index.key_rules.as_ref()?.settings, KeySettings::default());
+    let all = [
+        ("time_zone", &own.time_zone, &usual.time_zone),
+        ("date_order", &own.date_order, &usual.date_order),
+        ("interval_style", &own.interval_style, &usual.interval_style),
+    ];
+    let set = all.into_iter().filter(|(_, own, usual)| own != usual);
+    let set: Vec<_> =
+        set.map(|(name, own, _)| format!("cnosdb.{name} = {}", quoting::text(own))).collect();
+    (!set.is_empty()).then(|| format!("WITH ({})", set.join(", ")))
 }
 
 /// Respells what follows the mark of a stored expression, if `respell` can.

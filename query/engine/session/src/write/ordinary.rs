@@ -13,6 +13,7 @@ use std::time::Duration;
 use analyzer::{Dialect, Parameters};
 use bytes::Bytes;
 use catalog::routines::{Answer, Invocation};
+use catalog::settings::SavedSettings;
 use cluster::{LockMode, RowChanges, Transaction};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -26,7 +27,7 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use meta::Catalog;
-use model::ordinary::ForeignKey;
+use model::ordinary::{ForeignKey, KeySettings};
 use model::routine::Event;
 use model::{DatabaseId, TableId, TableSchema};
 use table_definitions::define::Step;
@@ -68,6 +69,21 @@ struct Writing<'a> {
     catalog: Arc<Catalog>,
     /// Whether the statement is a transaction by itself.
     is_alone: bool,
+}
+
+/// While it lives, a session has the settings of an index.
+struct ImposedSettings<'a>(&'a Session, SavedSettings);
+
+impl<'a> ImposedSettings<'a> {
+    fn begin(session: &'a Session, settings: &KeySettings) -> Self {
+        Self(session, session.settings.lock().impose(settings))
+    }
+}
+
+impl Drop for ImposedSettings<'_> {
+    fn drop(&mut self) {
+        self.0.settings.lock().restore(&self.1);
+    }
 }
 
 /// Returns the ordinary table, or the sequence, that an INSERT, UPDATE or DELETE names; also the
@@ -426,6 +442,10 @@ impl Host for Writing<'_> {
                 select_from_all(from, None, vec![ast::SelectItem::UnnamedExpr(expression)])
             else {
                 return Err(Error::internal("a query was expected"));
+            };
+            let _imposed = match &styles {
+                Styles::Stored(settings) => Some(ImposedSettings::begin(session, settings)),
+                Styles::Session | Styles::Default => None,
             };
             let mut state = session.state()?;
             if styles == Styles::Default {

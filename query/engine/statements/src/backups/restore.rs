@@ -81,7 +81,9 @@ pub(super) async fn restore(
         session.notice(Notice::plain(format!("the log was applied up to {point}")));
     }
     notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
-    warnings.into_iter().for_each(|text| session.notice(Notice::warning("01000", text)));
+    let of_indexes = crate::outdated_indexes::rebuild_now(session.database()).await;
+    let warnings = warnings.into_iter().chain(of_indexes);
+    warnings.for_each(|text| session.notice(Notice::warning("01000", text)));
     Ok(Output::Done("RESTORE"))
 }
 

@@ -108,6 +108,22 @@ async fn takes_index(session: &Arc<Session>, index: &NewIndex) -> Result<bool> {
         // Beside older nodes the order of NULLs is not listed.
         session.database().cluster().enable_formats(meta::Formats::HYPERTABLES).await;
     }
+    let is_column = |key: &ast::Expr| matches!(key, ast::Expr::Identifier(_));
+    if session.relation_named(&index.table).is_some_and(|one| one.ordinary().is_some())
+        && !session.is_temporary(&index.table)
+        && (index.predicate.is_some()
+            || index.method.is_some()
+            || !index.keys.iter().all(|(key, _)| is_column(key)))
+    {
+        let needed = meta::Formats::KEY_RULES;
+        match index.settings {
+            Some(_) => {
+                crate::nodes::require_formats(session, needed, "a setting of an index").await?
+            }
+            // Beside older nodes it follows each writer, and is built again after the upgrade.
+            None => drop(session.database().cluster().enable_formats(needed).await),
+        }
+    }
     let is_view = session.view_named(&index.table).is_some_and(|view| view.materialized.is_some());
     let series = session
         .relation_named(&index.table)
@@ -307,12 +323,14 @@ fn plan_ddl(
         found.map_or_else(|| resolve(name), |(database, one)| Ok((database.id, one.name)))
     };
     let allow = |database, table| session.check(need(Object { database, table }));
+    let settings = session.settings.lock().for_keys();
     let state = &session.state()?;
     plan(
         &Scope {
             catalog,
             state,
             dialect: session.dialect(),
+            settings: &settings,
             resolve: &resolve,
             resolve_function: &resolve_function,
             bind: &|default| planning::binding::bind_default(session, default),

@@ -337,6 +337,7 @@ mod tests {
             predicate: None,
             orders: Vec::new(),
             included: Vec::new(),
+            key_rules: None,
         };
         OrdinaryTable {
             columns: vec![column(1, "a"), column(2, "b")],

@@ -17,6 +17,7 @@ use expressions::rules::float_matches::with_float_matches;
 use expressions::rules::simplify::simplified;
 use expressions::walk::Walk;
 use model::Dialect;
+use model::ordinary::{Index, KeySettings};
 use parking_lot::Mutex;
 use sql::ast::quoted;
 use sql::dialect_marks::{read_marked, unmarked};
@@ -24,7 +25,7 @@ use sql::fragment::Fragment;
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
 
-use crate::write::{Context, Relation, Table, batch_of};
+use crate::write::{Context, Relation, Table, batch_of, with_zone};
 
 /// The most expressions that a session keeps.
 const KEPT_MAX: usize = 256;
@@ -40,18 +41,31 @@ pub struct Compiled(Mutex<HashMap<Meaning, Option<Arc<dyn PhysicalExpr>>>>);
 struct Meaning {
     text: String,
     columns: SchemaRef,
-    zone: String,
-    /// The order of dates and the style of intervals, if those of the session count.
-    styles: Option<(&'static str, IntervalStyle)>,
+    styles: Styles,
+    /// The zone, the order of dates and the style of intervals of the session.
+    session: (String, &'static str, IntervalStyle),
 }
 
-/// Whose `DateStyle` and `IntervalStyle` an expression follows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Whose settings an expression follows.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Styles {
     /// Those of the writer.
     Session,
-    /// The default ones, so that all writers compute the same keys.
+    /// The default `DateStyle` and `IntervalStyle`, so that all writers compute the same values.
     Default,
+    /// Those of an index, with its zone.
+    Stored(KeySettings),
+}
+
+impl Styles {
+    /// Returns those of a generated column, or of an index that stores none.
+    fn of_dialect(text: &str) -> Self {
+        match unmarked(text).0 {
+            // The values that 0.2.0 has stored were computed so.
+            Dialect::Cnosdb => Self::Session,
+            Dialect::Postgresql => Self::Default,
+        }
+    }
 }
 
 /// An expression, and whether later statements can use it.
@@ -75,18 +89,36 @@ impl Compiled {
 }
 
 impl Context<'_> {
-    /// Returns the expression of a generated column or of a part of an index, for rows [`Self::in_zone`].
+    /// Returns the expression of a generated column, for rows [`Self::in_zone`].
     pub(super) async fn expression(
         &self,
         table: &Table<'_>,
         text: &str,
     ) -> Result<Arc<dyn PhysicalExpr>> {
-        let styles = match unmarked(text).0 {
-            // The keys that 0.2.0 has stored were computed so.
-            Dialect::Cnosdb => Styles::Session,
-            Dialect::Postgresql => Styles::Default,
+        self.compile(table, text, Styles::of_dialect(text)).await
+    }
+
+    /// Returns a key or the predicate of an index, and rows as it reads them.
+    pub(super) async fn part_of_index(
+        &self,
+        (table, index): (&Table<'_>, &Index),
+        text: &str,
+        rows: &RecordBatch,
+    ) -> Result<(Arc<dyn PhysicalExpr>, RecordBatch)> {
+        let styles = match (&index.key_rules, Styles::of_dialect(text)) {
+            (None, styles) => styles,
+            (Some(rules), Styles::Session) => Styles::Stored(rules.settings.clone()),
+            (Some(_), _) => Styles::Stored(KeySettings::default()),
         };
-        self.compile(table, text, styles).await
+        let rows = self.in_zone_of(&styles, rows)?;
+        Ok((self.compile(table, text, styles).await?, rows))
+    }
+
+    fn in_zone_of(&self, styles: &Styles, rows: &RecordBatch) -> Result<RecordBatch> {
+        match styles {
+            Styles::Stored(settings) => with_zone(rows, &settings.time_zone),
+            Styles::Session | Styles::Default => self.in_zone(rows),
+        }
     }
 
     async fn compile(
@@ -95,7 +127,7 @@ impl Context<'_> {
         text: &str,
         styles: Styles,
     ) -> Result<Arc<dyn PhysicalExpr>> {
-        let meaning = self.meaning(text, Arc::clone(&table.columns), styles);
+        let meaning = self.meaning(text, Arc::clone(&table.columns), styles.clone());
         if let Some(Some(kept)) = self.compiled.get(&meaning) {
             return Ok(kept);
         }
@@ -126,7 +158,7 @@ impl Context<'_> {
     ) -> Result<Planned> {
         let relation = (
             quoted(table.name()),
-            self.in_zone(&RecordBatch::new_empty(Arc::clone(&table.columns)))?,
+            self.in_zone_of(&styles, &RecordBatch::new_empty(Arc::clone(&table.columns)))?,
         );
         let planned = self.plan(Some(relation), expression, styles).await?;
         planned.ok_or_else(|| {
@@ -162,9 +194,8 @@ impl Context<'_> {
 
     fn meaning(&self, text: &str, columns: SchemaRef, styles: Styles) -> Meaning {
         let zone = &self.clock.zone;
-        let styles =
-            (styles == Styles::Session).then(|| (zone.date_order().name(), zone.interval_style()));
-        Meaning { text: text.to_owned(), columns, zone: zone.name().to_owned(), styles }
+        let session = (zone.name().to_owned(), zone.date_order().name(), zone.interval_style());
+        Meaning { text: text.to_owned(), columns, styles, session }
     }
 
     /// Returns `None` if only a query can compute the expression.

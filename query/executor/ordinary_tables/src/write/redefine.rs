@@ -34,7 +34,7 @@ use crate::write::assign::{assign, texts};
 use crate::write::compiled::evaluated;
 use crate::write::redefine::pause::Pause;
 use crate::write::violations::{self, Shown};
-use crate::write::writer::{Found, Writer, first_false, first_null};
+use crate::write::writer::{Found, Writer, first_false, first_null, further_entry};
 use crate::write::{Context, Styles, Table};
 use table_definitions::define::{RowsChange, Step, define_as, follow_reservation};
 
@@ -337,7 +337,9 @@ impl<'a> Work<'a> {
         rows: &RecordBatch,
     ) -> Result<()> {
         for index in &self.indexes {
-            if index.is_unique() {
+            // An index that is built again must take the rows that it had.
+            let is_new = self.old.definition.indexes.iter().all(|old| old.id != index.id);
+            if index.is_unique() && (is_new || self.rewrites) {
                 Box::pin(writer.ctx.check_unique_documents(&self.new, index, rows)).await?;
             }
             let keys = writer.ctx.keys(&self.new, index, rows).await?;
@@ -350,8 +352,13 @@ impl<'a> Work<'a> {
             }
             for (row, id) in ids.iter().enumerate() {
                 if index.is_unique()
-                    && keys.unique(row).is_some_and(|key| !self.taken.insert(key.clone()))
+                    && let Some(taken) =
+                        keys.unique(row).filter(|key| !self.taken.insert((*key).clone()))
                 {
+                    if index.has_duplicates() {
+                        writer.put_entry(further_entry(taken, *id), *id)?;
+                        continue;
+                    }
                     let key = Shown { columns: &keys.values, row, zone: &writer.ctx.clock.zone };
                     return Err(violations::existing_duplicate(&self.new, index, key));
                 }

@@ -6,7 +6,7 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-
+use cluster::KeyRange;
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::compute::{not, nullif};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -74,8 +74,9 @@ impl Context<'_> {
     ) -> Result<Keys> {
         let mut selected = None;
         if let Some(predicate) = &index.predicate {
-            let predicate = Box::pin(self.expression(table, predicate)).await?;
-            let condition = truth_values(&evaluated(&predicate, &self.in_zone(rows)?)?)?;
+            let (predicate, rows) =
+                Box::pin(self.part_of_index((table, index), predicate, rows)).await?;
+            let condition = truth_values(&evaluated(&predicate, &rows)?)?;
             selected = Some(
                 condition.iter().map(|value| Some(value == Some(true))).collect::<BooleanArray>(),
             );
@@ -85,8 +86,9 @@ impl Context<'_> {
             values.push(match key {
                 IndexKey::Column(id, _) => Arc::clone(rows.column(table.position(*id)?)),
                 IndexKey::Expression(text) => {
-                    let expression = Box::pin(self.expression(table, text)).await?;
-                    let rows = &self.in_zone(rows)?;
+                    let (expression, rows) =
+                        Box::pin(self.part_of_index((table, index), text, rows)).await?;
+                    let rows = &rows;
                     computed_key(match &selected {
                         // It may fail for the rows that the index leaves out.
                         Some(selected) => expression
@@ -132,6 +134,12 @@ impl Context<'_> {
         }
         first.map_or(Ok(()), |(_, error)| Err(error))
     }
+}
+
+/// Returns the entry of a row whose key in a unique index another row has too.
+// FORMAT: docs/formats/ordinary.md, v3
+pub(super) fn further_entry(key: &Bytes, id: RowId) -> Bytes {
+    [&key[..], id.bytes()].concat().into()
 }
 
 pub(super) fn first_null(values: &ArrayRef) -> Option<usize> {
@@ -306,6 +314,21 @@ impl<'a> Writer<'a> {
         self.note_references(table, old, new)
     }
 
+    /// Deletes the entry of a row in a unique index that has duplicates. One row of a key has the entry
+    /// that refuses new rows, and hands it on to the next.
+    async fn leave_shared(&self, key: &Bytes, id: RowId) -> Result<()> {
+        let own = further_entry(key, id);
+        let entries = self.access.scan(&KeyRange::prefix(key)).await?;
+        if entries.iter().any(|(entry, _)| *entry == own) {
+            return self.access.delete(own);
+        }
+        let Some((next, row)) = entries.into_iter().find(|(entry, _)| entry != key) else {
+            return self.access.delete(key.clone());
+        };
+        self.access.delete(next)?;
+        self.access.put(key.clone(), row)
+    }
+
     async fn change_entries(
         &self,
         table: &Table<'_>,
@@ -331,7 +354,12 @@ impl<'a> Writer<'a> {
                 if gone == come {
                     continue;
                 }
-                gone.into_iter().try_for_each(|key| self.access.delete(key))?;
+                match before.as_ref().and_then(|keys| keys.unique(row)) {
+                    Some(key) if index.has_duplicates() => {
+                        Box::pin(self.leave_shared(key, *id)).await?
+                    }
+                    _ => gone.into_iter().try_for_each(|key| self.access.delete(key))?,
+                }
                 added.extend(come.map(|key| (key, *id)));
                 if let Some(key) =
                     after.as_ref().filter(|_| index.is_unique()).and_then(|keys| keys.unique(row))

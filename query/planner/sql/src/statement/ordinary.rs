@@ -27,6 +27,12 @@ pub enum Ddl {
         action: TableAction,
     },
     CreateIndex(NewIndex),
+    /// REINDEX of an index, or of all of a table.
+    Reindex {
+        kind: ObjectKind,
+        name: Vec<String>,
+        cause: ReindexCause,
+    },
     RenameIndex {
         name: Vec<String>,
         if_exists: bool,
@@ -172,6 +178,19 @@ pub struct NewIndex {
     /// The columns of INCLUDE.
     pub included: Vec<String>,
     pub predicate: Option<Box<ast::Expr>>,
+    /// What its expressions are computed with, if not the settings of the session.
+    pub settings: Option<model::ordinary::KeySettings>,
+}
+
+/// Why an index is built again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReindexCause {
+    /// A user has asked for it.
+    Statement,
+    /// An earlier version has computed its entries. Nothing is done if that is no longer so.
+    Upgrade,
+    /// The same, and rows that share a key stay.
+    UpgradeWithDuplicates,
 }
 
 /// Options of a sequence. `None`: not given. `Some(None)`: NO MINVALUE, RESTART without a number, OWNED BY NONE.
@@ -281,6 +300,7 @@ impl Ddl {
             | Self::AlterTable { name, .. }
             | Self::CreateIndex(NewIndex { table: name, .. })
             | Self::RenameIndex { name, .. }
+            | Self::Reindex { name, .. }
             | Self::CreateSequence { name, .. }
             | Self::AlterSequence { name, .. }
             | Self::RenameSequence { name, .. } => name,
@@ -303,6 +323,7 @@ impl Ddl {
             Self::AlterTable { .. } | Self::MakeHypertable { .. } => "ALTER TABLE",
             Self::CreateIndex(_) => "CREATE INDEX",
             Self::RenameIndex { .. } => "ALTER INDEX",
+            Self::Reindex { .. } => "REINDEX",
             Self::CreateSequence { .. } => "CREATE SEQUENCE",
             Self::AlterSequence { .. } | Self::RenameSequence { .. } => "ALTER SEQUENCE",
             Self::Drop { kind: ObjectKind::Table, .. } => "DROP TABLE",
@@ -364,6 +385,7 @@ impl fmt::Display for Ddl {
             | Self::CreateHypertable(NewTable { name, .. }, _)
             | Self::MakeHypertable { name, .. }
             | Self::CreateSequence { name, .. }
+            | Self::Reindex { name, .. }
             | Self::AlterSequence { name, .. } => f.write_str(&dotted(name)),
             Self::AlterTable { name, action } => write!(f, "{} {action}", dotted(name)),
             Self::CreateIndex(NewIndex { name, table, .. }) => {

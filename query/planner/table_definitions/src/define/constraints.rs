@@ -205,6 +205,7 @@ impl Draft<'_> {
             keys,
             predicate: None,
             orders: Vec::new(),
+            key_rules: None,
         });
         self.save(table)
     }
@@ -303,6 +304,7 @@ impl Draft<'_> {
                     keys: key.columns.iter().map(|id| IndexKey::Column(*id, false)).collect(),
                     predicate: None,
                     orders: Vec::new(),
+                    key_rules: None,
                 },
             };
             definition.indexes.push(index);
@@ -455,13 +457,25 @@ impl Draft<'_> {
         let kind = if new.is_unique { IndexKind::Unique } else { IndexKind::Plain };
         let (id, space) = (self.new_id(), table.definition.new_space());
         let included = column_ids(&table, &new.included)?;
-        let mut index =
-            Index { id, name, space, kind, keys, included, predicate, orders: Vec::new() };
+        let mut index = Index {
+            id,
+            name,
+            space,
+            kind,
+            keys,
+            included,
+            predicate,
+            orders: Vec::new(),
+            key_rules: None,
+        };
         let orders = new.keys.iter().map(|(_, order)| *order);
         if self.scope.catalog.uses_formats(meta::Formats::HYPERTABLES)
             && index.ordered_keys().map(|(_, order)| order).ne(orders.clone())
         {
             index.orders = orders.collect();
+        }
+        if !is_series {
+            index.key_rules = self.key_rules(&table, &index, new.settings.clone());
         }
         table.definition.indexes.push(index);
         self.save(table)

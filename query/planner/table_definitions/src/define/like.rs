@@ -63,6 +63,7 @@ pub fn like_ordinary(
                 rule: Rule::Unique(columns()),
             }),
             IndexKind::Plain | IndexKind::Unique => indexes.push(Ddl::CreateIndex(NewIndex {
+                settings: index.key_rules.as_ref().map(|rules| rules.settings.clone()),
                 is_concurrent: false,
                 included,
                 method: None,

@@ -151,7 +151,9 @@ impl Session {
     pub async fn check_all_read(&self, reads: impl Fn(meta::Formats) -> bool) -> Result<()> {
         let catalog = self.catalog();
         // No older node is listed then, so a node that is down holds nothing up.
-        let are_upgraded = catalog.uses_formats(meta::Formats::OWN.catalog);
+        let are_upgraded = (1..=meta::Formats::OWN.catalog).any(|version| {
+            catalog.uses_formats(version) && reads(meta::Formats { catalog: version })
+        });
         if are_upgraded || catalog.nodes().count() < 2 {
             return Ok(());
         }

@@ -1,17 +1,21 @@
-//! Reads CREATE INDEX and ALTER INDEX.
+//! Reads CREATE INDEX, ALTER INDEX and REINDEX.
 
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use model::ordinary::KeyOrder;
+use model::calendar::DateOrder;
+use model::ordinary::{KeyOrder, KeySettings};
+use model::sqlstate::INVALID_PARAMETER_VALUE;
 use values::error::Error;
+use values::interval_style::IntervalStyle;
+use values::time_zone::Zone;
 
 use super::{collation, is_at_parenthesis, refused, storage};
 use crate::dialect_marks::{named_ahead, with_dialect};
 use crate::parser::definition::{if_exists, if_not_exists, names, ordinary};
 use crate::parser::{Parsed, expect, name, object_name, take, take_all, word};
 use crate::statement::Statement;
-use crate::statement::ordinary::{Ddl, NewIndex};
+use crate::statement::ordinary::{Ddl, NewIndex, ObjectKind, ReindexCause};
 
 /// Reads what follows CREATE INDEX or CREATE UNIQUE INDEX.
 pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<Statement> {
@@ -30,6 +34,7 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
     p.expect_token(&Token::RParen)?;
     let included = included(p)?;
     nulls_distinct(p)?;
+    let settings = settings(p)?;
     storage_options(p)?;
     let predicate = if take(p, "WHERE") { Some(super::marked_expression(p)?) } else { None };
     ordinary(Ddl::CreateIndex(NewIndex {
@@ -42,7 +47,56 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
         keys,
         included,
         predicate,
+        settings,
     }))
+}
+
+/// Reads `WITH (cnosdb.setting = 'value', …)`, if it comes next. The others have their defaults.
+fn settings(p: &mut Parser<'_>) -> Parsed<Option<KeySettings>> {
+    if !(is_at_parenthesis(p, 1) && word(p, 2) == "CNOSDB" && take(p, "WITH")) {
+        return Ok(None);
+    }
+    p.advance_token();
+    let mut settings = KeySettings::default();
+    loop {
+        let option = object_name(p)?.join(".");
+        p.expect_token(&Token::Eq)?;
+        let value = p.parse_literal_string()?;
+        let (setting, checked) = match option.as_str() {
+            "cnosdb.time_zone" => {
+                (&mut settings.time_zone, Zone::named(&value).map(|zone| zone.arrow().to_owned()))
+            }
+            "cnosdb.date_order" => {
+                (&mut settings.date_order, DateOrder::named(&value).map(|it| it.name().to_owned()))
+            }
+            "cnosdb.interval_style" => {
+                (&mut settings.interval_style, IntervalStyle::named(&value).map(|_| value.clone()))
+            }
+            _ => {
+                let hint = "use cnosdb.time_zone, cnosdb.date_order or cnosdb.interval_style";
+                return Err(refused(format!("the parameter \"{option}\""), hint));
+            }
+        };
+        let invalid = format!("invalid value for parameter \"{option}\": \"{value}\"");
+        *setting = checked.ok_or_else(|| Error::new(INVALID_PARAMETER_VALUE, invalid))?;
+        if !p.consume_token(&Token::Comma) {
+            p.expect_token(&Token::RParen)?;
+            return Ok(Some(settings));
+        }
+    }
+}
+
+/// Reads `REINDEX {INDEX | TABLE} [CONCURRENTLY] name`.
+pub(in crate::parser) fn reindex(p: &mut Parser<'_>) -> Parsed<Statement> {
+    p.advance_token();
+    let kind = match word(p, 0).as_str() {
+        "INDEX" => ObjectKind::Index,
+        "TABLE" => ObjectKind::Table,
+        _ => return Err(refused("this form of REINDEX", "write REINDEX INDEX or REINDEX TABLE")),
+    };
+    p.advance_token();
+    take(p, "CONCURRENTLY");
+    ordinary(Ddl::Reindex { kind, name: object_name(p)?, cause: ReindexCause::Statement })
 }
 
 /// Reads the method of an index. Returns it unless a B-tree does its work.

@@ -1,0 +1,147 @@
+//! Rebuilds the indexes of expressions whose entries an earlier version has computed.
+//!
+//! The catalog says which these are, so any node can do it, and goes on where another has stopped. It
+//! waits until all nodes are upgraded, because until then writers compute different keys.
+//! Invariant: no row is removed. Rows that turn out to share a unique key stay, and are reported.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use meta::{Catalog, Formats};
+use model::{DatabaseId, TableId, sqlstate};
+use runtime::database::QueryRuntime;
+use session::Session;
+use sql::statement::ordinary::{Ddl, ObjectKind, ReindexCause};
+use sql::statement::{Definition, Statement};
+use tokio::sync::Notify;
+use values::error::{Error, Result};
+
+use crate::execute::execute;
+
+/// The pause before a node asks again whether the others are upgraded, or repeats a rebuild.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+/// How often a node tries to rebuild an index between two starts, if its error may pass.
+const ATTEMPTS_MAX: u32 = 30;
+/// The classes of the errors that may pass.
+const PASSING: [&str; 7] = ["08", "40", "42704", "53", "55P03", "57", "58"];
+
+/// An index to rebuild.
+struct OutdatedIndex {
+    id: TableId,
+    database: DatabaseId,
+    name: String,
+}
+
+/// How often the rebuild of each index has failed.
+type Failures = HashMap<TableId, u32>;
+
+/// Rebuilds outdated indexes whenever the catalog has some. `tried` is notified after each round.
+pub fn watch(runtime: &Arc<QueryRuntime>, tried: Arc<Notify>) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let (mut failures, mut catalogs) = (Failures::new(), runtime.meta().watch());
+        loop {
+            catalogs.mark_unchanged();
+            rebuild_all(runtime, &mut failures).await;
+            tried.notify_one();
+            let is_done = outdated(&runtime.catalog(), &failures).is_empty();
+            if is_done && catalogs.changed().await.is_err() {
+                return;
+            }
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+    })
+}
+
+/// Tries once to rebuild each outdated index. Returns a message for each that has duplicates or has failed.
+pub(crate) fn rebuild_now(runtime: &Arc<QueryRuntime>) -> BoxFuture<'_, Vec<String>> {
+    Box::pin(async move { rebuild_all(runtime, &mut Failures::new()).await })
+}
+
+fn outdated(catalog: &Catalog, failures: &Failures) -> Vec<OutdatedIndex> {
+    let databases = catalog.all_databases().filter(|database| {
+        let tenant = catalog.tenant_by_id(database.tenant);
+        database.drop_at.is_none() && tenant.is_some_and(|tenant| tenant.drop_at.is_none())
+    });
+    let mut all = Vec::new();
+    for database in databases.filter(|_| !catalog.is_read_only()) {
+        let tables = catalog.relations(database.id).filter_map(|table| table.ordinary());
+        let old = tables.flat_map(|table| &table.indexes).filter(|index| {
+            index.is_older_than(Formats::FUNCTION_RESULTS)
+                && failures.get(&index.id).is_none_or(|count| *count < ATTEMPTS_MAX)
+        });
+        all.extend(old.map(|index| OutdatedIndex {
+            id: index.id,
+            database: database.id,
+            name: index.name.clone(),
+        }));
+    }
+    all
+}
+
+async fn rebuild_all(runtime: &Arc<QueryRuntime>, failures: &mut Failures) -> Vec<String> {
+    let (all, mut problems) = (outdated(&runtime.catalog(), failures), Vec::new());
+    if all.is_empty() || !runtime.cluster().enable_formats(Formats::FUNCTION_RESULTS).await {
+        return problems;
+    }
+    for index in all {
+        let Ok(session) = session_for(runtime, index.database) else { continue };
+        let name = [session.database_name(), index.name];
+        let (tenant, shown) = (session.tenant_name(), name.join("."));
+        let problem = match rebuild(&session, &name).await {
+            Ok(None) => {
+                tracing::info!(tenant, index = shown, "an index of an earlier version was rebuilt");
+                continue;
+            }
+            Ok(Some(duplicate)) => format!(
+                "unique index \"{shown}\" has duplicates, which stay: {duplicate} Change these rows, and run REINDEX INDEX"
+            ),
+            Err(error) => {
+                let may_pass = PASSING.iter().any(|class| error.sqlstate.starts_with(class));
+                let count = failures.entry(index.id).or_default();
+                *count = if may_pass { *count + 1 } else { ATTEMPTS_MAX };
+                if *count < ATTEMPTS_MAX {
+                    tracing::warn!(tenant, index = shown, %error, "an index is rebuilt later");
+                    continue;
+                }
+                format!(
+                    "index \"{shown}\" keeps the entries of an earlier version: {}. Run REINDEX INDEX with the settings of its writers",
+                    error.message
+                )
+            }
+        };
+        tracing::error!(tenant, "{problem}");
+        problems.push(problem);
+    }
+    problems
+}
+
+/// Opens a session of an administrator, with the default zone and styles.
+fn session_for(runtime: &Arc<QueryRuntime>, database: DatabaseId) -> Result<Arc<Session>> {
+    let catalog = runtime.catalog();
+    let open = || {
+        let database = catalog.database_by_id(database)?;
+        let (user, tenant) =
+            (catalog.users().find(|user| user.admin)?, catalog.tenant_by_id(database.tenant)?);
+        Some(Session::of_owner(runtime, user, tenant, &database.name))
+    };
+    let session = open().ok_or_else(|| Error::internal("the database was dropped"))??;
+    session.set("statement_timeout", Some("0"))?;
+    session.set(model::Dialect::SETTING, Some(model::Dialect::Cnosdb.name()))?;
+    Ok(Arc::new(session))
+}
+
+/// Rebuilds an index. Returns the first key that rows share, if it is unique and there is one.
+async fn rebuild(session: &Arc<Session>, name: &[String]) -> Result<Option<String>> {
+    let reindex = |cause| {
+        let ddl = Ddl::Reindex { kind: ObjectKind::Index, name: name.to_vec(), cause };
+        Statement::Definition(Box::new(Definition::Ordinary(ddl)))
+    };
+    let duplicate = match execute(session, &reindex(ReindexCause::Upgrade), &[]).await.map(drop) {
+        Err(error) if error.sqlstate == sqlstate::UNIQUE_VIOLATION => error,
+        other => return other.map(|()| None),
+    };
+    execute(session, &reindex(ReindexCause::UpgradeWithDuplicates), &[]).await?;
+    Ok(Some(duplicate.details.and_then(|details| details.text).unwrap_or(duplicate.message)))
+}
