@@ -7,6 +7,7 @@
 //! | `cache`     | the objects and rows that sessions share                                 |
 //! | `parts`     | the indexes, constraints and sequence of a relation                      |
 //! | `definitions` | ordinary tables and sequences as relations                             |
+//! | `dumped_types` | the types of columns with the comments that `pg_dump` gets            |
 //! | `acl`       | roles and their grants, as access control lists                          |
 //! | `rows`      | rows of system tables, and how they become columns                       |
 //! | `relations` | the tenant's rows of `pg_class`, `pg_attribute`, `pg_depend` …           |
@@ -29,6 +30,7 @@ mod cache;
 mod comments;
 mod constraints;
 mod definitions;
+mod dumped_types;
 pub mod enums;
 pub mod exported;
 pub mod listings;

@@ -174,6 +174,11 @@ pub fn owner_reading_for(catalog: &Catalog, who: Identity, view: &View) -> Optio
     view.owner.filter(|owner| is_granted && catalog.user_by_id(*owner).is_some())
 }
 
+/// Returns whether the owner of a view was dropped, so that a grant on it lends no privileges.
+pub fn has_lost_owner(catalog: &Catalog, view: &View) -> bool {
+    view.owner.is_some_and(|owner| catalog.user_by_id(owner).is_none())
+}
+
 /// Returns whether a role has a grant on a relation, apart from those on its database.
 pub fn is_granted_itself(role: &CustomRole, relation: TableId) -> bool {
     role.grants.iter().any(|grant| grant.object == GrantObject::Table(relation))

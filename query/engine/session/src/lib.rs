@@ -6,12 +6,14 @@
 //! |------------|----------------------------------------------------------------------------------------|
 //! | `timescale` | the arguments and results of TimescaleDB's functions; chunks and retention            |
 //! | `view_changes` | what renames mean to the views that read a relation; who owns a view             |
+//! | `owners`   | who owns what the session creates                                                      |
 //! | `write`    | rows to points to the cluster: INSERT, COPY, UPDATE, DELETE, line protocol, files read |
 //! | `planning` | a query to its rows: the order of passes, views, the use of kept plans                 |
 //! | `state`    | who the client is, its settings and transaction, what it keeps by name; connecting     |
 //!
 //! What sessions share is in the crate `instance`. Statements are run by `query`.
 
+pub mod owners;
 pub mod planning;
 pub mod state;
 pub mod timescale;

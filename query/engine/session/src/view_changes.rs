@@ -157,11 +157,13 @@ impl Session {
     ///
     /// Who may read the whole tenant need not be noted where that would lock older versions out: the first grantor, who
     /// then becomes the owner, may read as much.
-    pub async fn ownership(&self, database: DatabaseId, name: &str) -> Option<Command> {
+    pub async fn ownership(&self, database: DatabaseId, name: &str) -> Result<Option<Command>> {
+        let owner = self.new_owner()?;
+        let is_needed = owner != self.identity().user || self.check(Need::Govern).is_err();
         let is_noted = self.catalog().uses_formats(Formats::VIEW_CHANGES)
-            || (self.check(Need::Govern).is_err() && self.can_change_views().await);
-        let change = ViewChange::Owner(self.identity().user);
-        is_noted.then(|| Command::AlterView { database, name: name.to_owned(), change })
+            || (is_needed && self.can_change_views().await);
+        let change = ViewChange::Owner(owner);
+        Ok(is_noted.then(|| Command::AlterView { database, name: name.to_owned(), change }))
     }
 
     /// Returns the command that makes the user the owner of a view that is granted and has none.

@@ -76,7 +76,8 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
             define_user(session, &Def::DropUser { name, if_exists }).await
         }
         Def::CreateExternal(new) => external::create_external(session, new).await,
-        Def::CreateView { name, columns, replace, dialect, query } => {
+        Def::CreateView { name, columns, replace, dialect, owner, query } => {
+            let _owner = restore::NotedOwner::begin(session, owner.as_deref())?;
             let _imposed = dialect.map(|dialect| session.impose(dialect));
             views::create_view(session, (name, columns), *replace, query).await
         }
@@ -97,12 +98,7 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
         | Def::AlterDatabase { .. }
         | Def::DropDatabase { .. }
         | Def::RecoverDatabase { .. } => databases::define_database(session, definition).await,
-        Def::CreateTable { name, if_not_exists, columns, keyless, undecided, key_name } => {
-            columns.iter().for_each(|column| tables::note_widening(session, column));
-            let columns = columns.iter().map(tables::new_column).collect();
-            let (key, undecided) = ((*keyless, key_name.clone()), undecided.as_ref());
-            tables::create_table(session, (name, *if_not_exists), columns, key, undecided).await
-        }
+        Def::CreateTable { .. } => create_table(session, definition).await,
         Def::Ordinary(ddl) => define_ordinary(session, ddl).await,
         Def::CreateTableLike { name, if_not_exists, like } => {
             tables::create_table_like(session, (name, *if_not_exists), like).await
@@ -120,6 +116,32 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
                 false => tables::drop_tables(session, names, (*if_exists, *cascade)).await,
             }
         }
+    }
+}
+
+async fn create_table(session: &Arc<Session>, definition: &Definition) -> Result<Output> {
+    match definition {
+        Definition::CreateTable { undecided: Some(table), is_auto: false, .. }
+            if restore::is_dumped_heap(session, table) =>
+        {
+            define_ordinary(session, &sql::statement::ordinary::Ddl::CreateTable(table.clone()))
+                .await
+        }
+        Definition::CreateTable {
+            name,
+            if_not_exists,
+            columns,
+            keyless,
+            undecided,
+            key_name,
+            ..
+        } => {
+            columns.iter().for_each(|column| tables::note_widening(session, column));
+            let columns = columns.iter().map(tables::new_column).collect();
+            let (key, undecided) = ((*keyless, key_name.clone()), undecided.as_ref());
+            tables::create_table(session, (name, *if_not_exists), columns, key, undecided).await
+        }
+        _ => Err(Error::internal("a table was expected")),
     }
 }
 

@@ -9,15 +9,17 @@ use std::str::FromStr;
 use datafusion::arrow::datatypes::DataType;
 use meta::{Catalog, Database, GrantObject, PlacementPolicy, Tenant, User, View};
 use model::time::{Span, exact_span};
-use model::{Codec, Column, ColumnKind, Dialect, TableSchema};
+use model::{Dialect, TableSchema, UserId};
+use session::owners::OWNER_SETTING;
 use table_definitions::written::dump::{Numbers, statements, statements_of_table};
+use table_definitions::written::series;
 use values::error::{Error, Result};
 use values::quoting;
 
 use crate::ddl::{api_tokens, comments, enums};
 use crate::external::sql_type_of;
 use catalog::external::{ExternalParts, external_parts};
-use runtime::access::{Need, Object};
+use runtime::access::{Need, Object, has_lost_owner};
 use session::Session;
 use session::planning::files::CLAUSES;
 
@@ -66,7 +68,8 @@ pub(crate) fn create_table_lines(session: &Session, name: &[String]) -> Result<V
     } else if let Some((id, table)) = relation.and_then(|one| Some((one.id, one.definition()?))) {
         lines = statements_of_table(&catalog, id, table);
     } else {
-        table_lines(&quoting::name(&database.name), &session.user_table(name)?.1, &mut lines);
+        let table = session.user_table(name)?.1;
+        lines.push(table_line(&quoting::name(&database.name), &table, &series::definition(&table)));
     }
     Ok(lines.into_iter().map(|line| vec![line]).collect())
 }
@@ -144,7 +147,12 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         database_lines(catalog, database, lines);
         lines.extend(enums::statements(database));
         lines.extend(catalog::pg_catalog::routines::functions(database).map(|one| one.statement()));
-        lines.extend(statements(catalog, database.id, numbers));
+        // The first table with a retention policy creates the schedule of all.
+        let kind = meta::ScheduleKind::Retention;
+        let retention =
+            catalog.schedule(tenant.id, Some(database.id), kind, catalog::timescale::RETENTION);
+        let owner = retention.map(|schedule| schedule.definition.owner);
+        lines.extend(owned_by(catalog, owner, statements(catalog, database.id, numbers)));
     }
     // Behind all they may read: in the order they were made.
     let mut views: Vec<&View> = catalog
@@ -153,7 +161,9 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         .map(AsRef::as_ref)
         .collect();
     views.sort_by_key(|view| view.id);
-    lines.extend(views.into_iter().filter_map(|view| view_line(catalog, view)));
+    for view in views {
+        lines.extend(owned_by(catalog, view.owner, Vec::from_iter(view_line(catalog, view))));
+    }
     lines.extend(
         tenant
             .extensions
@@ -164,29 +174,63 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         tenant.has_timescale.then(|| "CREATE EXTENSION IF NOT EXISTS timescaledb".to_owned()),
     );
     lines.extend(catalog.databases(tenant.id).flat_map(|one| comments::statements(catalog, one)));
-    let schedules = catalog.active_schedules().map(|schedule| &schedule.definition);
-    let rules =
-        schedules.filter(|one| one.tenant == tenant.id && one.kind == meta::ScheduleKind::Rule);
-    lines.extend(rules.filter_map(|rule| rule_line(catalog, rule)));
-    let own = catalog.active_schedules().filter(|one| one.definition.tenant == tenant.id);
-    lines.extend(own.filter_map(|one| crate::alerts::create::statement(catalog, &one.definition)));
-    let sources =
-        catalog.sources().map(|one| &one.definition).filter(|one| one.tenant == tenant.id);
-    lines.extend(sources.filter_map(|one| crate::sources::listing::statement(catalog, one)));
-    lines.extend(feeds::listing::statements(catalog, tenant));
+    privilege_lines(catalog, tenant, lines);
+    // They begin to run at once, so their owners need their privileges first.
+    for (owner, line) in schedule_lines(catalog, tenant) {
+        lines.extend(owned_by(catalog, Some(owner), vec![line]));
+    }
+}
+
+fn privilege_lines(catalog: &Catalog, tenant: &Tenant, lines: &mut Vec<String>) {
+    // A grant would make whoever restores the owner of such a view, and lend that user's privileges.
+    let is_orphan = |object| {
+        matches!(object, GrantObject::Table(id)
+        if catalog.view_by_id(id).is_some_and(|view| has_lost_owner(catalog, view)))
+    };
     for (role, custom) in &tenant.roles {
-        let grants = custom.grants.iter().filter_map(|grant| {
+        let grants = custom.grants.iter().filter(|grant| !is_orphan(grant.object));
+        lines.extend(grants.filter_map(|grant| {
             let object = object_name(catalog, grant.object)?;
             Some(format!("GRANT {} ON {object} TO ROLE {}", grant.level.sql(), quoting::name(role)))
-        });
-        lines.extend(grants);
+        }));
     }
+    let name = quoting::name(&tenant.name);
     for (user, role) in &tenant.members {
         if let Some(user) = catalog.user_by_id(*user) {
             let (user, role) = (quoting::name(&user.name), quoting::name(role.name()));
             lines.push(format!("ALTER TENANT {name} ADD USER {user} AS {role}"));
         }
     }
+}
+
+/// Returns the statements that make rules, alerts, sources, publications and subscriptions, with their owners.
+fn schedule_lines(catalog: &Catalog, tenant: &Tenant) -> Vec<(UserId, String)> {
+    use meta::ScheduleKind::{Alert, Rule, Source};
+    let mut lines = Vec::new();
+    for kind in [Rule, Alert, Source] {
+        let all = catalog.active_schedules().map(|schedule| &schedule.definition);
+        for one in all.filter(|one| one.tenant == tenant.id && one.kind == kind) {
+            let line = match kind {
+                Rule => rule_line(catalog, one),
+                Alert => crate::alerts::create::statement(catalog, one),
+                _ => crate::sources::listing::statement(catalog, one),
+            };
+            lines.extend(line.map(|line| (one.owner, line)));
+        }
+    }
+    lines.extend(feeds::listing::statements(catalog, tenant));
+    lines
+}
+
+/// Returns statements so that what they create belongs to a user. What the first user owns goes to
+/// whoever restores, who is an administrator too.
+fn owned_by(catalog: &Catalog, owner: Option<UserId>, mut lines: Vec<String>) -> Vec<String> {
+    let owner = owner.and_then(|id| catalog.user_by_id(id));
+    if let Some(owner) = owner.filter(|owner| owner.name != meta::FIRST_USER) {
+        lines.insert(0, format!("SET {OWNER_SETTING} = {}", quoting::text(&owner.name)));
+        lines.push(format!("RESET {OWNER_SETTING}"));
+    }
+    lines
 }
 
 /// Returns the command of `cnosdb-cli` that enters a tenant. A name that would not be read as it is
@@ -285,72 +329,14 @@ fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String
     ];
     lines.extend(policies.iter().flatten().map(|set| format!("ALTER DATABASE {name} SET {set}")));
     for table in catalog.tables(database.id).filter(|table| table.hypertable().is_none()) {
-        table_lines(&name, table, lines);
+        let definition =
+            series::declared_definition(table).unwrap_or_else(|| series::definition(table));
+        lines.push(table_line(&name, table, &definition));
     }
 }
 
-/// A table whose tags do not all stand before its fields is made as in PostgreSQL, where the order of columns is
-/// that in which they are written; so is one without a key, which has `time` among its columns.
-fn table_lines(database: &str, table: &TableSchema, lines: &mut Vec<String>) {
-    let name = format!("{database}.{}", quoting::name(&table.name));
-    let tags: Vec<&Column> = table.tags().collect();
-    let named: Vec<String> = tags.iter().map(|tag| quoting::name(&tag.name)).collect();
-    let fields = table.fields().map(|(field, _)| field_text(field));
-    let mut parts = Vec::new();
-    let rank = |column: &Column| match column.kind {
-        ColumnKind::Time => 0,
-        ColumnKind::Tag => 1,
-        ColumnKind::Field(_) => 2,
-    };
-    let is_usual = table.columns.is_sorted_by_key(rank);
-    let is_more = |column: &&Column| match column.kind {
-        ColumnKind::Time => column.default.is_some(),
-        ColumnKind::Tag => column.not_null || column.default.is_some() || column.declared.is_some(),
-        // Without a tag or a key, such a field would make an ordinary table.
-        ColumnKind::Field(_) => {
-            tags.is_empty()
-                && (column.not_null || column.default.is_some() || column.declared.is_some())
-        }
-    };
-    if table.keyless {
-        parts.extend(table.columns.iter().map(field_text));
-    } else if !is_usual
-        || table.key_name.is_some()
-        || table.columns.iter().any(|column| is_more(&column))
-    {
-        let is_written =
-            |one: &&Column| !is_usual || one.kind != ColumnKind::Time || one.default.is_some();
-        parts.extend(table.columns.iter().filter(is_written).map(field_text));
-        let key = std::iter::once("time".to_owned()).chain(named);
-        let constraint = table.key_name.as_deref().map(quoting::name);
-        let constraint = constraint.map(|name| format!("CONSTRAINT {name} ")).unwrap_or_default();
-        parts.push(format!("{constraint}PRIMARY KEY ({})", key.collect::<Vec<_>>().join(", ")));
-    } else {
-        parts.extend(fields);
-        if !named.is_empty() {
-            parts.push(format!("TAGS({})", named.join(", ")));
-        }
-    }
-    // Otherwise such a field would make a hypertable or an ordinary table.
-    let is_exact = table.columns.iter().any(|column| column.exact_type.is_some());
-    let kind = if is_exact { " USING series" } else { "" };
-    lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({}){kind}", parts.join(", ")));
-}
-
-fn field_text(column: &Column) -> String {
-    let codec = match column.codec {
-        Codec::Default => String::new(),
-        codec => format!(" CODEC({codec})"),
-    };
-    format!("{} {}{codec}{}", quoting::name(&column.name), column.sql(), constraints(column))
-}
-
-/// Writes what stands behind a column's type; `time` is never NULL without a word.
-pub(crate) fn constraints(column: &Column) -> String {
-    let not_null =
-        if column.not_null && column.kind != ColumnKind::Time { " NOT NULL" } else { "" };
-    let default = column.default.as_ref().map(|default| format!(" DEFAULT {default}"));
-    format!("{not_null}{}", default.unwrap_or_default())
+fn table_line(database: &str, table: &TableSchema, definition: &str) -> String {
+    format!("CREATE TABLE IF NOT EXISTS {database}.{} {definition}", quoting::name(&table.name))
 }
 
 fn view_line(catalog: &Catalog, view: &View) -> Option<String> {

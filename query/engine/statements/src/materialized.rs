@@ -19,7 +19,7 @@ use sql::statement::definition::{MaterializedView, ViewOptions};
 use table_definitions::define::undecided::lacks_time;
 use values::error::{Error, Result};
 
-use crate::ddl::restore::is_restoring;
+use crate::ddl::restore::{NotedOwner, is_restoring};
 use crate::ddl::{dependents, skip};
 use crate::output::Output;
 use crate::views::view_commands;
@@ -33,7 +33,16 @@ const FITTING: &str = "group one series table of the same database by a window o
 pub(super) async fn define(session: &Session, statement: &MaterializedView) -> Result<Output> {
     let tag = statement.tag();
     match statement {
-        MaterializedView::Create { name, columns, if_not_exists, options, dialect, query } => {
+        MaterializedView::Create {
+            name,
+            columns,
+            if_not_exists,
+            options,
+            dialect,
+            owner,
+            query,
+        } => {
+            let _owner = NotedOwner::begin(session, owner.as_deref())?;
             let expects_snapshot =
                 session.dialect() == model::Dialect::Postgresql && !is_restoring(session);
             let _imposed = dialect.map(|dialect| session.impose(dialect));

@@ -63,7 +63,7 @@ async fn create_rule(session: &Session, rule: &NewRule) -> Result<Output> {
         name: name.to_owned(),
         tenant: who.tenant,
         database: Some(database),
-        owner: who.user,
+        owner: session.new_owner()?,
         kind,
         text: rule.expression.clone(),
         every_ns: rule.every_ns,

@@ -12,7 +12,6 @@ use values::error::{Error, Result};
 use crate::alerts;
 use crate::ddl::api_tokens;
 use crate::dump;
-use crate::dump::constraints;
 use crate::materialized;
 use crate::output::Output;
 use crate::policies;
@@ -27,6 +26,7 @@ use runtime::access::{Need, Object};
 use runtime::database::running;
 use session::Session;
 use session::state::notice::Notice;
+use table_definitions::written::series::constraints;
 
 /// Returns the columns of what is shown.
 pub(crate) fn schema(shown: &Show) -> SchemaRef {

@@ -179,7 +179,7 @@ impl<'a> Named<'a> {
             );
             session.notice(Notice::plain(message));
         }
-        session.submit_all(vec![self.record(&source, session.identity().user)]).await
+        session.submit_all(vec![self.record(&source, session.new_owner()?)]).await
     }
 
     /// Replaces the record, so that the source starts again at its position.

@@ -261,7 +261,7 @@ pub(super) async fn view_commands(
         let names = names.collect::<Vec<_>>().join(", ");
         definition = format!("SELECT {names} FROM ({definition}) AS {}", quoting::name(name));
     }
-    let ownership = if is_temporary { None } else { session.ownership(database, name).await };
+    let ownership = if is_temporary { None } else { session.ownership(database, name).await? };
     let (name, definition) =
         (name.to_owned(), dialect_marks::marked(&definition, session.dialect()));
     let create = Command::CreateView {

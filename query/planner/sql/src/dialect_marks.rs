@@ -12,7 +12,8 @@ pub use expressions::{
     written_marked,
 };
 
-fn mark(dialect: Dialect) -> &'static str {
+/// Returns the mark of a dialect, with a blank after it.
+pub fn mark(dialect: Dialect) -> &'static str {
     match dialect {
         Dialect::Cnosdb => "/* cnosdb.dialect = cnosdb */ ",
         Dialect::Postgresql => "/* cnosdb.dialect = postgresql */ ",

@@ -17,6 +17,7 @@
 //! | `position`     | where in a text the name is that an error is about                        |
 //! | `early_views`  | the meaning of the views that version 0.1.0 stored                        |
 //! | `dialect_marks` | the comment by which a stored query or expression names its dialect      |
+//! | `dump_notes`   | the comments in which `pg_dump` says what only CnosDB understands         |
 //! | `view_sources` | a stored query, with the present names of what it reads                   |
 //! | `object_names` | the functions, types and sequences that a query names                     |
 //! | `stored_expressions` | the checks, defaults and index keys within DDL                      |
@@ -33,6 +34,7 @@ pub mod column_names;
 pub mod compound;
 pub mod dialect;
 pub mod dialect_marks;
+pub mod dump_notes;
 pub mod early_views;
 pub mod exclusion;
 pub mod fragment;

@@ -121,6 +121,7 @@ pub fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
 }
 
 fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan>> {
+    let tokens = crate::dump_notes::applied(tokens)?;
     limits::check(&tokens)?;
     let tokens = joined_texts(tokens, text)?;
     let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));

@@ -2,6 +2,7 @@
 
 pub mod dump;
 mod expression;
+pub mod series;
 
 use model::ColumnId;
 use model::ordinary::{

@@ -96,13 +96,17 @@ pub fn mode(subscription: &Subscription) -> &'static str {
     if subscription.is_any { "ANY" } else { "ALL" }
 }
 
-/// Returns the statements for a tenant, which may be run again.
-pub fn statements(catalog: &Catalog, tenant: &Tenant) -> Vec<String> {
-    let publications =
-        tenant.publications.iter().map(|(name, one)| publication_statement(catalog, name, one));
+/// Returns the statements for a tenant, which may be run again, each with the owner of its object.
+pub fn statements(catalog: &Catalog, tenant: &Tenant) -> Vec<(model::UserId, String)> {
+    let publications = tenant
+        .publications
+        .iter()
+        .map(|(name, one)| (one.owner, publication_statement(catalog, name, one)));
     let own =
         catalog.subscriptions().map(|one| &one.definition).filter(|one| one.tenant == tenant.id);
-    publications.chain(own.filter_map(|one| subscription_statement(catalog, one))).collect()
+    let subscriptions =
+        own.filter_map(|one| Some((one.owner, subscription_statement(catalog, one)?)));
+    publications.chain(subscriptions).collect()
 }
 
 /// Names the tables that a subscription selects, and that its format cannot carry.

@@ -24,7 +24,7 @@ pub(crate) async fn create(
     }
     let mut new = Publication {
         created_ns: session.database().now_ns(),
-        owner: session.identity().user,
+        owner: session.new_owner()?,
         has_all_tables: false,
         databases: BTreeSet::new(),
         tables: BTreeSet::new(),

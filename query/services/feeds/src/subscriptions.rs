@@ -54,7 +54,8 @@ pub(crate) async fn define(
                 ..Subscription::default()
             };
             let new = with_clauses(empty, clauses);
-            let record = record_of(session, name, &database, &new);
+            let owner = session.new_owner()?;
+            let record = ScheduleDefinition { owner, ..record_of(session, name, &database, &new) };
             check(session, &database, &record).await?;
             require_formats(session, "a subscription").await?;
             replace(session, None, Some(&record)).await?;

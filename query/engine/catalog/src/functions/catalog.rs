@@ -154,7 +154,17 @@ fn format_type(call: &Call<'_>) -> Answer {
     if oid == 0 {
         return Ok(text("-"));
     }
-    let name = call.session.names.type_name(oid, call.number(1));
+    let (names, modifier) = (&call.session.names, call.number(1));
+    if let Some(modifier) = modifier.filter(|modifier| *modifier < -1)
+        && let Some(all) = names.system.dumped_types()
+    {
+        let message = "a table was changed while its definition was dumped";
+        let changed = || Error::new(model::sqlstate::SERIALIZATION_FAILURE, message);
+        let dumped = all.get(modifier).ok_or_else(changed)?;
+        let name = names.type_name(oid, Some(dumped.modifier)).ok_or_else(changed)?;
+        return Ok(Some(format!("{}{name}{}", dumped.before, dumped.after)));
+    }
+    let name = names.type_name(oid, modifier);
     Ok(Some(name.unwrap_or_else(|| "???".to_owned())))
 }
 

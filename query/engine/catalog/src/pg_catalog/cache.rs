@@ -28,14 +28,16 @@ pub(super) struct CachedCatalog {
     pinned: Option<Arc<SystemTables>>,
 }
 
+type TableKey = (String, bool, bool);
+
 #[derive(Debug)]
 struct SystemTables {
     viewer: Viewer,
     version: u64,
     objects: OnceLock<Arc<Objects>>,
-    /// By name, and by whether the dialect was `postgresql`.
+    /// By name, by whether the dialect was `postgresql`, and by whether the client was `pg_dump`.
     /// Behind the trait, because a `MemTable` in a session is slow to compile (docs/building.md).
-    tables: Mutex<HashMap<(String, bool), Arc<dyn TableProvider>>>,
+    tables: Mutex<HashMap<TableKey, Arc<dyn TableProvider>>>,
     bytes: AtomicUsize,
 }
 
@@ -57,7 +59,10 @@ impl SystemCatalog {
         name: &str,
         make: impl FnOnce(&Objects) -> Result<Arc<dyn TableProvider>>,
     ) -> Result<Arc<dyn TableProvider>> {
-        let (catalog, key) = (self.catalog(), (name.to_owned(), self.settings.is_postgresql()));
+        let (catalog, key) = (
+            self.catalog(),
+            (name.to_owned(), self.settings.is_postgresql(), self.settings.is_dumping()),
+        );
         let shared = self.tables(&catalog);
         let objects = self.objects_of(&shared, &catalog);
         let mut tables = shared.tables.lock();

@@ -13,7 +13,12 @@ use crate::pg_catalog::rows::{Cell, Rows};
 const ARRAY_OPS: i32 = 10_000;
 
 /// Adds the indexes of relations.
-pub(super) fn indexes(rows: &mut Rows<'_>, relations: &[Relation], exported: &Exported) {
+pub(super) fn indexes(
+    rows: &mut Rows<'_>,
+    relations: &[Relation],
+    exported: &Exported,
+    is_dump: bool,
+) {
     // OID, method, type, whether it is the default.
     let classes = exported.fields("pg_opclass", [0, 1, 6, 7]);
     let classes =
@@ -36,7 +41,8 @@ pub(super) fn indexes(rows: &mut Rows<'_>, relations: &[Relation], exported: &Ex
                 ("indisunique", index.is_unique.into()),
                 ("indisprimary", index.is_primary.into()),
                 ("indimmediate", true.into()),
-                ("indisvalid", true.into()),
+                // pg_dump would leave an invalid index out in silence.
+                ("indisvalid", (is_dump || !index.has_duplicates).into()),
                 ("indisready", true.into()),
                 ("indislive", true.into()),
                 ("indkey", Cell::vector(index.keys.iter().map(|key| key.place))),

@@ -241,6 +241,8 @@ fn index(table: &OrdinaryTable, index: &defined::Index) -> Index {
         keys: index.ordered_keys().map(key).chain(included).collect(),
         included_count: index.included.len(),
         predicate: index.predicate.as_ref().map(condition),
+        settings: table_definitions::written::index_settings(index),
+        has_duplicates: index.has_duplicates(),
     }
 }
 

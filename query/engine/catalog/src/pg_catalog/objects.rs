@@ -5,7 +5,7 @@
 //! that the key is. A view has its rule in the place of the index.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::sql::parser::Statement as DfStatement;
@@ -22,6 +22,7 @@ use values::pg_type::type_oid;
 use values::quoting;
 
 use crate::pg_catalog::comments::{Descriptions, descriptions};
+use crate::pg_catalog::dumped_types::DumpedTypes;
 use crate::pg_catalog::enums::{Enum, enums};
 use crate::pg_catalog::parts::Parts;
 use crate::pg_catalog::routines;
@@ -202,6 +203,8 @@ pub struct Objects {
     pub(crate) enums: Vec<Enum>,
     pub(crate) functions: Vec<routines::Function>,
     pub(crate) triggers: Vec<routines::TableTrigger>,
+    /// For a dump in each dialect, once it asks.
+    pub(crate) dumped_types: [OnceLock<Arc<DumpedTypes>>; 2],
     /// The places in `relations`, by OID.
     places: HashMap<i32, usize>,
     /// The OIDs of relations, by the OIDs of their indexes and constraints.

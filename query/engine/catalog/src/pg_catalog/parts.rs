@@ -44,6 +44,9 @@ pub struct Index {
     pub keys: Vec<Key>,
     pub(crate) included_count: usize,
     pub predicate: Option<Text>,
+    /// The clause with its settings, unless they are the default ones.
+    pub(crate) settings: Option<String>,
+    pub(crate) has_duplicates: bool,
 }
 
 /// A part of an index's key.
@@ -156,6 +159,8 @@ impl Parts {
             included_count: 0,
             keys: one.key.iter().zip(names).map(key).collect(),
             predicate: None,
+            settings: None,
+            has_duplicates: false,
         };
         let constraint = Constraint {
             oid: one.key_constraint(),

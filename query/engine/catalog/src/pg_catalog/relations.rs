@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use values::error::Result;
 use values::pg_type::{OID, TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY};
 
+use crate::pg_catalog::dumped_types::DumpedTypes;
 use crate::pg_catalog::exported::{Exported, exported};
 use crate::pg_catalog::objects::{Attribute, OWNER_OID, Objects, Relation, RelationKind, place};
 use crate::pg_catalog::parts::{Numbering, Reference};
@@ -13,6 +14,8 @@ use crate::pg_catalog::rows::{Cell, Rows};
 use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::types::{BPCHAR, HEADER};
 use crate::pg_catalog::{acl, constraints, enums, sequences};
+use meta::Catalog;
+use runtime::access::has_lost_owner;
 
 /// The access methods of tables and of indexes.
 const HEAP: i32 = 2;
@@ -42,6 +45,8 @@ pub(super) fn add(
     exported: &Exported,
     texts: &Texts<'_>,
 ) -> Result<bool> {
+    let dumped = texts.names.system.dumped_types();
+    let is_dump = dumped.is_some();
     match name {
         "pg_namespace" => {
             for one in &objects.namespaces {
@@ -54,13 +59,16 @@ pub(super) fn add(
                 ]);
             }
         }
-        "pg_class" => objects.relations.iter().for_each(|one| classes(rows, one, objects)),
+        "pg_class" => {
+            let catalog = texts.names.system.catalog();
+            let dump = is_dump.then_some(catalog.as_ref());
+            objects.relations.iter().for_each(|one| classes(rows, one, objects, dump));
+        }
         "pg_attribute" => {
             let layouts = layouts(exported);
-            objects
-                .relations
-                .iter()
-                .for_each(|one| attributes(rows, one, texts.columns(one), &layouts));
+            objects.relations.iter().for_each(|one| {
+                attributes(rows, one, texts.columns(one), &layouts, dumped.as_deref())
+            });
         }
         "pg_type" => {
             objects.relations.iter().for_each(|one| row_type(rows, one));
@@ -70,7 +78,7 @@ pub(super) fn add(
         "pg_trigger" => super::routines::add_triggers(rows, objects),
         "pg_enum" => enums::labels(rows, &objects.enums),
         "pg_attrdef" => objects.relations.iter().for_each(|one| defaults(rows, one)),
-        "pg_index" => constraints::indexes(rows, &objects.relations, exported),
+        "pg_index" => constraints::indexes(rows, &objects.relations, exported, is_dump),
         "pg_sequence" => objects.relations.iter().for_each(|one| sequences::options(rows, one)),
         "pg_constraint" => {
             objects.relations.iter().for_each(|one| constraints::constraints(rows, one))
@@ -100,7 +108,8 @@ pub(super) fn add(
     Ok(true)
 }
 
-fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
+/// Adds a relation and its indexes. `dump` is the catalog if the client is `pg_dump`.
+fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects, dump: Option<&Catalog>) {
     let common = |oid: i32, name| {
         [
             ("oid", oid.into()),
@@ -115,7 +124,10 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
     };
     let is_view = one.definition.is_some();
     let (is_table, parts) = (one.letter() == "r", &one.parts);
-    let acl = one.object.filter(|_| is_table || is_view);
+    // A restored grant would lend the privileges of whoever restores it.
+    let is_orphan =
+        dump.zip(one.view.as_ref()).is_some_and(|(all, view)| has_lost_owner(all, view));
+    let acl = one.object.filter(|_| (is_table || is_view) && !is_orphan);
     let acl = acl.and_then(|table| acl::of_table(&objects.roles, table, is_view));
     let has_time = parts.is_ordinary && one.columns.iter().any(|column| column.name == "time");
     let checks = parts.constraints.iter().filter(|constraint| constraint.condition().is_some());
@@ -123,6 +135,8 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
         RelationKind::MaterializedView(Some(ttl)) => {
             Cell::array([format!("ttl={}", exact_span(ttl))])
         }
+        // PostgreSQL would refuse those of a hypertable, so a dump has them in a note.
+        _ if !parts.options.is_empty() && dump.is_some() => Cell::NULL,
         _ if !parts.options.is_empty() => {
             Cell::array(parts.options.iter().map(|(name, value)| format!("{name}={value}")))
         }
@@ -167,7 +181,13 @@ fn layouts(exported: &Exported) -> Layouts {
         .collect()
 }
 
-fn attributes(rows: &mut Rows<'_>, one: &Relation, columns: &[Attribute], layouts: &Layouts) {
+fn attributes(
+    rows: &mut Rows<'_>,
+    one: &Relation,
+    columns: &[Attribute],
+    layouts: &Layouts,
+    dumped: Option<&DumpedTypes>,
+) {
     let mut add = |oid: i32, at: usize, column: &Attribute| {
         let is_own = oid == one.oid;
         let has_default = column.default.is_some() || column.serial().is_some();
@@ -179,6 +199,7 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, columns: &[Attribute], layout
         let like = if is_array { TEXT_ARRAY } else { OID };
         let layout = layouts.get(&column.type_oid).or_else(|| layouts.get(&like));
         let part = |at: usize| layout.map(|layout| layout[at].as_str()).into();
+        let noted = dumped.and_then(|dumped| dumped.modifier(oid, at));
         rows.add([
             ("attrelid", oid.into()),
             ("attname", (&column.name).into()),
@@ -188,7 +209,7 @@ fn attributes(rows: &mut Rows<'_>, one: &Relation, columns: &[Attribute], layout
             ("attnum", (at + 1).into()),
             ("attndims", i32::from(is_own && is_array).into()),
             ("attcacheoff", (-1_i32).into()),
-            ("atttypmod", modifier(column).into()),
+            ("atttypmod", noted.unwrap_or_else(|| modifier(column)).into()),
             ("attbyval", part(1)),
             ("attalign", part(2)),
             ("attstorage", part(3)),

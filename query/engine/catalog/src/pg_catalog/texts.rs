@@ -16,6 +16,7 @@ use model::Dialect;
 use model::TableId;
 use model::routine::{Argument, Trigger};
 use sql::dialect_marks;
+use sql::dump_notes::Note;
 use sql::object_names::{Name, each_name};
 use sql::written::{exact_text, read_expression};
 use table_definitions::written::{NOT_VALID, Writer};
@@ -150,6 +151,9 @@ impl<'a> Texts<'a> {
         if !included.is_empty() {
             text += &format!(" INCLUDE ({})", list(included));
         }
+        if let Some(settings) = index.settings.as_ref().filter(|_| self.dump.is_some()) {
+            text += &format!(" {}", Note::Index.written(settings));
+        }
         if let Some(predicate) = &index.predicate {
             text += &format!(" WHERE {}", self.condition(table, predicate));
         }
@@ -268,10 +272,17 @@ impl<'a> Texts<'a> {
 
     fn stored_view(&self, view: &Relation) -> Option<String> {
         let stored = view.definition.as_ref()?;
-        Some(if self.marks_all_views {
+        let text = if self.marks_all_views {
             dialect_marks::always_marked(stored)
         } else {
             stored.clone()
+        };
+        let (catalog, owner) =
+            (self.names.system.catalog(), view.view.as_ref().and_then(|one| one.owner));
+        let owner = owner.filter(|_| self.dump.is_some()).and_then(|id| catalog.user_by_id(id));
+        Some(match owner.filter(|owner| owner.name != meta::FIRST_USER) {
+            Some(owner) => format!("{} {text}", Note::Owner.written(&owner.name)),
+            None => text,
         })
     }
 }

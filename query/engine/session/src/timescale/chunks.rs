@@ -234,7 +234,7 @@ pub async fn schedule_retention(
             name: RETENTION.to_owned(),
             tenant: who.tenant,
             database: Some(database),
-            owner: who.user,
+            owner: session.new_owner()?,
             kind,
             text: "the retention policies of hypertables".to_owned(),
             every_ns,

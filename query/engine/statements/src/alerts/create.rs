@@ -45,7 +45,7 @@ pub(crate) async fn create_alert(session: &Session, new: &NewAlert) -> Result<Ou
         name: name.to_owned(),
         tenant: who.tenant,
         database: Some(database.id),
-        owner: who.user,
+        owner: session.new_owner()?,
         kind,
         text: alert.encode(),
         every_ns: new.every_ns,

@@ -1,10 +1,13 @@
-//! The statements with which `pg_dump --clean` clears the way for a restore.
+//! What statements mean in a restore, such as those with which `pg_dump --clean` clears its way.
 //!
 //! Scripts of pg_dump and pg_restore turn `check_function_bodies` off. In such a session a drop never removes more than
 //! it would in PostgreSQL.
 
-use model::TableSchema;
+use catalog::settings::SavedSettings;
+use model::{ColumnKind, TableSchema};
+use session::owners::OWNER_SETTING;
 use sql::statement::definition::DropSpelling;
+use sql::statement::ordinary::NewTable;
 use values::error::{Error, Result};
 use values::quoting;
 
@@ -17,6 +20,44 @@ use session::state::notice::Notice;
 /// Returns whether the session restores a dump.
 pub(crate) fn is_restoring(session: &Session) -> bool {
     session.setting("check_function_bodies").is_ok_and(|value| value == "off")
+}
+
+/// Returns whether an undecided table is an ordinary one of a dump, which lists `time` for each series table.
+pub(super) fn is_dumped_heap(session: &Session, table: &NewTable) -> bool {
+    table.name.len() > 1
+        && table.columns.iter().all(|one| one.name != "time")
+        && is_restoring(session)
+}
+
+/// Returns whether a restore adds a key that the note of the table has given it already.
+pub(super) fn repeats_key(session: &Session, table: &TableSchema, key: &[String]) -> bool {
+    let own = table.columns.iter().filter(|one| !matches!(one.kind, ColumnKind::Field(_)));
+    !table.keyless && own.map(|one| &one.name).eq(key) && is_restoring(session)
+}
+
+/// While it lives, what the session creates belongs to the user that a dump names.
+pub(crate) struct NotedOwner<'a>(&'a Session, SavedSettings);
+
+impl<'a> NotedOwner<'a> {
+    /// If the session cannot give objects to that user, it only warns: the dump may go to another installation.
+    pub(crate) fn begin(session: &'a Session, name: Option<&str>) -> Result<Option<Self>> {
+        let Some(name) = name else { return Ok(None) };
+        let noted = Self(session, session.settings.lock().save());
+        session.set(OWNER_SETTING, Some(name))?;
+        let Err(error) = session.new_owner() else { return Ok(Some(noted)) };
+        let message = format!(
+            "the view gets your privileges instead of those of \"{name}\": {}",
+            error.message
+        );
+        session.notice(Notice::warning(model::sqlstate::WARNING, message));
+        Ok(None)
+    }
+}
+
+impl Drop for NotedOwner<'_> {
+    fn drop(&mut self) {
+        self.0.settings.lock().restore(&self.1);
+    }
 }
 
 /// Answers DROP CONSTRAINT. A key cannot be dropped, but a restore drops the whole table next.

@@ -225,6 +225,9 @@ pub(super) async fn alter_table(
     session.check(Need::Define(Object::table(database.id, table.id)))?;
     let actions = actions?;
     if let [AlterTableAction::PrimaryKey { name, columns }] = actions {
+        if restore::repeats_key(session, &table, columns) {
+            return Ok(Output::Done(ALTER));
+        }
         Box::pin(primary_key::add_primary_key(session, (database, &table), name.clone(), columns))
             .await?;
         return Ok(Output::Done(ALTER));

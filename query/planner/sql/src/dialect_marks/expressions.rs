@@ -79,8 +79,9 @@ pub fn mark_in_dump(listed: &str, dump: Dialect) -> &'static str {
         }
         other => is_alike(other),
     };
+    // A dump of `postgresql` may be restored in either dialect.
     let is_needless =
-        own == dump || (own == Dialect::Cnosdb && read_expression(text).is_ok_and(is_plain));
+        own == Dialect::Cnosdb && (own == dump || read_expression(text).is_ok_and(is_plain));
     if is_needless { "" } else { mark(own) }
 }
 

@@ -418,6 +418,7 @@ pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement
     let columns = if p.peek_token_ref().token == Token::LParen { names(p)? } else { Vec::new() };
     expect(p, "AS")?;
     let dialect = crate::dialect_marks::named_ahead(p);
+    let owner = crate::dump_notes::owner_ahead(p);
     let mut query = tables::query(p)?;
     if word(p, 0) == "WITH" && (word(p, 1) == "CHECK" || word(p, 2) == "CHECK") {
         return Err(Error::unsupported("WITH CHECK OPTION")
@@ -434,7 +435,7 @@ pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement
             with.cte_tables[0].query = inner;
         }
     }
-    definition(Definition::CreateView { name, columns, replace, dialect, query })
+    definition(Definition::CreateView { name, columns, replace, dialect, owner, query })
 }
 
 pub(super) fn names(p: &mut Parser<'_>) -> Parsed<Vec<String>> {

@@ -71,9 +71,10 @@ fn create(p: &mut Parser<'_>) -> Parsed<MaterializedView> {
     let mut options = if take(p, "WITH") { options(p, "WITH")? } else { ViewOptions::default() };
     expect(p, "AS")?;
     let dialect = crate::dialect_marks::named_ahead(p);
+    let owner = crate::dump_notes::owner_ahead(p);
     let query = tables::query(p)?;
     options.names_refresh |= with_data(p);
-    Ok(MaterializedView::Create { name, columns, if_not_exists, options, dialect, query })
+    Ok(MaterializedView::Create { name, columns, if_not_exists, options, dialect, owner, query })
 }
 
 /// Reads SET and RESET of options. All else is as for a table.

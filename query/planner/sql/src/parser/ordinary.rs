@@ -214,6 +214,7 @@ fn column(
 ) -> Parsed<NewColumn> {
     let column = name(p)?;
     let (type_schema, second_digits) = (types::schema(p), types::second_digits(p));
+    let type_dialect = named_ahead(p);
     let (column_type, is_serial) = read_type(p)?;
     let mut defaults = Vec::from_iter(is_serial.then_some(Some(NewDefault::Serial)));
     let mut nullable = Vec::from_iter(is_serial.then_some(false));
@@ -252,6 +253,7 @@ fn column(
         name: column,
         column_type,
         type_schema,
+        type_dialect,
         second_digits,
         not_null,
         default: defaults.pop().flatten(),

@@ -61,7 +61,8 @@ fn subscription(p: &mut Parser<'_>) -> Parsed<NewSource> {
     while p.consume_token(&Token::Comma) {
         names.push(name(p)?);
     }
-    // FORMAT: docs/formats/sources.md. Older nodes read the names that need no quotes.
+    // Older nodes read the names that need no quotes.
+    // FORMAT: docs/formats/sources.md, v1
     let listed = |name: &String| {
         let is_plain = name == name.trim() && !name.contains(',') && !name.starts_with('"');
         if is_plain { name.clone() } else { values::quoting::name(name) }

@@ -68,8 +68,8 @@ pub(super) fn either<S, O>(
     }
 }
 
-/// Reads `[USING heap | series] [WITH (parameter, …)]`. `fillfactor` only says that the table is ordinary: pg_dump
-/// writes no USING.
+/// Reads `[USING heap | series | auto] [WITH (parameter, …)]`. `fillfactor` only says that the table is ordinary:
+/// pg_dump writes no USING.
 pub(super) fn using(p: &mut Parser<'_>) -> Parsed<Option<TableKind>> {
     let kind = access_method(p)?;
     let is_ordinary = storage::parameters(p, "WITH")?.iter().any(|name| name == "fillfactor");
@@ -84,6 +84,7 @@ fn access_method(p: &mut Parser<'_>) -> Parsed<Option<TableKind>> {
     match name(p)?.as_str() {
         "heap" => Ok(Some(TableKind::Ordinary)),
         "series" => Ok(Some(TableKind::Series)),
+        "auto" => Ok(None),
         other => {
             let error = Error::new("42704", format!("access method \"{other}\" does not exist"));
             Err(error.hint("use heap or series").into())
@@ -143,6 +144,7 @@ pub(super) fn create(
             columns,
             keyless,
             undecided,
+            is_auto: word(p, 0) == "USING" && word(p, 1) == "AUTO",
             key_name,
         })
     };

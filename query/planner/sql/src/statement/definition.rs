@@ -84,6 +84,8 @@ pub enum Definition {
         replace: bool,
         /// What a comment before the query names.
         dialect: Option<model::Dialect>,
+        /// The user that a note of a dump names.
+        owner: Option<String>,
         query: Box<ast::Query>,
     },
     DropView {
@@ -121,6 +123,8 @@ pub enum Definition {
         keyless: bool,
         /// The ordinary table that it may still become.
         undecided: Option<NewTable>,
+        /// Whether `USING auto` leaves its kind to its columns even in a restore.
+        is_auto: bool,
         key_name: Option<String>,
     },
     /// DDL that only ordinary tables, indexes and sequences have.
@@ -345,6 +349,8 @@ pub enum MaterializedView {
         options: ViewOptions,
         /// What a comment before the query names.
         dialect: Option<model::Dialect>,
+        /// The user that a note of a dump names.
+        owner: Option<String>,
         query: Box<ast::Query>,
     },
     /// `SET (…)` or `RESET (…)`.

@@ -98,6 +98,8 @@ pub struct NewColumn {
     pub column_type: ColumnType,
     /// The schema that is written before the type.
     pub type_schema: Option<String>,
+    /// The dialect that a comment before the type names.
+    pub type_dialect: Option<model::Dialect>,
     pub second_digits: Option<u8>,
     pub not_null: bool,
     pub default: Option<NewDefault>,
@@ -352,6 +354,7 @@ impl NewColumn {
             name,
             column_type,
             type_schema: None,
+            type_dialect: None,
             second_digits: None,
             not_null: false,
             default: None,

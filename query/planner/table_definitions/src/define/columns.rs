@@ -26,7 +26,7 @@ impl Draft<'_> {
         for new in columns {
             check_new_name(&table, &new.name)?;
             let mut column = bare_column(ColumnId(table.definition.next_column), new);
-            column.column_type = self.in_table(id, &new.column_type)?;
+            column.column_type = self.in_table(id, &new.column_type, new.type_dialect)?;
             column.second_digits = self.known_to_all(new.second_digits);
             let is_temporary = table.database == DatabaseId::TEMPORARY;
             column.is_lenient = is_temporary && self.scope.dialect == model::Dialect::Cnosdb;
@@ -79,18 +79,25 @@ impl Draft<'_> {
     }
 
     /// Does [`Self::in_dialect`] for a column of a table. The timestamps of a hypertable are narrow.
-    fn in_table(&self, id: TableId, written: &ColumnType) -> Result<ColumnType> {
-        let meant = self.in_dialect(written)?;
+    fn in_table(
+        &self,
+        id: TableId,
+        written: &ColumnType,
+        marked: Option<model::Dialect>,
+    ) -> Result<ColumnType> {
+        let meant = self.in_dialect(written, marked.unwrap_or(self.scope.dialect))?;
         Ok(if self.get(id)?.hypertable().is_some() { meant.narrow() } else { meant })
     }
 
     /// Returns the type that a written one means: under `postgresql`, `numeric` keeps every digit.
     /// Timestamps are wide there.
-    fn in_dialect(&self, written: &ColumnType) -> Result<ColumnType> {
-        let widens = self.scope.dialect == model::Dialect::Postgresql;
+    fn in_dialect(&self, written: &ColumnType, dialect: model::Dialect) -> Result<ColumnType> {
+        let widens = dialect == model::Dialect::Postgresql;
         match written {
-            ColumnType::Timestamp if widens => self.in_dialect(&ColumnType::WideTimestamp),
-            ColumnType::TimestampTz if widens => self.in_dialect(&ColumnType::WideTimestampTz),
+            ColumnType::Timestamp if widens => self.in_dialect(&ColumnType::WideTimestamp, dialect),
+            ColumnType::TimestampTz if widens => {
+                self.in_dialect(&ColumnType::WideTimestampTz, dialect)
+            }
             ColumnType::WideTimestamp | ColumnType::WideTimestampTz if !self.is_upgraded() => {
                 Ok(written.narrow())
             }
@@ -99,9 +106,11 @@ impl Draft<'_> {
                     .hint("upgrade all nodes, or declare text[]"))
             }
             ColumnType::Array(element) => {
-                Ok(ColumnType::Array(Box::new(self.in_dialect(element)?)))
+                Ok(ColumnType::Array(Box::new(self.in_dialect(element, dialect)?)))
             }
-            ColumnType::Numeric(None) if widens => self.in_dialect(&ColumnType::FreeNumeric(None)),
+            ColumnType::Numeric(None) if widens => {
+                self.in_dialect(&ColumnType::FreeNumeric(None), dialect)
+            }
             ColumnType::FreeNumeric(_) if !self.is_upgraded() => {
                 let what = format!("type {} while some nodes run an older version", written.sql());
                 Err(Error::unsupported(what)
@@ -210,7 +219,8 @@ impl Draft<'_> {
     }
 
     fn change_type(&mut self, mut table: Table, at: usize, change: &TypeChange) -> Result<()> {
-        let (to, using) = (&self.in_table(table.id, &change.column_type)?, change.using.as_deref());
+        let (to, using) =
+            (&self.in_table(table.id, &change.column_type, None)?, change.using.as_deref());
         let (id, old) = (table.id, table.definition.columns[at].clone());
         if let Some(other) = generated_from(&table, &old.name) {
             return Err(Error::unsupported(format!(

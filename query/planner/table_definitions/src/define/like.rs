@@ -29,6 +29,7 @@ pub fn like_ordinary(
         name: column.name.clone(),
         column_type: column.column_type.clone(),
         type_schema: None,
+        type_dialect: None,
         second_digits: column.second_digits,
         not_null: column.not_null,
         default: column.default.as_ref().and_then(|own| default(catalog, own, like)),

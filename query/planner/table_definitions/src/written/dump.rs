@@ -6,7 +6,9 @@ use std::collections::HashMap;
 
 use meta::Catalog;
 use model::hypertable::Hypertable;
-use model::ordinary::{ColumnDefault, IndexKind, OrdinaryColumn, OrdinaryTable, Sequence};
+use model::ordinary::{
+    ColumnDefault, ColumnType, IndexKind, OrdinaryColumn, OrdinaryTable, Sequence,
+};
 use model::{DatabaseId, TableId, TableSchema};
 use sql::dialect_marks::unmarked;
 use sql::statement::ordinary::{FREE_NUMERIC, WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ};
@@ -142,9 +144,13 @@ fn column_type(
         }
     });
     let not_null = if column.not_null { " NOT NULL" } else { "" };
-    // A dump is restored in the dialect `cnosdb`, whose `numeric` would round.
-    let mut written = column.type_sql();
-    if column.column_type != column.column_type.narrow() {
+    let written = own_spelling(&column.column_type, column.type_sql());
+    format!("{written}{not_null}{}", default.unwrap_or_default())
+}
+
+/// Gives a written type the name that its form has in the dialect `cnosdb`, in which a dump is restored.
+pub(super) fn own_spelling(column_type: &ColumnType, mut written: String) -> String {
+    if *column_type != column_type.narrow() {
         let (zone, name) = if written.contains("without") {
             (" without time zone", WIDE_TIMESTAMP)
         } else {
@@ -152,9 +158,15 @@ fn column_type(
         };
         written = written.replace(zone, "").replace("timestamp", name);
     }
-    let is_free = has_free(&arrow_type(&column.column_type)) && !written.contains('(');
-    let written = if is_free { written.replace("numeric", FREE_NUMERIC) } else { written };
-    format!("{written}{not_null}{}", default.unwrap_or_default())
+    let is_free = has_free(&arrow_type(column_type)) && !written.contains('(');
+    if is_free { written.replace("numeric", FREE_NUMERIC) } else { written }
+}
+
+/// Returns the clause of CREATE TABLE that makes a hypertable again.
+pub fn hypertable_clause(table: &Hypertable) -> String {
+    let option = |(name, value): (String, String)| format!("{name} = {}", quoting::text(&value));
+    let options: Vec<String> = hypertable_options(table).into_iter().map(option).collect();
+    format!("WITH ({})", options.join(", "))
 }
 
 fn table_statements(
@@ -188,16 +200,8 @@ fn table_statements(
     let constraints =
         keys.chain(checks).map(|(name, text)| format!("CONSTRAINT {} {text}", writer.name(name)));
     let parts: Vec<String> = table.columns.iter().map(column).chain(constraints).collect();
-    let kind = match catalog.table_by_id(id).and_then(|one| one.hypertable()) {
-        None => "USING heap".to_owned(),
-        Some(hypertable) => {
-            let option =
-                |(name, value): (String, String)| format!("{name} = {}", quoting::text(&value));
-            let options: Vec<String> =
-                hypertable_options(hypertable).into_iter().map(option).collect();
-            format!("WITH ({})", options.join(", "))
-        }
-    };
+    let hypertable = catalog.table_by_id(id).and_then(|one| one.hypertable());
+    let kind = hypertable.map_or_else(|| "USING heap".to_owned(), hypertable_clause);
     lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({}) {kind}", parts.join(", ")));
     for index in &table.indexes {
         let kind = match index.kind {
