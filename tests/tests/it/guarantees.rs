@@ -90,6 +90,22 @@ fn the_expressions_of_tables_keep_their_dialect() {
 }
 
 #[test]
+fn all_writers_compute_the_same_keys_and_an_upgrade_rebuilds_older_ones() {
+    run_script("index_rules.py", &[]);
+}
+
+#[test]
+fn locks_logs_dumps_and_schedules_lend_no_privileges() {
+    run_script("lent_privileges.py", &[]);
+}
+
+#[test]
+fn random_schemas_survive_both_dumps() {
+    run_script("random_dumps.py", &["2", "1"]);
+    run_script("random_dumps.py", &["2", "2"]);
+}
+
+#[test]
 fn views_follow_renames_and_can_be_granted() {
     run_script("views.py", &[]);
 }
