@@ -63,6 +63,30 @@ async fn fill(client: &Client, database: &str, (days, seconds): (i64, i64)) {
 }
 
 #[tokio::test]
+async fn gap_filling_warns_of_a_condition_from_which_it_cannot_derive_a_bound() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let user = Listener::connect(server.port).await;
+    fill(&user.client, "public", (2, 3_600)).await;
+    let unknown = "extract(year FROM time) > 2000";
+    let closed = "time > now() - INTERVAL '3 days' AND time < now()";
+    for (rows, words) in [
+        (format!("cpu WHERE {unknown}"), "cannot derive its range"),
+        (format!("(SELECT * FROM cpu WHERE {unknown}) x WHERE time < now()"), "cannot derive"),
+        (
+            format!("(SELECT coalesce(time, now()) AS time FROM cpu WHERE {closed}) x"),
+            "cannot derive",
+        ),
+        (format!("cpu WHERE {unknown} AND {closed}"), ""),
+        ("cpu WHERE time IS NOT NULL AND v > 0 AND time < now()".to_owned(), ""),
+    ] {
+        let filled =
+            format!("SELECT date_bin_gapfill('1 day', time), count(*) FROM {rows} GROUP BY 1");
+        user.is_told(&filled, words).await;
+    }
+}
+
+#[tokio::test]
 async fn states_are_used_after_compaction_unless_windows_are_off() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());

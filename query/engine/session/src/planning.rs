@@ -4,7 +4,7 @@
 //!
 //! | on         | by                                                                               |
 //! |------------|----------------------------------------------------------------------------------|
-//! | its tokens | `sql::parser`: limits, LATEST ON                                                 |
+//! | its tokens | `sql::parser`: limits, and the clauses that sqlparser lacks                      |
 //! | its tree   | `skip_locked`: the rows that SKIP LOCKED has locked, in the place of their table |
 //! |            | `sql::parameters`: types that a client declared                                  |
 //! |            | `files`: tables in the place of `read_csv` and its like                          |

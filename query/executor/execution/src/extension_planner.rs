@@ -10,11 +10,12 @@ use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext
 use datafusion::logical_expr::{LogicalPlan, UserDefinedLogicalNode};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
+use expressions::gap_fill::GapFill;
 
 use crate::apply::{self, Apply};
 use crate::asof_join::{self, AsOfJoin};
 use crate::first_rows::{self, FirstRows};
-use crate::gap_fill::{self, GapFill};
+use crate::gap_fill;
 use crate::lazy_conditions::lazy_plan;
 use crate::opaque_terms::with_opaque_terms;
 use crate::plan_nodes::PlannedPlan;
@@ -64,7 +65,7 @@ impl ExtensionPlanner for Nodes {
         context: &PhysicalPlanningContext,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
         if let (Some(node), [input]) = (node.as_any().downcast_ref::<GapFill>(), inputs) {
-            return gap_fill::plan(node, Arc::clone(input), session).map(Some);
+            return gap_fill::plan(node, Arc::clone(input), session, context).map(Some);
         }
         if let (Some(node), [input]) = (node.as_any().downcast_ref::<FirstRows>(), inputs) {
             return first_rows::plan(node, Arc::clone(input), session).map(Some);

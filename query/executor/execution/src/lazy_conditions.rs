@@ -24,7 +24,7 @@ use expressions::walk::{Walk, WalkPlan};
 use crate::plan_template::SLOT;
 
 /// Functions that fail on no value, or only by an overflow. Any other function counts as one that may fail.
-const SAFE_FUNCTIONS: [&str; 23] = [
+const SAFE_FUNCTIONS: [&str; 24] = [
     SLOT,
     "__float_add",
     "__float_multiply",
@@ -44,6 +44,7 @@ const SAFE_FUNCTIONS: [&str; 23] = [
     "json_typeof",
     "jsonb_typeof",
     "lower",
+    "maybe_null",
     "nullif",
     "starts_with",
     "unsigned_zero",

@@ -22,6 +22,7 @@
 //! | `array_search`    | `&&`, `@>` and `= ANY` of arrays; keys of their order                    |
 //! | `keys`            | equality and order of records, and of arrays of `jsonb` or intervals     |
 //! | `each_element`    | an expression of each element of an array                                |
+//! | `with_operands`   | an expression that reads its operands more than once                     |
 //! | `moving`          | `avg`, `stddev` and the like over frames that move                       |
 //! | `variance`        | `stddev`, `corr` and the like that keep the digits of large values       |
 //! | `shifts`          | `lead` and `lag` that ignore NULLs                                       |
@@ -46,6 +47,7 @@
 //! | `geometry`        | shapes in the plane: `ST_Distance`, `ST_Contains` and the like           |
 //! | `asof_match`      | the marker around what MATCH_CONDITION of an ASOF JOIN says              |
 //! | `array_of`        | the marker around the subquery of `ARRAY(SELECT …)`                      |
+//! | `maybe_null`      | the value of a scalar subquery that may have no row                      |
 //! | `first_last`      | the names `first` and `last`                                             |
 //! | `json`            | operators and functions of JSON                                          |
 //! | `time_window`     | `time_window`                                                            |
@@ -81,6 +83,7 @@ pub mod intervals;
 pub mod json;
 pub mod keys;
 mod made_times;
+pub mod maybe_null;
 pub mod moving;
 pub mod objects;
 mod of_texts;
@@ -105,6 +108,7 @@ pub mod time_bucket;
 pub mod time_window;
 mod uuids;
 mod variance;
+pub mod with_operands;
 pub(crate) mod xor;
 
 use std::sync::Arc;

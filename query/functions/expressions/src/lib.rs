@@ -3,6 +3,7 @@
 //! | module       | holds                                                                      |
 //! |--------------|----------------------------------------------------------------------------|
 //! | `functions`  | what every session can call                                                |
+//! | `gap_fill`   | the logical node of gap filling, its windows and its bounds                |
 //! | `numeric`    | functions of numerics with any number of digits                            |
 //! | `wide_times` | functions of times of any year, and of infinity                            |
 //! | `rules`      | logical rules that make DataFusion's expressions mean what PostgreSQL's do |
@@ -11,6 +12,7 @@
 //! Nothing here knows tables, sessions or storage. Types, texts of values and errors are in the crate `values`.
 
 pub mod functions;
+pub mod gap_fill;
 pub mod numeric;
 pub mod rules;
 pub mod walk;

@@ -11,7 +11,6 @@ pub mod nested_firsts;
 pub mod newer_zones;
 pub mod null_lists;
 pub mod null_safe_joins;
-pub mod nullable_subqueries;
 pub mod opaque_casts;
 pub mod ordered_inputs;
 pub mod random_once;

@@ -61,6 +61,8 @@ pub(crate) struct Context {
     pub(crate) arguments: Option<Vec<Typed>>,
     /// Whether `*` has the order of version 0.1.0 after USING.
     pub(crate) has_early_wildcards: bool,
+    /// Whether `first` and `last` go by their first argument whatever the types are, as in version 0.2.0.
+    pub(crate) has_early_orders: bool,
     /// Whose rights tables are read with, if not those of the session.
     pub(crate) reader: Option<model::UserId>,
 }
@@ -77,12 +79,19 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) repeated_terms: usize,
     /// Whether the plan would be another for other values of the parameters, or after a change of an enum type.
     pub(crate) is_specific: bool,
-    /// The aliases of volatile WITH queries that a write has copied, by their names.
+    /// The aliases of shared WITH queries that a write has copied, by their names.
     pub(crate) copies: HashMap<String, String>,
+    /// The names of the WITH queries that are read and whose copies may differ, and of those that are read again.
+    pub(crate) read_queries: HashSet<String>,
+    pub(crate) queries_read_again: HashSet<String>,
+    /// What a first analysis has found to be read again.
+    pub(crate) shared_queries: HashSet<String>,
     /// Whether it has met a table whose columns are named by files.
     pub(crate) reads_files: bool,
     /// Whether a hypertable is read, so that `first` and `last` are TimescaleDB's.
     pub(crate) reads_hypertable: bool,
+    /// How many calls of `first` and `last` go by their second argument.
+    pub(crate) swapped_orders: usize,
     /// Whether a hypertable or a table with a column `time` is read.
     pub(crate) reads_series: bool,
     /// Whether such columns have their names in lower case.
@@ -166,8 +175,12 @@ impl<'a> Analyzer<'a> {
             repeated_terms: 0,
             is_specific: false,
             copies: HashMap::new(),
+            read_queries: HashSet::new(),
+            queries_read_again: HashSet::new(),
+            shared_queries: HashSet::new(),
             reads_files: false,
             reads_hypertable: false,
+            swapped_orders: 0,
             reads_series: false,
             folds_files: false,
             keyed_types: HashMap::new(),

@@ -74,9 +74,10 @@ pub fn analyze(
         }
         other => other?,
     };
-    if !analyzer.marked.is_empty() {
+    if !analyzer.marked.is_empty() || !analyzer.queries_read_again.is_empty() {
         let first = std::mem::replace(&mut analyzer, begin());
         (analyzer.marked, analyzer.folds_files) = (first.marked, first.folds_files);
+        analyzer.shared_queries = first.queries_read_again;
         (plan, columns) = analyzer.statement(statement)?;
     }
     Ok(Analyzed {

@@ -2,7 +2,9 @@
 
 mod computed_keys;
 mod equal_rows;
+mod gap_fill;
 mod groups;
+mod latest;
 mod list;
 pub(crate) mod literal_rows;
 pub(crate) mod order;
@@ -10,6 +12,7 @@ mod released_names;
 pub(crate) mod select;
 mod set_operations;
 pub(crate) mod set_returning;
+mod shared;
 mod ties;
 mod windows;
 pub(crate) mod with;

@@ -22,6 +22,41 @@ const UNSTOPPED_TOKENS: usize = 32;
 #[derive(Debug)]
 pub struct Postgres;
 
+/// The words that the parser takes for the unit of an interval.
+const INTERVAL_UNITS: [Keyword; 28] = {
+    use Keyword as K;
+    [
+        K::CENTURY,
+        K::DAY,
+        K::DAYS,
+        K::DECADE,
+        K::DOW,
+        K::DOY,
+        K::EPOCH,
+        K::HOUR,
+        K::HOURS,
+        K::MICROSECOND,
+        K::MICROSECONDS,
+        K::MILLENIUM,
+        K::MILLENNIUM,
+        K::MILLISECOND,
+        K::MILLISECONDS,
+        K::MINUTE,
+        K::MINUTES,
+        K::MONTH,
+        K::MONTHS,
+        K::NANOSECOND,
+        K::NANOSECONDS,
+        K::QUARTER,
+        K::SECOND,
+        K::SECONDS,
+        K::WEEK,
+        K::WEEKS,
+        K::YEAR,
+        K::YEARS,
+    ]
+};
+
 /// Answers as the parser's own dialect does.
 macro_rules! as_base {
     ($($question:ident),+ $(,)?) => {
@@ -43,6 +78,28 @@ fn interval_with_precision(parser: &mut Parser<'_>) -> Result<Expr, ParserError>
         interval.leading_precision = precision;
     }
     Ok(literal)
+}
+
+/// Returns whether the next word names a column, although the parser would begin an expression of its own with it.
+fn is_at_column(parser: &Parser<'_>) -> bool {
+    use Keyword as K;
+    let token = |at: usize| &parser.peek_nth_token_ref(at).token;
+    let keyword =
+        |at: usize| if let Token::Word(word) = token(at) { word.keyword } else { K::NoKeyword };
+    let is_unit = |at: usize| INTERVAL_UNITS.contains(&keyword(at));
+    match (keyword(0), token(1)) {
+        (K::EXISTS | K::TRIM, next) => *next != Token::LParen,
+        // `INTERVAL -1 DAY` is a literal, and `interval - 1` a difference.
+        (K::INTERVAL, Token::Minus | Token::Plus) => !is_unit(3),
+        (K::INTERVAL, Token::Word(_)) if is_unit(1) => false,
+        // `INTERVAL n DAY` is refused later, with a remedy.
+        (K::INTERVAL, Token::Word(next)) => next.keyword != K::NoKeyword || !is_unit(2),
+        (K::INTERVAL, next) => {
+            matches!(next, Token::LBracket | Token::Mul | Token::Period)
+                || prefix_operator(next).is_some()
+        }
+        _ => false,
+    }
 }
 
 /// Returns whether a token after VARIADIC begins its array. Otherwise that word names a column.
@@ -117,6 +174,11 @@ impl Dialect for Postgres {
         true
     }
 
+    /// So that the TOP which carries LATEST ON stands directly behind SELECT.
+    fn supports_top_before_distinct(&self) -> bool {
+        true
+    }
+
     /// `trim(text, letters)`.
     fn supports_comma_separated_trim(&self) -> bool {
         true
@@ -124,6 +186,9 @@ impl Dialect for Postgres {
 
     /// `(VALUES …)` as a subquery, also after ANY and ALL, where the parenthesis has been read.
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        if is_at_column(parser) {
+            return Some(parser.parse_identifier().map(Expr::Identifier));
+        }
         let token = |at: usize| &parser.peek_nth_token_ref(at).token;
         if matches!(token(0), Token::Word(word) if word.keyword == Keyword::INTERVAL)
             && let [Token::LParen, Token::Number(..), Token::RParen, Token::SingleQuotedString(_)] =

@@ -27,7 +27,10 @@ pub fn compared_columns(query: &DfStatement) -> Option<(&ObjectName, Vec<&Ident>
     };
     let mut compared = Vec::new();
     let fits = (query.with.is_none() && query.order_by.is_none() && joins.is_empty())
-        && (select.distinct.is_none() && select.having.is_none() && select.qualify.is_none())
+        && (select.top.is_none()
+            && select.distinct.is_none()
+            && select.having.is_none()
+            && select.qualify.is_none())
         && matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty())
         && select.projection.iter().all(is_given)
         && add_compared(select.selection.as_ref()?, &mut compared);

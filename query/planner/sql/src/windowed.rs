@@ -31,6 +31,7 @@ pub fn window_of(query: &ast::Query, table: &[String], time: (usize, &str)) -> O
         if !keys.is_empty() && modifiers.is_empty());
     let takes_all = query.limit_clause.is_none()
         && query.fetch.is_none()
+        && select.top.is_none()
         && !matches!(select.distinct, Some(ast::Distinct::On(_)));
     if !is_grouped || !takes_all || mixes_windows(query) || mentions(query, table) != 1 {
         return None;

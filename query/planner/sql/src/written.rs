@@ -104,6 +104,9 @@ mod tests {
             r#"SELECT (f(x)).* FROM a JOIN b USING(x, y) AS "j""#,
             "WITH RECURSIVE r AS (SELECT 1 UNION SELECT a FROM r) SEARCH DEPTH FIRST BY a, b SET o \
              CYCLE a SET m TO 'y' DEFAULT 'n' USING p SELECT 1",
+            "SELECT * FROM (SELECT DISTINCT v FROM t WHERE v > 0 LATEST ON t.time PARTITION BY a, b) x",
+            "SELECT a, count(*) FROM t LATEST ON time PARTITION BY b GROUP BY a UNION \
+             SELECT a, max(time) AS m FROM t GROUP BY a, b LATEST ON m PARTITION BY a ORDER BY 1",
             r#"SELECT f(a, "?alias?b"), g("EXCLUDE TIES") FROM t"#,
         ] {
             assert_eq!(written(&read(text).expect("a query")).expect("it is written"), text);

@@ -37,7 +37,6 @@ pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
         Arc::new(rules::ordered_inputs::OrderedInputs),
         Arc::new(ResolveGroupingFunction::new()),
         Arc::new(rules::random_once::RandomOnce),
-        Arc::new(rules::nullable_subqueries::NullableSubqueries),
         // Before the next one, which would compute those casts in nanoseconds.
         Arc::new(expressions::wide_times::ReplaceWideCasts),
         Arc::new(rules::timestamps::TimestampLiterals),
@@ -48,7 +47,6 @@ pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
         Arc::new(rules::text_casts::TextCasts),
         Arc::new(expressions::functions::time_window::SlidingWindows),
         Arc::new(window_functions::FiltersAsArguments),
-        Arc::new(execution::gap_fill::GapFilling),
         Arc::new(execution::first_rows::NewestRows),
         Arc::new(execution::asof_join::AsOfJoins),
         // Last: right after it, DataFusion refuses the subqueries that it cannot plan.

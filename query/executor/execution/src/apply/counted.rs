@@ -15,6 +15,7 @@ use datafusion::logical_expr::{
     Expr, Filter, LogicalPlan, LogicalPlanBuilder, Subquery, ident, lit, when,
 };
 use datafusion::optimizer::AnalyzerRule;
+use expressions::functions::maybe_null::gives_one_row;
 use expressions::rules::walk::{for_each_expression, rewrite_expressions};
 use expressions::walk::{Walk, WalkPlan};
 
@@ -39,7 +40,8 @@ impl AnalyzerRule for CountedSubqueries {
     }
 }
 
-fn rewrite(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+/// Writes the EXISTS and IN of one node as counts.
+pub(super) fn rewrite(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match plan {
         LogicalPlan::Projection(ref list) if list.expr.iter().any(holds_subquery) => {
             let schema = Arc::clone(list.input.schema());
@@ -82,6 +84,9 @@ fn has_rows(rows: LogicalPlan) -> Result<Expr> {
 /// Lets an EXISTS without outer columns stop at its first row.
 fn first_row_only(mut exists: Exists) -> Result<Transformed<Expr>> {
     let rows = &mut exists.subquery.subquery;
+    if gives_one_row(rows) {
+        return Ok(Transformed::yes(lit(!exists.negated)));
+    }
     if is_correlated(rows) {
         return Ok(Transformed::no(Expr::Exists(exists)));
     }
@@ -91,6 +96,7 @@ fn first_row_only(mut exists: Exists) -> Result<Transformed<Expr>> {
 
 fn counted_exists(exists: Exists) -> Result<Transformed<Expr>> {
     match exists.subquery.subquery.as_ref() {
+        rows if gives_one_row(rows) => Ok(Transformed::yes(lit(!exists.negated))),
         LogicalPlan::Projection(list)
             if is_correlated(&list.input)
                 && is_joined(&list.input, Wanted::Value)

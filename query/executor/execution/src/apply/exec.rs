@@ -58,7 +58,7 @@ pub fn plan(
     let made = ApplyExec::new(
         input,
         outer.collect::<Result<_>>()?,
-        Arc::new(InnerQuery::new(&node.inner, session)?),
+        Arc::new(InnerQuery::new(node, session)?),
         node.output.clone(),
         Arc::clone(node.schema.inner()),
     );

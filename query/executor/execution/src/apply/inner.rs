@@ -25,8 +25,8 @@ use model::points::array_bytes;
 use tokio::sync::Mutex;
 use values::error::Error;
 
-use crate::apply::is_volatile;
 use crate::apply::parameters::{OuterValues, reads_parameters};
+use crate::apply::{Apply, is_volatile};
 use crate::cancellation::interruptible;
 use crate::plan_nodes::PlannedPlan;
 use crate::plan_template::{filled, scans};
@@ -58,10 +58,13 @@ pub(super) struct InnerQuery {
 }
 
 impl InnerQuery {
-    pub(super) fn new(inner: &LogicalPlan, session: &dyn Session) -> Result<Self> {
+    pub(super) fn new(node: &Apply, session: &dyn Session) -> Result<Self> {
+        let inner = node.inner.as_ref();
         let state = session.as_any().downcast_ref::<SessionState>();
         let mut state = state.ok_or_else(|| Error::internal("a session has a state"))?.clone();
-        let mut config = state.config().clone().with_target_partitions(1);
+        // A shared query runs only once, and may be large.
+        let partitions = if node.shared.is_some() { state.config().target_partitions() } else { 1 };
+        let mut config = state.config().clone().with_target_partitions(partitions);
         let options = config.options_mut();
         stages::forbid(options);
         // It would tell of the rows of an earlier run.

@@ -24,7 +24,7 @@ use values::error::Error;
 use crate::apply::joined::{Place, is_correlated, is_left};
 use crate::apply::newest::{NewestRows, newest_rows};
 use crate::apply::parameters::Parameters;
-use crate::apply::shared::VolatileQueries;
+use crate::apply::shared::SharedQueries;
 use crate::apply::{Apply, Output, lateral, newest};
 
 /// What the columns of values are called, with a number behind it.
@@ -37,8 +37,8 @@ pub struct LowerSubqueries;
 impl AnalyzerRule for LowerSubqueries {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let plan = plan.transform_down_with_subqueries(lateral::unwrapped).data()?;
-        let volatile = VolatileQueries::of(&plan)?;
-        plan.rewrite_up_with_subqueries(&mut |plan| volatile.share(plan)?.transform_data(lower))
+        let shared = SharedQueries::of(&plan)?;
+        plan.rewrite_up_with_subqueries(&mut |plan| shared.share(plan)?.transform_data(lower))
             .data()
     }
 
@@ -182,6 +182,22 @@ impl Lowering {
         Ok(Expr::Case(Case::new(case.expr, branches, otherwise)))
     }
 
+    /// Lowers `coalesce` so that a subquery runs only for the rows in which the arguments before it are NULL.
+    fn coalesce(&mut self, mut call: ScalarFunction) -> Result<Expr> {
+        let mut reached = Case::new(None, Vec::new(), Some(Box::new(lit(true))));
+        for argument in &mut call.args {
+            *argument = match reached.when_then_expr.is_empty() {
+                true => self.expr(std::mem::take(argument))?,
+                false => self.guarded(std::mem::take(argument), reached.clone())?,
+            };
+            if !argument.is_volatile() && !holds_subquery(argument) {
+                let is_known = Box::new(argument.clone().is_not_null());
+                reached.when_then_expr.push((is_known, Box::new(lit(false))));
+            }
+        }
+        Ok(Expr::ScalarFunction(call))
+    }
+
     fn guarded(&mut self, result: Expr, taken: Case) -> Result<Expr> {
         let guard = match self.guard.clone() {
             Some(around) => when(around, Expr::Case(taken)).otherwise(lit(false))?,
@@ -199,6 +215,16 @@ impl Lowering {
             && can_guard(case)
         {
             return Ok(Transformed::new(self.case(case.clone())?, true, TreeNodeRecursion::Jump));
+        }
+        if let Expr::ScalarFunction(call) = &expr
+            && matches!(call.name(), "coalesce" | "nvl")
+            && holds_subquery(&expr)
+        {
+            return Ok(Transformed::new(
+                self.coalesce(call.clone())?,
+                true,
+                TreeNodeRecursion::Jump,
+            ));
         }
         let expr = self.with_lowered_operand(expr)?;
         if is_left(&expr, self.place, &self.input) && array_of(&expr).is_none() {
@@ -318,7 +344,7 @@ fn plan_of(subquery: &Arc<LogicalPlan>) -> LogicalPlan {
 }
 
 /// Returns the subquery whose rows `ARRAY(…)` takes together.
-fn array_of(expr: &Expr) -> Option<&Arc<LogicalPlan>> {
+pub(super) fn array_of(expr: &Expr) -> Option<&Arc<LogicalPlan>> {
     let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return None };
     match args.as_slice() {
         [Expr::ScalarSubquery(subquery)] if func.name() == ARRAY_OF => Some(&subquery.subquery),

@@ -1,6 +1,6 @@
-//! WITH queries that call a volatile function: they run once, and all their readers get the same rows.
+//! WITH queries that run once, so that all their readers get the same rows.
 //!
-//! Each reader of a WITH query has a copy of its plan. The analyzer gives the volatile ones an alias that begins
+//! Each reader of a WITH query has a copy of its plan. The analyzer gives the shared ones an alias that begins
 //! with [`ONCE_PREFIX`]. Each copy becomes an [`Apply`] without outer values, and the first one that runs keeps its rows
 //! for the others.
 
@@ -20,7 +20,7 @@ use expressions::walk::Walk;
 use tokio::sync::OnceCell;
 use values::error::Error;
 
-use crate::apply::{Apply, Output};
+use crate::apply::{Apply, Output, is_volatile};
 
 /// The rows of a WITH query, once it has run, and their memory.
 #[derive(Clone, Debug, Default)]
@@ -40,9 +40,9 @@ impl Hash for SharedRows {
     }
 }
 
-/// The volatile WITH queries of a plan, by their aliases.
+/// The shared WITH queries of a plan, by their aliases.
 #[derive(Debug, Default)]
-pub(super) struct VolatileQueries(HashMap<String, Readers>);
+pub(super) struct SharedQueries(HashMap<String, Readers>);
 
 #[derive(Debug, Default)]
 struct Readers {
@@ -52,7 +52,7 @@ struct Readers {
     rows: SharedRows,
 }
 
-impl VolatileQueries {
+impl SharedQueries {
     pub(super) fn of(plan: &LogicalPlan) -> Result<Self> {
         let mut found = Self::default();
         found.add(plan, false)?;
@@ -83,10 +83,10 @@ impl VolatileQueries {
         Ok(())
     }
 
-    /// Replaces a copy of a volatile WITH query, whose own subqueries are lowered.
+    /// Replaces a copy of a shared WITH query, whose own subqueries are lowered.
     ///
     /// # Errors
-    /// 0A000 where several readers would have to share the rows of each run of a query around them.
+    /// 0A000 where several readers would have to share the volatile rows of each run of a query around them.
     pub(super) fn share(&self, plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         let readers = once_alias(&plan).and_then(|alias| self.0.get(alias));
         let Some(readers) = readers.filter(|readers| readers.count > 1 || readers.may_repeat)
@@ -94,7 +94,8 @@ impl VolatileQueries {
             return Ok(Transformed::no(plan));
         };
         if depends_on_outer_run(&plan)? {
-            if readers.count == 1 {
+            // Within the run of an outer row, each copy reads its rows in one partition and in the same order.
+            if readers.count == 1 || !is_volatile(&plan) {
                 return Ok(Transformed::no(plan));
             }
             let what = "reading a WITH query twice that is volatile and reads an outer row";

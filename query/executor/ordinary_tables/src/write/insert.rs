@@ -379,8 +379,10 @@ impl<'a> Insert<'a> {
         };
         let is_ungrouped =
             matches!(&select.group_by, ast::GroupByExpr::Expressions(by, _) if by.is_empty());
-        let is_whole =
-            select.selection.is_none() && select.distinct.is_none() && select.having.is_none();
+        let is_whole = select.selection.is_none()
+            && select.top.is_none()
+            && select.distinct.is_none()
+            && select.having.is_none();
         if !(is_plain(source)
             && is_ungrouped
             && is_whole

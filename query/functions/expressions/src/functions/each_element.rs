@@ -7,20 +7,16 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, UInt32Array};
 use datafusion::arrow::compute::take;
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::common::Result;
 use datafusion::common::utils::list_ndims;
-use datafusion::common::{Result, ToDFSchema};
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{
-    ColumnarValue, EmptyRelation, Expr, LogicalPlan, Projection, ScalarFunctionArgs, ScalarUDF,
-    ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
 };
 use datafusion::physical_plan::PhysicalExpr;
-use values::error::Error;
 
 use crate::functions::scalar_if;
-use crate::rules::simplify::simplified;
-use crate::walk::Walk;
+use crate::functions::with_operands::{Compiled, compile};
 
 /// The column by which the expression reads an element.
 pub const ELEMENT: &str = "element";
@@ -31,26 +27,9 @@ pub const ELEMENT: &str = "element";
 /// An expression that reads anything but [`ELEMENT`].
 pub fn function(body: Expr, from: DataType, state: &SessionState) -> Result<ScalarUDF> {
     let name = format!("each_element[{body}]");
-    let schema = Schema::new(vec![Field::new(ELEMENT, from, true)]).to_dfschema_ref()?;
-    let elements = LogicalPlan::EmptyRelation(EmptyRelation {
-        produce_one_row: false,
-        schema: Arc::clone(&schema),
-    });
-    let plan = LogicalPlan::Projection(Projection::try_new(vec![body], Arc::new(elements))?);
-    // The rules choose its kernels. They will not see it within the query's plan.
-    let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
-    let body =
-        plan.expressions().pop().ok_or_else(|| Error::internal("a projection lost its column"))?;
-    let varies = body.exists(|part| Ok(matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable)))?;
-    let context = SimplifyContext::builder()
-        .with_schema(Arc::clone(&schema))
-        .with_config_options(Arc::clone(state.config_options()))
-        .with_query_execution_start_time(state.execution_props().query_execution_start_time);
-    let body = simplified(body.unalias(), context.build())?;
-    let body = state.create_physical_expr(body, &schema)?;
-    let signature =
-        Signature::any(1, if varies { Volatility::Stable } else { Volatility::Immutable });
-    Ok(EachElement { name, to: body.data_type(schema.as_arrow())?, body, signature }.into())
+    let columns = Schema::new(vec![Field::new(ELEMENT, from, true)]);
+    let Compiled { body, to, volatility } = compile(body, columns, state)?;
+    Ok(EachElement { name, body, to, signature: Signature::any(1, volatility) }.into())
 }
 
 #[derive(Debug, Eq)]

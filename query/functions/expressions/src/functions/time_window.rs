@@ -145,7 +145,7 @@ enum Kind {
     Windows,
     /// The start of the window of an instant.
     Start,
-    /// These are put in other places by the rule of gap filling, and are never called.
+    /// The analyzer replaces these where they fill gaps. Elsewhere they fail.
     GapFill,
     DateBinGapFill,
     BucketGapFill,
@@ -155,7 +155,7 @@ enum Kind {
 
 /// The name of [`window_start`]. Its slide, if it has one, equals its width.
 pub const WINDOW_START: &str = "time_window_start";
-/// The names of the functions that the rule of gap filling replaces.
+/// The names of the functions that the analyzer replaces to fill gaps.
 pub const TIME_WINDOW_GAPFILL: &str = "time_window_gapfill";
 pub const DATE_BIN_GAPFILL: &str = "date_bin_gapfill";
 pub const TIME_BUCKET_GAPFILL: &str = "time_bucket_gapfill";

@@ -12,6 +12,7 @@ use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::single_distinct_to_groupby::SingleDistinctToGroupBy;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
+use crate::gap_fill::GapFill;
 use crate::walk::Walk;
 
 /// By how many nodes a term of a filter may grow when it passes a projection or the keys of groups.
@@ -125,9 +126,9 @@ fn put_literals_last(plan: &mut LogicalPlan) {
 }
 
 /// A condition that reads no column would move below the aggregation. A total has a row even without input, so that
-/// row would remain: `HAVING (SELECT false)` would count 0.
+/// row would remain: `HAVING (SELECT false)` would count 0. So would the rows of gap filling.
 fn filters_a_total(input: &LogicalPlan) -> bool {
-    let LogicalPlan::Aggregate(node) = input else { return false };
+    let LogicalPlan::Aggregate(node) = input else { return GapFill::of(input).is_some() };
     matches!(node.group_expr[..], [] | [Expr::GroupingSet(_)])
 }
 

@@ -15,7 +15,7 @@ use datafusion::optimizer::AnalyzerRule;
 use crate::rules::effects;
 use crate::walk::WalkPlan;
 
-/// What the alias of a volatile WITH query begins with, which runs once for all its readers.
+/// What the alias of a WITH query begins with that runs once for all its readers.
 pub const ONCE_PREFIX: &str = "?once?";
 /// The column of what a condition came to.
 const CHOSEN: &str = "__chosen";

@@ -21,7 +21,7 @@ use model::sqlstate::{
 };
 use sql::exclusion::Exclusion;
 use sql::parser::fold;
-use typing::SqlType;
+use typing::{Dialect, SqlType};
 use values::error::{Error, Result};
 use values::moment::{is_wide, narrow_form};
 use values::pg_type as pg;
@@ -63,8 +63,12 @@ fn named<'d>(definitions: &'d Definitions, name: &ast::Ident) -> Result<&'d ast:
         .at_location(|| name.span.start, false)
 }
 
-/// Adds to a window the clauses of the one that it names.
-fn extended(definitions: &Definitions, window: &ast::WindowSpec) -> Result<ast::WindowSpec> {
+/// Adds to a window the clauses of the one that it names. In the dialect `cnosdb` its own take their place.
+fn extended(
+    definitions: &Definitions,
+    window: &ast::WindowSpec,
+    dialect: Dialect,
+) -> Result<ast::WindowSpec> {
     let mut window = window.clone();
     // A name that carries an exclusion stays.
     let name = match window.window_name.as_ref().and_then(Exclusion::in_name) {
@@ -73,6 +77,25 @@ fn extended(definitions: &Definitions, window: &ast::WindowSpec) -> Result<ast::
     };
     let Some(name) = name else { return Ok(window) };
     let (base, name) = (named(definitions, &name)?, fold(&name));
+    if dialect == Dialect::Postgresql {
+        check_extension(&window, base, &name)?;
+    }
+    if window.partition_by.is_empty() {
+        window.partition_by.clone_from(&base.partition_by);
+    }
+    if window.order_by.is_empty() {
+        window.order_by.clone_from(&base.order_by);
+    }
+    if window.window_frame.is_none() {
+        window.window_frame.clone_from(&base.window_frame);
+        // That name carries the exclusion of the frame.
+        window.window_name.clone_from(&base.window_name);
+    }
+    Ok(window)
+}
+
+/// Refuses the clauses that PostgreSQL does not let a window add to a named one.
+fn check_extension(window: &ast::WindowSpec, base: &ast::WindowSpec, name: &str) -> Result<()> {
     if !window.partition_by.is_empty() {
         return Err(invalid(format!("cannot override PARTITION BY clause of window \"{name}\"")));
     }
@@ -85,14 +108,13 @@ fn extended(definitions: &Definitions, window: &ast::WindowSpec) -> Result<ast::
         ))
         .hint("write OVER without parentheses"));
     }
-    window.partition_by.clone_from(&base.partition_by);
-    window.order_by.extend_from_slice(&base.order_by);
-    Ok(window)
+    Ok(())
 }
 
 /// Returns the definitions of a WINDOW clause, each written out.
 pub(crate) fn named_windows(
     written: &[ast::NamedWindowDefinition],
+    dialect: Dialect,
 ) -> Result<Vec<(String, ast::WindowSpec)>> {
     let mut definitions = Vec::new();
     for ast::NamedWindowDefinition(name, window) in written {
@@ -101,7 +123,7 @@ pub(crate) fn named_windows(
         }
         let window = match window {
             ast::NamedWindowExpr::NamedWindow(other) => named(&definitions, other)?.clone(),
-            ast::NamedWindowExpr::WindowSpec(window) => extended(&definitions, window)?,
+            ast::NamedWindowExpr::WindowSpec(window) => extended(&definitions, window, dialect)?,
         };
         definitions.push((fold(name), window));
     }
@@ -170,6 +192,7 @@ fn has_offset(bound: &ast::WindowFrameBound) -> bool {
 
 impl Analyzer<'_> {
     pub(super) fn window(&mut self, over: &ast::WindowType) -> Result<Window> {
+        let dialect = self.context.dialect;
         let level = self.level()?;
         // A definition that used itself would be analyzed without end.
         if std::mem::replace(&mut level.is_in_window, true) {
@@ -177,7 +200,7 @@ impl Analyzer<'_> {
         }
         let written = match over {
             ast::WindowType::NamedWindow(name) => named(&level.windows, name)?.clone(),
-            ast::WindowType::WindowSpec(window) => extended(&level.windows, window)?,
+            ast::WindowType::WindowSpec(window) => extended(&level.windows, window, dialect)?,
         };
         let window = self.written_window(&written)?;
         self.level()?.is_in_window = false;

@@ -8,6 +8,7 @@ use datafusion::logical_expr::expr::{Exists, InSubquery, SetComparison, SetQuant
 use datafusion::logical_expr::{Case, Expr, Filter, LogicalPlan, Operator, Subquery, lit};
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::array_of::ARRAY_OF;
+use expressions::functions::maybe_null::scalar_value;
 use expressions::walk::Walk;
 use typing::Reach;
 use values::error::{Error, Result};
@@ -69,12 +70,13 @@ impl Analyzer<'_> {
 
     pub(super) fn scalar_subquery(&mut self, query: &ast::Query) -> Result<Typed> {
         let (plan, value) = self.one_column(query)?;
-        Ok(Typed::new(Expr::ScalarSubquery(subquery(plan)), value.ty))
+        Ok(Typed::new(scalar_value(subquery(plan)), value.ty))
     }
 
     /// `ARRAY(SELECT …)`.
     pub(crate) fn array_subquery(&mut self, query: &ast::Query) -> Result<Typed> {
-        let value = self.scalar_subquery(query)?;
+        let (plan, column) = self.one_column(query)?;
+        let value = Typed::new(Expr::ScalarSubquery(subquery(plan)), column.ty);
         let reach = if matches!(value.ty.base, OID | NAME) && self.is_postgresql() {
             value.ty.reach
         } else {
@@ -170,7 +172,7 @@ impl Analyzer<'_> {
         query: &ast::Query,
     ) -> Result<Typed> {
         let (rows, holds) = self.row_against(tree, op, query)?;
-        Ok(Typed::boolean(Expr::ScalarSubquery(subquery(project(rows, [("compared", holds)])?))))
+        Ok(Typed::boolean(scalar_value(subquery(project(rows, [("compared", holds)])?))))
     }
 
     /// Returns the rows of a subquery under a name of their own, and their columns.

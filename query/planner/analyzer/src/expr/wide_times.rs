@@ -6,6 +6,7 @@
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator, cast, lit};
+use expressions::functions::maybe_null::is_scalar_value;
 use expressions::walk::Walk;
 use expressions::wide_times::Kernel;
 use model::time::DAY_NS;
@@ -147,7 +148,7 @@ impl Analyzer<'_> {
         let has_nanoseconds =
             |value: &Typed| match value.expr.as_literal().and_then(Moment::of_scalar) {
                 Some(time) => !self.is_postgresql() && time != time.rounded(6),
-                None => reads_rows(value) || matches!(value.expr, Expr::ScalarSubquery(_)),
+                None => reads_rows(value) || is_scalar_value(&value.expr),
             };
         // Two times that both end there could no longer be told apart.
         let stays_narrow = (is_narrow(&values[0]) || values[1..].iter().all(is_narrow))

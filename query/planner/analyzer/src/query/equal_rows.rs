@@ -19,12 +19,12 @@ use expressions::functions::extremes::greatest;
 use expressions::functions::keys::{ByKey, FIRST_OF_EQUAL, ROW_KEY};
 use expressions::numeric::Kernel;
 use expressions::rules::checked_arithmetic::length_of;
-use expressions::walk::Walk;
 use typing::SqlType;
 use values::error::Result;
 use values::numeric::arrays::has_free;
 use values::pg_type::JSONB;
 
+use super::gap_fill::gap_fill_call;
 use super::{Output, extended};
 use crate::analyzer::Analyzer;
 use crate::expr::keys::by_key;
@@ -96,16 +96,13 @@ pub(super) fn distinct(plan: LogicalPlan, functions: &KeyedTypes) -> Result<Logi
 
 /// Returns a plan with the columns of an aggregation that has no grouping sets.
 pub(super) fn grouped(node: Aggregate, functions: &KeyedTypes) -> Result<LogicalPlan> {
-    let is_gap_fill = |part: &Expr| {
-        Ok(matches!(part, Expr::ScalarFunction(call) if call.name().ends_with("_gapfill")))
-    };
     let mut groups = node.schema.fields().iter().take(node.group_expr.len());
     let has_keys =
         functions.iter().any(Option::is_some) || groups.any(|field| needs_key(field.data_type()));
     if !has_keys {
         return Ok(LogicalPlan::Aggregate(node));
     }
-    if node.group_expr.iter().any(|group| group.exists(is_gap_fill).unwrap_or(false)) {
+    if node.group_expr.iter().any(|group| gap_fill_call(group).is_some()) {
         return grouped_by_first(node, functions);
     }
     let Aggregate { input, mut group_expr, mut aggr_expr, schema, .. } = node;

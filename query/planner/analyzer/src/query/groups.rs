@@ -43,6 +43,10 @@ pub(super) struct Groups {
 }
 
 impl Groups {
+    pub(super) fn has_key(&self, expr: &Expr) -> bool {
+        self.keys.contains(expr)
+    }
+
     /// Makes one key of twins. PostgreSQL keeps two, which shows if a set has only one of them.
     fn without_twins(self) -> Result<Self> {
         let (mut keys, mut places) = (Vec::new(), Vec::new());
@@ -66,7 +70,7 @@ fn has(expr: &Expr, is_it: fn(&Expr) -> bool) -> bool {
     expr.exists(|part| Ok(is_it(part))).unwrap_or(false)
 }
 
-fn is_aggregate(expr: &Expr) -> bool {
+pub(super) fn is_aggregate(expr: &Expr) -> bool {
     matches!(expr, Expr::AggregateFunction(_))
 }
 
@@ -468,6 +472,13 @@ impl Analyzer<'_> {
         Ok(())
     }
 
+    /// Returns whether a query has an aggregation even without GROUP BY.
+    pub(super) fn aggregates(&mut self, block: &mut Block<'_>) -> Result<bool> {
+        Ok(block.having.is_some()
+            || !self.level()?.outer_aggregates.is_empty()
+            || block.exprs().into_iter().any(|expr| has(expr, is_aggregate)))
+    }
+
     /// Puts an aggregation above a plan if the query has groups, HAVING or an aggregate.
     pub(super) fn grouped(
         &mut self,
@@ -525,7 +536,7 @@ impl Analyzer<'_> {
         if has_sets {
             without_set_number(LogicalPlan::Aggregate(node))
         } else {
-            equal_rows::grouped(node, &functions)
+            self.with_gaps_filled(equal_rows::grouped(node, &functions)?, block)
         }
     }
 }

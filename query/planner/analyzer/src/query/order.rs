@@ -359,7 +359,7 @@ impl Analyzer<'_> {
     }
 
     /// DISTINCT ON. Without items it keeps the columns of its input.
-    fn first_of_each(
+    pub(super) fn first_of_each(
         &mut self,
         mut plan: LogicalPlan,
         mut block: Block<'_>,

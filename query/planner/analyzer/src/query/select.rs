@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use datafusion::sql::sqlparser::ast;
+use sql::parser::latest_on::LatestOn;
 use values::error::{Error, Result};
 
 use super::list::Item;
 use super::order::{SortKey, Sorting};
-use super::{Rows, released_names, set_returning};
+use super::{Rows, latest, released_names, set_returning};
 use crate::analyzer::Analyzer;
 use crate::calls::named_windows;
 use crate::errors::refuse;
 use crate::from::Source;
 use crate::scope::{Clause, Level};
+use crate::typed::Typed;
 
 /// The clauses of a SELECT that are computed after WHERE. Each step replaces what it computes by a column.
 #[derive(Default)]
@@ -23,6 +25,8 @@ pub(super) struct Block<'t> {
     pub(super) qualify: Option<Expr>,
     pub(super) order: Vec<Sorting>,
     pub(super) distinct_on: Vec<Sorting>,
+    /// The keys and then the time of LATEST ON, if it comes after the aggregation.
+    pub(super) latest: Vec<Typed>,
     /// How many rows `topk` or `bottom` keeps.
     pub(super) top: Option<usize>,
 }
@@ -35,7 +39,8 @@ impl Block<'_> {
             .iter_mut()
             .chain(&mut self.distinct_on)
             .map(|sorting| &mut sorting.key.value.expr);
-        items.chain(&mut self.having).chain(&mut self.qualify).chain(keys).collect()
+        let latest = self.latest.iter_mut().map(|value| &mut value.expr);
+        items.chain(&mut self.having).chain(&mut self.qualify).chain(keys).chain(latest).collect()
     }
 }
 
@@ -56,6 +61,7 @@ struct Written<'t> {
     having: Option<&'t ast::Expr>,
     windows: &'t [ast::NamedWindowDefinition],
     qualify: Option<&'t ast::Expr>,
+    latest: Option<LatestOn<'t>>,
 }
 
 impl<'t> Written<'t> {
@@ -86,9 +92,10 @@ impl<'t> Written<'t> {
             value_table_mode,
             flavor,
         } = select;
+        let latest = top.as_ref().and_then(LatestOn::in_top);
         refuse(&[
             (select_modifiers.is_some(), "this modifier of SELECT"),
-            (top.is_some(), "TOP"),
+            (top.is_some() && latest.is_none(), "TOP"),
             (exclude.is_some(), "EXCLUDE"),
             (into.is_some(), "SELECT INTO here"),
             (!lateral_views.is_empty(), "LATERAL VIEW"),
@@ -110,6 +117,7 @@ impl<'t> Written<'t> {
             having,
             windows: named_window,
             qualify,
+            latest,
         })
     }
 
@@ -129,10 +137,18 @@ impl Analyzer<'_> {
     ) -> Result<Rows> {
         let written = Written::of(select)?;
         let Source { plan, scope } = self.from(written.from)?;
-        let level =
-            Level { windows: named_windows(written.windows)?, ..Level::of(scope, Clause::List) };
+        let has_latest = scope.entries.iter().any(|entry| entry.name() == "latest");
+        let windows = named_windows(written.windows, self.context.dialect)?;
+        let level = Level { windows, ..Level::of(scope, Clause::List) };
+        let unqualified =
+            (written.latest.is_some() && !has_latest).then(|| latest::without_qualifier(order));
+        let order = unqualified.as_deref().unwrap_or(order);
         let (rows, _) = self.within(level, |own| own.clauses(plan, &written, order, has_limit))?;
-        Ok(rows)
+        // Released versions name and type the columns of such a query as those of a subquery.
+        Ok(match written.latest {
+            Some(_) => self.named_apart(rows.into_relation(), true),
+            None => rows,
+        })
     }
 
     fn clause(&mut self, clause: Clause, tree: Option<&ast::Expr>) -> Result<Option<Expr>> {
@@ -170,6 +186,10 @@ impl Analyzer<'_> {
             self.order_attributes(&mut block)?;
         }
 
+        let plan = match &written.latest {
+            Some(latest) => self.latest_on(plan, latest, groups.as_ref(), &mut block)?,
+            None => plan,
+        };
         let plan = self.grouped(plan, groups, &mut block)?;
         let plan = filtered(plan, block.having.take())?;
         let has_qualify = block.qualify.is_some();
@@ -180,6 +200,7 @@ impl Analyzer<'_> {
             );
         }
         let plan = filtered(plan, block.qualify.take())?;
+        let plan = self.newest(plan, std::mem::take(&mut block.latest))?;
         let plan = self.distinct_before_list(plan, &mut block)?;
         let plan = set_returning::expand(self, plan, block.exprs())?;
         self.finished(plan, block, written.distinct == Some(&ast::Distinct::Distinct))

@@ -1,4 +1,5 @@
-//! WITH. A named query is analyzed once, and each reader gets a copy of its plan.
+//! WITH. A named query is analyzed once, and each reader gets a copy of its plan. `shared` decides which copies
+//! run only once.
 
 use std::sync::Arc;
 
@@ -11,10 +12,9 @@ use datafusion::logical_expr::{
 };
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::keys::ROW_KEY;
-use expressions::rules::random_once::ONCE_PREFIX;
 use expressions::rules::walk::for_each_expression;
 use model::sqlstate::{DATATYPE_MISMATCH, INVALID_COLUMN_REFERENCE, STATEMENT_TOO_COMPLEX};
-use sql::parser::{fold, is_copied};
+use sql::parser::fold;
 use sql::traversal::Traversal;
 use typing::SqlType;
 use values::error::{Error, Result};
@@ -44,6 +44,8 @@ pub(crate) struct NamedQuery {
     nodes: usize,
     /// How often it has been read.
     readers: usize,
+    /// Whether several readers would have to share its rows.
+    is_counted: bool,
 }
 
 pub(crate) fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
@@ -88,9 +90,9 @@ impl Analyzer<'_> {
             true => sql::compound::recursive_order(with)?,
             false => (0..cte_tables.len()).collect(),
         };
-        // MATERIALIZED changes no answer: a volatile query runs once in any case.
         for named in order.into_iter().map(|at| &cte_tables[at]) {
-            let ast::Cte { alias, query, from, materialized: _, closing_paren_token: _ } = named;
+            let ast::Cte { alias, query, from, materialized: _shared, closing_paren_token: _ } =
+                named;
             refuse(&[(from.is_some(), "FROM behind a WITH query")])?;
             let (name, before, nodes_before) = (fold(&alias.name), self.relations, self.nodes);
             if self.context.with[known..].iter().any(|other| other.name == name) {
@@ -108,13 +110,8 @@ impl Analyzer<'_> {
                 self.query(query).and_then(|rows| with_names(rows, alias))
             };
             let mut rows = rows.at(alias)?.into_relation();
-            if is_volatile(&rows.plan)? {
-                let mut once = self.unique_name(ONCE_PREFIX);
-                if is_copied(with) {
-                    once = self.copies.entry(name.clone()).or_insert(once).clone();
-                }
-                rows.plan = Rows::aliased(rows.plan, &once)?;
-            }
+            let is_counted;
+            (rows.plan, is_counted) = self.for_readers(with, named, rows.plan)?;
             let relations = std::mem::replace(&mut self.relations, before) - before;
             self.context.with.push(NamedQuery {
                 name,
@@ -122,6 +119,7 @@ impl Analyzer<'_> {
                 relations: relations.max(1),
                 nodes: std::mem::replace(&mut self.nodes, nodes_before) - nodes_before,
                 readers: 0,
+                is_counted,
             });
         }
         Ok(())
@@ -140,6 +138,9 @@ impl Analyzer<'_> {
             let message = format!("recursive query \"{name}\" does not have the form {form}");
             Error::new(INVALID_RECURSION, message)
         })?;
+        if named.is_counted && !self.read_queries.insert(name.clone()) {
+            self.queries_read_again.insert(name.clone());
+        }
         named.readers += 1;
         let (relations, nodes) = (named.relations, named.nodes);
         self.count_relations(relations)?;
@@ -161,6 +162,7 @@ impl Analyzer<'_> {
             relations: 1,
             nodes: 0,
             readers: 0,
+            is_counted: false,
         });
         let analyzed = analyze(self)?;
         Ok((analyzed, self.context.with.remove(at).readers))

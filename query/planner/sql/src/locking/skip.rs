@@ -105,6 +105,7 @@ impl SkippingQuery {
         match (&select.distinct, has_groups || select.having.is_some()) {
             (Some(ast::Distinct::Distinct | ast::Distinct::On(_)), _) => refused("DISTINCT"),
             (_, true) => refused("GROUP BY or HAVING"),
+            _ if select.top.is_some() => refused("LATEST ON"),
             _ => Ok(select),
         }
     }

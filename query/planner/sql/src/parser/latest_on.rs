@@ -1,42 +1,90 @@
-//! `LATEST ON time PARTITION BY tags`: the newest row of each series, as QuestDB writes it.
+//! `LATEST ON time PARTITION BY tags`, as QuestDB writes it. The analyzer decides what it means.
 //!
-//! The parser does not know it, so that the tokens are put in another order before: a `SELECT … LATEST ON
-//! t PARTITION BY k` becomes `SELECT * FROM (SELECT DISTINCT ON (k) … ORDER BY k, t DESC) AS latest`.
+//! The syntax tree has no place for the clause, so its names are carried in that of TOP:
+//! `SELECT TOP ("?latest?"(time, tags)) …`. `written` puts them back.
 
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
+use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use values::error::{Error, Result};
+
+use crate::ast::call;
+use crate::dialect_marks::is_mark;
+
+/// The name that stands for the clause.
+pub(crate) const LATEST: &str = "?latest?";
+/// The name that stands for the clause where GROUP BY follows it.
+pub(crate) const LATEST_BEFORE_GROUPS: &str = "?latest before groups?";
+
+/// What may follow the clause within its query. Anything else, such as WHERE, applies to the query's result.
+const FOLLOWERS: [&str; 12] = [
+    "except",
+    "fetch",
+    "for",
+    "intersect",
+    "limit",
+    "offset",
+    "on",
+    "order",
+    "returning",
+    "union",
+    "window",
+    "with",
+];
+
+/// The clause of a SELECT.
+#[derive(Debug)]
+pub struct LatestOn<'t> {
+    pub time: &'t ast::Expr,
+    pub keys: Vec<&'t ast::Expr>,
+    /// Whether GROUP BY is written behind it.
+    pub is_before_groups: bool,
+}
+
+impl<'t> LatestOn<'t> {
+    /// Returns the clause that a TOP carries.
+    pub fn in_top(top: &'t ast::Top) -> Option<Self> {
+        let ast::Top {
+            with_ties: false,
+            percent: false,
+            quantity: Some(ast::TopQuantity::Expr(ast::Expr::Function(carrier))),
+        } = top
+        else {
+            return None;
+        };
+        let (name, names) = call(carrier)?;
+        let (time, keys) = names.split_first().filter(|(_, keys)| !keys.is_empty())?;
+        let is_before_groups = name == LATEST_BEFORE_GROUPS;
+        (is_before_groups || name == LATEST).then(|| Self {
+            time,
+            keys: keys.to_vec(),
+            is_before_groups,
+        })
+    }
+}
 
 fn is_word(token: &TokenWithSpan, wanted: &str) -> bool {
     matches!(&token.token, Token::Word(word)
         if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(wanted))
 }
 
-/// Rewrites all such clauses of a text.
+/// Moves all such clauses of a text into TOP.
 ///
 /// # Errors
 /// 42601 for a clause that is not whole.
-pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
+pub(super) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
     if !tokens.iter().any(|token| is_word(token, "latest")) {
         return Ok(tokens);
     }
-    let mut tokens: Vec<TokenWithSpan> = tokens
-        .into_iter()
-        .filter(|token| {
-            !matches!(&token.token, Token::Whitespace(_))
-                || crate::dialect_marks::is_mark(&token.token)
-        })
-        .collect();
-    // From the end, so that what is inside is found after what is around it has moved.
-    let mut at = tokens.len();
-    while at > 0 {
-        at -= 1;
-        if is_word(&tokens[at], "latest") && is_clause(&tokens[at + 1..]) {
-            tokens = rewrite_one(tokens, at)?;
-            // What is inside has moved.
-            at = tokens.len();
+    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)) || is_mark(&token.token));
+    let (mut rest, mut written) = (tokens.as_slice(), Vec::with_capacity(tokens.len()));
+    while let Some(first) = rest.split_off_first() {
+        if is_word(first, "latest") && is_clause(rest) {
+            rest = carry(&mut written, first, rest)?;
+        } else {
+            written.push(first.clone());
         }
     }
-    Ok(tokens)
+    Ok(written)
 }
 
 /// Returns whether `ON name [.name …] PARTITION` follows: a join with an alias goes on otherwise.
@@ -65,56 +113,56 @@ fn end_of_name(tokens: &[TokenWithSpan], start: usize) -> usize {
     end
 }
 
-fn rewrite_one(tokens: Vec<TokenWithSpan>, at: usize) -> Result<Vec<TokenWithSpan>> {
+/// Adds the clause that `rest` begins with, behind the word LATEST, to the last SELECT. Returns what follows it.
+fn carry<'t>(
+    written: &mut Vec<TokenWithSpan>,
+    latest: &TokenWithSpan,
+    rest: &'t [TokenWithSpan],
+) -> Result<&'t [TokenWithSpan]> {
     let incomplete = || Error::syntax("write LATEST ON time PARTITION BY tag, …");
-    let select = select_of(&tokens, at).ok_or_else(incomplete)?;
-    let partition = end_of_name(&tokens, at + 2);
-    if !tokens.get(partition).is_some_and(|token| is_word(token, "partition")) {
+    let (select, has_groups) = last_select(written).ok_or_else(incomplete)?;
+    let is_at = |at: usize, word| rest.get(at).is_some_and(|token| is_word(token, word));
+    let partition = end_of_name(rest, 1);
+    let end = end_of_list(rest, partition + 2);
+    if !is_at(partition, "partition") || !is_at(partition + 1, "by") || end == partition + 2 {
         return Err(incomplete());
     }
-    if !tokens.get(partition + 1).is_some_and(|token| is_word(token, "by")) {
-        return Err(incomplete());
+    let is_before_groups = is_at(end, "group") && !has_groups;
+    let make = |token: Token| TokenWithSpan { token, span: latest.span };
+    let name = if is_before_groups { LATEST_BEFORE_GROUPS } else { LATEST };
+    let opening = [Token::make_keyword("TOP"), Token::LParen, Token::make_word(name, Some('"'))];
+    let mut top: Vec<_> = opening.into_iter().chain([Token::LParen]).map(make).collect();
+    top.extend_from_slice(&rest[1..partition]);
+    top.push(make(Token::Comma));
+    top.extend_from_slice(&rest[partition + 2..end]);
+    top.extend([Token::RParen, Token::RParen].map(make));
+    written.splice(select + 1..=select, top);
+    let goes_on = is_before_groups || FOLLOWERS.iter().any(|word| is_at(end, word));
+    if !goes_on && !rest.get(end).is_none_or(ends) {
+        let word = Token::make_keyword;
+        written.splice(
+            select..select,
+            [word("SELECT"), Token::Mul, word("FROM"), Token::LParen].map(make),
+        );
+        written.extend([Token::RParen, word("AS"), word("latest")].map(make));
     }
-    let end = end_of_list(&tokens, partition + 2);
-    let (time, keys) = (&tokens[at + 2..partition], &tokens[partition + 2..end]);
-    if keys.is_empty() {
-        return Err(incomplete());
-    }
-    let span = tokens[at].span;
-    let make = |token: Token| TokenWithSpan { token, span };
-    let word = |text: &str| make(Token::make_word(text, None));
-    let mut made = tokens[..select].to_vec();
-    made.extend([word("SELECT"), make(Token::Mul), word("FROM"), make(Token::LParen)]);
-    made.extend([word("SELECT"), word("DISTINCT"), word("ON"), make(Token::LParen)]);
-    made.extend_from_slice(keys);
-    made.push(make(Token::RParen));
-    made.extend_from_slice(&tokens[select + 1..at]);
-    made.extend([word("ORDER"), word("BY")]);
-    made.extend_from_slice(keys);
-    // In parentheses it is the column, also where the select list has a cast of it.
-    made.extend([make(Token::Comma), make(Token::LParen)]);
-    made.extend_from_slice(time);
-    made.extend([
-        make(Token::RParen),
-        word("DESC"),
-        make(Token::RParen),
-        word("AS"),
-        word("latest"),
-    ]);
-    made.extend_from_slice(&tokens[end..]);
-    debug_assert!(!made.iter().any(|t| t.token == Token::Whitespace(Whitespace::Space)));
-    Ok(made)
+    Ok(&rest[end..])
 }
 
-/// Returns the SELECT that a clause belongs to: the last one before it in the same parentheses.
-fn select_of(tokens: &[TokenWithSpan], at: usize) -> Option<usize> {
-    let mut depth = 0_usize;
-    for n in (0..at).rev() {
-        match &tokens[n].token {
+/// Returns the place of the last SELECT within the same parentheses, and whether it has GROUP BY.
+fn last_select(tokens: &[TokenWithSpan]) -> Option<(usize, bool)> {
+    let (mut depth, mut has_groups) = (0_usize, false);
+    for (at, token) in tokens.iter().enumerate().rev() {
+        match &token.token {
             Token::RParen => depth += 1,
             Token::LParen => depth = depth.checked_sub(1)?,
-            _ if depth == 0 && is_word(&tokens[n], "select") => return Some(n),
-            _ => {}
+            Token::SemiColon => return None,
+            _ if depth > 0 => {}
+            _ if is_word(token, "select") => return Some((at, has_groups)),
+            _ => {
+                let is_by = || tokens.get(at + 1).is_some_and(|next| is_word(next, "by"));
+                has_groups |= is_word(token, "group") && is_by();
+            }
         }
     }
     None
@@ -123,7 +171,7 @@ fn select_of(tokens: &[TokenWithSpan], at: usize) -> Option<usize> {
 /// Returns where a list of columns ends.
 fn end_of_list(tokens: &[TokenWithSpan], start: usize) -> usize {
     let mut end = end_of_name(tokens, start);
-    while tokens.get(end).is_some_and(|token| token.token == Token::Comma) {
+    while end > start && tokens.get(end).is_some_and(|token| token.token == Token::Comma) {
         let next = end_of_name(tokens, end + 1);
         if next == end + 1 {
             break;

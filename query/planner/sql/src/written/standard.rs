@@ -1,14 +1,15 @@
 //! Writes as SQL has them the clauses that the syntax tree carries in quoted names, so that PostgreSQL reads our views.
 //!
-//! It undoes what [`crate::exclusion`], [`traversals`], [`from_items`] and `parser::spellings` do to tokens.
+//! It undoes what [`crate::exclusion`], [`latest_on`], [`traversals`], [`from_items`] and `parser::spellings` do to tokens.
 
 use datafusion::sql::sqlparser::ast::Ident;
+use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, Tokenizer};
 use values::quoting;
 
 use crate::dialect::DIALECT;
 use crate::exclusion::Exclusion;
-use crate::parser::{from_items, traversals};
+use crate::parser::{from_items, latest_on, traversals};
 
 /// A token, or a pair of parentheses with what they hold.
 struct Part {
@@ -48,7 +49,7 @@ pub(super) fn text(exact: &str) -> Option<String> {
                 continue;
             }
             Token::RParen => {
-                let within = parts;
+                let within = with_latest_on(parts);
                 (parts, part) = around.pop()?;
                 part.text += &closed(&within);
                 part.within = within;
@@ -62,7 +63,7 @@ pub(super) fn text(exact: &str) -> Option<String> {
         }
         parts.push(part);
     }
-    Some(joined(&parts))
+    Some(joined(&with_latest_on(parts)))
 }
 
 fn tokens(text: &str) -> Option<Vec<Part>> {
@@ -88,6 +89,44 @@ fn joined(parts: &[Part]) -> String {
 
 fn items(parts: &[Part]) -> Vec<String> {
     parts.split(|part| part.token == Token::Comma).map(joined).collect()
+}
+
+/// Moves each LATEST ON from the TOP of its SELECT to its own place.
+fn with_latest_on(parts: Vec<Part>) -> Vec<Part> {
+    use Keyword::{EXCEPT, FETCH, FOR, GROUP, INTERSECT, LIMIT, OFFSET, ORDER, TOP, UNION};
+    let keyword = |part: &Part| {
+        if let Token::Word(word) = &part.token { word.keyword } else { Keyword::NoKeyword }
+    };
+    let (mut written, mut waiting) = (Vec::<Part>::new(), None);
+    for part in parts {
+        if let Some(found) = latest_on(&part).filter(|_| written.last().map(keyword) == Some(TOP)) {
+            written.pop();
+            waiting = Some(found);
+            continue;
+        }
+        let is_next = |(_, is_before_groups): &mut (Part, bool)| match keyword(&part) {
+            EXCEPT | FETCH | FOR | INTERSECT | LIMIT | OFFSET | ORDER | UNION => true,
+            other => other == GROUP && *is_before_groups,
+        };
+        written.extend(waiting.take_if(is_next).map(|(clause, _)| clause));
+        written.push(part);
+    }
+    written.extend(waiting.map(|(clause, _)| clause));
+    written
+}
+
+/// Returns the LATEST ON that some parentheses carry, and whether GROUP BY follows it.
+fn latest_on(part: &Part) -> Option<(Part, bool)> {
+    let [name, names] = part.within.as_slice() else { return None };
+    let is_before_groups = match name.quoted_name()? {
+        latest_on::LATEST => false,
+        latest_on::LATEST_BEFORE_GROUPS => true,
+        _ => return None,
+    };
+    let names = items(&names.within);
+    let (time, keys) = names.split_first()?;
+    let text = format!(" LATEST ON {time} PARTITION BY {}", keys.join(", "));
+    Some((Part { token: Token::EOF, text, within: Vec::new() }, is_before_groups))
 }
 
 /// Writes what follows an opening parenthesis.

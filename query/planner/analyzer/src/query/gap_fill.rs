@@ -1,0 +1,237 @@
+//! Gap filling: an aggregation by `time_bucket_gapfill` or its like gets the node that adds the missing windows.
+//!
+//! The node stands below HAVING and the window functions, so they see the added rows, and the values of `locf` and
+//! `interpolate`.
+
+mod bounds;
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::{
+    Aggregate, Expr, Extension, LogicalPlan, LogicalPlanBuilder, Operator, ident,
+};
+use expressions::functions::time_window::{
+    DATE_BIN_GAPFILL, INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL, TIME_WINDOW_GAPFILL,
+};
+use expressions::gap_fill::{Bounds, GapFill, Role, Windows};
+use expressions::walk::Walk;
+use model::sqlstate::GROUPING_ERROR;
+use values::error::{Error, Result};
+
+use self::bounds::{Derived, is_computable};
+use super::extended;
+use super::select::Block;
+use crate::analyzer::Analyzer;
+use crate::scope::subquery_of;
+
+/// What a user is told whose conditions may state a bound that the windows do not get.
+const UNKNOWN_BOUND: &str = "gap filling cannot derive its range from a condition on the time, so it begins or ends \
+    with the data: compare the time itself with constants, or give time_bucket_gapfill a start and a finish";
+
+/// The arguments of a call that asks for gap filling.
+struct Arguments<'e> {
+    time: &'e Expr,
+    width: &'e Expr,
+    slide: Option<&'e Expr>,
+    origin: Option<&'e Expr>,
+    zone: Option<&'e Expr>,
+    /// The first time that is filled, and the first that is not.
+    range: [Option<&'e Expr>; 2],
+}
+
+impl<'e> Arguments<'e> {
+    fn of(call: &'e ScalarFunction) -> Result<Self> {
+        let ([first, second, ..], at) = (call.args.as_slice(), |at: usize| call.args.get(at))
+        else {
+            return Err(Error::internal("gap filling has a time and a width"));
+        };
+        let (time, width) = (second, first);
+        let plain = Self { time, width, slide: None, origin: None, zone: None, range: [None; 2] };
+        Ok(match call.name() {
+            DATE_BIN_GAPFILL => Self { origin: at(2), zone: at(3), ..plain },
+            TIME_BUCKET_GAPFILL => Self { zone: at(2), range: [at(3), at(4)], ..plain },
+            _ => Self { time: first, width: second, slide: at(2), origin: at(3), ..plain },
+        })
+    }
+}
+
+/// Returns the call that a key of GROUP BY is, if it asks for gap filling.
+pub(super) fn gap_fill_call(key: &Expr) -> Option<&ScalarFunction> {
+    const NAMES: [&str; 3] = [TIME_WINDOW_GAPFILL, DATE_BIN_GAPFILL, TIME_BUCKET_GAPFILL];
+    match key {
+        Expr::Alias(alias) => gap_fill_call(&alias.expr),
+        Expr::ScalarFunction(call) if NAMES.contains(&call.name()) => Some(call),
+        _ => None,
+    }
+}
+
+/// Returns how a call of `locf` or `interpolate` fills, and its argument.
+fn filling(expr: &Expr) -> Option<(Role, &Expr)> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    match (call.name(), call.args.as_slice()) {
+        (LOCF, [value]) => Some((Role::Locf, value)),
+        (INTERPOLATE, [value]) => Some((Role::Interpolate, value)),
+        _ => None,
+    }
+}
+
+/// Replaces the calls of `locf` and `interpolate` by columns. Returns the role and the value of each column.
+fn filled_columns(block: &mut Block<'_>) -> Result<Vec<(Role, Expr)>> {
+    let is_later = |part: &Expr| {
+        Ok(matches!(part, Expr::WindowFunction(_) | Expr::Unnest(_)) || filling(part).is_some())
+    };
+    let mut columns: Vec<(Role, Expr)> = Vec::new();
+    for expr in block.exprs() {
+        let replaced = std::mem::take(expr).transform_down(|part| {
+            let Some((role, value)) = filling(&part) else { return Ok(Transformed::no(part)) };
+            if value.exists(is_later)? {
+                let message = "locf and interpolate cannot contain each other, a window function or a set-returning function";
+                let error = Error::new(GROUPING_ERROR, message);
+                return Err(error.hint("fill the gaps in a subquery").into());
+            }
+            let column = (role, value.clone());
+            let at = columns.iter().position(|known| *known == column).unwrap_or_else(|| {
+                columns.push(column);
+                columns.len() - 1
+            });
+            Ok(Transformed::new(ident(filled_name(at)), true, TreeNodeRecursion::Jump))
+        });
+        *expr = replaced?.data;
+    }
+    Ok(columns)
+}
+
+fn filled_name(at: usize) -> String {
+    format!("__filled_{at}")
+}
+
+/// Puts a start or a finish that the call gives in the place of that end of some bounds.
+fn with_end(bounds: Bounds, given: Operator, value: Expr) -> Bounds {
+    let is_start = given == Operator::GtEq;
+    let others = bounds.map(&mut |op, value| match op {
+        Operator::Eq if is_start => Bounds::Compared(Operator::LtEq, value),
+        Operator::Eq => Bounds::Compared(Operator::GtEq, value),
+        _ if matches!(op, Operator::Gt | Operator::GtEq) == is_start => Bounds::NONE,
+        _ => Bounds::Compared(op, value),
+    });
+    Bounds::all(vec![others, Bounds::Compared(given, value)])
+}
+
+impl Analyzer<'_> {
+    /// Fills the gaps of an aggregation, if one of its keys asks for that.
+    pub(super) fn with_gaps_filled(
+        &mut self,
+        plan: LogicalPlan,
+        block: &mut Block<'_>,
+    ) -> Result<LogicalPlan> {
+        let LogicalPlan::Aggregate(node) = &plan else { return Ok(plan) };
+        let keys = node.group_expr.iter().enumerate();
+        let calls: Vec<_> = keys.filter_map(|(at, key)| Some((at, gap_fill_call(key)?))).collect();
+        let (at, call) = match calls[..] {
+            [] => return Ok(plan),
+            [only] => only,
+            _ => return Err(Error::unsupported("gap filling of several windows at once")),
+        };
+        let arguments = Arguments::of(call)?;
+        let shapes = [Some(arguments.width), arguments.slide, arguments.origin, arguments.zone];
+        let is_open = |part: &Expr| Ok(matches!(part, Expr::Placeholder(_)));
+        if shapes.into_iter().flatten().any(|shape| shape.exists(is_open).unwrap_or(false)) {
+            // Without the values of its parameters a statement is only described, and the calls have the right types.
+            self.is_specific = true;
+            return Ok(plan);
+        }
+        let field = node.schema.field(at);
+        let windows = self.filled_windows(call.name(), &arguments, field.data_type().clone())?;
+        let (bounds, warning) = self.filled_range(&node.input, &arguments)?;
+        let mut keys = node.group_expr.clone();
+        keys[at] = windows.start_of(arguments.time.clone()).alias(field.name());
+        let mut roles = vec![Role::Key; keys.len()];
+        roles[at] = Role::Time;
+        roles.resize(node.schema.fields().len(), Role::Null);
+        let groups = Aggregate::try_new(Arc::clone(&node.input), keys, node.aggr_expr.clone())?;
+        let mut input = LogicalPlan::Aggregate(groups);
+        let (filled_roles, values): (Vec<_>, Vec<_>) = filled_columns(block)?.into_iter().unzip();
+        if !values.is_empty() {
+            let named = values.into_iter().enumerate();
+            input = extended(input, named.map(|(at, value)| value.alias(filled_name(at))))?;
+            roles.extend(filled_roles);
+        }
+        let node = Arc::new(GapFill::new(input, roles, windows, bounds, warning)?);
+        Ok(LogicalPlan::Extension(Extension { node }))
+    }
+
+    fn filled_windows(
+        &self,
+        function: &str,
+        arguments: &Arguments<'_>,
+        shown: DataType,
+    ) -> Result<Windows> {
+        let constant = |expr: &Expr| {
+            self.evaluated(expr)?.ok_or_else(|| {
+                Error::syntax(format!(
+                    "gap filling takes constants for its width, origin and zone, not {expr}"
+                ))
+            })
+        };
+        let zone = arguments.zone.map(constant).transpose()?;
+        let zone = zone.as_ref().and_then(|zone| zone.try_as_str().flatten()).map(str::to_owned);
+        let origin = match arguments.origin.map(constant).transpose()? {
+            Some(ScalarValue::TimestampNanosecond(Some(origin_ns), _)) => Some(origin_ns),
+            Some(_) if zone.is_none() => {
+                return Err(Error::syntax("a window's origin is a constant"));
+            }
+            _ => None,
+        };
+        let width = constant(arguments.width)?;
+        let slide = arguments.slide.map(constant).transpose()?;
+        let windows = Windows::new(width, slide, zone, shown)?;
+        Ok(match origin {
+            Some(origin_ns) => windows.starting_at(origin_ns)?,
+            None if function == TIME_BUCKET_GAPFILL => windows.like_buckets(),
+            None => windows,
+        })
+    }
+
+    /// Returns the bounds of the windows, and a warning if a condition may state more of them.
+    fn filled_range(
+        &self,
+        input: &LogicalPlan,
+        arguments: &Arguments<'_>,
+    ) -> Result<(Bounds, Option<String>)> {
+        let Derived { mut bounds, is_complete } = bounds::derive(input, arguments.time, &self.zone);
+        for (given, op) in arguments.range.into_iter().zip([Operator::GtEq, Operator::Lt]) {
+            let Some(given) = given else { continue };
+            if !is_computable(given) {
+                return Err(Error::syntax(
+                    "the start and the finish of gap filling name no column",
+                ));
+            }
+            if !self.evaluated(given)?.is_some_and(|value| value.is_null()) {
+                bounds = with_end(bounds, op, given.clone());
+            }
+        }
+        let warning = (!is_complete && !bounds.is_closed()).then(|| UNKNOWN_BOUND.to_owned());
+        Ok((bounds, warning))
+    }
+
+    /// Computes an expression with the kernels that a query would get; `None` if it needs rows or parameters.
+    fn evaluated(&self, expr: &Expr) -> Result<Option<ScalarValue>> {
+        let needs_rows = |part: &Expr| {
+            Ok(matches!(
+                part,
+                Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::Placeholder(_)
+            ) || subquery_of(part).is_some())
+        };
+        if expr.exists(needs_rows)? || expr.is_volatile() {
+            return Ok(None);
+        }
+        let row = extended(LogicalPlanBuilder::empty(true).build()?, [expr.clone()])?;
+        let options = self.state.config_options();
+        let row = self.state.analyzer().execute_and_check(row, options, |_, _| {})?;
+        row.expressions().pop().map_or(Ok(None), |value| self.constant(&value.unalias()))
+    }
+}
