@@ -7,11 +7,12 @@
 //! |---|---|
 //! | `lower` | the rule, for subqueries in expressions |
 //! | `lateral` | the same for subqueries in FROM |
+//! | `on` | the same for subqueries in the condition of a join |
 //! | `joined` | which subqueries DataFusion plans rightly: those are left to it |
 //! | `counted` | EXISTS and IN as counts, where only those become joins |
 //! | `newest` | the newest row for each outer row, by one scan |
 //! | `parameters` | outer columns of an inner query, replaced by parameters |
-//! | `shared` | volatile WITH queries, which run once for all their readers |
+//! | `shared` | WITH queries that run once for all their readers |
 //! | `inner` | the plan of an inner query, which is kept for all its runs |
 //! | `exec` | the operator |
 
@@ -22,6 +23,7 @@ mod joined;
 mod lateral;
 pub mod lower;
 mod newest;
+mod on;
 pub mod parameters;
 mod shared;
 

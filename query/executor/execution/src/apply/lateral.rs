@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TransformedResult};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinType, Result, ScalarValue};
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
-    Expr, Extension, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, Subquery,
-    SubqueryAlias, ident,
+    Expr, Extension, Filter, Join, LogicalPlan, LogicalPlanBuilder, Subquery, SubqueryAlias,
 };
 use expressions::rules::walk::for_each_expression;
 use expressions::walk::Walk;
@@ -17,11 +16,11 @@ use crate::apply::joined::{Wanted, is_joined};
 use crate::apply::lower::lower_expressions;
 use crate::apply::newest::{NewestRows, newest_rows};
 use crate::apply::parameters::Parameters;
-use crate::apply::{Apply, Output, is_volatile, newest};
+use crate::apply::{Apply, Output, is_volatile, newest, on};
 
 /// Lowers a join whose right side reads columns of the left one, and subqueries in the condition of a join.
 pub(super) fn lower(join: Join) -> Result<Transformed<LogicalPlan>> {
-    let Some(lateral) = lateral(&join.right) else { return lower_condition(join) };
+    let Some(lateral) = lateral(&join.right) else { return on::lower(join) };
     let has_condition = join.filter.as_ref().is_some_and(|filter| !is_true(filter));
     let keeps_all = match join.join_type {
         JoinType::Inner => false,
@@ -45,20 +44,20 @@ pub(super) fn lower(join: Join) -> Result<Transformed<LogicalPlan>> {
     if let Some(joined) = joined_newest(&join, lateral)? {
         return Ok(Transformed::yes(joined));
     }
-    let mut parameters = Parameters::of(&join.left);
-    let mut inner = parameters.bind(lateral.subquery.as_ref().clone())?;
+    let mut inner = lateral.subquery.as_ref().clone();
     if let LogicalPlan::SubqueryAlias(alias) = join.right.as_ref() {
         let alias = SubqueryAlias::try_new(Arc::new(inner), alias.alias.clone())?;
         inner = LogicalPlan::SubqueryAlias(alias);
     }
-    let on = join.on.iter().map(|(left, right)| left.clone().eq(right.clone()));
+    let keys = join.on.iter().map(|(left, right)| left.clone().eq(right.clone()));
     let filter = join.filter.iter().filter(|filter| !is_true(filter)).cloned();
-    let mut condition = conjunction(on.chain(filter));
+    let mut condition = conjunction(keys.chain(filter));
     if keeps_all && let Some(condition) = condition.take() {
         // Rows that do not fit are missing before NULLs stand for them.
-        let condition = over_inner(condition, &inner, &mut parameters)?;
-        inner = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(inner))?);
+        inner = on::matching(inner, condition, &join.left)?;
     }
+    let mut parameters = Parameters::of(&join.left);
+    let inner = parameters.bind(inner)?;
     let outer = parameters.outer;
     let input = Arc::unwrap_or_clone(join.left);
     let apply = Apply::try_new(input, Arc::new(inner), outer, Output::Rows { keeps_all })?;
@@ -145,88 +144,4 @@ fn lateral(relation: &LogicalPlan) -> Option<&Subquery> {
 
 fn is_true(expr: &Expr) -> bool {
     matches!(expr, Expr::Literal(ScalarValue::Boolean(Some(true)), _))
-}
-
-/// Replaces the columns that an inner query does not have by parameters.
-fn over_inner(
-    condition: Expr,
-    inner: &LogicalPlan,
-    parameters: &mut Parameters<'_>,
-) -> Result<Expr> {
-    let is_outer = |column: &Column| !inner.schema().has_column(column);
-    let bind = |expr| match expr {
-        Expr::Column(column) if is_outer(&column) => {
-            parameters.value(Expr::Column(column)).map(Transformed::yes)
-        }
-        other => Ok(Transformed::no(other)),
-    };
-    condition.transform_up(bind).data()
-}
-
-/// Moves the condition of an inner join above it where a subquery stands in it.
-fn lower_condition(join: Join) -> Result<Transformed<LogicalPlan>> {
-    let has_subquery = |expr: &Expr| {
-        let is_subquery = |expr: &Expr| {
-            matches!(
-                expr,
-                Expr::ScalarSubquery(_)
-                    | Expr::Exists(_)
-                    | Expr::InSubquery(_)
-                    | Expr::SetComparison(_)
-            )
-        };
-        expr.exists(|expr| Ok(is_subquery(expr)))
-    };
-    let found = join.filter.as_ref().map(has_subquery).transpose()?.unwrap_or(false);
-    if found && matches!(join.join_type, JoinType::Left | JoinType::Right | JoinType::Full) {
-        return lower_outer_condition(join);
-    }
-    if !found || join.join_type != JoinType::Inner {
-        return Ok(Transformed::no(LogicalPlan::Join(join)));
-    }
-    let mut join = join;
-    let Some(condition) = join.filter.take() else {
-        return Ok(Transformed::no(LogicalPlan::Join(join)));
-    };
-    let filter = Filter::try_new(condition, Arc::new(LogicalPlan::Join(join)))?;
-    lower_expressions(LogicalPlan::Filter(filter)).map(|lowered| Transformed::yes(lowered.data))
-}
-
-/// Computes each correlated subquery in the condition of an outer join, and NOT IN of a constant, as a column of the side that it reads.
-fn lower_outer_condition(join: Join) -> Result<Transformed<LogicalPlan>> {
-    let (mut sides, mut count) = ([Arc::clone(&join.left), Arc::clone(&join.right)], 0);
-    let compute = |expr: Expr| {
-        let outer = match &expr {
-            Expr::ScalarSubquery(subquery) => outer_columns(subquery),
-            Expr::Exists(exists) => outer_columns(&exists.subquery),
-            Expr::InSubquery(among) => outer_columns(&among.subquery),
-            _ => Vec::new(),
-        };
-        let is_computed = match &expr {
-            Expr::InSubquery(among) => among.negated && !among.expr.any_column_refs(),
-            _ => !outer.is_empty(),
-        };
-        let has_all =
-            |side: &Arc<LogicalPlan>| outer.iter().all(|column| side.schema().has_column(column));
-        let Some(at) = sides.iter().position(has_all).filter(|_| is_computed) else {
-            return Ok(Transformed::no(expr));
-        };
-        count += 1;
-        let name = format!("__on_{count}");
-        let columns = sides[at].schema().columns().into_iter().map(Expr::Column);
-        let list = columns.chain([expr.alias(&name)]).collect();
-        let list = Projection::try_new(list, Arc::clone(&sides[at]))?;
-        sides[at] = Arc::new(lower_expressions(LogicalPlan::Projection(list))?.data);
-        Ok(Transformed::yes(ident(name)))
-    };
-    let filter = join.filter.clone().unwrap_or_default().transform_down(compute)?;
-    if !filter.transformed {
-        return Ok(Transformed::no(LogicalPlan::Join(join)));
-    }
-    let [left, right] = sides.map(Arc::unwrap_or_clone);
-    let on =
-        join.on.iter().map(|(left, right)| left.clone().eq(right.clone())).chain([filter.data]);
-    let joined = LogicalPlanBuilder::from(left).join_on(right, join.join_type, on)?;
-    let columns = join.schema.columns().into_iter().map(Expr::Column);
-    joined.project(columns)?.build().map(Transformed::yes)
 }

@@ -127,6 +127,7 @@ impl Analyzer<'_> {
             ("bool_and" | "bool_or", [value]) if is_window && value.ty.oid() == pg::BOOL => {
                 return self.truth_of_frame(name, arguments, clauses);
             }
+            ("ntile", [count]) if count.is_null() => return Typed::null_of(self.usual(pg::INT8)),
             ("first" | "last", [_, _]) => return self.first_or_last(name, arguments, clauses),
             ("min" | "max", [value]) if value.ty.labels.is_some() && !value.ty.is_array() => {
                 let rank = Typed::of_form(self.sort_key(value.clone())?, DataType::Int32);
@@ -151,6 +152,13 @@ impl Analyzer<'_> {
             }
             ("array_agg", [_]) | ("string_agg", [_, _]) if clauses.is_distinct && !is_window => {
                 return self.distinct_values(arguments, clauses);
+            }
+            ("string_agg", [value, delimiter])
+                if delimiter.ty.form.is_string()
+                    && (delimiter.expr.any_column_refs() || delimiter.expr.contains_outer())
+                    && !clauses.is_distinct =>
+            {
+                return self.joined_by_rows([value, delimiter], clauses);
             }
             // Two calls of `string_agg` could not have different orders.
             ("string_agg", [value, delimiter])
@@ -181,6 +189,19 @@ impl Analyzer<'_> {
             _ => {}
         }
         self.checked_aggregate(name, arguments, clauses)
+    }
+
+    /// `string_agg` whose delimiter differs from row to row. Each value but the first has that of its row before it.
+    fn joined_by_rows(
+        &mut self,
+        [value, delimiter]: [&Typed; 2],
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let pair =
+            self.expand("ARRAY[$1::text, $2::text]", vec![delimiter.clone(), value.clone()])?;
+        let pairs =
+            self.library_aggregate("array_agg", vec![pair], &without_nulls(clauses, value))?;
+        self.expand("own.array_to_string(own.array_pop_front(own.flatten($1)), '')", vec![pairs])
     }
 
     /// `string_agg` of `bytea`, by way of hexadecimal digits.
@@ -338,7 +359,7 @@ impl Analyzer<'_> {
     }
 
     /// `last(time, value)`, and TimescaleDB's `last(value, time)`. The second argument orders the rows if it alone is a
-    /// timestamp. Beside a hypertable it does unless the first alone is one.
+    /// timestamp, or else alone a date. Beside a hypertable it does unless the first alone is a timestamp.
     fn first_or_last(
         &mut self,
         name: &str,
@@ -352,11 +373,17 @@ impl Analyzer<'_> {
         let is_time = |value: &Typed| matches!(value.ty.form, DataType::Timestamp(..));
         let is_called_time =
             arguments[0].expr.try_as_col().is_some_and(|column| column.name == "time");
+        let is_date = |value: &Typed| value.ty.form == DataType::Date32;
         let is_second = match (is_time(&arguments[0]), is_time(&arguments[1])) {
+            _ if self.context.has_early_orders => false,
             (true, false) => false,
             (false, true) => self.reads_hypertable || !is_called_time,
+            (false, false) if is_date(&arguments[1]) && !is_date(&arguments[0]) => {
+                self.reads_hypertable || !is_called_time
+            }
             _ => self.reads_hypertable,
         };
+        self.swapped_orders += usize::from(is_second);
         let key = arguments.remove(usize::from(is_second));
         let mut clauses = clauses.clone();
         clauses.order.insert(0, SortKey { value: key, is_ascending: true, has_nulls_first: false });
