@@ -18,6 +18,7 @@ mod operators;
 mod parts_assigned;
 mod patterns;
 pub(crate) mod records;
+pub(crate) mod repeating;
 pub(crate) mod rows;
 pub(crate) mod subqueries;
 mod type_names;
@@ -66,7 +67,7 @@ impl Analyzer<'_> {
     pub(crate) fn expr(&mut self, tree: &ast::Expr) -> Result<Typed> {
         self.count_nodes(1)?;
         let (Some(dialect), stored) = split_dialect(tree) else {
-            return self.dispatch(tree).at(tree);
+            return self.among_repeating(tree).at(tree);
         };
         let around = std::mem::replace(&mut self.context.dialect, dialect);
         let value = self.stored_value(stored);

@@ -15,6 +15,7 @@ use typing::SqlType;
 use values::error::{Error, Result};
 
 use crate::analyzer::Analyzer;
+use crate::expr::repeating::Nesting;
 use crate::query::Rows;
 use crate::typed::Typed;
 
@@ -84,6 +85,7 @@ pub(crate) struct Level {
     /// The definitions of WINDOW, none of which names another.
     pub(crate) windows: Vec<(String, ast::WindowSpec)>,
     pub(crate) is_in_window: bool,
+    pub(crate) nesting: Nesting,
     /// The items of the select list by their names, for the clauses after it.
     pub(crate) aliases: Vec<(String, Typed)>,
     /// Whether an alias hides a column of the same name.
@@ -206,6 +208,7 @@ impl Level {
             clause,
             windows: Vec::new(),
             is_in_window: false,
+            nesting: Nesting::default(),
             aliases: Vec::new(),
             prefers_aliases: false,
             outer_aggregates: Vec::new(),
