@@ -1,8 +1,10 @@
-//! Views that version 0.1.0 stored give the rows that they gave there.
+//! Views that versions 0.1.0 and 0.2.0 stored give the rows that they gave there.
 //!
 //! `data/early_views` has the catalog that 0.1.0 dumped, and the file that names its node. The expected rows are its answers.
 //! Its last view, `kept_text`, is a materialized view as 0.2.0 dumped it, and has that version's answer.
+//! `data/early_views/0.2.0` has the same two files of that version.
 
+use std::path::Path;
 use std::process::Command;
 
 use tests::{Server, binary};
@@ -17,16 +19,22 @@ async fn row_of(client: &Client, query: &str) -> String {
     lines(client, query).await.concat().join("|").replace(TIME, "T")
 }
 
+/// Starts a server with the catalog and the node of a directory.
+async fn with_catalog(folder: &Path, dumped: &str) -> (Server, Client) {
+    std::fs::copy(format!("{dumped}/node"), folder.join("node")).unwrap();
+    let mut restore = Command::new(binary("cnosdb"));
+    restore.args(["catalog", "restore"]).arg(folder).arg(format!("{dumped}/catalog.jsonl"));
+    check(&restore.output().unwrap());
+    let server = Server::start(folder);
+    let (client, connection) = tokio_postgres::connect(&server.url(), NoTls).await.unwrap();
+    tokio::spawn(connection);
+    (server, client)
+}
+
 #[tokio::test]
 async fn views_of_version_0_1_0_keep_their_columns_and_values() {
     let folder = tempfile::tempdir().unwrap();
-    std::fs::copy("data/early_views/node", folder.path().join("node")).unwrap();
-    let mut restore = Command::new(binary("cnosdb"));
-    restore.args(["catalog", "restore"]).arg(folder.path()).arg("data/early_views/catalog.jsonl");
-    check(&restore.output().unwrap());
-    let server = Server::start(folder.path());
-    let (client, connection) = tokio_postgres::connect(&server.url(), NoTls).await.unwrap();
-    tokio::spawn(connection);
+    let (_server, client) = with_catalog(folder.path(), "data/early_views").await;
     for insert in [
         "INSERT INTO a (time, site, host, x) VALUES ('2024-01-01', 'north', 'h', 1.7e18)",
         "INSERT INTO b (time, host, y) VALUES ('2024-01-01', 'h', 2)",
@@ -63,4 +71,18 @@ async fn views_of_version_0_1_0_keep_their_columns_and_values() {
     // In a new view `$1` is a text, as it is in a query.
     lines(&client, "CREATE VIEW priced AS SELECT regexp_replace(site, '(n)', '$1') FROM a").await;
     assert_eq!(row_of(&client, "SELECT * FROM priced").await, "$1orth");
+}
+
+#[tokio::test]
+async fn views_of_version_0_2_0_that_a_later_meaning_would_refuse_give_its_answers() {
+    let folder = tempfile::tempdir().unwrap();
+    let (_server, client) = with_catalog(folder.path(), "data/early_views/0.2.0").await;
+    let insert = "INSERT INTO m (time, k, v) \
+        VALUES ('2024-01-01', 'a', 5), ('2024-01-02', 'a', 1), ('2024-01-03', 'a', 3)";
+    lines(&client, insert).await;
+    for (view, rows) in
+        [("running", "5|6|9"), ("peak_day", "T"), ("above", "T|3"), ("change", "-2")]
+    {
+        assert_eq!(row_of(&client, &format!("SELECT * FROM {view}")).await, rows, "{view}");
+    }
 }

@@ -160,6 +160,7 @@ impl Analyzer<'_> {
         let is_aggregate = self.is_aggregate(&called, list.len());
         let prefers_aliases = self.level()?.prefers_aliases;
         self.level()?.prefers_aliases &= !is_aggregate;
+        clauses.within_group = self.sort_keys(within_group)?;
         let mut arguments = match called.as_str() {
             "coalesce" => self.nested(Nested::Coalesces, |own| {
                 own.arguments(&called, flattened(list), &mut clauses)
@@ -170,7 +171,6 @@ impl Analyzer<'_> {
             _ => self.arguments(&called, list, &mut clauses)?,
         };
         clauses.order = self.sort_keys(order)?;
-        clauses.within_group = self.sort_keys(within_group)?;
         arguments.extend(clauses.within_group.iter().map(|key| key.value.clone()));
         clauses.filter =
             filter.as_deref().map(|filter| self.condition(filter, "FILTER")).transpose()?;
@@ -249,7 +249,20 @@ impl Analyzer<'_> {
                 }
             }
         }
-        if named.is_empty() { Ok(values) } else { self.in_their_places(called, values, named) }
+        if named.is_empty() {
+            return Ok(values);
+        }
+        let first = self.argument_names(called).into_iter().next();
+        match clauses.within_group.as_slice() {
+            // The implementation has the value of WITHIN GROUP as its first argument.
+            [key]
+                if values.is_empty()
+                    && named.iter().all(|(name, _)| Some(name) != first.as_ref()) =>
+            {
+                Ok(self.in_their_places(called, vec![key.value.clone()], named)?.split_off(1))
+            }
+            _ => self.in_their_places(called, values, named),
+        }
     }
 
     fn argument(&mut self, called: &str, tree: &ast::Expr) -> Result<Typed> {

@@ -304,8 +304,25 @@ impl Analyzer<'_> {
     /// Analyzes a view in its own dialect.
     fn view(&mut self, View { path: _, query, columns, dialect, reader }: View) -> Result<Rows> {
         let has_early_wildcards = selects_all(&query.body);
-        let context = Context { dialect, has_early_wildcards, reader, ..Context::default() };
-        let mut rows = self.apart(context, |own| own.query(&query))?.into_relation();
+        let context = |has_early_orders| Context {
+            dialect,
+            has_early_wildcards,
+            has_early_orders,
+            reader,
+            ..Context::default()
+        };
+        let (relations, swaps) = (self.relations, self.swapped_orders);
+        let rows = match self.apart(context(false), |own| own.query(&query)) {
+            // It was valid when it was stored, so `first` and `last` may have had their earlier meaning.
+            Err(error) if self.swapped_orders > swaps => {
+                self.relations = relations;
+                self.apart(context(true), |own| own.query(&query)).map_err(|_| error)
+            }
+            other => other,
+        };
+        // The calls within it are no reason to read a view around it again.
+        self.swapped_orders = swaps;
+        let mut rows = rows?.into_relation();
         if has_early_wildcards && rows.columns.len() != columns.len() {
             // A table has got or lost a column, perhaps in the middle.
             let (values, mut places) = (rows.values(), Vec::new());

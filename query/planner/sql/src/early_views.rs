@@ -6,6 +6,8 @@
 //! |---|---|---|
 //! | `*` in its outermost select list | later versions store the names | the order that `*` had after `USING` |
 //! | `regexp_replace(x, '(a)', '$1')` | `$1` was a group; later versions store `('$1')` for the text | `\1` |
+//!
+//! The analyzer reads `last(x, time)` with the meaning of 0.2.0 if the view fails with the present one.
 
 use std::ops::ControlFlow;
 

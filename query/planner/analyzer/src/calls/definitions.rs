@@ -150,7 +150,8 @@ impl Analyzer<'_> {
             (clauses.has_star, format!("{name}(*)")),
             // One value is distinct, so released versions are right to ignore the word.
             (clauses.is_distinct && self.is_postgresql(), "DISTINCT".to_owned()),
-            (!clauses.order.is_empty(), "ORDER BY".to_owned()),
+            // Nor has it an order.
+            (!clauses.order.is_empty() && self.is_postgresql(), "ORDER BY".to_owned()),
             (!clauses.within_group.is_empty(), "WITHIN GROUP".to_owned()),
             (clauses.filter.is_some(), "FILTER".to_owned()),
             (clauses.nulls.is_some(), "IGNORE NULLS or RESPECT NULLS".to_owned()),

@@ -434,7 +434,8 @@ impl Analyzer<'_> {
         if values[0].is_parameter() && values[0].ty.is_unknown() {
             self.leave_texts(&mut values);
         }
-        if values[0].ty.is_unknown() {
+        // A label that an enum lacks matches nothing. Behind NOT IN it stays an error, because it would choose all rows.
+        if values[0].ty.is_unknown() || (values[0].ty.labels.is_some() && !negated) {
             self.leave_unreadable(&mut values);
         }
         if self.are_mixed(&values)

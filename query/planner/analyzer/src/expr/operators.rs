@@ -58,6 +58,12 @@ fn is_document(value: &Typed) -> bool {
     value.ty.is_json() && (value.ty.base == pg::JSONB || !matches!(value.expr, Expr::Column(_)))
 }
 
+/// Returns the values that a column of a file holds as a dictionary.
+fn decoded(value: Typed) -> Typed {
+    let DataType::Dictionary(_, form) = value.ty.form.clone() else { return value };
+    Typed::of_form(super::plain_cast(value, &form), *form)
+}
+
 /// Regroups `a ~ b || c` and `a = b ~ c`. The parser binds `~` as it does `=`, and PostgreSQL as it does `||`.
 fn regrouped(left: &ast::Expr, op: &BinaryOperator, right: &ast::Expr) -> Option<ast::Expr> {
     use BinaryOperator as Op;
@@ -137,6 +143,7 @@ impl Analyzer<'_> {
         if let Some(pattern) = pattern_operator(symbol) {
             return self.matches(left, pattern, right);
         }
+        let (left, right) = (decoded(left), decoded(right));
         if symbol == "*"
             && self.is_postgresql()
             && let Some(product) = scaled(&left, &right).or_else(|| scaled(&right, &left))

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::catalog::{TableFunctionArgs, TableProvider};
 use datafusion::common::TableReference;
 use datafusion::datasource::provider_as_source;
@@ -102,7 +103,7 @@ fn numbered(rows: Rows) -> Result<Rows> {
         vec![row_number().alias("?ordinality?")],
         Arc::new(plan),
     )?);
-    let ty = SqlType::of_form(datafusion::arrow::datatypes::DataType::Int64);
+    let ty = SqlType::of_form(DataType::Int64);
     let mut exprs: Vec<Expr> = window.schema().columns().into_iter().map(Expr::Column).collect();
     let number = exprs.pop().map(|number| cast(number, ty.form.clone()));
     columns.push(Output::new("ordinality".to_owned(), ty));
@@ -194,6 +195,13 @@ impl Analyzer<'_> {
                 rows.columns[0].name = if keeps_name { "value".to_owned() } else { own_name };
                 return Ok(rows);
             }
+            "unnest"
+                if arguments.iter().any(|one| {
+                    one.ty.base == typing::RECORD && matches!(one.ty.form, DataType::Struct(_))
+                }) =>
+            {
+                self.with_records(arguments, &own_name)?
+            }
             // Several arrays stand side by side.
             "unnest" if arguments.len() > 1 => {
                 self.side_by_side(arguments, &own_name, is_numbered)?
@@ -253,6 +261,22 @@ impl Analyzer<'_> {
             ));
         }
         Ok(self.without_table(columns)?.into_relation())
+    }
+
+    /// Returns the columns of `unnest` of records, which are their fields, and of the arrays beside them.
+    fn with_records(
+        &mut self,
+        arguments: Vec<Typed>,
+        own_name: &str,
+    ) -> Result<Vec<(String, Typed)>> {
+        let mut columns = Vec::new();
+        for argument in arguments {
+            columns.extend(match argument.ty.form {
+                DataType::Struct(_) => self.unnested_fields(&argument)?,
+                _ => self.side_by_side(vec![argument], own_name, false)?,
+            });
+        }
+        Ok(columns)
     }
 
     /// Returns the columns of `unnest` of several arrays.

@@ -73,6 +73,18 @@ fn expanded_record(tree: &ast::Expr) -> Option<ast::Expr> {
     matches!(access_chain.as_slice(), [ast::AccessExpr::Dot(ast::Expr::Identifier(name))] if name.value == "*").then(|| root.as_ref().clone())
 }
 
+/// Returns the type as a name, and the text, of a literal in double quotes with which an expression ends.
+fn quoted_literal(mut tree: &ast::Expr) -> Option<(ast::Ident, String)> {
+    while let ast::Expr::BinaryOp { left: _, op: _, right: expr }
+    | ast::Expr::UnaryOp { op: _, expr } = tree
+    {
+        tree = expr;
+    }
+    let ast::Expr::TypedString(literal) = tree else { return None };
+    let ast::Value::DoubleQuotedString(text) = &literal.value.value else { return None };
+    Some((ast::Ident::new(literal.data_type.to_string()), text.clone()))
+}
+
 impl Analyzer<'_> {
     /// `is_ordered` if the query has ORDER BY or LIMIT.
     pub(super) fn list<'t>(
@@ -113,7 +125,7 @@ impl Analyzer<'_> {
                 }
             };
             if let (Some(numbered), Some(written)) = (numbered.next(), block.items.get_mut(at)) {
-                written.numbered = numbered;
+                written.numbered = numbered.filter(|_| !written.has_alias);
             }
             for (name, value) in of_wildcard {
                 let scope = &self.level()?.scope;
@@ -158,6 +170,12 @@ impl Analyzer<'_> {
         if let Some(record) = expanded_record(tree) {
             return self.before_field(&record).and_then(|record| self.named_fields(&record));
         }
+        if alias.is_none()
+            && let Some((name, value)) = self.with_quoted_alias(tree)?
+        {
+            block.items.push(Item { has_alias: true, ..Item::of(name, value) });
+            return Ok(Vec::new());
+        }
         let called = called(tree);
         let value =
             match called.as_ref().map(|(name, arguments)| (name.as_str(), arguments.as_slice())) {
@@ -183,11 +201,7 @@ impl Analyzer<'_> {
                     if matches!(argument.ty.form, DataType::Struct(_))
                         && !crate::calls::sets::has_set(&argument.expr)
                     {
-                        let mut fields = self.named_fields(&argument)?;
-                        for (name, _) in fields.iter_mut().filter(|_| !self.is_postgresql()) {
-                            *name = format!("{}.{name}", argument.expr.schema_name());
-                        }
-                        return Ok(fields);
+                        return self.unnested_fields(&argument);
                     }
                     self.function("unnest", vec![argument])?
                 }
@@ -205,6 +219,33 @@ impl Analyzer<'_> {
             ..Item::of(name, Self::narrowed(value))
         });
         Ok(Vec::new())
+    }
+
+    /// Returns the columns of `unnest` of a record.
+    pub(crate) fn unnested_fields(&mut self, record: &Typed) -> Result<Vec<(String, Typed)>> {
+        let mut fields = self.named_fields(record)?;
+        for (name, _) in fields.iter_mut().filter(|_| !self.is_postgresql()) {
+            *name = format!("{}.{name}", record.expr.schema_name());
+        }
+        Ok(fields)
+    }
+
+    /// Analyzes an item that ends in `date "Day"`, if `date` is a column. The parser takes the two for a literal.
+    fn with_quoted_alias(&mut self, tree: &ast::Expr) -> Result<Option<(String, Typed)>> {
+        let Some((column, alias)) = quoted_literal(tree) else { return Ok(None) };
+        let name = ast::Expr::Identifier(column);
+        if self.expr(&name).is_err() {
+            return Ok(None);
+        }
+        let mut whole = tree.clone();
+        let mut last = &mut whole;
+        while let ast::Expr::BinaryOp { left: _, op: _, right: expr }
+        | ast::Expr::UnaryOp { op: _, expr } = last
+        {
+            last = expr;
+        }
+        *last = name;
+        Ok(Some((alias, Self::narrowed(self.expr(&whole)?))))
     }
 
     /// Released versions send the column of a `generate_series` without an alias as `bigint`, if it is named.

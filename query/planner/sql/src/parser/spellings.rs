@@ -10,6 +10,7 @@
 //! | `(record).*`                       | `(record)."*"`                     |
 //! | `EXISTS (SELECT)`                  | `EXISTS (SELECT 1)`                |
 //! | `SELECT top`                       | a name, not the clause `TOP n`     |
+//! | `GROUP BY cube`, `rollup`          | a name, unless a list follows      |
 //! | `x LIKE SOME (a)`                  | `x LIKE ANY (a)`                   |
 //! | `x LIKE ALL (a)`                   | `x ~~ ALL (a)`                     |
 
@@ -24,7 +25,9 @@ pub(super) fn keyword(token: &Token) -> Keyword {
 }
 
 pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    use Keyword::{ALL, ESCAPE, EXCLUDE, EXISTS, FOLLOWING, PRECEDING, SOME, TOP, TRIM, USING};
+    use Keyword::{
+        ALL, CUBE, ESCAPE, EXCLUDE, EXISTS, FOLLOWING, PRECEDING, ROLLUP, SOME, TOP, TRIM, USING,
+    };
     let has_fields = tokens
         .windows(2)
         .any(|pair| matches!((&pair[0].token, &pair[1].token), (Token::RParen, Token::Period)));
@@ -32,7 +35,17 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         && !tokens.iter().any(|one| {
             matches!(
                 keyword(&one.token),
-                ALL | ESCAPE | EXCLUDE | EXISTS | FOLLOWING | PRECEDING | SOME | TOP | TRIM | USING
+                ALL | CUBE
+                    | ESCAPE
+                    | EXCLUDE
+                    | EXISTS
+                    | FOLLOWING
+                    | PRECEDING
+                    | ROLLUP
+                    | SOME
+                    | TOP
+                    | TRIM
+                    | USING
             )
         })
     {
@@ -94,7 +107,7 @@ fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, 
                 ],
             )
         }
-        ([K::TOP, ..], [Token::Word(name), after, ..])
+        ([K::TOP | K::CUBE | K::ROLLUP, ..], [Token::Word(name), after, ..])
             if !matches!(after, Token::Number(..) | Token::LParen) =>
         {
             (1, vec![Token::Word(Word { keyword: K::NoKeyword, ..name.clone() })])

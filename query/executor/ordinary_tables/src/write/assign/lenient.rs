@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, new_null_array};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray, new_null_array};
 use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Int64Type};
 use datafusion::common::ScalarValue;
@@ -12,6 +12,7 @@ use expressions::functions::text_input;
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use sql::ast::{alias_of, of_query, select_from};
 use sql::statement::Statement;
+use values::array::parse_nested;
 use values::column_types::{NUMERIC_DIGITS, arrow_type};
 use values::error::Result;
 use values::numeric::arrays as numerics;
@@ -102,6 +103,7 @@ pub(super) fn as_by_cast(
         (_, To::Time | To::Timestamp | To::TimestampTz) if from.is_integer() => {
             Some(cast(&integers(values, &To::I64, zone)?, &wanted)?)
         }
+        (DataType::Utf8, To::Array(_)) => convert(&as_arrays(values.as_string()), to, zone)?,
         (DataType::Time64(_), _) if is_text(to) => convert(&cast(values, &wanted)?, to, zone)?,
         _ if *from == wanted && has_nanoseconds(from) => Some(Arc::clone(values)),
         (_, To::Numeric(None)) => as_by_cast(values, &To::Numeric(Some(NUMERIC_DIGITS)), zone)?,
@@ -116,6 +118,18 @@ pub(super) fn as_by_cast(
             (converted, _) => converted,
         },
     })
+}
+
+/// Writes each text that lacks the syntax of an array as an array of one element.
+fn as_arrays(texts: &StringArray) -> ArrayRef {
+    let as_array = |text: &str| {
+        let is_array = text.trim_start().starts_with(['{', '[']) && parse_nested(text).is_ok();
+        match is_array {
+            true => text.to_owned(),
+            false => format!("{{\"{}\"}}", text.replace('\\', "\\\\").replace('"', "\\\"")),
+        }
+    };
+    Arc::new(texts.iter().map(|text| text.map(as_array)).collect::<StringArray>())
 }
 
 fn has_nanoseconds(form: &DataType) -> bool {
