@@ -135,12 +135,7 @@ impl Analyzer<'_> {
                 return self.label_at(best, &value.ty);
             }
             ("min" | "max", [value]) if value.ty.is_log_position() => {
-                let key = Typed::of_form(self.sort_key(value.clone())?, DataType::Utf8);
-                let keyed = self.expand("$1 || $2::text", vec![key, value.clone()])?;
-                let best = self.aggregate(name, vec![keyed], clauses)?;
-                return self
-                    .expand("substr($1, 17)::text", vec![best])
-                    .map(|text| text.with_type(value.ty.clone()));
+                return self.outermost_position(name, value, clauses);
             }
             ("min" | "max", [value]) if value.ty.is_array() && !is_window => {
                 return self.outermost_array(name, value, clauses);
@@ -167,12 +162,7 @@ impl Analyzer<'_> {
                     && value.ty.form == DataType::Utf8
                     && delimiter.text().is_some() =>
             {
-                let texts = self.over_groups(
-                    "array_agg",
-                    vec![value.clone()],
-                    &without_nulls(clauses, value),
-                )?;
-                return self.implementation("array_to_string", vec![texts, delimiter.clone()]);
+                return self.joined_in_order([value, delimiter], clauses);
             }
 
             ("min" | "max", [value])
@@ -189,6 +179,30 @@ impl Analyzer<'_> {
             _ => {}
         }
         self.checked_aggregate(name, arguments, clauses)
+    }
+
+    /// `min` or `max` of positions in a log.
+    fn outermost_position(
+        &mut self,
+        name: &str,
+        position: &Typed,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let key = Typed::of_form(self.sort_key(position.clone())?, DataType::Utf8);
+        let keyed = self.expand("$1 || $2::text", vec![key, position.clone()])?;
+        let best = self.aggregate(name, vec![keyed], clauses)?;
+        Ok(self.expand("substr($1, 17)::text", vec![best])?.with_type(position.ty.clone()))
+    }
+
+    /// `string_agg` with an order, by way of an array.
+    fn joined_in_order(
+        &mut self,
+        [value, delimiter]: [&Typed; 2],
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let texts =
+            self.over_groups("array_agg", vec![value.clone()], &without_nulls(clauses, value))?;
+        self.implementation("array_to_string", vec![texts, delimiter.clone()])
     }
 
     /// `string_agg` whose delimiter differs from row to row. Each value but the first has that of its row before it.
