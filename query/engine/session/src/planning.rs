@@ -42,7 +42,7 @@ use datafusion::physical_plan::stream::{
 };
 use datafusion::physical_plan::{EmptyRecordBatchStream, ExecutionPlan, execute_stream};
 use datafusion::sql::parser::Statement as DfStatement;
-use execution::cancellation::interruptible;
+use execution::cancellation::{interruptible, unless_stopped};
 use execution::stages;
 use execution::storage_error::storage_error;
 use execution::table::BoundValues;
@@ -180,7 +180,7 @@ async fn run_query(
     let token = StatementToken::of_part();
     let stopped_unread = CancelOnDrop(Arc::clone(&token));
     let run = async move {
-        let mut rows = session.start_query(&query, params).await?;
+        let mut rows = unless_stopped(session.start_query(&query, params).await?);
         let (mut first, mut count, mut next) = (Vec::new(), 0, Some(rows.next().await));
         let ended = loop {
             let Some(ready) = next else { break false };

@@ -98,7 +98,10 @@ impl Supervision {
             if let Some(group) = counted.and_then(rate_group) {
                 self.admission.statement(&self.running, group).await?;
             }
-            caught(work).await
+            let output = caught(work).await?;
+            // A formula may have taken the error of a stop for a NULL. Its rows must not be committed.
+            counted.map_or(Ok(()), |_| token::check())?;
+            Ok(output)
         });
         let mut run = token.scope(run);
         let stopped = tokio::select! {

@@ -6,6 +6,7 @@
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use std::task::{Poll, ready};
 
 use datafusion::arrow::datatypes::{DataType, FieldRef, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -28,7 +29,7 @@ use datafusion::physical_plan::{
     ReplaceChildrenOptions,
 };
 use expressions::walk::Walk;
-use futures::StreamExt;
+use futures::{StreamExt, stream};
 use values::token;
 
 use crate::apply::exec::ApplyExec;
@@ -69,6 +70,27 @@ pub fn interruptible(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPl
         Ok(if expands || is_source { giving_way(plan) } else { Transformed::no(plan) })
     };
     plan.transform_up(wrap).data()
+}
+
+/// Fails instead of giving a batch, or the end, that was computed after the statement was stopped.
+/// Code such as `TRY_CAST` takes any error for a NULL, so that result may be wrong.
+pub fn unless_stopped(mut rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
+    let schema = rows.schema();
+    let mut has_failed = false;
+    let checked = stream::poll_fn(move |context| {
+        if has_failed {
+            return Poll::Ready(None);
+        }
+        let next = ready!(rows.poll_next_unpin(context));
+        Poll::Ready(match token::check() {
+            Ok(()) => next,
+            Err(reason) => {
+                has_failed = true;
+                Some(Err(reason.into()))
+            }
+        })
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema, checked))
 }
 
 fn asking(filter: &JoinFilter) -> JoinFilter {

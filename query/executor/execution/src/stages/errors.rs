@@ -23,6 +23,7 @@ use model::sqlstate;
 use values::error::Error;
 use values::token::{self, StatementToken};
 
+use crate::cancellation::unless_stopped;
 use crate::plan_nodes::{only, recomputed};
 
 const PREFIX: &str = "SQLSTATE ";
@@ -116,7 +117,7 @@ impl ExecutionPlan for ErrorCodesExec {
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
         let token = Arc::clone(&self.1);
-        let mut rows = token.enter(|| self.0.execute(partition, context))?;
+        let mut rows = unless_stopped(token.enter(|| self.0.execute(partition, context))?);
         let schema = rows.schema();
         let rows = stream::poll_fn(move |context| token.enter(|| rows.poll_next_unpin(context)));
         Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows.map_err(with_code))))
