@@ -25,8 +25,9 @@ use tokio::runtime::{Handle, Runtime};
 
 /// How long what runs off the async threads may take once everything else has stopped.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Threads that plan and run queries need room for deep plans.
-const STACK_BYTES: usize = 64 << 20;
+/// Threads that plan and run queries need room for deep plans. The clone of the highest syntax tree takes
+/// 19 MiB, and 80 MiB without optimization.
+const STACK_BYTES: usize = if cfg!(debug_assertions) { 256 << 20 } else { 64 << 20 };
 /// Walks that grow their stack leave so much for those below them that cannot, such as a clone.
 const STACK_BYTES_LEFT_MIN: usize = STACK_BYTES / 2;
 const _: () = assert!(STACK_BYTES >= query::flux::STACK_BYTES);

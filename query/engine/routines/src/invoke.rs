@@ -48,7 +48,10 @@ impl Body {
 /// Polls nested work with enough stack, however deep it is.
 pub(crate) fn with_stack<'a, T: 'a>(mut work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
     Box::pin(poll_fn(move |context| {
-        stacker::maybe_grow(STACK_BYTES_MIN, STACK_STEP_BYTES, || work.as_mut().poll(context))
+        // A statement of the function may be as deep as any other.
+        let left_min = recursive::get_minimum_stack_size().max(STACK_BYTES_MIN);
+        let step = recursive::get_stack_allocation_size().max(STACK_STEP_BYTES);
+        stacker::maybe_grow(left_min, step, || work.as_mut().poll(context))
     }))
 }
 

@@ -126,6 +126,12 @@ fn prefix_operator(token: &Token) -> Option<UnaryOperator> {
     }
 }
 
+/// Returns whether the statement has to stop. The parser tries alternatives after an error, which can
+/// take exponential time.
+fn is_stopped(parser: &Parser<'_>) -> bool {
+    parser.index() >= UNSTOPPED_TOKENS && values::token::check().is_err()
+}
+
 /// The parser would take `ISNULL` for an alias.
 fn is_before_isnull(parser: &Parser<'_>) -> bool {
     let Token::Word(word) = &parser.peek_token_ref().token else { return false };
@@ -214,6 +220,9 @@ impl Dialect for Postgres {
             parser.advance_token();
             let operand = parser.parse_subexpr(self.prec_value(Precedence::PgOther));
             return Some(operand.map(|operand| Expr::UnaryOp { op, expr: Box::new(operand) }));
+        }
+        if is_stopped(parser) {
+            return Some(Err(ParserError::RecursionLimitExceeded));
         }
         let opens = *token(0) == Token::LParen;
         let at = usize::from(opens);
@@ -310,8 +319,7 @@ impl Dialect for Postgres {
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
-        // The parser tries alternatives after any other error, which can take exponential time.
-        if parser.index() >= UNSTOPPED_TOKENS && values::token::check().is_err() {
+        if is_stopped(parser) {
             return Some(Err(ParserError::RecursionLimitExceeded));
         }
         if is_before_isnull(parser) {

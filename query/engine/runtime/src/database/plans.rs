@@ -35,11 +35,14 @@ const SIZE_MIN: usize = 512;
 /// The types of a query's parameters, and the columns of its rows.
 pub type Description = (Vec<DataType>, SchemaRef);
 
+/// An entry, with a clone of the cache's counter.
+type CountedEntry = (CacheEntry, Arc<()>);
+
 /// The plans of a node's sessions.
 #[derive(Debug)]
 pub struct PlanCache {
-    kinds: Mutex<Generations<Arc<QueryKind>, (CacheEntry, Arc<()>)>>,
-    /// Each entry has a clone, by which they are counted.
+    kinds: Mutex<Generations<Arc<QueryKind>, CountedEntry>>,
+    /// Its clones tell how many entries there are.
     counter: Arc<()>,
     /// A larger entry is not cached.
     entry_bytes_max: usize,

@@ -235,6 +235,8 @@ impl ScalarUDFImpl for ByRow {
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        // One rule asks for this at each level of nested calls, in a time that grows with their cube.
+        token::check()?;
         Ok(match self.definition.make {
             Make::Document(_) | Make::Text(_) => DataType::Utf8,
             Make::Bool(_) => DataType::Boolean,

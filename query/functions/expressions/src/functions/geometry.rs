@@ -2,6 +2,8 @@
 //! distances and areas are Euclidean, binary forms are well-known binary (8 there). As in PostGIS, NULL
 //! makes NULL, the distance of an empty shape is NULL, and invalid shapes have measures but no matrix.
 
+mod large_polygons;
+
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
@@ -20,9 +22,10 @@ use geo_traits::{
 };
 use wkb::writer::{WriteOptions, write_geometry};
 
+use self::large_polygons::check_valid;
 use crate::functions::{no_such_call, scalar_if};
 use values::error::Error;
-use values::geometry::{check_valid, parse, planar};
+use values::geometry::{parse, planar};
 
 /// What a function is computed by; texts are well-known texts.
 #[derive(Clone, Copy)]
