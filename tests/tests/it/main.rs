@@ -31,6 +31,7 @@ mod flux;
 mod full_disk;
 mod grpc;
 mod guarantees;
+mod guards;
 mod hostile;
 mod http;
 mod influxql;

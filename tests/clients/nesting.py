@@ -1,0 +1,184 @@
+"""Repeats each nesting and chaining form of each parser. Each gets an answer or an error in time.
+
+    nesting.py BINARY [long]
+
+Each form is tried within the limits and far beyond. `long` adds sizes up to each limit.
+"""
+
+import sys
+
+import requests
+from guard_kit import outcome, watched
+
+IS_LONG = "long" in sys.argv[2:]
+COUNTS = [14, 30, 60, 120, 190, 490, 990, 2400, 4900, 30_000, 100_000] if IS_LONG else [30, 600, 30_000]
+TEXT_BYTES_MAX = 1_000_000
+# Planning is stopped between its steps, and one step of a deep tree takes long in a debug build.
+CPU_SECONDS = 40 if IS_LONG else 10
+
+# In a form, «a» is repeated.
+OPERATORS = [
+    *["|", "&", "#", "^", "<<", ">>", "->", "->>", "#>", "#>>", "@>", "<@", "?", "?|", "?&", "#-", "@?", "@@", "&&"],
+    *["~", "~*", "!~", "!~*", "~~", "~~*", "!~~", "!~~*", "^@", "<->", "<=>", "+", "*", "||", "=", "AND", "OR", "XOR"],
+]
+POSTFIXES = [
+    *["[0]", "[1:1]", ".a", "::int", " !", " ISNULL", " NOTNULL", " NOT NULL", " IS NULL", " IS DISTINCT FROM 1", " IN (1)"],
+    *[' COLLATE "C"', " AT TIME ZONE 'UTC'", " ILIKE 'a'", " SIMILAR TO 'a'", " BETWEEN 1 AND 2", " OPERATOR(+) 1"],
+    *[" = ANY ('{1}')", " OVERLAPS 1", " REGEXP 'a'", " MEMBER OF (1)"],
+]
+SQL = [
+    *(f"SELECT v« {operator} v» FROM plain" for operator in OPERATORS),
+    *(f"SELECT (v)«{postfix}» FROM plain" for postfix in POSTFIXES),
+    *(f"SELECT «{prefix} »'1'" for prefix in ["-", "NOT", "~", "@", "|/", "!!", "INTERVAL", "PRIOR"]),
+    "SELECT '1'::jsonb« -> 0»",
+    "SELECT ('1'::jsonb)«[0]»",
+    "SELECT NULL::int«[]»",
+    "SELECT NULL::«ARRAY<»int« >»",
+    "SELECT «(»1«)»",
+    "SELECT «(»1«" + "+1" * 400 + ")»",
+    "SELECT «abs(»1«)»",
+    "SELECT «coalesce(1, »1«)»",
+    "SELECT «ROW(»1«)»",
+    "SELECT «ARRAY[»1«]»",
+    "SELECT «CAST(»1« AS int)»",
+    "SELECT «CAST(»1« AS)»",
+    "SELECT «position(»'a'«, 'a')»",
+    "SELECT «substring(»'a'« FROM 1)»",
+    "SELECT «CASE WHEN true THEN »1« END»",
+    "SELECT «CASE »1",
+    "SELECT CASE« WHEN false THEN 1» END",
+    "SELECT «(SELECT »1«)»",
+    "SELECT «EXISTS (SELECT »1«)»",
+    "«(»SELECT 1«)»",
+    "«SELECT * FROM (»SELECT 1«) AS t»",
+    "«WITH c AS (»SELECT 1«) SELECT * FROM c»",
+    "SELECT 1, 1« UNION ALL SELECT 1, 1»",
+    "SELECT 1, 1« EXCEPT SELECT 1, 1»",
+    "VALUES (1)« INTERSECT VALUES (1)»",
+    "SELECT 1 FROM «(»plain«)»",
+    "SELECT 1 FROM plain«, plain»",
+    "SELECT 1 FROM plain« NATURAL JOIN plain»",
+    "SELECT 1 FROM plain« JOIN plain»« ON true»",
+    "SELECT 1 FROM plain« CROSS APPLY plain»",
+    "SELECT 1 FROM plain« PIVOT (sum(v) FOR id IN (1))»",
+    "SELECT 1 FROM plain GROUP BY «ROLLUP (»v«)»",
+    "SELECT «a.»a",
+    "SELECT 1 «/* »«*/ »",
+    "«EXPLAIN »SELECT 1",
+    "«PREPARE p AS »SELECT 1",
+    "«DECLARE c CURSOR FOR »SELECT 1",
+    "«COPY (»SELECT 1«) TO STDOUT»",
+    "«IF true THEN »SELECT 1;« END IF;»",
+    "INSERT INTO plain VALUES (0, 1«|1») ON CONFLICT DO NOTHING",
+    "INSERT INTO series VALUES (1, 'a', 1«|1»)",
+    "UPDATE plain SET v = v«|1» WHERE id = 1",
+    "DELETE FROM series WHERE v = 1«|1» + 100",
+    "CREATE TEMPORARY TABLE t (v int CHECK (v«|1» > 0))",
+    "CREATE OR REPLACE VIEW deep AS SELECT 1«|1» AS v; SELECT pg_get_viewdef('deep'::regclass), v FROM deep",
+]
+PLPGSQL = [
+    "«BEGIN »NULL;« END;»",
+    "«IF true THEN »NULL;« END IF;»",
+    "IF false THEN NULL;« ELSIF false THEN NULL;» END IF;",
+    "«LOOP »EXIT;« END LOOP; RETURN;»",
+    "«CASE WHEN true THEN »NULL;« END CASE;»",
+    "«BEGIN NULL; EXCEPTION WHEN OTHERS THEN »NULL;« END;»",
+    "PERFORM 1«|1»;",
+    "DECLARE a int«[]»; BEGIN END;",
+    "DECLARE a int[]; BEGIN a«[1]» := 1; END;",
+]
+VALUES = {
+    "SELECT '{}'::jsonb": ["«[»«]»", '«{"a":»1«}»'],
+    "SELECT '{}'::int[]": ["«{»1«}»"],
+    "SELECT ST_AsText('{}')": ["«GEOMETRYCOLLECTION(»POINT(1 2)«)»"],
+    "SELECT '1'::{}": ["numeric«(1)»"],
+    "SELECT to_regtype('{}')": ["int«[]»", "«ARRAY<»int« >»"],
+    "SELECT arrow_cast(NULL, '{}')": ["«List(»Int8«)»"],
+    "SELECT jsonb_path_exists('1', '{}')": [
+        *["$«.a»", "$«[0]»", "$«.**»", "«(»$«)»", "«-»$", "$« + 1»", "«$[»0«]»", "$« ? (@ == 1)»", "$« ? (exists(@»«))»"],
+        *["$ ? («!(»@ == 1«)»)", "$ ? (@ == 1« && @ == 1»)", "$«.abs()»"],
+    ],
+    "SELECT 'a' ~ '{}'": ["«(»a«)»", "«(?:»a«)*»", "«(?=»a«)»", "a«|a»", "a«*»", "«(»a«){9}»", "«[»a«]»", r"(a)«\1»", r"«(»a«)»\1"],
+    "SELECT 'a' SIMILAR TO '{}'": ["«(»a«)»", "«%a»"],
+    "SELECT repeat('a', 1000) LIKE '{}'": ["«%a»b"],
+}
+INFLUXQL = [
+    *["SELECT «(»v«)» FROM series", "SELECT v« + v» FROM series", "SELECT «- »v FROM series", "SELECT «abs(»v«)» FROM series"],
+    *["SELECT v FROM series WHERE v = 1« OR v = 2»", "SELECT v FROM series WHERE v = 1« AND k = 'a' OR v = 2»"],
+    *["«SELECT v FROM (»SELECT v FROM series«)»", "SELECT v FROM series WHERE k =~ /«(»a«)»/", "«EXPLAIN »SELECT v FROM series"],
+    *["SELECT v«::float» FROM series", "SELECT v FROM series WHERE v« = 1»", "SHOW SERIES WHERE k = 'a'« OR k = 'b'»"],
+]
+FLUX = [
+    *["«(»1«)»", "1« + 1»", "«- »1", "«not »true", "true« and true»", "«[»1«]»", "«{a: »1«}»", "a«.a»", "a«[0]»", "f«()»"],
+    *["«() => »1", "«if true then 1 else »1", '«"${»1«}"»', "«exists »a", "1« |> f()»", "/«(»a«)»/", "«f(a: »1«)»"],
+    *["«() => { return »1« }»", 'from(bucket: "public") |> range(start: 0)« |> filter(fn: (r) => true)»'],
+]
+PROMQL = [
+    *["«(»1«)»", "1« + 1»", "1« ^ 1»", "«-»1", "«abs(»series_v«)»", "«sum(»series_v«)»", "series_v« or series_v»", "series_v«[1m:]»"],
+    *["«max_over_time(»series_v«[2s:1s])»", "series_v« offset 1s»", 'series_v{k=~"«(»a«)»"}', 'series_v{«k="a",»}'],
+]
+
+
+def texts(form):
+    """Yields the form with each count that fits into a statement."""
+    parts = form.replace("»", "«").split("«")
+    most = (TEXT_BYTES_MAX - len(form)) // sum(map(len, parts[1::2]))
+    for count in sorted({min(count, most) for count in COUNTS}):
+        yield count, "".join(part * count if at % 2 else part for at, part in enumerate(parts))
+
+
+def check_sql(guard):
+    forms = [*SQL, *(f"DO $$ BEGIN {form} END $$" for form in PLPGSQL)]
+    forms += [frame.replace("{}", form) for frame, values in VALUES.items() for form in values]
+    with guard.member() as db:
+        db.execute("SET statement_timeout = '1s'" if IS_LONG else "SET statement_timeout = '100ms'")
+        for dialect in ["cnosdb", "postgresql"] if IS_LONG else ["cnosdb"]:
+            db.execute(f"SET cnosdb.dialect = '{dialect}'")
+            for form in forms:
+                for count, text in texts(form):
+                    with guard.bounded((form[:80], count), CPU_SECONDS):
+                        assert outcome(db, text) != "XX000", (form[:80], count)
+
+
+def check_other_languages(guard):
+    url, client = guard.server.http, requests.Session()
+    client.trust_env = False
+    with guard.server.connect() as root:
+        root.execute("CREATE TABLE series (v DOUBLE, TAGS(k)); INSERT INTO series VALUES (1, 'a', 1)")
+    languages = [
+        (INFLUXQL, lambda text: client.post(f"{url}/query?db=public", data={"q": text})),
+        (FLUX, lambda text: client.post(f"{url}/api/v2/query", json={"query": text})),
+        (PROMQL, lambda text: client.post(f"{url}/db/public/api/v1/query", data={"query": text, "timeout": "1s"})),
+    ]
+    for forms, ask in languages:
+        for form in forms:
+            for count, text in texts(form):
+                with guard.bounded((form, count), CPU_SECONDS):
+                    assert ask(text).status_code in (200, 400, 413, 422, 503), (form, count)
+
+
+def check_chains_of_earlier_versions(guard):
+    with guard.member() as db:
+        assert db.execute("SELECT 1" + "|1" * 600).fetchone() == (1,)
+        assert len(db.execute("SELECT 1, 1" + " UNION ALL SELECT 1, 1" * 600).fetchall()) == 601
+        for link in "|1", "->0", "[0]":
+            assert outcome(db, "SELECT ('1')" + link * 30_000) == "54001", link
+
+
+def check_stack_holds_the_highest_trees(guard):
+    """The forms with the largest frames. The timeout leaves time to parse them, and saves that of planning."""
+    forms = ["SELECT 1, 1" + " UNION ALL SELECT 1, 1" * 4990, "SELECT NULL::int" + "[]" * 4990]
+    with guard.member() as db:
+        db.execute("SET statement_timeout = '2s'")
+        for text in forms:
+            with guard.bounded(text[:40], seconds=180):
+                assert outcome(db, text) not in ("54001", "XX000"), text[:40]
+
+
+if __name__ == "__main__":
+    with watched(sys.argv[1]) as guard:
+        check_chains_of_earlier_versions(guard)
+        check_stack_holds_the_highest_trees(guard)
+        check_sql(guard)
+        check_other_languages(guard)
+    print("ok")
