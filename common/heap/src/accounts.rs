@@ -163,6 +163,18 @@ pub(crate) fn remove(address: usize, size: usize) {
     });
 }
 
+/// Counts a large block for the process while it is copied, so that no other thread takes its room.
+#[inline]
+pub(crate) fn while_moving<T>(size: usize, copy: impl FnOnce() -> T) -> T {
+    if size < LARGE_BYTES {
+        return copy();
+    }
+    TOTAL.fetch_add(size.cast_signed(), Relaxed);
+    let moved = copy();
+    TOTAL.fetch_sub(size.cast_signed(), Relaxed);
+    moved
+}
+
 fn owner_of(address: usize) -> &'static AtomicU32 {
     &OWNERS[address / LARGE_BYTES % OWNERS_COUNT]
 }

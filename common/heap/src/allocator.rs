@@ -66,7 +66,7 @@ unsafe impl<Inner: GlobalAlloc> GlobalAlloc for Counting<Inner> {
         // Before the call: afterwards another thread may own the address.
         accounts::remove(block.addr(), layout.size());
         // SAFETY: the block came from `Inner`, with this layout.
-        let moved = unsafe { self.0.realloc(block, layout, size) };
+        let moved = accounts::while_moving(size, || unsafe { self.0.realloc(block, layout, size) });
         if moved.is_null() {
             accounts::add(block.addr(), layout.size());
         }

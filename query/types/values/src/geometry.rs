@@ -9,7 +9,6 @@ use wkt::Wkt;
 use wkt::types::Dimension;
 
 use crate::error::{Error, Result};
-use crate::token::without_other_tasks;
 
 /// How deep collections may stand in collections.
 const DEPTH_MAX: usize = 32;
@@ -17,8 +16,6 @@ const DEPTH_MAX: usize = 32;
 const TEXT_BYTES_MAX: usize = 256 << 10;
 /// The most parts of a shape, places and rings: each is compared with all others to know it is valid.
 const PARTS_MAX: usize = 1_000;
-/// The library compares each two segments of a ring, which takes milliseconds from here on.
-const SLOW_POINTS: usize = 1_000;
 /// Places lie within these bounds, so that no product of coordinates overflows.
 const COORDINATE_MAX: f64 = 1e15;
 
@@ -125,8 +122,7 @@ pub fn planar(wkt: Wkt<f64>) -> Result<Geometry<f64>> {
 /// # Errors
 /// 22023.
 pub fn check_valid(geometry: &Geometry<f64>) -> Result<()> {
-    let check = || geometry.check_validation().map_err(|why| invalid(why.to_string()));
-    if geometry.coords_count() < SLOW_POINTS { check() } else { without_other_tasks(check) }
+    geometry.check_validation().map_err(|why| invalid(why.to_string()))
 }
 
 fn invalid(why: String) -> Error {
