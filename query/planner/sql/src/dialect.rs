@@ -90,7 +90,7 @@ fn is_at_column(parser: &Parser<'_>) -> bool {
     match (keyword(0), token(1)) {
         (K::EXISTS | K::TRIM, next) => *next != Token::LParen,
         // `INTERVAL -1 DAY` is a literal, and `interval - 1` a difference.
-        (K::INTERVAL, Token::Minus | Token::Plus) => !is_unit(3),
+        (K::INTERVAL, Token::Minus | Token::Plus) => !is_unit(3) && !is_at_signed_string(parser),
         (K::INTERVAL, Token::Word(_)) if is_unit(1) => false,
         // `INTERVAL n DAY` is refused later, with a remedy.
         (K::INTERVAL, Token::Word(next)) => next.keyword != K::NoKeyword || !is_unit(2),
@@ -100,6 +100,15 @@ fn is_at_column(parser: &Parser<'_>) -> bool {
         }
         _ => false,
     }
+}
+
+/// Returns whether the next tokens are spaced as in the literal `INTERVAL -'1 day'`, which stored
+/// views have too. Only the spacing tells it from the difference `interval - '1 day'`.
+fn is_at_signed_string(parser: &Parser<'_>) -> bool {
+    let [word, sign, operand] = [0, 1, 2].map(|at| parser.peek_nth_token_ref(at));
+    matches!(operand.token, Token::SingleQuotedString(_))
+        && word.span.end != sign.span.start
+        && sign.span.end == operand.span.start
 }
 
 /// Returns whether a token after VARIADIC begins its array. Otherwise that word names a column.
