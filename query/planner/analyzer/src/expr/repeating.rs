@@ -34,10 +34,11 @@ fn repeats_operands(tree: &ast::Expr) -> bool {
         ast::Expr::Between { .. }
         | ast::Expr::InList { .. }
         | ast::Expr::Extract { .. }
-        | ast::Expr::Floor { .. }
-        | ast::Expr::Like { any: true, .. }
-        | ast::Expr::ILike { any: true, .. } => true,
-        ast::Expr::AnyOp { right, .. } | ast::Expr::AllOp { right, .. } => {
+        | ast::Expr::Floor { .. } => true,
+        ast::Expr::Like { negated: _, any, expr: _, pattern: _, escape_char: _ }
+        | ast::Expr::ILike { negated: _, any, expr: _, pattern: _, escape_char: _ } => *any,
+        ast::Expr::AnyOp { left: _, compare_op: _, right, is_some: _ }
+        | ast::Expr::AllOp { left: _, compare_op: _, right } => {
             !matches!(bare(right), ast::Expr::Subquery(_))
         }
         ast::Expr::BinaryOp { left, op: _, right } => is_row(left) && is_row(right),
