@@ -157,6 +157,9 @@ fn long() -> bool {
                 && script("tests/clients/random_shapes.py", &["10000"])
                 && script("tests/clients/random_shapes.py", &["1000", "--nodes=3", "--rounds=3"])
                 && script("tests/clients/random_shapes.py", &["500", "--rows=10000"])
+                && script("tests/clients/random_plans.py", &["200000"])
+                && script("tests/clients/random_plans.py", &["2000", "--nodes=3"])
+                && script("tests/clients/random_dumps.py", &["12", "1"])
                 && script("tests/clients/catalog_texts.py", &["2000"])
                 && test("windows_bars_and", &[("CNOSDB_OPERATOR_ROUNDS", "1000")])
                 && script("tests/clients/series_operators.py", &["Nodes"])
@@ -170,6 +173,7 @@ fn long() -> bool {
                 && script("tests/clients/guarantees.py", &["RollingUpgrade"])
                 && script("tests/clients/encryption.py", &["Upgrade"])
                 && script("tests/clients/logins.py", &["Upgrade"])
+                && script("tests/clients/index_rules.py", &["RollingUpgrade"])
                 && script("tests/clients/released_temporary.py", &[])
                 && script("tests/kubernetes/chart.py", &[])
 }
