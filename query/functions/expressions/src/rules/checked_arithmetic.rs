@@ -240,13 +240,7 @@ fn rewrite_expr(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
         {
             return Ok(Transformed::yes(outermost_span(found.clone())));
         }
-        let is_corr = found.func.name() == "corr";
-        if is_corr || (ORDERLESS.contains(&found.func.name()) && !found.params.order_by.is_empty())
-        {
-            if is_corr {
-                found.func = crate::functions::moving::correlation();
-            }
-            found.params.order_by.clear();
+        if rewrite_orderless(found) {
             compares_by_other(&mut expr, schema);
             return Ok(Transformed::yes(expr));
         }
@@ -306,6 +300,17 @@ fn rewrite_expr(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
         Expr::Cast(cast) => rewrite_cast(cast, &type_of),
         other => Transformed::no(other),
     })
+}
+
+/// Drops an ORDER BY that changes nothing, and gives `corr` our accumulator. Returns whether it did either.
+fn rewrite_orderless(call: &mut AggregateFunction) -> bool {
+    if call.func.name() == "corr" {
+        call.func = crate::functions::moving::correlation();
+    } else if !ORDERLESS.contains(&call.func.name()) || call.params.order_by.is_empty() {
+        return false;
+    }
+    call.params.order_by.clear();
+    true
 }
 
 /// Rounds what Arrow would cut off.
