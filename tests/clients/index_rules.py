@@ -143,6 +143,7 @@ class Upgrade(WithChecks):
                 self.check_rebuilt(db)
 
 
+@unittest.skipUnless(os.environ.get("CNOSDB_OLD_BINARY"), "CNOSDB_OLD_BINARY is not set")
 class RollingUpgrade(WithChecks):
     def test_indexes_work_beside_older_nodes_and_are_rebuilt_after_the_last(self):
         cluster = self.enterContext(clusters.Cluster(os.environ["CNOSDB_OLD_BINARY"]))
