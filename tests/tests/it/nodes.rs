@@ -149,7 +149,7 @@ impl Nodes {
             "--cluster-secret-file".to_owned(),
             secret.display().to_string(),
             "--config".to_owned(),
-            self.config().display().to_string(),
+            self.config(node).display().to_string(),
         ];
         if node > 0 {
             let seeds: Vec<String> =
@@ -159,8 +159,9 @@ impl Nodes {
         arguments
     }
 
-    fn config(&self) -> PathBuf {
-        let path = self.folder.path().join("cnosdb.toml");
+    /// Each node has its own file, because another may be reading while this one is written.
+    fn config(&self, node: usize) -> PathBuf {
+        let path = self.folder.path().join(format!("cnosdb-{node}.toml"));
         std::fs::write(&path, &self.settings).unwrap();
         path
     }
