@@ -112,7 +112,7 @@ impl Guard for Bounded {
 /// Refuses what would make too much, before it is made.
 ///
 /// # Errors
-/// 54000, and those of [`check_batch`].
+/// 54000, and those of `check_batch`.
 pub fn check(rows: usize, bytes: impl Fn(usize) -> i64) -> Result<()> {
     check_rows(rows, |row| {
         Some(bytes(row)).filter(|one| *one <= TEXT_BYTES_MAX).unwrap_or(i64::MAX)
