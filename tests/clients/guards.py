@@ -97,6 +97,15 @@ def test_eight_at_once_stay_below_the_ceiling_and_spare_a_short_query(binary):
             print([run.result() for run in runs], f"{guard.peak // MIB} MiB; the short query took up to {slowest:.2f} s")
 
 
+def test_a_shared_query_larger_than_memory_stays_below_the_ceiling(binary):
+    rows = "SELECT n, random() AS r, repeat('x', 1000) || n AS t FROM generate_series(1, 200000) AS g(n)"
+    summary = "SELECT count(*), max(r), sum(length(t)) FROM w"
+    with watched(binary) as guard, guard.member() as db, guard.bounded("200 MB for two readers"):
+        first, second = db.execute(f"WITH w AS ({rows}) {summary} UNION ALL {summary}").fetchall()
+        assert first == second, (first, second)
+        assert (first[0], first[2]) == (200_000, sum(1000 + len(str(n)) for n in range(1, 200_001))), first
+
+
 def workbook(text, count):
     main, relations = "http://schemas.openxmlformats.org/spreadsheetml/2006/main", "http://schemas.openxmlformats.org/package/2006/relationships"
     kinds = "http://schemas.openxmlformats.org/officeDocument/2006/relationships"

@@ -13,6 +13,7 @@
 //! | `newest` | the newest row for each outer row, by one scan |
 //! | `parameters` | outer columns of an inner query, replaced by parameters |
 //! | `shared` | WITH queries that run once for all their readers |
+//! | `stored_rows` | their rows, in memory and on disk |
 //! | `inner` | the plan of an inner query, which is kept for all its runs |
 //! | `exec` | the operator |
 
@@ -26,6 +27,7 @@ mod newest;
 mod on;
 pub mod parameters;
 mod shared;
+mod stored_rows;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;

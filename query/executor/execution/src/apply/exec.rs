@@ -34,6 +34,7 @@ use values::error::Error;
 
 use crate::apply::inner::InnerQuery;
 use crate::apply::shared::SharedRows;
+use crate::apply::stored_rows::StoredRows;
 use crate::apply::{Apply, Output};
 use crate::plan_nodes::{only, recomputed};
 
@@ -101,6 +102,33 @@ impl ApplyExec {
             properties: Arc::new(properties),
         }
     }
+
+    /// Returns the rows of an inner query that other nodes read too. The first reader runs it.
+    ///
+    /// `input` has one row without columns, or none if a condition without columns was pushed into it.
+    fn read_shared(
+        &self,
+        shared: SharedRows,
+        mut input: SendableRecordBatchStream,
+        context: Arc<TaskContext>,
+    ) -> SendableRecordBatchStream {
+        let (inner, schema) = (Arc::clone(&self.inner), self.schema());
+        let rows = stream::once(async move {
+            let mut is_wanted = false;
+            while let Some(batch) = input.try_next().await? {
+                is_wanted |= batch.num_rows() > 0;
+            }
+            if !is_wanted {
+                return Ok(stream::empty().boxed());
+            }
+            let run = || async {
+                let rows = inner.stream(Arc::clone(&context)).await?;
+                StoredRows::collect(rows, schema, &context).await
+            };
+            shared.0.get_or_try_init(run).await?.read()
+        });
+        Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows.try_flatten().boxed()))
+    }
 }
 
 impl DisplayAs for ApplyExec {
@@ -161,6 +189,9 @@ impl ExecutionPlan for ApplyExec {
     ) -> Result<SendableRecordBatchStream> {
         let input = self.input.execute(partition, Arc::clone(&context))?;
         let schema = self.schema();
+        if let Some(shared) = &self.shared {
+            return Ok(self.read_shared(shared.clone(), input, context));
+        }
         let read =
             self.outer.iter().map(|outer| outer.data_type(&input.schema()).map(SortField::new));
         let converter = RowConverter::new(read.collect::<Result<_>>()?)?;
@@ -264,10 +295,6 @@ impl Runs {
         // A run may read memory alone, and so never wait.
         consume_budget().await;
         values::token::check()?;
-        if let Some(shared) = &self.node.shared {
-            let (rows, _) = shared.0.get_or_try_init(|| self.run_for_all()).await?;
-            return Ok(Answer { run: 0, rows: rows.clone() });
-        }
         let values = rows.outer.iter().map(|column| ScalarValue::try_from_array(column, at));
         let values = values.collect::<Result<Vec<_>>>()?;
         let rows_max = if matches!(self.node.output, Output::Value(_)) { 2 } else { usize::MAX };
@@ -291,15 +318,6 @@ impl Runs {
             self.known.insert(rows.keys[at].clone(), answer.clone());
         }
         Ok(answer)
-    }
-
-    /// Runs an inner query whose rows other nodes read too.
-    async fn run_for_all(&self) -> Result<(RecordBatch, MemoryReservation)> {
-        let context = Arc::clone(&self.context);
-        let given = self.node.inner.rows(Vec::new(), usize::MAX, context).await?;
-        let (rows, memory) = (self.kept(&given)?, self.memory.new_empty());
-        memory.try_grow(rows.get_array_memory_size())?;
-        Ok((rows, memory))
     }
 
     /// Returns what of the rows of a run is added to outer rows.

@@ -13,7 +13,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::common::{Result, ScalarValue, Statistics};
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::execution::memory_pool::MemoryConsumer;
-use datafusion::execution::{SessionState, TaskContext};
+use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
@@ -105,9 +105,7 @@ impl InnerQuery {
             let mut kept = self.kept.lock().await;
             self.values.set(values);
             let plan = self.physical_plan(&mut kept, &context).await?;
-            if let Some(scans) = self.state.config().get_extension::<ScanContext>() {
-                scans.notices.take().into_iter().for_each(|text| scans.notices.add_late(text));
-            }
+            self.pass_notices_on();
             let memory = MemoryConsumer::new("inner query").register(context.memory_pool());
             let mut stream = execute_stream(plan, context)?;
             let (mut rows, mut count) = (Vec::new(), 0);
@@ -120,6 +118,25 @@ impl InnerQuery {
             }
             Ok(rows)
         })
+    }
+
+    /// Starts a query that reads no outer values.
+    pub(super) fn stream(
+        &self,
+        context: Arc<TaskContext>,
+    ) -> BoxFuture<'_, Result<SendableRecordBatchStream>> {
+        Box::pin(async move {
+            let plan = self.physical_plan(&mut Vec::new(), &context).await?;
+            self.pass_notices_on();
+            execute_stream(plan, context)
+        })
+    }
+
+    /// Makes late notices of those that planning has given: the statement has sent its own already.
+    fn pass_notices_on(&self) {
+        if let Some(scans) = self.state.config().get_extension::<ScanContext>() {
+            scans.notices.take().into_iter().for_each(|text| scans.notices.add_late(text));
+        }
     }
 
     async fn physical_plan(

@@ -8,23 +8,22 @@ use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::source_as_provider;
-use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::{Extension, LogicalPlan, LogicalPlanBuilder};
 use expressions::rules::random_once::ONCE_PREFIX;
 use expressions::walk::Walk;
 use tokio::sync::OnceCell;
 use values::error::Error;
 
+use crate::apply::stored_rows::StoredRows;
 use crate::apply::{Apply, Output, is_volatile};
 
-/// The rows of a WITH query, once it has run, and their memory.
+/// The rows of a WITH query, once it has run.
 #[derive(Clone, Debug, Default)]
-pub(super) struct SharedRows(pub(super) Arc<OnceCell<(RecordBatch, MemoryReservation)>>);
+pub(super) struct SharedRows(pub(super) Arc<OnceCell<StoredRows>>);
 
 impl PartialEq for SharedRows {
     fn eq(&self, other: &Self) -> bool {
