@@ -447,6 +447,27 @@ class Spark(unittest.TestCase):
             db.execute(f"CREATE EXTERNAL TABLE spark{at} {columns} STORED AS PARQUET LOCATION '{name}'")
             self.assertEqual(rows(f"(SELECT * FROM spark{at} WHERE time >= '2024-01-31 15:00') x"), ROWS)
 
+    def int96_file(self, times):
+        table, file = pyarrow.table({"until": times}), io.BytesIO()
+        pyarrow.parquet.write_table(table, file, use_deprecated_int96_timestamps=True, store_schema=False)
+        return file.getvalue()
+
+    def test_int96_times_keep_far_years_and_nanoseconds(self):
+        far = self.int96_file(pyarrow.array([None, datetime.datetime(1, 1, 1), datetime.datetime(9999, 12, 31, 23, 59, 59, 999999)]))
+        fine = self.int96_file(pyarrow.array([1_000_000_000_123], pyarrow.timestamp("ns")))
+        read = "SELECT until::text FROM read_parquet('{}') WHERE until IS NOT NULL ORDER BY until"
+        found = db.execute(read.format(save(far, "parquet"))).fetchall()
+        self.assertEqual(found, [("0001-01-01 00:00:00+00",), ("9999-12-31 23:59:59.999999+00",)])
+        found = db.execute(f"SELECT until::bigint FROM read_parquet('{save(fine, 'parquet')}')").fetchall()
+        self.assertEqual(found, [(1_000_000_000_123,)])
+
+    def test_a_far_int96_time_that_its_column_cannot_hold_is_an_error(self):
+        near, far = (self.int96_file(pyarrow.array([datetime.datetime(year, 1, 1)])) for year in (2024, 9999))
+        name = save({"a.parquet": near, "b.parquet": far}, "parquet")
+        db.execute(f"CREATE EXTERNAL TABLE narrow (until TIMESTAMPTZ) STORED AS PARQUET LOCATION '{name}'")
+        with self.assertRaises(psycopg.DataError):
+            db.execute("SELECT until FROM narrow")
+
 
 db.execute("CREATE TABLE t (kwh DOUBLE, note STRING, TAGS(meter))")
 db.execute("CREATE TABLE keyless (time TIMESTAMPTZ, meter TEXT, kwh DOUBLE)")

@@ -6,6 +6,7 @@
 //! | `location` | where the files of a tenant are            |
 //! | `format`   | how rows are written in them               |
 //! | `listing`  | files as a table, read by DataFusion       |
+//! | `int96`    | the unit of Parquet's oldest type of times |
 //! | `text`     | CSV and JSON as a table, read by `intake`  |
 //! | `export`   | rows to files                              |
 //! | `rows`     | batches in the form that a reader asks for |
@@ -14,6 +15,7 @@
 
 pub mod export;
 pub mod format;
+mod int96;
 pub mod listing;
 pub mod location;
 pub mod rows;

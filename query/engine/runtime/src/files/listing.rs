@@ -9,7 +9,6 @@ use datafusion::catalog::{Session as Planning, TableProvider};
 use datafusion::datasource::file_format::FileFormat;
 use datafusion::datasource::file_format::avro::AvroFormat;
 use datafusion::datasource::file_format::json::JsonFormat;
-use datafusion::datasource::file_format::parquet::ParquetFormat;
 use datafusion::datasource::listing::{
     ListingOptions, ListingTable, ListingTableConfig, ListingTableUrl,
 };
@@ -26,6 +25,7 @@ use values::error::{Error, Result};
 
 use crate::database::threads::beside_the_network;
 use crate::files::format::{FileForm, FileKind};
+use crate::files::int96;
 use crate::files::location::files_error;
 use crate::files::text::{FileBytes, TextFormat, calendar, in_file};
 
@@ -136,19 +136,20 @@ impl Listing {
         let first = &files[0];
         let is_file = files.len() == 1 && first.location == *place;
         let url = url_of(name, place, !is_file)?;
-        let format = self.format(first.location.as_ref(), columns);
+        let (inferring, reading) = self.formats(&files, columns).await;
         let partitions = self.partitions.iter().map(|name| {
             let known = columns.and_then(|columns| columns.field_with_name(name).ok());
             (name.clone(), known.map_or(DataType::Utf8, |field| field.data_type().clone()))
         });
-        let options = ListingOptions::new(format)
+        let options = ListingOptions::new(inferring)
             .with_file_extension("")
             .with_table_partition_cols(partitions.collect());
-        let config = ListingTableConfig::new(url).with_listing_options(options);
-        Ok(match columns {
+        let config = ListingTableConfig::new(url).with_listing_options(options.clone());
+        let config = match columns {
             Some(columns) => config.with_schema(self.in_files(columns)),
             None => config.infer_schema(state).await?,
-        })
+        };
+        Ok(config.with_listing_options(ListingOptions { format: reading, ..options }))
     }
 
     /// Returns the columns that are in the files themselves.
@@ -158,12 +159,23 @@ impl Listing {
         Arc::new(Schema::new(fields.cloned().collect::<Vec<_>>()))
     }
 
-    fn format(&self, name: &str, columns: Option<&Schema>) -> Arc<dyn FileFormat> {
-        let compression = self.form.compression(name);
-        match self.form.kind {
-            FileKind::Parquet => Arc::new(parquet_format()),
+    /// Returns the format that infers the columns of some files, and the one that reads their rows.
+    async fn formats(
+        &self,
+        files: &[ObjectMeta],
+        columns: Option<&Schema>,
+    ) -> (Arc<dyn FileFormat>, Arc<dyn FileFormat>) {
+        let format: Arc<dyn FileFormat> = match self.form.kind {
+            FileKind::Parquet => {
+                let file = files.iter().find(|file| file.size > 0).unwrap_or(&files[0]);
+                let bytes_max =
+                    columns.map_or(int96::INFERRING_BYTES_MAX, |_| int96::READING_BYTES_MAX);
+                let sample = int96::Sample::of(self.location.store.as_ref(), file, bytes_max).await;
+                return (Arc::new(sample.inferring()), Arc::new(sample.reading()));
+            }
             FileKind::Avro => Arc::new(AvroFormat),
             FileKind::Text(TextKind::Json) if columns.is_none_or(has_nested) => {
+                let compression = self.form.compression(files[0].location.as_ref());
                 Arc::new(JsonFormat::default().with_file_compression_type(compression))
             }
             FileKind::Text(kind) => Arc::new(TextFormat {
@@ -171,7 +183,8 @@ impl Listing {
                 form: self.form.clone(),
                 location: self.location.clone(),
             }),
-        }
+        };
+        (Arc::clone(&format), format)
     }
 
     /// Finds the columns of text files, whose instants get a zone.
@@ -205,16 +218,6 @@ impl Listing {
         }
         Ok(files)
     }
-}
-
-/// Returns the reader of Parquet. A time of the type INT96, which Spark, Hive and Impala write, is an
-/// instant, although the file names no zone.
-fn parquet_format() -> ParquetFormat {
-    let format = ParquetFormat::new().with_force_view_types(false);
-    let mut options = format.options().clone();
-    options.global.coerce_int96 = Some("ns".to_owned());
-    options.global.coerce_int96_tz = Some("UTC".to_owned());
-    format.with_options(options)
 }
 
 /// Returns whether there are objects or arrays, for which JSON needs DataFusion's reader.
