@@ -17,7 +17,7 @@ CPU_SECONDS = 4
 # Bytes of a text, and rows. The first is enough to show a time that grows with the square of a length.
 SIZES = [(400_000, 1), (16_000_000, 1), (20_000, 8000)] if IS_LONG else [(400_000, 1)]
 # The first two are beyond most limits, and the last is just within them.
-NUMBERS = ["2147483647", "-9223372036854775807", "8000000"]
+NUMBERS = ["2147483647", "-9223372036854775808", "8000000"]
 USUAL = ["", "tx", "i8", "f8", "ia", "tz", "jb", "tx, tx", "tx, 2", "ia, 2", "ia, ia", "f8, 2", "tz, f8", "tx, 2, tx", "tx, tx, tx"]
 # It would take long by design.
 LEFT_OUT = {"pg_sleep"}

@@ -162,7 +162,10 @@ impl AggregateUDFImpl for StatsAgg {
 /// A mean, and sums of the second to the fourth power of the distances to it.
 #[derive(Clone, Copy, Debug, Default)]
 struct Powers {
-    mean: f64,
+    /// The first value. The mean is kept relative to it, because a large mean has no digits left for a small spread.
+    origin: f64,
+    /// The sum of the distances to `origin`.
+    distances: f64,
     sums: [f64; 3],
 }
 
@@ -175,9 +178,18 @@ struct Moments {
 }
 
 impl Powers {
+    fn point(origin: f64) -> Self {
+        Self { origin, ..Self::default() }
+    }
+
+    /// Returns how far the mean of other values lies above this one.
+    fn gap(self, own: f64, other: Self, others: f64) -> f64 {
+        (other.origin - self.origin) + (other.distances / others - self.distances / own)
+    }
+
     fn joined(self, own: f64, other: Self, others: f64) -> Self {
         let n = own + others;
-        let delta = other.mean - self.mean;
+        let delta = self.gap(own, other, others);
         let ([a2, a3, a4], [b2, b3, b4]) = (self.sums, other.sums);
         let product = own * others;
         let second = a2 + b2 + delta.powi(2) * product / n;
@@ -190,7 +202,8 @@ impl Powers {
             + delta.powi(4) * product * (own * own - product + others * others) / n.powi(3)
             + 6.0 * delta.powi(2) * (own * own * b2 + others * others * a2) / n.powi(2)
             + 4.0 * delta * (own * b3 - others * a3) / n;
-        Self { mean: self.mean + delta * others / n, sums: [second, third, fourth] }
+        let distances = self.distances + other.distances + (other.origin - self.origin) * others;
+        Self { origin: self.origin, distances, sums: [second, third, fourth] }
     }
 }
 
@@ -201,7 +214,7 @@ impl Moments {
             return;
         }
         let n = self.n + other.n;
-        let (dx, dy) = (other.x.mean - self.x.mean, other.y.mean - self.y.mean);
+        let (dx, dy) = (self.x.gap(self.n, other.x, other.n), self.y.gap(self.n, other.y, other.n));
         self.sxy += other.sxy + dx * dy * self.n * other.n / n;
         self.x = self.x.joined(self.n, other.x, other.n);
         self.y = self.y.joined(self.n, other.y, other.n);
@@ -215,8 +228,7 @@ impl Accumulator for Moments {
             (values[0].as_primitive::<Float64Type>(), values[1].as_primitive::<Float64Type>());
         for (y, x) in ys.iter().zip(xs) {
             if let (Some(y), Some(x)) = (y, x) {
-                let point = |mean| Powers { mean, sums: [0.0; 3] };
-                self.join(Self { n: 1.0, x: point(x), y: point(y), sxy: 0.0 });
+                self.join(Self { n: 1.0, x: Powers::point(x), y: Powers::point(y), sxy: 0.0 });
             }
         }
         Ok(())
@@ -231,7 +243,9 @@ impl Accumulator for Moments {
             let n = counts.value(row) as f64;
             let sum = |at: usize| states[at + 1].as_primitive::<Float64Type>().value(row);
             let powers = |at: usize| Powers {
-                mean: sum(at) / n,
+                origin: sum(at) / n,
+                // What the division has rounded away.
+                distances: (sum(at) / n).mul_add(-n, sum(at)),
                 sums: [sum(at + 1), sum(at + 2), sum(at + 3)],
             };
             self.join(Self { n, x: powers(0), y: powers(4), sxy: sum(8) });
@@ -243,7 +257,7 @@ impl Accumulator for Moments {
         let Self { n, x, y, sxy } = *self;
         let mut state = vec![ScalarValue::UInt64(Some(n as u64))];
         for powers in [x, y] {
-            state.push(number(powers.mean * n));
+            state.push(number(powers.origin.mul_add(n, powers.distances)));
             state.extend(powers.sums.map(number));
         }
         state.push(number(sxy));
@@ -271,7 +285,7 @@ mod tests {
     #[test]
     fn moments_joined_are_the_moments_of_all() {
         let values: Vec<f64> = (0..40_u32).map(|at| f64::from(at * at % 17) - 3.5).collect();
-        let point = |mean| Powers { mean, sums: [0.0; 3] };
+        let point = Powers::point;
         let of = |values: &[f64]| {
             let mut all = Moments::default();
             for x in values {

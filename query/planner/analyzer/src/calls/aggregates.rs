@@ -135,7 +135,9 @@ impl Analyzer<'_> {
                 return self.label_at(best, &value.ty);
             }
             ("min" | "max", [value]) if value.ty.is_log_position() => {
-                return self.outermost_position(name, value, clauses);
+                let keyed = self.keyed_position(value.clone())?;
+                let best = self.aggregate(name, vec![keyed], clauses)?;
+                return self.position_of_keyed(best);
             }
             ("min" | "max", [value]) if value.ty.is_array() && !is_window => {
                 return self.outermost_array(name, value, clauses);
@@ -179,19 +181,6 @@ impl Analyzer<'_> {
             _ => {}
         }
         self.checked_aggregate(name, arguments, clauses)
-    }
-
-    /// `min` or `max` of positions in a log.
-    fn outermost_position(
-        &mut self,
-        name: &str,
-        position: &Typed,
-        clauses: &Clauses,
-    ) -> Result<Typed> {
-        let key = Typed::of_form(self.sort_key(position.clone())?, DataType::Utf8);
-        let keyed = self.expand("$1 || $2::text", vec![key, position.clone()])?;
-        let best = self.aggregate(name, vec![keyed], clauses)?;
-        Ok(self.expand("substr($1, 17)::text", vec![best])?.with_type(position.ty.clone()))
     }
 
     /// `string_agg` with an order, by way of an array.

@@ -58,7 +58,7 @@ const EXPRESSIONS: [(&str, usize, &str); 22] = [
     ("array_length", 2, "nullif(own.array_length($1, $2), 0)::integer"),
     ("array_ndims", 1, "CASE WHEN own.cardinality($1) > 0 THEN own.array_ndims($1)::integer END"),
     ("array_position", 2, "own.array_position($1, $2)::integer"),
-    ("array_position", 3, "own.array_position($1, $2, $3)::integer"),
+    ("array_position", 3, "own.array_position($1, $2, CASE WHEN $3 < 1 THEN 1 WHEN $3 > own.cardinality($1) THEN own.cardinality($1)::bigint + 1 ELSE $3 END)::integer"),
     ("array_positions", 2, "own.array_positions($1, $2)::integer[]"),
     ("cardinality", 1, "own.cardinality($1)::integer"),
     ("current_timestamp", 1, "now()"),
@@ -353,6 +353,14 @@ impl Analyzer<'_> {
             && let Some(value) = self.null_if_mixed(value, other)?
         {
             return Ok(value);
+        }
+        if matches!(name, "greatest" | "least")
+            && arguments.iter().any(|argument| argument.ty.is_log_position())
+        {
+            let keyed = arguments.into_iter().map(|argument| self.keyed_position(argument));
+            let keyed = keyed.collect::<Result<_>>()?;
+            let best = self.implementation(name, keyed)?;
+            return self.position_of_keyed(best);
         }
         let first = arguments[0].ty.clone();
         let construct = name.to_uppercase();

@@ -137,7 +137,7 @@ impl Analyzer<'_> {
             .is_some_and(|(_, entry)| entry.path.len() == 1)
     }
 
-    fn unqualified(&self, name: &ast::Ident) -> Result<Option<Typed>> {
+    pub(super) fn unqualified(&self, name: &ast::Ident) -> Result<Option<Typed>> {
         let innermost = self.context.levels.last();
         for (up, level) in self.levels() {
             let own_alias = || alias(level, name).filter(|_| up == 0);

@@ -220,7 +220,7 @@ impl Analyzer<'_> {
         if values.iter().any(|value| value.ty.oid() == pg::BPCHAR) {
             return self.without_blanks(values);
         }
-        if !is_equality && values.iter().any(|value| value.ty.is_log_position()) {
+        if values.iter().any(|value| value.ty.is_log_position()) {
             return values
                 .into_iter()
                 .map(|value| self.expand(LOG_POSITION_KEY, vec![value]))
@@ -337,6 +337,17 @@ impl Analyzer<'_> {
             _ if self.has_blanks(&value.ty) => self.trimmed(value),
             _ => Ok(super::numerics::keyed(value)),
         }
+    }
+
+    /// Returns a `pg_lsn` behind its key, so that the least or greatest text has the least or greatest position.
+    pub(crate) fn keyed_position(&mut self, position: Typed) -> Result<Typed> {
+        let key = self.expand(LOG_POSITION_KEY, vec![position.clone()])?;
+        self.expand("$1 || $2::text", vec![key, position])
+    }
+
+    /// Undoes [`Self::keyed_position`].
+    pub(crate) fn position_of_keyed(&mut self, keyed: Typed) -> Result<Typed> {
+        self.expand("substr($1, 17)::pg_lsn", vec![keyed])
     }
 
     /// Returns what a value is sorted by. That of an enum is the place of its label.

@@ -36,6 +36,27 @@ fn text_of(tree: &ast::Expr) -> Result<String> {
     })
 }
 
+/// Returns an operand whose first number has become an interval, as in `INTERVAL -1 * n`.
+fn signed_literal(sign: ast::UnaryOperator, operand: &ast::Expr) -> Option<ast::Expr> {
+    match operand {
+        ast::Expr::BinaryOp { left, op, right } => Some(ast::Expr::BinaryOp {
+            left: Box::new(signed_literal(sign, left)?),
+            op: op.clone(),
+            right: right.clone(),
+        }),
+        ast::Expr::Value(_) if text_of(operand).is_ok() => {
+            Some(ast::Expr::Interval(ast::Interval {
+                value: Box::new(ast::Expr::UnaryOp { op: sign, expr: Box::new(operand.clone()) }),
+                leading_field: None,
+                leading_precision: None,
+                last_field: None,
+                fractional_seconds_precision: None,
+            }))
+        }
+        _ => None,
+    }
+}
+
 /// Returns PostgreSQL's fields for the first and the last one that are written.
 fn fields(first: &DateTimeField, last: Option<&DateTimeField>) -> Option<IntervalFields> {
     use DateTimeField::{Day, Hour, Minute, Month, Second, Year};
@@ -98,6 +119,35 @@ fn in_full(text: &str, fields: Option<IntervalFields>) -> String {
 }
 
 impl Analyzer<'_> {
+    /// Returns `… INTERVAL -1` with the literal that it is where no column is named `interval`. The parser cannot
+    /// know that, and has made a sum or a difference of it.
+    pub(super) fn with_signed_interval(
+        &self,
+        left: &ast::Expr,
+        op: &ast::BinaryOperator,
+        right: &ast::Expr,
+    ) -> Option<ast::Expr> {
+        let sign = match op {
+            ast::BinaryOperator::Minus => ast::UnaryOperator::Minus,
+            ast::BinaryOperator::Plus => ast::UnaryOperator::Plus,
+            _ => return None,
+        };
+        match left {
+            ast::Expr::BinaryOp { left, op: outer, right: last } => {
+                let last = Box::new(self.with_signed_interval(last, op, right)?);
+                Some(ast::Expr::BinaryOp { left: left.clone(), op: outer.clone(), right: last })
+            }
+            ast::Expr::Identifier(name)
+                if name.quote_style.is_none()
+                    && name.value.eq_ignore_ascii_case("interval")
+                    && matches!(self.unqualified(name), Ok(None)) =>
+            {
+                signed_literal(sign, right)
+            }
+            _ => None,
+        }
+    }
+
     pub(super) fn interval(&mut self, interval: &ast::Interval) -> Result<Typed> {
         let ast::Interval {
             value,

@@ -113,6 +113,9 @@ impl Analyzer<'_> {
             BinaryOperator::Overlaps => return self.overlaps(left, right),
             _ => {}
         }
+        if let Some(tree) = self.with_signed_interval(left, op, right) {
+            return self.expr(&tree);
+        }
         if self.is_postgresql()
             && let Some(tree) = regrouped(left, op, right)
         {

@@ -16,7 +16,7 @@ use values::types::short_name;
 use crate::analyzer::Analyzer;
 
 /// Types of PostgreSQL's catalog that are plain texts here.
-const TEXTS: [&str; 6] = ["aclitem", "cidr", "inet", "jsonpath", "pg_lsn", "pg_node_tree"];
+const TEXTS: [&str; 5] = ["aclitem", "cidr", "inet", "jsonpath", "pg_node_tree"];
 
 /// A type as it is written.
 pub(super) struct Target {
@@ -153,7 +153,7 @@ impl Analyzer<'_> {
             (None, Some(_)) if self.is_postgresql() && matches!(name, "cidr" | "inet") => {
                 return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::Address });
             }
-            (None, Some(_)) if self.is_postgresql() && name == "pg_lsn" => {
+            (None, Some(_)) if name == "pg_lsn" => {
                 return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::LogPosition });
             }
             (None, Some(_)) if TEXTS.contains(&name) => Some(self.usual(pg::TEXT)),
