@@ -139,5 +139,5 @@ async fn blocking<T: Send + 'static>(
 }
 
 fn unavailable(message: impl Into<String>) -> Error {
-    Error::Remote { kind: model::ErrorKind::Unavailable, message: message.into() }
+    Error::of_kind(model::ErrorKind::Unavailable, message)
 }

@@ -68,7 +68,7 @@ impl ChangeLog {
                 || !self.cluster.enable_formats(Formats::CHANGES).await
             {
                 let message = "the change log needs all nodes upgraded".to_owned();
-                return Err(Error::Remote { kind: ErrorKind::Conflict, message });
+                return Err(Error::of_kind(ErrorKind::Conflict, message));
             }
             let history = RandomState::new().hash_one(self.cluster.clock.now_ns());
             let reader = self.begin(JournalCommand::CreateReader { reader, history }).await?;
@@ -235,11 +235,13 @@ async fn submit(cluster: &Cluster, command: JournalCommand) -> meta::Result<Repl
 
 fn reader_error(error: meta::Error) -> Error {
     match error {
-        meta::Error::Refused { kind: ErrorKind::NotFound, message } => Error::ReaderLost(message),
+        meta::Error::Refused { kind: ErrorKind::NotFound, message, .. } => {
+            Error::ReaderLost(message)
+        }
         error => error.into(),
     }
 }
 
 fn unavailable(message: impl Into<String>) -> Error {
-    Error::Remote { kind: ErrorKind::Unavailable, message: message.into() }
+    Error::of_kind(ErrorKind::Unavailable, message)
 }

@@ -1,6 +1,8 @@
 //! What can go wrong between a query and its data.
 
-use model::{BucketId, ErrorKind};
+use meta::{Catalog, Formats};
+use model::{BucketId, ErrorKind, NodeId, Reason};
+use serde::{Deserialize, Serialize};
 
 /// An error of the cluster.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +69,8 @@ pub enum Error {
         first: String,
         /// Its kind.
         kind: ErrorKind,
+        /// Its reason.
+        reason: Reason,
     },
     /// The rows are later than their bucket may hold any more: they belong to another. Nothing was stored.
     #[error("bucket {bucket} takes no rows so late any more")]
@@ -85,6 +89,8 @@ pub enum Error {
     Remote {
         /// What a caller can do about it.
         kind: ErrorKind,
+        /// Why it failed.
+        reason: Reason,
         /// What it says.
         message: String,
     },
@@ -119,6 +125,9 @@ pub enum Error {
     /// The cluster is a standby, or was demoted. Nothing was stored.
     #[error("cluster is read-only: write to the primary")]
     ReadOnly,
+    /// An administrator has killed the job, or the catalog's leader took its node for lost.
+    #[error("canceling statement because its job was undone")]
+    JobUndone,
     /// A fault of ours.
     #[error("internal error: {0}")]
     Internal(String),
@@ -153,12 +162,81 @@ impl Error {
             | Self::Ended { .. }
             | Self::Unanswered(_) => ErrorKind::Unavailable,
             Self::Downsampled { .. } => ErrorKind::InvalidInput,
-            Self::ReaderLost(_) | Self::ReadOnly | Self::ConditionFailed => ErrorKind::Conflict,
+            Self::ReaderLost(_) | Self::ReadOnly | Self::ConditionFailed | Self::JobUndone => {
+                ErrorKind::Conflict
+            }
             Self::Internal(_) => ErrorKind::Internal,
         }
     }
 
+    /// Returns why it failed.
+    pub fn reason(&self) -> Reason {
+        match self {
+            Self::Meta(error) => error.reason(),
+            Self::Storage(error) => error.reason(),
+            Self::Partial { reason, .. } | Self::Remote { reason, .. } => *reason,
+            Self::SeriesLimit { .. } => Reason::TooManySeries,
+            Self::DiskFull { .. } => Reason::DiskFull,
+            Self::ReadOnly => Reason::ReadOnlyCluster,
+            Self::JobUndone => Reason::Canceled,
+            _ => Reason::Other,
+        }
+    }
+
+    /// Makes an error of which callers need only the kind.
+    pub fn of_kind(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self::Remote { kind, reason: Reason::Other, message: message.into() }
+    }
+
+    /// Names the node that has reported it.
+    #[must_use]
+    pub fn at_node(self, node: NodeId) -> Self {
+        let message = format!("{self} (node {node})");
+        Self::Remote { kind: self.kind(), reason: self.reason(), message }
+    }
+
+    /// Makes the error of parts of a write whose outcome nobody has told.
+    pub(crate) fn unconfirmed(parts: String, first: String) -> Self {
+        Self::Partial { parts, first, kind: ErrorKind::Unavailable, reason: Reason::Other }
+    }
+
+    /// Makes the error of a write of which these parts have failed with this first error.
+    pub(crate) fn of_parts(&self, parts: String) -> Self {
+        Self::Partial { parts, first: self.to_string(), kind: self.kind(), reason: self.reason() }
+    }
+
     pub(crate) fn internal(error: impl ToString) -> Self {
         Self::Internal(error.to_string())
+    }
+}
+
+/// An error in a message that has no names for its fields, so that older nodes cannot skip one.
+// FORMAT: docs/formats/rpc.md, v3
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum SentFailure {
+    /// As all nodes send it once they are upgraded.
+    WithReason(ErrorKind, String, Reason),
+    /// As nodes up to 0.3.0 send and read it.
+    Plain(ErrorKind, String),
+}
+
+impl SentFailure {
+    /// Returns an error in the form that all nodes of a catalog read.
+    pub fn of(error: &Error, catalog: &Catalog) -> Self {
+        match catalog.uses_formats(Formats::REASONS) {
+            true => Self::WithReason(error.kind(), error.to_string(), error.reason()),
+            false => Self::Plain(error.kind(), error.to_string()),
+        }
+    }
+
+    /// Returns the error that another node has sent.
+    pub fn into_error(self) -> Error {
+        match self {
+            Self::WithReason(kind, message, reason) => Error::Remote { kind, reason, message },
+            Self::Plain(kind, message) => {
+                Error::Remote { kind, reason: Reason::of_older_node(kind, &message), message }
+            }
+        }
     }
 }

@@ -7,6 +7,7 @@
 //! | `transaction`  | uncommitted changes, change locks, one- and two-phase commit |
 //! | `replicas`     | Raft groups over vnodes: leaders, members, balance, repair   |
 //! | `maintenance`  | flushes, compactions, expiry, disk space                     |
+//! | `jobs`         | changes of tables that commit rows ahead, and their undo     |
 //! | `rpc`          | requests between nodes about rows                            |
 //! | `coordination` | advisory locks, and messages between sessions                |
 //! | `change_log`   | cuts of what was applied, and their readers                  |
@@ -18,6 +19,7 @@ mod backup;
 mod change_log;
 mod coordination;
 mod error;
+mod jobs;
 mod maintenance;
 mod read;
 mod replicas;
@@ -58,7 +60,8 @@ pub use coordination::lock_table::{
 };
 pub use coordination::locks::{AdvisoryLocks, OnLockLost};
 pub use coordination::relay::Relay;
-pub use error::{Error, Result};
+pub use error::{Error, Result, SentFailure};
+pub use jobs::RunningJob;
 use maintenance::disk_space;
 use maintenance::disk_space::DiskSpace;
 pub use maintenance::end_bucket::EndedBucket;

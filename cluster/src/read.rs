@@ -429,7 +429,7 @@ impl Cluster {
         }
         if from == ReadFrom::UNCONFIRMED {
             let message = format!("no replica of replica set {} answers", set.id);
-            return Err(Error::Remote { kind: ErrorKind::Unavailable, message });
+            return Err(Error::of_kind(ErrorKind::Unavailable, message));
         }
         self.scan_replica_set(bucket, set, request).await
     }

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use meta::{Bucket, Catalog, Command, ReplicaSet, VnodePlace};
 use model::points::array_bytes;
-use model::{BucketId, DatabaseId, ErrorKind, Points, TableSchema};
+use model::{BucketId, DatabaseId, Points, TableSchema};
 use replication::transport::copy_in_place;
 use tskv::wal::WAL_ENTRY_BYTES_MAX;
 use tskv::{Outcome, encode_write};
@@ -118,11 +118,7 @@ impl Cluster {
             let some_are_in = refused.len() < count;
             match Box::pin(self.write_again(database, refused, consistency)).await {
                 Err(error) if some_are_in && !matches!(error, Error::Partial { .. }) => {
-                    Err(Error::Partial {
-                        parts: format!("bucket {bucket}"),
-                        first: error.to_string(),
-                        kind: error.kind(),
-                    })
+                    Err(error.of_parts(format!("bucket {bucket}")))
                 }
                 Err(error) => Err(error),
                 Ok(()) => self.check_not_replaced(&replaceable).await,
@@ -211,7 +207,7 @@ impl Cluster {
         buckets.dedup();
         let Some((_, first)) = failed.into_iter().next() else { return Ok(refused) };
         let parts = format!("bucket {} ({} of {count} parts)", buckets.join(", "), parts);
-        Err(Error::Partial { parts, first: first.to_string(), kind: first.kind() })
+        Err(first.of_parts(parts))
     }
 
     /// Returns whether a part was not taken because its bucket has ended, or is gone.
@@ -326,11 +322,9 @@ impl Cluster {
         };
         let index = proposed.map_err(|error| match error {
             // Who repeats it would store such rows again.
-            Error::Unanswered(first) if part.keyless => Error::Partial {
-                parts: format!("bucket {}", part.bucket.id),
-                first,
-                kind: ErrorKind::Unavailable,
-            },
+            Error::Unanswered(first) if part.keyless => {
+                Error::unconfirmed(format!("bucket {}", part.bucket.id), first)
+            }
             error => error,
         })?;
         if consistency == Consistency::All {
@@ -348,10 +342,10 @@ impl Cluster {
         let members = set.vnodes.iter().filter(|place| place.state.counts());
         let applied = members.map(|place| async move {
             let applied = self.wait_for_one((bucket, set), place, index).await;
-            applied.map_err(|error| Error::Partial {
-                parts: format!("bucket {}, by a majority but not node {}", bucket.id, place.node),
-                first: error.to_string(),
-                kind: ErrorKind::Unavailable,
+            applied.map_err(|error| {
+                let parts =
+                    format!("bucket {}, by a majority but not node {}", bucket.id, place.node);
+                Error::unconfirmed(parts, error.to_string())
             })
         });
         join_all(applied).await.into_iter().collect()
@@ -456,10 +450,8 @@ pub(crate) fn applied(bucket: BucketId, response: Response) -> Result<u64> {
         Some(Outcome::Busy) => Err(Error::Busy),
         Some(Outcome::ConditionFailed) => Err(Error::ConditionFailed),
         Some(Outcome::Closed) => Err(Error::Downsampled { bucket }),
-        Some(Outcome::Unknown) | None => Err(Error::Partial {
-            parts: format!("bucket {bucket}"),
-            first: "the outcome is unknown".to_owned(),
-            kind: ErrorKind::Unavailable,
-        }),
+        Some(Outcome::Unknown) | None => {
+            Err(Error::unconfirmed(format!("bucket {bucket}"), "the outcome is unknown".to_owned()))
+        }
     }
 }

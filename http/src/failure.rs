@@ -3,7 +3,7 @@
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use model::sqlstate;
+use model::{Reason, sqlstate};
 use query::Error;
 use serde_json::json;
 
@@ -39,6 +39,7 @@ pub(crate) enum Dialect {
 pub(crate) struct Failure {
     status: StatusCode,
     sqlstate: &'static str,
+    reason: Reason,
     message: String,
     lines: Vec<serde_json::Value>,
     /// InfluxDB's words for what is wrong with some of the lines.
@@ -51,7 +52,8 @@ impl Failure {
         sqlstate: &'static str,
         message: impl Into<String>,
     ) -> Self {
-        Self { status, sqlstate, message: message.into(), lines: Vec::new(), influx_cause: None }
+        let (reason, message) = (Reason::Other, message.into());
+        Self { status, sqlstate, reason, message, lines: Vec::new(), influx_cause: None }
     }
 
     /// Adds what was wrong line by line.
@@ -101,6 +103,11 @@ impl Failure {
         matches!(self.status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE)
     }
 
+    /// Returns whether a user has stopped the statement.
+    pub(crate) fn is_canceled(&self) -> bool {
+        self.reason == Reason::Canceled
+    }
+
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "08P01", message)
     }
@@ -109,15 +116,14 @@ impl Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         // Agents drop rows that get a 4xx. During a switch they must keep them for the next primary.
-        let is_no_primary = error.sqlstate == sqlstate::READ_ONLY_SQL_TRANSACTION
-            && error.message.contains("cluster");
+        let is_no_primary = error.reason == Reason::ReadOnlyCluster;
         let status =
             if is_no_primary { StatusCode::SERVICE_UNAVAILABLE } else { status_of(error.sqlstate) };
         let message = match error.hint {
             Some(hint) => format!("{} ({hint})", error.message),
             None => error.message,
         };
-        Self::new(status, error.sqlstate, message)
+        Self { reason: error.reason, ..Self::new(status, error.sqlstate, message) }
     }
 }
 
@@ -289,7 +295,7 @@ fn flux_failure(mut failure: Failure) -> Response {
 
 fn promql_failure(mut failure: Failure) -> Response {
     let (status, error_type) = match failure.status.as_u16() {
-        408 if failure.message.ends_with("user request") => (499, "canceled"),
+        408 if failure.is_canceled() => (499, "canceled"),
         408 => (503, "timeout"),
         413 | 422 => (422, "execution"),
         404 => (404, "not_found"),

@@ -249,7 +249,7 @@ pub(crate) fn status_of(failure: &Failure) -> Status {
     let code = match (failure.sqlstate(), failure.status()) {
         (sqlstate::FEATURE_NOT_SUPPORTED, _) => Code::Unimplemented,
         (_, StatusCode::SERVICE_UNAVAILABLE) => Code::Unavailable,
-        (sqlstate::QUERY_CANCELED, _) if message.ends_with("user request") => Code::Cancelled,
+        (sqlstate::QUERY_CANCELED, _) if failure.is_canceled() => Code::Cancelled,
         (
             sqlstate::DUPLICATE_TABLE
             | sqlstate::DUPLICATE_SCHEMA

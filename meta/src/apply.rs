@@ -7,6 +7,7 @@ mod cold;
 mod comments;
 mod databases;
 mod enums;
+pub(crate) mod jobs;
 mod nodes;
 mod policies;
 mod relations;
@@ -24,8 +25,8 @@ mod views;
 
 use std::collections::BTreeMap;
 
-use model::ErrorKind;
 use model::schema::NAME_BYTES_MAX;
+use model::{ErrorKind, Reason};
 
 use crate::catalog::{Catalog, Change, Counters, Entity, Key, LoginMethod};
 use crate::command::{COMMANDS_MAX, Command, NewUser, Reply};
@@ -36,11 +37,11 @@ use buckets::{begin_end, create_bucket, create_table_set, end_bucket, reset_repl
 pub use databases::SHARDS_MAX;
 use databases::{define_database, new_database, options_within};
 use model::time::MINUTE_NS;
+pub use nodes::cluster_number;
 use nodes::{
     add_vnode, alter_node, give_up_vnode, leave_vnode, prefer_vnode, rebuild_vnode, register_node,
     register_successor, remove_node, remove_vnode, vnode_joined,
 };
-pub use nodes::{cluster_number, is_removal};
 use policies::define_policy;
 use restore::reserve;
 use tables::{alter_table, create_table, drop_table};
@@ -127,6 +128,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::ExpectTable { table, version } => expect_table(catalog, table, version)?,
         Command::Bootstrap { verifier } => bootstrap(catalog, verifier, changes)?,
         Command::Cold(command) => cold::apply(catalog, command, changes)?,
+        Command::Job(command) => jobs::apply(catalog, command, changes)?,
         Command::NewSession => return Ok(new_session(changes)),
         Command::CreateTenant { .. }
         | Command::AlterTenant { .. }
@@ -284,7 +286,7 @@ fn check_free(what: &str, name: &str, taken: Option<Option<i64>>) -> Result<()> 
                 "{what} \"{name}\" waits to be dropped: RECOVER {} {name} brings it back",
                 what.to_uppercase()
             );
-            Err(Error::refused(ErrorKind::AlreadyExists, message))
+            Err(Error::refused_for(Reason::of_object(what), ErrorKind::AlreadyExists, message))
         }
     }
 }

@@ -5,6 +5,7 @@ mod cold;
 mod counters;
 mod credentials;
 mod downsampling;
+mod jobs;
 mod log_state;
 mod logged_rows;
 mod nodes;
@@ -32,6 +33,7 @@ pub use cold::{Base, BaseContents, BaseState, ColdOptions};
 pub(crate) use counters::Counters;
 pub use credentials::{ApiToken, LoginMethod};
 pub use downsampling::{Downsample, Expiry, Retained, States, Tier};
+pub use jobs::{Job, JobKind, JobPhase, JobProgress};
 pub(crate) use log_state::LogState;
 pub use log_state::{ClusterRole, LogScope, Standby};
 pub use logged_rows::CatalogRow;
@@ -433,6 +435,7 @@ pub struct Catalog {
     views: OrdMap<TableId, Arc<View>>,
     policies: BTreeMap<PolicyId, Arc<PlacementPolicy>>,
     schedules: OrdMap<ScheduleId, Arc<Schedule>>,
+    jobs: OrdMap<TableId, Arc<Job>>,
     bases: OrdMap<BaseId, Arc<Base>>,
     set_bases: OrdSet<(ReplicaSetId, BaseId)>,
     database_names: OrdMap<(TenantId, String), DatabaseId>,
@@ -541,7 +544,7 @@ impl Catalog {
 
     /// Returns a table of any kind, or a sequence, by name.
     pub fn relation(&self, database: DatabaseId, name: &str) -> Option<&Arc<Table>> {
-        self.relation_or_copy(database, name).filter(|table| table.copied_by().is_none())
+        self.relation_or_copy(database, name).filter(|table| !table.is_copy())
     }
 
     /// Finds the unfinished copy of a table too, whose rows may not be committed.
@@ -580,7 +583,7 @@ impl Catalog {
 
     /// Returns the tables of all kinds and the sequences of a database, by name.
     pub fn relations(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<Table>> {
-        self.relations_and_copies(database).filter(|table| table.copied_by().is_none())
+        self.relations_and_copies(database).filter(|table| !table.is_copy())
     }
 
     /// Returns the unfinished copies of tables too, which clients and backups must not see.
@@ -725,6 +728,7 @@ impl Catalog {
                 }
                 self.tables.insert(table.id, Arc::new(table));
             }
+            Entity::Job(job) => drop(self.jobs.insert(job.id, Arc::new(job))),
             Entity::Base(base) => self.put_base(base),
             Entity::Bucket(bucket) => self.put_bucket(bucket),
             Entity::Node(node) => {
@@ -772,6 +776,7 @@ impl Catalog {
                     }
                 }
             }
+            Key::Job(id) => drop(self.jobs.remove(&id)),
             Key::Base(id) => self.delete_base(id),
             Key::Bucket(id) => self.delete_bucket(id),
             Key::Node(id) => drop(self.nodes.remove(&id)),

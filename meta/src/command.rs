@@ -389,6 +389,8 @@ pub enum Command {
     Journal(crate::JournalCommand),
     /// Changes the role of the cluster, or advances a standby. Needs [`Formats::CHANGES`].
     Role(crate::RoleCommand),
+    /// Begins, advances or ends a job. Needs [`Formats::JOBS`].
+    Job(crate::JobCommand),
     /// Makes a placement policy.
     CreatePolicy {
         /// Its name.
@@ -509,6 +511,7 @@ impl Command {
                 | Self::ExpireBucket { .. }
                 | Self::Cold(_)
                 | Self::Journal(_)
+                | Self::Job(crate::JobCommand::Undo(_))
                 | Self::RemoveVnode { .. }
         )
     }
@@ -621,6 +624,15 @@ pub struct NewColumn {
     pub default: Option<String>,
 }
 
+impl From<model::Column> for NewColumn {
+    fn from(column: model::Column) -> Self {
+        let model::Column {
+            name, kind, not_null, codec, shape, declared, exact_type, default, ..
+        } = column;
+        Self { name, kind, not_null, codec, shape, declared, exact_type, default }
+    }
+}
+
 /// A change of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AlterTable {
@@ -711,6 +723,7 @@ impl Command {
                 | Self::ExpireBucket { .. }
                 | Self::Cold(_)
                 | Self::Journal(_)
+                | Self::Job(crate::JobCommand::Advance(..) | crate::JobCommand::Undo(_))
                 | Self::BeginEnd { .. }
                 | Self::EndBucket { .. }
                 | Self::RegisterNode(_)

@@ -1,6 +1,6 @@
 //! What can go wrong with the catalog.
 
-use model::ErrorKind;
+use model::{ErrorKind, Reason};
 use serde::{Deserialize, Serialize};
 
 /// An error of the catalog. `Refused` is the deterministic answer of the state machine.
@@ -13,6 +13,9 @@ pub enum Error {
         kind: ErrorKind,
         /// Names the object.
         message: String,
+        /// Read it by [`Error::reason`]: leaders up to 0.3.0 send none.
+        #[serde(default)]
+        reason: Option<Reason>,
     },
     /// The catalog cannot be changed now.
     #[error("the catalog is unavailable: {0}")]
@@ -38,15 +41,31 @@ impl Error {
         }
     }
 
+    /// Returns why it failed.
+    pub fn reason(&self) -> Reason {
+        match self {
+            Self::Refused { kind, message, reason } => {
+                reason.unwrap_or_else(|| Reason::of_older_node(*kind, message))
+            }
+            Self::Unavailable(_) | Self::Unknown(_) | Self::Corrupt(_) => Reason::Other,
+        }
+    }
+
     pub(crate) fn refused(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self::Refused { kind, message: message.into() }
+        Self::refused_for(Reason::Other, kind, message)
+    }
+
+    pub(crate) fn refused_for(reason: Reason, kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self::Refused { kind, message: message.into(), reason: Some(reason) }
     }
 
     pub(crate) fn not_found(what: &str, name: &str) -> Self {
-        Self::refused(ErrorKind::NotFound, format!("{what} \"{name}\" does not exist"))
+        let message = format!("{what} \"{name}\" does not exist");
+        Self::refused_for(Reason::of_object(what), ErrorKind::NotFound, message)
     }
 
     pub(crate) fn exists(what: &str, name: &str) -> Self {
-        Self::refused(ErrorKind::AlreadyExists, format!("{what} \"{name}\" already exists"))
+        let message = format!("{what} \"{name}\" already exists");
+        Self::refused_for(Reason::of_object(what), ErrorKind::AlreadyExists, message)
     }
 }

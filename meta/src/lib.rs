@@ -52,10 +52,10 @@ mod timetable;
 mod verify;
 mod votes;
 
+pub use apply::jobs::JobCommand;
 pub use apply::standby::RoleCommand;
 pub use apply::{
-    FIRST_DATABASE, FIRST_TENANT, FIRST_USER, SHARDS_MAX, cluster_number, is_removal,
-    pause_before_bucket,
+    FIRST_DATABASE, FIRST_TENANT, FIRST_USER, SHARDS_MAX, cluster_number, pause_before_bucket,
 };
 pub use apply::{TEMPORARY_SCHEMA, TemporaryObjects};
 pub use backup::{dump, restore};
@@ -69,6 +69,7 @@ pub use catalog::{
 pub use catalog::{CatalogRow, ClusterRole, LogScope, Standby};
 pub use catalog::{Downsample, Expiry, Materialized, Renamed, Retained, States, Tier};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
+pub use catalog::{Job, JobKind, JobPhase, JobProgress};
 pub use catalog::{Operation, Publication, PublicationChange};
 pub use client::MetaClient;
 pub use command::{

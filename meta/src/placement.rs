@@ -172,7 +172,7 @@ pub(crate) fn choose(
     });
     let message =
         format!("REPLICA {replicas} needs {replicas} data nodes{by}, there are {}", chosen.len());
-    Err(Error::refused(ErrorKind::LimitReached, message))
+    Err(Error::refused_for(model::Reason::TooFewNodes, ErrorKind::LimitReached, message))
 }
 
 /// Takes one node of each zone, again and again; the order within a zone stays.

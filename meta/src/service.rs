@@ -348,7 +348,8 @@ impl MetaService {
         let free = self.machine.upgrade().and_then(|machine| machine.disk_free());
         if free.is_some_and(|free| free < ROOM_BYTES) && !command.frees_space() {
             let message = "disk of the catalog is full: make room, or drop what is not needed";
-            let error = Error::refused(ErrorKind::LimitReached, message);
+            let error =
+                Error::refused_for(model::Reason::DiskFull, ErrorKind::LimitReached, message);
             return Response::Answer(Answer { outcome: Err(error), version: 0 });
         }
         let catalog = self.catalog.borrow().clone();

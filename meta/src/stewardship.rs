@@ -1,13 +1,15 @@
 //! What the catalog's leader changes in the catalog by itself: it ends a rolling upgrade, records the
-//! default number of replicas, and removes the nodes that will not return.
+//! default number of replicas, undoes abandoned jobs, and removes the nodes that will not return.
 //!
 //! Nothing is remembered between rounds, so any leader continues where another stopped.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::TableId;
 use tokio::time::MissedTickBehavior;
 
+use crate::apply::jobs::JobCommand;
 use crate::catalog::{Catalog, Node};
 use crate::client::MetaClient;
 use crate::command::{Command, Formats};
@@ -19,7 +21,7 @@ const ROUND: Duration = Duration::from_millis(500);
 /// The settings that a member uses while it leads.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderSettings {
-    /// A node that is silent for so long loses its vote; one that only serves clients is removed.
+    /// A node that is silent for so long loses its vote and its jobs; one that only serves clients is removed.
     pub lost_after: Duration,
     /// `REPLICA` of databases that are created without one.
     pub default_replicas: u32,
@@ -45,10 +47,17 @@ pub(crate) async fn run(service: Arc<MetaService>, client: MetaClient, settings:
 fn next_command(service: &MetaService, settings: LeaderSettings) -> Option<Command> {
     let catalog = service.catalog();
     catalog.node(service.node)?;
-    if !catalog.uses_formats(Formats::NODE_TLS) {
-        let mut others = catalog.nodes().filter(|node| node.id != service.node);
-        let are_upgraded = others.all(|node| service.formats_of(node).catalog >= Formats::NODE_TLS);
-        return are_upgraded.then_some(Command::EnableFormats(Formats::NODE_TLS));
+    let others = catalog.nodes().filter(|node| node.id != service.node);
+    let read_by_all =
+        others.map(|node| service.formats_of(node).catalog).fold(Formats::OWN.catalog, u32::min);
+    if read_by_all < Formats::NODE_TLS && !catalog.uses_formats(Formats::NODE_TLS) {
+        return None;
+    }
+    if !catalog.uses_formats(read_by_all) {
+        return Some(Command::EnableFormats(read_by_all));
+    }
+    if let Some(id) = abandoned_job(service, &catalog, settings) {
+        return Some(Command::Job(JobCommand::Undo(id)));
     }
     if catalog.default_replicas() != settings.default_replicas {
         return Some(Command::SetDefaultReplicas(settings.default_replicas));
@@ -60,6 +69,22 @@ fn next_command(service: &MetaService, settings: LeaderSettings) -> Option<Comma
         catalog.nodes().filter(|node| is_lost(node) || is_succeeded(service, &catalog, node));
     let empty = gone.find(|node| !catalog.vnodes_by_node().contains_key(&node.id));
     empty.map(|node| Command::RemoveNode { node: node.id })
+}
+
+/// Returns a job whose owner is lost, or a copy without a job: one of an earlier version, or of a standby's primary.
+fn abandoned_job(
+    service: &MetaService,
+    catalog: &Catalog,
+    settings: LeaderSettings,
+) -> Option<TableId> {
+    if !catalog.uses_formats(Formats::JOBS) || catalog.is_read_only() {
+        return None;
+    }
+    let is_lost =
+        |node| catalog.node(node).is_none() || service.silence_of(node) >= settings.lost_after;
+    let without_owner = catalog.jobs().filter(|job| is_lost(job.node)).map(|job| job.id);
+    let without_job = catalog.copies().map(|copy| copy.id).filter(|id| catalog.job(*id).is_none());
+    without_owner.chain(without_job).next()
 }
 
 /// Returns whether a node was replaced, and its vote has gone to its successor.

@@ -350,7 +350,7 @@ fn guarded(rows: SeriesStream, supervision: Supervision) -> SeriesStream {
 /// Gives the errors of KILL and of the time limit InfluxDB's words.
 fn reword_stop(error: Error) -> Error {
     match error.sqlstate {
-        "57014" if error.message.contains("timeout") => {
+        "57014" if error.reason == model::Reason::TimedOut => {
             Error::new("57014", "query-timeout limit exceeded")
         }
         sqlstate::QUERY_CANCELED => Error::new(sqlstate::QUERY_CANCELED, "query interrupted"),

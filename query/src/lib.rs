@@ -7,6 +7,7 @@
 //!
 //! | folder        | holds                                                                          |
 //! |---------------|--------------------------------------------------------------------------------|
+//! | `background`  | the list of the tasks that the supervisor runs                                 |
 //! | `sources`     | reading brokers into tables, exactly once; starting subscriptions              |
 //! | `schedules`   | running recording rules, continuous queries and regular backups when they are due |
 //! | `flux`        | scripts of Flux, and InfluxDB 2's buckets and deletes                          |
@@ -14,11 +15,13 @@
 //!
 //! Statements of SQL run in the crate `statements`. Planning and writing are in `session`.
 
+mod background;
 pub mod flux;
 pub mod influxql;
 mod schedules;
 mod sources;
 
+pub use background::start_background_tasks;
 pub use blob_store::{FilesConfig, NamedStore};
 pub use changes::receiver::receive as receive_changes;
 pub use changes::replication::stream::SlotStream;
@@ -43,12 +46,12 @@ pub use runtime::database::metrics::{Metric, MetricKind};
 pub use runtime::database::notifications::Notification;
 pub use runtime::database::quotas::{Admission, TenantPlaces};
 pub use runtime::database::session_memory::Lease;
+pub use runtime::database::supervisor::Supervisor;
 pub use runtime::database::usage::RouteUsage;
 pub use runtime::database::usage::kept::UsageKeeper;
 pub use runtime::database::{DatabaseConfig, QueryRuntime, StaleCatalog};
 pub use runtime::files::rows::text::{TextForm, TextStyle};
 pub use runtime::files::rows::{RowFormat, RowWriter};
-pub use schedules::Scheduler;
 pub use session::state::Session;
 pub use session::state::notice::Notice;
 pub use session::state::prepared::Prepared;
@@ -56,7 +59,6 @@ pub use session::state::prepared::PreparedBy;
 pub use session::state::transaction::TransactionState;
 pub use session::write::copy::{CopyFormat, CopyIn, CopyOut};
 pub use session::write::lines::{BatchRows, Written};
-pub use sources::SourceRunner;
 pub use sql::compound::tag as compound_tag;
 pub use sql::fragment::Fragment;
 pub use sql::parser::parse as parse_without_session;

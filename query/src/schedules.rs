@@ -1,6 +1,4 @@
-//! Runs the catalog's schedules on the node of the leading meta member. `meta::Timetable` decides what runs when.
-//!
-//! The task first removes what a crash has left of rewrites. Without schedules it then only waits for the catalog.
+//! The task that runs the catalog's schedules on its leader. `meta::Timetable` decides what runs when.
 
 mod inputs;
 mod rules;
@@ -10,95 +8,70 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use meta::{Catalog, Command, Outcome, Run, Timetable};
 use model::{DatabaseId, ScheduleId};
 use runtime::database::QueryRuntime;
-use session::state::unfinished::drop_abandoned_copies;
-use tokio::sync::Notify;
-use tokio::task::{AbortHandle, JoinHandle, JoinSet};
-use tokio_util::sync::CancellationToken;
+use runtime::database::supervisor::{Attempt, Place, Task};
+use tokio::task::{AbortHandle, JoinSet};
+use values::error::Result;
 
-/// How often a node checks whether it leads, and the longest sleep of one that does: the clock may be set meanwhile.
+/// How often a node checks whether it still leads, and its longest sleep: the clock may be set meanwhile.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long a node that stops waits for its progress to be recorded.
 const LAST_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a node that starts keeps clients waiting for the rebuild of outdated indexes.
-const REBUILD_WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// The task that runs schedules.
-#[derive(Debug)]
-pub struct Scheduler {
-    stop: CancellationToken,
-    task: JoinHandle<()>,
+/// Returns the task, if the catalog has schedules.
+pub(crate) fn due(catalog: &Catalog) -> Option<Arc<dyn Task>> {
+    catalog.schedules().next().map(|_| Arc::new(Schedules) as _)
 }
 
-impl Scheduler {
-    /// Starts the task. It returns once the indexes of an earlier version are rebuilt, unless that takes long.
-    pub async fn start(database: Arc<QueryRuntime>) -> Self {
-        let (stop, rebuilt) = (CancellationToken::new(), Arc::new(Notify::new()));
-        let task = tokio::spawn(run(database, stop.clone(), Arc::clone(&rebuilt)));
-        if tokio::time::timeout(REBUILD_WAIT_MAX, rebuilt.notified()).await.is_err() {
-            tracing::info!(
-                "the indexes of an earlier version are rebuilt while clients are served"
-            );
-        }
-        Self { stop, task }
+struct Schedules;
+
+impl Task for Schedules {
+    fn key(&self) -> String {
+        "schedules".to_owned()
     }
 
-    /// Cancels what runs, and records how far the schedules have come.
-    pub async fn close(self) {
-        self.stop.cancel();
-        if let Err(error) = self.task.await {
-            tracing::error!(%error, "the task that runs schedules failed");
-        }
+    fn place(&self) -> Place {
+        Place::Leader
     }
-}
 
-/// Archives, the follower of a standby and the rebuild of indexes run all the time, beside the timetable.
-async fn run(database: Arc<QueryRuntime>, stop: CancellationToken, rebuilt: Arc<Notify>) {
-    let mut tasks = JoinSet::new();
-    let log = stop
-        .run_until_cancelled(Box::pin(statements::backups::log_tasks::run(&database, &mut tasks)));
-    let indexes = stop.run_until_cancelled(statements::outdated_indexes::watch(&database, rebuilt));
-    tokio::join!(log, indexes, Box::pin(watch(Arc::clone(&database), stop.clone())));
-    tasks.shutdown().await;
-}
-
-async fn watch(database: Arc<QueryRuntime>, stop: CancellationToken) {
-    stop.run_until_cancelled(drop_abandoned_copies(database.meta(), database.cluster())).await;
-    while let Some(Some(term)) = stop.run_until_cancelled(next_term(&database)).await {
-        let mut leader = Leader {
-            database: Arc::clone(&database),
-            timetable: Timetable::default(),
-            runs: JoinSet::new(),
-            handles: HashMap::new(),
-            ordered_for: (Vec::new(), Vec::new()),
-        };
-        let was_stopped = stop.run_until_cancelled(leader.lead(term)).await.is_none();
-        leader.runs.shutdown().await;
-        database.alert_states().retain(|_| false);
-        if was_stopped
-            && let Some(command) = leader.timetable.record_all()
-            && tokio::time::timeout(LAST_RECORD_TIMEOUT, record(&database, &command)).await.is_err()
-        {
-            tracing::debug!("the next leader repeats the latest runs of schedules");
-        }
+    fn pause_max(&self) -> Duration {
+        LOOK_EVERY
     }
-}
 
-/// Waits until there are schedules and this node leads. Returns its term; `None` if the catalog is closed.
-async fn next_term(database: &QueryRuntime) -> Option<u64> {
-    let meta = database.meta();
-    loop {
-        meta.watch().wait_for(|catalog| catalog.schedules().next().is_some()).await.ok()?;
-        // Once that is confirmed, the catalog has the progress that the leader before recorded.
-        if let Some(term) = meta.leading_term()
-            && meta.confirms_lead().await
-        {
-            return Some(term);
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
+    fn run<'a>(&'a self, attempt: &'a Attempt) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let database = &attempt.runtime;
+            let Some(term) = database.meta().leading_term() else { return Ok(()) };
+            let mut leader = Leader {
+                database: Arc::clone(database),
+                timetable: Timetable::default(),
+                runs: JoinSet::new(),
+                handles: HashMap::new(),
+                ordered_for: (Vec::new(), Vec::new()),
+            };
+            let led = attempt.until_stopped(Box::pin(async {
+                // Once that is confirmed, the catalog has the progress that the leader before recorded.
+                if database.meta().confirms_lead().await {
+                    leader.lead(term).await;
+                }
+                Ok(())
+            }));
+            let led = led.await;
+            leader.runs.shutdown().await;
+            database.alert_states().retain(|_| false);
+            if database.meta().leading_term() == Some(term)
+                && let Some(command) = leader.timetable.record_all()
+                && tokio::time::timeout(LAST_RECORD_TIMEOUT, record(database, &command))
+                    .await
+                    .is_err()
+            {
+                tracing::debug!("the next leader repeats the latest runs of schedules");
+            }
+            led
+        })
     }
 }
 
@@ -113,15 +86,12 @@ struct Leader {
 }
 
 impl Leader {
-    /// Runs schedules until the term ends or none is left.
+    /// Runs schedules until the term ends.
     async fn lead(&mut self, term: u64) {
         let database = Arc::clone(&self.database);
         let (mut catalogs, mut followed) = (database.meta().watch(), None);
         while database.meta().leading_term() == Some(term) {
             let catalog = Arc::clone(&catalogs.borrow_and_update());
-            if catalog.schedules().next().is_none() {
-                return;
-            }
             if followed.replace(catalog.version()) != Some(catalog.version()) {
                 let gone = self.timetable.follow(&catalog);
                 gone.iter().filter_map(|id| self.handles.remove(id)).for_each(|run| run.abort());

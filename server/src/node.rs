@@ -11,7 +11,7 @@ use cold::{ColdTier, NamedStores, OpenBases};
 use http::{HttpConfig, HttpServer, TelnetConfig, TelnetServer};
 use model::{ErrorKind, NodeId, SystemClock};
 use pg::{PgConfig, PgServer};
-use query::{DatabaseConfig, FilesConfig, QueryRuntime, Scheduler, SourceRunner, UsageKeeper};
+use query::{DatabaseConfig, FilesConfig, QueryRuntime, Supervisor, UsageKeeper};
 use ring::rand::SecureRandom;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -48,8 +48,7 @@ pub(crate) struct Node {
     /// The background work of cold storage.
     cold_tasks: JoinSet<()>,
     front: Option<FrontEnds>,
-    scheduler: Scheduler,
-    sources: SourceRunner,
+    supervisor: Supervisor,
     health: Arc<Health>,
     /// The task of `health`, which is among `tasks`.
     monitor: AbortHandle,
@@ -122,8 +121,7 @@ impl Node {
             health.set_starting("running init_sql");
             init_sql.run(Arc::clone(&database)).await?;
         }
-        let sources = SourceRunner::start(Arc::clone(&database));
-        let scheduler = Scheduler::start(Arc::clone(&database)).await;
+        let supervisor = query::start_background_tasks(Arc::clone(&database)).await;
         let front = match ports {
             Some(ports) => {
                 let database = Arc::clone(&database);
@@ -138,8 +136,7 @@ impl Node {
             cluster,
             cold_tasks,
             front,
-            scheduler,
-            sources,
+            supervisor,
             health,
             monitor,
             status_addr,
@@ -186,8 +183,7 @@ impl Node {
     pub(crate) async fn stop(mut self, hurry: impl Future<Output = ()>) {
         self.health.set_stopping();
         let deadline = Instant::now() + self.shutdown_timeout;
-        self.sources.close().await;
-        self.scheduler.close().await;
+        self.supervisor.close().await;
         self.cold_tasks.shutdown().await;
         let (cluster, mut front) = (self.cluster.cluster(), self.front);
         let finished = async {

@@ -218,7 +218,7 @@ class Writers(PodTest):
         self.db = self.nodes[0].connect()
 
     @contextlib.contextmanager
-    def changing(self, table):
+    def changing(self, table, time="ts"):
         """Inserts, updates and deletes through two nodes. Afterwards the table must have what was acknowledged."""
         rows, failures, stop = {}, [], threading.Event()
 
@@ -229,7 +229,7 @@ class Writers(PodTest):
             for turn in itertools.takewhile(lambda _: not stop.wait(0.02), itertools.count()):
                 # Some rows come late, in other buckets too.
                 new, old = -2 * turn - number, -2 * (turn - 3) - number
-                changes = [(f"INSERT INTO {table} (ts, id, n) VALUES (to_timestamp({LARGE - new if turn % 4 else new * 86400}), {new}, '1')", new, 1)]
+                changes = [(f"INSERT INTO {table} ({time}, id, n) VALUES (to_timestamp({LARGE - new if turn % 4 else new * 86400}), {new}, '1')", new, 1)]
                 if old in rows and turn % 3:
                     changes.append((f"UPDATE {table} SET n = '2' WHERE id = {old}", old, 2) if turn % 3 == 1 else (f"DELETE FROM {table} WHERE id = {old}", old, None))
                 for statement, key, value in changes:
@@ -269,6 +269,15 @@ class Writers(PodTest):
                 go_on()
         self.assertEqual(self.db.execute("SELECT count(*) FILTER (WHERE id > 0), bool_and(site IS NOT DISTINCT FROM 7) FROM m").fetchone(), (LARGE, True))
         eventually(lambda: not copies(self.nodes[0]))
+
+    def test_a_series_table_gets_a_default_and_a_key_without_a_failed_or_lost_write(self):
+        self.db.execute("CREATE TABLE s (time timestamptz, id bigint, n text)")
+        self.db.execute("INSERT INTO s SELECT to_timestamp(g), g % 9 + 1, '1' FROM generate_series(1, 5000) g")
+        with self.changing("s", "time") as go_on:
+            for change in "ADD r float8 NOT NULL DEFAULT random()", "ADD PRIMARY KEY (time, id)":
+                self.db.execute(f"ALTER TABLE s {change}")
+                go_on()
+        self.assertEqual(self.db.execute("SELECT count(*) FILTER (WHERE id > 0), count(*) - count(r) FROM s").fetchone(), (5000, 0))
 
     def test_an_ordinary_table_is_rewritten_without_a_failed_or_lost_write(self):
         self.db.execute("CREATE TABLE t (id int PRIMARY KEY, ts timestamptz, n int)")

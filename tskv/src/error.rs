@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use model::ErrorKind;
 use model::wire::Malformed;
+use model::{ErrorKind, Reason};
 
 /// An error of storage.
 #[derive(Debug, thiserror::Error)]
@@ -33,8 +33,8 @@ pub enum Error {
     #[error("{0}")]
     Downsampled(String),
     /// A cold store failed. The replica is not damaged, because all replicas read the same objects.
-    #[error("{0}")]
-    Cold(String),
+    #[error("{1}")]
+    Cold(Reason, String),
     /// The disk is full: nothing can be appended until space is freed.
     #[error("no space left for the write-ahead log in {0}")]
     NoSpace(PathBuf),
@@ -57,7 +57,16 @@ impl Error {
             Self::Corrupt { .. } => ErrorKind::Corrupt,
             Self::Command(_) | Self::Downsampled(_) => ErrorKind::InvalidInput,
             Self::NoSpace(_) => ErrorKind::LimitReached,
-            Self::Stopped(_) | Self::Cold(_) => ErrorKind::Unavailable,
+            Self::Stopped(_) | Self::Cold(..) => ErrorKind::Unavailable,
+        }
+    }
+
+    /// Returns why it failed.
+    pub fn reason(&self) -> Reason {
+        match self {
+            Self::Cold(reason, _) => *reason,
+            _ if self.kind() == ErrorKind::LimitReached => Reason::DiskFull,
+            _ => Reason::Other,
         }
     }
 

@@ -68,7 +68,7 @@ impl Error {
     }
 
     pub(crate) fn of_cluster(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self::Cluster(cluster::Error::Remote { kind, message: message.into() })
+        Self::Cluster(cluster::Error::of_kind(kind, message))
     }
 
     pub(crate) fn internal(error: impl ToString) -> Self {

@@ -35,6 +35,8 @@ pub struct Restore {
     commands: Vec<Command>,
     /// Given up when this is dropped, unless the commands have finished them.
     bases: Vec<(VnodeId, SentBase)>,
+    /// The job that has filled the copy of a series table.
+    copying: Option<cluster::RunningJob>,
 }
 
 /// Moves files from a backup to the nodes.
@@ -161,6 +163,9 @@ impl Restore {
         self.commands.extend(self.bases.iter().map(|(vnode, base)| base.finish(*vnode)));
         let committed = self.staging.commit(self.commands).await;
         self.staging.end().await;
+        if let Some(copying) = self.copying {
+            copying.end().await;
+        }
         Ok(committed?)
     }
 
@@ -171,7 +176,9 @@ impl Restore {
         notices: Vec<String>,
     ) -> Result<Self> {
         match commands {
-            Ok(commands) => Ok(Self { notices, staging, commands, bases: Vec::new() }),
+            Ok(commands) => {
+                Ok(Self { notices, staging, commands, bases: Vec::new(), copying: None })
+            }
             Err(error) => {
                 staging.end().await;
                 Err(error)

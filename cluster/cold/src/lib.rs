@@ -251,5 +251,5 @@ fn internal(error: impl ToString) -> Error {
 }
 
 fn unavailable(message: impl ToString) -> Error {
-    Error::Remote { kind: model::ErrorKind::Unavailable, message: message.to_string() }
+    Error::of_kind(model::ErrorKind::Unavailable, message.to_string())
 }

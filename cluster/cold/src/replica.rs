@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::{Error, Result};
+use cluster::{Result, SentFailure};
 use futures::future::BoxFuture;
 use meta::{BaseState, Catalog};
-use model::{BaseId, ErrorKind, NodeId, ReplicaSetId, VnodeId};
+use model::{BaseId, NodeId, ReplicaSetId, VnodeId};
 use parking_lot::Mutex;
 use replication::transport::{Answer, CallError, Service};
 use serde::de::DeserializeOwned;
@@ -100,8 +100,9 @@ impl Service for ColdService {
                     tier.cluster.node()
                 )));
             }
-            let outcome =
-                answer(&tier, request).await.map_err(|error| (error.kind(), error.to_string()));
+            let outcome = answer(&tier, request)
+                .await
+                .map_err(|error| SentFailure::of(&error, &tier.meta.catalog()));
             Ok(json!(outcome).to_string().into())
         })
     }
@@ -129,12 +130,9 @@ impl ColdTier {
             reply = call => reply.map_err(unavailable)?,
             () = fell_silent => return Err(unavailable(format!("node {node} is silent"))),
         };
-        let outcome: std::result::Result<T, (ErrorKind, String)> =
+        let outcome: std::result::Result<T, SentFailure> =
             serde_json::from_slice(&reply).map_err(internal)?;
-        outcome.map_err(|(kind, message)| Error::Remote {
-            kind,
-            message: format!("{message} (node {node})"),
-        })
+        outcome.map_err(|failure| failure.into_error().at_node(node))
     }
 }
 

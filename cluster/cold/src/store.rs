@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use blob_store::{Cause, Location, NamedStore};
 use bytes::Bytes;
 use futures::TryStreamExt;
+use model::Reason;
 use object_store::{ObjectStoreExt, PutMode};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -21,10 +22,9 @@ const CLIENT_AGE_MAX: Duration = Duration::from_secs(300);
 
 type Result<T> = std::result::Result<T, StoreError>;
 
-/// The failure of a store. Only its text passes between nodes, so `storage_error` finds the SQLSTATE
-/// by its first words.
+/// The failure of a store. Nodes up to 0.3.0 find its reason by its first words.
 #[derive(Clone, Debug)]
-pub struct StoreError(String);
+pub struct StoreError(Reason, String);
 
 /// Object stores by name: real ones, or simulated ones.
 #[async_trait]
@@ -59,19 +59,19 @@ struct Client {
 impl StoreError {
     /// Makes the error of a store that cannot be reached.
     pub fn unavailable(store: &str, reason: impl Display) -> Self {
-        Self(format!("cold store \"{store}\" is unavailable: {reason}"))
+        Self(Reason::StoreUnavailable, format!("cold store \"{store}\" is unavailable: {reason}"))
     }
 
     /// Makes the error of an object that is missing, or is not what was written.
     pub fn damaged(store: &str, reason: impl Display) -> Self {
-        Self(format!("cold store \"{store}\" is damaged: {reason}"))
+        Self(Reason::StoreDamaged, format!("cold store \"{store}\" is damaged: {reason}"))
     }
 
     fn of(store: &str, blob_store::Error { cause, message, .. }: blob_store::Error) -> Self {
         // object_store tells the status of most failed requests only in words.
         let says = |words: &[&str]| words.iter().any(|word| message.contains(word));
         if cause == Cause::Denied || says(&["401 Unauthorized", "403 Forbidden"]) {
-            Self(format!("cold store \"{store}\" denies access: {message}"))
+            Self(Reason::StoreDenied, format!("cold store \"{store}\" denies access: {message}"))
         } else if cause == Cause::NotFound && !says(&["NoSuchBucket", "ContainerNotFound"]) {
             Self::damaged(store, message)
         } else {
@@ -82,7 +82,7 @@ impl StoreError {
 
 impl From<StoreError> for tskv::Error {
     fn from(error: StoreError) -> Self {
-        Self::Cold(error.0)
+        Self::Cold(error.0, error.1)
     }
 }
 
@@ -223,10 +223,7 @@ pub(crate) async fn get_blocks(
         map.bytes.min(blocks.end * BLOCK_BYTES) - offset,
     );
     let bytes = stores.get(&map.store, &name, start..start + len).await;
-    if bytes
-        .as_ref()
-        .is_err_and(|error| error.0.starts_with(&StoreError::damaged(&map.store, "").0))
-    {
+    if bytes.as_ref().is_err_and(|error| error.0 == Reason::StoreDamaged) {
         check_marker(stores, &map.store, &map.prefix).await?;
     }
     let mut rest = bytes?;

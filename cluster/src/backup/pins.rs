@@ -18,7 +18,7 @@ use tskv::PinnedFiles;
 
 use super::{BackupRequest, LEASE, RENEWAL, TIMEOUT, blocking, unavailable};
 use crate::Cluster;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, SentFailure};
 use crate::replicas::vnodes::{HostedVnode, backdate_use};
 use crate::rpc::client::{LockId, Request, Response};
 
@@ -32,7 +32,7 @@ const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(2);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Files that are written by now, or will be.
-type Flush = Shared<BoxFuture<'static, std::result::Result<Arc<PinnedFiles>, (ErrorKind, String)>>>;
+type Flush = Shared<BoxFuture<'static, std::result::Result<Arc<PinnedFiles>, SentFailure>>>;
 
 /// What backups hold on this node.
 #[derive(Debug, Default)]
@@ -88,7 +88,7 @@ impl HeldPins {
     }
 
     pub(super) async fn files(&self, pin: LockId) -> Result<Arc<PinnedFiles>> {
-        self.renew(pin)?.await.map_err(|(kind, message)| Error::Remote { kind, message })
+        self.renew(pin)?.await.map_err(SentFailure::into_error)
     }
 }
 
@@ -204,7 +204,7 @@ impl Cluster {
     pub(super) async fn pin_here(&self, vnode: VnodeId, index: u64, pin: LockId) -> Result<()> {
         if self.held.pins.leases.lock().len() >= PINS_MAX {
             let message = format!("{PINS_MAX} vnodes of a node are being backed up");
-            return Err(Error::Remote { kind: ErrorKind::LimitReached, message });
+            return Err(Error::of_kind(ErrorKind::LimitReached, message));
         }
         let hosted = self.vnode_by_id(vnode).await?;
         hosted.group.wait_for_applied(index, FOLLOWER_TIMEOUT).await?;
@@ -212,7 +212,9 @@ impl Cluster {
         let (tell, frozen) = oneshot::channel();
         let flush = tokio::spawn(flush_and_pin(hosted, tell)).map(|flushed| {
             let flushed = flushed.map_err(Error::internal).and_then(|flushed| flushed);
-            flushed.map(Arc::new).map_err(|error| (error.kind(), error.to_string()))
+            flushed.map(Arc::new).map_err(|error| {
+                SentFailure::WithReason(error.kind(), error.to_string(), error.reason())
+            })
         });
         self.held.pins.leases.lock().insert(pin, (flush.boxed().shared(), Instant::now() + LEASE));
         match frozen.await {

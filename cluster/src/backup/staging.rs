@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, try_join_all};
 use meta::{Command, Commit, ReplicaSet, Reply, VnodePlace};
-use model::{DatabaseId, ErrorKind, NodeId, TableId, TableSchema, TransactionId, VnodeId};
+use model::{DatabaseId, ErrorKind, NodeId, TableId, TransactionId, VnodeId};
 use parking_lot::Mutex;
 use rowstore::{RowChanges, fence_key};
 use serde::{Deserialize, Serialize};
@@ -55,12 +55,10 @@ pub struct Staging {
     renewal: JoinHandle<()>,
 }
 
-/// A table that is being filled.
+/// A table that is being filled. A series table is the copy of a job instead.
 // FORMAT: docs/formats/data_directory.md, v1
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum StagedTable {
-    /// A series table under a provisional name.
-    Series(TableId),
     /// An ordinary table that is not in the catalog yet. Its fence keeps its keys.
     Ordinary(DatabaseId, TableId),
 }
@@ -116,7 +114,7 @@ impl Staged {
         let mut leases = self.leases.lock();
         if leases.len() >= RESTORES_MAX && !leases.contains_key(&restore) {
             let message = format!("a node takes part in {RESTORES_MAX} restores");
-            return Err(Error::Remote { kind: ErrorKind::LimitReached, message });
+            return Err(Error::of_kind(ErrorKind::LimitReached, message));
         }
         leases.insert(restore, Instant::now() + LEASE);
         Ok(self.folder_of(restore))
@@ -227,17 +225,11 @@ impl Cluster {
     }
 
     async fn undo_table(self: &Arc<Self>, table: StagedTable) -> Result<()> {
-        let catalog = self.meta.catalog();
-        match table {
-            StagedTable::Series(table) if catalog.table_by_id(table).is_some() => {
-                self.meta.submit(&Command::DropTable { table }).await?;
-            }
-            StagedTable::Ordinary(database, table) if catalog.table_bucket(database).is_some() => {
-                let writes = vec![(fence_key(table), None)];
-                let rows = vec![(database, RowChanges { writes, ..RowChanges::default() })];
-                self.commit(Transaction { rows, ..Transaction::default() }).await?;
-            }
-            StagedTable::Series(_) | StagedTable::Ordinary(..) => {}
+        let StagedTable::Ordinary(database, table) = table;
+        if self.meta.catalog().table_bucket(database).is_some() {
+            let writes = vec![(fence_key(table), None)];
+            let rows = vec![(database, RowChanges { writes, ..RowChanges::default() })];
+            self.commit(Transaction { rows, ..Transaction::default() }).await?;
         }
         Ok(())
     }
@@ -253,11 +245,6 @@ impl Cluster {
 }
 
 impl Staging {
-    /// Returns the name under which a series table is filled unseen.
-    pub fn provisional_name(&self, table: TableId) -> String {
-        TableSchema::copy_name(table, self.cluster.node(), self.cluster.row_session())
-    }
-
     /// Writes bytes to a file of each vnode of a replica set that the catalog does not have yet.
     ///
     /// # Errors

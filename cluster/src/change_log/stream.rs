@@ -260,7 +260,7 @@ async fn read(cluster: &Cluster, place: VnodePlace, after: u64) -> Result<Vec<Re
         || records.iter().zip(after + 1..).any(|(one, number)| one.number != number)
     {
         let message = format!("the records after number {after} are gone");
-        return Err(Error::Remote { kind: ErrorKind::Corrupt, message });
+        return Err(Error::of_kind(ErrorKind::Corrupt, message));
     }
     Ok(records)
 }

@@ -99,7 +99,7 @@ impl Cluster {
             }
         }
         let message = format!("bucket {id} gets ever later rows: its end has to wait");
-        Err(Error::Remote { kind: ErrorKind::Unavailable, message })
+        Err(Error::of_kind(ErrorKind::Unavailable, message))
     }
 
     /// Has a replica set refuse rows later than `until`. Returns the time of the last it holds, or takes.

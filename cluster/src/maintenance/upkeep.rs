@@ -83,6 +83,11 @@ impl Chores {
         self.begin_one("restore", cluster, |node| async move {
             node.end_abandoned_restores().await;
         });
+        if cluster.catalog().jobs().next().is_some() {
+            self.begin_one("jobs", cluster, |node| async move {
+                node.undo_jobs_of_earlier_starts().await;
+            });
+        }
         if cluster.catalog().has_readers() {
             self.begin_one("cuts", cluster, change_log::rounds::run);
         }

@@ -306,7 +306,7 @@ impl ReadView {
         let Attempt { number, began, tables, mut pause, .. } = failed;
         let Some(cluster) = self.cluster.upgrade().filter(|_| number < ATTEMPTS_MAX) else {
             let message = format!("commits overlapped {number} attempts to read: try again");
-            return Err(Error::Remote { kind: ErrorKind::Unavailable, message });
+            return Err(Error::of_kind(ErrorKind::Unavailable, message));
         };
         if number > 1 {
             let pause = pause.get_or_insert_with(|| Pause {

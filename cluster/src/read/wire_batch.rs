@@ -13,10 +13,9 @@ use arrow::ipc::reader::StreamDecoder;
 use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use bytes::Bytes;
-use model::ErrorKind;
 use tskv::ScanCounts;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, SentFailure};
 
 const BATCH: u8 = 0;
 const END: u8 = 1;
@@ -50,8 +49,8 @@ impl Encoder {
         self.last(END, counts)
     }
 
-    pub(crate) fn failure(&mut self, error: &Error) -> Bytes {
-        self.last(FAILURE, &(error.kind(), error.to_string()))
+    pub(crate) fn failure(&mut self, failure: &SentFailure) -> Bytes {
+        self.last(FAILURE, failure)
     }
 
     fn last(&mut self, kind: u8, what: &impl serde::Serialize) -> Bytes {
@@ -106,9 +105,9 @@ impl Decoder {
             }
             END => serde_json::from_slice(&body).map(Message::End).map_err(Error::internal),
             FAILURE => {
-                let (kind, message): (ErrorKind, String) =
+                let failure: SentFailure =
                     serde_json::from_slice(&body).map_err(Error::internal)?;
-                Err(Error::Remote { kind, message })
+                Err(failure.into_error())
             }
             other => Err(Error::internal(format!("message of rows of kind {other}"))),
         }
@@ -119,6 +118,7 @@ impl Decoder {
 mod tests {
     use arrow::array::{Int64Array, StringArray};
     use arrow::datatypes::{DataType, Field};
+    use model::{ErrorKind, Reason};
 
     use super::*;
 
@@ -161,10 +161,19 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_arrives_with_its_kind() {
-        let error = Error::Remote { kind: ErrorKind::Corrupt, message: "m".to_owned() };
-        let message = Encoder::default().failure(&error);
-        let received = Decoder::default().message(&message).err().unwrap();
-        assert_eq!((received.kind(), received.to_string()), (ErrorKind::Corrupt, "m".to_owned()));
+    fn a_failure_arrives_with_its_kind_and_its_reason_also_from_an_older_node() {
+        let (kind, text) = (ErrorKind::LimitReached, "the disk of /data is full");
+        for (failure, reason) in [
+            (
+                SentFailure::WithReason(kind, text.to_owned(), Reason::TooManySeries),
+                Reason::TooManySeries,
+            ),
+            (SentFailure::Plain(kind, text.to_owned()), Reason::DiskFull),
+        ] {
+            let message = Encoder::default().failure(&failure);
+            let received = Decoder::default().message(&message).err().unwrap();
+            assert_eq!((received.kind(), received.reason()), (kind, reason));
+            assert_eq!(received.to_string(), text);
+        }
     }
 }

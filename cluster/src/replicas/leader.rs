@@ -69,7 +69,7 @@ impl<'a> Search<'a> {
                 );
                 return Err(match self.may_be_done {
                     true => Error::Unanswered(message),
-                    false => Error::Remote { kind: ErrorKind::Unavailable, message },
+                    false => Error::of_kind(ErrorKind::Unavailable, message),
                 });
             }
             let place = self.place()?;

@@ -420,7 +420,7 @@ impl Cluster {
             let (bucket, set) = found.ok_or_else(|| no_vnode(vnode))?;
             if set.vnodes.iter().any(|place| place.id == vnode && !place.state.counts()) {
                 let message = format!("vnode {vnode} is being filled, and cannot lead yet");
-                return Err(Error::Remote { kind: ErrorKind::Unavailable, message });
+                return Err(Error::of_kind(ErrorKind::Unavailable, message));
             }
             self.meta.submit(&Command::PreferVnode { vnode }).await?;
             let hand_over = |hosted: Arc<HostedVnode>| async move {
@@ -526,12 +526,12 @@ fn is_replaced(catalog: &Catalog, node: NodeId) -> bool {
 /// Makes the error of a vnode that is not there.
 fn no_vnode(vnode: VnodeId) -> Error {
     let message = format!("vnode {vnode} does not exist");
-    Error::Remote { kind: ErrorKind::NotFound, message }
+    Error::of_kind(ErrorKind::NotFound, message)
 }
 
 fn no_replica_set(id: ReplicaSetId) -> Error {
     let message = format!("replica set {id} does not exist");
-    Error::Remote { kind: ErrorKind::NotFound, message }
+    Error::of_kind(ErrorKind::NotFound, message)
 }
 
 fn report(node: NodeId, bucket: &Bucket, hosted: &HostedVnode) -> GroupReport {

@@ -155,7 +155,7 @@ mod tests {
             node: NodeId(id),
             checksum: answer
                 .map(|hash| VnodeChecksum { index: 9, rows: 1, hash })
-                .map_err(|kind| Error::Remote { kind, message: String::new() }),
+                .map_err(|kind| Error::of_kind(kind, String::new())),
         };
         (1..).zip(answers).map(replica).collect()
     }

@@ -228,6 +228,9 @@ pub(crate) enum Response {
     Failed {
         kind: ErrorKind,
         message: String,
+        /// Nodes up to 0.3.0 send none.
+        #[serde(default)]
+        reason: Option<model::Reason>,
     },
 }
 
@@ -334,18 +337,28 @@ pub(crate) fn decode<T: for<'a> Deserialize<'a>>(
 }
 
 impl Response {
+    /// Makes the answer to a request that has failed without any effect.
+    pub(crate) fn refusal(error: &Error) -> Self {
+        Self::Failed {
+            kind: error.kind(),
+            message: error.to_string(),
+            reason: Some(error.reason()),
+        }
+    }
+
     /// Makes an error of a response that is not what was asked for.
     pub(crate) fn into_error(self) -> Error {
         match self {
-            Self::Failed { kind, message } => Error::Remote { kind, message },
+            Self::Failed { kind, message, reason } => {
+                let reason = reason.unwrap_or_else(|| model::Reason::of_older_node(kind, &message));
+                Error::Remote { kind, reason, message }
+            }
             Self::NotLeader { leader } => {
                 let leader = leader.map(|node| (0, node));
                 Error::Replication(replication::Error::NotLeader { leader })
             }
             Self::LockLost => Error::LockLost,
-            Self::Unknown { reason } => {
-                Error::Remote { kind: ErrorKind::Unavailable, message: reason }
-            }
+            Self::Unknown { reason } => Error::of_kind(ErrorKind::Unavailable, reason),
             other => Error::internal(format!("another answer was asked for: {other:?}")),
         }
     }
@@ -353,7 +366,7 @@ impl Response {
 
 /// Makes an error of a call that was not answered.
 pub(crate) fn not_answered(error: &CallError) -> Error {
-    Error::Remote { kind: error.kind(), message: error.to_string() }
+    Error::of_kind(error.kind(), error.to_string())
 }
 
 /// Makes a response of what went wrong here.
@@ -368,7 +381,7 @@ pub(crate) fn failed(error: &Error) -> Response {
             | replication::Error::NotReady(_)
             | replication::Error::Damaged(_)),
         ) => Response::Unknown { reason: error.to_string() },
-        other => Response::Failed { kind: other.kind(), message: other.to_string() },
+        other => Response::refusal(other),
     }
 }
 

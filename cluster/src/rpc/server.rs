@@ -23,7 +23,7 @@ use tskv::{CommitStep, Outcome, RowCommit, ScanColumn, ScanRequest, VnodeScan, c
 use crate::Cluster;
 use crate::backup::pins::HeldPins;
 use crate::change_log::host as log_host;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, SentFailure};
 use crate::maintenance::end_bucket::last_time;
 use crate::read::moments::scan_snapshot;
 use crate::read::states::StateReport;
@@ -126,9 +126,8 @@ impl PinnedResources {
 
     fn renewed_scan(&self, scan: u64) -> Result<VnodeScan> {
         let mut scans = self.scans.lock();
-        let held = scans.get_mut(&scan).ok_or_else(|| Error::Remote {
-            kind: ErrorKind::Unavailable,
-            message: "the scan is not open any more".to_owned(),
+        let held = scans.get_mut(&scan).ok_or_else(|| {
+            Error::of_kind(ErrorKind::Unavailable, "the scan is not open any more")
         })?;
         held.until = Instant::now() + SCAN_LEASE;
         Ok(held.scan.clone())
@@ -450,10 +449,10 @@ impl Cluster {
         };
         let mut scans = self.held.scans.lock();
         if scans.len() >= SCANS_MAX {
-            return Err(Error::Remote {
-                kind: ErrorKind::LimitReached,
-                message: format!("{SCANS_MAX} scans of other nodes are open"),
-            });
+            return Err(Error::of_kind(
+                ErrorKind::LimitReached,
+                format!("{SCANS_MAX} scans of other nodes are open"),
+            ));
         }
         scans.insert(number, HeldScan { scan, until: Instant::now() + SCAN_LEASE });
         Ok(info)
@@ -484,9 +483,7 @@ impl Cluster {
         match self.checksum_here(vnode, index).await {
             Ok(checksum) => Ok(Response::Checksum(checksum)),
             // Who asks wants to know of this replica, and would ask another.
-            Err(error) if error.kind() == ErrorKind::Corrupt => {
-                Ok(Response::Failed { kind: error.kind(), message: error.to_string() })
-            }
+            Err(error) if error.kind() == ErrorKind::Corrupt => Ok(Response::refusal(&error)),
             Err(error) => Err(error),
         }
     }
@@ -592,7 +589,7 @@ impl Cluster {
     }
 
     fn stream_scan(&self, pinned: &PinnedScan) -> Result<Answers> {
-        let mut scan = self.held_scan(pinned)?;
+        let (mut scan, catalog) = (self.held_scan(pinned)?, self.meta.catalog());
         let (sender, mut answers) = mpsc::channel(BATCHES_AHEAD);
         tokio::task::spawn_blocking(move || {
             let mut encoder = wire_batch::Encoder::default();
@@ -600,7 +597,7 @@ impl Cluster {
                 let message = match scan.next_batch() {
                     Ok(Some(batch)) => encoder.batch(&batch),
                     Ok(None) => Ok(encoder.end(&scan.counts())),
-                    Err(error) => Ok(encoder.failure(&Error::from(error))),
+                    Err(error) => Ok(encoder.failure(&SentFailure::of(&error.into(), &catalog))),
                 };
                 let ended = encoder.has_ended();
                 let message = message.map_err(|error| CallError::Refused(error.to_string()));

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meta::{Command, Formats, NodeLoad};
-use model::{DatabaseId, ErrorKind, ReplicaSetId, TableId, TableSchema};
+use model::{DatabaseId, ReplicaSetId, TableId, TableSchema};
 use rowstore::{CONTROL_TABLE, RowChanges};
 use tskv::{adds_rows, encode_transaction, renumber};
 
@@ -280,7 +280,7 @@ fn replaceable_tables(
 
 fn partial(changes: &SetChanges, first: String) -> Error {
     let parts = format!("bucket {}", changes.bucket.id);
-    Error::Partial { parts, first, kind: ErrorKind::Unavailable }
+    Error::unconfirmed(parts, first)
 }
 
 fn flatten(commands: Vec<Command>) -> Vec<Command> {

@@ -64,7 +64,7 @@ impl SpillFile {
                 "a transaction holds {} GiB of rows at most: commit more often",
                 SPILLED_MIB_MAX >> 10
             );
-            return Err(Error::Remote { kind: ErrorKind::LimitReached, message });
+            return Err(Error::of_kind(ErrorKind::LimitReached, message));
         }
         let (_arriving, target) = (cluster.admit_rows(len)?, Arc::clone(&self.file));
         blocking(move || target.write_at(offset, &command)).await?;

@@ -85,7 +85,7 @@ impl Cluster {
             }
             if !self.has_ordinary_tables().await? {
                 let message = "ordinary tables need all nodes upgraded".to_owned();
-                return Err(Error::Remote { kind: ErrorKind::Conflict, message });
+                return Err(Error::of_kind(ErrorKind::Conflict, message));
             }
             self.meta.submit(&Command::CreateTableSet { database, nodes: Vec::new() }).await?;
         }

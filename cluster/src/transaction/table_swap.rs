@@ -104,10 +104,10 @@ impl Cluster {
         let rows = rows_written(command).map_err(Error::internal)?;
         match rows.iter().find(|rows| catalog.table_was_dropped(rows.table)) {
             None => Ok(()),
-            Some(rows) => Err(Error::Remote {
-                kind: ErrorKind::Conflict,
-                message: format!("table {} was dropped meanwhile: send the rows again", rows.table),
-            }),
+            Some(rows) => Err(Error::of_kind(
+                ErrorKind::Conflict,
+                format!("table {} was dropped meanwhile: send the rows again", rows.table),
+            )),
         }
     }
 
@@ -131,6 +131,7 @@ impl Cluster {
                 first: "it may have been dropped, given a primary key or made ordinary meanwhile"
                     .to_owned(),
                 kind: ErrorKind::Conflict,
+                reason: model::Reason::Other,
             }),
         }
     }

@@ -129,7 +129,7 @@ impl HandOff {
                     "the hand-off queue of this node is full ({} bytes: storage.hand_off_bytes)",
                     self.bytes_max
                 );
-                return Err(Error::Remote { kind: ErrorKind::LimitReached, message });
+                return Err(Error::of_kind(ErrorKind::LimitReached, message));
             }
             state.bytes += bytes;
             state.last += 1;
@@ -243,7 +243,7 @@ impl Cluster {
         // A removed node is about to be stopped for good.
         if self.meta.catalog().has_left(self.config.node) {
             let message = "this node was removed, and queues no writes: use another".to_owned();
-            return Err(Error::Remote { kind: ErrorKind::Unavailable, message });
+            return Err(Error::of_kind(ErrorKind::Unavailable, message));
         }
         self.hand_off.keep_for(set.id, self.clock.now_ns(), command).await
     }
@@ -296,10 +296,7 @@ impl Cluster {
         let id = self.vnodes.next_write(set.1.id);
         let command = renumber(&command, id, self.clock.now_ns()).map_err(Error::internal)?;
         let proposed = tokio::time::timeout(TIMEOUT, self.propose(set, command)).await;
-        let late = |_| Error::Remote {
-            kind: ErrorKind::Unavailable,
-            message: "no majority answers".to_owned(),
-        };
+        let late = |_| Error::of_kind(ErrorKind::Unavailable, "no majority answers");
         match proposed.map_err(late)? {
             Err(Error::Ended { .. }) => {
                 self.wait_for_end(set.0).await?;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use model::Backoff;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -56,15 +57,14 @@ impl HttpService for Transport {
             request.headers_mut().remove("authorization");
         }
         let client = self.client()?;
-        let (start, mut pause) = (Instant::now(), FIRST_PAUSE);
+        let (start, mut backoff) = (Instant::now(), Backoff::new(FIRST_PAUSE, PAUSE_MAX));
         loop {
             let outcome = client.execute(request.clone()).await;
             if !self.is_transient(&outcome) || start.elapsed() >= self.retry_time {
                 return outcome;
             }
             drop(outcome);
-            sleep(pause).await;
-            pause = PAUSE_MAX.min(2 * pause);
+            sleep(backoff.next_pause()).await;
         }
     }
 }

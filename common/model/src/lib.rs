@@ -21,7 +21,8 @@
 //! | `shape`      | what a column of geometries holds                                 |
 //! | `size`       | sizes in bytes as people write them                               |
 //! | `placement`  | buckets and shards                                                |
-//! | `error`      | the kinds every crate's error maps to                             |
+//! | `error`      | the kinds every crate's error maps to, and their reasons          |
+//! | `backoff`    | the pauses between attempts                                       |
 //! | `generations` | a cache of what was asked for lately                             |
 //! | `calendar`   | how a session reads times                                         |
 //! | `declared`   | the stored spelling of UUIDs and dates                            |
@@ -32,6 +33,7 @@
 //!
 //! Change a column type here: also touch `points`, `tskv::tsm` and `values::types`.
 
+pub mod backoff;
 pub mod calendar;
 pub mod clock;
 pub mod codec;
@@ -60,10 +62,11 @@ pub mod time;
 pub mod windows;
 pub mod wire;
 
+pub use backoff::Backoff;
 pub use clock::{Clock, SystemClock};
 pub use codec::Codec;
 pub use dialect::Dialect;
-pub use error::ErrorKind;
+pub use error::{ErrorKind, Reason};
 pub use ids::{
     BaseId, BucketId, ColumnId, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, SeriesId,
     TableId, TenantId, TransactionId, UserId, VnodeId,

@@ -161,19 +161,21 @@ pub struct TableSchema {
 }
 
 impl TableSchema {
-    const COPY_PREFIX: &str = "__rewrite_";
+    /// What the name of each copy begins with.
+    pub const COPY_PREFIX: &str = "__rewrite_";
 
-    /// Returns the name of a *copy*: a series table that a rewrite or a restore fills ahead of the
-    /// commit that names it. The name tells the node that fills it, and which start of that node.
+    /// Returns the name of a *copy*: a series table that a job fills ahead of the commit that names it.
+    /// Nodes up to 0.3.0 have no jobs, and read the owner and its start from the name.
     pub fn copy_name(id: TableId, node: NodeId, start: u64) -> String {
         format!("{}{}_{}_{start}", Self::COPY_PREFIX, id.0, node.0)
     }
 
-    /// Returns the node that fills it, if it is a [copy](Self::copy_name).
-    pub fn copied_by(&self) -> Option<NodeId> {
-        let (id, rest) = self.name.strip_prefix(Self::COPY_PREFIX)?.split_once('_')?;
-        let node = NodeId(rest.split_once('_')?.0.parse().ok()?);
-        (id.parse() == Ok(self.id.0) && self.is_series()).then_some(node)
+    /// Returns whether it is a [copy](Self::copy_name).
+    pub fn is_copy(&self) -> bool {
+        let Some(numbers) = self.name.strip_prefix(Self::COPY_PREFIX) else { return false };
+        let numbers: Vec<_> = numbers.split('_').map(str::parse::<u64>).collect();
+        matches!(numbers[..], [Ok(id), Ok(_), _, ..] if id == u64::from(self.id.0))
+            && self.is_series()
     }
 
     /// Returns whether its rows are series.

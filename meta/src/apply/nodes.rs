@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 
 /// The most nodes of a cluster.
 const NODES_MAX: usize = 1_000;
-/// What a node is told after its number if it was removed. Older leaders use the same words.
+/// What a node is told after its number if it was removed. Nodes up to 0.3.0 look for these words.
 const REMOVED: &str =
     "was removed from the cluster; with an empty data directory it joins as a new node";
 
@@ -85,7 +85,12 @@ pub(super) fn register_node(
             let id = known_as.unwrap_or_default();
             let may_return = roles.is_query_only() && catalog.uses_formats(Formats::SUCCESSION);
             if !may_return || catalog.node(id).is_some() {
-                return refuse(ErrorKind::Conflict, format!("node {id} {REMOVED}"));
+                let message = format!("node {id} {REMOVED}");
+                return Err(Error::refused_for(
+                    model::Reason::NodeRemoved,
+                    ErrorKind::Conflict,
+                    message,
+                ));
             }
             (id, NodeState::Ready)
         }
@@ -121,11 +126,6 @@ pub(super) fn register_successor(
         changes.put(Entity::Node(Node { addr, state, is_replaced: true, ..old }));
     }
     Ok(reply)
-}
-
-/// Returns whether a registration was refused because the node has been removed.
-pub fn is_removal(error: &Error) -> bool {
-    matches!(error, Error::Refused { message, .. } if message.ends_with(REMOVED))
 }
 
 /// Returns the number that tells a cluster from others, of the identity of the node that began it.

@@ -44,7 +44,7 @@ pub(crate) fn check_allowed(catalog: &Catalog, command: &Command) -> Result<()> 
         return Ok(());
     }
     let message = format!("cluster is read-only ({})", catalog.role().name());
-    Err(Error::refused(ErrorKind::Conflict, message))
+    Err(Error::refused_for(model::Reason::ReadOnlyCluster, ErrorKind::Conflict, message))
 }
 
 fn leaves_data(command: &Command) -> bool {

@@ -2,7 +2,8 @@
 
 use model::schema::{COLUMNS_MAX, TAGS_MAX};
 use model::{
-    Codec, Column, ColumnId, ColumnKind, DatabaseId, ErrorKind, TableId, TableSchema, ValueType,
+    Codec, Column, ColumnId, ColumnKind, DatabaseId, ErrorKind, Reason, TableId, TableSchema,
+    ValueType,
 };
 
 use crate::catalog::{Catalog, Entity, GrantObject, Key};
@@ -87,7 +88,7 @@ fn add_column(catalog: &Catalog, table: &mut TableSchema, column: &NewColumn) ->
     check_name("column", &column.name)?;
     if table.column(&column.name).is_some() {
         let message = format!("column \"{}\" of \"{}\" already exists", column.name, table.name);
-        return Err(Error::refused(ErrorKind::AlreadyExists, message));
+        return Err(Error::refused_for(Reason::Column, ErrorKind::AlreadyExists, message));
     }
     if table.keyless && column.kind == ColumnKind::Tag {
         let message = format!(
@@ -215,7 +216,7 @@ pub(super) fn alter_table(
 
 fn no_column(table: &TableSchema, name: &str) -> Error {
     let message = format!("column \"{name}\" of table \"{}\" does not exist", table.name);
-    Error::refused(ErrorKind::NotFound, message)
+    Error::refused_for(Reason::Column, ErrorKind::NotFound, message)
 }
 
 fn column_mut<'a>(table: &'a mut TableSchema, name: &str) -> Result<&'a mut Column> {
@@ -246,7 +247,7 @@ fn rename_column(table: &mut TableSchema, from: &str, to: String) -> Result<()> 
     check_name("column", &to)?;
     if table.column(&to).is_some() {
         let message = format!("column \"{to}\" of \"{}\" already exists", table.name);
-        return Err(Error::refused(ErrorKind::AlreadyExists, message));
+        return Err(Error::refused_for(Reason::Column, ErrorKind::AlreadyExists, message));
     }
     let column = column_mut(table, from)?;
     if column.kind == ColumnKind::Time {

@@ -16,7 +16,12 @@ impl Key {
     pub(crate) fn is_logged(self) -> bool {
         !matches!(
             self,
-            Self::Node(_) | Self::Base(_) | Self::Commits(_) | Self::Log | Self::Journal(_)
+            Self::Node(_)
+                | Self::Base(_)
+                | Self::Commits(_)
+                | Self::Log
+                | Self::Journal(_)
+                | Self::Job(_)
         )
     }
 }
@@ -111,7 +116,12 @@ impl Catalog {
             Key::View(id) => owned(self.views.get(&id)).map(Entity::View),
             Key::Policy(id) => owned(self.policies.get(&id)).map(Entity::Policy),
             Key::Schedule(id) => owned(self.schedules.get(&id)).map(Entity::Schedule),
-            Key::Node(_) | Key::Base(_) | Key::Commits(_) | Key::Log | Key::Journal(_) => None,
+            Key::Node(_)
+            | Key::Base(_)
+            | Key::Commits(_)
+            | Key::Log
+            | Key::Journal(_)
+            | Key::Job(_) => None,
         };
         CatalogRow(entity.map_or(Change::Delete(key), |entity| Change::Put(Box::new(entity))))
     }
@@ -137,7 +147,7 @@ impl Catalog {
             }
             Key::View(id) => format!("view {}.{}", database()?.name, self.views.get(&id)?.name),
             Key::Table(id) => {
-                let table = self.tables.get(&id).filter(|table| table.copied_by().is_none())?;
+                let table = self.tables.get(&id).filter(|table| !table.is_copy())?;
                 let kind = if table.sequence().is_some() { "sequence" } else { "table" };
                 format!("{kind} {}.{}", database()?.name, table.name)
             }

@@ -6,8 +6,8 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Base, Bucket, Counters, Database, LogState, Node, PlacementPolicy, Schedule, Table, Tenant,
-    User, View,
+    Base, Bucket, Counters, Database, Job, LogState, Node, PlacementPolicy, Schedule, Table,
+    Tenant, User, View,
 };
 use crate::commits::SessionCommits;
 use crate::journal::{JournalKey, JournalRow};
@@ -28,6 +28,7 @@ pub(crate) enum Entity {
     Schedule(Schedule),
     Base(Base),
     Log(LogState),
+    Job(Job),
     /// Stored with the catalog, but not part of `Catalog`.
     Commits(SessionCommits),
     /// The same.
@@ -51,6 +52,7 @@ pub(crate) enum Key {
     Base(BaseId),
     Log,
     Journal(JournalKey),
+    Job(TableId),
 }
 
 /// A change of the catalog.
@@ -85,6 +87,7 @@ impl Entity {
             Self::Schedule(schedule) => Key::Schedule(schedule.id),
             Self::Base(base) => Key::Base(base.id),
             Self::Log(_) => Key::Log,
+            Self::Job(job) => Key::Job(job.id),
             Self::Journal(row) => Key::Journal(row.key()),
             Self::Commits(commits) => Key::Commits(commits.session),
         }
@@ -110,6 +113,7 @@ impl Key {
             Self::Base(id) => (11, id.0),
             Self::Log => (12, 0),
             Self::Journal(key) => return key.bytes(),
+            Self::Job(id) => (14, id.0),
         };
         let mut bytes = vec![kind];
         bytes.extend_from_slice(&u32::to_be_bytes(id));
@@ -132,6 +136,7 @@ impl Key {
             8 => Self::Policy(PolicyId(id)),
             10 => Self::Schedule(ScheduleId(id)),
             11 => Self::Base(BaseId(id)),
+            14 => Self::Job(TableId(id)),
             _ => return None,
         })
     }

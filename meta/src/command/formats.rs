@@ -70,6 +70,10 @@ impl Formats {
     pub const CHANGES: u32 = 5;
     /// The first version in which an index says how its entries are computed.
     pub const KEY_RULES: u32 = 6;
+    /// The first version with jobs.
+    pub const JOBS: u32 = 6;
+    /// The first version in which all failures between nodes have their reasons.
+    pub const REASONS: u32 = 6;
     /// The last version that corrected the result of a function or a cast. A release that corrects
     /// one sets this to its own version, and so has all older indexes of expressions rebuilt.
     pub const FUNCTION_RESULTS: u32 = 6;

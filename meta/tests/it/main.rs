@@ -10,6 +10,7 @@
 )]
 
 mod downsampling;
+mod jobs;
 mod journal;
 mod schedules;
 mod tokens;

@@ -1,4 +1,4 @@
-//! Keeps the routes of a subscription with destinations running. One that fails holds up no other.
+//! The tasks of subscriptions with destinations: one for each route, so that one that fails holds up no other.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,44 +6,86 @@ use std::time::Duration;
 use changes::sender::{self, record_error};
 use feeds::definition::{Route, Subscription};
 use futures::FutureExt;
-use futures::future::join_all;
-use meta::{Formats, Schedule};
+use futures::future::BoxFuture;
+use meta::{Catalog, Formats, Schedule};
 use runtime::database::QueryRuntime;
-use runtime::database::threads::caught;
-use tokio::time::{Instant, sleep};
+use runtime::database::supervisor::{Attempt, Place, Task};
+use tokio::time::sleep;
+use values::error::{Error, Result};
 
-use super::{PAUSE_MAX, PAUSE_MIN, task_session};
+use super::task_session;
 
 const ORPHANS_EVERY: Duration = Duration::from_secs(300);
 
-pub(super) async fn keep_sending(runtime: &Arc<QueryRuntime>, record: &Schedule) {
-    let routes = Subscription::of(&record.definition)
-        .map(|it| it.routes(&record.definition))
-        .unwrap_or_default();
-    join_all(routes.into_iter().map(|route| keep_route(runtime, record, route).boxed())).await;
+/// Returns the tasks of a subscription.
+pub(super) fn routes(
+    record: &Arc<Schedule>,
+    subscription: &Subscription,
+    place: &Place,
+) -> Vec<Arc<dyn Task>> {
+    let task = |(number, route)| {
+        Arc::new(RouteTask { record: Arc::clone(record), number, route, place: place.clone() }) as _
+    };
+    subscription.routes(&record.definition).into_iter().enumerate().map(task).collect()
 }
 
-/// Drops the readers that nothing owns, from time to time.
-pub(super) async fn drop_orphans(runtime: &QueryRuntime) {
-    loop {
-        if runtime.catalog().uses_formats(Formats::CHANGES)
-            && let Err(error) = sender::drop_orphans(runtime).await
-        {
-            tracing::debug!(%error, "readers without an owner are dropped later");
-        }
-        sleep(ORPHANS_EVERY).await;
+/// Returns the task that drops the readers which nothing owns, from time to time.
+pub(super) fn orphans(catalog: &Catalog) -> Option<Arc<dyn Task>> {
+    catalog.uses_formats(Formats::CHANGES).then(|| Arc::new(Orphans) as _)
+}
+
+struct RouteTask {
+    record: Arc<Schedule>,
+    /// Its place among the routes of the subscription.
+    number: usize,
+    route: Route,
+    place: Place,
+}
+
+impl Task for RouteTask {
+    fn key(&self) -> String {
+        format!("subscription {} route {}", self.record.id, self.number)
+    }
+
+    fn place(&self) -> Place {
+        self.place.clone()
+    }
+
+    fn run<'a>(&'a self, attempt: &'a Attempt) -> BoxFuture<'a, Result<()>> {
+        let sending = async {
+            let session = task_session(&attempt.runtime, &self.record)?;
+            sender::run(session, &self.record, &self.route).await
+        };
+        attempt.until_stopped(sending.boxed()).boxed()
+    }
+
+    fn report<'a>(
+        &'a self,
+        runtime: &'a QueryRuntime,
+        error: Option<&'a Error>,
+    ) -> BoxFuture<'a, ()> {
+        record_error(runtime, &self.route, error).boxed()
     }
 }
 
-async fn keep_route(runtime: &Arc<QueryRuntime>, record: &Schedule, route: Route) {
-    let mut pause = PAUSE_MIN;
-    loop {
-        let start = Instant::now();
-        let outcome =
-            caught(async { sender::run(task_session(runtime, record)?, record, &route).await })
-                .await;
-        record_error(runtime, &route, outcome.as_ref().err()).await;
-        pause = if start.elapsed() > PAUSE_MAX { PAUSE_MIN } else { PAUSE_MAX.min(2 * pause) };
-        sleep(pause).await;
+struct Orphans;
+
+impl Task for Orphans {
+    fn key(&self) -> String {
+        "readers without an owner".to_owned()
+    }
+
+    fn place(&self) -> Place {
+        Place::Everywhere
+    }
+
+    fn run<'a>(&'a self, attempt: &'a Attempt) -> BoxFuture<'a, Result<()>> {
+        let dropping = async {
+            loop {
+                sender::drop_orphans(&attempt.runtime).await?;
+                sleep(ORPHANS_EVERY).await;
+            }
+        };
+        attempt.until_stopped(dropping.boxed()).boxed()
     }
 }

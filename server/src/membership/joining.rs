@@ -41,7 +41,7 @@ impl From<String> for Failure {
 
 impl From<meta::Error> for Failure {
     fn from(error: meta::Error) -> Self {
-        match meta::is_removal(&error) {
+        match error.reason() == model::Reason::NodeRemoved {
             true => Self::Removed(error.to_string()),
             false => Self::Other(error.to_string()),
         }

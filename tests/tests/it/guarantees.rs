@@ -1,7 +1,7 @@
 //! What a cluster promises about definitions, snapshots, slow links and stalls (`guarantees.py`),
 //! about healing itself (`healing.py`), encryption (`encryption.py`), regions (`regions.py`),
 //! logins (`logins.py`), capacity (`scale.py`), hypertables (`hypertables.py`), views (`views.py`)
-//! and changes of large tables (`schema_changes.py`).
+//! and changes of large tables (`schema_changes.py`, `schema_jobs.py`).
 
 use tests::binary;
 
@@ -143,6 +143,11 @@ fn windows_bars_and_ranks_answer_as_postgresql_does() {
 #[test]
 fn large_tables_change_beside_writers_and_survive_a_kill() {
     run_script("schema_changes.py", &["Writers"]);
+}
+
+#[test]
+fn a_change_of_a_table_that_is_ended_early_leaves_the_old_one() {
+    run_script("schema_jobs.py", &[]);
 }
 
 #[test]

@@ -107,7 +107,10 @@ impl Content {
 impl Stub {
     fn reader(&self) -> Result<&Arc<dyn BaseReader>> {
         self.reader.as_ref().ok_or_else(|| {
-            Error::Cold("the rows lie in a cold store, which only a running node reads".to_owned())
+            Error::Cold(
+                model::Reason::Other,
+                "the rows lie in a cold store, which only a running node reads".to_owned(),
+            )
         })
     }
 }

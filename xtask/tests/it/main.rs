@@ -471,7 +471,7 @@ fn folders_of_session_name_lower_folders_only() {
 
 #[test]
 fn folders_of_query_name_lower_folders_only() {
-    check_layers("query/src", &["influxql", "flux", "schedules", "sources"]);
+    check_layers("query/src", &["influxql", "flux", "schedules", "sources", "background"]);
 }
 
 /// Checks that each file names only its own folder and those before it.

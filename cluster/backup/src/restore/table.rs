@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::TimestampNanosecondType;
-use cluster::{Consistency, StagedTable};
-use futures::future::BoxFuture;
-use meta::{AlterTable, Command, NewColumn, Reply, Table};
+use cluster::{Consistency, RunningJob};
+use futures::future::{BoxFuture, OptionFuture};
+use meta::{AlterTable, Command, JobKind, NewColumn, Reply, Table};
 use model::points::{PointsColumn, SeriesDictionary, array_bytes};
 use model::time::Span;
 use model::{Column, ColumnKind, DatabaseId, ErrorKind, Points, SeriesKey, TimeRange};
@@ -62,24 +62,27 @@ impl Restore {
             job.progress.begin("copying rows", bytes_of(chunks()));
             let (staging, mut notices) = (job.cluster.begin_staging().await?, Vec::new());
             let fetching = Fetching::new(job, backup, &staging);
+            let mut copying = None;
             let commands = if old.is_series() {
-                Box::pin(fetching.copy_series(&images, (old, new), &mut notices)).await
+                Box::pin(fetching.copy_series(&images, (old, new), &mut notices, &mut copying))
+                    .await
             } else {
                 Box::pin(fetching.copy_ordinary(images.first().copied(), (old, new), &mut notices))
                     .await
             };
-            Self::of(staging, commands, notices).await
+            match Self::of(staging, commands, notices).await {
+                Ok(restore) => Ok(Self { copying, ..restore }),
+                Err(error) => {
+                    OptionFuture::from(copying.map(RunningJob::end)).await;
+                    Err(error)
+                }
+            }
         })
     }
 }
 
 fn create(old: &Table, database: DatabaseId, name: String) -> Command {
-    let column = |column: &Column| {
-        let Column { name, kind, not_null, codec, shape, declared, exact_type, default, .. } =
-            column.clone();
-        NewColumn { name, kind, not_null, codec, shape, declared, exact_type, default }
-    };
-    let columns = old.columns.iter().map(column).collect();
+    let columns = old.columns.iter().cloned().map(NewColumn::from).collect();
     Command::CreateTable { database, name, columns, keyless: old.keyless, key_name: None }
 }
 
@@ -90,12 +93,13 @@ impl Fetching<'_> {
         Ok(vnode)
     }
 
-    /// Returns the commands that give the filled table its name.
+    /// Returns the commands that give the filled table its name, and leaves its job in `copying`.
     async fn copy_series(
         &self,
         images: &[&SetImage],
         (old, new): (&Table, &NewTable),
         notices: &mut Vec<String>,
+        copying: &mut Option<RunningJob>,
     ) -> Result<Vec<Command>> {
         let Job { meta, cluster, .. } = self.job;
         let (id, create) = if old.hypertable().is_some() {
@@ -104,11 +108,12 @@ impl Fetching<'_> {
             let Reply::Table(id) = meta.submit(&Command::ReserveTable).await? else {
                 return Err(Error::internal("an id was asked for"));
             };
-            let provisional = self.staging.provisional_name(id);
+            let provisional = cluster.copy_name(id);
             (id, Command::WithId { id, create: Box::new(create(old, new.database, provisional)) })
         };
-        self.staging.note_table(StagedTable::Series(id)).await?;
-        meta.submit(&create).await?;
+        let begun =
+            cluster.begin_job(id, JobKind::Restore, (new.database, &new.name), Some(create));
+        let copying = &*copying.insert(begun.await?);
         let catalog = meta.catalog();
         let made = catalog.table_by_id(id).zip(catalog.database_by_id(new.database));
         let dropped = || Error::of_cluster(ErrorKind::Conflict, "the new table was dropped");
@@ -117,15 +122,20 @@ impl Fetching<'_> {
         if let Span::Ns(ttl) = database.options.ttl {
             times.min = cluster.old_by_ns().saturating_sub(ttl);
         }
-        for image in images {
-            let (vnode, request) = (self.open(image).await?, scan_of(old, times));
-            if vnode.kept_states().is_some() && notices.is_empty() {
-                let notice =
-                    "downsampled windows are not restored with a table: restore its database";
-                notices.push(notice.to_owned());
+        let copied = async {
+            for image in images {
+                let (vnode, request) = (self.open(image).await?, scan_of(old, times));
+                if vnode.kept_states().is_some() && notices.is_empty() {
+                    let notice =
+                        "downsampled windows are not restored with a table: restore its database";
+                    notices.push(notice.to_owned());
+                }
+                self.copy_rows(blocking(move || vnode.scan(request)).await??, table, copying)
+                    .await?;
             }
-            self.copy_rows(blocking(move || vnode.scan(request)).await??, table).await?;
-        }
+            Ok::<_, Error>(())
+        };
+        copying.stage(Box::pin(copied)).await??;
         let mut commands = vec![
             Command::ExpectTable { table: id, version: table.version },
             Command::AlterTable { table: id, change: AlterTable::Rename(new.name.clone()) },
@@ -135,11 +145,17 @@ impl Fetching<'_> {
             name: new.name.clone(),
             table: Box::new(table.clone()),
         }));
+        commands.extend(copying.finish());
         Ok(commands)
     }
 
     /// Reads the next rows while those before them are written.
-    async fn copy_rows(&self, scan: VnodeScan, table: &Arc<Table>) -> Result<()> {
+    async fn copy_rows(
+        &self,
+        scan: VnodeScan,
+        table: &Arc<Table>,
+        copying: &RunningJob,
+    ) -> Result<()> {
         let read = |mut scan: Box<VnodeScan>| {
             let table = Arc::clone(table);
             blocking(move || (next_points(&mut scan, &table), scan))
@@ -150,6 +166,7 @@ impl Fetching<'_> {
             if batches.is_empty() {
                 return Ok(());
             }
+            copying.add_rows(batches.iter().map(Points::rows).sum());
             let (more, written) = tokio::join!(read(scan), self.write_rows(table, batches, bytes));
             (next, scan) = written.and(more)?;
         }

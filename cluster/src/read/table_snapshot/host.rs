@@ -44,7 +44,7 @@ impl HeldSnapshots {
         let mut held = self.0.lock();
         if held.len() >= SNAPSHOTS_MAX {
             let message = format!("{SNAPSHOTS_MAX} snapshots of other nodes are open");
-            return Err(Error::Remote { kind: ErrorKind::LimitReached, message });
+            return Err(Error::of_kind(ErrorKind::LimitReached, message));
         }
         held.insert(number, (Arc::new(snapshot), Instant::now() + LEASE));
         Ok(())
@@ -52,9 +52,11 @@ impl HeldSnapshots {
 
     fn renew(&self, number: u64) -> Result<Arc<RowSnapshot>> {
         let mut held = self.0.lock();
-        let (snapshot, until) = held.get_mut(&number).ok_or_else(|| Error::Remote {
-            kind: ErrorKind::Unavailable,
-            message: "the node that held the snapshot has lost it: try again".to_owned(),
+        let (snapshot, until) = held.get_mut(&number).ok_or_else(|| {
+            Error::of_kind(
+                ErrorKind::Unavailable,
+                "the node that held the snapshot has lost it: try again",
+            )
         })?;
         *until = Instant::now() + LEASE;
         Ok(Arc::clone(snapshot))

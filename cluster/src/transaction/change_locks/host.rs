@@ -112,10 +112,10 @@ impl Cluster {
         }
         let mut granted = locks.granted.lock();
         if granted.len() >= LOCKS_MAX {
-            return Err(Error::Remote {
-                kind: ErrorKind::LimitReached,
-                message: format!("{LOCKS_MAX} replica sets are locked"),
-            });
+            return Err(Error::of_kind(
+                ErrorKind::LimitReached,
+                format!("{LOCKS_MAX} replica sets are locked"),
+            ));
         }
         granted.insert(lock, HeldLock { hosted, term, guard: Arc::new(guard), lease, until });
         Ok(Response::Done)

@@ -68,7 +68,7 @@ impl Coordinator {
         let mut state = self.0.lock();
         if state.unfinished.len() >= UNFINISHED_MAX {
             let message = format!("{UNFINISHED_MAX} commits of this node are unfinished");
-            return Err(Error::Remote { kind: ErrorKind::LimitReached, message });
+            return Err(Error::of_kind(ErrorKind::LimitReached, message));
         }
         let number = state.next;
         state.next += 1;

@@ -174,7 +174,7 @@ impl SystemCatalog {
     /// Lets the session's queries read a copy that it is going to fill, to check its keys.
     pub fn own_copy(&self, id: TableId) {
         let (shared, mut copies) = (self.database.catalog(), self.copies.lock());
-        copies.retain(|old| shared.table_by_id(*old).is_some_and(|old| old.copied_by().is_some()));
+        copies.retain(|old| shared.table_by_id(*old).is_some_and(|old| old.is_copy()));
         copies.push(id);
     }
 
@@ -186,7 +186,7 @@ impl SystemCatalog {
         name: &str,
     ) -> Option<&'a Arc<TableSchema>> {
         let found = catalog.relation_or_copy(database, name);
-        found.filter(|table| table.copied_by().is_none() || self.copies.lock().contains(&table.id))
+        found.filter(|table| !table.is_copy() || self.copies.lock().contains(&table.id))
     }
 
     /// Returns the search path. A list has only the schemas that exist.

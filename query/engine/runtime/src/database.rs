@@ -17,6 +17,7 @@ pub mod session_memory;
 mod sleep;
 pub mod slots;
 pub mod sources;
+pub mod supervisor;
 pub mod system_tables;
 pub mod threads;
 pub mod transaction_ids;

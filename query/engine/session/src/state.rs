@@ -11,7 +11,6 @@ pub mod notice;
 pub mod prepared;
 pub mod routines;
 pub mod transaction;
-pub mod unfinished;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};

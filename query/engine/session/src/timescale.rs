@@ -7,11 +7,9 @@
 //! | `chunks`    | chunks that are listed and dropped; retention      |
 //! | `indexes`   | a new value index for stored rows                  |
 //! | `results`   | the columns of a function, and the rows of a call  |
-//! | `rewrite`   | rows copied into a new definition, beside writers  |
 
 pub mod aggregates;
 pub mod arguments;
 pub mod chunks;
 pub mod indexes;
 pub mod results;
-pub mod rewrite;

@@ -11,6 +11,7 @@
 //! | `points`     | where all of these end: columns of rows to points, and points to the cluster |
 //! | `defaults`   | what a new row gets where it leaves a column out                             |
 //! | `fill`       | what the existing rows get for a new column                                  |
+//! | `rewrite`    | rows copied into a new definition, beside writers                            |
 //! | `conflict`   | ON CONFLICT, and rows merged with those they update                          |
 //! | `grouped`    | small INSERTs that look for their keys, and commit with other sessions       |
 //! | `ordinary`   | all changes of ordinary tables: their transaction, and what they need of it  |
@@ -34,3 +35,4 @@ pub(crate) mod new_buckets;
 pub mod ordinary;
 pub mod points;
 pub mod returned;
+pub mod rewrite;

@@ -8,6 +8,7 @@ pub(crate) mod enums;
 pub(crate) mod hypertable;
 pub(crate) mod ordinary;
 mod primary_key;
+mod replacement;
 pub(crate) mod restore;
 pub mod retention;
 pub(crate) mod tables;
@@ -40,9 +41,6 @@ use runtime::access::scram::make_verifier;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
-
-/// Begins the name of the table that ADD PRIMARY KEY fills.
-pub const KEYED_COPY_PREFIX: &str = "__add_primary_key_";
 
 /// Runs a definition.
 pub fn define<'a>(

@@ -159,7 +159,11 @@ pub fn run_refreshed<'a>(
         let mut outcome = run(session, statement, params).await;
         for _ in 0..OUTDATED_ATTEMPTS {
             let only_reads = matches!(statement, Statement::Query(_) | Statement::Copy(_));
-            if !only_reads || !outcome.as_ref().is_err_and(ordinary_tables::is_outdated) {
+            if !only_reads
+                || !outcome
+                    .as_ref()
+                    .is_err_and(|error| error.reason == model::Reason::OutdatedDefinition)
+            {
                 break;
             }
             session.database.meta().refresh().await;

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use meta::{Catalog, Command, VnodeState};
-use model::{DatabaseId, TenantId, VnodeId};
+use meta::{Catalog, Command, JobCommand, JobKind, JobPhase, VnodeState};
+use model::{DatabaseId, TableId, TenantId, VnodeId};
 use values::error::{Error, Result};
 
 use crate::ddl::submit;
@@ -20,6 +20,8 @@ pub(crate) const COLUMNS: [&str; 4] = ["job", "kind", "object", "detail"];
 enum Job {
     /// A vnode is being filled.
     Fill(VnodeId),
+    /// A table is being rewritten or restored.
+    Table(TableId),
     /// A database is dropped at a time.
     DropDatabase(DatabaseId),
     /// A tenant is dropped at a time.
@@ -31,6 +33,7 @@ impl fmt::Display for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fill(vnode) => write!(f, "fill-{vnode}"),
+            Self::Table(id) => write!(f, "table-{id}"),
             Self::DropDatabase(database) => write!(f, "drop-database-{database}"),
             Self::DropTenant(tenant) => write!(f, "drop-tenant-{tenant}"),
         }
@@ -53,6 +56,7 @@ fn jobs(catalog: &Catalog) -> Vec<(Job, &'static str, String, String)> {
             jobs.push((Job::Fill(place.id), kind, format!("replica set {}", set.id), detail));
         }
     }
+    jobs.extend(catalog.jobs().map(|job| of_table(catalog, job)));
     let when = |at: i64| format!("at {}", time_text(at));
     for database in catalog.all_databases() {
         if let Some(at) = database.drop_at {
@@ -69,6 +73,21 @@ fn jobs(catalog: &Catalog) -> Vec<(Job, &'static str, String, String)> {
     jobs
 }
 
+fn of_table(catalog: &Catalog, job: &meta::Job) -> (Job, &'static str, String, String) {
+    let kind = match job.kind {
+        JobKind::Alter => "alter",
+        JobKind::Restore => "restore",
+    };
+    let phase = match job.progress.phase {
+        JobPhase::Copying => "copying",
+        JobPhase::CatchingUp => "catching up",
+        JobPhase::Staged => "waiting for its commit",
+    };
+    let database = catalog.database_by_id(job.database).map_or("", |database| &database.name);
+    let detail = format!("{phase}: {} rows on node {}", job.progress.rows, job.node);
+    (Job::Table(job.id), kind, format!("table {database}.{}", job.table), detail)
+}
+
 pub(crate) fn job_lines(session: &Session) -> Result<Vec<Vec<String>>> {
     session.check(Need::Administer)?;
     let jobs = jobs(&session.catalog());
@@ -78,7 +97,7 @@ pub(crate) fn job_lines(session: &Session) -> Result<Vec<Vec<String>>> {
     Ok(jobs.into_iter().map(line).collect())
 }
 
-/// Gives a job up: a vnode that is being filled goes again, what waits to be dropped is brought back.
+/// Gives a job up: a vnode that is being filled goes again, a table stays as it was, and what waits to be dropped is brought back.
 pub(crate) async fn kill_job(session: &Session, name: &str) -> Result<Output> {
     let jobs = jobs(&session.catalog());
     let found = jobs.into_iter().map(|(job, ..)| job).find(|job| job.to_string() == name);
@@ -87,6 +106,7 @@ pub(crate) async fn kill_job(session: &Session, name: &str) -> Result<Output> {
     })?;
     let command = match job {
         Job::Fill(vnode) => Command::GiveUpVnode { vnode },
+        Job::Table(id) => Command::Job(JobCommand::Undo(id)),
         Job::DropDatabase(database) => Command::RecoverDatabase { database },
         Job::DropTenant(tenant) => Command::RecoverTenant { tenant },
     };

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use meta::{Catalog, Formats};
 use model::{DatabaseId, TableId, sqlstate};
 use runtime::database::QueryRuntime;
+use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
 use sql::statement::ordinary::{Ddl, ObjectKind, ReindexCause};
 use sql::statement::{Definition, Statement};
@@ -37,21 +38,34 @@ struct OutdatedIndex {
 /// How often the rebuild of each index has failed.
 type Failures = HashMap<TableId, u32>;
 
-/// Rebuilds outdated indexes whenever the catalog has some. `tried` is notified after each round.
-pub fn watch(runtime: &Arc<QueryRuntime>, tried: Arc<Notify>) -> BoxFuture<'_, ()> {
-    Box::pin(async move {
-        let (mut failures, mut catalogs) = (Failures::new(), runtime.meta().watch());
-        loop {
-            catalogs.mark_unchanged();
-            rebuild_all(runtime, &mut failures).await;
-            tried.notify_one();
-            let is_done = outdated(&runtime.catalog(), &failures).is_empty();
-            if is_done && catalogs.changed().await.is_err() {
-                return;
+/// The task that rebuilds outdated indexes whenever the catalog has some. It notifies after each round.
+#[derive(Debug)]
+pub struct RebuildTask(pub Arc<Notify>);
+
+impl Task for RebuildTask {
+    fn key(&self) -> String {
+        "outdated indexes".to_owned()
+    }
+
+    fn place(&self) -> Place {
+        Place::Everywhere
+    }
+
+    fn run<'a>(&'a self, attempt: &'a Attempt) -> BoxFuture<'a, Result<()>> {
+        let runtime = &attempt.runtime;
+        Box::pin(attempt.until_stopped(Box::pin(async move {
+            let (mut failures, mut catalogs) = (Failures::new(), runtime.meta().watch());
+            loop {
+                catalogs.mark_unchanged();
+                rebuild_all(runtime, &mut failures).await;
+                self.0.notify_one();
+                if outdated(&runtime.catalog(), &failures).is_empty() {
+                    catalogs.changed().await.map_err(Error::internal)?;
+                }
+                tokio::time::sleep(RETRY_AFTER).await;
             }
-            tokio::time::sleep(RETRY_AFTER).await;
-        }
-    })
+        })))
+    }
 }
 
 /// Tries once to rebuild each outdated index. Returns a message for each that has duplicates or has failed.

@@ -35,7 +35,9 @@ pub(crate) fn check_read_only(session: &Session, statement: &Statement) -> Resul
     if catalog.is_read_only() && !may_leave_data {
         let message =
             format!("cannot execute {what} in a read-only cluster ({})", catalog.role().name());
-        return Err(Error::new("25006", message).hint("write to the primary"));
+        return Err(Error::new("25006", message)
+            .because(model::Reason::ReadOnlyCluster)
+            .hint("write to the primary"));
     }
     if !session.settings.lock().is_read_only() {
         return Ok(());

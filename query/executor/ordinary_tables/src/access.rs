@@ -10,7 +10,6 @@ use cluster::{
     Cluster, Condition, Digest, Direction, KeyRange, Segment, TableSnapshot, fence_key, fence_value,
 };
 use execution::storage_error::storage_error;
-use model::sqlstate;
 use model::{DatabaseId, TableId, TableSchema};
 use values::error::{Error, Result};
 
@@ -20,8 +19,6 @@ use crate::temporary::TemporaryRows;
 
 /// Entries that are read at once.
 pub(crate) const PAGE_ENTRIES: usize = 8_192;
-/// How the message about an outdated definition ends.
-const OUTDATED: &str = "was altered or dropped meanwhile";
 
 /// Reads and writes for a transaction.
 #[derive(Clone, Debug)]
@@ -52,14 +49,11 @@ pub(crate) struct Cursor {
     own: VecDeque<Written>,
 }
 
-/// Returns whether an error says that a statement used an old definition of a table, and can run again.
-pub fn is_outdated(error: &Error) -> bool {
-    error.sqlstate == sqlstate::SERIALIZATION_FAILURE && error.message.ends_with(OUTDATED)
-}
-
 pub(crate) fn outdated(table: &TableSchema) -> Error {
-    let message = format!("table \"{}\" {OUTDATED}", table.name);
-    Error::new("40001", message).hint("run the transaction again")
+    let message = format!("table \"{}\" was altered or dropped meanwhile", table.name);
+    Error::new("40001", message)
+        .because(model::Reason::OutdatedDefinition)
+        .hint("run the transaction again")
 }
 
 // FORMAT: docs/formats/ordinary.md, v2

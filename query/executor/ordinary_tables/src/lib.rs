@@ -22,5 +22,4 @@ pub mod sequences;
 pub mod temporary;
 pub mod write;
 
-pub use access::is_outdated;
 pub use read::STORED_SCHEMA;

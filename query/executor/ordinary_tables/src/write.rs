@@ -50,7 +50,7 @@ mod writer;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{Cluster, LockMode, RowChanges};
+use cluster::{Cluster, LockMode, RowChanges, RunningJob};
 use datafusion::arrow::array::{ArrayRef, BooleanArray, UInt32Array};
 use datafusion::arrow::compute::{cast, concat_batches, take_record_batch};
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
@@ -92,8 +92,6 @@ const PART_ROWS: usize = 8_192;
 pub(crate) const LOCKED_KEYS_MAX: usize = 64;
 /// For programs that take each table for a series table.
 const SERIES_HINT: &str = "this is an ordinary table, which has only the columns that were declared; for a series table, create it with PRIMARY KEY (time, …), TAGS(…) or USING series";
-/// The DETAIL of [`is_stale`].
-const STALE: &str = "A row was changed while the statement ran.";
 
 /// Rows under the name that expressions call them by.
 pub type Relation = (ast::Ident, RecordBatch);
@@ -196,6 +194,9 @@ pub trait Host: Send + Sync {
     /// Locks the fence of a table until the transaction ends, before it commits anything ahead.
     fn lock_fence<'a>(&'a self, fence: &'a Bytes) -> BoxFuture<'a, Result<()>>;
 
+    /// Begins a job that ends with the transaction.
+    fn begin_job<'a>(&'a self, table: &'a TableSchema) -> BoxFuture<'a, Result<Arc<RunningJob>>>;
+
     /// Commits writes at once that no query sees before the transaction commits.
     fn commit_ahead(&self, rows: Vec<(DatabaseId, RowChanges)>) -> BoxFuture<'_, Result<()>>;
 
@@ -253,7 +254,7 @@ struct Table<'a> {
 /// Runs an INSERT, UPDATE or DELETE of a table.
 ///
 /// # Errors
-/// What PostgreSQL reports; see also [`is_stale`] and [`crate::is_outdated`].
+/// What PostgreSQL reports; a statement can run again after the reasons `StaleRow` and `OutdatedDefinition`.
 pub fn run<'a>(
     ctx: &'a Context<'a>,
     table: &'a TableSchema,
@@ -289,14 +290,13 @@ pub fn target_name(statement: &Statement) -> Option<&ast::ObjectName> {
     }
 }
 
-/// Returns whether an error says that rows changed between a statement's query and its writes. It can run again.
-pub fn is_stale(error: &Error) -> bool {
-    error.details.as_ref().is_some_and(|details| details.text.as_deref() == Some(STALE))
-}
-
+/// Returns the error of rows that changed between a statement's query and its writes. It can run again.
 fn stale() -> Error {
     let error = Error::new("40001", "could not serialize access due to concurrent update");
-    error.detail(STALE).hint("run the transaction again")
+    error
+        .because(model::Reason::StaleRow)
+        .detail("A row was changed while the statement ran.")
+        .hint("run the transaction again")
 }
 
 impl<'a> Context<'a> {

@@ -142,7 +142,8 @@ impl RowOperation {
 
 /// Returns whether a table has a provisional name, under which a rewrite or RESTORE TABLE fills it.
 pub(crate) fn is_being_filled(table: &TableSchema) -> bool {
-    table.copied_by().is_some() || table.name.starts_with(statements::ddl::KEYED_COPY_PREFIX)
+    // Nodes up to 0.3.0 give this name to the copy of ADD PRIMARY KEY.
+    table.is_copy() || table.name.starts_with("__add_primary_key_")
 }
 
 /// Returns what a table of an earlier catalog has become; `None` if it was dropped.

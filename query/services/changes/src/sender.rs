@@ -374,7 +374,7 @@ impl Sender {
             .admission()
             .take(meta::RateGroup::CoordDataOut, payload.bytes() as u64)
             .await?;
-        let (start, mut pause) = (Instant::now(), PAUSE_MIN);
+        let (start, mut backoff) = (Instant::now(), model::Backoff::new(PAUSE_MIN, PAUSE_MAX));
         let answer = loop {
             self.session.confirm_catalog().await?;
             self.session.take_notices();
@@ -384,13 +384,12 @@ impl Sender {
                 Ok(answer) => break answer,
                 Err(error) if start.elapsed() >= RETRY_TIME_MAX => return Err(error),
                 // A broker may just have closed an idle socket.
-                Err(_) if pause == PAUSE_MIN => {}
+                Err(_) if backoff.failures() == 0 => {}
                 Err(error) => {
                     record_error(self.session.database(), &self.route, Some(&error)).await
                 }
             }
-            sleep(pause).await;
-            pause = PAUSE_MAX.min(2 * pause);
+            sleep(backoff.next_pause()).await;
         };
         rejects.extend(answer.rejects);
         self.position.rejects = answer

@@ -7,7 +7,7 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::common::SchemaError;
 use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
-use model::sqlstate;
+use model::{Reason, sqlstate};
 
 use crate::types::pg_name;
 
@@ -27,8 +27,8 @@ pub struct Error {
     pub place: Option<Place>,
     /// What few errors have.
     pub details: Option<Box<Details>>,
-    /// Whether it is of series that are too many, and not of others.
-    of_series: bool,
+    /// What callers decide by, where the code does not tell enough.
+    pub reason: Reason,
 }
 
 /// A line and a column of a statement's text, from 1.
@@ -79,7 +79,7 @@ impl Error {
             position: None,
             place: None,
             details: None,
-            of_series: false,
+            reason: Reason::Other,
         }
     }
 
@@ -88,17 +88,17 @@ impl Error {
     pub fn is_of_rows(&self) -> bool {
         let is_of_rows = self.sqlstate.starts_with("22") || self.sqlstate.starts_with("42");
         let breaks_constraint = self.sqlstate.starts_with("23");
-        self.of_series
+        self.reason == Reason::TooManySeries
             || breaks_constraint
             || (is_of_rows
                 && ![sqlstate::INSUFFICIENT_PRIVILEGE, sqlstate::UNDEFINED_TABLE]
                     .contains(&self.sqlstate))
     }
 
-    /// Says that it is of series that are too many.
+    /// Adds a reason.
     #[must_use]
-    pub fn of_series(self) -> Self {
-        Self { of_series: true, ..self }
+    pub fn because(self, reason: Reason) -> Self {
+        Self { reason, ..self }
     }
 
     /// Adds a hint.

@@ -100,7 +100,8 @@ impl StatementToken {
     /// Stops it at a user's request, unless it has ended.
     pub fn cancel(&self) {
         if !self.has_ended.load(Ordering::Acquire) {
-            self.stop(Error::new(QUERY_CANCELED, "canceling statement due to user request"));
+            let error = Error::new(QUERY_CANCELED, "canceling statement due to user request");
+            self.stop(error.because(model::Reason::Canceled));
         }
     }
 
@@ -277,6 +278,7 @@ pub fn tick() {
 /// Returns the error of a statement that is out of time.
 pub fn timed_out() -> Error {
     Error::new(QUERY_CANCELED, "canceling statement due to statement timeout")
+        .because(model::Reason::TimedOut)
 }
 
 /// Returns the error of a statement that would take the process beyond its ceiling.

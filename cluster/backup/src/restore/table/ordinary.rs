@@ -87,7 +87,7 @@ impl Fetching<'_> {
         excerpt.renumber(&ids).map_err(|error| Error::damaged(&self.backup.list.name, error))?;
         let Table { id, relation, .. } = excerpt.tables.swap_remove(0);
         let relation = relation.ok_or_else(|| Error::internal("a hypertable is defined"))?;
-        let name = self.staging.provisional_name(id);
+        let name = self.job.cluster.copy_name(id);
         Ok((id, Command::CreateRelation { id, database: new.database, name, relation }))
     }
 

@@ -90,15 +90,13 @@ impl QueryRuntime {
             let databases: Vec<_> = catalog.all_databases().cloned().collect();
             let relations = databases.iter().flat_map(|database| catalog.relations(database.id));
             let tables = relations.filter(|one| one.sequence().is_none()).count();
-            let all = databases.iter().flat_map(|one| catalog.relations_and_copies(one.id));
-            let copies = all.filter(|one| one.copied_by().is_some()).count();
             let pool = &self.template().runtime_env().memory_pool;
             let mut measures = vec![
                 count("tenant", catalog.tenants().count()),
                 count("user", catalog.users().count()),
                 count("database", databases.len()),
                 count("table", tables),
-                count("table_copy", copies),
+                count("table_copy", catalog.copies().count()),
                 count("bucket", catalog.all_buckets().count()),
                 count("node", catalog.nodes().count()),
                 Metric::gauge(

@@ -33,7 +33,6 @@ use crate::state::prepared::SavedCursors;
 use crate::state::transaction::checks::Checks;
 use crate::state::transaction::definitions::Created;
 use crate::state::transaction::held::{Holder, Position, WriteSet};
-use crate::state::unfinished::Unfinished;
 use catalog::deferred::{Deferred, catalog_conflict};
 use catalog::held_rows::SavedRows;
 use catalog::settings::SavedSettings;
@@ -74,9 +73,9 @@ pub struct Transaction {
     pub(crate) tables_lock: Option<ChangeLock>,
     /// Keeps the writers of a table that is being replaced out until COMMIT.
     pub(crate) series_lock: Option<Arc<parking_lot::Mutex<Option<ChangeLock>>>>,
-    /// The copies that replace tables.
-    pub(crate) unfinished: Vec<Unfinished>,
-    /// The time that all parts of such a copy see.
+    /// Its jobs, which are undone unless it commits them.
+    jobs: Vec<Arc<cluster::RunningJob>>,
+    /// The time that all parts of a job see.
     pub(super) parts_now_ns: Option<i64>,
     /// Set while a query with FOR UPDATE is planned.
     pub(crate) locker: Option<Locker>,

@@ -53,6 +53,7 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
                 Err(cluster::Error::Meta(meta::Error::Refused {
                     kind: ErrorKind::Conflict | ErrorKind::NotFound | ErrorKind::AlreadyExists,
                     message,
+                    ..
                 })) if has_definitions => Some(catalog_conflict(message)),
                 Err(error) => Some(commit_error(error)),
             };

@@ -6,7 +6,6 @@
 mod lenient;
 pub mod load;
 
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use analyzer::{Dialect, Parameters};
 use bytes::Bytes;
 use catalog::routines::{Answer, Invocation};
 use catalog::settings::SavedSettings;
-use cluster::{LockMode, RowChanges, Transaction};
+use cluster::{LockMode, RowChanges, RunningJob, Transaction};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -29,11 +28,11 @@ use futures::stream::BoxStream;
 use meta::Catalog;
 use model::ordinary::{ForeignKey, KeySettings};
 use model::routine::Event;
-use model::{DatabaseId, TableId, TableSchema};
+use model::{Backoff, DatabaseId, Reason, TableId, TableSchema};
 use table_definitions::define::Step;
 
 use ordinary_tables::write::{
-    Clock, Context, Firing, Host, Outcome, Relation, Styles, is_stale, target_name,
+    Clock, Context, Firing, Host, Outcome, Relation, Styles, target_name,
 };
 use sql::ast::{parts, select_from_all, table_as};
 use sql::dialect_marks::split_dialect;
@@ -60,8 +59,8 @@ const STARTS_MAX: usize = 32;
 /// How often a statement that commits by itself is tried beside other writers, and in all.
 const UNLOCKED_ATTEMPTS: u32 = 3;
 const ATTEMPTS_MAX: u32 = 10;
-/// The longest pause after the first attempt. It doubles with each.
-const PAUSE_US: u64 = 500;
+/// The pauses between those attempts.
+const BACKOFF: Backoff = Backoff::new(Duration::from_micros(700), Duration::from_millis(200));
 
 /// A session for one run of a statement.
 struct Writing<'a> {
@@ -196,7 +195,7 @@ pub fn atomically<'a, T: Send + 'a>(
         if session.is_in_block() {
             return until_current(session, database, &work).await;
         }
-        let (notices, mut attempt) = (session.notices_count(), 1);
+        let (notices, mut attempt, mut backoff) = (session.notices_count(), 1, BACKOFF);
         loop {
             session.begin_implicit();
 
@@ -224,8 +223,7 @@ pub fn atomically<'a, T: Send + 'a>(
             }
             session.truncate_notices(notices);
             session.allow_cancel();
-            let pause_us = RandomState::new().hash_one(attempt) % (PAUSE_US << attempt);
-            tokio::time::sleep(Duration::from_micros(pause_us)).await;
+            tokio::time::sleep(backoff.next_pause()).await;
             session.database().meta().refresh().await;
             attempt += 1;
         }
@@ -250,10 +248,12 @@ async fn until_current<'a, T>(
             Ok(result) => return Ok(result),
             Err(error) => error,
         };
-        let is_outdated = ordinary_tables::is_outdated(&error);
+        let is_outdated = error.reason == Reason::OutdatedDefinition;
         // Also after other errors: the statement runs again if it names what another node has just created.
         session.start_again(&savepoint).await;
-        if starts == STARTS_MAX || !(is_outdated || (is_stale(&error) && !is_strict)) {
+        if starts == STARTS_MAX
+            || !(is_outdated || (error.reason == Reason::StaleRow && !is_strict))
+        {
             return Err(error);
         }
         session.truncate_notices(notices);
@@ -549,6 +549,13 @@ impl Host for Writing<'_> {
     fn lock_fence<'a>(&'a self, fence: &'a Bytes) -> BoxFuture<'a, Result<()>> {
         self.session.release_change_locks();
         self.lock(std::slice::from_ref(fence), LockMode::Exclusive, false)
+    }
+
+    fn begin_job<'a>(&'a self, table: &'a TableSchema) -> BoxFuture<'a, Result<Arc<RunningJob>>> {
+        Box::pin(async move {
+            let id = self.session.reserve_ids(1).await?;
+            self.session.begin_job(id, table, None).await
+        })
     }
 
     fn commit_ahead(&self, rows: Vec<(DatabaseId, RowChanges)>) -> BoxFuture<'_, Result<()>> {

@@ -1,4 +1,4 @@
-//! Runs the archives of a primary, or the follower of a standby, on the node that leads the catalog.
+//! The tasks that keep the archives of a primary, or follow the primary of a standby, on the catalog's leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,77 +6,122 @@ use std::time::Duration;
 
 use backup::{Archive, Store};
 use cluster::ChangeLog;
-use futures::FutureExt;
+use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::{Catalog, ClusterRole, ReaderKind, ReaderName};
 use runtime::database::QueryRuntime;
-use runtime::database::threads::caught;
-use tokio::task::{AbortHandle, JoinSet};
+use runtime::database::supervisor::{Attempt, Place, Task};
+use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
-use values::error::Result;
+use values::error::{Error, Result};
 
 use super::scheduled::archive_of;
 use super::{backup_error, job_of, store_in_settings};
 
-/// How often a node checks whether it leads.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// The pause before a task starts again.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The shortest time between two searches for the readers of dropped archives.
+const TIDY_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest pause before a task starts again. The log falls behind meanwhile.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long the store of a dropped archive is waited for.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Task {
+#[derive(Debug)]
+enum Work {
     Archive(Archive),
     /// With the name of the store.
     Follow(String),
+    DropUnusedReaders,
 }
 
-/// Keeps the due tasks in `tasks`, which the caller shuts down.
-pub fn run<'a>(runtime: &'a Arc<QueryRuntime>, tasks: &'a mut JoinSet<()>) -> BoxFuture<'a, ()> {
-    Box::pin(async move {
-        let (meta, mut running) = (runtime.meta(), Vec::<(Task, AbortHandle)>::new());
-        let (mut followed, mut tidied) = (None, None);
-        let may_have_tasks =
-            |catalog: &Arc<Catalog>| catalog.log_epoch() > 0 || !archives(catalog).is_empty();
-        if meta.watch().wait_for(may_have_tasks).await.is_err() {
-            return;
+struct LogTask {
+    work: Work,
+    /// The last error in the server's log.
+    logged: Mutex<Option<String>>,
+}
+
+/// Returns the tasks that a catalog asks for.
+pub fn due(catalog: &Catalog) -> Vec<Arc<dyn Task>> {
+    let archives = archives(catalog);
+    let has_log = catalog.log_epoch() > 0 || !archives.is_empty();
+    let mut all = Vec::from_iter(has_log.then_some(Work::DropUnusedReaders));
+    match catalog.role() {
+        ClusterRole::Standby(standby) => all.push(Work::Follow(standby.store.clone())),
+        ClusterRole::Fenced => {}
+        ClusterRole::Primary | ClusterRole::Demoted => {
+            all.extend(archives.into_values().map(Work::Archive));
         }
-        loop {
-            let (catalog, term) = (meta.catalog(), meta.leading_term());
-            if followed.replace((term, catalog.version())) != Some((term, catalog.version())) {
-                let mut due = if term.is_some() { due_tasks(&catalog) } else { Vec::new() };
-                running
-                    .extract_if(.., |(task, _)| !due.contains(task))
-                    .for_each(|(_, handle)| handle.abort());
-                due.retain(|task| running.iter().all(|(other, _)| other != task));
-                for task in due {
-                    running
-                        .push((task.clone(), tasks.spawn(keep_running(Arc::clone(runtime), task))));
+    }
+    all.into_iter().map(|work| Arc::new(LogTask { work, logged: Mutex::default() }) as _).collect()
+}
+
+impl Task for LogTask {
+    fn key(&self) -> String {
+        format!("{:?}", self.work)
+    }
+
+    fn place(&self) -> Place {
+        Place::Leader
+    }
+
+    fn pause_max(&self) -> Duration {
+        PAUSE_MAX
+    }
+
+    fn run<'a>(&'a self, attempt: &'a Attempt) -> BoxFuture<'a, Result<()>> {
+        Box::pin(attempt.until_stopped(Box::pin(self.work.run(&attempt.runtime))))
+    }
+
+    fn report<'a>(
+        &'a self,
+        runtime: &'a QueryRuntime,
+        error: Option<&'a Error>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(message) = error.map(|error| error.message.clone()) else { return };
+            let (job, last) = (job_of(runtime), self.logged.lock().await.replace(message.clone()));
+            if last.as_ref() != Some(&message) && !matches!(self.work, Work::DropUnusedReaders) {
+                tracing::warn!(task = ?self.work, error = message, "the log is held up");
+            }
+            let noted = match &self.work {
+                Work::Archive(archive) => archive.note_error(&job, message).await,
+                Work::Follow(_) => backup::note_standby_error(&job, Some(message)).await,
+                Work::DropUnusedReaders => Ok(()),
+            };
+            if let Err(error) = noted {
+                tracing::debug!(%error, "SHOW READERS does not show the last error");
+            }
+        })
+    }
+}
+
+impl Work {
+    async fn run(&self, runtime: &QueryRuntime) -> Result<()> {
+        let job = job_of(runtime);
+        let ended = match self {
+            Self::Archive(archive) => {
+                Box::pin(archive.run(&job, store_in_settings(runtime, &archive.store)?)).await
+            }
+            Self::Follow(name) => {
+                let store = Store::named(store_in_settings(runtime, name)?, name).await;
+                backup::follow(&job, &store.map_err(backup_error)?).await
+            }
+            Self::DropUnusedReaders => {
+                let mut catalogs = runtime.meta().watch();
+                catalogs.mark_changed();
+                while catalogs.changed().await.is_ok() {
+                    drop_unused_readers(runtime).await.map_err(storage_error)?;
+                    sleep(TIDY_INTERVAL).await;
                 }
+                Ok(())
             }
-            while tasks.try_join_next().is_some() {}
-            if term.is_some() && tidied != followed && drop_unused_readers(runtime).await.is_ok() {
-                tidied = followed;
-            }
-            sleep(LOOK_EVERY).await;
-        }
-    })
+        };
+        ended.map_err(backup_error)
+    }
 }
 
 fn archives(catalog: &Catalog) -> BTreeMap<ReaderName, Archive> {
     let archives = catalog.schedules().filter_map(|schedule| archive_of(&schedule.definition));
     archives.map(|archive| (archive.reader.clone(), archive)).collect()
-}
-
-fn due_tasks(catalog: &Catalog) -> Vec<Task> {
-    match catalog.role() {
-        ClusterRole::Standby(standby) => vec![Task::Follow(standby.store.clone())],
-        ClusterRole::Fenced => Vec::new(),
-        ClusterRole::Primary | ClusterRole::Demoted => {
-            archives(catalog).into_values().map(Task::Archive).collect()
-        }
-    }
 }
 
 async fn drop_unused_readers(runtime: &QueryRuntime) -> cluster::Result<()> {
@@ -108,38 +153,4 @@ async fn drop_unused_readers(runtime: &QueryRuntime) -> cluster::Result<()> {
         changes.drop_reader(&reader.name).await?;
     }
     Ok(())
-}
-
-async fn keep_running(runtime: Arc<QueryRuntime>, task: Task) {
-    let mut told = None;
-    loop {
-        if let Err(error) = caught(attempt(&runtime, &task).boxed()).await {
-            let (job, message) = (job_of(&runtime), error.message.clone());
-            if told.replace(message.clone()).as_ref() != Some(&message) {
-                tracing::warn!(?task, error = message, "the log is held up");
-            }
-            let noted = match &task {
-                Task::Archive(archive) => archive.note_error(&job, message).await,
-                Task::Follow(_) => backup::note_standby_error(&job, Some(message)).await,
-            };
-            if let Err(error) = noted {
-                tracing::debug!(%error, "SHOW READERS does not show the last error");
-            }
-        }
-        sleep(RETRY_DELAY).await;
-    }
-}
-
-async fn attempt(runtime: &QueryRuntime, task: &Task) -> Result<()> {
-    let job = job_of(runtime);
-    let ended = match task {
-        Task::Archive(archive) => {
-            Box::pin(archive.run(&job, store_in_settings(runtime, &archive.store)?)).await
-        }
-        Task::Follow(name) => {
-            let store = Store::named(store_in_settings(runtime, name)?, name).await;
-            backup::follow(&job, &store.map_err(backup_error)?).await
-        }
-    };
-    ended.map_err(backup_error)
 }

@@ -1,36 +1,33 @@
 //! The rows' side of a change of a hypertable's definition: they are checked, filled in, or copied.
 //!
 //! Invariant: no row is lost. The statement's COMMIT fails if others have changed the rows that it has read;
-//! `session::timescale::rewrite` keeps that from happening. A write to a replaced table fails (`cluster::table_swap`).
+//! `session::write::rewrite` keeps that from happening. A write to a replaced table fails (`cluster::table_swap`).
 
 use std::sync::Arc;
 
 use cluster::Fill;
 use datafusion::sql::sqlparser::ast;
-use execution::coalesce::coalesce_batches;
-use futures::{StreamExt, TryStreamExt};
-use meta::{AlterTable, Command, Formats};
+use futures::TryStreamExt;
+use meta::{Command, Formats};
 use model::hypertable::Hypertable;
 use model::ordinary::{ColumnDefault, OrdinaryColumn, Relation};
-use model::{ColumnId, TableId, TableSchema};
-use ordinary_tables::write::hypertable::{keys_query, violations_of, while_copied};
+use model::{ColumnId, TableSchema};
+use ordinary_tables::write::hypertable::{keys_query, violations_of};
 use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
 use session::timescale::aggregates::aggregates_of;
 use session::timescale::chunks::schedule_retention;
-use session::timescale::rewrite::Rewrite;
 use session::write::change;
 use session::write::fill::{self, fill_of};
-use session::write::first_row::has_rows;
-use session::write::ordinary::{check_deferred, check_foreign_key, copy_rows, redefine};
+use session::write::ordinary::check_foreign_key;
+use session::write::rewrite::Rewrite;
 use sql::fragment::Fragment;
 use table_definitions::define::{RowsChange, Step, define_as, keeps_fields};
 use values::error::{Error, Result};
 
-use super::comments;
-use super::primary_key::outlives_rows;
+use super::replacement::{self, name_of, outlives_rows};
 use super::undecided::{checked_rows, count_checked, refuse_nanoseconds};
 use crate::materialized;
 use crate::nodes::require_formats;
@@ -86,15 +83,6 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
         new.define(Relation::Hypertable(Hypertable { layout, ..hypertable.clone() }));
     }
     alter_in_place(session, &old, &new, fill, commands).await
-}
-
-fn name_of(session: &Session, table: &TableSchema) -> Result<Fragment> {
-    Ok(Fragment::dotted([database_name(session, table)?.as_str(), &table.name]))
-}
-
-fn database_name(session: &Session, table: &TableSchema) -> Result<String> {
-    let name = session.catalog().database_by_id(table.database).map(|one| one.name.clone());
-    name.ok_or_else(|| Error::internal("a table has its database"))
 }
 
 /// Returns whether the stored values of a hypertable are those of its new definition too.
@@ -166,7 +154,7 @@ async fn alter_in_place(
     Ok(())
 }
 
-/// Replaces a table of either kind by a hypertable with its rows, its name, its grants and its sequences.
+/// Replaces a table of either kind by a hypertable with its rows.
 async fn replace(
     session: &Arc<Session>,
     old: &TableSchema,
@@ -186,94 +174,9 @@ async fn replace(
     if old.definition().is_none() {
         refuse_nanoseconds(session, old, &name_of(session, old)?, "a hypertable").await?;
     }
-    // COMMIT would not find the table that these checks are for.
-    Box::pin(check_deferred(session)).await?;
-    let (rewrite, _leaders) = (Rewrite { old, new, using }, ReadingLeaders::begin(session));
-    // An empty table is not worth the commits of a copy beside writers.
-    let is_empty = old.definition().is_none()
-        && !has_rows(session, &[database_name(session, old)?, old.name.clone()]).await?;
-    let copied = if is_empty { None } else { Box::pin(rewrite.copy(session)).await? };
-    let (id, last) = match copied {
-        Some(copied) => copied,
-        None => (copy_at_once(session, rewrite).await?, Vec::new()),
-    };
-    if !old.is_series() {
-        let old = Some(Arc::new(old.clone()));
-        redefine(session, &mut Step { old, rows: Some(RowsChange::Truncate), ..Step::default() })
-            .await?;
-    }
-    let mut commands = with_owner(session, old, id);
-    if !last.is_empty() {
-        commands.insert(0, Command::ExpectTable { table: old.id, version: old.version });
-    }
-    commands.extend([
-        Command::CopyGrants { from: old.id, to: id },
-        Command::DropTable { table: old.id },
-    ]);
-    commands.extend(last);
-    let is_left =
-        |(subject, _): &&(_, String)| new.commentable().iter().any(|(own, _)| own == subject);
-    commands
-        .extend(comments::commands((old.database, &new.name), old.comments.iter().filter(is_left)));
+    Box::pin(replacement::replace(session, Rewrite { old, new, using })).await?;
     tell_layout(session, new);
-    session.submit_all(commands).await
-}
-
-/// Puts a table aside, and copies its rows to a new one, all in the open transaction. Returns the new one's id.
-async fn copy_at_once(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<TableId> {
-    let Rewrite { old, new, .. } = rewrite;
-    session.release_change_locks();
-    let (id, database) = (session.reserve_ids(1).await?, old.database);
-    let aside = TableSchema { name: format!("__replaced_{id}"), ..old.clone() };
-    let defined = new.hypertable().ok_or_else(|| Error::internal("a hypertable is defined"))?;
-    let relation = Box::new(Relation::Hypertable(while_copied(defined)));
-    let mut commands = put_aside(old, &aside.name);
-    commands.push(Command::CreateRelation { id, database, name: new.name.clone(), relation });
-    session.submit_all(commands).await?;
-    let copy = session
-        .catalog()
-        .table_by_id(id)
-        .cloned()
-        .ok_or_else(|| Error::internal("it was created"))?;
-    let selected = match old.is_series() {
-        true => {
-            let query = rewrite.selection(&name_of(session, &aside)?)?;
-            let rows = coalesce_batches(checked_rows(session, old, &query).await?);
-            Some(rows.map_err(Error::from).boxed())
-        }
-        false => None,
-    };
-    copy_rows(session, old, &copy, selected).await?;
-    if while_copied(defined) != *defined {
-        let change = AlterTable::Define(Box::new(Relation::Hypertable(defined.clone())));
-        session.submit_all(vec![Command::AlterTable { table: id, change }]).await?;
-    }
-    Ok(id)
-}
-
-/// Returns the commands that free the name of a table, and those of its indexes.
-fn put_aside(table: &TableSchema, name: &str) -> Vec<Command> {
-    let alter = |change| Command::AlterTable { table: table.id, change };
-    let mut commands = vec![Command::ExpectTable { table: table.id, version: table.version }];
-    if let Some(mut relation) = table.relation.clone()
-        && let Some(definition) = relation.definition_mut()
-    {
-        definition.indexes.clear();
-        commands.push(alter(AlterTable::Define(relation)));
-    }
-    commands.push(alter(AlterTable::Rename(name.to_owned())));
-    commands
-}
-
-/// Returns the commands that hand the sequences of a table to another.
-fn with_owner(session: &Session, old: &TableSchema, new: TableId) -> Vec<Command> {
-    let handed = |one: &Arc<TableSchema>| {
-        let mut sequence = one.sequence()?.clone();
-        sequence.owner.as_mut().filter(|(owner, _)| *owner == old.id)?.0 = new;
-        let change = AlterTable::Define(Box::new(Relation::Sequence(sequence)));
-        Some(Command::AlterTable { table: one.id, change })
-    };
-    session.catalog().relations(old.database).filter_map(handed).collect()
+    Ok(())
 }
 
 /// Tells which columns name the series of a hypertable.

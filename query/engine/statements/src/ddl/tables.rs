@@ -1,15 +1,13 @@
 //! Tables made, changed and dropped.
 //!
-//! ALTER TABLE is all done or nothing of it: what needs the rows comes first, and is taken back where it fails.
+//! An ALTER TABLE that needs the rows is one transaction with them, so neither an error nor a crash leaves a part of it.
 
 use std::sync::Arc;
 
-use cluster::Transaction;
-use execution::storage_error::storage_error;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use meta::{AlterTable, Command, Formats, NewColumn, View, ViewChange};
-use model::{Column, ColumnId, ColumnKind, DeclaredType, TableSchema, TimeRange, ValueType};
+use model::{Column, ColumnId, ColumnKind, DeclaredType, TableSchema, ValueType};
 use sql::fragment::Fragment;
 use sql::statement::definition::{AlterTableAction, ColumnDefinition, NewColumnKind, TableLike};
 use sql::statement::ordinary::NewTable;
@@ -36,7 +34,7 @@ use session::state::transaction::checks::ReadingLeaders;
 use session::view_changes::{self, SourceChange};
 use session::write::change;
 use session::write::defaults::check_default;
-use session::write::fill::{fill, fill_of};
+use session::write::fill::fill;
 use session::write::ordinary::atomically;
 
 /// The tag of ALTER TABLE.
@@ -58,7 +56,7 @@ pub(super) async fn create_table(
     if if_not_exists && session.catalog().relation(database.id, table).is_some() {
         return Ok(skip(session, "relation", table, "already exists", "CREATE TABLE"));
     }
-    let key_name = primary_key::checked_key_name(session, (&database, table), key_name, None)?;
+    let key_name = primary_key::checked_key_name(session, (&database, table), key_name)?;
     let has_time = columns.iter().any(|column| column.kind == ColumnKind::Time);
     let wanted = match keyless {
         _ if columns.iter().any(|column| column.declared.is_some()) => Formats::DECLARED_TYPES,
@@ -224,12 +222,11 @@ pub(super) async fn alter_table(
     };
     session.check(Need::Define(Object::table(database.id, table.id)))?;
     let actions = actions?;
-    if let [AlterTableAction::PrimaryKey { name, columns }] = actions {
+    if let [AlterTableAction::PrimaryKey { name: key_name, columns }] = actions {
         if restore::repeats_key(session, &table, columns) {
             return Ok(Output::Done(ALTER));
         }
-        Box::pin(primary_key::add_primary_key(session, (database, &table), name.clone(), columns))
-            .await?;
+        Box::pin(primary_key::add_primary_key(session, name, key_name.as_ref(), columns)).await?;
         return Ok(Output::Done(ALTER));
     }
     let mut changes = Vec::new();
@@ -242,30 +239,28 @@ pub(super) async fn alter_table(
     let (first, rest): (Vec<_>, Vec<_>) = changes.into_iter().partition(needs_rows);
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async {
+            if !first.is_empty() {
+                require_transactions(session, "ALTER TABLE with a default or NOT NULL")?;
+            }
             session.submit_all(views.clone()).await?;
             submit_changes(session, &table, first.clone()).await?;
             fit_rows(session, (&database, &table), &first).await?;
             submit_changes(session, &table, rest.clone()).await.map(|()| Output::Done(ALTER))
         })
     };
-    if !views.is_empty() {
-        return atomically(session, database.id, work).await;
-    }
-    if first.is_empty() || session.held().is_some() {
+    if views.is_empty() && first.is_empty() {
         return work().await;
     }
-    if let [AlterTable::Add(column)] = first.as_slice()
-        && fill_of(session, &table, &column_of(column)).await.is_some()
-        && session.database().cluster().has_transactions().await
-    {
-        return atomically(session, database.id, work).await;
+    atomically(session, database.id, work).await
+}
+
+/// Refuses a change that could be left half done, because the session's changes are not held until a commit.
+pub(super) fn require_transactions(session: &Session, what: &str) -> Result<()> {
+    if session.held().is_some() {
+        return Ok(());
     }
-    // In a task of its own, which ends or undoes its work even if the client goes away.
-    session.refuse_cancel()?;
-    let session = Arc::clone(session);
-    let alter = async move { alter_or_undo(&session, (&database, &table), first, rest).await };
-    tokio::spawn(alter).await.map_err(Error::internal)??;
-    Ok(Output::Done(ALTER))
+    Err(Error::unsupported(format!("{what} while some nodes run an older version"))
+        .hint("upgrade all nodes"))
 }
 
 async fn check_defaults(
@@ -331,30 +326,6 @@ async fn check_nodes_read(session: &Session, changes: &[AlterTable]) -> Result<(
         session.check_all_read(|reads| reads.catalog >= Formats::CONSTRAINTS).await?;
     }
     Ok(())
-}
-
-/// Applies the changes that need the rows, then the rest. After an error or a cancel the table is as before.
-async fn alter_or_undo(
-    session: &Arc<Session>,
-    (database, table): (&meta::Database, &TableSchema),
-    first: Vec<AlterTable>,
-    rest: Vec<AlterTable>,
-) -> Result<()> {
-    let canceled = || Error::new("57014", "canceling statement due to user request");
-    let running = session.running_now().upgrade().ok_or_else(canceled)?;
-    submit_changes(session, table, first.clone()).await?;
-    let mut done = tokio::select! {
-        fitted = fit_rows(session, (database, table), &first) => fitted,
-        () = running.overdue.notified() => Err(canceled()),
-    };
-    if done.is_ok() {
-        done = submit_changes(session, table, rest).await;
-    }
-    if done.is_err() {
-        let undo = first.iter().filter_map(|one| undone(one, table)).collect();
-        submit_changes(session, table, undo).await?;
-    }
-    done
 }
 
 async fn submit_changes(
@@ -432,25 +403,21 @@ async fn fit_rows(
     (database, table): (&meta::Database, &TableSchema),
     changes: &[AlterTable],
 ) -> Result<()> {
-    let (name, mut filled) = (Fragment::dotted([&database.name, &table.name]), Vec::new());
+    let name = Fragment::dotted([&database.name, &table.name]);
     for change in changes {
         let AlterTable::Add(column) = change else { continue };
-        if column.default.is_none() {
-            continue;
-        }
-        if fill(session, table, &column.name).await? {
-            filled.push(&column.name);
+        if column.default.is_none() || fill(session, table, &column.name).await? {
             continue;
         }
         let parts = [&name, &Fragment::name(&column.name)];
-        // Others may have written the column since it is there.
         let update =
             Fragment::fill("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NULL", &parts).statement()?;
         change::backfill(session, &update).await?;
     }
     for change in changes {
         let column = match change {
-            AlterTable::Add(new) if new.not_null && !filled.contains(&&new.name) => &new.name,
+            // A default is checked as it is written. Rows that others have added since then get theirs at COMMIT.
+            AlterTable::Add(new) if new.not_null && new.default.is_none() => &new.name,
             AlterTable::NotNull { column, not_null: true } => column,
             _ => continue,
         };
@@ -458,12 +425,7 @@ async fn fit_rows(
         let parts = [&name, &Fragment::name(column)];
         let nulls =
             Fragment::fill("SELECT 1 FROM {0} WHERE {1} IS NULL LIMIT 1", &parts).statement()?;
-        let (lock, mut rows) = if session.held().is_some() {
-            (None, planning::checked::noted(session, (&nulls, &[]), true).await?)
-        } else {
-            let lock = session.lock_sets(&[(database.id, TimeRange::ALL)], &[]).await?;
-            (Some(lock), planning::query(session, &nulls, &[]).await?)
-        };
+        let mut rows = planning::checked::noted(session, (&nulls, &[]), true).await?;
         while let Some(batch) = rows.next().await {
             if batch?.num_rows() > 0 {
                 let table = &table.name;
@@ -471,14 +433,6 @@ async fn fit_rows(
                     format!("column \"{column}\" of relation \"{table}\" contains null values");
                 return Err(Error::new("23502", message));
             }
-        }
-        let cluster = session.database().cluster();
-        if lock.is_some() && cluster.has_transactions().await {
-            // Repeated as a transaction, it reaches every replica set, which then refuses writers that do not know of it.
-            let change = AlterTable::NotNull { column: column.clone(), not_null: true };
-            let catalog = vec![Command::AlterTable { table: table.id, change }];
-            let repeated = Transaction { lock, catalog, ..Transaction::default() };
-            cluster.commit(repeated).await.map_err(storage_error)?;
         }
     }
     Ok(())
@@ -533,18 +487,6 @@ fn needs_rows(change: &AlterTable) -> bool {
         AlterTable::Add(column) => column.default.is_some() || column.not_null,
         AlterTable::NotNull { not_null, .. } => *not_null,
         _ => false,
-    }
-}
-
-/// Returns what takes a change back that needed the rows.
-fn undone(change: &AlterTable, before: &TableSchema) -> Option<AlterTable> {
-    match change {
-        AlterTable::Add(column) => Some(AlterTable::Drop(column.name.clone())),
-        AlterTable::NotNull { column, .. } => {
-            let not_null = before.column(column)?.not_null;
-            Some(AlterTable::NotNull { column: column.clone(), not_null })
-        }
-        _ => None,
     }
 }
 

@@ -11,7 +11,7 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::sql::sqlparser::ast::{Expr, Ident};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use meta::Command;
+use meta::{AlterTable, Command};
 use model::TableSchema;
 use sql::fragment::Fragment;
 use sql::statement::Statement;
@@ -20,7 +20,8 @@ use sql::statement::ordinary::{Ddl, HypertableOptions, TableAction};
 use table_definitions::define::{alterations, fills_or_converts, undecided};
 use values::error::{Error, Result};
 
-use super::primary_key::{outlives_rows, swap};
+use super::comments;
+use super::replacement::outlives_rows;
 use crate::ddl::ordinary::apply_ddl;
 use crate::ddl::ordinary::apply_step;
 use crate::ddl::ordinary::in_transaction;
@@ -231,7 +232,14 @@ async fn decide_with_rows(
         Fragment::fill("INSERT INTO {0} ({1}) {2}", &[&into, &columns, &all]).statement()?;
     let _leaders = ReadingLeaders::begin(session);
     session::write::ordinary::change(session, &insert, &[]).await?;
-    session.submit_all(swap(table, &copy)).await
+    let mut swap = vec![
+        Command::CopyGrants { from: table.id, to: copy.id },
+        Command::ExpectTable { table: table.id, version: table.version },
+        Command::DropTable { table: table.id },
+        Command::AlterTable { table: copy.id, change: AlterTable::Rename(table.name.clone()) },
+    ];
+    swap.extend(comments::commands((table.database, &table.name), &table.comments));
+    session.submit_all(swap).await
 }
 
 /// Runs ALTER TABLE, which was read for either kind of table.

@@ -10,13 +10,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::KeyRange;
+use cluster::{KeyRange, RunningJob};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
+use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::Formats;
 use model::ColumnId;
@@ -94,12 +95,17 @@ pub fn redefine<'a>(ctx: &'a Context<'a>, step: &'a mut Step) -> BoxFuture<'a, R
         if next_space > work.old.definition.next_space
             && let Some(pause) = Pause::if_large(ctx, &work.old).await?
         {
-            let written = Box::pin(work.run_in_parts(ctx, &pause)).await;
+            let written = async {
+                let job = ctx.host.begin_job(work.old.schema).await?;
+                let parts = Box::pin(work.run_in_parts(ctx, &pause, &job));
+                job.stage(parts).await.map_err(storage_error)?.map(|()| job.finish())
+            };
+            let written = Box::pin(written).await;
             if written.is_err() {
                 // If this fails too, the next writer does it.
                 pause.give_up(ctx).await.ok();
             }
-            written?;
+            step.commands.extend(written?);
             follow_reservation(&mut step.commands, id, next_space);
         } else {
             work.run(&mut writer).await?;
@@ -217,7 +223,12 @@ impl<'a> Work<'a> {
     }
 
     /// Fills the new spaces of a large table by many commits.
-    async fn run_in_parts(&mut self, ctx: &'a Context<'a>, pause: &Pause) -> Result<()> {
+    async fn run_in_parts(
+        &mut self,
+        ctx: &'a Context<'a>,
+        pause: &Pause,
+        job: &RunningJob,
+    ) -> Result<()> {
         let (database, id) = (self.old.schema.database, self.old.schema.id);
         ctx.host.reserve_spaces(self.old.schema, self.new.definition.next_space).await?;
         let mut rest = Some(KeyRange::prefix(&space_prefix(id, self.old.definition.rows)));
@@ -228,6 +239,7 @@ impl<'a> Work<'a> {
             while part.bytes() < PART_BYTES
                 && let Some(found) = next_rows(&mut pages, &self.old).await?
             {
+                job.add_rows(found.ids.len());
                 self.add(&writer, found).await?;
             }
             ctx.host.commit_ahead(part.to_commit()).await?;

@@ -100,6 +100,20 @@ impl Session {
         }
     }
 
+    /// Begins a job with a reserved id that changes a table, and ends with the transaction. `create` makes its copy.
+    pub(crate) async fn begin_job(
+        &self,
+        id: TableId,
+        table: &TableSchema,
+        create: Option<Command>,
+    ) -> Result<Arc<cluster::RunningJob>> {
+        let (cluster, table) = (self.database.cluster(), (table.database, table.name.as_str()));
+        let job = cluster.begin_job(id, meta::JobKind::Alter, table, create).await;
+        let job = Arc::new(job.map_err(storage_error)?);
+        self.transaction.lock().jobs.push(Arc::clone(&job));
+        Ok(job)
+    }
+
     /// Reserves spaces of an ordinary table at once, ahead of the transaction's deferred commands.
     pub(crate) async fn reserve_spaces(&self, table: &TableSchema, next_space: u32) -> Result<()> {
         let (shared, deferred, id) = (self.database.catalog(), self.deferred(), table.id);

@@ -1,0 +1,334 @@
+//! Copies the rows of a table into a new series table while others write to it. Those of an ordinary table wait.
+//!
+//! A job fills the copy, which is a table of its own, by many commits. Then the times that were written meanwhile are copied
+//! again, in rounds. Only the last round holds the change locks; it is committed with the swap of the tables.
+//!
+//! Invariant: no row is lost. That commit fails if the table was written after the last round began.
+
+mod keyed;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::{RowChange, RunningJob, SeriesFilter, UncommittedChange};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast;
+use execution::coalesce::coalesce_batches;
+use execution::storage_error::storage_error;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt, stream};
+use meta::{AlterTable, Command, Formats, JobPhase, NewColumn};
+use model::hypertable::Hypertable;
+use model::ordinary::{ColumnType, Relation};
+use model::{ColumnId, TableId, TableSchema, TimeRange};
+use ordinary_tables::write::hypertable::while_copied;
+use ordinary_tables::write::hypertable::written_times::WrittenTimes;
+use sql::fragment::Fragment;
+use sql::statement::Statement;
+use tokio::time::Instant;
+use values::error::{Error, Result};
+
+use crate::planning;
+use crate::state::Session;
+use crate::timescale::chunks::bound_of;
+use crate::write::commit::commit;
+use crate::write::ordinary::{copy_rows, paused_rows};
+use catalog::deferred::catalog_conflict;
+
+/// The rows of one commit take about this much memory.
+const PART_BYTES: usize = 8 << 20;
+/// A round that is this short is followed by the last one. So is the last of `ROUNDS_MAX`.
+const SHORT_ROUND: Duration = Duration::from_millis(500);
+const ROUNDS_MAX: usize = 10;
+/// So many ranges of times share their commits.
+const RANGES_AT_ONCE: usize = 16;
+
+/// A table, and the hypertable or the series table with a key that it is to become.
+#[derive(Clone, Copy, Debug)]
+pub struct Rewrite<'a> {
+    pub old: &'a TableSchema,
+    pub new: &'a TableSchema,
+    /// The columns that are computed from the old row.
+    pub using: &'a [(ColumnId, ast::Expr)],
+}
+
+/// A copy and the job that fills it.
+struct Staged<'a> {
+    table: &'a TableSchema,
+    job: &'a RunningJob,
+}
+
+impl Rewrite<'_> {
+    /// Returns the query of what the rows of a series table, with this name, give the columns of its new definition.
+    pub fn selection(&self, from: &Fragment) -> Result<Statement> {
+        let columns: Vec<(ColumnId, &str)> = match self.new.definition() {
+            Some(table) => table.columns.iter().map(|one| (one.id, one.name.as_str())).collect(),
+            None => self.new.columns.iter().map(|one| (one.id, one.name.as_str())).collect(),
+        };
+        let item = |(column, name): (ColumnId, &str)| {
+            let computed = self.using.iter().find(|(id, _)| *id == column);
+            let alias = sql::ast::quoted(name);
+            let stored = || self.old.column(name).map(|_| ast::Expr::Identifier(alias.clone()));
+            let expr = computed.map(|(_, value)| value.clone()).or_else(stored)?;
+            Some(ast::SelectItem::ExprWithAlias { expr, alias })
+        };
+        let mut query = from.clause("SELECT 1 FROM {0}").query()?;
+        if let ast::SetExpr::Select(select) = query.body.as_mut() {
+            select.projection = columns.into_iter().filter_map(item).collect();
+        }
+        Ok(sql::ast::of_query(query))
+    }
+
+    /// Returns the command that creates the new table under a name, as it must be while it gets its rows.
+    pub fn create(&self, id: TableId, name: String) -> Command {
+        let TableSchema { database, columns, keyless, key_name, .. } = self.new.clone();
+        let Some(new) = self.new.hypertable() else {
+            let columns = columns.into_iter().map(NewColumn::from).collect();
+            let create = Command::CreateTable { database, name, columns, keyless, key_name };
+            return Command::WithId { id, create: Box::new(create) };
+        };
+        let relation = Box::new(Relation::Hypertable(while_copied(new)));
+        Command::CreateRelation { id, database, name, relation }
+    }
+
+    /// Returns the command that completes the definition of the new table, once that has its rows and its name.
+    pub fn complete(&self, id: TableId) -> Option<Command> {
+        Some(match self.new.relation.as_deref()? {
+            Relation::Undecided(declared) => {
+                let (database, name) = (self.new.database, self.new.name.clone());
+                Command::MarkUndecided { database, name, table: Box::new(declared.clone()) }
+            }
+            defined => Command::AlterTable {
+                table: id,
+                change: AlterTable::Define(Box::new(defined.clone())),
+            },
+        })
+    }
+
+    /// Adds rows of [`Self::selection`] to the copy, in the open transaction. Returns their number.
+    pub async fn store(
+        &self,
+        session: &Arc<Session>,
+        copy: &TableSchema,
+        mut rows: BoxStream<'static, Result<RecordBatch>>,
+    ) -> Result<usize> {
+        let mut count = 0;
+        while let Some(batch) = rows.try_next().await? {
+            count += batch.num_rows();
+            match copy.hypertable() {
+                Some(_) => copy_rows(session, self.old, copy, Some(single(batch))).await?,
+                None => keyed::store(session, copy, &batch).await?,
+            }
+        }
+        Ok(count)
+    }
+
+    /// Returns whether each row of a series table keeps its time and its parents.
+    fn keeps_places(&self) -> bool {
+        let Some(new) = self.new.hypertable() else { return true };
+        let type_in = |table: &Hypertable, id| {
+            table.column(id).map(|one| (one.column_type.clone(), one.second_digits))
+        };
+        let Some(old) = self.old.hypertable() else {
+            return self.new.time_name() == self.old.time_name()
+                && type_in(new, new.time) == Some((ColumnType::TimestampTz, None));
+        };
+        let stays = |id: &ColumnId| {
+            type_in(old, *id) == type_in(new, *id)
+                && self.using.iter().all(|(other, _)| other != id)
+        };
+        let keys = &new.definition.foreign_keys;
+        old.time == new.time
+            && *keys == old.definition.foreign_keys
+            && keys.iter().flat_map(|key| &key.columns).chain([&new.time]).all(stays)
+    }
+
+    /// Makes the copy, and leaves its last round in the open transaction. Returns its id, and the commands that give it
+    /// its name and its definition once the old table is dropped; `None` if it has to be made within the transaction.
+    pub async fn copy(&self, session: &Arc<Session>) -> Result<Option<(TableId, Vec<Command>)>> {
+        let cluster = session.database().cluster();
+        let is_committed = session.database().catalog().table_by_id(self.old.id).is_some();
+        let paused =
+            if self.old.is_series() { None } else { paused_rows(session, self.old).await? };
+        if (paused.is_none() && !(self.old.is_series() && is_committed && self.keeps_places()))
+            || !cluster.enable_formats(Formats::HYPERTABLES).await
+        {
+            return Ok(None);
+        }
+        let id = session.reserve_ids(1).await?;
+        let mut create = self.create(id, cluster.copy_name(id));
+        let mut names = hide(&mut create);
+        names.push((cluster.copy_name(id), self.new.name.clone()));
+        // It may need a type that the transaction has created.
+        let Ok(created) = session.database().catalog().with(&create) else { return Ok(None) };
+        let table = created.table_by_id(id).ok_or_else(|| Error::internal("it was created"))?;
+        session.system.own_copy(id);
+        session.release_change_locks();
+        session.stop_clock();
+        let job = session.begin_job(id, self.old, Some(create)).await?;
+        let copy = Staged { table, job: &job };
+        let copied = job.stage(Box::pin(async {
+            match paused {
+                Some(rows) => self.copy_ahead(session, &copy, &[], rows).await.map(drop),
+                None => self.copy_in_rounds(session, &copy).await,
+            }
+        }));
+        copied.await.map_err(storage_error)?.map_err(|mut error| {
+            let named =
+                error.details.iter_mut().flat_map(|all| [&mut all.table, &mut all.constraint]);
+            for text in named.flatten().chain([&mut error.message]) {
+                names.iter().for_each(|(own, real)| *text = text.replace(own, real));
+            }
+            error
+        })?;
+        let mut commands = vec![
+            Command::ExpectTable { table: id, version: table.version },
+            Command::AlterTable { table: id, change: AlterTable::Rename(self.new.name.clone()) },
+        ];
+        commands.extend(self.complete(id).into_iter().chain(job.finish()));
+        Ok(Some((id, commands)))
+    }
+
+    /// Commits rows to the copy in parts, in the place of those that it has at the `replaced` times. Returns their number.
+    async fn copy_ahead(
+        &self,
+        session: &Arc<Session>,
+        copy: &Staged<'_>,
+        mut replaced: &[TimeRange],
+        mut rows: BoxStream<'static, Result<RecordBatch>>,
+    ) -> Result<usize> {
+        let (mut has_more, mut count) = (true, 0);
+        while has_more {
+            let (_aside, mut bytes) = (session.aside(), 0);
+            for times in std::mem::take(&mut replaced) {
+                delete(session, copy.table, *times)?;
+            }
+            while bytes < PART_BYTES
+                && let Some(batch) = rows.try_next().await?
+            {
+                bytes += batch.get_array_memory_size();
+                copy.job.add_rows(batch.num_rows());
+                count += self.store(session, copy.table, single(batch)).await?;
+            }
+            has_more = bytes >= PART_BYTES;
+            let _shared = session.without_deferred();
+            commit(session).await?;
+            session.allow_cancel();
+        }
+        Ok(count)
+    }
+
+    async fn copy_in_rounds(&self, session: &Arc<Session>, copy: &Staged<'_>) -> Result<()> {
+        let (cluster, database) = (session.database().cluster(), self.old.database);
+        let mut written =
+            WrittenTimes::begin(cluster, database, self.old.id).await.map_err(storage_error)?;
+        let (mut table_rows, mut last) = (0, Duration::MAX);
+        for round in 0..ROUNDS_MAX {
+            let begun = Instant::now();
+            let ranges = if round == 0 {
+                vec![TimeRange::ALL]
+            } else {
+                written.take(table_rows).await.map_err(storage_error)?
+            };
+            let copied = async {
+                for ranges in ranges.chunks(RANGES_AT_ONCE) {
+                    let mut all = Vec::new();
+                    for times in ranges {
+                        all.push(self.rows(session, *times).await?);
+                    }
+                    let (replaced, rows) =
+                        (if round > 0 { ranges } else { &[] }, stream::select_all(all).boxed());
+                    let count = self.copy_ahead(session, copy, replaced, rows).await?;
+                    self.check_keys(session, copy.table, ranges, count).await?;
+                    table_rows = table_rows.max(count);
+                }
+                Ok::<_, Error>(())
+            };
+            tokio::select! {
+            copied = copied => copied?,
+            error = written.follow() => return Err(storage_error(error)),
+            }
+            copy.job.enter(JobPhase::CatchingUp);
+            // Rounds that get no shorter never catch up.
+            if begun.elapsed() < SHORT_ROUND || begun.elapsed() >= last {
+                break;
+            }
+            last = begun.elapsed();
+        }
+        let lock = session.lock_sets(&[(database, TimeRange::ALL)], &[]).await?;
+        for times in written.take(table_rows).await.map_err(storage_error)? {
+            delete(session, copy.table, times)?;
+            let count = self.store(session, copy.table, self.rows(session, times).await?).await?;
+            self.check_keys(session, copy.table, &[times], count).await?;
+        }
+        session.rely_on(self.old, written.into_mark(), lock);
+        Ok(())
+    }
+
+    async fn rows(
+        &self,
+        session: &Arc<Session>,
+        times: TimeRange,
+    ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
+        if session
+            .catalog()
+            .table_by_id(self.old.id)
+            .is_none_or(|now| now.version != self.old.version)
+        {
+            return Err(catalog_conflict(format!("table \"{}\" was altered", self.old.name)));
+        }
+        let (from, params) = rows_within(session, self.old, times)?;
+        let rows = planning::query(session, &self.selection(&from)?, &params).await?;
+        Ok(coalesce_batches(rows).err_into().boxed())
+    }
+}
+
+/// Keeps a hypertable that is about to be created as a copy from acting like the real one. Returns the names that
+/// its indexes get, each with the real one.
+fn hide(create: &mut Command) -> Vec<(String, String)> {
+    let Command::CreateRelation { name, relation, .. } = create else { return Vec::new() };
+    let Relation::Hypertable(table) = relation.as_mut() else { return Vec::new() };
+    table.drop_after = None;
+    // The old table sees to its foreign keys until the swap.
+    table.definition.foreign_keys.clear();
+    let renamed = table.definition.indexes.iter_mut().map(|index| {
+        let own = format!("{name}_{}_", index.id);
+        (own.clone(), std::mem::replace(&mut index.name, own))
+    });
+    renamed.collect()
+}
+
+fn single(batch: RecordBatch) -> BoxStream<'static, Result<RecordBatch>> {
+    stream::iter([Ok(batch)]).boxed()
+}
+
+/// Returns what follows FROM in a query of some times of a table, under its present name, and its parameters.
+fn rows_within(
+    session: &Session,
+    table: &TableSchema,
+    times: TimeRange,
+) -> Result<(Fragment, Vec<ScalarValue>)> {
+    let catalog = session.catalog();
+    let found = catalog.database_by_id(table.database).zip(catalog.table_by_id(table.id));
+    let dropped = || catalog_conflict(format!("table \"{}\" was dropped", table.name));
+    let (database, now) = found.ok_or_else(dropped)?;
+    let time = Fragment::name(table.time_name());
+    let (mut terms, mut params) = (vec![Fragment::sql("true")], Vec::new());
+    let first = (times.min > TimeRange::ALL.min).then_some(("{0} >= {1}", times.min));
+    let after = (times.max < TimeRange::ALL.max).then(|| ("{0} < {1}", times.max + 1));
+    for (test, bound) in first.into_iter().chain(after) {
+        params.push(bound_of(table, bound));
+        terms.push(Fragment::fill(test, &[&time, &Fragment::parameter(params.len())]));
+    }
+    let name = Fragment::dotted([&database.name, &now.name]);
+    Ok((Fragment::fill("{0} WHERE {1}", &[&name, &Fragment::join(" AND ", terms)]), params))
+}
+
+fn delete(session: &Session, copy: &TableSchema, times: TimeRange) -> Result<()> {
+    let Some(holder) = session.holder() else { return Ok(()) };
+    let change =
+        RowChange::DeleteMatching { table: copy.id, filter: SeriesFilter::default(), times };
+    let delete = vec![UncommittedChange { database: copy.database, change }];
+    holder.add(delete, &session.database().catalog(), session.consistency()).map(drop)
+}

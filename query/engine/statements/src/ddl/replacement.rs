@@ -1,0 +1,137 @@
+//! Replaces a table by a new series table with its rows, its name, its grants, its sequences and its comments.
+//!
+//! A job copies the rows beside their writers where it can; otherwise the open transaction holds them.
+//! Invariant: no row is lost. The swap is one commit, which fails if others have changed what was copied. A write to
+//! the old table after it fails (`cluster::table_swap`).
+
+use std::sync::Arc;
+
+use execution::coalesce::coalesce_batches;
+use futures::{StreamExt, TryStreamExt};
+use meta::{AlterTable, Command};
+use model::ordinary::Relation;
+use model::time::Span;
+use model::{TableId, TableSchema, TimeRange};
+use session::Session;
+use session::state::transaction::checks::ReadingLeaders;
+use session::write::first_row::has_rows;
+use session::write::ordinary::{check_deferred, copy_rows, redefine};
+use session::write::rewrite::Rewrite;
+use sql::fragment::Fragment;
+use table_definitions::define::{RowsChange, Step};
+use values::error::{Error, Result};
+
+use super::comments;
+use super::undecided::checked_rows;
+
+/// Returns whether a table may have more than a copy of its rows would: window sets, or times past the TTL that are
+/// downsampled or wait for it.
+pub(super) fn outlives_rows(session: &Session, table: &TableSchema) -> bool {
+    let (catalog, now) = (session.catalog(), session.database().cluster().old_by_ns());
+    let ttl = catalog.database_by_id(table.database).map(|database| database.options.ttl);
+    let has_expired = |ttl: i64| {
+        let expired = TimeRange { max: now.saturating_sub(ttl), ..TimeRange::ALL };
+        !catalog.buckets(table.database, expired).is_empty()
+    };
+    catalog.has_thin_buckets(table.database)
+        || catalog.views_with_sets(table.id).next().is_some()
+        || (!catalog.retained(table.database).is_empty()
+            && matches!(ttl, Some(Span::Ns(ttl)) if has_expired(ttl)))
+}
+
+pub(super) fn name_of(session: &Session, table: &TableSchema) -> Result<Fragment> {
+    Ok(Fragment::dotted([database_name(session, table)?.as_str(), &table.name]))
+}
+
+fn database_name(session: &Session, table: &TableSchema) -> Result<String> {
+    let name = session.catalog().database_by_id(table.database).map(|one| one.name.clone());
+    name.ok_or_else(|| Error::internal("a table has its database"))
+}
+
+/// Replaces a table in the open transaction. The caller checks privileges, and that nothing outlives the rows.
+pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<()> {
+    let Rewrite { old, new, .. } = rewrite;
+    // COMMIT would not find the table that these checks are for.
+    Box::pin(check_deferred(session)).await?;
+    let _leaders = ReadingLeaders::begin(session);
+    // An empty table is not worth the commits of a copy beside writers.
+    let is_empty = old.definition().is_none()
+        && !has_rows(session, &[database_name(session, old)?, old.name.clone()]).await?;
+    let copied = if is_empty { None } else { Box::pin(rewrite.copy(session)).await? };
+    let (id, last) = match copied {
+        Some(copied) => copied,
+        None => (copy_at_once(session, rewrite).await?, Vec::new()),
+    };
+    if !old.is_series() {
+        let old = Some(Arc::new(old.clone()));
+        redefine(session, &mut Step { old, rows: Some(RowsChange::Truncate), ..Step::default() })
+            .await?;
+    }
+    let mut commands = with_owner(session, old, id);
+    if !last.is_empty() {
+        commands.insert(0, Command::ExpectTable { table: old.id, version: old.version });
+    }
+    commands.extend([
+        Command::CopyGrants { from: old.id, to: id },
+        Command::DropTable { table: old.id },
+    ]);
+    commands.extend(last);
+    let is_left =
+        |(subject, _): &&(_, String)| new.commentable().iter().any(|(own, _)| own == subject);
+    commands
+        .extend(comments::commands((old.database, &new.name), old.comments.iter().filter(is_left)));
+    session.submit_all(commands).await
+}
+
+/// Puts a table aside, and copies its rows to a new one, all in the open transaction. Returns the new one's id.
+async fn copy_at_once(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<TableId> {
+    let Rewrite { old, new, .. } = rewrite;
+    session.release_change_locks();
+    let id = session.reserve_ids(1).await?;
+    let aside = TableSchema { name: format!("__replaced_{id}"), ..old.clone() };
+    let mut commands = put_aside(old, &aside.name);
+    commands.push(rewrite.create(id, new.name.clone()));
+    session.submit_all(commands).await?;
+    let copy = session
+        .catalog()
+        .table_by_id(id)
+        .cloned()
+        .ok_or_else(|| Error::internal("it was created"))?;
+    if old.is_series() {
+        let query = rewrite.selection(&name_of(session, &aside)?)?;
+        let rows = coalesce_batches(checked_rows(session, old, &query).await?);
+        let count = rewrite.store(session, &copy, rows.map_err(Error::from).boxed()).await?;
+        rewrite.check_keys(session, &copy, &[TimeRange::ALL], count).await?;
+    } else {
+        copy_rows(session, old, &copy, None).await?;
+    }
+    if copy.relation != new.relation {
+        session.submit_all(Vec::from_iter(rewrite.complete(id))).await?;
+    }
+    Ok(id)
+}
+
+/// Returns the commands that free the name of a table, and those of its indexes.
+fn put_aside(table: &TableSchema, name: &str) -> Vec<Command> {
+    let alter = |change| Command::AlterTable { table: table.id, change };
+    let mut commands = vec![Command::ExpectTable { table: table.id, version: table.version }];
+    if let Some(mut relation) = table.relation.clone()
+        && let Some(definition) = relation.definition_mut()
+    {
+        definition.indexes.clear();
+        commands.push(alter(AlterTable::Define(relation)));
+    }
+    commands.push(alter(AlterTable::Rename(name.to_owned())));
+    commands
+}
+
+/// Returns the commands that hand the sequences of a table to another.
+fn with_owner(session: &Session, old: &TableSchema, new: TableId) -> Vec<Command> {
+    let handed = |one: &Arc<TableSchema>| {
+        let mut sequence = one.sequence()?.clone();
+        sequence.owner.as_mut().filter(|(owner, _)| *owner == old.id)?.0 = new;
+        let change = AlterTable::Define(Box::new(Relation::Sequence(sequence)));
+        Some(Command::AlterTable { table: one.id, change })
+    };
+    session.catalog().relations(old.database).filter_map(handed).collect()
+}

@@ -1,0 +1,34 @@
+//! The list of the background tasks that the supervisor runs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meta::Catalog;
+use runtime::database::QueryRuntime;
+use runtime::database::supervisor::{Supervisor, Task};
+use statements::backups::log_tasks;
+use statements::outdated_indexes::RebuildTask;
+use tokio::sync::Notify;
+
+use crate::{schedules, sources};
+
+/// How long a node that starts keeps clients waiting for the rebuild of outdated indexes.
+const REBUILD_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Starts the background tasks. Returns once the indexes of an earlier version are rebuilt, unless that takes long.
+pub async fn start_background_tasks(runtime: Arc<QueryRuntime>) -> Supervisor {
+    let rebuilt = Arc::new(Notify::new());
+    let rebuild: Arc<dyn Task> = Arc::new(RebuildTask(Arc::clone(&rebuilt)));
+    let due = move |catalog: &Catalog| {
+        let mut all = vec![Arc::clone(&rebuild)];
+        all.extend(schedules::due(catalog));
+        all.extend(log_tasks::due(catalog));
+        all.extend(sources::due(catalog));
+        all
+    };
+    let supervisor = Supervisor::start(runtime, Box::new(due));
+    if tokio::time::timeout(REBUILD_WAIT_MAX, rebuilt.notified()).await.is_err() {
+        tracing::info!("the indexes of an earlier version are rebuilt while clients are served");
+    }
+    supervisor
+}
