@@ -82,6 +82,13 @@ class OneNode(unittest.TestCase):
         self.assertEqual(self.db.execute("SELECT count(r) FROM filled").fetchone(), (LARGE,))
         self.db.execute("DROP TABLE filled")
 
+    def test_a_default_that_is_null_for_one_row_leaves_no_column_that_is_not_null(self):
+        self.db.execute("CREATE TABLE holed (v DOUBLE, TAGS(k))")
+        self.db.execute("INSERT INTO holed (time, v) SELECT to_timestamp(g), g FROM generate_series(1, 30000) AS s(g)")
+        add = "ALTER TABLE holed ADD COLUMN r DOUBLE NOT NULL DEFAULT CASE WHEN random() < 0.001 THEN NULL ELSE 1 END"
+        self.assertEqual([outcome(self.db, add), outcome(self.db, "SELECT r FROM holed")], ["23502", "42703"])
+        self.db.execute("DROP TABLE holed")
+
     def test_a_job_that_is_killed_while_it_copies_fails_its_statement(self):
         for name in "hyper", "plain":
             altering = self.threads.submit(outcome, self.node.connect(), f"ALTER TABLE {name} {KINDS[name][2]}")

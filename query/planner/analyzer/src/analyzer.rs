@@ -49,6 +49,17 @@ impl Nested {
     }
 }
 
+/// Which second arguments order the rows of `first` and `last`.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum OrderRule {
+    #[default]
+    TimesAndDates,
+    /// As in version 0.3.0.
+    Times,
+    /// As in version 0.2.0.
+    Never,
+}
+
 /// What a view does not share with the query that reads it.
 #[derive(Default)]
 pub(crate) struct Context {
@@ -61,8 +72,7 @@ pub(crate) struct Context {
     pub(crate) arguments: Option<Vec<Typed>>,
     /// Whether `*` has the order of version 0.1.0 after USING.
     pub(crate) has_early_wildcards: bool,
-    /// Whether `first` and `last` go by their first argument whatever the types are, as in version 0.2.0.
-    pub(crate) has_early_orders: bool,
+    pub(crate) order_rule: OrderRule,
     /// Whose rights tables are read with, if not those of the session.
     pub(crate) reader: Option<model::UserId>,
 }

@@ -19,7 +19,7 @@ use sql::relations::{RELATIONS_MAX, too_many_relations};
 use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 
-use crate::analyzer::{Analyzer, Context, Nested};
+use crate::analyzer::{Analyzer, Context, Nested, OrderRule};
 use crate::catalog::{Relation, View};
 use crate::errors::{Located, refuse};
 use crate::expr::rows::idents;
@@ -304,22 +304,22 @@ impl Analyzer<'_> {
     /// Analyzes a view in its own dialect.
     fn view(&mut self, View { path: _, query, columns, dialect, reader }: View) -> Result<Rows> {
         let has_early_wildcards = selects_all(&query.body);
-        let context = |has_early_orders| Context {
+        let context = |order_rule| Context {
             dialect,
             has_early_wildcards,
-            has_early_orders,
+            order_rule,
             reader,
             ..Context::default()
         };
         let (relations, swaps) = (self.relations, self.swapped_orders);
-        let rows = match self.apart(context(false), |own| own.query(&query)) {
-            // It was valid when it was stored, so `first` and `last` may have had their earlier meaning.
-            Err(error) if self.swapped_orders > swaps => {
-                self.relations = relations;
-                self.apart(context(true), |own| own.query(&query)).map_err(|_| error)
+        let mut rows = self.apart(context(OrderRule::default()), |own| own.query(&query));
+        // It was valid when it was stored, so `first` and `last` may have had an earlier meaning.
+        for earlier in [OrderRule::Times, OrderRule::Never] {
+            if rows.is_err() && self.swapped_orders > swaps {
+                (self.relations, self.swapped_orders) = (relations, swaps);
+                rows = self.apart(context(earlier), |own| own.query(&query)).or(rows);
             }
-            other => other,
-        };
+        }
         // The calls within it are no reason to read a view around it again.
         self.swapped_orders = swaps;
         let mut rows = rows?.into_relation();

@@ -75,6 +75,7 @@ impl FloatSummary for Moments {
             Statistic::Corr => ratio(sxy, sxx.sqrt() * syy.sqrt()),
             Statistic::Slope => ratio(sxy, sxx),
             Statistic::Intercept => ratio(sxy, sxx).map(|slope| y - slope * x),
+            Statistic::R2 if syy == 0.0 => ratio(sxx, sxx),
             Statistic::R2 => ratio(sxy * sxy, sxx * syy),
             Statistic::MeanX => (count > 0.0).then_some(x),
             Statistic::MeanY | Statistic::Mean => (count > 0.0).then_some(y),

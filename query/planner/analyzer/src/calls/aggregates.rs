@@ -22,7 +22,7 @@ use super::definitions::renamed;
 use super::implementations::{fit, refusal, unfit};
 use super::windows::LENGTH;
 use super::{Clauses, documents};
-use crate::analyzer::Analyzer;
+use crate::analyzer::{Analyzer, OrderRule};
 use crate::errors::refuse;
 use crate::expr::keys::by_key;
 use crate::query::order::SortKey;
@@ -376,9 +376,10 @@ impl Analyzer<'_> {
         let is_time = |value: &Typed| matches!(value.ty.form, DataType::Timestamp(..));
         let is_called_time =
             arguments[0].expr.try_as_col().is_some_and(|column| column.name == "time");
-        let is_date = |value: &Typed| value.ty.form == DataType::Date32;
+        let has_dates = self.context.order_rule == OrderRule::TimesAndDates;
+        let is_date = |value: &Typed| has_dates && value.ty.form == DataType::Date32;
         let is_second = match (is_time(&arguments[0]), is_time(&arguments[1])) {
-            _ if self.context.has_early_orders => false,
+            _ if self.context.order_rule == OrderRule::Never => false,
             (true, false) => false,
             (false, true) => self.reads_hypertable || !is_called_time,
             (false, false) if is_date(&arguments[1]) && !is_date(&arguments[0]) => {

@@ -389,8 +389,12 @@ impl Analyzer<'_> {
         if self.is_postgresql() {
             self.drop_dead_results(&mut case, &ty)?;
         }
-        if ty.form == DataType::Boolean && case.expr.is_none() && must_be_lazy(&case) {
-            // Without an operand the optimizer writes it as AND and OR, which compute all parts, and some twice.
+        // Without an operand the optimizer writes a boolean one as AND and OR, which compute all parts, and some twice.
+        // DataFusion also runs a condition without columns once, to learn whether its result can be NULL.
+        let is_volatile = case.when_then_expr.iter().any(|(condition, _)| condition.is_volatile());
+        if case.expr.is_none()
+            && (is_volatile || (ty.form == DataType::Boolean && must_be_lazy(&case)))
+        {
             case.expr = Some(Box::new(lit(true)));
         }
         Ok(Typed::new(Expr::Case(case), ty))

@@ -445,8 +445,10 @@ impl Analyzer<'_> {
         if values[0].is_parameter() && values[0].ty.is_unknown() {
             self.leave_texts(&mut values);
         }
-        // A label that an enum lacks matches nothing. Behind NOT IN it stays an error, because it would choose all rows.
-        if values[0].ty.is_unknown() || (values[0].ty.labels.is_some() && !negated) {
+        // A label that an enum lacks matches nothing. Below a NOT it stays an error, because it would choose all rows.
+        let excludes =
+            negated || self.context.levels.last().is_some_and(|level| level.nesting.is_negated);
+        if values[0].ty.is_unknown() || (values[0].ty.labels.is_some() && !excludes) {
             self.leave_unreadable(&mut values);
         }
         if self.are_mixed(&values)

@@ -1,12 +1,15 @@
 //! Forms that write an operand out more than once, here or in the optimizer: BETWEEN, IN, `nullif` and their like.
 //!
-//! Within each other they would double the expression at each level. So the inner ones are analyzed over columns that
-//! stand for their operands, and become a function of those. The outer ones stay as they are, for storage and indexes.
+//! Within each other they would double the expression at each level. So a form with several levels of others within it
+//! is analyzed over columns that stand for its operands, and becomes a function of those. That depends on its own text,
+//! so that it still equals a key of GROUP BY. The outermost form stays as it is, for storage and indexes.
+
+use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, ident};
-use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::ast::{self, Visit, Visitor};
 use expressions::functions::with_operands;
 use expressions::walk::Walk;
 use values::error::Result;
@@ -23,8 +26,10 @@ const WRITTEN_OUT_MAX: usize = 3;
 /// Where the present expression of a query stands.
 #[derive(Default)]
 pub(crate) struct Nesting {
-    /// How many such forms are around it.
-    depth: usize,
+    /// Whether such a form is around it.
+    is_inner: bool,
+    /// Whether NOT, IS FALSE or IS NOT TRUE is around it.
+    pub(super) is_negated: bool,
     /// The operands so far, if it is an operand of a form that becomes a function.
     operands: Option<Vec<Typed>>,
 }
@@ -46,6 +51,32 @@ fn repeats_operands(tree: &ast::Expr) -> bool {
             .is_some_and(|(name, _)| matches!(name.as_str(), "greatest" | "least" | "nullif")),
         _ => false,
     }
+}
+
+/// Counts the levels of such forms, and stops at the first that is too many.
+struct Levels(usize);
+
+impl Visitor for Levels {
+    type Break = ();
+
+    fn pre_visit_expr(&mut self, tree: &ast::Expr) -> ControlFlow<()> {
+        self.0 += usize::from(repeats_operands(tree));
+        if self.0 > WRITTEN_OUT_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn post_visit_expr(&mut self, tree: &ast::Expr) -> ControlFlow<()> {
+        self.0 -= usize::from(repeats_operands(tree));
+        ControlFlow::Continue(())
+    }
+}
+
+fn negates(tree: &ast::Expr) -> bool {
+    matches!(
+        tree,
+        ast::Expr::UnaryOp { op: ast::UnaryOperator::Not, expr: _ }
+            | ast::Expr::IsFalse(_)
+            | ast::Expr::IsNotTrue(_)
+    )
 }
 
 fn operand_name(at: usize) -> String {
@@ -70,9 +101,14 @@ impl Analyzer<'_> {
     /// Analyzes an expression in its place among such forms.
     pub(super) fn among_repeating(&mut self, tree: &ast::Expr) -> Result<Typed> {
         let Some(level) = self.context.levels.last_mut() else { return self.dispatch(tree) };
-        let depth = level.nesting.depth + usize::from(repeats_operands(tree));
-        let is_function = depth > level.nesting.depth.max(WRITTEN_OUT_MAX);
-        let own = Nesting { depth, operands: is_function.then(Vec::new) };
+        let repeats = repeats_operands(tree);
+        let is_function =
+            repeats && level.nesting.is_inner && tree.visit(&mut Levels(0)).is_break();
+        let own = Nesting {
+            is_inner: level.nesting.is_inner || repeats,
+            is_negated: level.nesting.is_negated || negates(tree),
+            operands: is_function.then(Vec::new),
+        };
         let around = std::mem::replace(&mut level.nesting, own);
         let value = self.dispatch(tree);
         let own = std::mem::replace(&mut self.level()?.nesting, around);

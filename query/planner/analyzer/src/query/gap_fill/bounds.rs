@@ -187,7 +187,6 @@ impl<'p> Joined<'p> {
                     all.conditions.extend(on.flat_map(split_conjunction));
                 }
                 LogicalPlan::Distinct(Distinct::All(_))
-                | LogicalPlan::Limit(_)
                 | LogicalPlan::Sort(_)
                 | LogicalPlan::Window(_) => {}
                 source => {
@@ -325,6 +324,8 @@ impl Search<'_> {
                     Some(key) => self.in_plan(&node.input, &key),
                 }
             }
+            // The times that it cuts off are no gaps.
+            LogicalPlan::Limit(_) => Bounds::NONE,
             _ => match (GapFill::of(source), source.inputs().as_slice()) {
                 (Some(filled), [input]) => self.of_filled(filled, input, at),
                 // Grouping sets and `unnest` pass columns on under their names.
