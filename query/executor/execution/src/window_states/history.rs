@@ -269,10 +269,12 @@ pub(crate) fn mark_windowed(plan: LogicalPlan) -> Result<LogicalPlan> {
     .data()
 }
 
-/// Applies the rule that drops unused columns, but keeps the aggregates that downsampled times may lack.
+/// Applies the rule that drops unused columns, but keeps the aggregates that downsampled times may lack if a query
+/// reads no aggregate.
 ///
 /// Its aggregates decide whether an aggregation reads history. So a view with `stddev` would have more rows for
-/// `count(*)` than for `SELECT *`. While the rule runs, a filter above such an aggregation reads them.
+/// `count(*)` than for `SELECT *`. While the rule runs, a filter above such an aggregation reads them. A query that
+/// reads some aggregates gets all the times that have those.
 #[derive(Debug)]
 pub struct KeepAggregates(pub Arc<dyn OptimizerRule + Send + Sync>);
 
@@ -292,6 +294,10 @@ impl OptimizerRule for KeepAggregates {
         if !reads_table(&plan, &TskvTable::is_downsampled)? {
             return self.0.rewrite(plan, config);
         }
+        let dropped = self.0.rewrite(plan.clone(), config)?;
+        if bare_groupings(&dropped.data)? <= bare_groupings(&plan)? {
+            return Ok(dropped);
+        }
         let plan =
             self.0.rewrite(plan.rewrite_up_with_subqueries(&mut read_aggregates)?.data, config)?;
         let plan = plan.data.rewrite_up_with_subqueries(&mut |node| match node {
@@ -306,6 +312,18 @@ impl OptimizerRule for KeepAggregates {
         });
         plan.data().map(Transformed::yes)
     }
+}
+
+/// Counts the aggregations without an aggregate.
+fn bare_groupings(plan: &LogicalPlan) -> Result<usize> {
+    let mut count = 0;
+    plan.inspect_with_subqueries(&mut |node| {
+        count += usize::from(
+            matches!(node, LogicalPlan::Aggregate(groups) if groups.aggr_expr.is_empty()),
+        );
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(count)
 }
 
 fn read_aggregates(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
