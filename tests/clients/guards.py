@@ -182,6 +182,27 @@ def test_long_work_ends_at_its_timeout(binary):
             assert found == "57014" if statements in (DEEP_PATH, LEVENSHTEIN) else found != "XX000", (statements, found)
 
 
+def test_the_rows_of_a_copy_are_under_the_guards(binary):
+    slow = "levenshtein(repeat('a', 300000) || id, repeat('b', 300000)) > 0"
+    cases = [
+        (f"CREATE TABLE checked (id int PRIMARY KEY CHECK ({slow}))", "COPY checked FROM STDIN", "1\n", "57014"),
+        ("CREATE TABLE filled (v double, t text DEFAULT repeat('x', 200000), TAGS(k))", "COPY filled (time, k, v) FROM STDIN",
+         "".join(f"2026-01-01 00:00:00.{at:04}\ta\t1\n" for at in range(8000)), "53200"),
+    ]
+    with watched(binary) as guard:
+        for table, statement, rows, expected in cases:
+            with guard.member() as db, guard.bounded(statement, cpu_seconds=3):
+                db.execute(table)
+                db.execute("SET statement_timeout = '1s'")
+                try:
+                    with db.cursor().copy(statement) as copy:
+                        copy.write(rows)
+                    found = "stored"
+                except psycopg.Error as error:
+                    found = error.sqlstate
+                assert found == expected, (statement, found)
+
+
 def test_views_that_multiply_are_refused(binary):
     with watched(binary) as guard, guard.member() as db:
         for name, first in ("rows", "SELECT v FROM plain"), ("constants", "SELECT 1 AS v"):

@@ -19,7 +19,6 @@ use runtime::database::running::Running;
 use runtime::database::threads::caught;
 use runtime::database::usage::{Counted, Counters};
 use session::Session;
-use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use values::error::Result;
 use values::token::{self, StatementToken, timed_out};
@@ -57,7 +56,7 @@ impl Supervision {
         }
         let all = session.database().running();
         let id = all.next.fetch_add(1, Ordering::Relaxed) + 1;
-        let since = Instant::now();
+        let (since, timeout) = (Instant::now(), session.settings.lock().statement_timeout());
         let running = Arc::new(Running {
             id,
             pid: session.pid(),
@@ -69,7 +68,7 @@ impl Supervision {
             database: session.database_name(),
             since,
             token,
-            overdue: Notify::new(),
+            timeout,
             waits: AtomicBool::new(false),
             copy: OnceLock::new(),
             progress: OnceLock::new(),
@@ -77,7 +76,7 @@ impl Supervision {
         });
         all.statements.lock().insert(id, Arc::downgrade(&running));
         *session.running_now.lock() = Arc::downgrade(&running);
-        let deadline = session.settings.lock().statement_timeout().map(|timeout| since + timeout);
+        let deadline = timeout.map(|timeout| since + timeout);
         let (usage, admission) = (session.usage(), session.admission());
         Ok(Self { running, deadline, usage, admission, system: Arc::clone(&session.system) })
     }
@@ -114,7 +113,6 @@ impl Supervision {
             return Err(stopped);
         }
         // Half a change would be worse than a late answer.
-        self.running.overdue.notify_one();
         run.await.map_err(
             |error| if error.sqlstate == sqlstate::QUERY_CANCELED { stopped } else { error },
         )

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use meta::Catalog;
 use model::{TenantId, UserId};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 use tokio::time::Instant;
 use values::error::Result;
 use values::token::StatementToken;
@@ -39,8 +39,8 @@ pub struct Running {
     pub database: String,
     pub since: Instant,
     pub token: Arc<StatementToken>,
-    /// Signalled if it is cancelled or times out while it applies. What can undo its work may still stop.
-    pub overdue: Notify,
+    /// Its `statement_timeout`.
+    pub timeout: Option<Duration>,
     /// Whether it waits for new buckets.
     pub waits: AtomicBool,
     /// How far it is, where it copies rows.
@@ -202,6 +202,18 @@ impl Running {
     /// Fails where somebody stopped it.
     pub fn check(&self) -> Result<()> {
         self.token.reason().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Does the work on a piece of the rows of a COPY, under the statement's token. Each piece has the whole timeout,
+    /// because the client decides when the next one comes.
+    ///
+    /// # Errors
+    /// Those of the work, which fails once the token is stopped.
+    pub async fn piece<T>(&self, work: BoxFuture<'_, Result<T>>) -> Result<T> {
+        self.token.set_deadline(self.timeout.map(|timeout| Instant::now() + timeout));
+        let output = self.token.scope(work).await;
+        self.token.set_deadline(None);
+        output
     }
 
     /// Notes that rows are changed from now on.

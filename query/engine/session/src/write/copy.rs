@@ -138,6 +138,17 @@ impl CopyIn {
     /// # Errors
     /// A bad row, with its line and column and the line up to which rows are kept.
     pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
+        as_piece(self.running(), self.take(bytes))
+    }
+
+    fn running(&self) -> Option<Arc<Running>> {
+        match &self.0 {
+            Destination::Series(copy) => copy.running.clone(),
+            Destination::Ordinary(copy) => copy.running.clone(),
+        }
+    }
+
+    fn take<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
         if let Destination::Series(copy) = &mut self.0
             && let Some((first, _)) = &mut copy.undecided
         {
@@ -158,22 +169,36 @@ impl CopyIn {
             copy.running.take().into_iter().for_each(|running| other.keep_running(running));
             *self = other;
         }
-        self.push(&first).await
+        self.take(&first).await
     }
 
     /// Ends the rows: all are stored when this returns. Returns their number.
     ///
     /// # Errors
     /// As [`CopyIn::push`]; an unfinished last row.
-    pub fn finish(mut self) -> BoxFuture<'static, Result<u64>> {
+    pub fn finish(self) -> BoxFuture<'static, Result<u64>> {
+        as_piece(self.running(), self.end())
+    }
+
+    fn end(mut self) -> BoxFuture<'static, Result<u64>> {
         match self.0 {
             Destination::Series(ref copy) if copy.undecided.is_some() => Box::pin(async move {
                 self.decide().await?;
-                self.finish().await
+                self.end().await
             }),
             Destination::Series(copy) => copy.finish(),
             Destination::Ordinary(copy) => Box::pin(copy.finish()),
         }
+    }
+}
+
+fn as_piece<'a, T: 'a>(
+    running: Option<Arc<Running>>,
+    work: BoxFuture<'a, Result<T>>,
+) -> BoxFuture<'a, Result<T>> {
+    match running {
+        Some(running) => Box::pin(async move { running.piece(work).await }),
+        None => work,
     }
 }
 

@@ -83,7 +83,10 @@ impl Defaults {
             return Ok(None);
         };
         match &default.value {
-            Value::Constant(value) => Ok(Some(value.to_array_of_size(rows)?)),
+            Value::Constant(value) => {
+                values::token::check_room(value.size().saturating_mul(rows))?;
+                Ok(Some(value.to_array_of_size(rows)?))
+            }
             Value::Volatile(expression) => {
                 let values = evaluated(expression, rows)?;
                 let values = convert(&values, column, target);

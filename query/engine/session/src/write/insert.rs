@@ -125,6 +125,8 @@ async fn insert_once(
             Some(session.returned(vec![NamedRows { name, rows }], items, params).await?)
         }
     };
+    // A formula may have taken the error of a stop for a NULL.
+    values::token::check()?;
     store(session.database(), &target, points).await?;
     Ok(ChangedRows { count, returned })
 }
