@@ -87,7 +87,9 @@ pub(crate) fn shares(config: &Config) -> Result<Shares, String> {
     let percent = |share: u64| whole / 100 * share;
     let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     let or = |set: usize, share: u64| if set == 0 { size(share) } else { set };
-    let memcache = or(config.storage.memcache_bytes, percent(17).min(MEMCACHE_BYTES_MAX));
+    // It grows to hold a flush, up to the share that version 0.3.0 gave it.
+    let share = (config.storage.flush_bytes as u64).clamp(percent(17), percent(20));
+    let memcache = or(config.storage.memcache_bytes, share.min(MEMCACHE_BYTES_MAX));
     let flush = or(config.storage.flush_bytes, (memcache as u64 / 4).clamp(1, FLUSH_BYTES_MAX));
     if flush > memcache {
         return Err("storage.flush_bytes is above storage.memcache_bytes".to_owned());
@@ -239,6 +241,8 @@ mod tests {
         assert!(found.sum() <= 1_000 << 20);
         config.query.memory_bytes = 7;
         assert_eq!(shares(&config).unwrap().queries, 7);
+        config.storage.flush_bytes = 190 << 20;
+        assert_eq!(shares(&config).unwrap().memcache, 190 << 20);
         config.storage.flush_bytes = 201 << 20;
         assert!(shares(&config).is_err());
         config.memory.bytes = 1;
