@@ -161,6 +161,39 @@ class Copies(unittest.TestCase):
         self.copy("COPY_OPTIONS = (keep_expired = false)")
         self.check()
 
+    def kept_rows(self, *columns):
+        """Makes a run. Returns how many rows of table `h` in the copy have each combination of values, by both readers."""
+        self.copy("COPY_OPTIONS = (keep_expired = true)")
+        read = self.table("h").scan().to_arrow().select(columns)
+        found = collections.Counter(tuple(row.values()) for row in read.to_pylist())
+        scanned = self.duckdb.execute(f"SELECT {', '.join(columns)} FROM iceberg_scan(?)", [f"s3://bucket/lake/cnosdb/{self.name}/h"])
+        self.assertEqual(collections.Counter(scanned.fetchall()), found)
+        return found
+
+    def test_kept_days_keep_their_columns_through_each_change_of_the_table(self):
+        self.create("changing", days=1)
+        table = "CREATE TABLE h (time timestamptz NOT NULL, v {}, {} PRIMARY KEY (time))"
+        fill = "INSERT INTO h (time, v) SELECT date_trunc('day', now()) - n * interval '2 days', 7 FROM generate_series(1, {}) AS g(n)"
+        self.db.execute(table.format("int", "w int DEFAULT 2,") + " WITH (tsdb.hypertable)")
+        self.db.execute(fill.format(20))
+        self.kept_rows("v")
+        for statement in "ALTER DATABASE changing SET TTL '11d'", "ALTER TABLE h ALTER v TYPE bigint":
+            self.db.execute(statement)
+            self.assertEqual(self.kept_rows("v", "w"), {(7, 2): 20}, statement)
+        self.db.execute("ALTER TABLE h RENAME w TO x")
+        self.db.execute("ALTER TABLE h ALTER v TYPE bigint USING v + 0")
+        self.assertEqual(self.kept_rows("v", "x"), {(7, 2): 20})
+        self.db.execute("DROP TABLE h")
+        self.db.execute(table.format("bigint", "") + " USING heap")
+        self.db.execute(fill.format(7))
+        self.assertEqual(self.kept_rows("v", "x"), {(7, 2): 15, (7, None): 5})
+        self.db.execute("DELETE FROM h WHERE time < now() - interval '11 days'")
+        self.db.execute("SELECT create_hypertable('h', 'time', migrate_data => true)")
+        self.db.execute("ALTER TABLE h ADD x int DEFAULT 3")
+        self.assertEqual(self.kept_rows("v", "x"), {(7, 2): 15, (7, 3): 5})
+        self.db.execute("ALTER TABLE h ALTER v TYPE text")
+        self.assertEqual(self.kept_rows("v", "v_2"), {(None, 7): 15, ("7", None): 5})
+
     def test_the_rest_catalog_shows_what_a_schedule_copies_to_those_who_may_read_it(self):
         self.create("regular", days=1)
         self.copy("EVERY '1 second'")

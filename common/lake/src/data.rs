@@ -40,7 +40,11 @@ struct OpenFile {
 impl<'a> DayWriter<'a> {
     /// Starts without files. Readers will skip files by the bounds of the column `time`.
     pub fn new(run: &'a Run, time: Option<ColumnId>) -> Self {
-        let time_field = time.and_then(|column| run.state.field_of(column));
+        let time_field = run
+            .fields
+            .iter()
+            .find(|field| time.is_some() && field.column == time)
+            .map(|field| field.id);
         Self { run, time_field, open: BTreeMap::new(), written: Vec::new() }
     }
 

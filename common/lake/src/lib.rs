@@ -4,7 +4,8 @@
 //! |------------|-----------------------------------------------------------------|
 //! | `table`    | the directory of a table: its newest version, commits, clean-up |
 //! | `state`    | what one run leaves for the next                                |
-//! | `schema`   | Iceberg's types, and the ids of fields                          |
+//! | `schema`   | Iceberg's types                                                 |
+//! | `fields`   | which field each column has, through changes of its table       |
 //! | `data`     | rows to Parquet files, by day                                   |
 //! | `metadata` | the JSON file of a version                                      |
 //! | `manifest` | the two Avro files of a snapshot                                |
@@ -13,6 +14,7 @@
 //! Change a stored byte: also touch docs/formats/iceberg.md.
 
 mod data;
+mod fields;
 mod manifest;
 mod metadata;
 mod schema;
@@ -20,6 +22,7 @@ mod state;
 mod table;
 
 pub use data::DayWriter;
+pub use fields::SourceTable;
 pub use schema::{Column, is_supported};
 pub use state::{DataFile, State};
 pub use table::{Directory, Run, Version};

@@ -32,6 +32,9 @@ pub(crate) struct Field {
     pub(crate) name: String,
     pub(crate) type_name: String,
     pub(crate) column: Option<ColumnId>,
+    /// The version since which it has no column, and only older files have values for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) retired: Option<i64>,
 }
 
 /// Returns whether Iceberg has a type for such values. The caller turns others into strings.

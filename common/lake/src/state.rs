@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use model::{ColumnId, TableId, TimeRange};
+use model::{TableId, TimeRange};
 use serde::{Deserialize, Serialize};
 
-use crate::schema::{Column, Field, iceberg_type};
+use crate::schema::Field;
 
 pub(crate) const FORMAT: u32 = 1;
 /// A snapshot stays readable for this long after the next one.
@@ -65,35 +65,16 @@ pub(crate) struct Snapshot {
     pub(crate) bytes: u64,
 }
 
+impl DataFile {
+    /// Returns whether it has the rows of one day, as the files of series tables do.
+    pub fn is_of_day(&self) -> bool {
+        self.times.is_some()
+    }
+}
+
 impl State {
     pub(crate) fn schema(&self) -> (i64, &[Field]) {
         self.schemas.last_key_value().map_or((-1, &[]), |(id, fields)| (*id, fields))
-    }
-
-    pub(crate) fn field_of(&self, column: ColumnId) -> Option<i64> {
-        self.schema().1.iter().find(|field| field.column == Some(column)).map(|field| field.id)
-    }
-
-    /// Gives each column its field. Returns whether the existing files still fit.
-    pub(crate) fn set_columns(&mut self, table: TableId, columns: &[Column]) -> bool {
-        let is_same_table = self.table.replace(table) == Some(table);
-        let (schema, old) = (self.schema().0, self.schema().1.to_vec());
-        let (mut fields, mut files_fit) = (Vec::new(), is_same_table);
-        for Column { id: column, name, data_type } in columns {
-            let type_name = iceberg_type(data_type).0;
-            let known = old.iter().find(|field| {
-                if is_same_table { field.column == *column } else { field.name == *name }
-            });
-            files_fit &= known.is_none_or(|field| field.type_name == type_name);
-            let id = known.filter(|field| field.type_name == type_name).map(|field| field.id);
-            self.last_field += i64::from(id.is_none());
-            let id = id.unwrap_or(self.last_field);
-            fields.push(Field { id, name: name.clone(), type_name, column: *column });
-        }
-        if fields != old {
-            self.schemas.insert(schema + 1, fields);
-        }
-        files_fit
     }
 
     /// Forgets old snapshots, with the files and schemas that only they have.

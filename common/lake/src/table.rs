@@ -11,12 +11,12 @@ use arrow::datatypes::{Schema, SchemaRef};
 use blob_store::Location;
 use bytes::Bytes;
 use futures::TryStreamExt;
-use model::TableId;
 use object_store::{ObjectStoreExt, PutMode};
 use serde_json::Value;
 
-use crate::schema::{Column, parquet_schema};
-use crate::state::{FORMAT, Snapshot, State};
+use crate::fields::SourceTable;
+use crate::schema::{Field, parquet_schema};
+use crate::state::{DataFile, FORMAT, Snapshot, State};
 use crate::{Error, Result, manifest, metadata};
 
 const HINT: &str = "metadata/version-hint.text";
@@ -48,6 +48,7 @@ pub struct Run {
     pub state: State,
     pub(crate) directory: Directory,
     pub(crate) version: i64,
+    pub(crate) fields: Vec<Field>,
     pub(crate) schema: SchemaRef,
     before: State,
     name: String,
@@ -138,7 +139,8 @@ impl Directory {
         }
         let name = format!("v{version}-{:016x}", rand::random::<u64>());
         let (schema, file_count) = (Arc::new(Schema::empty()), AtomicUsize::new(0));
-        Ok(Run { before: state.clone(), state, directory: self, version, schema, name, file_count })
+        let (before, fields) = (state.clone(), state.schema().1.to_vec());
+        Ok(Run { before, state, directory: self, version, fields, schema, name, file_count })
     }
 
     pub(crate) async fn put(&self, name: &str, bytes: impl Into<Bytes>) -> Result<()> {
@@ -191,10 +193,22 @@ impl Directory {
 impl Run {
     /// Sets the columns of the rows that will be written. Returns whether the existing files still
     /// fit: they are of this table, and no column has another type.
-    pub fn set_columns(&mut self, table: TableId, columns: &[Column]) -> bool {
-        let files_fit = self.state.set_columns(table, columns);
-        self.schema = parquet_schema(columns, self.state.schema().1);
+    pub fn set_columns(&mut self, table: SourceTable<'_>) -> bool {
+        let (fields, files_fit) = self.state.fields_for(table, self.version);
+        (self.schema, self.fields) = (parquet_schema(table.columns, &fields), fields);
         files_fit
+    }
+
+    /// Returns the place among the columns of the one by which a file was given its day.
+    pub fn time_column_of(&self, file: &DataFile) -> Option<usize> {
+        let (id, _) = file.times?;
+        self.fields.iter().position(|field| field.id == id && field.retired.is_none())
+    }
+
+    /// Returns the names of the fields that have lost their columns in this run, and that kept files still have.
+    pub fn retired_fields(&self) -> impl Iterator<Item = &str> {
+        let retired = self.fields.iter().filter(|field| field.retired == Some(self.version));
+        retired.filter(|field| self.state.needs(field)).map(|field| field.name.as_str())
     }
 
     /// Shows the state to readers, if it has changed. Returns the number of rows in new files.
@@ -202,6 +216,7 @@ impl Run {
     /// # Errors
     /// `Conflict`; what the store says.
     pub async fn commit(mut self, now_ms: i64) -> Result<u64> {
+        self.state.set_schema(std::mem::take(&mut self.fields));
         if self.state == self.before && !self.has_expired_files(now_ms) {
             // The last run may have been killed before it wrote the hint.
             self.version -= 1;

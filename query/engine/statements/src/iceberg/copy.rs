@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use cluster::ReadMark;
 use execution::storage_error::storage_error;
-use lake::{DataFile, Directory, Run};
+use lake::{DataFile, Directory, Run, SourceTable};
 use model::time::{DAY_NS, SECOND_NS, Span};
-use model::{BucketId, ReplicaSetId, TableSchema, TimeRange, sqlstate};
+use model::{BucketId, ColumnId, ReplicaSetId, TableSchema, TimeRange, sqlstate};
 use runtime::database::running::CopyProgress;
 use serde::{Deserialize, Serialize};
 use session::Session;
@@ -47,6 +47,9 @@ struct Progress {
     /// The buckets that had rows at the last run, each with its last time.
     #[serde(default)]
     buckets: Vec<(BucketId, i64)>,
+    /// Whether it was a hypertable or an ordinary table, whose columns keep their ids through a rewrite.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_defined: bool,
 }
 
 struct Update<'a> {
@@ -96,7 +99,7 @@ pub(super) async fn update(
     // A longer TTL shows rows again without any write.
     let shows_more = progress.ttl.replace(ttl).is_some_and(|before| before < ttl);
     let ends_keeping = !progress.keeps_expired && progress.expired_day.take().is_some();
-    if !run.set_columns(table.id, &source.columns) || shows_more || ends_keeping {
+    if !set_columns(&source, &mut run, &mut progress) || shows_more || ends_keeping {
         (progress.mark, progress.ordinary) = (None, None);
     }
     let mut update = Update { source, run, progress };
@@ -106,9 +109,29 @@ pub(super) async fn update(
     }
     let Update { source, mut run, progress } = update;
     source.check_unaltered()?;
+    for field in run.retired_fields() {
+        let message = format!(
+            "the kept days in the copy of table \"{}\" have values that no column takes: they stay in the field \"{field}\"",
+            table.name
+        );
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
     run.state.progress = serde_json::to_value(progress).map_err(Error::internal)?;
     let now_ms = session.database().old_by_ns() / (SECOND_NS / 1_000);
     Box::pin(run.commit(now_ms)).await.map_err(lake_error)
+}
+
+/// Gives the table's columns their fields. Returns whether the existing files still fit.
+fn set_columns(source: &Source<'_>, run: &mut Run, progress: &mut Progress) -> bool {
+    let (table, catalog) = (&source.table, source.session.database().catalog());
+    let was_defined = std::mem::replace(&mut progress.is_defined, table.definition().is_some());
+    let tenant = catalog.tenant_by_id(source.database.tenant);
+    let is_rewritten = |old| tenant.is_some_and(|tenant| tenant.successor(old) == table.id);
+    let keeps_ids = run.state.table.is_some_and(|old| {
+        old == table.id || (was_defined && progress.is_defined && is_rewritten(old))
+    });
+    let next_column = ColumnId(table.definition().map_or(table.next_column, |one| one.next_column));
+    run.set_columns(SourceTable { id: table.id, columns: &source.columns, keeps_ids, next_column })
 }
 
 impl Update<'_> {
@@ -124,7 +147,14 @@ impl Update<'_> {
         };
         let now = Some((position, self.source.table.version));
         if self.progress.ordinary != now {
-            self.run.state.files = self.source.write_all(&self.run).await?;
+            // A series table of this name may have left kept days, which the rows of these days do not change.
+            if self.progress.keeps_expired {
+                self.replace(&BTreeSet::new(), Vec::new());
+            }
+            let last_kept = self.progress.expired_day;
+            self.run.state.files.retain(|file| file.is_of_day() && Some(file.day) <= last_kept);
+            let written = self.source.write_all(&self.run).await?;
+            self.run.state.files.extend(written);
         }
         (self.progress.mark, self.progress.ordinary) = (None, now);
         Ok(())
@@ -135,6 +165,7 @@ impl Update<'_> {
         let (cluster, since) = (session.database().cluster(), self.progress.mark.as_ref());
         let mut days = cluster.written_days(since, &mark).await.map_err(storage_error)?;
         if since.is_none() {
+            self.run.state.files.retain(DataFile::is_of_day);
             days.extend(self.run.state.files.iter().map(|file| file.day));
         }
         if !days.is_empty() {

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray, TimestampNanosecondArray};
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::compute::{cast, filter_record_batch};
+use datafusion::arrow::datatypes::{DataType, TimeUnit, TimestampMicrosecondType};
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use expressions::functions::stored::to_stored;
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use lake::{Column, DataFile, DayWriter, Run};
 use meta::{Database, Precision};
 use model::schema::time_type;
@@ -106,8 +108,25 @@ impl<'a> Source<'a> {
         self.write(run, self.query(Fragment::join(" UNION ALL ", parts), &params).await?).await
     }
 
+    /// Writes all rows of an ordinary table but those of the days that have files in the run.
     pub(super) async fn write_all(&self, run: &Run) -> Result<Vec<DataFile>> {
-        self.write(run, self.query(self.select(&self.names()), &[]).await?).await
+        let rows = self.query(self.select(&self.names()), &[]).await?;
+        let Some(time) = run.state.files.iter().find_map(|file| run.time_column_of(file)) else {
+            return self.write(run, rows).await;
+        };
+        let (schema, kept) =
+            (rows.schema(), BTreeSet::from_iter(run.state.files.iter().map(|file| file.day)));
+        let others = rows.map(move |batch| {
+            let batch = batch?;
+            let times =
+                cast(batch.column(time), &DataType::Timestamp(TimeUnit::Microsecond, None))?;
+            let days = times.as_primitive::<TimestampMicrosecondType>().iter();
+            let is_other = |time: Option<i64>| {
+                time.is_none_or(|time| !kept.contains(&time.div_euclid(DAY_NS / 1_000)))
+            };
+            Ok(filter_record_batch(&batch, &days.map(|time| Some(is_other(time))).collect())?)
+        });
+        self.write(run, Box::pin(RecordBatchStreamAdapter::new(schema, others))).await
     }
 
     async fn write(&self, run: &Run, mut rows: SendableRecordBatchStream) -> Result<Vec<DataFile>> {
