@@ -613,6 +613,49 @@ class Thorough(Servers):
         self.wait(rebuild, {name: {(t, k): {"n": n, "s": s} for t, k, n, s in rows} for name, rows in stored.items()})
 
 
+class Rewrites(Servers):
+    def recent_rows(self):
+        self.db.execute("CREATE TABLE t (time timestamptz NOT NULL, k text NOT NULL, n int, w numeric(8, 1), PRIMARY KEY (time, k)) WITH (tsdb.hypertable)")
+        self.subscribe()
+        self.drain()
+        self.db.execute("INSERT INTO t SELECT date_trunc('day', now()) - i * interval '1 day', 'a', i, 1 FROM generate_series(1, 20) i")
+        self.drain()
+
+    def test_the_cloud_follows_wider_types_and_waits_for_others(self):
+        self.recent_rows()
+        self.db.execute("CREATE TABLE o (n int PRIMARY KEY, w numeric(8, 1)); INSERT INTO o VALUES (1, 1)")
+        self.drain()
+        for table in "to":
+            self.db.execute(f"ALTER TABLE {table} ALTER n TYPE bigint, ALTER w TYPE numeric(10, 3)")
+        self.db.execute("INSERT INTO t VALUES (now(), 'a', 5000000000, 2.345); INSERT INTO o VALUES (5000000000, 2.345)")
+        self.assert_arrives("to", "n, w")
+        self.db.execute("ALTER TABLE t ALTER n TYPE double precision")
+        self.wait_for_error("double precision at the sender")
+        self.assertEqual(len(self.numbers("t")), 21)
+        self.cloud.execute("ALTER TABLE t ALTER n TYPE double precision")
+        self.db.execute("INSERT INTO t VALUES (now(), 'b', 0.5, 1)")
+        self.assert_arrives("t", "n, w")
+        self.assertEqual(self.rejects(), "[]")
+
+    def test_a_copy_keeps_the_values_that_only_the_cloud_has(self):
+        self.recent_rows()
+        self.cloud.execute("ALTER TABLE t ADD note text")
+        self.cloud.execute("UPDATE t SET note = 'checked'")
+        self.db.execute("ALTER TABLE t DROP w")
+        self.db.execute("ALTER TABLE t ALTER n TYPE bigint USING n + 1")
+        self.drain()
+        self.assertEqual(self.cloud.execute("SELECT sum(n)::int, count(w), count(note) FROM t").fetchone(), (230, 20, 20))
+        self.assertIn("which the sender lacks", self.rejects())
+
+    def test_a_copy_keeps_the_downsampled_windows_of_the_cloud(self):
+        self.recent_rows()
+        self.cloud.execute("ALTER DATABASE d SET DOWNSAMPLE '1h:10y'")
+        self.cloud.execute("ALTER DATABASE d SET TTL '11d'")
+        self.db.execute("ALTER TABLE t ALTER n TYPE int USING n + 0")
+        self.drain()
+        self.assertEqual(len(self.cloud.execute("SELECT time_bucket('1 day', time), count(*) FROM t GROUP BY 1").fetchall()), 20)
+
+
 class Gaps(Servers):
     settings = "[changes]\nbytes_max = 100000\n"
 

@@ -6,6 +6,7 @@ mod copies;
 mod origins;
 pub(crate) mod senders;
 mod tables;
+mod types;
 
 use std::sync::Arc;
 

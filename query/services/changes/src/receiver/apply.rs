@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use meta::Database;
 use model::ordinary::ColumnType;
 use model::time::{DAY_NS, MICROSECOND_NS};
-use model::{Points, TableSchema, TimeRange, sqlstate};
+use model::{Column, ColumnKind, Points, TableSchema, TimeRange, sqlstate};
 use session::Session;
 use session::write::change::hold_deletes;
 use session::write::change::published::is_published;
@@ -39,9 +39,9 @@ const COMPARISONS_MAX: usize = 200;
 /// A table of the receiver.
 pub(super) struct Destination<'a> {
     pub(super) session: &'a Arc<Session>,
-    database: Arc<Database>,
+    pub(super) database: Arc<Database>,
     pub(super) table: Arc<TableSchema>,
-    name: Fragment,
+    pub(super) name: Fragment,
     pub(super) here: TableShape,
     pub(super) sent: &'a TableShape,
 }
@@ -101,6 +101,30 @@ impl<'a> Destination<'a> {
     pub(super) async fn has_rows_among(&self, rows: &RecordBatch) -> Result<bool> {
         let times = vec![time_range(self.sent, [rows])?];
         self.has_rows(&RangeDelete { times, ..self.tagged_rows() }).await
+    }
+
+    /// Returns a field that the sender lacks, and in which rows of a range have values that no default gives again.
+    pub(super) async fn filled_own_field(&self, range: &RangeDelete) -> Result<Option<&str>> {
+        let has_default = |column: &Column| {
+            let declared = self.table.hypertable().and_then(|table| table.column(column.id));
+            column.default.is_some() || declared.is_some_and(|one| one.default.is_some())
+        };
+        let own = self.table.columns.iter().filter(|column| {
+            matches!(column.kind, ColumnKind::Field(_))
+                && self.sent.column(&column.name).is_none()
+                && !has_default(column)
+        });
+        let own: Vec<_> = own.map(|column| column.name.as_str()).collect();
+        for names in own.chunks(COMPARISONS_MAX) {
+            let counts = names.iter().map(|name| Fragment::name(name).clause("count({0}) AS {0}"));
+            let mut rows = self.select(&Fragment::join(", ", counts), range).await?;
+            let Some(row) = rows.try_next().await? else { continue };
+            let counts = texts_of(&row)?.concat();
+            if let Some(at) = counts.iter().position(|count| count.as_deref() != Some("0")) {
+                return Ok(names.get(at).copied());
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the last time of the rows with the sender's tags; the greatest if that is not known.

@@ -14,6 +14,7 @@ use futures::TryStreamExt;
 use model::ordinary::ColumnType;
 use model::points::batch_bytes;
 use model::series_key::hash_bytes;
+use model::time::Span;
 use model::{TimeRange, sqlstate};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
@@ -137,6 +138,7 @@ impl CopyGuard<'_, '_> {
     }
 
     async fn clear(&mut self, range: RangeDelete) -> Result<Vec<Step>> {
+        let Some(range) = self.unexpired(range) else { return Ok(Vec::new()) };
         let obstacle = self.obstacle(&range).await?;
         let name = &self.destination.sent.name;
         let kept_until_ns =
@@ -170,6 +172,18 @@ impl CopyGuard<'_, '_> {
         Ok(steps)
     }
 
+    /// Leaves out the times past the TTL here. They take no rows, so nothing would replace their downsampled windows.
+    fn unexpired(&self, range: RangeDelete) -> Option<RangeDelete> {
+        let Destination { session, database, table, .. } = &self.destination;
+        match database.options.ttl {
+            Span::Ns(ttl) if table.is_series() && !range.times.is_empty() => within(
+                &range,
+                TimeRange { min: session.now_ns().saturating_sub(ttl), max: i64::MAX },
+            ),
+            _ => Some(range),
+        }
+    }
+
     /// Returns why a copy must delete nothing.
     async fn obstacle(&self, range: &RangeDelete) -> Result<Option<String>> {
         let reason = match &range.spared {
@@ -177,9 +191,18 @@ impl CopyGuard<'_, '_> {
             Some(_) if !self.has_same_key_types() => "the key has other types here",
             None if self.has_children() => "foreign keys refer to them",
             _ => {
-                let rival = self.origins.rival(self.destination.sent).await?;
-                return Ok(rival.map(|name| {
-                    format!("sender \"{name}\" in {SENDERS_TABLE} may have sent them")
+                if let Some(name) = self.origins.rival(self.destination.sent).await? {
+                    return Ok(Some(format!(
+                        "sender \"{name}\" in {SENDERS_TABLE} may have sent them"
+                    )));
+                }
+                // The rows of a series table with a key are merged with those that come again.
+                let merges =
+                    self.destination.table.is_series() && !self.destination.here.is_keyless;
+                let field =
+                    if merges { self.destination.filled_own_field(range).await? } else { None };
+                return Ok(field.map(|name| {
+                    format!("they have values in \"{name}\", which the sender lacks")
                 }));
             }
         };

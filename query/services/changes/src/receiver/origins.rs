@@ -17,6 +17,7 @@ use sql::fragment::Fragment;
 use values::error::{Error, Result};
 
 use super::apply::Destination;
+use super::types::{self, SentTypes};
 use super::{run, tables};
 use crate::body::{Step, TableChanges};
 use crate::change::{rename_columns, time_range};
@@ -53,7 +54,7 @@ struct Entry {
     mapping: Mapping,
 }
 
-/// The columns of the key on both sides, in the sender's order.
+/// The columns of the key on both sides, in the sender's order, and the types that it has sent last.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Mapping {
     origin: Origin,
@@ -61,6 +62,8 @@ struct Mapping {
     table: TableId,
     ids: Vec<ColumnId>,
     names: Vec<String>,
+    #[serde(default, skip_serializing_if = "SentTypes::is_empty")]
+    sent_types: SentTypes,
 }
 
 impl<'a> Origins<'a> {
@@ -87,7 +90,7 @@ impl<'a> Origins<'a> {
         Ok(origins)
     }
 
-    /// Gives the key its names here, and creates what is missing. `earlier` precedes it in the body.
+    /// Gives the key its names here, creates what is missing, and follows new types. `earlier` precedes it in the body.
     pub(super) async fn prepare(
         &mut self,
         database: &Arc<Database>,
@@ -108,7 +111,9 @@ impl<'a> Origins<'a> {
             rename_key(changes, &old.mapping.renames(&origin, &sent_names, table))?;
         }
         tables::prepare(self.session, database, &changes.shape).boxed().await?;
-        let destination = Destination::find(self.session, database, &changes.shape)?;
+        let find = || Destination::find(self.session, database, &changes.shape);
+        types::follow(&find()?, &old.mapping.sent_types).boxed().await?;
+        let destination = find()?;
         let was = &old.mapping.origin;
         let is_same = was.epoch == origin.epoch && was.ids.iter().any(|id| origin.ids.contains(id));
         let kept_until_ns = match existing {
@@ -122,8 +127,8 @@ impl<'a> Origins<'a> {
             self.stored_count += 1;
         }
         let (table, names) = (&destination.table, changes.shape.key.clone());
-        let mapping =
-            Mapping { origin, sent_names, table: table.id, ids: column_ids(table, &names), names };
+        let (ids, sent_types) = (column_ids(table, &names), types::of(&changes.shape));
+        let mapping = Mapping { origin, sent_names, table: table.id, ids, names, sent_types };
         let new = Entry { kept_until_ns, mapping };
         if new != old {
             let time = kept_until_ns.map_or(Fragment::sql("NULL"), Fragment::integer);
