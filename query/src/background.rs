@@ -17,6 +17,8 @@ const REBUILD_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Starts the background tasks. Returns once the indexes of an earlier version are rebuilt, unless that takes long.
 pub async fn start_background_tasks(runtime: Arc<QueryRuntime>) -> Supervisor {
+    // Before the first write, which a source may make too.
+    log_tasks::look_for_fence(&runtime).await;
     let rebuilt = Arc::new(Notify::new());
     let rebuild: Arc<dyn Task> = Arc::new(RebuildTask(Arc::clone(&rebuilt)));
     let due = move |catalog: &Catalog| {

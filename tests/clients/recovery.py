@@ -7,6 +7,7 @@ import contextlib
 import os
 import pathlib
 import random
+import shutil
 import subprocess
 import tarfile
 import time
@@ -322,6 +323,41 @@ class Rivals(LogTest):
             self.refused(new, statement, "55000", "several clusters")
         new.execute(f"{FOLLOW} BACKUP '{one(db, BACKUPS)}'")
         self.wait_until_equal(new, db, "d")
+
+
+class Identity(LogTest):
+    def test_a_restore_takes_the_backup_of_its_own_cluster_before_a_newer_one_of_a_trial(self):
+        db, trial = (self.cluster()[0].connect() for _ in range(2))
+        run(db, [*SETUP, "BACKUP ALL TO 'archive'"])
+        trial.execute("RESTORE ALL FROM 'archive'")
+        run(db, [CHANGES[0], "BACKUP ALL TO 'archive'"])
+        trial.execute("BACKUP ALL TO 'archive'")
+        db.execute("RESTORE DATABASE d AS e FROM 'archive'")
+        self.assertEqual(contents(db, "e"), contents(db, "d"))
+
+    def test_an_old_primary_that_starts_takes_no_write(self):
+        (pod,), standby = self.cluster(), self.cluster()[0].connect()
+        run(pod.connect(), SETUP)
+        archive(pod.connect())
+        standby.execute(FOLLOW)
+        self.wait_until_equal(standby, pod.connect(), "d")
+        pod.stop()
+        standby.execute("ALTER SYSTEM PROMOTE")
+        pod.start()
+        self.refused(pod.connect(), FILL.format(1, 1), "25006", "fenced")
+
+    def test_an_archive_waits_for_a_share_that_is_not_mounted_and_leaves_no_hole(self):
+        db = self.cluster()[0].connect()
+        run(db, SETUP)
+        archive(db)
+        share = self.store.rename(self.folder / "share")
+        self.store.mkdir(exist_ok=True)
+        run(db, CHANGES[:1])
+        eventually(lambda: "is it mounted" in reader(db)["last_error"])
+        shutil.rmtree(self.store)
+        share.rename(self.store)
+        run(db, [CHANGES[1], "RESTORE DATABASE d AS e FROM 'archive' TO LATEST"])
+        self.assertEqual(contents(db, "e"), contents(db, "d"))
 
 
 class InBucket(LogTest):

@@ -159,6 +159,31 @@ impl Backup {
         Ok(None)
     }
 
+    /// Opens the newest backup of a cluster that is `visible` and `holds` what is wanted. It skips lists that cannot be
+    /// read: they may be those of other clusters, with other keys.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub async fn find_of_cluster(
+        store: &Store,
+        cluster: u64,
+        visible: &(dyn Fn(&Scope) -> bool + Sync),
+        holds: &(dyn Fn(&Self) -> bool + Sync),
+    ) -> Result<Option<Self>> {
+        for name in list_names(store).await?.iter().rev() {
+            match read_list(store, name).await {
+                Ok(list) if list.cluster == cluster && visible(&list.scope) => {
+                    if let Some(backup) = Some(Self::open(store, list).await?).filter(holds) {
+                        return Ok(Some(backup));
+                    }
+                }
+                Err(error @ Error::Store(_)) => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns a database. A backup of everything has it in the tenant of that name.
     pub fn database(&self, tenant: &str, name: &str) -> Option<&Database> {
         let catalog = &self.contents.catalog;

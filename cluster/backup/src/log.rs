@@ -184,6 +184,16 @@ impl Log {
         Ok(None)
     }
 
+    /// Returns whether the store has objects or pieces of these names.
+    async fn has_all(&self, names: &[&str]) -> Result<bool> {
+        for name in names {
+            if self.store.size(self.folder(), name).await?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     async fn read(&self, number: u64) -> Result<LogObject> {
         self.read_if_there(number)
             .await?

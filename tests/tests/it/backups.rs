@@ -41,6 +41,6 @@ fn a_log_in_a_store_restores_to_a_time_and_feeds_a_standby_that_takes_over() {
     let on_minio = std::env::var_os("CNOSDB_MINIO").is_some();
     crate::guarantees::run_script(
         "recovery.py",
-        if on_minio { &["InBucket"] } else { &["Recovery", "Switch"] },
+        if on_minio { &["InBucket"] } else { &["Recovery", "Switch", "Identity"] },
     );
 }

@@ -1,6 +1,6 @@
 //! The reader that writes the change log to a store, and takes a backup for each span.
 //!
-//! Invariant: its position moves only after an object is stored. After any error it goes on from
+//! Invariant: its position moves only after an object is stored beside the one before. After any error it goes on from
 //! what the store has, so two nodes that both write do no harm.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +32,11 @@ const CUT_WAIT: Duration = Duration::from_millis(100);
 const CUTS_MAX: u64 = 500;
 /// The pause after a failed first backup, and how long that waits for another in the store.
 const BACKUP_PAUSE: Duration = Duration::from_secs(5);
+
+/// How long a running archive waits for a store that has lost its log, as a share does while it is not mounted.
+/// Then it begins a new log there.
+const STORE_WAIT_MAX: Duration = Duration::from_secs(300);
+const STORE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long an archive that is closed may take for its last changes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -155,6 +160,16 @@ impl Archive {
         Some(Self { reader: reader.name.clone(), database, store, interval: IDLE_INTERVAL })
     }
 
+    /// Makes the cluster read-only if a standby has ended the log.
+    pub async fn look_for_fence(&self, job: &Job, named: &NamedStore) -> Result<()> {
+        let changes = ChangeLog::new(&job.cluster);
+        let Some(reader) = changes.reader(&self.reader).await? else { return Ok(()) };
+        let history = History::of(changes.readers().await?.history, &self.reader);
+        let log = Log::new(&Store::named(named, &self.store).await?, history);
+        let last = log.last(Note::of(&reader).map_or(0, |note| note.object)).await?;
+        if last.is_some_and(|last| last.ended_by.is_some()) { fence(job).await } else { Ok(()) }
+    }
+
     /// Stores the last changes and then a gap, so that nobody takes the log for a living one.
     pub async fn close(&self, job: &Job, named: &NamedStore, reader: &Reader) -> Result<()> {
         let changes = ChangeLog::new(&job.cluster);
@@ -220,8 +235,17 @@ impl Writer<'_> {
         loop {
             last = self.collect(&log, &last, &mut stream, idle_interval).await?;
             idle_interval = IDLE_INTERVAL;
+            let previous = name_of(last.number - 1);
+            let pieces = last.pieces.iter().filter_map(|piece| piece.name.as_deref());
+            let needed: Vec<&str> = pieces.chain([previous.as_str()]).collect();
+            if !log.has_all(&needed).await? {
+                return self.wait_for_store(&log, &previous).await;
+            }
             if !log.append(&last).await? {
                 return Ok(());
+            }
+            if !log.has_all(&[&previous]).await? {
+                return self.wait_for_store(&log, &previous).await;
             }
             self.advance(&last).await?;
             if opened_at.elapsed() >= IDLE_INTERVAL {
@@ -229,6 +253,19 @@ impl Writer<'_> {
                     (Store::named(named, &self.archive.store).await?, Instant::now());
             }
         }
+    }
+
+    /// Waits a while until the store has the last object of the log again. The unread changes stay meanwhile.
+    async fn wait_for_store(&self, log: &Log, last: &str) -> Result<()> {
+        let (start, store) = (Instant::now(), &self.archive.store);
+        let error =
+            format!("store \"{store}\" lacks the log that was written to it: is it mounted?");
+        tracing::warn!(error, "the log is held up");
+        self.archive.note_error(self.job, error).await?;
+        while start.elapsed() < STORE_WAIT_MAX && !log.has_all(&[last]).await.unwrap_or(false) {
+            sleep(STORE_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Reads cuts until the next object is due.

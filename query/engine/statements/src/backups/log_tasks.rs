@@ -24,6 +24,8 @@ const TIDY_INTERVAL: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long the store of a dropped archive is waited for.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a node that starts waits for the stores of its archives, before it takes writes.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 enum Work {
@@ -52,6 +54,29 @@ pub fn due(catalog: &Catalog) -> Vec<Arc<dyn Task>> {
         }
     }
     all.into_iter().map(|work| Arc::new(LogTask { work, logged: Mutex::default() }) as _).collect()
+}
+
+/// Finds out whether a standby was promoted while this node was away, unless the stores do not answer in time.
+pub async fn look_for_fence(runtime: &QueryRuntime) {
+    let (catalog, job) = (runtime.catalog(), &job_of(runtime));
+    if *catalog.role() != ClusterRole::Primary {
+        return;
+    }
+    let look = |archive: Archive| async move {
+        let look = async {
+            let named = store_in_settings(runtime, &archive.store)?;
+            Box::pin(archive.look_for_fence(job, named)).await.map_err(backup_error)
+        };
+        let found = timeout(FENCE_TIMEOUT, look).await;
+        if !matches!(found, Ok(Ok(()))) {
+            tracing::warn!(
+                store = archive.store,
+                ?found,
+                "writes are taken, although a standby may have been promoted"
+            );
+        }
+    };
+    futures::future::join_all(archives(&catalog).into_values().map(look)).await;
 }
 
 impl Task for LogTask {

@@ -165,10 +165,23 @@ impl Source<'_> {
             return Box::pin(self.recover(what, database, target, &is_wanted, holds)).await;
         }
         let found = Backup::find(&self.store, self.name, &visible, holds).await;
-        found.map_err(backup_error)?.ok_or_else(|| match self.name {
+        let newest = found.map_err(backup_error)?.ok_or_else(|| match self.name {
             Some(name) => missing(format!("backup \"{name}\" does not hold {what}")),
             None => missing(format!("no backup in store \"{}\" holds {what}", self.store.name())),
-        })
+        })?;
+        // A trial cluster runs the schedules that it has restored, into the same store.
+        let cluster = self.session.catalog().cluster();
+        if self.name.is_some() || newest.list.cluster == cluster {
+            return Ok(newest);
+        }
+        let own = Backup::find_of_cluster(&self.store, cluster, &visible, holds).await;
+        let Some(own) = own.map_err(backup_error)? else { return Ok(newest) };
+        let message = format!(
+            "the newer backup \"{0}\" is of another cluster, and is not used: BACKUP '{0}' chooses it",
+            newest.list.name
+        );
+        self.session.notice(Notice::warning(sqlstate::WARNING, message));
+        Ok(own)
     }
 
     /// Brings a backup of everything, or of `database`, forward to a point that has `what`.
