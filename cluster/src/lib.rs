@@ -64,6 +64,7 @@ pub use error::{Error, Result, SentFailure};
 pub use jobs::RunningJob;
 use maintenance::disk_space;
 use maintenance::disk_space::DiskSpace;
+pub use maintenance::disk_space::make_room_to_start;
 pub use maintenance::end_bucket::EndedBucket;
 pub use maintenance::metrics::{GroupTotals, StorageMemory};
 use maintenance::retention_clock::KnownTime;

@@ -92,6 +92,7 @@ impl Node {
         let init_sql = InitSql::read(&config)?;
         crate::console::check(&config.http.console)?;
         let lock = claim(&*disk, &config.data_dir)?;
+        cluster::make_room_to_start(&*disk, &config.data_dir);
         let health = Arc::new(Health::new(certificates.clone()));
         let status_addr = open_status_port(&config, &health, &mut tasks).await?;
         let ports = match config.cluster.roles()?.query {

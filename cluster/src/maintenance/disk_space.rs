@@ -25,6 +25,8 @@ const SHARE: u64 = 100;
 const SEGMENT_SHARE: u64 = 16;
 /// The smallest segment.
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;
+/// A start needs no more than this.
+const START_BYTES: u64 = 64 << 20;
 /// A disk is filling if less than this share of it is free, and less than [`FILLING_BYTES`].
 const FILLING_SHARE: u64 = 10;
 const FILLING_BYTES: u64 = 10 << 30;
@@ -60,6 +62,15 @@ impl Drop for Arriving<'_> {
 pub(crate) fn space(folder: &Path) -> Option<(u64, u64)> {
     let disk = rustix::fs::statvfs(folder).ok()?;
     Some((disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))
+}
+
+/// Gives the reserve to a node that starts on a full disk. The start writes to the catalog and begins a segment of the log.
+pub fn make_room_to_start(disk: &dyn Disk, folder: &Path) {
+    if space(folder).is_some_and(|(free, _)| free < START_BYTES)
+        && disk.remove(&folder.join(RESERVE)).is_ok()
+    {
+        tracing::warn!(target: LOG_TARGET, "the disk is nearly full: the start uses its reserve");
+    }
 }
 
 /// Returns the size of the log's segments: the one that is wanted, or less on a small disk.

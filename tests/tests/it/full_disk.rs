@@ -24,6 +24,15 @@ impl SmallDisk {
         Self(folder)
     }
 
+    /// Leaves about so many MiB free, without the memory that filling it would take.
+    fn shrink_to_free(&self, megabytes: u64) {
+        let used = Command::new("du").arg("-sk").arg(self.0.path()).output().unwrap().stdout;
+        let used: u64 =
+            String::from_utf8(used).unwrap().split('\t').next().unwrap().parse().unwrap();
+        let options = format!("remount,size={}k", used + megabytes * 1_024);
+        check(&Command::new("mount").args(["-o", &options]).arg(self.0.path()).output().unwrap());
+    }
+
     /// Takes all space that is left.
     fn fill(&self) -> std::path::PathBuf {
         let path = self.0.path().join("others");
@@ -111,5 +120,27 @@ async fn a_disk_of_128_mib_takes_rows() {
                 FROM generate_series(1, 100000) AS g(n)";
     client.batch_execute(rows).await.unwrap();
     assert_eq!(count(&client).await, 100_000);
+    assert!(server.stop());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "mounts a tmpfs, which needs root"]
+async fn a_server_starts_on_a_disk_that_another_program_has_filled() {
+    // Large enough for a reserve of 64 MiB. It takes only the memory of its files.
+    let disk = SmallDisk::mount(6_400);
+    let data: &Path = &disk.0.path().join("data");
+    let server = Server::start(data);
+    let client = crate::writers::connect(server.port).await.unwrap();
+    let fill = "CREATE TABLE m (v DOUBLE); INSERT INTO m (time, v) VALUES (1, 1)";
+    client.batch_execute(fill).await.unwrap();
+    while !data.join("reserve").try_exists().unwrap() {
+        assert_eq!(count(&client).await, 1);
+    }
+    assert!(server.stop());
+    disk.shrink_to_free(2);
+    let server = Server::start(data);
+    let client = crate::writers::connect(server.port).await.unwrap();
+    assert_eq!(count(&client).await, 1);
+    assert_eq!(state_of(&client, "DROP TABLE m").await, None);
     assert!(server.stop());
 }
