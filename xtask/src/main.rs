@@ -159,6 +159,8 @@ fn long() -> bool {
                 && script("tests/clients/random_shapes.py", &["500", "--rows=10000"])
                 && script("tests/clients/random_plans.py", &["200000"])
                 && script("tests/clients/random_plans.py", &["2000", "--nodes=3"])
+                && script("tests/clients/nesting.py", &["long"])
+                && script("tests/clients/largest_arguments.py", &["long"])
                 && script("tests/clients/random_dumps.py", &["12", "1"])
                 && script("tests/clients/catalog_texts.py", &["2000"])
                 && test("windows_bars_and", &[("CNOSDB_OPERATOR_ROUNDS", "1000")])

@@ -204,7 +204,7 @@ fn sources_store_each_message_of_a_broker() {
 #[test]
 fn feeds_reach_the_destinations_of_subscriptions() {
     let is_long = std::env::var_os("CNOSDB_FEED_KILLS").is_some();
-    run_script("subscriptions.py", if is_long { &[] } else { &["Quick"] });
+    run_script("subscriptions.py", if is_long { &[] } else { &["Quick", "Rewrites"] });
 }
 
 #[test]
@@ -225,7 +225,10 @@ fn cold_rows_in_a_store_answer_as_those_on_disk() {
 
 #[test]
 fn other_engines_read_the_iceberg_copies_in_a_store() {
-    run_on_store("lake.py", &["-kchanged", "-ktypes", "-kcatalog", "-kstored", "-krefused"]);
+    run_on_store(
+        "lake.py",
+        &["-kchanged", "-ktypes", "-kcatalog", "-kstored", "-krefused", "-kkeep_their_columns"],
+    );
 }
 
 #[test]
