@@ -106,7 +106,8 @@ impl Moments {
 
     fn parts(self) -> [f64; 5] {
         let mean = |values: Values| values.origin + values.distances / self.count.max(1.0);
-        [mean(self.x), mean(self.y), self.x.squares, self.y.squares, self.sxy]
+        // Adding 0 turns -0 into 0.
+        [mean(self.x), mean(self.y), self.x.squares + 0.0, self.y.squares + 0.0, self.sxy + 0.0]
     }
 }
 

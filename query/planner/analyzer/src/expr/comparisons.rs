@@ -445,9 +445,9 @@ impl Analyzer<'_> {
         if values[0].is_parameter() && values[0].ty.is_unknown() {
             self.leave_texts(&mut values);
         }
-        // A label that an enum lacks matches nothing. Below a NOT it stays an error, because it would choose all rows.
+        // A label that an enum lacks matches nothing. Where that may choose all rows, it stays an error.
         let excludes =
-            negated || self.context.levels.last().is_some_and(|level| level.nesting.is_negated);
+            negated || self.context.levels.last().is_some_and(|level| level.nesting.may_be_negated);
         if values[0].ty.is_unknown() || (values[0].ty.labels.is_some() && !excludes) {
             self.leave_unreadable(&mut values);
         }

@@ -9,9 +9,10 @@ use std::ops::ControlFlow;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, ident};
-use datafusion::sql::sqlparser::ast::{self, Visit, Visitor};
+use datafusion::sql::sqlparser::ast::{self, Visitor};
 use expressions::functions::with_operands;
 use expressions::walk::Walk;
+use sql::visit::visit;
 use values::error::Result;
 
 use super::bare;
@@ -28,8 +29,8 @@ const WRITTEN_OUT_MAX: usize = 3;
 pub(crate) struct Nesting {
     /// Whether such a form is around it.
     is_inner: bool,
-    /// Whether NOT, IS FALSE or IS NOT TRUE is around it.
-    pub(super) is_negated: bool,
+    /// Whether anything but AND and OR is around it, so that its being false may choose a row.
+    pub(super) may_be_negated: bool,
     /// The operands so far, if it is an operand of a form that becomes a function.
     operands: Option<Vec<Typed>>,
 }
@@ -70,12 +71,13 @@ impl Visitor for Levels {
     }
 }
 
-fn negates(tree: &ast::Expr) -> bool {
-    matches!(
+fn may_negate(tree: &ast::Expr) -> bool {
+    use ast::BinaryOperator::{And, Or};
+    !matches!(
         tree,
-        ast::Expr::UnaryOp { op: ast::UnaryOperator::Not, expr: _ }
-            | ast::Expr::IsFalse(_)
-            | ast::Expr::IsNotTrue(_)
+        ast::Expr::Nested(_)
+            | ast::Expr::BinaryOp { left: _, op: And | Or, right: _ }
+            | ast::Expr::InList { expr: _, list: _, negated: false }
     )
 }
 
@@ -103,10 +105,10 @@ impl Analyzer<'_> {
         let Some(level) = self.context.levels.last_mut() else { return self.dispatch(tree) };
         let repeats = repeats_operands(tree);
         let is_function =
-            repeats && level.nesting.is_inner && tree.visit(&mut Levels(0)).is_break();
+            repeats && level.nesting.is_inner && visit(tree, &mut Levels(0)).is_break();
         let own = Nesting {
             is_inner: level.nesting.is_inner || repeats,
-            is_negated: level.nesting.is_negated || negates(tree),
+            may_be_negated: level.nesting.may_be_negated || may_negate(tree),
             operands: is_function.then(Vec::new),
         };
         let around = std::mem::replace(&mut level.nesting, own);
