@@ -76,6 +76,9 @@ class Locks(WithMember):
             self.ann.execute("SELECT * FROM own WHERE id = 1 FOR UPDATE")
             self.assertEqual(outcome(self.root, "UPDATE own SET v = 0 WHERE id = 1"), "55P03")
 
+    def test_the_body_of_a_function_follows_the_dialect_of_its_session(self):
+        self.assertIsNone(outcome(self.ann, "DO $$ BEGIN PERFORM * FROM plain FOR UPDATE; END $$"))
+
     def test_the_dialect_postgresql_refuses_them(self):
         self.ann.execute(DIALECT)
         for query in (*self.QUERIES, "UPDATE own SET v = 1 WHERE id IN (SELECT id FROM plain FOR UPDATE SKIP LOCKED)"):

@@ -69,7 +69,8 @@ pub(super) fn may_hold_rows(catalog: &Catalog, who: Identity, table: &TableSchem
 
 /// Refuses, in the dialect `postgresql`, a locking clause for a relation that the user may not write.
 pub(super) fn check_may_lock(session: &Session, query: &Statement) -> Result<()> {
-    if session.dialect() != Dialect::Postgresql {
+    // The session's own dialect counts, not the one that the body of a function imposes.
+    if session.settings.lock().dialect() != Some(Dialect::Postgresql) {
         return Ok(());
     }
     for name in locked_relations(query) {
