@@ -10,8 +10,6 @@ use statements::backups::log_tasks;
 use statements::outdated_indexes::RebuildTask;
 use tokio::sync::Notify;
 
-use crate::{schedules, sources};
-
 /// How long a node that starts keeps clients waiting for the rebuild of outdated indexes.
 const REBUILD_WAIT_MAX: Duration = Duration::from_secs(10);
 
@@ -23,9 +21,9 @@ pub async fn start_background_tasks(runtime: Arc<QueryRuntime>) -> Supervisor {
     let rebuild: Arc<dyn Task> = Arc::new(RebuildTask(Arc::clone(&rebuilt)));
     let due = move |catalog: &Catalog| {
         let mut all = vec![Arc::clone(&rebuild)];
-        all.extend(schedules::due(catalog));
+        all.extend(crate::schedules::due(catalog));
         all.extend(log_tasks::due(catalog));
-        all.extend(sources::due(catalog));
+        all.extend(crate::sources::due(catalog));
         all
     };
     let supervisor = Supervisor::start(runtime, Box::new(due));

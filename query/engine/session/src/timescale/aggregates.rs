@@ -29,7 +29,7 @@ use crate::planning::views::{query_of, stored_until};
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::write::ordinary;
-use crate::write::points::{oldest_kept, time_value};
+use crate::write::points::{bound_of, oldest_kept, time_value};
 
 /// A materialized view whose windows can be stored.
 pub struct Aggregate {
@@ -192,8 +192,7 @@ impl Aggregate {
     /// Stores the windows that begin before a time, in the open transaction.
     pub(super) async fn store_until(&self, session: &Arc<Session>, end: i64) -> Result<()> {
         let history = self.history(session).await?;
-        let (from, until) =
-            (stored_until(&history), written(&super::chunks::bound_of(&history, end))?);
+        let (from, until) = (stored_until(&history), written(&bound_of(&history, end))?);
         if from.is_some_and(|from| *from >= *until) {
             return Ok(());
         }

@@ -13,7 +13,7 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{ScheduleDefinition, ScheduleKind};
 use model::ordinary::ColumnType;
-use model::time::{DAY_NS, HOUR_NS};
+use model::time::HOUR_NS;
 use model::{DatabaseId, TableSchema, sqlstate};
 use runtime::access::{Need, Object};
 use sql::fragment::Fragment;
@@ -26,7 +26,7 @@ use crate::timescale::aggregates::aggregates_of;
 use crate::timescale::arguments::Arguments;
 use crate::write::change::change;
 use crate::write::ordinary::atomically;
-use crate::write::points::time_value;
+use crate::write::points::{bound_of, time_value};
 
 /// How often the retention policies of a database are applied.
 const RETENTION_PERIOD_NS: i64 = HOUR_NS;
@@ -179,13 +179,6 @@ impl Selection {
             Fragment::fill("DELETE FROM {0} WHERE {1}", &[&name, &Fragment::join(" AND ", terms)]);
         change(session, &delete.statement()?, &params).await.map(drop)
     }
-}
-
-/// Returns the first value of a time column that is not before a time.
-pub fn bound_of(table: &TableSchema, time: i64) -> ScalarValue {
-    // The days of a column of dates begin at midnight, so a bound within a day means the next one.
-    let is_date = matches!(time_value(table, 0), ScalarValue::Date32(_));
-    time_value(table, time.saturating_add(i64::from(is_date) * (DAY_NS - 1)))
 }
 
 /// Returns a time, or the present less an interval, as the time column stores it.

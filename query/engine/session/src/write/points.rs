@@ -255,6 +255,13 @@ pub fn time_value(table: &TableSchema, ns: i64) -> ScalarValue {
     }
 }
 
+/// Returns the first value of a time column that is not before a time.
+pub fn bound_of(table: &TableSchema, time: i64) -> ScalarValue {
+    // The days of a column of dates begin at midnight, so a bound within a day means the next one.
+    let is_date = matches!(time_value(table, 0), ScalarValue::Date32(_));
+    time_value(table, time.saturating_add(i64::from(is_date) * (DAY_NS - 1)))
+}
+
 /// Returns the earliest time of which a database keeps rows.
 pub(crate) fn oldest_kept(database: &meta::Database, now_ns: i64) -> i64 {
     match database.options.ttl {

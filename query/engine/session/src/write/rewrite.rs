@@ -31,9 +31,9 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
-use crate::timescale::chunks::bound_of;
 use crate::write::commit::commit;
 use crate::write::ordinary::{copy_rows, paused_rows};
+use crate::write::points::bound_of;
 use catalog::deferred::catalog_conflict;
 
 /// The rows of one commit take about this much memory.

@@ -17,7 +17,7 @@ use model::schema::time_type;
 use model::time::DAY_NS;
 use model::{ColumnId, TableSchema, sqlstate};
 use runtime::database::running::CopyProgress;
-use session::timescale::chunks::bound_of;
+use session::write::points::bound_of;
 use session::{Session, planning};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
