@@ -140,7 +140,7 @@ impl Access {
     /// Checks that the keys of a table are those of this definition. Returns whether its writers are paused.
     ///
     /// # Errors
-    /// 40001; see [`is_outdated`].
+    /// 40001, with the reason `OutdatedDefinition`.
     pub async fn enter(&self, table: &TableSchema) -> Result<bool> {
         if self.is_temporary() {
             return Ok(false);
