@@ -15,7 +15,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 65] = [
         "ALTER SOURCE",
         "ALTER SOURCE name ENABLE | DISABLE | SET (option = 'v', …) | RESET (option, …)",
     ),
-    ("ALTER SYSTEM", "ALTER SYSTEM CONFIRM CLOCK | DEMOTE | PROMOTE [FORCE]"),
+    ("ALTER SYSTEM", "ALTER SYSTEM CONFIRM CLOCK | DEMOTE | PROMOTE [FORCE] | RESUME"),
     (
         "ALTER TABLE",
         "ALTER TABLE t ADD [TAG | FIELD] c type [CODEC(x)] | DROP c | RENAME COLUMN a TO b | RENAME TO u | ALTER c SET CODEC(x)",
@@ -130,7 +130,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 65] = [
     ),
     (
         "RESTORE",
-        "RESTORE ALL | DATABASE d [AS e] | TABLE t [AS u] FROM 'store' [BACKUP 'name'] [TO TIME '…' | TO CUT n | TO LATEST | FOLLOW]",
+        "RESTORE ALL | DATABASE d [AS e] | TABLE t [AS u] FROM 'store' [BACKUP 'name'] [TO TIME '…' | TO CUT n | TO LATEST | FOLLOW] [PAUSED]",
     ),
     ("REVOKE", "REVOKE READ | WRITE | ALL ON DATABASE d | TABLE d.t FROM role"),
     ("SAVEPOINT", "SAVEPOINT s; RELEASE SAVEPOINT s; ROLLBACK TO SAVEPOINT s"),

@@ -9,6 +9,7 @@ mod databases;
 mod enums;
 pub(crate) mod jobs;
 mod nodes;
+pub(crate) mod ownership;
 mod policies;
 mod relations;
 mod restore;
@@ -100,7 +101,11 @@ fn apply_all(catalog: &Catalog, commands: Vec<Command>) -> Result<(Vec<Change>, 
         if matches!(command, Command::All(_)) {
             return Err(nested());
         }
-        let (changes, _) = apply(&copy, command)?;
+        let is_schedule = matches!(command, Command::CreateSchedule { .. });
+        let (mut changes, _) = apply(&copy, command)?;
+        if is_schedule {
+            changes.iter_mut().for_each(|change| ownership::keep_paused(catalog, change));
+        }
         changes.iter().for_each(|change| copy.absorb(change));
         // Of an object that several change, what comes of it: all that lay between would fill memory and log.
         last.extend(changes.into_iter().map(|change| (change.key(), change)));
@@ -118,6 +123,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::All(_) | Command::Commit(_) | Command::Settle(_) => return Err(nested()),
         Command::Journal(_) => return Err(nested()),
         Command::Role(command) => standby::apply(catalog, command, changes)?,
+        Command::Ownership(command) => ownership::apply(catalog, command, changes),
         Command::EnableTransactions => changes.counters.transactions = true,
         Command::EnableFormats(version) => changes.counters.enable_formats(version),
         Command::SetDefaultReplicas(count) => changes.counters.default_replicas = count,

@@ -389,6 +389,8 @@ pub enum Command {
     Journal(crate::JournalCommand),
     /// Changes the role of the cluster, or advances a standby. Needs [`Formats::CHANGES`].
     Role(crate::RoleCommand),
+    /// Notes that the cluster was moved or copied. Needs [`Formats::OWNERSHIP`].
+    Ownership(crate::OwnershipCommand),
     /// Begins, advances or ends a job. Needs [`Formats::JOBS`].
     Job(crate::JobCommand),
     /// Makes a placement policy.
@@ -511,6 +513,7 @@ impl Command {
                 | Self::ExpireBucket { .. }
                 | Self::Cold(_)
                 | Self::Journal(_)
+                | Self::Ownership(_)
                 | Self::Job(crate::JobCommand::Undo(_))
                 | Self::RemoveVnode { .. }
         )

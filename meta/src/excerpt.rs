@@ -53,7 +53,7 @@ impl Catalog {
             users: cloned(self.users()),
             tenants: cloned(self.tenants()),
             policies: cloned(self.policies()),
-            schedules: cloned(self.schedules()),
+            schedules: cloned(self.schedules().filter(|one| !one.is_local())),
             ..self.excerpt_of(cloned(self.all_databases()))
         }
     }
@@ -76,7 +76,8 @@ impl Catalog {
             databases.iter().any(|database| database.options.placement == Some(policy.id))
         };
         let is_own = |schedule: &&Arc<Schedule>| {
-            schedule.definition.database.is_some_and(|of| ids().any(|id| id == of))
+            !schedule.is_local()
+                && schedule.definition.database.is_some_and(|of| ids().any(|id| id == of))
         };
         let buckets: Vec<_> = ids().flat_map(|id| self.database_buckets(id)).collect();
         Excerpt {

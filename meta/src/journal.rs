@@ -6,6 +6,7 @@
 //! Invariant: every cut after the position of such a reader is kept, and its position ends a cut.
 
 mod cuts;
+mod mirror;
 mod queries;
 mod readers;
 mod removals;
@@ -20,6 +21,7 @@ use crate::command::Reply;
 use crate::error::Result;
 
 pub use cuts::{CutEntry, CutPart, NewCut, SetBounds};
+pub use mirror::{CUTS_SKIPPED, Fork, Mirror, MirroredCut, PrimaryJournal};
 pub(crate) use queries::{JournalAnswer, JournalQuery};
 pub use queries::{JournalHead, ReaderReport, Readers};
 pub use readers::{NewReader, Reader, ReaderKind, ReaderName, ReaderState, ReaderUpdate};
@@ -49,6 +51,8 @@ pub enum JournalCommand {
     NoteExpiry(ExpiringRows),
     /// Adds a cut.
     Cut(NewCut),
+    /// Leaves the numbers up to this one to the cluster that a backup was taken of.
+    SkipCuts(u64),
 }
 
 // FORMAT: docs/formats/meta.md, v1
@@ -94,6 +98,11 @@ pub(crate) struct Head {
     /// The sets that the last cut lacks although they have part of a commit.
     #[serde(default)]
     lacking: BTreeSet<ReplicaSetId>,
+    /// The identity of the cluster that this one has last followed.
+    #[serde(default)]
+    primary: u64,
+    #[serde(default)]
+    forks: Vec<Fork>,
 }
 
 #[derive(Debug, Default)]
@@ -148,6 +157,8 @@ impl Journal {
                 head.stalled = databases;
             }
             JournalCommand::NoteExpiry(rows) => self.note_expiry(catalog, rows),
+            JournalCommand::SkipCuts(_) if self.is_in_use() => {}
+            JournalCommand::SkipCuts(number) => self.skip_cuts(number),
             JournalCommand::DropReader(id) => self.remove_readers(|one| one.id == id),
         }
         Ok(Reply::Done)
@@ -169,7 +180,7 @@ impl Journal {
     ) -> Option<u64> {
         let mut sets =
             sets.iter().filter(|set| recorded_database(catalog, **set).is_some()).peekable();
-        if !self.is_in_use() || sets.peek().is_none() {
+        if !self.is_in_use() || catalog.standby().is_some() || sets.peek().is_none() {
             return None;
         }
         let head = self.head_mut();

@@ -53,6 +53,7 @@ mod verify;
 mod votes;
 
 pub use apply::jobs::JobCommand;
+pub use apply::ownership::OwnershipCommand;
 pub use apply::standby::RoleCommand;
 pub use apply::{
     FIRST_DATABASE, FIRST_TENANT, FIRST_USER, SHARDS_MAX, cluster_number, pause_before_bucket,
@@ -66,7 +67,7 @@ pub use catalog::{
     ReplicaSet, Role, Schedule, ScheduleDefinition, ScheduleKind, SystemRole, Table, Tenant, User,
     View, VnodePlace, VnodeState,
 };
-pub use catalog::{CatalogRow, ClusterRole, LogScope, Standby};
+pub use catalog::{CatalogRow, ClusterRole, DataDirectory, LogScope, Standby};
 pub use catalog::{Downsample, Expiry, Materialized, Renamed, Retained, States, Tier};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use catalog::{Job, JobKind, JobPhase, JobProgress};
@@ -80,6 +81,7 @@ pub use commits::Commit;
 pub use discovery::{Discovery, Newcomer, Start};
 pub use error::{Error, Result};
 pub use excerpt::Excerpt;
+pub use journal::{CUTS_SKIPPED, Fork, Mirror, MirroredCut, PrimaryJournal};
 pub use journal::{
     CutEntry, CutPart, ExpiringRows, JournalCommand, JournalHead, NewCut, NewReader, Reader,
     ReaderKind, ReaderName, ReaderReport, ReaderState, ReaderUpdate, Readers, Removals, SetBounds,

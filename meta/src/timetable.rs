@@ -78,7 +78,8 @@ impl Timetable {
     /// Takes over the schedules of a catalog. Returns those that were running and are gone: their runs must be cancelled.
     pub fn follow(&mut self, catalog: &Catalog) -> Vec<ScheduleId> {
         let mut before = std::mem::take(&mut self.entries);
-        for schedule in catalog.active_schedules().filter(|one| one.definition.kind.is_timed()) {
+        let timed = catalog.active_schedules().filter(|one| one.definition.kind.is_timed());
+        for schedule in timed.filter(|one| !catalog.is_paused(one)) {
             let mut entry = before.remove(&schedule.id).unwrap_or_else(|| Entry {
                 schedule: Arc::clone(schedule),
                 progress: schedule.progress.clone(),

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meta::Catalog;
+use meta::{Catalog, DataDirectory};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Supervisor, Task};
-use statements::backups::log_tasks;
+use statements::backups::{log_tasks, ownership};
 use statements::outdated_indexes::RebuildTask;
 use tokio::sync::Notify;
 
@@ -14,13 +14,22 @@ use tokio::sync::Notify;
 const REBUILD_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Starts the background tasks. Returns once the indexes of an earlier version are rebuilt, unless that takes long.
-pub async fn start_background_tasks(runtime: Arc<QueryRuntime>) -> Supervisor {
+pub async fn start_background_tasks(
+    runtime: Arc<QueryRuntime>,
+    directory: DataDirectory,
+) -> Supervisor {
     // Before the first write, which a source may make too.
     log_tasks::look_for_fence(&runtime).await;
     let rebuilt = Arc::new(Notify::new());
     let rebuild: Arc<dyn Task> = Arc::new(RebuildTask(Arc::clone(&rebuilt)));
+    let node = Arc::clone(&runtime);
     let due = move |catalog: &Catalog| {
         let mut all = vec![Arc::clone(&rebuild)];
+        all.extend(ownership::due(&node, catalog, &directory));
+        // A copy of a data directory does no work of the original before the catalog knows of it.
+        if catalog.data_directory(node.cluster().node()).is_some_and(|known| *known != directory) {
+            return all;
+        }
         all.extend(crate::schedules::due(catalog));
         all.extend(log_tasks::due(catalog));
         all.extend(crate::sources::due(catalog));

@@ -65,6 +65,7 @@ pub use sql::parser::parse as parse_without_session;
 pub use sql::position::located;
 pub use sql::statement::{ChannelAction, FetchCount, Statement};
 pub use statements::alerts;
+pub use statements::backups::ownership::data_directory;
 pub use statements::columns::{relation_columns, tag_columns};
 pub use statements::event_tables::EventTable;
 pub use statements::execute::execute;

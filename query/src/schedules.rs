@@ -115,7 +115,8 @@ impl Leader {
 
     /// Finds the order of the schedules again, unless the catalog has changed in nothing that it depends on.
     fn order(&mut self, catalog: &Catalog) {
-        let schedules = catalog.active_schedules().map(|schedule| schedule.id).collect();
+        let running = catalog.active_schedules().filter(|one| !catalog.is_paused(one));
+        let schedules = running.map(|schedule| schedule.id).collect();
         let present = (schedules, catalog.all_databases().map(|database| database.id).collect());
         if present != self.ordered_for {
             self.timetable.order(&inputs::of(catalog));

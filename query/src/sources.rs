@@ -28,7 +28,8 @@ use crate::schedules::tasks::owner_session;
 /// Returns the tasks of the sources and subscriptions that are enabled.
 pub(crate) fn due(catalog: &Catalog) -> Vec<Arc<dyn Task>> {
     let mut all = Vec::from_iter(subscriptions::orphans(catalog));
-    for record in catalog.sources().chain(catalog.subscriptions()) {
+    let records = catalog.sources().chain(catalog.subscriptions());
+    for record in records.filter(|one| !catalog.is_paused(one)) {
         let definition = &record.definition;
         // Older nodes choose the node by the same text.
         let place = |number: i64| Place::OneNode(format!("{} {number}", definition.name));

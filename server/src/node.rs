@@ -122,7 +122,8 @@ impl Node {
             health.set_starting("running init_sql");
             init_sql.run(Arc::clone(&database)).await?;
         }
-        let supervisor = query::start_background_tasks(Arc::clone(&database)).await;
+        let directory = query::data_directory(&config.data_dir).map_err(|it| it.to_string())?;
+        let supervisor = query::start_background_tasks(Arc::clone(&database), directory).await;
         let front = match ports {
             Some(ports) => {
                 let database = Arc::clone(&database);

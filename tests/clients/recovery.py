@@ -317,7 +317,8 @@ class Rivals(LogTest):
         db, trial, new = (self.cluster()[0].connect() for _ in range(3))
         run(db, SETUP)
         archive(db)
-        archive(trial, "RESTORE ALL FROM 'archive' TO LATEST")
+        trial.execute("RESTORE ALL FROM 'archive' TO LATEST")
+        archive(trial, "ALTER SYSTEM RESUME")
         run(db, [*CHANGES[:3], "ALTER SYSTEM DEMOTE"])
         for statement in FOLLOW, "RESTORE ALL FROM 'archive' TO LATEST":
             self.refused(new, statement, "55000", "several clusters")

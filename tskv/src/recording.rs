@@ -21,7 +21,7 @@ pub(crate) struct Recorder {
     pub(crate) new_rows: Option<NewRows>,
     /// The marks of the change that is being applied.
     pub(crate) marks: Vec<u8>,
-    /// The ordinary tables before the command that is being applied. It writes no key twice.
+    /// The ordinary tables before the transaction that is being applied. It writes no key twice.
     pub(crate) rows_before: Option<Snapshot>,
 }
 
@@ -92,6 +92,10 @@ impl Vnode {
         }
         if state.recorder.new_rows.is_none() {
             state.recorder.new_rows = Some(self.bounds_of_series(state));
+        }
+        // The commit of a standby has no number, and is made of many that may write the same key.
+        if commit == 0 && state.recorder.rows_before.take().is_some() {
+            state.mutable.rows = state.mutable.rows.merged();
         }
         let former = match &change {
             Change::Rows(batch) => Some(self.damage.note(former_values(state, batch))?),

@@ -113,6 +113,7 @@ fn long() -> bool {
                 && test("no_fault_splits", &[("CNOSDB_BANK_SEEDS", "10000")])
                 && test("every_cut_has_whole", &[("CNOSDB_CUT_SEEDS", "2000")])
                 && script("tests/clients/recovery.py", &[])
+                && script("tests/clients/switches.py", &[])
                 && test("money_is_conserved", &[("CNOSDB_BANK_KILLS", "30")])
                 && test("a_first_message_without", &[])
                 && test("feeds_reach", &[("CNOSDB_FEED_KILLS", "100"), ("CNOSDB_FEED_CUTS", "12000")])

@@ -31,6 +31,20 @@ pub(crate) struct Contents {
     /// The rows that the cuts of a log change. Unlike the excerpt, they have the unfinished tables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) log_rows: Vec<CatalogRow>,
+    /// The last cut of the change log; 0 if the cluster has had no reader.
+    #[serde(default)]
+    pub(crate) last_cut: u64,
+}
+
+/// Which backup is meant.
+#[derive(Clone, Copy, Debug)]
+pub enum Choice<'a> {
+    /// That of a name.
+    Named(&'a str),
+    /// The newest. A damaged one is not passed over.
+    Newest,
+    /// The newest of some clusters. A list that cannot be read may be of another, with other keys.
+    NewestOf(&'a BTreeSet<u64>),
 }
 
 /// The files of a replica set.
@@ -127,58 +141,35 @@ impl Backup {
         Ok(Self { list, point: None, store: store.clone(), contents })
     }
 
-    /// Opens the backup of a name, or else the newest that `holds` what is wanted. Backups whose scope is not
-    /// `visible` do not exist. A damaged one is not passed over.
+    /// Opens a backup that `holds` what is wanted. Backups whose scope is not `visible` do not exist.
     ///
     /// # Errors
     /// As [`Self::open`]; `NotFound` for a name.
     pub async fn find(
         store: &Store,
-        name: Option<&str>,
+        choice: Choice<'_>,
         visible: &(dyn Fn(&Scope) -> bool + Sync),
         holds: &(dyn Fn(&Self) -> bool + Sync),
     ) -> Result<Option<Self>> {
-        if let Some(name) = name {
+        if let Choice::Named(name) = choice {
             let list = Some(read_list(store, name).await?).filter(|list| visible(&list.scope));
             let backup = Self::open(store, list.ok_or_else(|| not_found(store, name))?).await?;
             return Ok(Some(backup).filter(holds));
         }
         for name in list_names(store).await?.iter().rev() {
-            let list = match read_list(store, name).await {
+            let list = match (read_list(store, name).await, choice) {
                 // It was dropped since the listing.
-                Err(Error::NotFound(_)) => continue,
-                read => read?,
+                (Err(Error::NotFound(_)), _) => continue,
+                (Err(error @ Error::Store(_)), _) => return Err(error),
+                (Ok(list), Choice::NewestOf(clusters)) if clusters.contains(&list.cluster) => list,
+                (_, Choice::NewestOf(_)) => continue,
+                (read, _) => read?,
             };
             if visible(&list.scope) {
                 let backup = Self::open(store, list).await?;
                 if holds(&backup) {
                     return Ok(Some(backup));
                 }
-            }
-        }
-        Ok(None)
-    }
-
-    /// Opens the newest backup of a cluster that is `visible` and `holds` what is wanted. It skips lists that cannot be
-    /// read: they may be those of other clusters, with other keys.
-    ///
-    /// # Errors
-    /// As [`Self::open`].
-    pub async fn find_of_cluster(
-        store: &Store,
-        cluster: u64,
-        visible: &(dyn Fn(&Scope) -> bool + Sync),
-        holds: &(dyn Fn(&Self) -> bool + Sync),
-    ) -> Result<Option<Self>> {
-        for name in list_names(store).await?.iter().rev() {
-            match read_list(store, name).await {
-                Ok(list) if list.cluster == cluster && visible(&list.scope) => {
-                    if let Some(backup) = Some(Self::open(store, list).await?).filter(holds) {
-                        return Ok(Some(backup));
-                    }
-                }
-                Err(error @ Error::Store(_)) => return Err(error),
-                Ok(_) | Err(_) => {}
             }
         }
         Ok(None)

@@ -6,6 +6,7 @@
 //! | `chunks`   | bytes under the name of their checksum                           |
 //! | `encryption` | the keys of an encrypted store                                 |
 //! | `lease`    | one backup or removal at a time in a store                       |
+//! | `heartbeat` | the sign that the cluster of a backup still runs                |
 //! | `list`     | the object that makes a backup; names of backups                 |
 //! | `contents` | the catalog and the files of a backup; its verification          |
 //! | `take`     | a backup of a running cluster                                    |
@@ -22,6 +23,7 @@ mod chunks;
 mod contents;
 mod encryption;
 mod error;
+mod heartbeat;
 mod lease;
 mod list;
 mod log;
@@ -31,10 +33,12 @@ mod restore;
 mod store;
 mod take;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub use contents::Backup;
+pub use contents::{Backup, Choice};
 pub use error::{Error, Result};
+pub use heartbeat::{hears_heartbeat, renew_heartbeats};
 pub use list::{List, Scope, list_names, read_list};
 pub use log::archive::Archive;
 pub use log::ranges::{RangeEnd, RestorePoint, RestoreRange, restore_ranges};
@@ -64,6 +68,18 @@ pub struct Job {
 }
 
 impl Job {
+    /// Returns the identity of the cluster, and for a primary those of the clusters that it has replaced.
+    ///
+    /// # Errors
+    /// The catalog has no leader.
+    pub async fn own_identities(&self) -> Result<BTreeSet<u64>> {
+        let (catalog, mut forks) = (self.meta.catalog(), Vec::new());
+        if !catalog.is_read_only() {
+            forks = self.meta.readers().await?.forks;
+        }
+        Ok(forks.iter().map(|fork| fork.cluster).chain([catalog.identity()]).collect())
+    }
+
     /// Refuses a cluster in which some nodes know no backups. They came with the formats of ordinary tables.
     async fn check_upgraded(&self) -> Result<()> {
         if self.cluster.has_ordinary_tables().await? { Ok(()) } else { Err(Error::NotUpgraded) }

@@ -4,12 +4,14 @@
 //! - `ranges` tells which times can be restored
 //! - `recovery` brings a backup forward to a cut
 //! - `standby` follows the log, and ends it with the fence
+//! - `mirror` gives a standby the slots and subscriptions
 //!
 //! Invariant: the objects of one span have every change in order. A gap begins another span.
 // FORMAT: docs/formats/log.md, v1
 
 pub(crate) mod archive;
 mod draft;
+mod mirror;
 pub(crate) mod ranges;
 pub(crate) mod recovery;
 pub(crate) mod standby;
@@ -22,7 +24,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{CatalogRow, ReaderName};
+use meta::{CatalogRow, PrimaryJournal, ReaderName};
 use model::BucketId;
 use model::series_key::hash_bytes;
 use model::wire::{Decoded, Reader, Write, malformed};
@@ -75,6 +77,9 @@ struct LogObject {
     ended_by: Option<u64>,
     cuts: Vec<LoggedCut>,
     pieces: Vec<Piece>,
+    /// In the log of a whole cluster: its readers after these cuts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    journal: Option<PrimaryJournal>,
     /// The bytes of the piece without a name.
     #[serde(skip)]
     inline: Bytes,
@@ -142,6 +147,7 @@ impl LogObject {
             previous_events: if has_events { self.number } else { self.previous_events },
             cuts: Vec::new(),
             pieces: Vec::new(),
+            journal: None,
             inline: Bytes::new(),
             ..*self
         }

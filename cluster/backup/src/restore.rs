@@ -13,7 +13,11 @@ use cluster::Staging;
 use cold::SentBase;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{CatalogRow, Command, Database, Excerpt, Formats, ReplicaSet, Reply, RoleCommand};
+use meta::{
+    CUTS_SKIPPED, CatalogRow, Command, Database, Excerpt, Formats, JournalCommand, ReplicaSet,
+    Reply, RoleCommand, Schedule,
+};
+use model::time::MILLISECOND_NS;
 use model::{ErrorKind, TableId, TenantId, VnodeId};
 use tokio::sync::Semaphore;
 use tskv::TableIds;
@@ -25,6 +29,11 @@ use crate::{Job, SETS_AT_ONCE};
 
 /// The most bytes of catalog rows that one restore adds: they are one entry of the catalog's log.
 const CATALOG_BYTES_MAX: usize = 32 << 20;
+
+/// A cluster makes about one cut in this time while it is written.
+const CUT_NS: i64 = 200 * MILLISECOND_NS;
+/// No more cuts are skipped for the age of a backup, because LSNs have room for 2³².
+const LATER_CUTS_MAX: i64 = 1 << 28;
 
 /// A restore that is ready to be committed. Dropped, it leaves nothing.
 #[derive(Debug)]
@@ -88,6 +97,9 @@ impl Restore {
             let bare = Box::new(Excerpt { tables, views, buckets, ..excerpt.clone() });
             catalog.with(&Command::Restore { into, excerpt: bare })?;
             check_size(&excerpt)?;
+            if into.is_none() {
+                skip_cuts(job, backup).await?;
+            }
             let keeps_ids = into.is_none() && catalog.excerpt().last_table == 0;
             let ids = reserve(job, &mut excerpt, keeps_ids).await?;
             if let Some(ids) = &ids {
@@ -155,6 +167,20 @@ impl Restore {
         })
     }
 
+    /// Pauses the schedules that affect other systems.
+    pub fn pause_schedules(&mut self) {
+        let mut notices = std::mem::take(&mut self.notices);
+        let schedules = self.excerpt_mut().into_iter().flat_map(|excerpt| &mut excerpt.schedules);
+        for schedule in schedules.filter(|one| one.definition.kind.reaches_out()) {
+            let before = schedule_notice(schedule, None);
+            schedule.progress.pause();
+            if let Some(notice) = notices.iter_mut().find(|notice| **notice == before) {
+                *notice = schedule_notice(schedule, None);
+            }
+        }
+        self.notices = notices;
+    }
+
     /// Makes everything visible at once.
     ///
     /// # Errors
@@ -203,6 +229,7 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
     let mut indexes = definitions.flat_map(|table| &table.indexes);
     let needs = [
         (Formats::KEY_RULES, indexes.any(|index| index.key_rules.is_some())),
+        (Formats::OWNERSHIP, excerpt.schedules.iter().any(|one| one.progress.is_paused)),
         (Formats::SOURCES, kinds.clone().any(|kind| !kind.is_timed())),
         (
             Formats::SOURCES, /*CHANGES*/
@@ -228,11 +255,31 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
 
 /// A database comes without its schedules: their owners may be missing, and their texts name the original.
 fn schedule_notices(excerpt: &mut Excerpt, into: Option<TenantId>) -> Vec<String> {
-    let fate = if into.is_some() { "is not restored" } else { "runs in this cluster too" };
-    let notice = |one: &meta::Schedule| format!("schedule \"{}\" {fate}", one.definition.name);
-    let notices = excerpt.schedules.iter().map(notice).collect();
+    let notices = excerpt.schedules.iter().map(|one| schedule_notice(one, into)).collect();
     excerpt.schedules.retain(|_| into.is_none());
     notices
+}
+
+fn schedule_notice(schedule: &Schedule, into: Option<TenantId>) -> String {
+    let fate = match into {
+        Some(_) => "is not restored",
+        None if schedule.progress.is_paused => "is paused",
+        None => "runs in this cluster too",
+    };
+    format!("schedule \"{}\" {fate}", schedule.definition.name)
+}
+
+/// Leaves out the cuts that the original may have made, because its subscribers remember their LSNs.
+async fn skip_cuts(job: &Job, backup: &Backup) -> Result<()> {
+    let last_cut = backup.contents.last_cut.max(backup.list.log.map_or(0, |start| start.cut));
+    let is_published = backup.catalog().tenants.iter().any(|one| !one.publications.is_empty());
+    if (last_cut > 0 || is_published) && job.cluster.enable_formats(Formats::MIRRORS).await {
+        let age_ns = job.cluster.now_ns().saturating_sub(backup.list.time_ns);
+        let later = (age_ns / CUT_NS).clamp(0, LATER_CUTS_MAX).unsigned_abs();
+        let skip = JournalCommand::SkipCuts(last_cut.min(u32::MAX.into()) + later + CUTS_SKIPPED);
+        job.meta.submit(&Command::Journal(skip)).await?;
+    }
+    Ok(())
 }
 
 /// Gives the vnodes their ids, and returns those of the tables; `None` if they stay.

@@ -29,6 +29,8 @@ pub struct Store {
     name: String,
     /// Set if the backups are encrypted.
     keys: Option<Arc<Keys>>,
+    /// Whether the settings have it, so that the cluster can reach it at any time.
+    pub(crate) is_named: bool,
 }
 
 /// A folder of a store.
@@ -37,6 +39,7 @@ pub(crate) enum Folder {
     Lists,
     Chunks,
     Leases,
+    Heartbeats,
     Log(History),
     /// On a disk: files that are not whole yet.
     Incoming,
@@ -48,6 +51,7 @@ impl Folder {
             Self::Lists => "backups",
             Self::Chunks => "chunks",
             Self::Leases => "leases",
+            Self::Heartbeats => "heartbeats",
             Self::Log(_) => "log",
             Self::Incoming => "incoming",
         }
@@ -64,7 +68,7 @@ pub(crate) fn random_name() -> Result<String> {
 impl Store {
     /// Uses a location, which messages call `name`.
     pub fn new(location: Location, name: &str) -> Self {
-        Self { location, name: name.to_owned(), keys: None }
+        Self { location, name: name.to_owned(), keys: None, is_named: false }
     }
 
     /// Uses a store of the settings, with the keys that its key file has now.
@@ -75,7 +79,7 @@ impl Store {
         let (store, named) = (Self::new(named.locate().await?, name), named.clone());
         let secrets = blocking(move || named.encryption_keys()).await?;
         let secrets = secrets.map_err(|why| store.error(Cause::Store, why))?;
-        Ok(Self { keys: Keys::derive(&secrets).map(Arc::new), ..store })
+        Ok(Self { keys: Keys::derive(&secrets).map(Arc::new), is_named: true, ..store })
     }
 
     pub(crate) fn keys(&self) -> Option<Arc<Keys>> {
@@ -194,8 +198,9 @@ impl Store {
             };
         };
         // object_store does not sync files.
-        // The log is written without the lease, so a removal must not take its drafts.
-        let draft = random_name()? + if matches!(folder, Folder::Log(_)) { ".log" } else { "" };
+        // These are written without the lease, so a removal must not take their drafts.
+        let is_unleased = matches!(folder, Folder::Log(_) | Folder::Heartbeats);
+        let draft = random_name()? + if is_unleased { ".log" } else { "" };
         let [to, draft, chunks] =
             [path, self.path(Folder::Incoming, &draft), self.path(Folder::Chunks, "")]
                 .map(|path| root.join(path.as_ref()));

@@ -28,7 +28,7 @@ use crate::lease::Lease;
 use crate::list::{List, Scope, list_names, next_name, read_list, remove_list};
 use crate::log::archive::ArchivePosition;
 use crate::store::Store;
-use crate::{Job, SETS_AT_ONCE};
+use crate::{Job, SETS_AT_ONCE, heartbeat};
 
 const ATTEMPTS_MAX: u32 = 10;
 /// From this attempt on, all replica sets are pinned together.
@@ -85,7 +85,7 @@ pub fn take<'a>(job: &'a Job, store: &'a Store, wanted: &'a Wanted) -> BoxFuture
 
 async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) -> Result<List> {
     let (names, catalog) = (list_names(store).await?, job.meta.catalog());
-    let (cluster, scope) = (catalog.cluster(), excerpt(&catalog, wanted)?.0);
+    let (cluster, scope) = (catalog.identity(), excerpt(&catalog, wanted)?.0);
     let earlier = earlier_images(store, &names, (cluster, &scope)).await?;
     let images = Mutex::new(earlier.into_iter().map(|(id, one)| (id, (one, None))).collect());
     let sender = Sender::new(store).await?;
@@ -124,6 +124,9 @@ async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) ->
     };
     chunks.extend(contents.chunks());
     taking.sender.confirm(chunks).await?;
+    if store.is_named && job.meta.catalog().reaches_out() {
+        heartbeat::write(job, store, cluster).await?;
+    }
     lease.confirm().await?;
     list.write(store).await?;
     // Whoever took the lease over meanwhile may be removing chunks of this backup.
@@ -232,6 +235,7 @@ impl Taking<'_> {
         };
         let sent = stream::iter(moment.pinned).map(send_pinned).buffer_unordered(SETS_AT_ONCE);
         sent.try_collect::<()>().await?;
+        let last_cut = self.job.meta.readers().await?.last_cut;
         let mut images = std::mem::take(&mut *self.images.lock());
         images.retain(|id, _| sets.contains(id));
         let sets = images.into_iter().map(|(id, (image, _))| (id, image)).collect();
@@ -240,7 +244,7 @@ impl Taking<'_> {
             log_rows = moment.catalog.logged_rows();
             log_rows.retain(|row| row.concerns(scope, &moment.catalog));
         }
-        Ok((moment.time_ns, Contents { catalog, sets, log_rows }))
+        Ok((moment.time_ns, Contents { catalog, sets, log_rows, last_cut }))
     }
 
     async fn present_sets(&self) -> Result<BTreeSet<ReplicaSetId>> {

@@ -67,6 +67,12 @@ async fn advance(tier: &ColdTier, catalog: &Catalog, base: &Base) -> Result<()> 
         Sending if age_ns >= SENDING_AGE_NS_MAX => Retired,
         Sending | Current if !is_wanted(catalog, base) => Retired,
         Retired if !is_used(tier, catalog, base).await? => Unused,
+        Unused | Removing if catalog.shares_base(base.id) => {
+            return Err(crate::unavailable(
+                "the data directory was copied, and the original may use these objects: \
+                 ALTER SYSTEM RESUME lets this cluster remove them",
+            ));
+        }
         Unused if age_ns >= kept_ns => {
             if is_used(tier, catalog, base).await? {
                 Retired

@@ -1,15 +1,17 @@
 //! Records of another cluster, applied on a standby as one commit.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use meta::{Command, RoleCommand};
+use meta::{Command, RoleCommand, SetBounds};
 use model::{BucketId, ReplicaSetId, TimeRange};
 use rowstore::CONTROL_TABLE;
 use tskv::records::Record;
 
+use super::rounds::probe_all;
+use super::{ChangeLog, sets_of};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::transaction::spill::{SpillFile, SpilledPart};
@@ -33,6 +35,22 @@ pub struct StandbyCommit {
     file: Option<(Arc<SpillFile>, usize)>,
 }
 
+impl ChangeLog {
+    /// Returns how far the records go in all sets that record, or `only` in some of them.
+    pub fn record_bounds<'a>(
+        &'a self,
+        only: Option<&'a BTreeSet<ReplicaSetId>>,
+    ) -> BoxFuture<'a, Result<BTreeMap<ReplicaSetId, SetBounds>>> {
+        Box::pin(async move {
+            let catalog = self.cluster.catalog();
+            let mut sets = sets_of(&catalog, |id| catalog.is_recorded(id));
+            sets.retain(|set| only.is_none_or(|only| only.contains(set)));
+            let probes = probe_all(&self.cluster, &sets, u64::MAX).await?;
+            Ok(probes.into_iter().map(|(set, probe)| (set, probe.bounds)).collect())
+        })
+    }
+}
+
 impl StandbyCommit {
     /// Makes an empty one.
     pub fn new(cluster: &Arc<Cluster>) -> Self {
@@ -45,20 +63,20 @@ impl StandbyCommit {
         self.resident_bytes > self.cluster.config.memcache_bytes_max.max(RESIDENT_BYTES_MIN)
     }
 
-    /// Adds the next records of a shard.
+    /// Adds the next records of a shard, and returns its replica set here.
     pub async fn push(
         &mut self,
         bucket: BucketId,
         shard: usize,
-        records: Vec<Record>,
-    ) -> Result<()> {
+        records: &[Record],
+    ) -> Result<ReplicaSetId> {
         let catalog = self.cluster.catalog();
         let found = catalog
             .bucket(bucket)
             .and_then(|bucket| Some((bucket, bucket.replica_sets.get(shard)?)));
         let (bucket, set) = found
             .ok_or_else(|| Error::internal(format!("bucket {bucket} has no shard {shard}")))?;
-        for Record { command, .. } in records {
+        for command in records.iter().map(|record| record.command.clone()) {
             self.resident_bytes += tskv::row_bytes(&command).max(size_of::<Encoded>());
             let encoded = if self.memory_bytes < MEMORY_BYTES_MAX {
                 self.memory_bytes += command.len();
@@ -68,7 +86,7 @@ impl StandbyCommit {
             };
             changes_of(&mut self.placed, bucket, set).commands.push(encoded);
         }
-        Ok(())
+        Ok(set.id)
     }
 
     async fn spill(&mut self, set: ReplicaSetId, command: Bytes) -> Result<SpilledPart> {

@@ -70,7 +70,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         if !cluster.catalog().has_readers() {
             return;
         }
-        if cluster.meta.leading_term().is_none() {
+        // A standby has the cuts of its primary.
+        if cluster.meta.leading_term().is_none() || cluster.catalog().standby().is_some() {
             continue;
         }
         let wait = if number.is_multiple_of(LONG_WAIT_ROUNDS) { LONG_WAIT } else { SHORT_WAIT };

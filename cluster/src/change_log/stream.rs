@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meta::{
-    Catalog, CatalogRow, CutEntry, CutPart, JournalCommand, LogScope, Reader, ReaderState,
-    VnodePlace,
+    Catalog, CatalogRow, CutEntry, CutPart, JournalCommand, LogScope, Reader, ReaderKind,
+    ReaderState, VnodePlace,
 };
 use model::{DatabaseId, ErrorKind, ReplicaSetId};
 use tokio::time::{Instant, sleep};
@@ -74,6 +74,14 @@ pub struct CutStream {
 }
 
 impl ChangeLog {
+    /// Returns whether a reader can go on after a cut that its destination names.
+    pub async fn has_cut(&self, reader: &Reader, cut: u64) -> Result<bool> {
+        match self.cluster.meta.catalog_at(reader, cut).await {
+            Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(false),
+            found => found.map(|_| true).map_err(reader_error),
+        }
+    }
+
     /// Reads the cuts after one that is not before the reader's position.
     pub async fn read(&self, reader: &Reader, after: u64) -> Result<CutStream> {
         if reader.state == ReaderState::Starting {
@@ -181,7 +189,10 @@ impl CutStream {
         let bytes = sets.values().map(|part| part.bytes).sum();
         (self.reached, self.parts, self.commits, self.dropped) =
             (number, sets, commits, Vec::new());
-        let matters = is_urgent || !rows.is_empty() || !self.parts.is_empty();
+        // A standby needs each cut at which another reader may stand.
+        let is_for_standby =
+            self.reader.name.kind == ReaderKind::Archive && self.reader.databases.is_none();
+        let matters = is_for_standby || is_urgent || !rows.is_empty() || !self.parts.is_empty();
         matters.then_some(Cut { number, time_ns, bytes, before, catalog, rows, is_urgent })
     }
 

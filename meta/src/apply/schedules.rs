@@ -26,8 +26,7 @@ pub(super) fn define_schedule(
     match command {
         Command::CreateSchedule { definition, now } => {
             check(catalog, &definition)?;
-            changes.counters.schedule += 1;
-            let id = ScheduleId(changes.counters.schedule);
+            let id = next_id(catalog, changes);
             let progress = Progress { passed: now, ..Progress::default() };
             changes.put(Entity::Schedule(Schedule { id, definition, progress }));
         }
@@ -35,6 +34,8 @@ pub(super) fn define_schedule(
         Command::RecordProgress(records) => {
             for (id, progress) in records {
                 if let Some(old) = catalog.schedule_by_id(id).filter(|old| old.progress != progress)
+                    && !old.progress.is_paused
+                    && !progress.is_paused
                 {
                     let definition = old.definition.clone();
                     changes.put(Entity::Schedule(Schedule { id, definition, progress }));
@@ -44,6 +45,16 @@ pub(super) fn define_schedule(
         _ => return Err(nested()),
     }
     Ok(())
+}
+
+fn next_id(catalog: &Catalog, changes: &mut Changes) -> ScheduleId {
+    if catalog.standby().is_none() {
+        changes.counters.schedule += 1;
+        return ScheduleId(changes.counters.schedule);
+    }
+    // The version keeps the id of a dropped one from coming back.
+    let least = Schedule::FIRST_LOCAL_ID.0 | catalog.version() as u32;
+    ScheduleId(catalog.schedules().map(|one| one.id.0.saturating_add(1)).fold(least, u32::max))
 }
 
 fn check(catalog: &Catalog, definition: &ScheduleDefinition) -> Result<()> {

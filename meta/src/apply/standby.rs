@@ -11,11 +11,12 @@ use super::Changes;
 use super::buckets::new_set;
 use super::restore::check_cluster_is_empty;
 use crate::catalog::{
-    Bucket, Catalog, CatalogRow, Change, ClusterRole, Counters, Entity, Key, LogState, Standby,
+    Bucket, Catalog, CatalogRow, Change, ClusterRole, Counters, Entity, Key, LogState, Schedule,
+    ScheduleKind, Standby,
 };
-use crate::command::{ColdCommand, Command};
+use crate::command::{ColdCommand, Command, Formats};
 use crate::error::{Error, Result};
-use crate::journal::JournalCommand;
+use crate::journal::{JournalCommand, Mirror};
 use crate::placement::{NodeLoad, candidates, choose};
 
 /// A change of the cluster's role, or a step of a standby. One with `from` is refused unless the
@@ -31,31 +32,51 @@ pub enum RoleCommand {
     /// The same, whatever its role is.
     ForcePromote,
     /// Replaces all rows by those of a primary. Their buckets name staged vnodes.
-    Load { from: ClusterRole, to: Standby, rows: Vec<CatalogRow> },
+    Load {
+        from: ClusterRole,
+        to: Standby,
+        rows: Vec<CatalogRow>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        mirror: Option<Box<Mirror>>,
+    },
     /// Creates the buckets among the next rows, so that their records can be prepared. The `ready` nodes are preferred.
     Place { from: ClusterRole, rows: Vec<CatalogRow>, ready: Vec<NodeId> },
     /// Takes the next rows.
-    Advance { from: ClusterRole, to: Standby, rows: Vec<CatalogRow> },
+    Advance {
+        from: ClusterRole,
+        to: Standby,
+        rows: Vec<CatalogRow>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        mirror: Option<Box<Mirror>>,
+    },
 }
 
 /// Refuses what would make a read-only cluster differ from its log.
 pub(crate) fn check_allowed(catalog: &Catalog, command: &Command) -> Result<()> {
-    if !catalog.is_read_only() || leaves_data(command) {
+    if !catalog.is_read_only() || leaves_data(catalog, command) {
         return Ok(());
     }
     let message = format!("cluster is read-only ({})", catalog.role().name());
     Err(Error::refused_for(model::Reason::ReadOnlyCluster, ErrorKind::Conflict, message))
 }
 
-fn leaves_data(command: &Command) -> bool {
+fn leaves_data(catalog: &Catalog, command: &Command) -> bool {
     match command {
-        Command::All(commands) => commands.iter().all(leaves_data),
+        Command::All(commands) => commands.iter().all(|one| leaves_data(catalog, one)),
         Command::Commit(commit) => matches!(commit.catalog.first(), Some(Command::Role(_))),
         Command::Cold(command) => {
             !matches!(command, ColdCommand::SetAfter(..) | ColdCommand::SetStore(..))
         }
         Command::Journal(command) => !matches!(command, JournalCommand::CreateReader { .. }),
+        Command::CreateSchedule { definition, .. } => {
+            definition.kind == ScheduleKind::Backup
+                && catalog.standby().is_some()
+                && catalog.uses_formats(Formats::MIRRORS)
+        }
+        Command::DropSchedule { schedule } => *schedule >= Schedule::FIRST_LOCAL_ID,
+        Command::RecordProgress(all) => all.iter().all(|(id, _)| *id >= Schedule::FIRST_LOCAL_ID),
         Command::Role(_)
+        | Command::Ownership(_)
         | Command::Bootstrap { .. }
         | Command::NewSession
         | Command::EnableTransactions
@@ -85,7 +106,7 @@ pub(super) fn apply(catalog: &Catalog, command: RoleCommand, changes: &mut Chang
         RoleCommand::Demote | RoleCommand::Fence => return Ok(()),
         RoleCommand::ForcePromote => ClusterRole::Primary,
         RoleCommand::Promote { from } => expect(catalog, &from).map(|()| ClusterRole::Primary)?,
-        RoleCommand::Load { from, to, rows } => {
+        RoleCommand::Load { from, to, rows, .. } => {
             expect(catalog, &from)?;
             load(catalog, rows, changes)?;
             ClusterRole::Standby(to)
@@ -94,7 +115,7 @@ pub(super) fn apply(catalog: &Catalog, command: RoleCommand, changes: &mut Chang
             expect(catalog, &from)?;
             return take(catalog, needed_by_buckets(catalog, rows), &ready, changes);
         }
-        RoleCommand::Advance { from, to, rows } => {
+        RoleCommand::Advance { from, to, rows, .. } => {
             expect(catalog, &from)?;
             take(catalog, rows, &[], changes)?;
             ClusterRole::Standby(to)
@@ -102,7 +123,15 @@ pub(super) fn apply(catalog: &Catalog, command: RoleCommand, changes: &mut Chang
     };
     let is_same = role.name() == catalog.role().name();
     let epoch = if is_same { catalog.log_epoch() } else { catalog.version() + 1 };
-    changes.put(Entity::Log(LogState { epoch, role, recorded: catalog.log.recorded.clone() }));
+    changes.put(Entity::Log(LogState { epoch, role, ..LogState::clone(&catalog.log) }));
+    // The primary cannot drop a local schedule with its database.
+    for Schedule { id, definition, .. } in catalog.schedules().map(AsRef::as_ref) {
+        let is_orphan = catalog.tenant_by_id(definition.tenant).is_none()
+            || definition.database.is_some_and(|id| catalog.database_by_id(id).is_none());
+        if is_orphan && *id >= Schedule::FIRST_LOCAL_ID {
+            changes.delete(Key::Schedule(*id));
+        }
+    }
     Ok(())
 }
 

@@ -6,6 +6,7 @@ use model::{DatabaseId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::Catalog;
+use super::ownership::Ownership;
 
 // FORMAT: docs/formats/meta.md, v1
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,6 +15,8 @@ pub(crate) struct LogState {
     pub(crate) epoch: u64,
     pub(crate) recorded: LogScope,
     pub(crate) role: ClusterRole,
+    #[serde(default, skip_serializing_if = "Ownership::is_unset")]
+    pub(crate) ownership: Ownership,
 }
 
 /// The databases of some readers.

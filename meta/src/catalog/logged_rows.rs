@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::DatabaseId;
 use serde::{Deserialize, Serialize};
 
-use super::{Bucket, Catalog, Change, Database, Entity, Key, LogScope};
+use super::{Bucket, Catalog, Change, Database, Entity, Key, LogScope, Schedule};
 
 /// A row of the catalog, or its absence.
 // FORMAT: docs/formats/log.md, v1
@@ -14,6 +14,9 @@ pub struct CatalogRow(pub(crate) Change);
 
 impl Key {
     pub(crate) fn is_logged(self) -> bool {
+        if let Self::Schedule(id) = self {
+            return id < Schedule::FIRST_LOCAL_ID;
+        }
         !matches!(
             self,
             Self::Node(_)
@@ -98,7 +101,7 @@ impl Catalog {
             .chain(self.buckets.keys().copied().map(Key::Bucket))
             .chain(self.views.keys().copied().map(Key::View))
             .chain(self.policies.keys().copied().map(Key::Policy))
-            .chain(self.schedules.keys().copied().map(Key::Schedule))
+            .chain(self.schedules.keys().copied().map(Key::Schedule).filter(|key| key.is_logged()))
     }
 
     /// Returns the present state of a row that cuts carry. A new kind belongs in `logged_keys` too.

@@ -74,6 +74,19 @@ pub struct Progress {
     pub error: Option<String>,
     /// How many runs were left out because they were too old to catch up on.
     pub skipped: u64,
+    /// Whether it is left to the cluster that this one is a copy of.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_paused: bool,
+}
+
+impl Schedule {
+    /// The schedules that a standby creates have the ids from here on, which its primary never uses.
+    pub(crate) const FIRST_LOCAL_ID: ScheduleId = ScheduleId(1 << 31);
+
+    /// Returns whether it stays with this cluster in any role, and enters no log or backup.
+    pub fn is_local(&self) -> bool {
+        self.id >= Self::FIRST_LOCAL_ID
+    }
 }
 
 impl ScheduleKind {
@@ -94,6 +107,11 @@ impl ScheduleKind {
     /// Returns whether it has runs, instead of running all the time.
     pub fn is_timed(self) -> bool {
         !matches!(self, Self::Source | Self::Subscription)
+    }
+
+    /// Returns whether it affects other systems, so that only one cluster may run it.
+    pub fn reaches_out(self) -> bool {
+        !matches!(self, Self::Rule | Self::ContinuousQuery | Self::Retention)
     }
 
     /// Returns whether a run may take hours.
@@ -132,14 +150,14 @@ impl Catalog {
     }
 
     /// Returns the schedules that run: those whose tenant and database do not wait to be dropped.
-    /// A read-only cluster runs none.
+    /// A read-only cluster runs only local ones.
     pub fn active_schedules(&self) -> impl Iterator<Item = &Arc<Schedule>> {
         self.schedules().filter(|schedule| {
             let ScheduleDefinition { tenant, database, .. } = schedule.definition;
             let is_there = |id| self.database_by_id(id).is_some_and(|one| one.drop_at.is_none());
             self.tenant_by_id(tenant).is_some_and(|tenant| tenant.drop_at.is_none())
                 && database.is_none_or(is_there)
-                && !self.is_read_only()
+                && (!self.is_read_only() || schedule.is_local())
         })
     }
 

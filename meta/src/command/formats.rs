@@ -70,6 +70,10 @@ impl Formats {
     pub const CHANGES: u32 = 5;
     /// The first version in which an index says how its entries are computed.
     pub const KEY_RULES: u32 = 6;
+    /// The first version in which a standby has its primary's readers, and schedules of its own.
+    pub const MIRRORS: u32 = 6;
+    /// The first version in which a restored or copied cluster pauses its schedules.
+    pub const OWNERSHIP: u32 = 6;
     /// The first version with jobs.
     pub const JOBS: u32 = 6;
     /// The first version in which all failures between nodes have their reasons.

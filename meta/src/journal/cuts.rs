@@ -56,7 +56,7 @@ pub struct NewCut {
 
 /// A cut, as the journal keeps it.
 // FORMAT: docs/formats/meta.md, v1
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CutEntry {
     /// Its number. Merged cuts have that of the last.
     pub number: u64,
@@ -101,7 +101,7 @@ impl CutEntry {
 impl Journal {
     /// Answers `Aborted` if the catalog has changed during the round.
     pub(super) fn add_cut(&mut self, catalog: &Catalog, new: NewCut) -> Result<Reply> {
-        if !self.is_in_use() {
+        if !self.is_in_use() || catalog.standby().is_some() {
             return Ok(Reply::Cut(self.head.last_cut));
         }
         if new.previous != self.head.last_cut || new.commit < self.head.ddl_commit {
@@ -137,6 +137,12 @@ impl Journal {
             former,
             hidden_from,
         }));
+        self.limit_cuts(number);
+        Ok(Reply::Cut(number))
+    }
+
+    /// Makes room after the cut of this number was added.
+    pub(super) fn limit_cuts(&mut self, number: u64) {
         self.merge_into(number.saturating_sub(UNMERGED_CUTS));
         if self.cuts.len() > CUTS_MAX {
             let oldest = self.oldest_position();
@@ -145,7 +151,6 @@ impl Journal {
                 &format!("it was {CUTS_MAX} cuts behind"),
             );
         }
-        Ok(Reply::Cut(number))
     }
 
     /// Returns whether a reader has yet to read records of a bucket.
@@ -201,17 +206,17 @@ impl Journal {
         self.live_readers().map(|reader| reader.position).min()
     }
 
-    fn take_former(&mut self) -> Vec<CatalogRow> {
+    pub(super) fn take_former(&mut self) -> Vec<CatalogRow> {
         self.unsaved.extend(self.former.keys().copied().map(JournalKey::Former));
         std::mem::take(&mut self.former).into_values().collect()
     }
 
-    fn keep_frontiers(&mut self, keeps: impl Fn(ReplicaSetId) -> bool) {
+    pub(super) fn keep_frontiers(&mut self, keeps: impl Fn(ReplicaSetId) -> bool) {
         let removed = self.frontiers.extract_if(.., |set, _| !keeps(*set));
         self.unsaved.extend(removed.map(|(set, _)| JournalKey::Frontier(set)));
     }
 
-    fn advance_frontiers(
+    pub(super) fn advance_frontiers(
         &mut self,
         catalog: &Catalog,
         answers: &BTreeMap<ReplicaSetId, SetBounds>,

@@ -7,7 +7,7 @@ use model::{DatabaseId, ReplicaSetId};
 use serde::{Deserialize, Serialize};
 
 use super::cuts::merged;
-use super::{CutEntry, Journal, Reader};
+use super::{CutEntry, Fork, Journal, Reader};
 use crate::catalog::{Catalog, CatalogRow};
 use crate::client::MetaClient;
 use crate::error::{Error, Result};
@@ -47,6 +47,9 @@ pub struct Readers {
     pub last_cut: u64,
     /// The readers, oldest first.
     pub readers: Vec<ReaderReport>,
+    /// The promotions that have led to this history, oldest first.
+    #[serde(default)]
+    pub forks: Vec<Fork>,
 }
 
 /// A reader and its lag.
@@ -91,6 +94,7 @@ impl Journal {
             JournalQuery::Head(reported) => JournalAnswer::Head(self.head_for(catalog, reported)),
             JournalQuery::Readers => JournalAnswer::Readers(Readers {
                 history: self.head.history,
+                forks: self.head.forks.clone(),
                 last_cut: self.head.last_cut,
                 readers: self.readers.values().map(|one| self.report(catalog, one)).collect(),
             }),

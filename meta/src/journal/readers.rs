@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Journal, JournalKey, JournalRow, Removals};
 use crate::catalog::{Catalog, LogScope};
-use crate::command::Reply;
+use crate::command::{Formats, Reply};
 use crate::error::{Error, Result};
 
 /// The most readers of a tenant.
@@ -189,6 +189,7 @@ impl Journal {
     pub(crate) fn end_history(&mut self) {
         self.remove_readers(|_| true);
         self.head_mut().history = 0;
+        self.head_mut().forks.clear();
     }
 
     pub(crate) fn lose_readers_of(
@@ -200,6 +201,27 @@ impl Journal {
         let is_meant = |one: &Reader| one.reads_any(catalog, databases);
         self.note_loss(is_meant);
         self.lose(is_meant, reason);
+    }
+
+    /// The same for restored databases. A slot reads all of its tenant, but sends only published tables.
+    pub(crate) fn lose_readers_of_restored(
+        &mut self,
+        catalog: &Catalog,
+        databases: &BTreeSet<DatabaseId>,
+    ) {
+        let is_published =
+            databases.iter().filter_map(|id| catalog.database_by_id(*id)).any(|of| {
+                let tenant = catalog.tenant_by_id(of.tenant);
+                let mut publications = tenant.into_iter().flat_map(|one| one.publications.values());
+                publications.any(|one| catalog.relations(of.id).any(|table| one.has(table)))
+            });
+        let spares_slots = !is_published && catalog.uses_formats(Formats::MIRRORS);
+        let is_meant = |one: &Reader| {
+            one.reads_any(catalog, databases)
+                && !(spares_slots && one.name.kind == ReaderKind::Slot)
+        };
+        self.note_loss(is_meant);
+        self.lose(is_meant, "a database was restored");
     }
 
     pub(super) fn live_readers(&self) -> impl Iterator<Item = &Reader> {

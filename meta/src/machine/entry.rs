@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::apply::ownership::OwnershipCommand;
 use crate::apply::standby::{RoleCommand, check_allowed};
 use crate::catalog::{Catalog, Change, ClusterRole, Counters, Entity, Key, LogState};
-use crate::command::{Command, Reply};
+use crate::command::{Command, Formats, Reply};
 use crate::commits::Commits;
 use crate::error::Result;
-use crate::journal::{Journal, JournalCommand};
+use crate::journal::{Journal, JournalCommand, Mirror};
 
 /// The state that is stored with the catalog, but that nodes do not cache.
 #[derive(Debug, Default)]
@@ -26,7 +27,7 @@ pub(super) struct Entry<'a> {
 }
 
 /// What a command means for readers, beyond the rows that it changes.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 enum Effect {
     /// It may drop a bucket, and can wait until that is read.
     Expiry,
@@ -34,6 +35,14 @@ enum Effect {
     Gap(&'static str),
     /// What follows does not continue the log.
     NewHistory,
+    /// Databases come with rows that have no records.
+    Restore,
+    /// The cluster begins anew as a standby.
+    Load(Box<Mirror>),
+    /// A standby takes a step.
+    Follow(Box<Mirror>),
+    /// A standby takes over after this cut.
+    Promotion(u64),
 }
 
 impl<'a> Entry<'a> {
@@ -53,8 +62,9 @@ impl<'a> Entry<'a> {
         if is_of_journal || self.changes.len() > known {
             let recorded = self.side.journal.settle(&self.catalog);
             if recorded != self.catalog.log.recorded {
-                let (epoch, role) = (self.catalog.version() + 1, self.catalog.role().clone());
-                self.absorb(Change::Put(Box::new(Entity::Log(LogState { epoch, recorded, role }))));
+                let epoch = self.catalog.version() + 1;
+                let state = LogState { epoch, recorded, ..LogState::clone(&self.catalog.log) };
+                self.absorb(Change::Put(Box::new(Entity::Log(state))));
             }
         }
         Ok(reply)
@@ -80,15 +90,22 @@ impl<'a> Entry<'a> {
             return Ok(reply);
         }
         let known = self.changes.len();
+        let was_in_doubt = self.catalog.may_be_copy();
         changes.into_iter().for_each(|change| self.absorb(change));
+        let (catalog, journal) = (&*self.catalog, &mut self.side.journal);
+        if catalog.may_be_copy() && !was_in_doubt {
+            journal.skip_cuts_of_original();
+        }
+        let keys = self.changes[known..].iter().map(Change::key);
+        let databases =
+            || keys.filter_map(|key| catalog.database_of_row(key)).collect::<BTreeSet<_>>();
         match effect {
-            Some(Effect::Gap(reason)) => {
-                let keys = self.changes[known..].iter().map(Change::key);
-                let databases: BTreeSet<_> =
-                    keys.filter_map(|key| self.catalog.database_of_row(key)).collect();
-                self.side.journal.lose_readers_of(&self.catalog, &databases, reason);
-            }
-            Some(Effect::NewHistory) => self.side.journal.end_history(),
+            Some(Effect::Gap(reason)) => journal.lose_readers_of(catalog, &databases(), reason),
+            Some(Effect::Restore) => journal.lose_readers_of_restored(catalog, &databases()),
+            Some(Effect::NewHistory) => journal.end_history(),
+            Some(Effect::Load(mirror)) => journal.begin_mirror(catalog, *mirror),
+            Some(Effect::Follow(mirror)) => journal.mirror(catalog, *mirror),
+            Some(Effect::Promotion(last_cut)) => journal.fork(catalog, last_cut),
             Some(Effect::Expiry) | None => {}
         }
         Ok(reply)
@@ -115,12 +132,18 @@ fn effect_of(catalog: &Catalog, command: &Command) -> Option<Effect> {
         Command::Commit(commit) => first_of(&commit.catalog),
         Command::DropBucket { .. } | Command::ExpireBucket { .. } => Some(Effect::Expiry),
         Command::ResetReplicaSet { .. } => Some(Effect::Gap("a replica set was destroyed")),
-        Command::Restore { excerpt, .. } if !excerpt.buckets.is_empty() => {
-            Some(Effect::Gap("a database was restored"))
+        Command::Restore { excerpt, .. } if !excerpt.buckets.is_empty() => Some(Effect::Restore),
+        Command::Role(RoleCommand::Load { mirror, .. }) => {
+            Some(mirror.clone().map_or(Effect::NewHistory, Effect::Load))
         }
-        Command::Role(RoleCommand::Load { .. }) => Some(Effect::NewHistory),
+        Command::Role(RoleCommand::Advance { mirror, .. }) => mirror.clone().map(Effect::Follow),
+        Command::Ownership(OwnershipCommand::Copied(_)) => Some(Effect::NewHistory),
         Command::Role(RoleCommand::ForcePromote) if *catalog.role() == ClusterRole::Fenced => {
             Some(Effect::NewHistory)
+        }
+        Command::Role(RoleCommand::Promote { .. } | RoleCommand::ForcePromote) => {
+            let standby = catalog.standby().filter(|_| catalog.uses_formats(Formats::MIRRORS));
+            standby.map(|standby| Effect::Promotion(standby.cut))
         }
         _ => None,
     }

@@ -12,6 +12,7 @@
 mod downsampling;
 mod jobs;
 mod journal;
+mod mirror;
 mod schedules;
 mod tokens;
 

@@ -31,7 +31,9 @@ pub(super) fn routes(
 
 /// Returns the task that drops the readers which nothing owns, from time to time.
 pub(super) fn orphans(catalog: &Catalog) -> Option<Arc<dyn Task>> {
-    catalog.uses_formats(Formats::CHANGES).then(|| Arc::new(Orphans) as _)
+    // The readers of a standby are those of its primary.
+    (catalog.uses_formats(Formats::CHANGES) && catalog.standby().is_none())
+        .then(|| Arc::new(Orphans) as _)
 }
 
 struct RouteTask {

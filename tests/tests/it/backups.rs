@@ -44,3 +44,8 @@ fn a_log_in_a_store_restores_to_a_time_and_feeds_a_standby_that_takes_over() {
         if on_minio { &["InBucket"] } else { &["Recovery", "Switch", "Identity"] },
     );
 }
+
+#[test]
+fn readers_go_on_after_a_switch_and_a_trial_cluster_leaves_its_original_alone() {
+    crate::guarantees::run_script("switches.py", &["Quick"]);
+}

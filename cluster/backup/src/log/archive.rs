@@ -9,13 +9,16 @@ use std::time::Duration;
 use blob_store::NamedStore;
 use cluster::{ChangeLog, CutStream};
 use futures::future::BoxFuture;
-use meta::{Command, NewReader, Reader, ReaderName, ReaderState, ReaderUpdate, RoleCommand};
+use meta::{
+    Command, NewReader, PrimaryJournal, Reader, ReaderName, ReaderState, ReaderUpdate, RoleCommand,
+};
 use model::DatabaseId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::draft::Draft;
+use super::mirror::primary_journal;
 use super::{History, Log, LogObject, LogStart, name_of};
 use crate::Job;
 use crate::error::{Error, Result};
@@ -86,18 +89,14 @@ impl Archive {
                 Some(reader) => (reader, false),
                 None => (self.create_reader(job).await?, true),
             };
-            let history = History::of(changes.readers().await?.history, &self.reader);
-            let log = Log::new(&Store::named(named, &self.store).await?, history);
-            let mut last = log
-                .last(Note::of(&reader).map_or(0, |note| note.object))
-                .await?
-                .unwrap_or_default();
+            let (log, last) = self.open_log(job, named, &reader).await?;
+            let (history, mut last) = (log.history, last.unwrap_or_default());
             if last.ended_by.is_some() {
                 return fence(job).await;
             }
             if reader.state != ReaderState::Active
                 || last.reader != reader.id
-                || last.last_cut < reader.position
+                || !changes.has_cut(&reader, last.last_cut).await?
             {
                 if !is_new {
                     reader = changes.restart_reader(&self.reader).await?;
@@ -164,9 +163,7 @@ impl Archive {
     pub async fn look_for_fence(&self, job: &Job, named: &NamedStore) -> Result<()> {
         let changes = ChangeLog::new(&job.cluster);
         let Some(reader) = changes.reader(&self.reader).await? else { return Ok(()) };
-        let history = History::of(changes.readers().await?.history, &self.reader);
-        let log = Log::new(&Store::named(named, &self.store).await?, history);
-        let last = log.last(Note::of(&reader).map_or(0, |note| note.object)).await?;
+        let (_, last) = self.open_log(job, named, &reader).await?;
         if last.is_some_and(|last| last.ended_by.is_some()) { fence(job).await } else { Ok(()) }
     }
 
@@ -186,9 +183,7 @@ impl Archive {
         if timeout(CLOSE_TIMEOUT, drained).await.is_err() {
             tracing::warn!(store = self.store, "the log ends without its last changes");
         }
-        let history = History::of(changes.readers().await?.history, &self.reader);
-        let log = Log::new(&Store::named(named, &self.store).await?, history);
-        while let Some(last) = log.last(Note::of(reader).map_or(0, |note| note.object)).await? {
+        while let (log, Some(last)) = self.open_log(job, named, reader).await? {
             if last.ended_by.is_some() {
                 return fence(job).await;
             }
@@ -218,6 +213,19 @@ impl Archive {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Returns its log, with the last object there.
+    async fn open_log(
+        &self,
+        job: &Job,
+        named: &NamedStore,
+        reader: &Reader,
+    ) -> Result<(Log, Option<LogObject>)> {
+        let history = History::of(job.meta.readers().await?.history, &self.reader);
+        let log = Log::new(&Store::named(named, &self.store).await?, history);
+        let last = log.last(Note::of(reader).map_or(0, |note| note.object)).await?;
+        Ok((log, last))
     }
 
     async fn create_reader(&self, job: &Job) -> Result<Reader> {
@@ -278,6 +286,7 @@ impl Writer<'_> {
     ) -> Result<LogObject> {
         let (mut draft, scope) = (Draft::after(last), self.reader.scope());
         let (start, mut looked_at) = (Instant::now(), Instant::now());
+        let mut compared_at = start;
         loop {
             if let Some(cut) = stream.next_cut(CUT_WAIT).await? {
                 draft.add(log, &scope, &cut, stream).await?;
@@ -290,6 +299,13 @@ impl Writer<'_> {
             if start.elapsed() >= interval || stream.reached() - last.last_cut >= CUTS_MAX {
                 break;
             }
+            // A standby keeps records until it hears that the readers have moved.
+            if compared_at.elapsed() >= self.archive.interval {
+                if self.journal().await? != last.journal {
+                    break;
+                }
+                compared_at = Instant::now();
+            }
             if looked_at.elapsed() >= FENCE_INTERVAL {
                 if log.store.size(log.folder(), &name_of(draft.object.number)).await?.is_some() {
                     break;
@@ -298,6 +314,7 @@ impl Writer<'_> {
             }
         }
         draft.object.last_cut = stream.reached();
+        draft.object.journal = self.journal().await?;
         let now_ns = self.job.cluster.now_ns();
         let head = self.job.meta.journal_head(&BTreeMap::new()).await?;
         let is_stalled = head.stalled.iter().any(|id| scope.covers(&stream.catalog(), *id));
@@ -306,6 +323,13 @@ impl Writer<'_> {
             draft.object.until_ns = draft.object.until_ns.max(now_ns);
         }
         draft.finish(log).await
+    }
+
+    async fn journal(&self) -> Result<Option<PrimaryJournal>> {
+        match self.archive.database {
+            Some(_) => Ok(None),
+            None => primary_journal(self.job).await.map(Some),
+        }
     }
 
     async fn advance(&self, last: &LogObject) -> Result<()> {

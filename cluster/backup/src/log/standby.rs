@@ -13,6 +13,7 @@ use model::ErrorKind;
 use tokio::time::{Instant, sleep};
 use tskv::records::decode_block;
 
+use super::mirror::{self, RecordCounts};
 use super::ranges::{RangeEnd, RestoreRange, restore_ranges};
 use super::recovery::{Recovery, Target};
 use super::{History, Log, LogObject, name_of};
@@ -29,6 +30,13 @@ const LIST_EVERY: Duration = Duration::from_secs(15);
 /// How often the primary may be faster than an end marker.
 const MARKER_ATTEMPTS_MAX: u32 = 100;
 
+/// What a standby remembers between its steps, until one fails.
+#[derive(Default)]
+struct Follower {
+    listed_at: Option<Instant>,
+    probed_epoch: u64,
+}
+
 /// Stages the end of the newest log of a whole cluster. Committed, it makes this cluster a standby.
 ///
 /// # Errors
@@ -42,7 +50,7 @@ pub fn stage_standby<'a>(
         let catalog = job.meta.catalog();
         let is_wanted = |list: &List| {
             list.scope == Scope::All
-                && list.cluster != catalog.cluster()
+                && list.cluster != catalog.identity()
                 && backup.is_none_or(|name| name == list.name)
         };
         let ranges = restore_ranges(store, &is_wanted).await?;
@@ -61,14 +69,14 @@ pub fn stage_standby<'a>(
 /// Applies the log for as long as the cluster is a standby of this store.
 pub fn follow<'a>(job: &'a Job, store: &'a Store) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let mut listed_at = None::<Instant>;
+        let mut follower = Follower::default();
         loop {
             let catalog = job.meta.catalog();
             let Some(standby) = catalog.standby().filter(|one| one.store == store.name()) else {
                 return Ok(());
             };
             let log = Log::new(store, History(standby.history));
-            match Box::pin(step(job, &log, standby, &mut listed_at)).await {
+            match Box::pin(step(job, &log, standby, &mut follower)).await {
                 Err(Error::LogDamaged(reason)) => {
                     Box::pin(reload(job, &log, standby, &reason)).await?
                 }
@@ -83,9 +91,8 @@ pub async fn note_standby_error(job: &Job, error: Option<String>) -> Result<()> 
     let catalog = job.meta.catalog();
     if let Some(standby) = catalog.standby().filter(|standby| standby.error != error) {
         let (from, to) = (catalog.role().clone(), Standby { error, ..standby.clone() });
-        job.meta
-            .submit(&Command::Role(RoleCommand::Advance { from, to, rows: Vec::new() }))
-            .await?;
+        let step = RoleCommand::Advance { from, to, rows: Vec::new(), mirror: None };
+        job.meta.submit(&Command::Role(step)).await?;
     }
     Ok(())
 }
@@ -95,7 +102,7 @@ pub async fn note_standby_error(job: &Job, error: Option<String>) -> Result<()> 
 /// # Errors
 /// `OutsideLog` if it cannot get there, or another standby was first.
 pub async fn end_log(job: &Job, store: &Store, standby: &Standby) -> Result<()> {
-    let (log, cluster) = (Log::new(store, History(standby.history)), job.meta.catalog().cluster());
+    let (log, cluster) = (Log::new(store, History(standby.history)), job.meta.catalog().identity());
     let last = log.last(standby.object).await?.filter(|last| last.number >= standby.object);
     let mut last = last.ok_or_else(|| log.damaged(&name_of(standby.object), "is missing"))?;
     for _ in 0..MARKER_ATTEMPTS_MAX {
@@ -139,18 +146,22 @@ async fn stage(job: &Job, range: &RestoreRange) -> Result<Restore> {
         from: from.clone(),
         to: to.clone(),
         rows: Vec::new(),
+        mirror: None,
     }))?;
     let (rows, excerpt) = (recovery.catalog.logged_rows(), recovery.backup().catalog().clone());
     let backup = Box::pin(recovery.load(job, &excerpt)).await?;
-    Box::pin(Restore::stage_rows(job, &backup, rows, |rows| RoleCommand::Load { from, to, rows }))
-        .await
+    let mut mirror = mirror::of_readers(job, &range.last).await;
+    // The objects of 0.3.0 do not name their cluster.
+    mirror.iter_mut().for_each(|mirror| mirror.primary.cluster = backup.list.cluster);
+    let load = |rows| RoleCommand::Load { from, to, rows, mirror };
+    Box::pin(Restore::stage_rows(job, &backup, rows, load)).await
 }
 
 async fn step(
     job: &Job,
     log: &Log,
     standby: &Standby,
-    listed_at: &mut Option<Instant>,
+    Follower { listed_at, probed_epoch }: &mut Follower,
 ) -> Result<()> {
     let (next, from) = (standby.object + 1, ClusterRole::Standby(standby.clone()));
     let object = match log.read_if_there(next).await? {
@@ -171,7 +182,7 @@ async fn step(
     };
     *listed_at = listed_at.map(|_| Instant::now());
     match object.ended_by {
-        Some(cluster) if cluster == job.meta.catalog().cluster() => {
+        Some(cluster) if cluster == job.meta.catalog().identity() => {
             job.meta.submit(&Command::Role(RoleCommand::Promote { from })).await?;
             Ok(())
         }
@@ -182,7 +193,7 @@ async fn step(
         None if object.span_start > standby.object => {
             Err(Error::LogDamaged("the log has a gap".to_owned()))
         }
-        None => apply(job, log, standby, &object).await,
+        None => apply(job, log, standby, &object, probed_epoch).await,
     }
 }
 
@@ -213,7 +224,13 @@ async fn restore_past(job: &Job, log: &Log, object: &LogObject) -> Result<()> {
     stage(job, &range).await?.commit().await
 }
 
-async fn apply(job: &Job, log: &Log, standby: &Standby, object: &LogObject) -> Result<()> {
+async fn apply(
+    job: &Job,
+    log: &Log,
+    standby: &Standby,
+    object: &LogObject,
+    probed_epoch: &mut u64,
+) -> Result<()> {
     let (catalog, from) = (job.meta.catalog(), ClusterRole::Standby(standby.clone()));
     let mut rows = CatalogRow::latest(object.cuts.iter().flat_map(|cut| cut.rows.clone()));
     check_cold_stores(job, &catalog, &mut rows).await?;
@@ -226,13 +243,15 @@ async fn apply(job: &Job, log: &Log, standby: &Standby, object: &LogObject) -> R
         job.meta.submit(&Command::Role(RoleCommand::Place { from, rows, ready })).await?;
     }
     let (after, mut commit) = (catalog.with_rows(&rows), StandbyCommit::new(&job.cluster));
+    let mut counts = RecordCounts::default();
     for piece in &object.pieces {
         for (block, bytes) in piece.blocks.iter().zip(log.read_blocks(object, piece).await?) {
             if after.bucket(block.bucket).is_some() {
                 let records = blocking(move || decode_block(&bytes)).await?;
                 let records = records
                     .map_err(|_| log.damaged(&name_of(object.number), "has a malformed block"))?;
-                commit.push(block.bucket, block.shard, records).await?;
+                let set = commit.push(block.bucket, block.shard, &records).await?;
+                counts.add(set, block, &records);
             }
             if commit.is_too_large() {
                 drop(commit);
@@ -242,7 +261,8 @@ async fn apply(job: &Job, log: &Log, standby: &Standby, object: &LogObject) -> R
     }
     let LogObject { number, last_cut: cut, until_ns: time_ns, .. } = *object;
     let to = Standby { object: number, cut, time_ns, error: None, ..standby.clone() };
-    Ok(commit.commit(RoleCommand::Advance { from, to, rows }).await?)
+    let mirror = Box::pin(counts.mirror(job, standby, object, probed_epoch)).await?;
+    Ok(commit.commit(RoleCommand::Advance { from, to, rows, mirror }).await?)
 }
 
 /// A database keeps its rows on the disks if this cluster lacks its cold store.

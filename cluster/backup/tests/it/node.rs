@@ -48,7 +48,7 @@ pub(crate) fn files_below(folder: &Path) -> Vec<PathBuf> {
 }
 
 pub(crate) async fn newest(store: &Store) -> backup::Result<Backup> {
-    let found = Backup::find(store, None, &|_| true, &|_| true).await?;
+    let found = Backup::find(store, backup::Choice::Newest, &|_| true, &|_| true).await?;
     found.ok_or_else(|| backup::Error::NotFound("no backup".to_owned()))
 }
 

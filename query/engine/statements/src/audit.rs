@@ -303,6 +303,7 @@ fn of_nodes(statement: &NodeStatement) -> String {
         NodeStatement::DemoteCluster => "ALTER SYSTEM DEMOTE".to_owned(),
         NodeStatement::PromoteCluster(Promotion::Forced) => "ALTER SYSTEM PROMOTE FORCE".to_owned(),
         NodeStatement::PromoteCluster(_) => "ALTER SYSTEM PROMOTE".to_owned(),
+        NodeStatement::ResumeCluster => "ALTER SYSTEM RESUME".to_owned(),
         NodeStatement::ConfirmClock => "ALTER SYSTEM CONFIRM CLOCK".to_owned(),
         NodeStatement::KillJob(job) => format!("KILL JOB {}", quoting::text(job)),
         NodeStatement::CreatePolicy { name: of, .. } => {

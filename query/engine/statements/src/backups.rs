@@ -4,13 +4,15 @@
 
 pub(crate) mod log;
 pub mod log_tasks;
+pub mod ownership;
 mod restore;
 pub mod scheduled;
 pub(crate) mod standby;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use backup::{Backup, Job, List, Progress, Removed, Scope, Store, Wanted};
+use backup::{Backup, Choice, Job, List, Progress, Removed, Scope, Store, Wanted};
 use blob_store::NamedStore;
 use catalog::descriptions::time_text;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -132,7 +134,8 @@ async fn verify(
     name: Option<&str>,
 ) -> Result<List> {
     let (store, job) = (open(session, statement).await?, begin(session)?);
-    let found = Backup::find(&store, name, &|scope| may_use(session, scope), &|_| true).await;
+    let choice = name.map_or(Choice::Newest, Choice::Named);
+    let found = Backup::find(&store, choice, &|scope| may_use(session, scope), &|_| true).await;
     let none = || missing(format!("store \"{}\" has no backup", store.name()));
     let backup = found.map_err(backup_error)?.ok_or_else(none)?;
     backup.verify(&job.progress).await.map_err(backup_error)?;
@@ -251,6 +254,11 @@ fn begin(session: &Session) -> Result<Job> {
         return Err(Error::new("55P03", message).hint("SHOW QUERIES lists them"));
     }
     Ok(Job { progress, ..job_of(database) })
+}
+
+/// Returns the identity of the cluster, and for a primary those of the clusters that it has replaced.
+pub(crate) async fn own_identities(session: &Session) -> Result<BTreeSet<u64>> {
+    job_of(session.database()).own_identities().await.map_err(backup_error)
 }
 
 fn job_of(database: &QueryRuntime) -> Job {

@@ -24,6 +24,7 @@ use sql::statement::{CopyInto, CopyIntoWhat, IcebergCopy, LinesOf, Statement};
 use values::error::{Error, Result};
 use values::quoting;
 
+use crate::backups::own_identities;
 use crate::nodes::require_formats;
 use crate::output::Output;
 
@@ -180,8 +181,14 @@ async fn tenant_directory(session: &Session, store: &str) -> Result<Directory> {
 }
 
 /// Returns what tells the copies of a database from all others. The name of a tenant may be reused.
-fn origin(session: &Session, database: &Database) -> String {
-    format!("{:x}/{}/{}", session.catalog().cluster(), database.tenant, database.name)
+fn origin(cluster: u64, database: &Database) -> String {
+    format!("{cluster:x}/{}/{}", database.tenant, database.name)
+}
+
+/// Returns whether a copy is of a database, here or in a primary that this cluster has replaced.
+async fn is_copy_of(session: &Session, database: &Database, found: &str) -> Result<bool> {
+    let is_of = |cluster| origin(cluster, database) == found;
+    Ok(is_of(session.catalog().identity()) || own_identities(session).await?.into_iter().any(is_of))
 }
 
 async fn create_schedule(

@@ -13,7 +13,7 @@ use model::{NodeId, ReplicaSetId, VnodeId, sqlstate};
 use sql::statement::{NodeRef, NodeStatement};
 use values::error::{Error, Result};
 
-use crate::backups::standby;
+use crate::backups::{ownership, standby};
 use crate::ddl::skip;
 use crate::jobs;
 use crate::output::{Output, rows};
@@ -78,6 +78,7 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
         Node::KillJob(name) => jobs::kill_job(session, name).await,
         Node::DemoteCluster => Box::pin(standby::demote(session)).await,
         Node::PromoteCluster(how) => Box::pin(standby::promote(session, *how)).await,
+        Node::ResumeCluster => Box::pin(ownership::resume(session)).await,
         Node::ConfirmClock => confirm_clock(session).await,
         Node::CreatePolicy { name, if_not_exists, terms } => {
             policies::create_policy(session, name, *if_not_exists, terms).await

@@ -196,12 +196,12 @@ impl<'a> Named<'a> {
             self.check(&source).boxed().await?;
             owner = self.session.identity().user;
         }
-        self.session
-            .submit_all(vec![
-                Command::DropSchedule { schedule: old.id },
-                self.record(&source, owner),
-            ])
-            .await?;
+        let mut commands =
+            vec![Command::DropSchedule { schedule: old.id }, self.record(&source, owner)];
+        if old.progress.is_paused && *change == SourceAction::Enable {
+            commands.push(Command::Ownership(meta::OwnershipCommand::ResumeNewest));
+        }
+        self.session.submit_all(commands).await?;
         if source.is_enabled { Ok(()) } else { self.row().unclaim().await }
     }
 
@@ -220,6 +220,10 @@ impl<'a> Named<'a> {
             .boxed()
         };
         atomically(session, self.database.id, work).await?;
+        // The slot or the session at the other system is that of the original cluster.
+        if session.catalog().is_paused(old) {
+            return Ok(());
+        }
         if let Some(error) = &old.progress.error {
             let message = format!("\"{}\" was failing, so rows may be missing: {error}", self.name);
             session.notice(Notice::warning(sqlstate::WARNING, message));

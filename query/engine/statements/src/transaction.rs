@@ -32,7 +32,7 @@ pub(crate) fn check_read_only(session: &Session, statement: &Statement) -> Resul
         statement,
         Statement::Nodes(_) | Statement::Compact(_) | Statement::Backup(_) | Statement::CopyInto(_)
     );
-    if catalog.is_read_only() && !may_leave_data {
+    if catalog.is_read_only() && !may_leave_data && !drops_local_schedule(&catalog, statement) {
         let message =
             format!("cannot execute {what} in a read-only cluster ({})", catalog.role().name());
         return Err(Error::new("25006", message)
@@ -44,6 +44,12 @@ pub(crate) fn check_read_only(session: &Session, statement: &Statement) -> Resul
     }
     let message = format!("cannot execute {what} in a read-only transaction");
     Err(Error::new("25006", message))
+}
+
+fn drops_local_schedule(catalog: &meta::Catalog, statement: &Statement) -> bool {
+    let Statement::Definition(definition) = statement else { return false };
+    let Definition::DropSchedule { name, .. } = &**definition else { return false };
+    catalog.schedules().any(|one| one.is_local() && one.definition.name == *name)
 }
 
 /// Returns whether a statement ends a transaction or a part of it, which is allowed even after an error.

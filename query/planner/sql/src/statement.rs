@@ -403,6 +403,8 @@ pub enum NodeStatement {
     DemoteCluster,
     /// ALTER SYSTEM PROMOTE.
     PromoteCluster(backups::Promotion),
+    /// ALTER SYSTEM RESUME.
+    ResumeCluster,
     /// KILL JOB.
     KillJob(String),
     /// CREATE PLACEMENT POLICY.

@@ -4,6 +4,7 @@
 //! |------------|------------------------------------------------------------|
 //! | `command`  | their syntax                                               |
 //! | `stream`   | cuts as transactions, and the positions that are confirmed |
+//! | `start`    | the cut that a client goes on from                         |
 //! | `copies`   | which tables are sent again, and which are emptied first   |
 //! | `pgoutput` | the bytes of the messages                                  |
 //! | `keys`     | the keys of series rows, as PostgreSQL can store them      |
@@ -12,6 +13,7 @@ mod command;
 mod copies;
 mod keys;
 mod pgoutput;
+mod start;
 pub mod stream;
 
 use std::sync::Arc;

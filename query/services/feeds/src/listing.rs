@@ -47,11 +47,10 @@ pub fn lines<'a>(
         }
         let (readers, mut lines) =
             (log(session).readers().await.map_err(storage_error)?.readers, Vec::new());
-        for record in catalog
-            .subscriptions()
-            .map(|one| &one.definition)
-            .filter(|one| one.database == Some(database))
+        for schedule in
+            catalog.subscriptions().filter(|one| one.definition.database == Some(database))
         {
+            let record = &schedule.definition;
             let subscription = Subscription::of(record)?;
             for route in subscription.routes(record) {
                 let report = readers.iter().find(|one| one.reader.name == route.reader);
@@ -64,7 +63,7 @@ pub fn lines<'a>(
                     mode(&subscription).to_owned(),
                 ];
                 line.extend(
-                    progress(&subscription, report, session.now_ns())
+                    progress(&subscription, &schedule.progress, report, session.now_ns())
                         .map(Option::unwrap_or_default),
                 );
                 line.extend(
@@ -124,12 +123,14 @@ pub(crate) fn skipped_tables(
 
 fn progress(
     subscription: &Subscription,
+    scheduled: &meta::Progress,
     report: Option<&ReaderReport>,
     now_ns: i64,
 ) -> [Option<String>; 8] {
     let Note { position, warning, .. } = report.map(|it| Note::of(&it.reader)).unwrap_or_default();
     let state = match (report.map(|it| &it.reader), &position) {
         _ if !subscription.is_enabled() => "disabled",
+        _ if scheduled.is_paused => "paused",
         (Some(reader), _) if matches!(reader.state, ReaderState::Lost(_)) => "lost",
         (Some(reader), _) if reader.last_error.is_some() => "failing",
         (Some(reader), Some(position)) if position.reader == reader.id => {
@@ -145,7 +146,7 @@ fn progress(
         report.map(|it| it.kept_bytes.to_string()),
         position.as_ref().map(|it| it.gaps.to_string()),
         position.map(|it| it.rejects.to_string()),
-        report.and_then(|it| it.reader.last_error.clone()),
+        report.and_then(|it| it.reader.last_error.clone()).or_else(|| scheduled.error.clone()),
         warning,
         report.and_then(|it| it.reader.removals.uncopied_before_ns).map(time_text),
     ]

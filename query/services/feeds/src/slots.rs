@@ -71,6 +71,7 @@ pub async fn create(
         database: session.tenant_name(),
         temporary: (lifetime == Lifetime::Connection)
             .then(|| (runtime.cluster().node(), runtime.started_ns())),
+        replaces_until_ns: None,
     };
     let new = NewReader {
         name: reader_name(session, name),
@@ -132,6 +133,10 @@ pub fn call<'a>(
 async fn find(session: &Session, name: &str) -> Result<Reader> {
     check(session)?;
     require_formats(session, "a replication slot").await?;
+    if session.database().catalog().standby().is_some() {
+        return Err(storage_error(cluster::Error::ReadOnly)
+            .hint("use the slot on the primary, or promote this standby"));
+    }
     let found = log(session).reader(&reader_name(session, name)).await.map_err(storage_error)?;
     let reader = found.ok_or_else(|| missing(KIND, name))?;
     if SlotNote::of(&reader).owner != session.identity().user

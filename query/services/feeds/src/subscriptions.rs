@@ -129,6 +129,14 @@ async fn alter(
             format!("the unsent changes for \"{}\" are given up", route.destinations.concat());
         session.notice(Notice::warning(sqlstate::WARNING, message));
     }
+    if old.progress.is_paused && only_switches && new.is_enabled() {
+        let commands = vec![
+            Command::DropSchedule { schedule: old.id },
+            Command::CreateSchedule { definition: record, now: old.progress.passed },
+            Command::Ownership(meta::OwnershipCommand::ResumeNewest),
+        ];
+        return session.submit_all(commands).await;
+    }
     replace(session, Some(&old.definition), Some(&record)).await
 }
 

@@ -31,6 +31,9 @@ pub struct SlotNote {
     pub database: String,
     /// The node of a temporary slot's connection, and when that node started.
     pub temporary: Option<(NodeId, i64)>,
+    /// Up to this time an inserted row replaces its key, which a lost primary may have sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces_until_ns: Option<i64>,
 }
 
 /// The snapshots that other sessions can import, for as long as their exporters hold them.

@@ -85,12 +85,21 @@ pub(crate) async fn reader_lines(session: &Session) -> Result<Vec<Vec<String>>> 
                     .as_ref()
                     .map_or_else(|| may(Need::Govern), |ids| ids.iter().all(defines)))
     };
-    let mut lines: Vec<_> =
-        reports.iter().filter(is_visible).map(|one| reader_line(&catalog, one, now_ns)).collect();
+    // A standby shows the readers of its primary only if they could not go on here.
+    let is_shown = |one: &&ReaderReport| {
+        catalog.standby().is_none() || one.reader.state == ReaderState::Starting
+    };
+    let mut lines: Vec<_> = reports
+        .iter()
+        .filter(is_visible)
+        .filter(is_shown)
+        .map(|one| reader_line(&catalog, one, now_ns))
+        .collect();
     if let Some(standby) = catalog.standby().filter(|_| may(Need::Administer)) {
         let (cut, lag) = (standby.cut.to_string(), seconds(now_ns.saturating_sub(standby.time_ns)));
         let error = standby.error.as_deref().unwrap_or_default();
-        lines.push(
+        lines.insert(
+            0,
             [standby.store.as_str(), "standby", "", "", "active", &cut, &lag, "0", error]
                 .map(str::to_owned)
                 .to_vec(),
@@ -126,6 +135,25 @@ pub(crate) async fn wait_for_archives(
     if !matches!(waited, Ok(Ok(()))) {
         let message = "the archive is behind, and lacks the latest changes: see SHOW READERS";
         session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
+}
+
+/// Returns the ids of the slots and subscriptions that are not lost.
+pub(super) async fn live_feeds(session: &Session) -> Result<Vec<u64>> {
+    let reports = session.database().meta().readers().await.map_err(storage_error)?.readers;
+    let live = reports.iter().map(|one| &one.reader).filter(|one| !one.is_lost());
+    Ok(live.filter(|one| one.name.kind != ReaderKind::Archive).map(|one| one.id).collect())
+}
+
+/// Names the lost ones among some readers, after a statement that has succeeded.
+pub(super) async fn warn_of_lost(session: &Session, is_meant: impl Fn(&meta::Reader) -> bool) {
+    let reports = session.database().meta().readers().await.unwrap_or_default().readers;
+    for reader in reports.iter().map(|one| &one.reader).filter(|one| is_meant(one)) {
+        if let ReaderState::Lost(reason) = &reader.state {
+            let (kind, name) = (reader.name.kind.name(), &reader.name.name);
+            let message = format!("{kind} \"{name}\" needs a new copy, because {reason}");
+            session.notice(Notice::warning(sqlstate::WARNING, message));
+        }
     }
 }
 

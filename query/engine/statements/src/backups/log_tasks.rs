@@ -43,6 +43,9 @@ struct LogTask {
 
 /// Returns the tasks that a catalog asks for.
 pub fn due(catalog: &Catalog) -> Vec<Arc<dyn Task>> {
+    if catalog.may_be_copy() {
+        return Vec::new();
+    }
     let archives = archives(catalog);
     let has_log = catalog.log_epoch() > 0 || !archives.is_empty();
     let mut all = Vec::from_iter(has_log.then_some(Work::DropUnusedReaders));
@@ -145,7 +148,8 @@ impl Work {
 }
 
 fn archives(catalog: &Catalog) -> BTreeMap<ReaderName, Archive> {
-    let archives = catalog.schedules().filter_map(|schedule| archive_of(&schedule.definition));
+    let running = catalog.schedules().filter(|schedule| !schedule.progress.is_paused);
+    let archives = running.filter_map(|schedule| archive_of(&schedule.definition));
     archives.map(|archive| (archive.reader.clone(), archive)).collect()
 }
 

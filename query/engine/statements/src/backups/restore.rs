@@ -1,10 +1,10 @@
 //! RESTORE: finds the backup, stages it while it can be cancelled, and commits.
 
-use backup::{Backup, Job, List, NewTable, Recovery, Restore, Scope, Store, Target};
+use backup::{Backup, Choice, Job, List, NewTable, Recovery, Restore, Scope, Store, Target};
 use catalog::descriptions::time_text;
 use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
-use meta::View;
+use meta::{Formats, View};
 use model::ordinary::{ColumnDefault, Relation};
 use model::sqlstate;
 use runtime::access::Need;
@@ -15,15 +15,17 @@ use sql::ast::quoted;
 use sql::dialect_marks;
 use sql::object_names::{Name, each_name};
 use sql::relations::each_source;
-use sql::statement::backups::{BackupStatement, RestoreTarget, Restored};
+use sql::statement::backups::{BackupStatement, RestoreTarget, Restored, Schedules};
 use sql::visit::SyntaxNode;
 use sql::written::written;
 use values::error::{Error, Result};
 use values::time_zone::parse_zoned_timestamp;
 
-use super::log::wait_for_archives;
-use super::{backup_error, begin, check_is_no_policy, may_use, missing, open};
+use super::log::{live_feeds, wait_for_archives, warn_of_lost};
+use super::ownership::protect_original;
+use super::{backup_error, begin, check_is_no_policy, may_use, missing, open, own_identities};
 use crate::ddl::databases::ttl;
+use crate::nodes::require_formats;
 use crate::output::Output;
 
 /// Where a restore reads from.
@@ -48,6 +50,9 @@ pub(super) async fn restore(
     if session.catalog().is_read_only() {
         return Err(storage_error(cluster::Error::ReadOnly));
     }
+    if *what == Restored::All(Schedules::Paused) {
+        require_formats(session, Formats::OWNERSHIP, "PAUSED").await?;
+    }
     let target = target.map(|target| target_of(session, target)).transpose()?;
     let source = Source {
         session,
@@ -57,10 +62,16 @@ pub(super) async fn restore(
         name,
     };
     let (backup, mut staged) = match what {
-        Restored::All => Box::pin(source.all()).await,
+        Restored::All(_) => Box::pin(source.all()).await,
         Restored::Database(old, new) => Box::pin(source.database(old, new)).await,
         Restored::Table(old, new) => Box::pin(source.table(old, new)).await,
     }?;
+    let mut of_schedules = None;
+    if let Restored::All(wanted) = what {
+        let decided = protect_original(&source.job, &source.store, &backup, &mut staged, *wanted);
+        of_schedules = Box::pin(decided).await?;
+    }
+    let feeds = live_feeds(session).await?;
     // Hours may have passed.
     session.check(Need::Administer)?;
     let warnings = match (staged.excerpt_mut(), what) {
@@ -82,8 +93,9 @@ pub(super) async fn restore(
     }
     notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
     let of_indexes = crate::outdated_indexes::rebuild_now(session.database()).await;
-    let warnings = warnings.into_iter().chain(of_indexes);
+    let warnings = warnings.into_iter().chain(of_schedules).chain(of_indexes);
     warnings.for_each(|text| session.notice(Notice::warning("01000", text)));
+    warn_of_lost(session, |reader| feeds.contains(&reader.id)).await;
     Ok(Output::Done("RESTORE"))
 }
 
@@ -164,17 +176,18 @@ impl Source<'_> {
             };
             return Box::pin(self.recover(what, database, target, &is_wanted, holds)).await;
         }
-        let found = Backup::find(&self.store, self.name, &visible, holds).await;
+        let choice = self.name.map_or(Choice::Newest, Choice::Named);
+        let found = Backup::find(&self.store, choice, &visible, holds).await;
         let newest = found.map_err(backup_error)?.ok_or_else(|| match self.name {
             Some(name) => missing(format!("backup \"{name}\" does not hold {what}")),
             None => missing(format!("no backup in store \"{}\" holds {what}", self.store.name())),
         })?;
-        // A trial cluster runs the schedules that it has restored, into the same store.
-        let cluster = self.session.catalog().cluster();
-        if self.name.is_some() || newest.list.cluster == cluster {
+        // A trial cluster may run the schedules that it has restored, into the same store.
+        let clusters = own_identities(self.session).await?;
+        if self.name.is_some() || clusters.contains(&newest.list.cluster) {
             return Ok(newest);
         }
-        let own = Backup::find_of_cluster(&self.store, cluster, &visible, holds).await;
+        let own = Backup::find(&self.store, Choice::NewestOf(&clusters), &visible, holds).await;
         let Some(own) = own.map_err(backup_error)? else { return Ok(newest) };
         let message = format!(
             "the newer backup \"{0}\" is of another cluster, and is not used: BACKUP '{0}' chooses it",

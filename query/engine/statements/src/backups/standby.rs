@@ -17,12 +17,15 @@ use sql::statement::backups::{BackupStatement, Promotion};
 use tokio::time::{Instant, sleep};
 use values::error::{Error, Result};
 
+use super::log::warn_of_lost;
 use super::{backup_error, begin, is_name, job_of, named_store, open};
 use crate::output::{Output, rows};
 
 const POLL: Duration = Duration::from_millis(50);
 /// How long a statement waits for an archive or a standby that reports an error.
 const ERROR_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long DEMOTE lets slots and subscriptions catch up, while writes go on.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 const FORCE_HINT: &str =
     "ALTER SYSTEM PROMOTE FORCE goes on with what this cluster has, and stops no other primary";
 
@@ -63,6 +66,9 @@ pub(crate) async fn demote(session: &Session) -> Result<Output> {
         let error = wrong_state("this cluster has no archive that a standby could follow");
         return Err(error.hint("run BACKUP ALL TO 'store' EVERY '1 day' LOG '1s' first"));
     }
+    if role == ClusterRole::Primary {
+        wait_for_feeds(session).await?;
+    }
     submit(session, RoleCommand::Demote).await?;
     let hint =
         "the cluster is read-only: repeat the statement, or undo it with ALTER SYSTEM PROMOTE";
@@ -96,6 +102,7 @@ pub(crate) async fn promote(session: &Session, how: Promotion) -> Result<Output>
             submit(session, RoleCommand::Promote { from }).await?;
         }
     }
+    warn_of_lost(session, |reader| reader.name.kind != ReaderKind::Archive).await;
     if how != Promotion::Function {
         return Ok(Output::Done("ALTER SYSTEM"));
     }
@@ -142,6 +149,26 @@ async fn wait_for_standby(
         }
         sleep(POLL).await;
     }
+}
+
+/// Lets readers reach the present, because a standby that has just begun lacks the earlier records.
+async fn wait_for_feeds(session: &Session) -> Result<()> {
+    let (start, mut present) = (Instant::now(), None);
+    while start.elapsed() < CATCH_UP_TIMEOUT {
+        let all = session.database().meta().readers().await.map_err(storage_error)?;
+        let cut = *present.get_or_insert(all.last_cut);
+        let is_coming = |ReaderReport { reader, .. }: &ReaderReport| {
+            reader.name.kind != ReaderKind::Archive
+                && !reader.is_lost()
+                && reader.last_error.is_none()
+                && reader.position < cut
+        };
+        if !all.readers.iter().any(is_coming) {
+            break;
+        }
+        sleep(POLL).await;
+    }
+    Ok(())
 }
 
 /// Waits until the archives of the whole cluster have stored a new cut with all that was acknowledged.

@@ -19,7 +19,7 @@ use session::state::notice::Notice;
 use values::error::{Error, Result};
 
 use super::source::Source;
-use super::{Options, check_kept_ttl, lake_error, origin};
+use super::{Options, check_kept_ttl, is_copy_of, lake_error, origin};
 
 /// Up to this many days are read by one query, whatever their size.
 const DAYS_FEW: usize = 8;
@@ -77,17 +77,21 @@ pub(super) async fn update(
         return Err(Error::new(sqlstate::CANNOT_CONNECT_NOW, "the catalog has no leader"));
     }
     let source = Source::open(session, table, counted).await?;
-    let origin = origin(session, &source.database);
-    if run.state.origin != origin && run.state.table.take().is_some() && !options.overwrite {
+    let is_own = is_copy_of(session, &source.database, &run.state.origin).await?;
+    if !is_own && run.state.table.take().is_some() && !options.overwrite {
         let message = format!("{url} is the copy of another database or cluster");
         return Err(Error::new(sqlstate::DUPLICATE_TABLE, message)
             .hint("COPY_OPTIONS = (overwrite = true) takes it over"));
     }
-    run.state.origin = origin;
     let progress = Option::<Progress>::deserialize(&run.state.progress);
     let progress = progress
         .map_err(|error| lake_error(lake::Error::Foreign { url, reason: error.to_string() }))?;
     let mut progress = progress.unwrap_or_default();
+    let origin = origin(session.catalog().identity(), &source.database);
+    if run.state.origin != origin {
+        // These are positions in the replica sets of another cluster.
+        (run.state.origin, progress.mark, progress.ordinary) = (origin, None, None);
+    }
     progress.keeps_expired = options.keep_expired.unwrap_or(progress.keeps_expired);
     if progress.keeps_expired {
         check_kept_ttl(&source.database, 0)?;

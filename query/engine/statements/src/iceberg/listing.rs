@@ -6,7 +6,7 @@ use runtime::access::{Need, Object};
 use session::Session;
 use values::error::{Error, Result};
 
-use super::{lake_error, origin, tenant_directory};
+use super::{is_copy_of, lake_error, tenant_directory};
 
 /// Returns the databases that have copies.
 pub async fn databases(session: &Session, store: &str) -> Result<Vec<String>> {
@@ -43,5 +43,7 @@ pub async fn table(session: &Session, store: &str, database: &str, name: &str) -
     session.check(Need::Read(Object::table(database.id, table.id)))?;
     let directory = tenant_directory(session, store).await?.child(&database.name).child(name);
     let version = directory.newest().await.map_err(lake_error)?;
-    version.filter(|one| one.origin() == Some(&origin(session, &database))).ok_or_else(missing)
+    let version = version.ok_or_else(missing)?;
+    let is_own = is_copy_of(session, &database, version.origin().ok_or_else(missing)?).await?;
+    is_own.then_some(version).ok_or_else(missing)
 }

@@ -47,6 +47,7 @@ pub(crate) async fn lines(session: &Arc<Session>) -> Result<Vec<Vec<String>>> {
         let [.., position] = &row;
         let state = match last_error {
             _ if !source.is_enabled => "disabled",
+            _ if progress.is_paused => "paused",
             Some(_) => "failing",
             None if position.is_empty() => "starting",
             None => "running",

@@ -11,7 +11,7 @@ use crate::parser::schedules::duration;
 use crate::parser::{Parsed, expect, name, object_name, skip, take, take_all, word};
 use crate::statement::Statement;
 use crate::statement::backups::{
-    BackupAction, BackupStatement, Regularly, RestoreTarget, Restored,
+    BackupAction, BackupStatement, Regularly, RestoreTarget, Restored, Schedules,
 };
 
 /// Reads the statement up to its store, then its clauses in any order.
@@ -50,8 +50,18 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
             ("TO" | "FOLLOW", BackupAction::Restore(what, _, to @ None)) => {
                 *to = Some(target(p, what)?)
             }
+            ("PAUSED", BackupAction::Restore(Restored::All(how @ Schedules::Automatic), ..)) => {
+                p.advance_token();
+                *how = Schedules::Paused;
+            }
             _ => break,
         }
+    }
+    if let BackupAction::Restore(Restored::All(Schedules::Paused), _, Some(RestoreTarget::Follow)) =
+        action
+    {
+        let error = Error::new(SYNTAX_ERROR, "FOLLOW cannot be combined with PAUSED");
+        return Err(error.hint("a standby runs no schedule of its primary anyway").into());
     }
     let connection = connection.unwrap_or_default();
     Ok(Statement::Backup(Box::new(BackupStatement { action, store, connection })))
@@ -80,7 +90,7 @@ fn action(p: &mut Parser<'_>) -> Parsed<BackupAction> {
     }
     expect(p, "RESTORE")?;
     let what = if take(p, "ALL") {
-        Restored::All
+        Restored::All(Schedules::Automatic)
     } else if take(p, "TABLE") {
         let old = object_name(p)?;
         let new = if take(p, "AS") { object_name(p)? } else { old.clone() };
@@ -98,7 +108,11 @@ fn target(p: &mut Parser<'_>, what: &Restored) -> Parsed<RestoreTarget> {
     if take(p, "FOLLOW") {
         let error = Error::unsupported("a standby of less than the whole cluster")
             .hint("write RESTORE ALL");
-        return if *what == Restored::All { Ok(RestoreTarget::Follow) } else { Err(error.into()) };
+        return if matches!(what, Restored::All(_)) {
+            Ok(RestoreTarget::Follow)
+        } else {
+            Err(error.into())
+        };
     }
     expect(p, "TO")?;
     if take(p, "LATEST") {

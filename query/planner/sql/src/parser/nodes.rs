@@ -71,6 +71,9 @@ pub(super) fn promote_call(p: &mut Parser<'_>) -> Parsed<Statement> {
 }
 
 fn system(p: &mut Parser<'_>) -> Parsed<Statement> {
+    if take(p, "RESUME") {
+        return Ok(Statement::Nodes(NodeStatement::ResumeCluster));
+    }
     if take(p, "DEMOTE") {
         return Ok(Statement::Nodes(NodeStatement::DemoteCluster));
     }
@@ -80,8 +83,9 @@ fn system(p: &mut Parser<'_>) -> Parsed<Statement> {
     }
 
     if !take_all(p, &["CONFIRM", "CLOCK"]) {
-        let error =
-            Error::unsupported("ALTER SYSTEM of anything but CONFIRM CLOCK, DEMOTE and PROMOTE");
+        let error = Error::unsupported(
+            "ALTER SYSTEM of anything but CONFIRM CLOCK, DEMOTE, PROMOTE and RESUME",
+        );
         return Err(error.hint("settings are in the file of settings, see `cnosdb config`").into());
     }
     Ok(Statement::Nodes(NodeStatement::ConfirmClock))

@@ -4,6 +4,7 @@
 //! rows there. So a client that has any position has everything before it, and the slot keeps no more state.
 //! A change that the user may not read ends the stream: skipping it would leave a gap.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use execution::storage_error::storage_error;
 use feeds::slots::{self, LockedSlot, RELEASE_WAIT};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meta::{Catalog, Operation, Publication, RateGroup, Reader, ReaderState, ReaderUpdate, Tenant};
+use meta::{Catalog, Operation, Publication, RateGroup, Reader, ReaderUpdate, Tenant};
 use model::{TableSchema, TenantId, sqlstate};
 use runtime::access::{self, Need, Object};
 use runtime::database::slots::Lsn;
@@ -25,6 +26,7 @@ use values::error::{Error, Result};
 use super::copies::Copies;
 use super::keys::DistinctScan;
 use super::pgoutput::{Encoder, Transaction, keepalive};
+use super::start::Start;
 use crate::change::{Action, RowOperation, Rows, Selection, Table, Wanted, successor};
 use crate::cuts::{CutReader, OpenCut};
 
@@ -49,6 +51,8 @@ pub struct SlotStream {
     confirmed: u64,
     /// What the log knows of `sent`.
     announced: u64,
+    /// The cuts of a lost primary, which the client may still confirm.
+    skipped: Range<u64>,
 }
 
 struct Piece {
@@ -70,6 +74,7 @@ struct Decoder {
     publications: Vec<Subscribed>,
     /// Whether one of them did not exist at the last cut.
     lacks_publication: bool,
+    replaces_until_ns: Option<i64>,
     selection: Selection,
     cuts: Box<CutReader>,
     encoder: Encoder,
@@ -84,20 +89,9 @@ impl SlotStream {
         publications: Vec<String>,
     ) -> Result<Box<Self>> {
         let slot = slots::lock(&session, name, RELEASE_WAIT).await?;
-        let refusal = |message: String| {
-            Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .hint("drop the slot, and subscribe again with a new copy")
-        };
-        if let ReaderState::Lost(reason) = &slot.reader.state {
-            return Err(refusal(format!(
-                "can no longer get changes from replication slot \"{name}\": {reason}"
-            )));
-        }
-        let (position, after) =
-            (slot.reader.position, lsn.whole_cut().unwrap_or(0).max(slot.reader.position));
-        if after > feeds::log(&session).readers().await.map_err(storage_error)?.last_cut {
-            return Err(refusal(format!("the start at {lsn} is beyond the log of this server")));
-        }
+        let Start { after, skipped, warning, replaces_until_ns } =
+            Start::find(&session, &slot.reader, lsn).boxed().await?;
+        let position = slot.reader.position;
         let publications = publications
             .iter()
             .map(|name| Subscribed::of(&session, name))
@@ -116,11 +110,13 @@ impl SlotStream {
             reader: slot.reader.clone(),
             publications,
             lacks_publication: false,
+            replaces_until_ns,
             selection,
             cuts,
             encoder: Encoder::default(),
             pieces: sender,
         };
+        warning.into_iter().for_each(|message| decoder.warn(message));
         let task = session.database().query_threads().spawn(async move {
             let Err(error) = caught(decoder.run().boxed()).await else { return Ok(()) };
             decoder.pieces.send(Err(error)).await.map_err(Error::internal)
@@ -133,6 +129,7 @@ impl SlotStream {
             sent: after,
             confirmed: position,
             announced: position,
+            skipped,
         }))
     }
 
@@ -162,8 +159,8 @@ impl SlotStream {
         match message.split_first() {
             Some((b'r', mut status)) if status.len() == STATUS_BYTES => {
                 let (_written, flushed) = (status.get_u64(), Lsn(status.get_u64()));
-                self.confirmed =
-                    self.confirmed.max(flushed.whole_cut().unwrap_or(0).min(self.sent));
+                let cut = flushed.whole_cut().filter(|cut| !self.skipped.contains(cut));
+                self.confirmed = self.confirmed.max(cut.unwrap_or(0).min(self.sent));
                 Ok(status.last() == Some(&1))
             }
             // The feedback of a hot standby.
@@ -316,7 +313,8 @@ impl Decoder {
                 Action::DeleteRange(_) => emptied.push(change.table),
                 Action::Rows(mut rows) => {
                     // The subscriber may have missed the delete of such a key.
-                    if copies.is_some() && !change.table.shape.is_keyless {
+                    let may_exist = copies.is_some() || Some(cut.time_ns) < self.replaces_until_ns;
+                    if may_exist && !change.table.shape.is_keyless {
                         rows.is_new.fill(false);
                     }
                     self.encoder.truncate(&std::mem::take(&mut emptied));

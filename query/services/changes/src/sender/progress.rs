@@ -9,7 +9,7 @@ use execution::storage_error::storage_error;
 use feeds::definition::Route;
 use feeds::listing::time_text;
 use feeds::position::{Checkpoint, CopyReason, Note, Position, last_table};
-use meta::{Catalog, NewReader, Reader, ReaderState, ReaderUpdate, Schedule};
+use meta::{Catalog, Fork, NewReader, Reader, ReaderState, ReaderUpdate, Schedule};
 use model::series_key::hash_bytes;
 use model::{DatabaseId, TableId};
 use runtime::database::QueryRuntime;
@@ -42,7 +42,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Finds the reader. After a restore or a promotion there is none, and one without a position is created.
+    /// Finds the reader. After a restore there is none, and one without a position is created.
     pub(super) async fn load(session: &Session, record: &Schedule, route: &Route) -> Result<Self> {
         let (log, database) = (feeds::log(session), record.definition.database.unwrap_or_default());
         let age = Duration::from_nanos(session.now_ns().abs_diff(record.progress.passed));
@@ -90,6 +90,11 @@ impl Progress {
         if let Some(receipt) = receipt {
             position = position_of(&receipt, &position);
         }
+        let fork = all.forks.iter().find(|fork| fork.history == position.history);
+        if let Some(fork) = fork.filter(|_| !is_behind && self.note.position.is_some()) {
+            position.history = all.history;
+            return Box::pin(self.resume_after_switch(position, *fork)).await;
+        }
         let is_active = self.reader.state == ReaderState::Active;
         let is_readable =
             is_active && position.reader == self.reader.id && position.cut >= self.reader.position;
@@ -107,6 +112,38 @@ impl Progress {
         }
         self.note.checkpoint.take_if(|_| is_behind || is_restored);
         Box::pin(self.restart(position)).await
+    }
+
+    /// Goes on from a position that was reached on an earlier primary.
+    async fn resume_after_switch(
+        &mut self,
+        mut position: Position,
+        fork: Fork,
+    ) -> Result<Position> {
+        if position.within.map_or(position.cut, |(cut, _)| cut) > fork.last_cut {
+            (position.cut, position.within) = (position.cut.min(fork.last_cut), None);
+            position.restored_ns = self.runtime.now_ns();
+            self.set_warning(
+                "the destination may have changes that were lost with the old primary",
+            );
+        }
+        // The rows of a cut have other numbers if only one of the clusters has merged it.
+        let next = position.cut + 1;
+        let is_readable = self.reader.state == ReaderState::Active
+            && position.reader == self.reader.id
+            && self.has_cut(position.cut).await?
+            && match position.within {
+                Some((cut, _)) => cut == next && self.has_cut(next).await?,
+                None => true,
+            };
+        if !is_readable {
+            return self.restart(position).await;
+        }
+        self.store(&position).await.map(|()| position)
+    }
+
+    async fn has_cut(&self, cut: u64) -> Result<bool> {
+        self.log.has_cut(&self.reader, cut).await.map_err(storage_error)
     }
 
     /// Starts the reader again after a gap, with a copy of all tables.
@@ -142,6 +179,9 @@ impl Progress {
     /// an older copy of the data directory was put back.
     async fn has_diverged(&self, position: &Position) -> Result<bool> {
         let last = position.within.map_or(position.cut, |(cut, _)| cut);
+        if !self.has_cut(last).await? {
+            return Ok(true);
+        }
         let mut stream =
             self.log.read(&self.reader, self.reader.position).await.map_err(storage_error)?;
         while stream.reached() < last

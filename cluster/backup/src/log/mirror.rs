@@ -1,0 +1,123 @@
+//! Carries slots and subscriptions to a standby: each object of the log lists the primary's readers.
+//!
+//! Invariant: each archived record becomes one record of the standby, in the same order. So their
+//! counts tell where the primary's cuts end there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster::{ChangeLog, Record};
+use meta::{
+    Command, Formats, Mirror, MirroredCut, PrimaryJournal, Reader, ReaderKind, RoleCommand, Standby,
+};
+use model::ReplicaSetId;
+use serde_json::{Map, Value};
+
+use super::{Block, LogObject};
+use crate::Job;
+use crate::error::Result;
+
+/// The records of an object, by cut and replica set.
+#[derive(Debug, Default)]
+pub(super) struct RecordCounts(BTreeMap<u64, BTreeMap<ReplicaSetId, RecordCount>>);
+
+#[derive(Debug, Default)]
+struct RecordCount {
+    records: u64,
+    bytes: u64,
+}
+
+/// Returns what the standbys of this cluster need of its journal.
+pub(super) async fn primary_journal(job: &Job) -> Result<PrimaryJournal> {
+    let all = job.meta.readers().await?;
+    Ok(PrimaryJournal {
+        cluster: job.meta.catalog().identity(),
+        history: all.history,
+        forks: all.forks,
+        readers: all.readers.into_iter().filter_map(|one| portable(one.reader)).collect(),
+    })
+}
+
+/// Returns the journal of an object without its cuts, unless the standby has older nodes.
+pub(super) async fn of_readers(job: &Job, object: &LogObject) -> Option<Box<Mirror>> {
+    let primary = object.journal.clone().unwrap_or_default();
+    let is_read = job.cluster.enable_formats(Formats::MIRRORS).await;
+    is_read.then(|| Box::new(Mirror { primary, ..Mirror::default() }))
+}
+
+impl RecordCounts {
+    pub(super) fn add(&mut self, set: ReplicaSetId, block: &Block, records: &[Record]) {
+        let mut records = records.iter();
+        for (cut, count) in &block.cuts {
+            let sum = self.0.entry(*cut).or_default().entry(set).or_default();
+            for record in records.by_ref().take(*count) {
+                sum.records += 1;
+                sum.bytes += record.command.len() as u64;
+            }
+        }
+    }
+
+    /// Returns the journal of an object that is about to be applied. `probed_epoch` is the last log
+    /// epoch under which the journal has got the bounds of all sets.
+    pub(super) async fn mirror(
+        mut self,
+        job: &Job,
+        standby: &Standby,
+        object: &LogObject,
+        probed_epoch: &mut u64,
+    ) -> Result<Option<Box<Mirror>>> {
+        let Some(mut mirror) = of_readers(job, object).await else { return Ok(None) };
+        if mirror.primary.readers.iter().all(Reader::is_lost) {
+            return Ok(Some(mirror));
+        }
+        start_new_readers(job, standby, &mirror).await?;
+        let written: BTreeSet<_> = self.0.values().flat_map(BTreeMap::keys).copied().collect();
+        let epoch = job.meta.catalog().log_epoch();
+        let only = (std::mem::replace(probed_epoch, epoch) == epoch).then_some(&written);
+        mirror.before = ChangeLog::new(&job.cluster).record_bounds(only).await?;
+        let mut reached = mirror.before.clone();
+        for cut in &object.cuts {
+            let mut sets = BTreeMap::new();
+            for (set, count) in self.0.remove(&cut.number).unwrap_or_default() {
+                let Some(bounds) = reached.get_mut(&set) else { continue };
+                bounds.last += count.records;
+                (bounds.upto, bounds.total_bytes) = (bounds.last, bounds.total_bytes + count.bytes);
+                sets.insert(set, *bounds);
+            }
+            let (number, time_ns, rows) = (cut.number, cut.time_ns, cut.rows.clone());
+            mirror.cuts.push(MirroredCut { number, time_ns, rows, sets });
+        }
+        Ok(Some(mirror))
+    }
+}
+
+/// Makes the databases of new readers record, before the object in which those readers begin.
+async fn start_new_readers(job: &Job, standby: &Standby, mirror: &Mirror) -> Result<()> {
+    let own = job.meta.readers().await?.readers;
+    let is_known = |id| own.iter().any(|one| one.reader.id == id && !one.reader.is_lost());
+    if mirror.primary.readers.iter().any(|one| !one.is_lost() && !is_known(one.id)) {
+        let step = RoleCommand::Advance {
+            from: meta::ClusterRole::Standby(standby.clone()),
+            to: standby.clone(),
+            rows: Vec::new(),
+            mirror: Some(Box::new(mirror.clone())),
+        };
+        job.meta.submit(&Command::Role(step)).await?;
+    }
+    Ok(())
+}
+
+/// Leaves out what names the nodes or replica sets of this cluster.
+// FORMAT: docs/formats/feeds.md, v1
+fn portable(mut reader: Reader) -> Option<Reader> {
+    if reader.name.kind == ReaderKind::Archive {
+        return None;
+    }
+    if let Ok(mut note) = serde_json::from_str::<Map<String, Value>>(&reader.note) {
+        if note.get("temporary").is_some_and(|node| !node.is_null()) {
+            return None;
+        }
+        note.remove("checkpoint");
+        reader.note = Value::Object(note).to_string();
+    }
+    Some(Reader { last_error: None, ..reader })
+}
