@@ -108,20 +108,31 @@ impl<'a> DayWriter<'a> {
         let (content, name) = (writer.into_inner()?, self.run.next_file_name());
         let (bytes, times) = (content.len() as u64, self.time_field.map(|field| (field, times)));
         self.run.directory.put(&name, content).await?;
-        self.written.push(DataFile { day, rows, bytes, name, version: self.run.version, times });
+        self.written.push(DataFile {
+            day,
+            rows,
+            bytes,
+            name,
+            version: self.run.version,
+            times,
+            expired: None,
+        });
         Ok(())
     }
 }
 
 impl OpenFile {
     fn new(schema: &SchemaRef) -> Result<Self> {
-        let properties = WriterProperties::builder()
-            .set_compression(Compression::ZSTD(ZstdLevel::default()))
-            .set_max_row_group_row_count(Some(ROW_GROUP_ROWS));
-        let options = ArrowWriterOptions::new()
-            .with_properties(properties.build())
-            .with_skip_arrow_metadata(true);
-        let writer = ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(schema), options)?;
-        Ok(Self { writer, rows: 0, times: TimeRange { min: i64::MAX, max: i64::MIN } })
+        Ok(Self { writer: parquet_writer(schema)?, rows: 0, times: TimeRange::EMPTY })
     }
+}
+
+pub(crate) fn parquet_writer(schema: &SchemaRef) -> Result<ArrowWriter<Vec<u8>>> {
+    let properties = WriterProperties::builder()
+        .set_compression(Compression::ZSTD(ZstdLevel::default()))
+        .set_max_row_group_row_count(Some(ROW_GROUP_ROWS));
+    let options = ArrowWriterOptions::new()
+        .with_properties(properties.build())
+        .with_skip_arrow_metadata(true);
+    Ok(ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(schema), options)?)
 }

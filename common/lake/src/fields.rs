@@ -83,7 +83,9 @@ impl State {
 
     /// Returns whether the schema needs a field: it has a column, or a file is older than its retirement.
     pub(crate) fn needs(&self, field: &Field) -> bool {
-        field.retired.is_none_or(|since| self.files.iter().any(|file| file.version < since))
+        field.retired.is_none_or(|since| {
+            self.files.iter().any(|file| file.expired.unwrap_or(file.version) < since)
+        })
     }
 
     /// Makes those fields the current schema that it needs.

@@ -7,6 +7,7 @@
 //! | `schema`   | Iceberg's types                                                 |
 //! | `fields`   | which field each column has, through changes of its table       |
 //! | `data`     | rows to Parquet files, by day                                   |
+//! | `expired`  | the files of rows that the table has dropped                    |
 //! | `metadata` | the JSON file of a version                                      |
 //! | `manifest` | the two Avro files of a snapshot                                |
 //!
@@ -14,6 +15,7 @@
 //! Change a stored byte: also touch docs/formats/iceberg.md.
 
 mod data;
+mod expired;
 mod fields;
 mod manifest;
 mod metadata;

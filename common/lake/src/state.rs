@@ -1,4 +1,4 @@
-//! The state of a copy, from which Iceberg's metadata is derived. Nothing else is read back, so
+//! The state of a copy, from which Iceberg's metadata is derived. No manifest is read back, so
 //! this crate needs no reader of Avro.
 
 use std::collections::BTreeMap;
@@ -50,6 +50,9 @@ pub struct DataFile {
     pub(crate) version: i64,
     /// The id of the time field, and its bounds in nanoseconds.
     pub(crate) times: Option<(i64, TimeRange)>,
+    /// Present if the table has dropped its rows: the version that read them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) expired: Option<i64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +69,11 @@ pub(crate) struct Snapshot {
 }
 
 impl DataFile {
+    /// Returns whether the table has dropped its rows, so that no run replaces it.
+    pub fn is_expired(&self) -> bool {
+        self.expired.is_some()
+    }
+
     /// Returns whether it has the rows of one day, as the files of series tables do.
     pub fn is_of_day(&self) -> bool {
         self.times.is_some()

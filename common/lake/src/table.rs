@@ -22,7 +22,7 @@ use crate::{Error, Result, manifest, metadata};
 const HINT: &str = "metadata/version-hint.text";
 const METADATA_ENDING: &str = ".metadata.json";
 const OBJECTS_MAX: usize = 1_000_000;
-const JSON_BYTES_MAX: u64 = 256 << 20;
+const READ_BYTES_MAX: u64 = 256 << 20;
 
 /// A place in a store, with the URL that readers know it by.
 #[derive(Clone, Debug)]
@@ -160,12 +160,16 @@ impl Directory {
         Ok(newest)
     }
 
-    async fn get_json<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<T> {
+    pub(crate) async fn get(&self, name: &str) -> Result<Bytes> {
         let found = self.location.store.get(&self.location.below(name)).await?;
-        if found.meta.size > JSON_BYTES_MAX {
+        if found.meta.size > READ_BYTES_MAX {
             return Err(self.foreign(format!("{name} is too large")));
         }
-        serde_json::from_slice(&found.bytes().await?)
+        Ok(found.bytes().await?)
+    }
+
+    async fn get_json<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<T> {
+        serde_json::from_slice(&self.get(name).await?)
             .map_err(|error| self.foreign(format!("{name}: {error}")))
     }
 
@@ -185,7 +189,7 @@ impl Directory {
         Ok(names)
     }
 
-    fn foreign(&self, reason: impl Into<String>) -> Error {
+    pub(crate) fn foreign(&self, reason: impl Into<String>) -> Error {
         Error::Foreign { url: self.url.clone(), reason: reason.into() }
     }
 }
