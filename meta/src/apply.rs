@@ -7,6 +7,7 @@ mod cold;
 mod comments;
 mod databases;
 mod enums;
+pub(crate) mod expiry;
 pub(crate) mod jobs;
 mod nodes;
 pub(crate) mod ownership;
@@ -130,7 +131,11 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::ReserveTable => return Ok(reserve_table(changes)),
         Command::WithId { id, create } => create_with_id(catalog, id, *create, changes)?,
         Command::ExpectBuckets { database, newest } => expect_buckets(catalog, database, newest)?,
-        Command::CopyGrants { from, to } => roles::copy_grants(catalog, (from, to), changes),
+        Command::CopyGrants { from, to } => {
+            roles::copy_grants(catalog, (from, to), changes);
+            expiry::pass_on(catalog, from, Some(to), changes);
+        }
+        Command::Expiry(command) => expiry::apply(catalog, command, changes)?,
         Command::ExpectTable { table, version } => expect_table(catalog, table, version)?,
         Command::Bootstrap { verifier } => bootstrap(catalog, verifier, changes)?,
         Command::Cold(command) => cold::apply(catalog, command, changes)?,

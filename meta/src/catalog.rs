@@ -5,6 +5,7 @@ mod cold;
 mod counters;
 mod credentials;
 mod downsampling;
+mod expiry;
 mod jobs;
 mod log_state;
 mod logged_rows;
@@ -34,6 +35,7 @@ pub use cold::{Base, BaseContents, BaseState, ColdOptions};
 pub(crate) use counters::Counters;
 pub use credentials::{ApiToken, LoginMethod};
 pub use downsampling::{Downsample, Expiry, Retained, States, Tier};
+pub use expiry::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry};
 pub use jobs::{Job, JobKind, JobPhase, JobProgress};
 pub(crate) use log_state::LogState;
 pub use log_state::{ClusterRole, LogScope, Standby};
@@ -323,6 +325,9 @@ pub struct Database {
     /// When and where its buckets become cold.
     #[serde(default, skip_serializing_if = "ColdOptions::is_unset")]
     pub cold: ColdOptions,
+    /// What has expired of its tables.
+    #[serde(default, skip_serializing_if = "ExpiryLedger::is_empty")]
+    pub expired: Box<ExpiryLedger>,
 }
 
 /// A table, with its schema.

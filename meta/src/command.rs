@@ -393,6 +393,8 @@ pub enum Command {
     Ownership(crate::OwnershipCommand),
     /// Begins, advances or ends a job. Needs [`Formats::JOBS`].
     Job(crate::JobCommand),
+    /// Changes the ledger of expiry. Needs [`Formats::EXPIRY`].
+    Expiry(crate::ExpiryCommand),
     /// Makes a placement policy.
     CreatePolicy {
         /// Its name.
@@ -511,6 +513,7 @@ impl Command {
                 | Self::ExpectBuckets { .. }
                 | Self::DropBucket { .. }
                 | Self::ExpireBucket { .. }
+                | Self::Expiry(_)
                 | Self::Cold(_)
                 | Self::Journal(_)
                 | Self::Ownership(_)

@@ -123,6 +123,8 @@ impl Excerpt {
                 ids.extend(defined.foreign_keys.iter().map(|key| key.id));
             }
         }
+        let former = self.databases.iter().flat_map(|one| one.expired.former_tables());
+        ids.extend(former.map(|table| table.id));
         ids.sort_unstable();
         ids.dedup();
         ids
@@ -145,6 +147,7 @@ impl Excerpt {
             let named = table.relation.as_deref_mut().map(ids_named_by);
             named.into_iter().flatten().try_for_each(renumber)?;
         }
+        self.databases.iter_mut().for_each(|database| database.expired.renumber(ids));
         self.views.iter_mut().try_for_each(|view| renumber(&mut view.id))?;
         let sets = self.views.iter_mut().filter_map(|view| view.materialized.as_mut());
         for materialized in sets {

@@ -52,6 +52,7 @@ mod timetable;
 mod verify;
 mod votes;
 
+pub use apply::expiry::ExpiryCommand;
 pub use apply::jobs::JobCommand;
 pub use apply::ownership::OwnershipCommand;
 pub use apply::standby::RoleCommand;
@@ -69,6 +70,7 @@ pub use catalog::{
 };
 pub use catalog::{CatalogRow, ClusterRole, DataDirectory, LogScope, Standby};
 pub use catalog::{Downsample, Expiry, Materialized, Renamed, Retained, States, Tier};
+pub use catalog::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use catalog::{Job, JobKind, JobPhase, JobProgress};
 pub use catalog::{Operation, Publication, PublicationChange};

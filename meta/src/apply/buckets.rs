@@ -192,12 +192,13 @@ pub(super) fn drop_bucket(catalog: &Catalog, id: BucketId, changes: &mut Changes
 
 pub(super) fn expire(catalog: &Catalog, id: BucketId, now: i64, changes: &mut Changes) {
     let Some(bucket) = catalog.bucket(id) else { return };
-    match catalog.expiry(bucket, now) {
-        Some(Expiry::Drop) => changes.delete(Key::Bucket(id)),
-        Some(Expiry::Thin(kept)) => {
+    let Some(expiry) = catalog.expiry(bucket, now) else { return };
+    super::expiry::note_bucket(catalog, bucket, &expiry, changes);
+    match expiry {
+        Expiry::Drop => changes.delete(Key::Bucket(id)),
+        Expiry::Thin(kept) => {
             changes.put(Entity::Bucket(Bucket { thin: Some(kept), ..Bucket::clone(bucket) }));
         }
-        None => {}
     }
 }
 

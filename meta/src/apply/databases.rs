@@ -203,6 +203,7 @@ pub(super) fn new_database(
         routines: Vec::new(),
         retention,
         ttl_grace: None,
+        expired: Box::default(),
         cold: Default::default(),
     };
     changes.put(Entity::Database(database));

@@ -161,6 +161,7 @@ pub(super) fn table_of(catalog: &Catalog, id: TableId) -> Result<&TableSchema> {
 pub(super) fn drop_table(catalog: &Catalog, id: TableId, changes: &mut Changes) -> Result<()> {
     table_of(catalog, id)?;
     changes.delete(Key::Table(id));
+    super::expiry::pass_on(catalog, id, None, changes);
     forget_object(catalog, GrantObject::Table(id), changes);
     Ok(())
 }

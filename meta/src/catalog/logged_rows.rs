@@ -63,7 +63,9 @@ impl CatalogRow {
         let key = self.0.key();
         let stated = |catalog: &Catalog| {
             let mut row = catalog.row(key);
-            row.database_mut().into_iter().for_each(|database| database.bucket_minute = (0, 0));
+            if let Some(database) = row.database_mut() {
+                (database.bucket_minute, database.expired) = Default::default();
+            }
             row
         };
         let (verb, name, catalog) = match (before.name_of_row(key), after.name_of_row(key)) {

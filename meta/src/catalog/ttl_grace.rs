@@ -21,6 +21,13 @@ pub struct TtlGrace {
     pub until: i64,
 }
 
+impl TtlGrace {
+    /// Returns when the TTL was shortened, or the rows were restored.
+    pub fn began_ns(&self) -> i64 {
+        self.until.saturating_sub(GRACE_NS)
+    }
+}
+
 impl Database {
     /// Returns a grace period that starts at `now`, for the rows within `ttl` and all that are still recoverable.
     pub fn grace_for(&self, ttl: Span, now: i64) -> TtlGrace {

@@ -74,6 +74,8 @@ impl Formats {
     pub const MIRRORS: u32 = 6;
     /// The first version in which a restored or copied cluster pauses its schedules.
     pub const OWNERSHIP: u32 = 6;
+    /// The first version in which expiry is an operation of its own, with a ledger.
+    pub const EXPIRY: u32 = 6;
     /// The first version with jobs.
     pub const JOBS: u32 = 6;
     /// The first version in which all failures between nodes have their reasons.

@@ -1,7 +1,7 @@
 //! Rows that leave a database without being deleted by a user: they expire, or they are lost.
 //!
-//! A reader's destination may have the only copy of them. So each reader remembers how far that has
-//! gone, also while it is lost, and its copies delete nothing there.
+//! A reader remembers only what it may have missed of them. Which times have expired is in the
+//! catalog's ledger; the horizons here are those of 0.3.0, and stop once all nodes are upgraded.
 // FORMAT: docs/formats/feeds.md, v1
 
 use std::collections::BTreeMap;
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Journal, JournalKey, Reader, ReaderKind, ReaderState};
 use crate::catalog::Catalog;
+use crate::command::Formats;
 
 /// The rows that the TTL or a retention policy is about to remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +38,7 @@ pub struct Removals {
 }
 
 impl Removals {
-    /// Returns the time before which rows have expired, of a database or of some of its tables.
+    /// Returns the time before which rows of a database or some tables expired without a ledger.
     pub fn expired_before(&self, database: DatabaseId, tables: &[TableId]) -> Option<i64> {
         let own = tables.iter().filter_map(|id| self.tables.get(id));
         own.chain(self.databases.get(&database)).copied().max()
@@ -70,23 +71,24 @@ impl Journal {
             let uncopied = reader.needs_stored_rows().then_some(before_ns);
             let removals = &mut reader.removals;
             removals.uncopied_before_ns = removals.uncopied_before_ns.max(uncopied);
+            // A bucket stays until its records are read, but chunks go at once.
+            if table.is_some() {
+                let earlier_ns = removals.only_recorded.map_or(before_ns, |(_, time)| time);
+                removals.only_recorded = Some((self.head.last_cut + 1, earlier_ns.max(before_ns)));
+            }
             removals.databases.retain(|id, _| catalog.database_by_id(*id).is_some());
             if let Some(tenant) = reader.name.tenant.and_then(|id| catalog.tenant_by_id(id)) {
                 removals
                     .tables
                     .retain(|id, _| catalog.table_by_id(tenant.successor(*id)).is_some());
             }
-            let known = match table {
-                // A bucket stays until its records are read, but a policy deletes at once.
-                None => removals.databases.entry(database).or_insert(before_ns),
-                Some(table) => {
-                    let earlier_ns = removals.only_recorded.map_or(before_ns, |(_, time)| time);
-                    removals.only_recorded =
-                        Some((self.head.last_cut + 1, earlier_ns.max(before_ns)));
-                    removals.tables.entry(table).or_insert(before_ns)
-                }
-            };
-            *known = before_ns.max(*known);
+            if !catalog.uses_formats(Formats::EXPIRY) {
+                let known = match table {
+                    None => removals.databases.entry(database).or_insert(before_ns),
+                    Some(table) => removals.tables.entry(table).or_insert(before_ns),
+                };
+                *known = before_ns.max(*known);
+            }
             self.unsaved.insert(JournalKey::Reader(reader.id));
         }
     }

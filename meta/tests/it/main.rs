@@ -10,6 +10,7 @@
 )]
 
 mod downsampling;
+mod expiry;
 mod jobs;
 mod journal;
 mod mirror;

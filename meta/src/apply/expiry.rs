@@ -1,0 +1,135 @@
+//! Writes the ledger of expiry: by its own commands, and as tables and buckets come and go.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{ColumnId, DatabaseId, TableId, TimeRange};
+use serde::{Deserialize, Serialize};
+
+use super::Changes;
+use super::tables::table_of;
+use crate::catalog::{
+    Bucket, Catalog, Database, Entity, Expiry, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry,
+};
+use crate::command::Formats;
+use crate::error::Result;
+
+/// A change of the ledger of expiry.
+// FORMAT: docs/formats/meta.md, v6
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExpiryCommand {
+    /// Notes the times whose rows this commit removes.
+    Drop(TableId, TimeRange),
+    /// Hides the rows before a time.
+    Hide(TableId, i64),
+    /// Shows the hidden rows from a time on.
+    Reveal(TableId, i64),
+    /// Notes what holds back the retention policy of a table, or else the TTL.
+    Hold(DatabaseId, Option<TableId>, Option<ExpiryHold>),
+    /// Ends the grace period and the hold of a table whose retention policy is set or removed.
+    ResetPolicy(TableId),
+    /// Notes that an Iceberg copy keeps the expired rows of a database.
+    NoteKeepingCopy(DatabaseId),
+    /// Keeps the downsampled windows of a table that this commit replaces, with these scales.
+    KeepWindows(TableId, BTreeMap<ColumnId, u32>),
+}
+
+pub(super) fn apply(
+    catalog: &Catalog,
+    command: ExpiryCommand,
+    changes: &mut Changes,
+) -> Result<()> {
+    match command {
+        ExpiryCommand::Drop(table, times) => {
+            edit_table(catalog, table, changes, |entry| entry.note_drop(times))?;
+        }
+        ExpiryCommand::Hide(table, end) => edit_table(catalog, table, changes, |entry| {
+            entry.hidden_before_ns = entry.hidden_before_ns.max(Some(end));
+        })?,
+        ExpiryCommand::Reveal(table, from) => edit_table(catalog, table, changes, |entry| {
+            let end = entry.hidden_before_ns.min(Some(from));
+            entry.hidden_before_ns = end.filter(|end| *end > i64::MIN);
+        })?,
+        ExpiryCommand::Hold(_, Some(table), hold) => {
+            let policy =
+                table_of(catalog, table)?.hypertable().and_then(|it| it.drop_after.as_ref());
+            edit_table(catalog, table, changes, |entry| entry.hold = policy.and(hold))?;
+        }
+        ExpiryCommand::Hold(database, None, hold) => {
+            edit(catalog, database, changes, |ledger| ledger.hold = hold);
+        }
+        ExpiryCommand::ResetPolicy(table) => edit_table(catalog, table, changes, |entry| {
+            (entry.grace_until_ns, entry.hold) = (None, None);
+        })?,
+        ExpiryCommand::NoteKeepingCopy(database) => {
+            edit(catalog, database, changes, |ledger| ledger.has_keeping_copy = true);
+        }
+        ExpiryCommand::KeepWindows(id, scales) => {
+            let mut own = catalog.buckets(table_of(catalog, id)?.database, TimeRange::ALL);
+            own.retain(|one| one.thin.is_some() && catalog.former_table(one, id).is_none());
+            let buckets: BTreeSet<i64> = own.iter().map(|one| one.times.min).collect();
+            let former = (!buckets.is_empty()).then_some(FormerTable { id, scales, buckets });
+            edit_table(catalog, id, changes, |entry| entry.former.extend(former))?;
+        }
+    }
+    Ok(())
+}
+
+/// Notes that the TTL removes the rows of a bucket, or its last windows.
+pub(super) fn note_bucket(
+    catalog: &Catalog,
+    bucket: &Bucket,
+    expiry: &Expiry,
+    changes: &mut Changes,
+) {
+    edit(catalog, bucket.database, changes, |ledger| {
+        ledger.before_ns = ledger.before_ns.max(Some(bucket.times.max.saturating_add(1)));
+        for entry in ledger.tables.values_mut().filter(|_| *expiry == Expiry::Drop) {
+            entry.former.retain_mut(|former| {
+                former.buckets.remove(&bucket.times.min);
+                !former.buckets.is_empty()
+            });
+        }
+    });
+}
+
+/// Passes the entry of a table to its successor. Without one, the entry goes.
+pub(super) fn pass_on(
+    catalog: &Catalog,
+    table: TableId,
+    successor: Option<TableId>,
+    changes: &mut Changes,
+) {
+    let Some(found) = catalog.table_by_id(table) else { return };
+    edit(catalog, found.database, changes, |ledger| {
+        let entry = ledger.tables.remove(&table);
+        ledger.tables.extend(successor.zip(entry));
+    });
+}
+
+fn edit_table(
+    catalog: &Catalog,
+    table: TableId,
+    changes: &mut Changes,
+    change: impl FnOnce(&mut TableExpiry),
+) -> Result<()> {
+    let database = table_of(catalog, table)?.database;
+    edit(catalog, database, changes, |ledger| change(ledger.tables.entry(table).or_default()));
+    Ok(())
+}
+
+fn edit(
+    catalog: &Catalog,
+    id: DatabaseId,
+    changes: &mut Changes,
+    change: impl FnOnce(&mut ExpiryLedger),
+) {
+    // Older nodes apply some of these commands too, and must come to the same result.
+    let found = catalog.database_by_id(id).filter(|_| catalog.uses_formats(Formats::EXPIRY));
+    let Some(database) = found else { return };
+    let mut expired = database.expired.clone();
+    change(&mut expired);
+    expired.tables.retain(|_, entry| *entry != TableExpiry::default());
+    if expired != database.expired {
+        changes.put(Entity::Database(Database { expired, ..Database::clone(database) }));
+    }
+}

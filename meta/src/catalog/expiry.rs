@@ -1,0 +1,187 @@
+//! The ledger of expiry: which times of a database's tables have expired, and what holds that back.
+//!
+//! It lies in the row of its database, so cuts, backups and standbys have it, and no definition of
+//! a table changes with it. Invariant: it names times by the same commit that removes their rows.
+// FORMAT: docs/formats/meta.md, v6
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::time::Span;
+use model::{ColumnId, TableId, TimeRange};
+use serde::{Deserialize, Serialize};
+
+use super::{Bucket, Catalog, Database, Schedule, ScheduleKind};
+
+/// The most ranges of a table. Beyond that, the two oldest become one.
+const RANGES_MAX: usize = 16;
+
+/// What has expired in a database.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ExpiryLedger {
+    /// The end of the last bucket whose rows the TTL has removed.
+    pub(crate) before_ns: Option<i64>,
+    /// What keeps the TTL from removing a bucket.
+    pub(crate) hold: Option<ExpiryHold>,
+    /// Whether an Iceberg copy has run with `keep_expired`.
+    pub has_keeping_copy: bool,
+    pub(crate) tables: BTreeMap<TableId, TableExpiry>,
+}
+
+/// What has expired of one table. It passes to the table that replaces it in a rewrite.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableExpiry {
+    /// Its dropped chunks, in the order of their commits.
+    pub dropped: Vec<DroppedTimes>,
+    /// Earlier rows are dropped, but stay hidden on disk until their bucket is downsampled.
+    pub hidden_before_ns: Option<i64>,
+    /// The end of the grace period that its retention policy has after a restore.
+    pub grace_until_ns: Option<i64>,
+    pub(crate) hold: Option<ExpiryHold>,
+    pub(crate) former: Vec<FormerTable>,
+}
+
+/// The times of one drop. Rows that were written after it may lie there too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DroppedTimes {
+    /// Its place among the drops of its table, from 1.
+    pub number: u64,
+    /// The times.
+    pub times: TimeRange,
+}
+
+/// Why rows stay that are due to expire.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpiryHold {
+    /// What they wait for.
+    pub reason: String,
+    /// Since when they wait.
+    pub since_ns: i64,
+}
+
+/// A table that a rewrite has replaced, and whose windows stay in downsampled buckets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerTable {
+    /// The id under which they are stored.
+    pub id: TableId,
+    /// The decimal places of each field that it stored as an integer.
+    pub scales: BTreeMap<ColumnId, u32>,
+    /// The first time of each of those buckets.
+    pub(crate) buckets: BTreeSet<i64>,
+}
+
+impl ExpiryLedger {
+    /// Returns whether nothing is noted.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns the entry of a table, if it has one.
+    pub fn table(&self, table: TableId) -> Option<&TableExpiry> {
+        self.tables.get(&table)
+    }
+
+    /// Returns the drops of a table, oldest first.
+    pub fn dropped(&self, table: TableId) -> &[DroppedTimes] {
+        self.table(table).map_or(&[], |entry| &entry.dropped)
+    }
+
+    /// Returns the times at which the TTL or a drop has removed rows of a series table.
+    pub fn removed(&self, table: TableId) -> Vec<TimeRange> {
+        let of_ttl =
+            self.before_ns.map(|end| TimeRange { min: i64::MIN, max: end.saturating_sub(1) });
+        self.dropped(table).iter().map(|one| one.times).chain(of_ttl).collect()
+    }
+
+    /// Returns the time before which the dropped rows of a table wait to be downsampled.
+    pub fn hidden_before(&self, table: TableId) -> Option<i64> {
+        self.table(table)?.hidden_before_ns
+    }
+
+    /// Returns what holds back the retention policy of a table, or else the TTL.
+    pub fn hold(&self, table: Option<TableId>) -> Option<&ExpiryHold> {
+        table.map_or(self.hold.as_ref(), |table| self.table(table)?.hold.as_ref())
+    }
+
+    /// Keeps the retention policy of a restored table from running for a while.
+    pub fn start_grace(&mut self, table: TableId, until_ns: i64) {
+        self.tables.entry(table).or_default().grace_until_ns = Some(until_ns);
+    }
+
+    pub(crate) fn former_tables(&self) -> impl Iterator<Item = &FormerTable> {
+        self.tables.values().flat_map(|entry| &entry.former)
+    }
+
+    /// Gives the tables their new ids, and forgets those without one.
+    pub(crate) fn renumber(&mut self, ids: &BTreeMap<TableId, TableId>) {
+        for (id, mut entry) in std::mem::take(&mut self.tables) {
+            entry.former.retain_mut(|one| ids.get(&one.id).map(|new| one.id = *new).is_some());
+            self.tables.extend(ids.get(&id).map(|new| (*new, entry)));
+        }
+    }
+}
+
+impl TableExpiry {
+    pub(crate) fn note_drop(&mut self, times: TimeRange) {
+        let number = self.dropped.last().map_or(1, |last| last.number + 1);
+        self.dropped.retain(|earlier| !times.covers(&earlier.times));
+        self.dropped.push(DroppedTimes { number, times });
+        if self.dropped.len() > RANGES_MAX {
+            let oldest = self.dropped.remove(0);
+            self.dropped[0].times = self.dropped[0].times.hull(&oldest.times);
+        }
+    }
+}
+
+impl Database {
+    /// Returns the first time at which queries see the rows of a series table.
+    pub fn visible_from(&self, table: TableId, now_ns: i64) -> i64 {
+        let hidden = self.expired.hidden_before(table).unwrap_or(i64::MIN);
+        match self.options.ttl {
+            Span::Infinite => hidden,
+            Span::Ns(ttl) => hidden.max(now_ns.saturating_sub(ttl)),
+        }
+    }
+}
+
+impl Catalog {
+    /// Returns all that holds back expiry: for the policy of a table, or else for the TTL.
+    pub fn expiry_holds(
+        &self,
+    ) -> impl Iterator<Item = (&Arc<Database>, Option<TableId>, &ExpiryHold)> {
+        self.all_databases().flat_map(|database| {
+            let tables = database.expired.tables.keys().copied().map(Some).chain([None]);
+            tables.filter_map(move |table| Some((database, table, database.expired.hold(table)?)))
+        })
+    }
+
+    /// Returns the regular Iceberg copies of a database that may keep expired rows.
+    pub fn keeping_copies(&self, database: &Database) -> Vec<Arc<Schedule>> {
+        let keeps = |schedule: &&Arc<Schedule>| {
+            let definition = &schedule.definition;
+            // The server writes this text. Without the option, a copy does as in its last run.
+            let options = definition.text.rsplit('(').next().unwrap_or_default();
+            (definition.kind, definition.database) == (ScheduleKind::Iceberg, Some(database.id))
+                && (options.contains("keep_expired = true")
+                    || (database.expired.has_keeping_copy && !options.contains("keep_expired")))
+        };
+        self.active_schedules().filter(keeps).cloned().collect()
+    }
+
+    /// Returns the table under which a bucket has the windows of one, if that is an earlier one.
+    pub fn former_table(&self, bucket: &Bucket, table: TableId) -> Option<&FormerTable> {
+        bucket.thin.as_ref()?;
+        let entry = self.database_by_id(bucket.database)?.expired.table(table)?;
+        entry.former.iter().find(|one| one.buckets.contains(&bucket.times.min))
+    }
+
+    /// Returns whether a bucket must keep what it stores under the id of a replaced table.
+    pub fn keeps_former_table(&self, bucket: &Bucket, id: TableId) -> bool {
+        self.database_by_id(bucket.database).is_some_and(|database| {
+            let mut all = database.expired.former_tables();
+            all.any(|one| one.id == id && one.buckets.contains(&bucket.times.min))
+        })
+    }
+}
