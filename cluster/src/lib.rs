@@ -70,6 +70,7 @@ pub use maintenance::metrics::{GroupTotals, StorageMemory};
 use maintenance::retention_clock::KnownTime;
 pub use maintenance::stopped_log::StoppedLog;
 pub use maintenance::upkeep::LocalSize;
+pub use read::former_windows::{has_windows, stored_scales};
 pub use read::read_mark::ReadMark;
 pub use read::read_view::{ExpectedScan, ReadView};
 pub use read::states::StateShare;

@@ -8,6 +8,7 @@
 //! - `written_times`: which times were written since a scan
 //! - `table_snapshot`: reads of ordinary tables, here or on another node
 
+pub(crate) mod former_windows;
 pub(crate) mod moments;
 pub(crate) mod read_any;
 pub(crate) mod read_mark;
@@ -84,6 +85,8 @@ pub enum Scan {
     Here(Box<VnodeScan>),
     /// Of another.
     There(Box<RemoteScan>),
+    /// Of downsampled windows that are stored in narrower types.
+    Widened(Box<former_windows::WidenedScan>),
 }
 
 impl Scan {
@@ -91,6 +94,7 @@ impl Scan {
         match self {
             Self::Here(scan) => scan.seen_commits(),
             Self::There(scan) => scan.seen_commits(),
+            Self::Widened(scan) => scan.stored.seen_commits(),
         }
     }
 
@@ -104,6 +108,7 @@ impl Scan {
             Self::There(scan) => {
                 scan.split(parts).into_iter().map(|scan| Self::There(Box::new(scan))).collect()
             }
+            Self::Widened(_) => vec![self],
         }
     }
 
@@ -111,7 +116,7 @@ impl Scan {
     /// there as long as a clone of this scan lives.
     pub fn elsewhere(&self) -> Option<(NodeId, PinnedScan)> {
         match self {
-            Self::Here(_) => None,
+            Self::Here(_) | Self::Widened(_) => None,
             Self::There(scan) => Some((scan.node(), scan.pinned())),
         }
     }
@@ -121,6 +126,7 @@ impl Scan {
         match self {
             Self::Here(scan) => scan.is_ordered(),
             Self::There(scan) => scan.is_ordered(),
+            Self::Widened(scan) => scan.stored.is_ordered(),
         }
     }
 
@@ -129,6 +135,7 @@ impl Scan {
         match self {
             Self::Here(scan) => scan.exact(),
             Self::There(scan) => scan.exact(),
+            Self::Widened(_) => None,
         }
     }
 
@@ -136,7 +143,7 @@ impl Scan {
     pub fn rows_known_about(&self) -> usize {
         match self {
             Self::Here(scan) => scan.rows_known_about(),
-            Self::There(_) => 0,
+            Self::There(_) | Self::Widened(_) => 0,
         }
     }
 
@@ -144,7 +151,7 @@ impl Scan {
     pub fn reads_little(&self) -> bool {
         match self {
             Self::Here(scan) => scan.reads_little(),
-            Self::There(_) => false,
+            Self::There(_) | Self::Widened(_) => false,
         }
     }
 
@@ -152,7 +159,7 @@ impl Scan {
     pub fn known_groups(&self, most: usize) -> Vec<RowGroupStatistics> {
         match self {
             Self::Here(scan) => scan.known_groups(most),
-            Self::There(_) => Vec::new(),
+            Self::There(_) | Self::Widened(_) => Vec::new(),
         }
     }
 
@@ -160,7 +167,7 @@ impl Scan {
     pub fn tags_of(&self, known: &[RowGroupStatistics]) -> Vec<ArrayRef> {
         match self {
             Self::Here(scan) => scan.tags_of(known),
-            Self::There(_) => Vec::new(),
+            Self::There(_) | Self::Widened(_) => Vec::new(),
         }
     }
 
@@ -168,7 +175,7 @@ impl Scan {
     pub fn leave_out(&mut self, known: &[RowGroupStatistics]) {
         match self {
             Self::Here(scan) => scan.leave_out(known),
-            Self::There(_) => {}
+            Self::There(_) | Self::Widened(_) => {}
         }
     }
 
@@ -177,7 +184,7 @@ impl Scan {
     pub fn in_schema(&mut self, schema: &SchemaRef) {
         match self {
             Self::Here(scan) => scan.in_schema(schema),
-            Self::There(_) => {}
+            Self::There(_) | Self::Widened(_) => {}
         }
     }
 
@@ -186,6 +193,7 @@ impl Scan {
         match self {
             Self::Here(scan) => Self::Here(Box::new(scan.only_last_rows())),
             Self::There(scan) => Self::There(Box::new(scan.only_last_rows())),
+            Self::Widened(_) => self,
         }
     }
 
@@ -193,7 +201,7 @@ impl Scan {
     pub fn limit(&mut self, rows: usize) {
         match self {
             Self::Here(scan) => scan.limit(rows),
-            Self::There(_) => {}
+            Self::There(_) | Self::Widened(_) => {}
         }
     }
 
@@ -202,6 +210,7 @@ impl Scan {
         match self {
             Self::Here(scan) => scan.rows_about(),
             Self::There(scan) => scan.rows_about(),
+            Self::Widened(scan) => scan.stored.rows_about(),
         }
     }
 
@@ -209,7 +218,7 @@ impl Scan {
     pub fn rows_expected(&self) -> Option<usize> {
         match self {
             Self::Here(scan) => Some(scan.rows_expected()),
-            Self::There(_) => None,
+            Self::There(_) | Self::Widened(_) => None,
         }
     }
 
@@ -218,6 +227,7 @@ impl Scan {
         match self {
             Self::Here(scan) => scan.counts(),
             Self::There(scan) => scan.counts(),
+            Self::Widened(scan) => scan.stored.counts(),
         }
     }
 
@@ -230,6 +240,7 @@ impl Scan {
         match self {
             Self::Here(scan) => Ok(scan.next_batch()?),
             Self::There(scan) => scan.next_batch(),
+            Self::Widened(scan) => scan.next_batch(),
         }
     }
 }
@@ -391,9 +402,17 @@ impl Cluster {
 
         let scans = sets.map(|(bucket, replica_set)| async move {
             let held = held.get(&replica_set.id).map_or(&[][..], Vec::as_slice);
-            let request = SetScan { request, held };
-            let open_now = self.open_scan((bucket, replica_set), request, from);
-            let scan = moments.open(replica_set.id, request, Box::pin(open_now)).await?;
+            let former = catalog.former_table(bucket, request.table);
+            let of_former =
+                former.map(|one| Box::new(ScanRequest { table: one.id, ..request.clone() }));
+            let asked = SetScan { request: of_former.as_deref().unwrap_or(request), held };
+            let open_now = self.open_scan((bucket, replica_set), asked, from);
+            let mut scan = moments.open(replica_set.id, asked, Box::pin(open_now)).await?;
+            if let Some(former) = former
+                && let Some(table) = catalog.table_by_id(request.table)
+            {
+                scan = former_windows::widened(scan, former, table);
+            }
             // A replica that may lag cannot be waited for.
             if !matches!(from, ReadFrom::Any { stale } if !stale.is_zero()) {
                 view.note_scan(scan.seen_commits());

@@ -23,7 +23,7 @@ use session::Session;
 use statements::sources::run::{SourceRun, record_error};
 use values::error::{Error, Result};
 
-use crate::schedules::tasks::owner_session;
+use statements::supervision::owner_session;
 
 /// Returns the tasks of the sources and subscriptions that are enabled.
 pub(crate) fn due(catalog: &Catalog) -> Vec<Arc<dyn Task>> {

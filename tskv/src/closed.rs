@@ -51,7 +51,7 @@ impl Change {
                 changes.iter().all(|change| change.suits(kept))
             }
             Self::Checksum | Self::End { .. } | Self::Close(_) | Self::Resolve(_) => true,
-            Self::SwitchLog(_) => true,
+            Self::SwitchLog(_) | Self::Expire { .. } | Self::Copied { .. } => true,
             Self::Write(_)
             | Self::DeleteRows(_)
             | Self::Move { .. }

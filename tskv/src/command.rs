@@ -39,6 +39,8 @@ const MOVE_KEYLESS: u8 = 15;
 const ROWS: u8 = 16;
 const FILL: u8 = 17;
 const SWITCH_LOG: u8 = 18;
+const EXPIRE: u8 = 19;
+const COPIED: u8 = 20;
 /// Version, kind, session, sequence and time.
 const HEAD_BYTES: usize = 26;
 
@@ -59,6 +61,10 @@ pub(crate) enum Change {
     DeleteRows(Points),
     /// The rows of some series within some times are deleted.
     DeleteMatching { table: TableId, filter: SeriesFilter, times: TimeRange },
+    /// The rows of a table within some times expire. The states of a closed vnode stay.
+    Expire { table: TableId, times: TimeRange },
+    /// Nothing changes. Up to here, a table has got just the rows of the one that it replaces.
+    Copied { table: TableId },
     /// All rows of a table get a value for a new field.
     Fill { table: TableId, fill: Fill },
     /// Rows are deleted and others written in their stead.
@@ -182,6 +188,22 @@ pub fn encode_delete_matching(
     out.into()
 }
 
+/// Encodes the expiry of a table's rows within some times. Nodes up to 0.3.0 do not read it.
+pub fn encode_expire(id: WriteId, time_ns: i64, table: TableId, times: TimeRange) -> Bytes {
+    let mut out = begin(EXPIRE, id, time_ns);
+    out.put_u32(table.0);
+    out.put_i64(times.min);
+    out.put_i64(times.max);
+    out.into()
+}
+
+/// Encodes the end of the rows that a rewrite has copied. Nodes up to 0.3.0 do not read it.
+pub fn encode_copied(id: WriteId, time_ns: i64, table: TableId) -> Bytes {
+    let mut out = begin(COPIED, id, time_ns);
+    out.put_u32(table.0);
+    out.into()
+}
+
 /// Encodes the value that the rows of a table get for a new field. Nodes before package version 0.3.0 do not read it.
 pub fn encode_fill(id: WriteId, time_ns: i64, table: TableId, fill: &Fill) -> Bytes {
     let mut out = begin(FILL, id, time_ns);
@@ -295,6 +317,11 @@ impl Command {
             FILL => {
                 Change::Fill { table: TableId(reader.u32()?), fill: Fill::decode(&mut reader)? }
             }
+            EXPIRE => Change::Expire {
+                table: TableId(reader.u32()?),
+                times: TimeRange { min: reader.i64()?, max: reader.i64()? },
+            },
+            COPIED => Change::Copied { table: TableId(reader.u32()?) },
             ROWS => rows::take_rows(&mut reader)?,
             CHECKSUM => Change::Checksum,
             SWITCH_LOG => Change::SwitchLog(records::LogSwitch::decode(&mut reader)?),
@@ -343,6 +370,8 @@ impl Change {
             | Self::Rows(_)
             | Self::Resolve(_)
             | Self::DeleteMatching { .. }
+            | Self::Expire { .. }
+            | Self::Copied { .. }
             | Self::Fill { .. }
             | Self::Checksum
             | Self::SwitchLog(_)
@@ -377,6 +406,8 @@ impl Change {
                 changes.iter().flat_map(Self::batches).collect()
             }
             Self::DeleteMatching { .. }
+            | Self::Expire { .. }
+            | Self::Copied { .. }
             | Self::Fill { .. }
             | Self::Rows(_)
             | Self::Checksum

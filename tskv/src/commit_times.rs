@@ -69,7 +69,9 @@ impl CommitTimes {
 
     pub(crate) fn note(&mut self, change: &Change, step: CommitStep, catalog_version: u64) {
         let tables = match change {
-            Change::DeleteMatching { table, .. } | Change::Fill { table, .. } => vec![*table],
+            Change::DeleteMatching { table, .. }
+            | Change::Expire { table, .. }
+            | Change::Fill { table, .. } => vec![*table],
             Change::Rows(batch) if batch.has_writes() => vec![rowstore::CONTROL_TABLE],
             _ => change.batches().iter().map(|points| points.table).collect(),
         };

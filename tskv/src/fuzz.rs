@@ -246,6 +246,8 @@ fn commands_under_mutation() {
         encode_write(id, 5, &[points()]),
         encode_write(id, 5, &[Points { keyless: true, ..points() }]),
         crate::encode_delete_rows(id, 5, &keys),
+        crate::encode_expire(id, 5, TableId(7), TimeRange { min: 1, max: 9 }),
+        crate::encode_copied(id, 5, TableId(7)),
         crate::encode_delete_matching(id, 5, TableId(7), (&filter, TimeRange { min: 1, max: 9 })),
         crate::encode_checksum(id, 5),
         crate::encode_end(id, 5, 7),

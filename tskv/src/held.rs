@@ -65,6 +65,7 @@ impl Overlay<'_> {
                 let series = self.series.matching(table, &filter)?;
                 self.delete(table, Deleted::Series(series, times));
             }
+            Change::Expire { table, times } => self.delete(table, Deleted::All(times)),
             Change::Fill { table, fill } => self.delete(table, Deleted::Filled(fill)),
             _ => return Err(Error::Command(Malformed("not a write or a delete".to_owned()))),
         }

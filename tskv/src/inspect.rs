@@ -442,6 +442,8 @@ pub fn changes(disk: &dyn Disk, path: &Path) -> Result<Table> {
                 Recorded::DeleteMatching { table, .. } => {
                     format!("delete a range of table {table}")
                 }
+                Recorded::Expire { table, .. } => format!("expire a range of table {table}"),
+                Recorded::Copied { table } => format!("end the copied rows of table {table}"),
                 Recorded::Fill { table, .. } => format!("fill a field of table {table}"),
                 Recorded::Keys(keys) => format!("write {} keys of ordinary tables", keys.len()),
             };

@@ -81,10 +81,10 @@ mod windows;
 pub use checksum::VnodeChecksum;
 pub use command::{
     CommitStep, Move, Outcome, Prepare, RecordedChange, Resolve, RowCommit, adds_rows, commit_step,
-    encode_checksum, encode_close, encode_delete_matching, encode_delete_rows, encode_end,
-    encode_fill, encode_log_switch, encode_move, encode_prepare, encode_resolve, encode_rows,
-    encode_transaction, encode_write, recorded_changes, renumber, row_bytes, row_commit,
-    rows_written,
+    encode_checksum, encode_close, encode_copied, encode_delete_matching, encode_delete_rows,
+    encode_end, encode_expire, encode_fill, encode_log_switch, encode_move, encode_prepare,
+    encode_resolve, encode_rows, encode_transaction, encode_write, recorded_changes, renumber,
+    row_bytes, row_commit, rows_written,
 };
 pub use commit_times::SeenCommits;
 pub use compaction::{CompactionReport, CompactionRequest, CompactionTotals};

@@ -314,7 +314,9 @@ impl Footprint {
             Change::Transaction { changes, .. } | Change::Prepare { changes, .. } => {
                 changes.iter().for_each(|change| self.add(change));
             }
-            Change::DeleteMatching { table, .. } | Change::Fill { table, .. } => {
+            Change::DeleteMatching { table, .. }
+            | Change::Expire { table, .. }
+            | Change::Fill { table, .. } => {
                 self.tables.insert(*table);
                 self.filtered.insert(*table);
             }

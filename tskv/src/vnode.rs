@@ -403,18 +403,19 @@ impl Vnode {
                 state.closed = Some(Arc::new(narrowed.unwrap_or(wanted)));
             }
             Change::Fill { table, fill } => {
-                let (order, rows) =
-                    (state.arrive(table, index, TimeRange::ALL), Deleted::Filled(fill));
-                state.mutable.delete(order, Arc::new(Tombstone { index, table, rows }));
+                state.mask(TimeRange::ALL, Tombstone { index, table, rows: Deleted::Filled(fill) });
             }
+            Change::Expire { table, times } if state.closed.is_none() => {
+                state.mask(times, Tombstone { index, table, rows: Deleted::All(times) });
+            }
+            Change::Expire { .. } | Change::Copied { .. } => {}
             Change::DeleteMatching { table, filter, times } => {
                 let rows = if filter.is_empty() {
                     Deleted::All(times)
                 } else {
                     Deleted::Series(self.series.matching(table, &filter)?, times)
                 };
-                let order = state.arrive(table, index, times);
-                state.mutable.delete(order, Arc::new(Tombstone { index, table, rows }));
+                state.mask(times, Tombstone { index, table, rows });
             }
         }
         Ok(())
@@ -588,6 +589,12 @@ impl Vnode {
 }
 
 impl State {
+    /// Adds a tombstone that changes rows within some times.
+    fn mask(&mut self, times: TimeRange, tombstone: Tombstone) {
+        let order = self.arrive(tombstone.table, tombstone.index, times);
+        self.mutable.delete(order, Arc::new(tombstone));
+    }
+
     fn arrive(&mut self, table: TableId, index: u64, times: TimeRange) -> u64 {
         self.commits.note_change(table, index, times);
         self.arrivals += 1;

@@ -119,9 +119,17 @@ impl ColdTier {
     /// # Errors
     /// The first failure of the store or a node.
     pub fn settle(&self, database: DatabaseId) -> BoxFuture<'_, Result<()>> {
+        self.settle_buckets(self.meta.catalog().database_buckets(database))
+    }
+
+    /// Does the same for some buckets.
+    ///
+    /// # Errors
+    /// The first failure of the store or a node.
+    pub fn settle_buckets(&self, buckets: Vec<Arc<meta::Bucket>>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let (catalog, now) = (self.meta.catalog(), self.cluster.old_by_ns());
-            for bucket in catalog.database_buckets(database) {
+            for bucket in buckets {
                 for set in bucket
                     .replica_sets
                     .iter()

@@ -1,38 +1,75 @@
 //! Makes expiry wait for the subscriptions that may not have sent the rows, while the disk has room.
 
-use meta::{ExpiringRows, JournalCommand, ReaderKind, ReaderReport};
+use meta::{
+    Command, ExpiringRows, ExpiryCommand, ExpiryHold, Formats, JournalCommand, ReaderKind,
+    ReaderReport,
+};
+use model::{DatabaseId, TableId};
 
 use super::{ChangeLog, submit};
 use crate::Cluster;
 use crate::error::Result;
 
 impl ChangeLog {
-    /// Returns whether a retention policy may delete rows now. The readers know of it then.
-    pub async fn admit_expiry(&self, rows: ExpiringRows) -> Result<bool> {
-        admit(&self.cluster, rows, self.cluster.space.is_filling()).await
+    /// Returns why chunks may not be dropped yet. If they may, the readers know of it.
+    pub async fn admit_expiry(&self, rows: ExpiringRows) -> Result<Option<String>> {
+        admit(&self.cluster, rows, self.is_expiry_urgent()).await
+    }
+
+    /// Returns whether the disk of this node is so full that expiry waits for nothing.
+    pub fn is_expiry_urgent(&self) -> bool {
+        self.cluster.space.is_filling()
+    }
+
+    /// Notes in the catalog why the retention policy of a table waits, or that it does not.
+    pub async fn note_hold(
+        &self,
+        database: DatabaseId,
+        table: TableId,
+        reason: Option<String>,
+    ) -> Result<()> {
+        note_hold(&self.cluster, database, Some(table), reason).await
     }
 }
 
-/// Returns whether rows may expire now. The readers know of it then.
+/// Returns why rows may not expire yet. If they may, the readers know of it.
 pub(crate) async fn admit(
     cluster: &Cluster,
     rows: ExpiringRows,
     needs_space: bool,
-) -> Result<bool> {
+) -> Result<Option<String>> {
     let (mut reports, catalog) = (cluster.meta.readers().await?.readers, cluster.catalog());
     reports.retain(|one| one.reader.feeds(&catalog, rows.database));
     for ReaderReport { reader, .. } in reports.iter().filter(|one| is_behind(one, rows)) {
         let reader = &reader.name.name;
         if !needs_space {
             tracing::warn!(reader, ?rows, "expired rows wait for a subscription");
-            return Ok(false);
+            return Ok(Some(format!("subscription \"{reader}\" may not have sent the rows")));
         }
         tracing::warn!(reader, ?rows, "the disk is filling, so rows expire that may not be sent");
     }
     if !reports.is_empty() {
         submit(cluster, JournalCommand::NoteExpiry(rows)).await?;
     }
-    Ok(true)
+    Ok(None)
+}
+
+/// Notes what holds back the policy of a table, or else the TTL, if that has changed.
+pub(crate) async fn note_hold(
+    cluster: &Cluster,
+    database: DatabaseId,
+    table: Option<TableId>,
+    reason: Option<String>,
+) -> Result<()> {
+    let catalog = cluster.catalog();
+    let known = catalog.database_by_id(database).and_then(|one| one.expired.hold(table));
+    let may_note = catalog.uses_formats(Formats::EXPIRY) && !catalog.is_read_only();
+    if may_note && known.map(|hold| &hold.reason) != reason.as_ref() {
+        let since_ns = known.map_or_else(|| cluster.clock.now_ns(), |hold| hold.since_ns);
+        let hold = reason.map(|reason| ExpiryHold { reason, since_ns });
+        cluster.meta.submit(&Command::Expiry(ExpiryCommand::Hold(database, table, hold))).await?;
+    }
+    Ok(())
 }
 
 /// Unread records count too: if they overflow, a copy must replace them.

@@ -6,14 +6,15 @@
 
 use std::collections::HashMap;
 
-use meta::{Bucket, Command, ExpiringRows, ReplicaSet};
-use model::time::Span;
-use model::windows::KeptStates;
+use meta::{Bucket, Catalog, Command, Database, ExpiringRows, Expiry, ReplicaSet, Schedule};
+use model::time::{DAY_NS, Span};
+use model::windows::{KeptStates, window_of};
 use model::{DatabaseId, TimeRange, VnodeId};
 use parking_lot::Mutex;
 
 use crate::Cluster;
-use crate::change_log::{self, check_writable};
+use crate::change_log::check_writable;
+use crate::change_log::expiry::{admit, note_hold};
 use crate::error::{Error, Result};
 use crate::rpc::server::APPLY_TIMEOUT;
 
@@ -38,10 +39,12 @@ impl Cluster {
     ) -> Result<()> {
         let (catalog, now) = (self.meta.catalog(), self.old_by_ns());
         let Some(found) = catalog.database_by_id(database) else { return Ok(()) };
-        let Span::Ns(ttl) = found.options.ttl else { return Ok(()) };
+        let Span::Ns(ttl) = found.options.ttl else {
+            return Box::pin(note_hold(self, database, None, None)).await;
+        };
         let old = TimeRange { min: i64::MIN, max: now.saturating_sub(ttl) };
-        // A subscription that holds a bucket holds the later ones too.
-        let mut is_held = false;
+        // What holds a bucket holds the later ones too.
+        let (mut hold, mut is_unread) = (None, false);
         for bucket in catalog.buckets(database, old) {
             let Some(expiry) = catalog.expiry(&bucket, now) else { continue };
             if found.is_recoverable(&bucket, now) && !ends_grace(&bucket) {
@@ -49,22 +52,31 @@ impl Cluster {
             }
             let rows = ExpiringRows { database, table: None, before_ns: bucket.times.max + 1 };
             let needs_space = takes_scarce_space(self, &bucket);
-            if bucket.thin.is_none()
-                && ((is_held && !needs_space)
-                    || !Box::pin(change_log::expiry::admit(self, rows, needs_space)).await?)
-            {
-                is_held = true;
-                continue;
+            if bucket.thin.is_none() {
+                hold = hold.or_else(|| awaited_copy(&catalog, found, &bucket, ttl));
+                if let Some(reason) = hold.take_if(|_| needs_space) {
+                    tracing::warn!(target: LOG_TARGET, %database, reason, "the disk is filling, so a bucket expires");
+                }
+                if hold.is_none() {
+                    hold = Box::pin(admit(self, rows, needs_space)).await?;
+                }
+                if hold.is_some() {
+                    continue;
+                }
             }
             tracing::info!(target: LOG_TARGET, %database, bucket = %bucket.id, ?expiry, "bucket expired");
             // Older nodes know only the second. Nothing is downsampled while there may be any.
-            let command = match catalog.has_transactions() {
-                true => Command::ExpireBucket { bucket: bucket.id, now },
-                false => Command::DropBucket { bucket: bucket.id },
-            };
+            let command =
+                match catalog.has_transactions() || catalog.uses_formats(meta::Formats::EXPIRY) {
+                    true => Command::ExpireBucket { bucket: bucket.id, now },
+                    false => Command::DropBucket { bucket: bucket.id },
+                };
             self.meta.submit(&command).await?;
+            is_unread |= expiry == Expiry::Drop && self.catalog().bucket(bucket.id).is_some();
         }
-        Ok(())
+        let unread = "the changes of a bucket are not read yet: SHOW READERS tells by which reader";
+        let hold = hold.or_else(|| is_unread.then(|| unread.to_owned()));
+        Box::pin(note_hold(self, database, None, hold)).await
     }
 
     /// Closes all replicas of the buckets of a database that are due for downsampling, so that a compaction makes them thin.
@@ -132,6 +144,24 @@ impl Cluster {
         let id = self.vnodes.next_write(set.1.id);
         Box::pin(self.propose(set, tskv::encode_close(id, self.clock.now_ns(), kept))).await
     }
+}
+
+/// Returns which copy must still read a bucket past the TTL: that of a job, or one in Iceberg.
+fn awaited_copy(
+    catalog: &Catalog,
+    database: &Database,
+    bucket: &Bucket,
+    ttl_ns: i64,
+) -> Option<String> {
+    if let Some(job) = catalog.jobs().find(|job| job.database == database.id) {
+        return Some(format!("job {} is copying table \"{}\"", job.id, job.table));
+    }
+    // From then on its days took no rows, so any later run has seen all of them.
+    let closed_ns = window_of(bucket.times.max, DAY_NS).max.saturating_add(ttl_ns);
+    let closed_ns = Some(closed_ns).max(database.ttl_grace.map(|grace| grace.began_ns()));
+    let is_behind = |copy: &Schedule| copy.progress.succeeded <= closed_ns;
+    let copy = catalog.keeping_copies(database).into_iter().find(|copy| is_behind(copy))?;
+    Some(format!("schedule \"{}\" has not copied the rows", copy.definition.name))
 }
 
 /// Returns whether a bucket is on this node, and its disk is filling.

@@ -90,6 +90,7 @@ impl Moments {
             let source = match &scan {
                 Scan::Here(scan) => Source::Here(scan.snapshot()),
                 Scan::There(scan) => Source::There(scan.clone()),
+                Scan::Widened(_) => unreachable!("a scan is widened after it is opened"),
             };
             self.0.lock().entry(set).or_default().first.push((table, source));
         }

@@ -57,6 +57,7 @@ impl Scan {
                 in_states: scan.rows_in_states(request),
             }),
             Self::There(scan) => Some(scan.state_report()?.share(request)),
+            Self::Widened(scan) => scan.stored.state_share(request),
         }
     }
 
@@ -65,6 +66,7 @@ impl Scan {
         match self {
             Self::Here(scan) => Self::Here(Box::new(scan.only_states(request))),
             Self::There(scan) => Self::There(Box::new(scan.only_states(request))),
+            Self::Widened(scan) => Self::Widened(Box::new(scan.only_states(request))),
         }
     }
 }

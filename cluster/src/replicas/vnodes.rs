@@ -259,7 +259,7 @@ impl Cluster {
             gauge: Arc::clone(&self.gauge),
             cache: Arc::clone(&self.series_cache),
             decoded: Arc::clone(&self.decoded_cache),
-            schemas: self.schemas(),
+            schemas: self.schemas(id),
             bases: self.config.bases.clone(),
             partitions: options
                 .and_then(|options| options.memcache_partitions)
@@ -288,13 +288,17 @@ impl Cluster {
     }
 
     /// Returns what storage may ask of the catalog.
-    fn schemas(&self) -> Schemas {
+    fn schemas(&self, vnode: VnodeId) -> Schemas {
         let (meta, for_windows) = (self.meta.clone(), self.meta.clone());
         let schemas = Schemas::new(move |table| {
             let catalog = meta.catalog();
+            let is_former = || {
+                let bucket = catalog.replica_set_of(vnode).map(|(bucket, _)| bucket);
+                bucket.is_some_and(|bucket| catalog.keeps_former_table(bucket, table))
+            };
             match catalog.table_by_id(table) {
                 Some(schema) => TableStatus::Live(Arc::clone(schema)),
-                None if catalog.table_was_dropped(table) => {
+                None if catalog.table_was_dropped(table) && !is_former() => {
                     TableStatus::Dropped { catalog_version: catalog.version() }
                 }
                 None => TableStatus::Unknown,

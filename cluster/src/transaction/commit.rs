@@ -271,9 +271,11 @@ fn replaceable_tables(
     let replaceable = changes.iter().filter(|held| match &held.change {
         RowChange::Write(points) => cluster.is_replaceable(points.table, points.keyless),
         RowChange::Spilled(rows) => cluster.is_replaceable(rows.table, rows.keyless),
-        RowChange::DeleteRows(_) | RowChange::DeleteMatching { .. } | RowChange::Fill { .. } => {
-            false
-        }
+        RowChange::DeleteRows(_)
+        | RowChange::DeleteMatching { .. }
+        | RowChange::Expire { .. }
+        | RowChange::Copied { .. }
+        | RowChange::Fill { .. } => false,
     });
     replaceable.map(UncommittedChange::table).filter(|table| !is_new(*table)).collect()
 }

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use meta::{Bucket, Catalog, ReplicaSet};
 use model::{DatabaseId, Points, ReplicaSetId, TableId, TimeRange};
 use tskv::{
-    Fill, Move, ScanRequest, SeriesFilter, WriteId, encode_delete_matching, encode_delete_rows,
-    encode_fill, encode_move, encode_write,
+    Fill, Move, ScanRequest, SeriesFilter, WriteId, encode_copied, encode_delete_matching,
+    encode_delete_rows, encode_expire, encode_fill, encode_move, encode_write,
 };
 
 use crate::Cluster;
@@ -52,6 +52,18 @@ pub enum RowChange {
         filter: SeriesFilter,
         /// The times.
         times: TimeRange,
+    },
+    /// Removes the rows within some times, but no downsampled windows. Readers do not send it.
+    Expire {
+        /// The table.
+        table: TableId,
+        /// The times.
+        times: TimeRange,
+    },
+    /// Tells readers that a table has so far got just the rows of the one that it replaces.
+    Copied {
+        /// The table.
+        table: TableId,
     },
     /// Gives all rows a value for a field that the transaction adds.
     Fill {
@@ -112,6 +124,7 @@ impl UncommittedChange {
             RowChange::Write(points) | RowChange::DeleteRows(points) => points.table,
             RowChange::Spilled(rows) => rows.table,
             RowChange::DeleteMatching { table, .. } | RowChange::Fill { table, .. } => *table,
+            RowChange::Expire { table, .. } | RowChange::Copied { table } => *table,
         }
     }
 
@@ -130,7 +143,10 @@ impl UncommittedChange {
                         || points.series.iter().any(|key| may_match(key)))
             }
             RowChange::Spilled(rows) => rows.parts.iter().any(|part| part.times.overlaps(&wanted)),
-            RowChange::DeleteMatching { times, .. } => times.overlaps(&wanted),
+            RowChange::DeleteMatching { times, .. } | RowChange::Expire { times, .. } => {
+                times.overlaps(&wanted)
+            }
+            RowChange::Copied { .. } => false,
             RowChange::Fill { .. } => true,
         }
     }
@@ -264,8 +280,20 @@ fn place(catalog: &Catalog, held: &UncommittedChange, placed: &mut Placed) -> Re
             }
         }
         RowChange::DeleteMatching { table, filter, times } => {
-            let command = encode_delete_matching(NO_ID, 0, *table, (filter, *times));
-            place_in_all(&catalog.buckets(held.database, *times), &command, placed);
+            for bucket in catalog.buckets(held.database, *times) {
+                let stored = catalog.former_table(&bucket, *table).map_or(*table, |one| one.id);
+                let command = encode_delete_matching(NO_ID, 0, stored, (filter, *times));
+                place_in_all(&[bucket], &command, placed);
+            }
+        }
+        RowChange::Expire { table, times } => {
+            let mut buckets = catalog.buckets(held.database, *times);
+            buckets.retain(|bucket| bucket.thin.is_none());
+            place_in_all(&buckets, &encode_expire(NO_ID, 0, *table, *times), placed);
+        }
+        RowChange::Copied { table } => {
+            let command = encode_copied(NO_ID, 0, *table);
+            place_in_all(&catalog.buckets(held.database, TimeRange::ALL), &command, placed);
         }
         RowChange::Fill { table, fill } => {
             let command = encode_fill(NO_ID, 0, *table, fill);

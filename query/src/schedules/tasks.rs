@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meta::{Outcome, Run, ScheduleDefinition, ScheduleKind};
+use meta::{Outcome, Run, ScheduleKind};
 use model::Dialect;
 use runtime::database::QueryRuntime;
 use runtime::database::threads::caught;
@@ -12,7 +12,7 @@ use runtime::database::usage::Counted;
 use session::Session;
 use values::error::{Error, Result};
 
-use statements::supervision::Supervision;
+use statements::supervision::{Supervision, owner_session};
 
 /// How long a run may take, unless it is a backup or an Iceberg copy.
 const RUN_TIMEOUT: &str = "1h";
@@ -26,7 +26,7 @@ fn task<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>
         ScheduleKind::Rule => super::rules::run(session, run).boxed(),
         ScheduleKind::Alert => statements::alerts::run::run(session, run).boxed(),
         ScheduleKind::ContinuousQuery => crate::influxql::continuous::run(session, run).boxed(),
-        ScheduleKind::Retention => session::timescale::chunks::apply_retention(session).boxed(),
+        ScheduleKind::Retention => statements::expiry::apply_retention(session),
         ScheduleKind::Iceberg => statements::iceberg::run_scheduled(session, &run.schedule).boxed(),
         ScheduleKind::Backup => statements::backups::scheduled::run(session, &run.schedule).boxed(),
     }
@@ -53,24 +53,4 @@ async fn supervised(database: &Arc<QueryRuntime>, run: &Run) -> Result<()> {
     let text = format!("{} {}", definition.kind.name(), definition.name);
     let supervision = Supervision::begin(&session, "SCHEDULE", text)?;
     supervision.run(Some(Counted::Queries), task(&session, run)).await
-}
-
-pub(crate) fn owner_session(
-    database: &Arc<QueryRuntime>,
-    definition: &ScheduleDefinition,
-) -> Result<Session> {
-    let catalog = database.catalog();
-    let owner = catalog.user_by_id(definition.owner);
-    let owner =
-        owner.ok_or_else(|| Error::new("28000", "the owner of the schedule was dropped"))?;
-    let dropped = || Error::new("3D000", "the tenant or database of the schedule was dropped");
-    let tenant = catalog.tenant_by_id(definition.tenant).ok_or_else(dropped)?;
-    let name = match definition.database {
-        Some(id) => &catalog.database_by_id(id).ok_or_else(dropped)?.name,
-        None => meta::FIRST_DATABASE,
-    };
-    Session::of_owner(database, owner, tenant, name).map_err(|_| {
-        let message = format!("the owner \"{}\" is not a member of the tenant", owner.name);
-        Error::new("42501", message)
-    })
 }

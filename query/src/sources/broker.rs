@@ -23,7 +23,7 @@ use values::error::{Error, Result};
 use super::clock::RowClock;
 use super::rows::CopyText;
 use super::{debezium, lines, rows};
-use crate::schedules::tasks::owner_session;
+use statements::supervision::owner_session;
 
 const SAVEPOINT: &str = "messages";
 /// Into how many parts the messages are split after a refusal.

@@ -224,6 +224,12 @@ fn cold_rows_in_a_store_answer_as_those_on_disk() {
 }
 
 #[test]
+fn expiry_loses_nothing_that_windows_and_copies_must_keep() {
+    let is_long = std::env::var_os("CNOSDB_FEED_KILLS").is_some();
+    run_script("expiry.py", if is_long { &[] } else { &["Local", "Edge", "Subscriber"] });
+}
+
+#[test]
 fn other_engines_read_the_iceberg_copies_in_a_store() {
     run_on_store(
         "lake.py",

@@ -21,6 +21,10 @@ pub enum RecordedChange {
     DeleteRows(Points),
     /// The rows of some series within some times were deleted.
     DeleteMatching { table: TableId, filter: SeriesFilter, times: TimeRange },
+    /// The rows of a table within some times expired.
+    Expire { table: TableId, times: TimeRange },
+    /// The earlier records of a table only brought it the rows of the one that it replaces.
+    Copied { table: TableId },
     /// All rows of a table got a value for a new field.
     Fill { table: TableId, fill: Fill },
     /// Keys of ordinary tables were written, in ascending order.
@@ -52,6 +56,8 @@ pub fn recorded_changes(record: &Record) -> Decoded<Vec<RecordedChange>> {
         Change::DeleteMatching { table, filter, times } => {
             vec![RecordedChange::DeleteMatching { table, filter, times }]
         }
+        Change::Expire { table, times } => vec![RecordedChange::Expire { table, times }],
+        Change::Copied { table } => vec![RecordedChange::Copied { table }],
         Change::Fill { table, fill } => vec![RecordedChange::Fill { table, fill }],
         Change::Rows(batch) => vec![RecordedChange::Keys(batch.with_former(&record.notes)?)],
         Change::Close(_) => Vec::new(),
@@ -75,6 +81,7 @@ impl Change {
         match self {
             Self::Write(_) | Self::DeleteRows(_) | Self::Move { .. } | Self::Close(_) => true,
             Self::DeleteMatching { .. } | Self::Fill { .. } => true,
+            Self::Expire { .. } | Self::Copied { .. } => true,
             Self::Rows(batch) => batch.has_writes(),
             Self::Transaction { changes, .. } => changes.iter().any(Self::is_recorded),
             Self::Prepare { .. } | Self::Resolve(_) => false,

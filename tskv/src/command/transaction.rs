@@ -6,8 +6,8 @@ use model::wire::{Decoded, Reader, Write, malformed};
 use model::{NodeId, TransactionId};
 
 use super::{
-    CLOSE, Change, Command, DELETE_MATCHING, DELETE_ROWS, FILL, HEAD_BYTES, MOVE, MOVE_KEYLESS,
-    PREPARE, RESOLVE, ROWS, TRANSACTION, WRITE, WRITE_KEYLESS, begin,
+    CLOSE, COPIED, Change, Command, DELETE_MATCHING, DELETE_ROWS, EXPIRE, FILL, HEAD_BYTES, MOVE,
+    MOVE_KEYLESS, PREPARE, RESOLVE, ROWS, TRANSACTION, WRITE, WRITE_KEYLESS, begin,
 };
 use crate::sessions::WriteId;
 
@@ -103,7 +103,7 @@ fn take_commands<'a>(reader: &mut Reader<'a>) -> Decoded<Vec<&'a [u8]>> {
         match command.get(1).copied() {
             Some(
                 WRITE | WRITE_KEYLESS | MOVE | MOVE_KEYLESS | DELETE_ROWS | DELETE_MATCHING | ROWS
-                | FILL | CLOSE,
+                | FILL | CLOSE | EXPIRE | COPIED,
             ) => Ok(command),
             _ => malformed("a transaction contains only writes and deletes"),
         }

@@ -73,6 +73,8 @@ pub struct Settings {
     block: Option<Block>,
     /// Whether rows are read where they are led, whatever is set: so it is while rows are changed.
     pub reads_leaders: bool,
+    /// Whether expired rows count while they are stored, as they do while a table is copied.
+    pub reads_expired: bool,
     /// Whether the cluster refused writes when the last statement began.
     is_hot_standby: bool,
     /// The search path that the session began with.

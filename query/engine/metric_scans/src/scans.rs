@@ -12,7 +12,6 @@ use futures::future::BoxFuture;
 use model::schema::time_type;
 use model::time::DAY_NS;
 use model::time::MILLISECOND_NS;
-use model::time::Span;
 use model::windows::{WindowSet, window_of};
 use model::{ColumnId, TableSchema, TimeRange, ValueType};
 use promql::{Matcher, Test};
@@ -41,14 +40,7 @@ impl Scope {
             notices: ScanNotices::default(),
             view: self.instance.cluster().read_view().into(),
             transaction: None,
-        }
-    }
-
-    /// Returns the time before which rows have outlived the TTL.
-    fn oldest_ns(&self, database: &meta::Database) -> i64 {
-        match database.options.ttl {
-            Span::Infinite => i64::MIN,
-            Span::Ns(ttl) => self.instance.old_by_ns().saturating_sub(ttl),
+            reads_expired: false,
         }
     }
 
@@ -62,7 +54,8 @@ impl Scope {
         let min = times_ms.start().saturating_mul(MILLISECOND_NS);
         let max = times_ms.end().saturating_mul(MILLISECOND_NS).saturating_add(MILLISECOND_NS - 1);
         Box::pin(async move {
-            let oldest_ns = self.oldest_ns(self.database()?);
+            let oldest_ns =
+                self.database()?.visible_from(selected.table.id, self.instance.old_by_ns());
             let request =
                 request(&selected, wants_samples, TimeRange { min: min.max(oldest_ns), max });
             let mut parts = self.scan(&request, context).await?;

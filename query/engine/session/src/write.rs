@@ -12,6 +12,7 @@
 //! | `defaults`   | what a new row gets where it leaves a column out                             |
 //! | `fill`       | what the existing rows get for a new column                                  |
 //! | `rewrite`    | rows copied into a new definition, beside writers                            |
+//! | `expired`    | hidden rows: copies take them along, and late rows show them again           |
 //! | `conflict`   | ON CONFLICT, and rows merged with those they update                          |
 //! | `grouped`    | small INSERTs that look for their keys, and commit with other sessions       |
 //! | `ordinary`   | all changes of ordinary tables: their transaction, and what they need of it  |
@@ -24,6 +25,7 @@ pub mod commit;
 pub mod conflict;
 pub mod copy;
 pub mod defaults;
+pub mod expired;
 pub mod fill;
 pub mod first_row;
 mod grouped;

@@ -27,8 +27,17 @@ use values::quoting;
 use crate::backups::own_identities;
 use crate::nodes::require_formats;
 use crate::output::Output;
+use crate::supervision::owner_session;
 
 const TABLES_MAX: usize = 1_000;
+/// How often a copy is tried for the sake of expiry.
+const ATTEMPTS_MAX: u32 = 5;
+
+/// The part that one table has in a regular copy.
+pub(crate) struct KeepingCopy {
+    pub(crate) schedule: Arc<Schedule>,
+    statement: CopyInto,
+}
 
 #[derive(Clone, Copy, Default)]
 struct Options {
@@ -85,16 +94,57 @@ pub fn run_scheduled<'a>(
     schedule: &'a Schedule,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let ScheduleDefinition { name, text, .. } = &schedule.definition;
-        let broken =
-            || Error::new(sqlstate::DATA_CORRUPTED, format!("schedule \"{name}\" cannot be read"));
-        let Some(Statement::CopyInto(mut statement)) = parse_one(text)? else {
-            return Err(broken());
-        };
-        let CopyIntoWhat::Iceberg(what) = &mut statement.what else { return Err(broken()) };
-        what.every_ns = None;
-        crate::copy_into::copy_into(session, &statement).await.map(drop)
+        crate::copy_into::copy_into(session, &statement_of(schedule)?).await.map(drop)
     })
+}
+
+/// Returns the regular copies of a committed table that may keep its expired rows.
+pub(crate) fn keeping_copies(session: &Session, table: &TableSchema) -> Result<Vec<KeepingCopy>> {
+    let (catalog, mut copies) = (session.database().catalog(), Vec::new());
+    let found = catalog.database_by_id(table.database).zip(catalog.table_by_id(table.id));
+    let Some((database, table)) = found else { return Ok(copies) };
+    for schedule in catalog.keeping_copies(database) {
+        let mut statement = statement_of(&schedule)?;
+        let name = vec![database.name.clone(), table.name.clone()];
+        if let CopyIntoWhat::Iceberg(what) = &mut statement.what
+            && !matches!(&what.of, LinesOf::Table(other) if *other != name)
+        {
+            what.of = LinesOf::Table(name);
+            copies.push(KeepingCopy { schedule, statement });
+        }
+    }
+    Ok(copies)
+}
+
+impl KeepingCopy {
+    /// Brings it up to date now, as the owner of its schedule.
+    pub(crate) async fn update(&self, session: &Session) -> Result<()> {
+        let owner = Arc::new(owner_session(session.database(), &self.schedule.definition)?);
+        let mut attempt = 1;
+        loop {
+            match crate::copy_into::copy_into(&owner, &self.statement).await {
+                // The schedule may run at the same time.
+                Err(error)
+                    if error.sqlstate == sqlstate::SERIALIZATION_FAILURE
+                        && attempt < ATTEMPTS_MAX =>
+                {
+                    attempt += 1
+                }
+                outcome => return outcome.map(drop),
+            }
+        }
+    }
+}
+
+/// Returns the statement of one run of a schedule.
+fn statement_of(schedule: &Schedule) -> Result<CopyInto> {
+    let ScheduleDefinition { name, text, .. } = &schedule.definition;
+    let broken =
+        || Error::new(sqlstate::DATA_CORRUPTED, format!("schedule \"{name}\" cannot be read"));
+    let Some(Statement::CopyInto(mut statement)) = parse_one(text)? else { return Err(broken()) };
+    let CopyIntoWhat::Iceberg(what) = &mut statement.what else { return Err(broken()) };
+    what.every_ns = None;
+    Ok(*statement)
 }
 
 impl Options {

@@ -29,6 +29,7 @@ mod describe_rows;
 mod dump;
 pub mod event_tables;
 pub mod execute;
+pub mod expiry;
 mod explain;
 mod external;
 mod functions;

@@ -14,13 +14,14 @@ use futures::{Stream, StreamExt};
 use meta::RateGroup;
 use model::points::batch_bytes;
 use model::sqlstate;
+use runtime::database::QueryRuntime;
 use runtime::database::quotas::Admission;
 use runtime::database::running::Running;
 use runtime::database::threads::caught;
 use runtime::database::usage::{Counted, Counters};
 use session::Session;
 use tokio::time::{Instant, timeout_at};
-use values::error::Result;
+use values::error::{Error, Result};
 use values::token::{self, StatementToken, timed_out};
 
 /// The longest text that is kept of a statement.
@@ -251,4 +252,28 @@ async fn next_before(
         None => Ok(rows.next().await),
         Some(deadline) => timeout_at(deadline, rows.next()).await.map_err(|_| timed_out()),
     }
+}
+
+/// Returns a new session of the owner of a schedule.
+///
+/// # Errors
+/// The owner, its membership or the database is gone.
+pub fn owner_session(
+    database: &Arc<QueryRuntime>,
+    definition: &meta::ScheduleDefinition,
+) -> Result<Session> {
+    let catalog = database.catalog();
+    let owner = catalog.user_by_id(definition.owner);
+    let owner =
+        owner.ok_or_else(|| Error::new("28000", "the owner of the schedule was dropped"))?;
+    let dropped = || Error::new("3D000", "the tenant or database of the schedule was dropped");
+    let tenant = catalog.tenant_by_id(definition.tenant).ok_or_else(dropped)?;
+    let name = match definition.database {
+        Some(id) => &catalog.database_by_id(id).ok_or_else(dropped)?.name,
+        None => meta::FIRST_DATABASE,
+    };
+    Session::of_owner(database, owner, tenant, name).map_err(|_| {
+        let message = format!("the owner \"{}\" is not a member of the tenant", owner.name);
+        Error::new("42501", message)
+    })
 }

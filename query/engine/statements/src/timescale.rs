@@ -29,6 +29,7 @@ use values::time_zone::parse_zoned_timestamp;
 
 use crate::ddl::ordinary::{apply_ddl, in_transaction};
 use crate::ddl::skip;
+use crate::expiry;
 use crate::nodes::require_formats;
 use crate::output::{self, Output};
 use crate::prepare::prepare_statement;
@@ -148,7 +149,7 @@ async fn rows_of(session: &Arc<Session>, call: &Call, arguments: &Arguments) -> 
         Function::ShowChunks | Function::DropChunks => {
             let chunks = Selection::of_call(session, arguments).await?;
             let names = match call.function {
-                Function::DropChunks => chunks.drop_rows(session).await?,
+                Function::DropChunks => expiry::drop_chunks(session, &chunks).await?,
                 _ => chunks.names(session).await?,
             };
             return Ok(names.into_iter().map(|name| vec![name.into()]).collect());
@@ -286,6 +287,8 @@ async fn add_retention(session: &Arc<Session>, arguments: &Arguments) -> Result<
     let every_ns = arguments.text("schedule_interval").map(chunk_length).transpose()?;
     let drop_after = Some(Some(arguments.required("drop_after")?.to_owned()));
     set_options(session, arguments, HypertableOptions { drop_after, ..Default::default() }).await?;
+    // A restored table has this policy already.
+    expiry::reset_policy(session, &table).await?;
     schedule_retention(session, table.database, every_ns).await.map(|()| job_id(&table))
 }
 

@@ -277,6 +277,7 @@ impl TskvTable {
     pub(crate) fn may_have_history(&self) -> bool {
         let database = &self.table.database;
         database.options.ttl != Span::Infinite
+            || database.expired.hidden_before(self.table.table.id).is_some()
             || self.cluster.catalog().has_thin_buckets(database.id)
     }
 
@@ -390,7 +391,9 @@ impl TableRead {
         let ReadTable { database, table, schema, .. } = &self.table;
         let Some(mut request) = self.request(bound_values)? else { return Ok(None) };
         let (asked, now) = (request.times, cluster.old_by_ns());
-        let alive = self.table.alive(now);
+        let reads_expired = options.context.as_ref().is_some_and(|context| context.reads_expired);
+        let min = if reads_expired { i64::MIN } else { database.visible_from(table.id, now) };
+        let alive = TimeRange { min, ..TimeRange::ALL };
         request.times = asked.intersect(&alive);
         let mut scans = self.scans(cluster, options, &request).await?;
         let catalog = cluster.catalog();
@@ -405,7 +408,8 @@ impl TableRead {
             ),
             false => Vec::new(),
         };
-        let mut history = History::new(&catalog, (table, asked), &bands, thin);
+        let mut history =
+            History::new(&catalog, (table, asked), &bands, thin).filter(|_| !reads_expired);
         if let Some(history) = &mut history {
             for band in bands.iter().filter(|_| self.table.reads_history) {
                 let request = ScanRequest { times: band.times, ..request.clone() };
@@ -532,17 +536,6 @@ pub fn computed(filter: Expr) -> Result<Expr> {
 }
 
 impl ReadTable {
-    /// Returns the times of rows that have not outlived the database's TTL.
-    fn alive(&self, now: i64) -> TimeRange {
-        match self.database.options.ttl {
-            Span::Infinite => TimeRange::ALL,
-            Span::Ns(ttl) => {
-                let oldest = now.saturating_sub(ttl);
-                TimeRange { min: oldest, max: i64::MAX }
-            }
-        }
-    }
-
     fn finds_keys(&self, filter: &KeyFilter) -> bool {
         filter.sample().is_some_and(|list| self.push(&list).is_some())
     }

@@ -9,7 +9,6 @@ use datafusion::arrow::datatypes::{Field, Schema, TimestampNanosecondType};
 use expressions::functions::stored::to_stored;
 use meta::Catalog;
 use model::schema::time_type;
-use model::time::Span;
 use model::{TableId, TableSchema, TimeRange};
 use serde::{Deserialize, Serialize};
 use values::error::{Error, Result};
@@ -153,21 +152,6 @@ pub(crate) fn successor<'a>(
 ) -> Option<&'a Arc<TableSchema>> {
     let tenant = catalog.tenant_by_id(catalog.database_by_id(table.database)?.tenant)?;
     catalog.table_by_id(table.id).or_else(|| catalog.table_by_id(tenant.successor(table.id)))
-}
-
-/// Returns the time before which the TTL hides the rows of a table.
-pub(crate) fn hidden_before(catalog: &Catalog, table: &TableSchema, now_ns: i64) -> Option<i64> {
-    match catalog.database_by_id(table.database)?.options.ttl {
-        Span::Ns(ttl_ns) if table.is_series() => Some(now_ns.saturating_sub(ttl_ns)),
-        _ => None,
-    }
-}
-
-/// Returns whether a table may store such rows. A rewrite leaves them out.
-pub(crate) fn has_hidden_rows(catalog: &Catalog, table: &TableSchema, now_ns: i64) -> bool {
-    hidden_before(catalog, table, now_ns).is_some_and(|max| {
-        !catalog.buckets(table.database, TimeRange { min: i64::MIN, max }).is_empty()
-    })
 }
 
 /// Returns the tables whose foreign keys refer to one.

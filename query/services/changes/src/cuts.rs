@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use cluster::{ChangeLog, Cluster, Cut, CutStream, RecordedChange, changes_of};
 use execution::storage_error::storage_error;
-use meta::{Catalog, Reader, ReaderUpdate};
+use meta::{Catalog, Formats, Reader, ReaderUpdate};
 use model::time::Span;
 use model::{Points, ReplicaSetId};
 use session::write::returned::rows_of;
@@ -68,7 +68,7 @@ impl CutReader {
         Ok(Box::new(Self {
             cluster: Arc::clone(cluster),
             reader: reader.clone(),
-            tables: CutTables::new(stream.catalog(), selection),
+            tables: CutTables::new(stream.catalog(), selection, reader.removals.clone()),
             stream,
             reached: after,
             early: None,
@@ -105,7 +105,12 @@ impl CutReader {
         (self.outline, self.records_count, self.has_more) =
             (Outline::default(), 0, cut.bytes > HELD_BYTES_MAX);
         while let Some(records) = self.fetch().await? {
-            if records.iter().any(|(_, change)| deletes_oldest_rows(change)) {
+            // Without a ledger, expiry is a delete of which only the reader's row tells.
+            if !cut.before.uses_formats(Formats::EXPIRY)
+                && records
+                    .iter()
+                    .any(|(_, one)| matches!(one, RecordedChange::DeleteMatching { .. }))
+            {
                 let log = ChangeLog::new(&self.cluster);
                 let now = Box::pin(log.reader(&self.reader.name)).await.map_err(storage_error)?;
                 self.tables.removals = now.map(|reader| reader.removals).unwrap_or_default();
@@ -197,6 +202,9 @@ impl CutReader {
             RecordedChange::Write { mut points, mut is_new } => {
                 self.next_seq += points.rows() as u64;
                 let Some(table) = self.tables.get(points.table) else { return Ok(()) };
+                if self.outline.is_copied(set, self.records_count, points.table) {
+                    return Ok(());
+                }
                 self.outline.anticipate(set, self.records_count, &mut points, &mut is_new)?;
                 let mut runs = Box::pin(written(&self.cluster, &table, points, is_new)).await?;
                 if merges_rows(&table) && self.reached <= self.reader.ahead {
@@ -204,7 +212,10 @@ impl CutReader {
                 }
                 self.push_runs(&table, seq, runs);
             }
-            RecordedChange::DeleteMatching { .. } | RecordedChange::Fill { .. } => {}
+            RecordedChange::DeleteMatching { .. }
+            | RecordedChange::Fill { .. }
+            | RecordedChange::Expire { .. }
+            | RecordedChange::Copied { .. } => {}
         }
         Ok(())
     }
@@ -224,10 +235,6 @@ impl CutReader {
             action: Action::Rows(rows),
         }));
     }
-}
-
-fn deletes_oldest_rows(change: &RecordedChange) -> bool {
-    matches!(change, RecordedChange::DeleteMatching { times, .. } if times.min == i64::MIN && times.max < i64::MAX)
 }
 
 /// Returns whether the reader inserts and deletes one row for all of a series in a microsecond.
@@ -302,9 +309,9 @@ fn gets_all_removals(cluster: &Cluster, table: &Table) -> bool {
     wanted.deletes_rows
         && wanted.deletes_ranges
         && wanted.truncates
-        && catalog
-            .database_by_id(table.schema.database)
-            .is_some_and(|it| it.options.ttl == Span::Infinite)
+        && catalog.database_by_id(table.schema.database).is_some_and(|it| {
+            it.options.ttl == Span::Infinite && it.expired.removed(table.schema.id).is_empty()
+        })
         && catalog
             .table_by_id(table.schema.id)
             .is_some_and(|now| now.hypertable().is_none_or(|it| it.drop_after.is_none()))

@@ -4,6 +4,7 @@
 //! |--------------------|--------------------------------------------------------------|
 //! | `change`, `shape`  | changes of rows by column name, and what their table is like |
 //! | `cuts`             | the changes of a cut, in an order that can be applied        |
+//! | `expired`          | the times that deletes and copies spare at a destination     |
 //! | `scan`             | stored rows: for copies, and for fields that a write omits   |
 //! | `key_set`          | the keys that a copy of an ordinary table must not delete    |
 //! | `body`             | the bytes of `POST /api/v1/changes`                          |
@@ -18,6 +19,7 @@
 mod body;
 mod change;
 mod cuts;
+mod expired;
 mod key_set;
 pub mod receiver;
 mod rejects;

@@ -20,6 +20,7 @@ pub fn points_of(change: &UncommittedChange) -> Option<&Points> {
     match &change.change {
         RowChange::Write(points) | RowChange::DeleteRows(points) => Some(points),
         RowChange::Spilled(_) | RowChange::DeleteMatching { .. } | RowChange::Fill { .. } => None,
+        RowChange::Expire { .. } | RowChange::Copied { .. } => None,
     }
 }
 

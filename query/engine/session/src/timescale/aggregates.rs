@@ -159,6 +159,13 @@ impl Aggregate {
         are_near.then_some(Self { view, database, table, window })
     }
 
+    /// Returns the name of the view, unless some of these states give all its windows.
+    pub(super) fn name_unless_kept(&self, kept: &[meta::Retained]) -> Option<&str> {
+        let needed = self.view.window_set().map(|(id, set)| meta::States::Set(*id, set.clone()));
+        let is_kept = needed.is_some_and(|needed| kept.iter().any(|one| one.states.cover(&needed)));
+        (!is_kept).then_some(&self.view.name)
+    }
+
     /// Does work that computes the view. The users' functions in it run with the privileges of the
     /// view's owner, who has chosen them, and not with those of whoever drops chunks.
     pub(super) async fn computing<T>(

@@ -138,13 +138,10 @@ pub(super) fn compute_unlocked<'a>(
         if assignments.is_none() && !changed.needs_whole_rows() && !names_rows {
             let rows = changed.rows(&[]);
             let count = session.count(&rows, params).await?;
-            if count > NAMED_ROWS_MAX
-                || changed.table.hypertable().is_some_and(|table| table.drop_after.is_some())
-            {
+            if count > NAMED_ROWS_MAX {
                 let plan = planning::physical_plan(session, &rows, params.to_vec()).await?;
                 if let Some(tombstone) = tombstone(&plan, &changed)
-                    && !published::names_rows(session, &changed.table, &tombstone, count)
-                        .unwrap_or(count <= NAMED_ROWS_MAX)
+                    && !published::names_rows(session, &changed.table, &tombstone, count).await?
                 {
                     return Ok(Computed::of_tombstone(tombstone, count));
                 }
@@ -266,7 +263,7 @@ impl Session {
         params: &[ScalarValue],
     ) -> Result<Computed> {
         let count = self.count(&changed.rows(&[]), params).await?;
-        if published::names_rows(self, &changed.table, &tombstone, count) == Some(true) {
+        if published::names_rows(self, &changed.table, &tombstone, count).await? {
             match self.compute(changed, None, params).await {
                 Err(error) if error.sqlstate == sqlstate::PROGRAM_LIMIT_EXCEEDED => {}
                 named => return named,
@@ -407,6 +404,7 @@ impl Session {
                 found => found?,
             };
             self.check(Need::Write(Object::table(database.id, table.id)))?;
+            changes.extend(Box::pin(published::late_deletes(self, &table)).await?);
             let (filter, times) = (SeriesFilter::default(), TimeRange::ALL);
             let change = RowChange::DeleteMatching { table: table.id, filter, times };
             changes.push(UncommittedChange { database: database.id, change });

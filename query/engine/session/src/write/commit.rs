@@ -18,6 +18,7 @@ use values::error::{Error, Result};
 use crate::state::Session;
 use crate::state::transaction::TransactionState;
 use crate::state::transaction::held::WriteSet;
+use crate::write::expired::deletes_of_kept_windows;
 use crate::write::ordinary::check_deferred;
 use catalog::deferred::catalog_conflict;
 use model::sqlstate;
@@ -174,9 +175,13 @@ impl Session {
         }
         if let Some(deferred) = self.deferred() {
             let own = deferred.applied_to(&shared)?;
+            let tenant = own.tenant_by_id(self.identity().tenant);
+            let of_windows =
+                tenant.map(|it| deletes_of_kept_windows(it, &deferred.commands(), &changes));
             changes.retain(|change| {
                 own.table_by_id(change.table()).is_some_and(|one| one.is_series())
             });
+            changes.extend(of_windows.into_iter().flatten());
         }
         Ok(changes)
     }

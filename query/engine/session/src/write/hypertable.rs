@@ -31,6 +31,7 @@ use crate::state::Session;
 use crate::state::transaction::checks::{Expected, NewKeys, Reading};
 use crate::write::change::changed::Assignments;
 use crate::write::conflict::{OnConflict, insert_knowing, on_conflict};
+use crate::write::expired::{first_hidden_time, reopen_chunks};
 use crate::write::grouped;
 use crate::write::insert::name_of;
 use crate::write::new_buckets::make_buckets;
@@ -50,6 +51,7 @@ pub(super) fn append<'a>(
 ) -> BoxFuture<'a, Result<ChangedRows>> {
     Box::pin(async move {
         let target = whole_target(session, table)?;
+        reopen_chunks(session, &target, &rows).await?;
         let hypertable =
             table.hypertable().ok_or_else(|| Error::internal("a hypertable was expected"))?;
         let on = insert.and_then(|(insert, _)| insert.on.as_ref()).filter(|_| rows.num_rows() > 0);
@@ -114,6 +116,9 @@ pub(super) async fn commit_grouped(
         return Ok(None);
     }
     let target = whole_target(session, table)?;
+    if first_hidden_time(&target, rows)?.is_some() {
+        return Ok(None);
+    }
     let points = points_of(session, &target, rows).await?;
     let committed = grouped::insert(session, insert, &target, &points).await?;
     Ok(committed.inspect(|_| session.forget_changes()))
@@ -123,7 +128,9 @@ async fn points_of(session: &Session, target: &Target, rows: &RecordBatch) -> Re
     let columns = rows.columns().iter().zip(&target.columns);
     let stored = columns.map(|(values, column)| to_stored(values, column.arrow().data_type()));
     let stored = stored.collect::<std::result::Result<Vec<_>, _>>()?;
-    let points = target.new_points(&stored, session.now_ns())?;
+    let takes_expired = session.settings.lock().reads_expired;
+    let points =
+        target.new_points(&stored, if takes_expired { i64::MIN } else { session.now_ns() })?;
     if points.len() > 1 || rows.num_rows() > LISTED_VALUES_MAX {
         make_buckets(session.database(), target, &points).await?;
     }

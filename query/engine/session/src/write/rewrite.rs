@@ -5,6 +5,7 @@
 //!
 //! Invariant: no row is lost. That commit fails if the table was written after the last round began.
 
+mod cold;
 mod keyed;
 
 use std::sync::Arc;
@@ -41,6 +42,8 @@ const PART_BYTES: usize = 8 << 20;
 /// A round that is this short is followed by the last one. So is the last of `ROUNDS_MAX`.
 const SHORT_ROUND: Duration = Duration::from_millis(500);
 const ROUNDS_MAX: usize = 10;
+/// How long the last round waits for a cut of the change log.
+const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// So many ranges of times share their commits.
 const RANGES_AT_ONCE: usize = 16;
 
@@ -57,6 +60,12 @@ pub struct Rewrite<'a> {
 struct Staged<'a> {
     table: &'a TableSchema,
     job: &'a RunningJob,
+}
+
+/// The number of some copied rows, and their size in memory.
+struct CopySize {
+    count: usize,
+    bytes: u64,
 }
 
 impl Rewrite<'_> {
@@ -190,15 +199,15 @@ impl Rewrite<'_> {
         Ok(Some((id, commands)))
     }
 
-    /// Commits rows to the copy in parts, in the place of those that it has at the `replaced` times. Returns their number.
+    /// Commits rows to the copy in parts, in the place of those that it has at the `replaced` times.
     async fn copy_ahead(
         &self,
         session: &Arc<Session>,
         copy: &Staged<'_>,
         mut replaced: &[TimeRange],
         mut rows: BoxStream<'static, Result<RecordBatch>>,
-    ) -> Result<usize> {
-        let (mut has_more, mut count) = (true, 0);
+    ) -> Result<CopySize> {
+        let (mut has_more, mut count, mut all_bytes) = (true, 0, 0);
         while has_more {
             let (_aside, mut bytes) = (session.aside(), 0);
             for times in std::mem::take(&mut replaced) {
@@ -212,11 +221,12 @@ impl Rewrite<'_> {
                 count += self.store(session, copy.table, single(batch)).await?;
             }
             has_more = bytes >= PART_BYTES;
+            all_bytes += bytes as u64;
             let _shared = session.without_deferred();
             commit(session).await?;
             session.allow_cancel();
         }
-        Ok(count)
+        Ok(CopySize { count, bytes: all_bytes })
     }
 
     async fn copy_in_rounds(&self, session: &Arc<Session>, copy: &Staged<'_>) -> Result<()> {
@@ -227,20 +237,25 @@ impl Rewrite<'_> {
         for round in 0..ROUNDS_MAX {
             let begun = Instant::now();
             let ranges = if round == 0 {
-                vec![TimeRange::ALL]
+                cold::first_ranges(&cluster.catalog(), database)
             } else {
                 written.take(table_rows).await.map_err(storage_error)?
             };
             let copied = async {
-                for ranges in ranges.chunks(RANGES_AT_ONCE) {
+                for ranges in ranges.chunks(if round == 0 { 1 } else { RANGES_AT_ONCE }) {
                     let mut all = Vec::new();
                     for times in ranges {
                         all.push(self.rows(session, *times).await?);
                     }
                     let (replaced, rows) =
                         (if round > 0 { ranges } else { &[] }, stream::select_all(all).boxed());
-                    let count = self.copy_ahead(session, copy, replaced, rows).await?;
+                    let CopySize { count, bytes } =
+                        self.copy_ahead(session, copy, replaced, rows).await?;
                     self.check_keys(session, copy.table, ranges, count).await?;
+                    if round == 0 {
+                        table_rows += count;
+                        cold::move_copied(session, copy.table, ranges[0], bytes).await;
+                    }
                     table_rows = table_rows.max(count);
                 }
                 Ok::<_, Error>(())
@@ -262,8 +277,36 @@ impl Rewrite<'_> {
             let count = self.store(session, copy.table, self.rows(session, times).await?).await?;
             self.check_keys(session, copy.table, &[times], count).await?;
         }
+        self.tell_slots(session, copy.table).await?;
         session.rely_on(self.old, written.into_mark(), lock);
         Ok(())
+    }
+
+    /// Spares slots a copy of a published table whose rows all stay as they are. Its writers must wait.
+    async fn tell_slots(&self, session: &Session, copy: &TableSchema) -> Result<()> {
+        let (catalog, database) = (session.database().catalog(), copy.database);
+        let tenant = catalog.tenant_by_id(session.identity().tenant);
+        let is_read = catalog.is_recorded(database)
+            && catalog.uses_formats(Formats::EXPIRY)
+            && tenant.is_some_and(|it| it.publications.values().any(|one| one.has(self.old)));
+        let keeps_rows = self.using.is_empty() && have_same_columns(self.old, self.new);
+        let Some(holder) = session.holder().filter(|_| is_read && keeps_rows) else {
+            return Ok(());
+        };
+        // The transaction's own changes of the table are in no record but those of the copy.
+        if holder.held.changes().iter().any(|change| change.table() == self.old.id) {
+            return Ok(());
+        }
+        // Within a cut, the records of two replica sets have no order.
+        let log = cluster::ChangeLog::new(session.database().cluster());
+        if !matches!(tokio::time::timeout(CUT_TIMEOUT, log.cut_now(&[database])).await, Ok(Ok(_))) {
+            tracing::warn!(
+                table = self.old.name,
+                "no cut precedes a rewrite, so slots may send the table again"
+            );
+        }
+        let copied = UncommittedChange { database, change: RowChange::Copied { table: copy.id } };
+        holder.add(vec![copied], &catalog, session.consistency()).map(drop)
     }
 
     async fn rows(
@@ -282,6 +325,14 @@ impl Rewrite<'_> {
         let rows = planning::query(session, &self.selection(&from)?, &params).await?;
         Ok(coalesce_batches(rows).err_into().boxed())
     }
+}
+
+/// Returns whether two hypertables have the same columns, whichever of them are tags.
+pub fn have_same_columns(old: &TableSchema, new: &TableSchema) -> bool {
+    let both = old.hypertable().zip(new.hypertable());
+    both.is_some_and(|(old, new)| {
+        old.time == new.time && old.definition.columns == new.definition.columns
+    })
 }
 
 /// Keeps a hypertable that is about to be created as a copy from acting like the real one. Returns the names that
@@ -304,7 +355,7 @@ fn single(batch: RecordBatch) -> BoxStream<'static, Result<RecordBatch>> {
 }
 
 /// Returns what follows FROM in a query of some times of a table, under its present name, and its parameters.
-fn rows_within(
+pub(super) fn rows_within(
     session: &Session,
     table: &TableSchema,
     times: TimeRange,
@@ -327,8 +378,13 @@ fn rows_within(
 
 fn delete(session: &Session, copy: &TableSchema, times: TimeRange) -> Result<()> {
     let Some(holder) = session.holder() else { return Ok(()) };
-    let change =
-        RowChange::DeleteMatching { table: copy.id, filter: SeriesFilter::default(), times };
+    // A downsampled bucket would refuse a delete, and has no rows of the copy.
+    let change = match session.database().catalog().uses_formats(Formats::EXPIRY) {
+        true => RowChange::Expire { table: copy.id, times },
+        false => {
+            RowChange::DeleteMatching { table: copy.id, filter: SeriesFilter::default(), times }
+        }
+    };
     let delete = vec![UncommittedChange { database: copy.database, change }];
     holder.add(delete, &session.database().catalog(), session.consistency()).map(drop)
 }

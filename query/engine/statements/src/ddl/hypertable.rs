@@ -29,8 +29,8 @@ use values::error::{Error, Result};
 
 use super::replacement::{self, name_of, outlives_rows};
 use super::undecided::{checked_rows, count_checked, refuse_nanoseconds};
-use crate::materialized;
 use crate::nodes::require_formats;
+use crate::{expiry, materialized};
 
 /// The most rows that are updated with the default of a new column.
 const UPDATED_ROWS_MAX: u32 = 500_000;
@@ -44,11 +44,15 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     if age(&new).is_some() && age(&new) != old.as_deref().and_then(age) {
         aggregates_of(session, &new)?;
         schedule_retention(session, new.database, None).await?;
+        expiry::tell_of_downsampling(session, &new);
     }
     let Some(old) = old else {
         tell_layout(session, &new);
         return session.submit_all(commands).await;
     };
+    if age(&new) != age(&old) {
+        expiry::reset_policy(session, &old).await?;
+    }
     let using = match rows {
         Some(RowsChange::Truncate) => {
             let truncate = name_of(session, &old)?.clause("TRUNCATE {0}").statement()?;
@@ -162,15 +166,6 @@ async fn replace(
     using: &[(ColumnId, ast::Expr)],
 ) -> Result<()> {
     session.check(Need::Define(Object::database(old.database)))?;
-    if old.is_series() && outlives_rows(session, old) {
-        let what = format!(
-            "copying the rows of \"{}\", which may have downsampled times or a materialized view,",
-            old.name
-        );
-        return Err(Error::unsupported(what).hint(
-            "create another table WITH (tsdb.hypertable), and fill it with INSERT … SELECT",
-        ));
-    }
     if old.definition().is_none() {
         refuse_nanoseconds(session, old, &name_of(session, old)?, "a hypertable").await?;
     }

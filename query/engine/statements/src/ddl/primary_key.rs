@@ -11,7 +11,7 @@ use session::write::ordinary::atomically;
 use session::write::rewrite::Rewrite;
 use values::error::{Error, Result};
 
-use super::replacement::{outlives_rows, replace};
+use super::replacement::replace;
 use super::tables::require_transactions;
 
 pub(super) async fn add_primary_key(
@@ -26,12 +26,6 @@ pub(super) async fn add_primary_key(
             session.check(Need::Define(Object::database(database.id)))?;
             let columns = keyed_columns(&old, key)?;
             require_transactions(session, "ADD PRIMARY KEY")?;
-            if outlives_rows(session, &old) {
-                let what =
-                    "ADD PRIMARY KEY to a table with downsampled times or a materialized view";
-                return Err(Error::unsupported(what)
-                    .hint("create a table with the key, and fill it with INSERT ... SELECT"));
-            }
             let key_name = checked_key_name(session, (&database, &old.name), key_name.cloned())?;
             let mut new =
                 TableSchema { columns, keyless: false, key_name, ..TableSchema::clone(&old) };

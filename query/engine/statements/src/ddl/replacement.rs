@@ -4,6 +4,8 @@
 //! Invariant: no row is lost. The swap is one commit, which fails if others have changed what was copied. A write to
 //! the old table after it fails (`cluster::table_swap`).
 
+mod windows;
+
 use std::sync::Arc;
 
 use execution::coalesce::coalesce_batches;
@@ -11,9 +13,12 @@ use futures::{StreamExt, TryStreamExt};
 use meta::{AlterTable, Command};
 use model::ordinary::Relation;
 use model::time::Span;
-use model::{TableId, TableSchema, TimeRange};
+use model::{TableId, TableSchema, TimeRange, sqlstate};
 use session::Session;
+use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
+use session::timescale::drops::outliving_states;
+use session::write::expired::{ReadingExpired, hidden_times};
 use session::write::first_row::has_rows;
 use session::write::ordinary::{check_deferred, copy_rows, redefine};
 use session::write::rewrite::Rewrite;
@@ -48,20 +53,14 @@ fn database_name(session: &Session, table: &TableSchema) -> Result<String> {
     name.ok_or_else(|| Error::internal("a table has its database"))
 }
 
-/// Replaces a table in the open transaction. The caller checks privileges, and that nothing outlives the rows.
+/// Replaces a table in the open transaction. The caller checks privileges.
 pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<()> {
     let Rewrite { old, new, .. } = rewrite;
+    let windows = Box::pin(windows::keep(session, rewrite)).await?;
     // COMMIT would not find the table that these checks are for.
     Box::pin(check_deferred(session)).await?;
     let _leaders = ReadingLeaders::begin(session);
-    // An empty table is not worth the commits of a copy beside writers.
-    let is_empty = old.definition().is_none()
-        && !has_rows(session, &[database_name(session, old)?, old.name.clone()]).await?;
-    let copied = if is_empty { None } else { Box::pin(rewrite.copy(session)).await? };
-    let (id, last) = match copied {
-        Some(copied) => copied,
-        None => (copy_at_once(session, rewrite).await?, Vec::new()),
-    };
+    let (id, last) = Box::pin(copy_with_hidden_rows(session, rewrite)).await?;
     if !old.is_series() {
         let old = Some(Arc::new(old.clone()));
         redefine(session, &mut Step { old, rows: Some(RowsChange::Truncate), ..Step::default() })
@@ -71,6 +70,7 @@ pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Res
     if !last.is_empty() {
         commands.insert(0, Command::ExpectTable { table: old.id, version: old.version });
     }
+    commands.extend(windows);
     commands.extend([
         Command::CopyGrants { from: old.id, to: id },
         Command::DropTable { table: old.id },
@@ -81,6 +81,49 @@ pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Res
     commands
         .extend(comments::commands((old.database, &new.name), old.comments.iter().filter(is_left)));
     session.submit_all(commands).await
+}
+
+/// Copies the rows that the TTL hides too, unless they alone break the new definition: no statement can repair them.
+async fn copy_with_hidden_rows(
+    session: &Arc<Session>,
+    rewrite: Rewrite<'_>,
+) -> Result<(TableId, Vec<Command>)> {
+    let (catalog, savepoint, old) = (session.catalog(), session.savepoint(), rewrite.old);
+    let reading = ReadingExpired::begin(session);
+    let error = match Box::pin(copy(session, rewrite)).await {
+        Ok(copied) => return Ok(copied),
+        Err(error) => error,
+    };
+    drop(reading);
+    let is_of_row = ["22", "23"].iter().any(|class| error.sqlstate.starts_with(class));
+    if !is_of_row || hidden_times(&catalog, old, session.database().old_by_ns()).is_none() {
+        return Err(error);
+    }
+    if !outliving_states(&catalog, old).is_empty() {
+        return Err(
+            error.hint("expired rows count until they are downsampled: a longer TTL shows them")
+        );
+    }
+    session.start_again(&savepoint).await;
+    let copied = Box::pin(copy(session, rewrite)).await?;
+    let message = format!(
+        "the rows of \"{}\" that are past the TTL are removed, because they do not fit: {}",
+        old.name, error.message
+    );
+    session.notice(Notice::warning(sqlstate::WARNING, message));
+    Ok(copied)
+}
+
+/// Returns the id of the copy, and the commands that complete it once the old table is dropped.
+async fn copy(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<(TableId, Vec<Command>)> {
+    let old = rewrite.old;
+    // An empty table is not worth the commits of a copy beside writers.
+    let is_empty = old.definition().is_none()
+        && !has_rows(session, &[database_name(session, old)?, old.name.clone()]).await?;
+    if !is_empty && let Some(copied) = Box::pin(rewrite.copy(session)).await? {
+        return Ok(copied);
+    }
+    Ok((copy_at_once(session, rewrite).await?, Vec::new()))
 }
 
 /// Puts a table aside, and copies its rows to a new one, all in the open transaction. Returns the new one's id.

@@ -10,12 +10,14 @@ use std::sync::Arc;
 use cluster::ReadMark;
 use execution::storage_error::storage_error;
 use lake::{DataFile, Directory, Run, SourceTable};
+use meta::{Command, DroppedTimes, ExpiryCommand, Formats};
 use model::time::{DAY_NS, SECOND_NS, Span};
 use model::{BucketId, ColumnId, ReplicaSetId, TableSchema, TimeRange, sqlstate};
 use runtime::database::running::CopyProgress;
 use serde::{Deserialize, Serialize};
 use session::Session;
 use session::state::notice::Notice;
+use session::write::expired::ReadingExpired;
 use values::error::{Error, Result};
 
 use super::source::Source;
@@ -50,12 +52,22 @@ struct Progress {
     /// Whether it was a hypertable or an ordinary table, whose columns keep their ids through a rewrite.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_defined: bool,
+    /// The number of the table's last drop of chunks that the files were sorted by.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last_drop: Option<u64>,
+    /// The time before which dropped chunks were hidden.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    hidden_before_ns: Option<i64>,
 }
 
 struct Update<'a> {
     source: Source<'a>,
     run: Run,
     progress: Progress,
+    /// The days before this one had wholly expired at the last run.
+    expired_before: Option<i64>,
+    /// Whether the last run has read this table, or one that was rewritten to it.
+    is_same_table: bool,
 }
 
 /// Returns the number of rows that were written.
@@ -73,9 +85,7 @@ pub(super) async fn update(
         false => None,
     };
     // Rows before the mark may have columns that another node has just added.
-    if !session.database().meta().catch_up().await {
-        return Err(Error::new(sqlstate::CANNOT_CONNECT_NOW, "the catalog has no leader"));
-    }
+    catch_up(session).await?;
     let source = Source::open(session, table, counted).await?;
     let is_own = is_copy_of(session, &source.database, &run.state.origin).await?;
     if !is_own && run.state.table.take().is_some() && !options.overwrite {
@@ -96,22 +106,14 @@ pub(super) async fn update(
     if progress.keeps_expired {
         check_kept_ttl(&source.database, 0)?;
     }
-    if run.state.table != Some(table.id) {
-        (progress.lost_day, progress.buckets) = (progress.expired_day, Vec::new());
-    }
-    let ttl = source.database.options.ttl;
-    // A longer TTL shows rows again without any write.
-    let shows_more = progress.ttl.replace(ttl).is_some_and(|before| before < ttl);
-    let ends_keeping = !progress.keeps_expired && progress.expired_day.take().is_some();
-    if !set_columns(&source, &mut run, &mut progress) || shows_more || ends_keeping {
-        (progress.mark, progress.ordinary) = (None, None);
-    }
-    let mut update = Update { source, run, progress };
+    let _expired = progress.keeps_expired.then(|| ReadingExpired::begin(session));
+    let mut update = Update::begin(source, run, progress);
     match mark {
-        Some(mark) => Box::pin(update.write_series(mark)).await?,
+        Some(mark) if update.progress.keeps_expired => Box::pin(update.write_keeping(mark)).await?,
+        Some(mark) => Box::pin(update.write_series(mark, BTreeSet::new())).await?,
         None => Box::pin(update.write_ordinary()).await?,
     }
-    let Update { source, mut run, progress } = update;
+    let Update { source, mut run, progress, .. } = update;
     source.check_unaltered()?;
     for field in run.retired_fields() {
         let message = format!(
@@ -125,20 +127,98 @@ pub(super) async fn update(
     Box::pin(run.commit(now_ms)).await.map_err(lake_error)
 }
 
-/// Gives the table's columns their fields. Returns whether the existing files still fit.
-fn set_columns(source: &Source<'_>, run: &mut Run, progress: &mut Progress) -> bool {
-    let (table, catalog) = (&source.table, source.session.database().catalog());
-    let was_defined = std::mem::replace(&mut progress.is_defined, table.definition().is_some());
-    let tenant = catalog.tenant_by_id(source.database.tenant);
-    let is_rewritten = |old| tenant.is_some_and(|tenant| tenant.successor(old) == table.id);
-    let keeps_ids = run.state.table.is_some_and(|old| {
-        old == table.id || (was_defined && progress.is_defined && is_rewritten(old))
-    });
-    let next_column = ColumnId(table.definition().map_or(table.next_column, |one| one.next_column));
-    run.set_columns(SourceTable { id: table.id, columns: &source.columns, keeps_ids, next_column })
+async fn catch_up(session: &Session) -> Result<()> {
+    match session.database().meta().catch_up().await {
+        true => Ok(()),
+        false => Err(Error::new(sqlstate::CANNOT_CONNECT_NOW, "the catalog has no leader")),
+    }
 }
 
-impl Update<'_> {
+impl<'a> Update<'a> {
+    /// Gives the table's columns their fields, and forgets how far it was read if that no longer holds.
+    fn begin(source: Source<'a>, mut run: Run, mut progress: Progress) -> Self {
+        let (table, catalog) = (&source.table, source.session.database().catalog());
+        let tenant = catalog.tenant_by_id(source.database.tenant);
+        let is_rewritten = |old| tenant.is_some_and(|tenant| tenant.successor(old) == table.id);
+        let has_same_id = run.state.table == Some(table.id);
+        let is_same_table = has_same_id || run.state.table.is_some_and(is_rewritten);
+        if !has_same_id {
+            (progress.lost_day, progress.buckets) = (progress.expired_day, Vec::new());
+        }
+        let (ttl, hidden) =
+            (source.database.options.ttl, source.database.expired.hidden_before(table.id));
+        // A longer TTL shows rows again without any write.
+        let has_longer_ttl = progress.ttl.replace(ttl).is_some_and(|before| before < ttl);
+        let hides_less = std::mem::replace(&mut progress.hidden_before_ns, hidden) > hidden;
+        let mut ends_keeping = false;
+        if !progress.keeps_expired {
+            ends_keeping = progress.expired_day.take().is_some();
+            run.state.files.retain(|file| !file.is_expired());
+            progress.last_drop =
+                source.database.expired.dropped(table.id).last().map(|one| one.number);
+        } else if !is_same_table {
+            progress.last_drop = None;
+        }
+        let was_defined = std::mem::replace(&mut progress.is_defined, table.definition().is_some());
+        let keeps_ids = has_same_id || (is_same_table && was_defined && progress.is_defined);
+        let next_column =
+            ColumnId(table.definition().map_or(table.next_column, |one| one.next_column));
+        let columns =
+            SourceTable { id: table.id, columns: &source.columns, keeps_ids, next_column };
+        if !run.set_columns(columns) || has_longer_ttl || hides_less || ends_keeping {
+            (progress.mark, progress.ordinary) = (None, None);
+        }
+        Self { expired_before: progress.expired_day, source, run, progress, is_same_table }
+    }
+
+    /// Writes the changed days, after it has set the rows of dropped chunks aside.
+    async fn write_keeping(&mut self, mark: ReadMark) -> Result<()> {
+        let (runtime, database) =
+            (self.source.session.database(), Arc::clone(&self.source.database));
+        let catalog = runtime.catalog();
+        if !database.expired.has_keeping_copy
+            && catalog.uses_formats(Formats::EXPIRY)
+            && !catalog.is_read_only()
+        {
+            let note = Command::Expiry(ExpiryCommand::NoteKeepingCopy(database.id));
+            runtime.meta().submit(&note).await.map_err(storage_error)?;
+        }
+        let (files, since) = (self.run.state.files.clone(), self.progress.mark.clone());
+        let mut drops = self.new_drops();
+        for _ in 0..ROUNDS_MAX {
+            let times: Vec<_> = drops.iter().map(|one| one.times).collect();
+            let days = Box::pin(self.run.expire(&times)).await.map_err(lake_error)?;
+            Box::pin(self.write_series(mark.clone(), days)).await?;
+            catch_up(self.source.session).await?;
+            // A drop during the reading has taken rows that the replaced files had.
+            let now = self.new_drops();
+            if now == drops || files.is_empty() {
+                self.progress.last_drop =
+                    self.progress.last_drop.max(drops.last().map(|one| one.number));
+                let key = self
+                    .source
+                    .key()
+                    .or_else(|| self.source.time_key().filter(|_| !self.is_same_table));
+                let Some(key) = key else { return Ok(()) };
+                return Box::pin(self.run.replace_expired(&key)).await.map_err(lake_error);
+            }
+            (self.run.state.files, self.progress.mark, drops) = (files.clone(), since.clone(), now);
+        }
+        let message = format!(
+            "chunks of \"{}\" kept being dropped while it was copied",
+            self.source.table.name
+        );
+        Err(Error::new(sqlstate::SERIALIZATION_FAILURE, message).hint("run the statement again"))
+    }
+
+    /// Returns the drops of chunks since the last run.
+    fn new_drops(&self) -> Vec<DroppedTimes> {
+        let catalog = self.source.session.database().catalog();
+        let database = catalog.database_by_id(self.source.database.id);
+        let all = database.into_iter().flat_map(|one| one.expired.dropped(self.source.table.id));
+        all.filter(|one| Some(one.number) > self.progress.last_drop).copied().collect()
+    }
+
     async fn write_ordinary(&mut self) -> Result<()> {
         let cluster = self.source.session.database().cluster();
         let set = cluster
@@ -156,7 +236,9 @@ impl Update<'_> {
                 self.replace(&BTreeSet::new(), Vec::new());
             }
             let last_kept = self.progress.expired_day;
-            self.run.state.files.retain(|file| file.is_of_day() && Some(file.day) <= last_kept);
+            self.run.state.files.retain(|file| {
+                file.is_expired() || (file.is_of_day() && Some(file.day) <= last_kept)
+            });
             let written = self.source.write_all(&self.run).await?;
             self.run.state.files.extend(written);
         }
@@ -164,10 +246,11 @@ impl Update<'_> {
         Ok(())
     }
 
-    async fn write_series(&mut self, mut mark: ReadMark) -> Result<()> {
+    /// Writes some days, and those that have changed up to a mark.
+    async fn write_series(&mut self, mut mark: ReadMark, mut days: BTreeSet<i64>) -> Result<()> {
         let (session, table) = (self.source.session, Arc::clone(&self.source.table));
         let (cluster, since) = (session.database().cluster(), self.progress.mark.as_ref());
-        let mut days = cluster.written_days(since, &mark).await.map_err(storage_error)?;
+        days.extend(cluster.written_days(since, &mark).await.map_err(storage_error)?);
         if since.is_none() {
             self.run.state.files.retain(DataFile::is_of_day);
             days.extend(self.run.state.files.iter().map(|file| file.day));
@@ -226,6 +309,7 @@ impl Update<'_> {
             Span::Ns(ttl) => Some(runtime.old_by_ns().saturating_sub(ttl).div_euclid(DAY_NS)),
             Span::Infinite => None,
         };
+        let hidden_day = self.progress.hidden_before_ns.map(|end| end.div_euclid(DAY_NS));
         let (files, progress) = (&mut self.run.state.files, &mut self.progress);
         if progress.keeps_expired {
             let has_rows = |id| catalog.bucket(id).is_some_and(|bucket| bucket.thin.is_none());
@@ -241,10 +325,20 @@ impl Update<'_> {
                 buckets.filter(|one| has_rows(one.id)).map(|one| (one.id, one.times.max)).collect();
         } else {
             (progress.lost_day, progress.buckets) = (None, Vec::new());
-            files.retain(|file| Some(file.day) >= expiring_day);
+            files.retain(|file| Some(file.day) >= expiring_day.max(hidden_day));
         }
-        files.retain(|file| Some(file.day) <= progress.expired_day || !days.contains(&file.day));
-        let kept: BTreeSet<i64> = files.iter().map(|file| file.day).collect();
+        let settled_before = self.expired_before.min(expiring_day);
+        let last_hidden =
+            expiring_day.max(hidden_day.map(|day| day - 1)).filter(|_| progress.keeps_expired);
+        let written: BTreeSet<i64> = new.iter().map(|file| file.day).collect();
+        let stays = |day: i64| {
+            // A TRUNCATE removes hidden rows too, but they have expired before it.
+            let is_emptied = Some(day) <= last_hidden && !written.contains(&day);
+            Some(day) <= progress.lost_day || Some(day) < settled_before || is_emptied
+        };
+        files.retain(|file| file.is_expired() || !days.contains(&file.day) || stays(file.day));
+        let kept: BTreeSet<i64> =
+            files.iter().filter(|file| !file.is_expired()).map(|file| file.day).collect();
         new.retain(|file| !kept.contains(&file.day));
         files.extend(new);
     }

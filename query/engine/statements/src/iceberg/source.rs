@@ -77,6 +77,21 @@ impl<'a> Source<'a> {
         if is_same { Ok(()) } else { Err(altered(&self.table)) }
     }
 
+    /// Returns the places of the columns that tell the rows of a series table apart, if any do.
+    pub(super) fn key(&self) -> Option<Vec<usize>> {
+        let ids: Vec<ColumnId> = match self.table.hypertable() {
+            Some(table) => table.unique_indexes().next()?.leading_columns().collect(),
+            None if self.table.keyless => return None,
+            None => self.table.tags().map(|tag| tag.id).chain([ColumnId::TIME]).collect(),
+        };
+        ids.into_iter().map(|id| self.columns.iter().position(|one| one.id == Some(id))).collect()
+    }
+
+    /// Returns the place of its time column, as a key.
+    pub(super) fn time_key(&self) -> Option<Vec<usize>> {
+        Some(vec![self.columns.iter().position(|one| one.name == self.table.time_name())?])
+    }
+
     /// Returns those of some days that lie between their first and their last row.
     pub(super) async fn trim(&self, days: &BTreeSet<i64>) -> Result<Vec<i64>> {
         let Some((first, last)) = days.first().zip(days.last()) else { return Ok(Vec::new()) };

@@ -19,6 +19,8 @@ pub struct ScanContext {
     pub transaction: Option<TransactionScans>,
     /// What the scans have to tell the user.
     pub notices: ScanNotices,
+    /// Whether they also yield the expired rows that are still stored.
+    pub reads_expired: bool,
 }
 
 /// The notices of a query's scans. A clone shares them.

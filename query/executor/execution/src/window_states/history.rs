@@ -91,12 +91,8 @@ pub fn last_time(
     times: TimeRange,
     now: i64,
 ) -> Option<i64> {
-    let expired = match catalog.database_by_id(table.database)?.options.ttl {
-        Span::Infinite => TimeRange::EMPTY,
-        Span::Ns(ttl) => {
-            TimeRange { min: i64::MIN, max: now.saturating_sub(ttl).saturating_sub(1) }
-        }
-    };
+    let last = catalog.database_by_id(table.database)?.visible_from(table.id, now).checked_sub(1);
+    let expired = last.map_or(TimeRange::EMPTY, |max| TimeRange { min: i64::MIN, max });
     let expired = expired.intersect(&times);
     let newest =
         (!expired.is_empty()).then(|| bands(catalog, table, expired, now)).into_iter().flatten();

@@ -9,10 +9,12 @@ use datafusion::arrow::compute::take;
 use model::points::PointsColumn;
 use model::{ColumnId, Points, ReplicaSetId, TableId, TimeRange, series_key};
 use session::write::change::keys;
+use session::write::expired::hidden_times;
 use values::error::Result;
 
 use super::tables::CutTables;
 use crate::change::{Action, Change, RangeDelete, Table, joined};
+use crate::expired::{expired_times, unrecorded_times, without};
 
 #[derive(Default)]
 pub(super) struct Outline {
@@ -20,8 +22,14 @@ pub(super) struct Outline {
     /// Counts deletes and redefined tables, whether or not they are wanted.
     seqs_count: u64,
     written: HashSet<TableId>,
-    /// The number of each delete, and its times within the buckets that it has reached.
-    deletes: HashMap<Arc<Matching>, (u64, Vec<TimeRange>)>,
+    /// The tables of which rows are deleted.
+    deleted: HashSet<TableId>,
+    /// The number of each delete, and its part in each replica set.
+    deletes: HashMap<Arc<Matching>, (u64, Vec<DeletePart>)>,
+    /// The times that have expired so far in this cut.
+    expired: HashMap<(ReplicaSetId, TableId), Vec<TimeRange>>,
+    /// The index up to which a table has got only the rows of its original.
+    copied: HashMap<(ReplicaSetId, TableId), usize>,
     /// What becomes of the rows of records before some index.
     later: HashMap<(ReplicaSetId, TableId), Vec<(usize, Effect)>>,
 }
@@ -33,8 +41,17 @@ struct Matching {
     times: TimeRange,
 }
 
+/// One record of a delete.
+struct DeletePart {
+    /// Its times within the bucket, without the expired ones.
+    times: Vec<TimeRange>,
+    /// Whether the table has expired times that it must spare.
+    spares: bool,
+}
+
 enum Effect {
-    Delete(Arc<Matching>),
+    /// A delete, with the times for which it is sent.
+    Delete(Arc<Matching>, Vec<TimeRange>),
     Fill(PointsColumn),
 }
 
@@ -52,6 +69,7 @@ impl Outline {
         match change {
             RecordedChange::Write { points, .. } => _ = self.written.insert(points.table),
             RecordedChange::DeleteRows(points) => {
+                self.deleted.insert(points.table);
                 let Some(table) = tables.get(points.table) else { return };
                 if !table.wanted.deletes_rows {
                     tables.findings.trimmed.insert(points.table);
@@ -82,35 +100,72 @@ impl Outline {
             }
             RecordedChange::DeleteMatching { table, filter, times } => {
                 self.seqs_count += 1;
-                let matching = Arc::new(Matching {
-                    table: *table,
-                    terms: filter.terms.clone(),
-                    times: *times,
-                });
-                let is_sent = tables.get(*table).is_some_and(|it| match matching.is_all() {
-                    true => it.wanted.truncates,
-                    false => {
-                        it.wanted.deletes_ranges
-                            && !tables.is_retention(&it, filter, *times, time_ns)
-                    }
-                });
-                if is_sent {
-                    let bucket = tables.catalog.replica_set(set).or(tables.before.replica_set(set));
-                    let (_, reached) = self
-                        .deletes
-                        .entry(Arc::clone(&matching))
-                        .or_insert((self.seqs_count - 1, Vec::new()));
-                    reached
-                        .push(bucket.map_or(*times, |(bucket, _)| bucket.times.intersect(times)));
-                    self.later
-                        .entry((set, *table))
-                        .or_default()
-                        .push((index, Effect::Delete(matching)));
-                } else {
-                    tables.findings.trimmed.insert(*table);
-                }
+                self.deleted.insert(*table);
+                let matching =
+                    Matching { table: *table, terms: filter.terms.clone(), times: *times };
+                self.note_delete(set, Arc::new(matching), time_ns, tables);
+            }
+            RecordedChange::Expire { table, times } => {
+                self.expired.entry((set, *table)).or_default().push(*times);
+                tables.findings.trimmed.insert(*table);
+            }
+            RecordedChange::Copied { table } => {
+                self.copied.insert((set, *table), index);
+                // So far it has lost only rows that were then copied again.
+                self.expired.remove(&(set, *table));
             }
         }
+    }
+
+    fn note_delete(
+        &mut self,
+        set: ReplicaSetId,
+        matching: Arc<Matching>,
+        time_ns: i64,
+        tables: &mut CutTables,
+    ) {
+        let (id, index) = (matching.table, self.records_count - 1);
+        let table = tables.get(id).filter(|it| match matching.is_all() {
+            true => it.wanted.truncates,
+            false => it.wanted.deletes_ranges,
+        });
+        let Some(table) = table else {
+            tables.findings.trimmed.insert(id);
+            return;
+        };
+        let mut spared = Vec::new();
+        // PostgreSQL has asked for each TRUNCATE, and can spare nothing.
+        if !(table.wanted.is_postgres && matching.is_all()) {
+            spared = expired_times(&tables.before, &table, &tables.removals, time_ns);
+            spared.extend(self.expired.get(&(set, id)).into_iter().flatten());
+            if matching.terms.is_empty() && matching.times.min == i64::MIN {
+                spared.extend(hidden_times(&tables.catalog, &table.schema, time_ns));
+                spared.extend(unrecorded_times(&tables.catalog, &table, time_ns));
+            }
+        }
+        let bucket = tables.catalog.replica_set(set).or(tables.before.replica_set(set));
+        let reached =
+            bucket.map_or(matching.times, |(bucket, _)| bucket.times.intersect(&matching.times));
+        let times = without(reached, &spared);
+        if times != [reached] {
+            tables.findings.trimmed.insert(id);
+        }
+        let effect = Effect::Delete(Arc::clone(&matching), times.clone());
+        self.later.entry((set, id)).or_default().push((index, effect));
+        let (_, parts) = self.deletes.entry(matching).or_insert((self.seqs_count - 1, Vec::new()));
+        parts.push(DeletePart { times, spares: !spared.is_empty() });
+    }
+
+    /// Returns whether the record at an index only brings a table the rows of its original.
+    pub(super) fn is_copied(&self, set: ReplicaSetId, index: usize, table: TableId) -> bool {
+        self.copied.get(&(set, table)).is_some_and(|end| index < *end)
+    }
+
+    /// Returns whether the cut rewrites a table without any change that the reader would miss.
+    fn keeps_rows(&self, table: &Table, tables: &CutTables) -> bool {
+        let is_unchanged = |old| !self.written.contains(&old) && !self.deleted.contains(&old);
+        self.copied.keys().any(|(_, id)| *id == table.schema.id)
+            && tables.equal_original(table).is_some_and(is_unchanged)
     }
 
     /// Returns the changes that come before all rows, and marks the tables that are stale.
@@ -118,6 +173,7 @@ impl Outline {
         let mut changes = Vec::new();
         for id in tables.redefined() {
             if let Some(table) = tables.get(id)
+                && !self.keeps_rows(&table, tables)
                 && tables.compare(&table, self.written.contains(&id))
                 && table.wanted.truncates
             {
@@ -129,9 +185,9 @@ impl Outline {
             }
             self.seqs_count += 1;
         }
-        for (matching, (seq, reached)) in self.deletes.drain() {
+        for (matching, (seq, parts)) in self.deletes.drain() {
             let Some(table) = tables.get(matching.table) else { continue };
-            match matching.named(&table, joined(reached), tables) {
+            match matching.named(&table, &parts, tables) {
                 Some(delete) if delete.times.is_empty() => {}
                 Some(delete) if delete.is_truncate || !table.wanted.is_postgres => {
                     changes.push(Change { table, seq, action: Action::DeleteRange(delete) })
@@ -159,15 +215,18 @@ impl Outline {
             self.later.get(&(set, points.table)).into_iter().flatten().filter(|(at, _)| *at > index)
         {
             match effect {
-                Effect::Delete(matching) if matching.times.overlaps(&points.time_range()) => {
+                Effect::Delete(matching, times)
+                    if matching.times.overlaps(&points.time_range()) =>
+                {
+                    let is_sent = |time| times.iter().any(|range| range.contains(time));
                     let staying = (0..)
                         .zip(keys(points))
-                        .filter(|(_, (series, time))| !matching.has(series, *time));
+                        .filter(|(_, (series, time))| !(is_sent(*time) && matching.has(series)));
                     let rows: Vec<u32> = staying.map(|(row, _)| row).collect();
                     *is_new = rows.iter().map(|row| is_new[*row as usize]).collect();
                     *points = points.select(&rows);
                 }
-                Effect::Delete(_) => {}
+                Effect::Delete(..) => {}
                 Effect::Fill(field) => fill(points, field)?,
             }
         }
@@ -198,24 +257,25 @@ impl Matching {
         self.terms.is_empty() && self.times == TimeRange::ALL
     }
 
-    fn has(&self, series: &[u8], time: i64) -> bool {
-        self.times.contains(time)
-            && self.terms.iter().all(|(tag, values)| {
-                let own = series_key::tag(series, *tag);
-                values.iter().any(|value| value.as_deref() == own)
-            })
+    fn has(&self, series: &[u8]) -> bool {
+        self.terms.iter().all(|(tag, values)| {
+            let own = series_key::tag(series, *tag);
+            values.iter().any(|value| value.as_deref() == own)
+        })
     }
 
     /// Returns `None` if one of its tags is gone.
     fn named(
         &self,
         table: &Table,
-        times: Vec<TimeRange>,
+        parts: &[DeletePart],
         tables: &CutTables,
     ) -> Option<RangeDelete> {
+        let times = joined(parts.iter().flat_map(|part| part.times.clone()).collect());
         // A bucket that came while the statement ran has kept its rows.
         let buckets = tables.before.buckets(table.schema.database, TimeRange::ALL);
         let is_truncate = self.is_all()
+            && parts.iter().all(|part| !part.spares)
             && buckets.iter().all(|bucket| times.iter().any(|range| range.overlaps(&bucket.times)));
         let mut delete = RangeDelete { times, is_truncate, ..RangeDelete::default() };
         for (id, values) in &self.terms {

@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use cluster::{Cut, SeriesFilter};
+use cluster::Cut;
 use feeds::position::CopyReason;
 use meta::{Catalog, Removals};
 use model::ordinary::OrdinaryTable;
-use model::time::MICROSECOND_NS;
-use model::{ColumnId, TableId, TableSchema, TimeRange};
-use session::write::change::published::is_retention;
+use model::{ColumnId, TableId, TableSchema};
+use session::write::rewrite::have_same_columns;
 
 use crate::change::{Selection, Table, children, is_being_filled};
 use crate::shape::column_names;
@@ -31,19 +30,23 @@ pub(super) struct CutTables {
     selection: Selection,
     known: HashMap<TableId, Option<Arc<Table>>>,
     pub(super) findings: Findings,
-    /// Those of the reader, at its last delete of all rows up to a time.
+    /// What the reader remembers of expiry without a ledger.
     pub(super) removals: Box<Removals>,
 }
 
 impl CutTables {
-    pub(super) fn new(catalog: Arc<Catalog>, selection: Selection) -> Self {
+    pub(super) fn new(
+        catalog: Arc<Catalog>,
+        selection: Selection,
+        removals: Box<Removals>,
+    ) -> Self {
         Self {
             before: Arc::clone(&catalog),
             catalog,
             selection,
             known: HashMap::new(),
             findings: Findings::default(),
-            removals: Box::default(),
+            removals,
         }
     }
 
@@ -65,24 +68,11 @@ impl CutTables {
         self.known.entry(id).or_insert_with(find).clone()
     }
 
-    /// Returns whether a retention policy has made a delete. It may have been removed while it ran.
-    pub(super) fn is_retention(
-        &self,
-        table: &Table,
-        filter: &SeriesFilter,
-        times: TimeRange,
-        now_ns: i64,
-    ) -> bool {
-        let mut definitions =
-            self.before.table_by_id(table.schema.id).into_iter().chain([&table.schema]);
-        let last_end_ns = self.removals.expired_before(table.schema.database, &table.ids);
-        let ends_there = last_end_ns
-            .is_some_and(|end| (1..=MICROSECOND_NS).contains(&end.saturating_sub(times.max)));
-        definitions.any(|schema| is_retention(schema, filter, times, now_ns))
-            || (table.schema.hypertable().is_some()
-                && filter.is_empty()
-                && times.min == i64::MIN
-                && ends_there)
+    /// Returns the table that one replaces in this cut, if PostgreSQL sees no difference between them.
+    pub(super) fn equal_original(&self, table: &Table) -> Option<TableId> {
+        let old = self.before.table_by_id(*table.ids.get(1)?)?;
+        let is_equal = old.name == table.schema.name && have_same_columns(old, &table.schema);
+        (table.wanted.is_postgres && is_equal).then_some(old.id)
     }
 
     pub(super) fn mark_stale(&mut self, id: TableId) {

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use meta::{Catalog, Removals};
 use model::{TableId, TableSchema};
 
-use crate::change::{Selection, Table, children, has_hidden_rows, successor};
+use crate::change::{Selection, Table, children, successor};
+use crate::expired::expired_times;
 
 pub(super) struct Copies {
     /// That of the snapshot.
@@ -62,9 +63,9 @@ impl Copies {
     }
 
     /// Returns whether the subscriber is meant to have no rows but those that are here.
-    fn is_mirrored(&self, Table { schema, ids, wanted, .. }: &Table) -> bool {
-        let has_expired = has_hidden_rows(&self.catalog, schema, self.now_ns)
-            || (schema.is_series() && self.removals.expired_before(schema.database, ids).is_some());
-        wanted.deletes_rows && wanted.truncates && !has_expired
+    fn is_mirrored(&self, table: &Table) -> bool {
+        table.wanted.deletes_rows
+            && table.wanted.truncates
+            && expired_times(&self.catalog, table, &self.removals, self.now_ns).is_empty()
     }
 }

@@ -15,16 +15,15 @@ use futures::FutureExt;
 use model::points::batch_bytes;
 use model::time::DAY_NS;
 use model::{TableId, TimeRange};
-use session::write::change::published::retained_from;
 use values::error::Result;
 
 use super::Sender;
 use super::choice::Item;
 use crate::body::Step;
 use crate::change::{
-    Action, Change, RangeDelete, RowOperation, Rows, Table, hidden_before, joined, time_range,
-    times,
+    Action, Change, RangeDelete, RowOperation, Rows, Table, joined, time_range, times,
 };
+use crate::expired::{expired_times, unrecorded_times, without};
 use crate::key_set::{HASH_BYTES, KeySet, key_hashes};
 use crate::scan::TableScan;
 
@@ -113,15 +112,13 @@ impl Copier<'_> {
         TableScan::open(cluster, &self.snapshot.view, &table.schema, range).await
     }
 
-    /// Returns the times that no TTL or retention policy has reached, present or past.
-    fn kept_times(&self, table: &Table) -> TimeRange {
-        let (now_ns, removals) =
-            (self.sender.session.now_ns(), &self.sender.progress.reader.removals);
-        let min = removals
-            .expired_before(self.sender.database, &table.ids)
-            .max(hidden_before(&self.snapshot.catalog, &table.schema, now_ns))
-            .max(retained_from(&table.schema, now_ns));
-        TimeRange { min: min.unwrap_or(i64::MIN), max: i64::MAX }
+    /// Returns those of some times that no TTL and no drop of chunks has reached.
+    fn kept_times(&self, table: &Table, times: TimeRange) -> Vec<TimeRange> {
+        let (catalog, now_ns) = (&self.snapshot.catalog, self.sender.session.now_ns());
+        let mut spared =
+            expired_times(catalog, table, &self.sender.progress.reader.removals, now_ns);
+        spared.extend(unrecorded_times(catalog, table, now_ns));
+        without(times, &spared)
     }
 
     /// Returns the times to copy, in order. None spans two buckets.
@@ -169,7 +166,8 @@ impl Copier<'_> {
     /// Removes the rows of some times whose deletes the destination may have missed.
     async fn clear(&mut self, table: &Arc<Table>, range: TimeRange) -> Result<()> {
         if table.schema.is_series() || !self.is_for_cnosdb() {
-            return self.add_range(table, range.intersect(&self.kept_times(table)), Step::Clear);
+            let mut kept = self.kept_times(table, range).into_iter();
+            return kept.try_for_each(|times| self.add_range(table, times, Step::Clear));
         }
         // Deleting a row that comes again would cascade to others that do not.
         let mut next = Some(KeySet::first());

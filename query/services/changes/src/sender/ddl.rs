@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use values::error::{Error, Result};
 
 use super::Sender;
-use crate::change::{Table, has_hidden_rows, successor};
+use crate::change::{Table, successor};
 use crate::cuts::OpenCut;
 use crate::shape::TableShape;
 
@@ -84,10 +84,7 @@ impl Sender {
             return Vec::new();
         }
         let loses_rows = |table: &TableSchema| {
-            cut.findings.trimmed.contains(&table.id)
-                || successor(&cut.catalog, table).is_none_or(|now| {
-                    now.id != table.id && has_hidden_rows(&cut.catalog, now, cut.time_ns)
-                })
+            cut.findings.trimmed.contains(&table.id) || successor(&cut.catalog, table).is_none()
         };
         cut.before
             .relations(self.database)

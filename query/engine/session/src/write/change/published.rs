@@ -2,36 +2,23 @@
 //!
 //! PostgreSQL's subscribers delete only row by row, so a DELETE in a published table names its rows.
 //! That only saves work: a slot that meets another delete sends the whole table again.
+//! Readers do not send a delete by range for expired times, so one of late rows names them too.
 
-use cluster::{RowChange, SeriesFilter, UncommittedChange};
+use std::sync::Arc;
+
+use cluster::{RowChange, UncommittedChange};
+use futures::TryStreamExt;
 use meta::Operation;
-use model::time::DAY_NS;
 use model::{TableSchema, TimeRange};
+use values::error::Result;
 
+use super::compute_unlocked;
+use crate::planning;
 use crate::state::Session;
+use crate::write::rewrite::rows_within;
 
 /// The most rows that such a DELETE names.
 const NAMED_ROWS_MAX: u64 = 1_000_000;
-const MONTH_DAYS_MIN: i64 = 28;
-
-/// Returns the time before which the retention policy of a hypertable may have deleted rows.
-pub fn retained_from(table: &TableSchema, now_ns: i64) -> Option<i64> {
-    let (months, days, ns) = values::interval::parse(table.hypertable()?.drop_after.as_deref()?)?;
-    let days = i64::from(months) * MONTH_DAYS_MIN + i64::from(days);
-    Some(now_ns.saturating_sub(days.saturating_mul(DAY_NS).saturating_add(ns)))
-}
-
-/// Returns whether a delete does what the table's retention policy does. Like the TTL, that is never sent.
-pub fn is_retention(
-    table: &TableSchema,
-    filter: &SeriesFilter,
-    times: TimeRange,
-    now_ns: i64,
-) -> bool {
-    filter.is_empty()
-        && times.min == i64::MIN
-        && retained_from(table, now_ns).is_some_and(|time| times.max < time)
-}
 
 /// Returns whether a publication sends the deletes of a table.
 pub fn is_published(session: &Session, table: &TableSchema) -> bool {
@@ -44,19 +31,54 @@ pub fn is_published(session: &Session, table: &TableSchema) -> bool {
     })
 }
 
-/// Returns whether a delete of so many rows should name them; `None` if readers do not care.
-pub(super) fn names_rows(
-    session: &Session,
+/// Returns whether readers need a delete of so many rows to name them.
+pub(super) async fn names_rows(
+    session: &Arc<Session>,
     table: &TableSchema,
     tombstone: &UncommittedChange,
     count: u64,
-) -> Option<bool> {
-    match &tombstone.change {
-        RowChange::DeleteMatching { filter, times, .. }
-            if is_retention(table, filter, *times, session.now_ns()) =>
-        {
-            Some(false)
-        }
-        _ => (count <= NAMED_ROWS_MAX && is_published(session, table)).then_some(true),
+) -> Result<bool> {
+    let RowChange::DeleteMatching { times, .. } = tombstone.change else { return Ok(false) };
+    Ok(count <= NAMED_ROWS_MAX
+        && (is_published(session, table) || !late_times(session, table, times).await?.is_empty()))
+}
+
+/// Returns the deletes of the late rows that a TRUNCATE removes.
+pub(super) async fn late_deletes(
+    session: &Arc<Session>,
+    table: &TableSchema,
+) -> Result<Vec<UncommittedChange>> {
+    let mut changes = Vec::new();
+    for times in late_times(session, table, TimeRange::ALL).await? {
+        let (from, params) = rows_within(session, table, times)?;
+        let delete = from.clause("DELETE FROM {0}").statement()?;
+        changes.extend(compute_unlocked(session, &delete, &params, None).await?.changes);
     }
+    Ok(changes)
+}
+
+/// Returns the expired ranges within some times that have rows again, if a subscription cares.
+async fn late_times(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    within: TimeRange,
+) -> Result<Vec<TimeRange>> {
+    let (catalog, mut late) = (session.catalog(), Vec::new());
+    let is_sent =
+        catalog.subscriptions().any(|one| one.definition.database == Some(table.database));
+    let Some(database) = catalog.database_by_id(table.database).filter(|_| is_sent) else {
+        return Ok(late);
+    };
+    let min = within.min.max(database.visible_from(table.id, session.now_ns()));
+    for times in database.expired.removed(table.id) {
+        let times = times.intersect(&TimeRange { min, ..within });
+        if times.is_empty() {
+            continue;
+        }
+        let (from, params) = rows_within(session, table, times)?;
+        let any = from.clause("SELECT 1 FROM {0} LIMIT 1").statement()?;
+        let rows: Vec<_> = planning::query(session, &any, &params).await?.try_collect().await?;
+        late.extend(rows.iter().any(|batch| batch.num_rows() > 0).then_some(times));
+    }
+    Ok(late)
 }

@@ -76,6 +76,7 @@ pub(crate) async fn protect_restored(
         let (name, rows) = (&database.name, rows_past(ttl, now));
         warnings.push(format!("in database \"{name}\", restored {rows} are past the TTL, and no query sees them. {way_back}"));
     }
+    warnings.extend(crate::expiry::protect_restored(session, excerpt).await);
     warnings
 }
 

@@ -1,0 +1,219 @@
+//! Drops chunks in the open transaction. The caller waits for the readers that need their rows.
+//!
+//! Materialized views store their windows first (`aggregates`). Under DOWNSAMPLE the rows are only
+//! hidden, as the TTL hides them, because their bucket still has to make its windows of them.
+
+use std::sync::Arc;
+
+use cluster::{RowChange, SeriesFilter, UncommittedChange};
+use datafusion::common::ScalarValue;
+use execution::storage_error::storage_error;
+use execution::table::context::{OpenedScan, ScanObserver};
+use meta::{Catalog, Command, ExpiryCommand, Formats, Retained};
+use model::windows::window_of;
+use model::{TableSchema, TimeRange, sqlstate};
+use runtime::access::{Need, Object};
+use values::error::{Error, Result};
+
+use crate::state::Session;
+use crate::timescale::aggregates::{Aggregate, aggregates_of};
+use crate::timescale::chunks::{Selection, time_of};
+use crate::write::points::{oldest_kept, time_value};
+
+/// Chunks that are about to be dropped.
+pub struct ChunkDrop {
+    /// Their table.
+    pub table: Arc<TableSchema>,
+    /// The names of those with committed rows.
+    pub names: Vec<String>,
+    /// Their times, as far as these are within the TTL.
+    pub times: TimeRange,
+    aggregates: Vec<Aggregate>,
+    /// The states that are still to be made of their rows.
+    kept: Vec<Retained>,
+    /// Whether they include hidden chunks that no downsampling needs any more.
+    ends_hiding: bool,
+}
+
+/// Returns the states that will outlive the rows of a table.
+pub fn outliving_states(catalog: &Catalog, table: &TableSchema) -> Vec<Retained> {
+    let ttl = catalog.database_by_id(table.database).map(|database| database.options.ttl);
+    let mut kept = catalog.retained(table.database);
+    kept.retain(|one| one.states.are_of(table.id) && Some(one.keep) > ttl);
+    kept
+}
+
+impl ChunkDrop {
+    /// Returns the chunks to drop, without those of windows that a materialized view has not ended.
+    ///
+    /// # Errors
+    /// 22023 without a bound; 0A000 if a materialized view would lose windows.
+    pub async fn plan(session: &Arc<Session>, mut chosen: Selection) -> Result<Option<Self>> {
+        let (catalog, now_ns) = (session.catalog(), session.database().old_by_ns());
+        let dropped = || catalog::deferred::catalog_conflict("the table was dropped");
+        let table = catalog.table(chosen.table.database, &chosen.table.name).ok_or_else(dropped)?;
+        session.check(Need::Write(Object::table(table.database, table.id)))?;
+        chosen.table = Arc::clone(table);
+        let aggregates = aggregates_of(session, table)?;
+        chosen.older_than = end_of_windows(session, &chosen, &aggregates).await?;
+        let is_oldest = chosen.newer_than.is_none();
+        let kept = if is_oldest { outliving_states(&catalog, table) } else { Vec::new() };
+        chosen.database = Arc::clone(catalog.database_by_id(table.database).ok_or_else(dropped)?);
+        let hidden = chosen.database.expired.hidden_before(table.id);
+        let ends_hiding = is_oldest && kept.is_empty() && hidden.is_some();
+        let mut first = chosen.database.visible_from(table.id, now_ns);
+        if ends_hiding {
+            Arc::make_mut(&mut chosen.database).expired = Box::default();
+            (chosen.older_than, first) =
+                (chosen.older_than.max(hidden), oldest_kept(&chosen.database, now_ns));
+        }
+        let chunks = chosen.chunks(session).await?;
+        let length = table.hypertable().map_or(1, |table| table.chunk_ns);
+        let start_of = |time: i64| window_of(time, length).min;
+        let next_start = |time: i64| start_of(time.saturating_add(length - 1));
+        // Readers spare expired times from deletes, so these reach no further than they must.
+        let end = chunks
+            .last()
+            .map(|chunk| chunk.end_ns)
+            .max(end_of_own_rows(session, table).map(next_start));
+        let Some(end) = end else { return Ok(None) };
+        let end =
+            chosen.older_than.map_or(end, |time| start_of(time).min(end.max(start_of(now_ns))));
+        let min = chosen.newer_than.map_or(first, |time| first.max(next_start(time)));
+        let times = TimeRange { min, max: end.saturating_sub(1) };
+        let names = chunks.iter().map(|chunk| chunk.full_name(table)).collect();
+        let planned = Self { table: chosen.table, names, times, aggregates, kept, ends_hiding };
+        Ok((!times.is_empty()).then_some(planned))
+    }
+
+    /// Returns whether their rows must stay until they are downsampled.
+    pub fn awaits_downsampling(&self) -> bool {
+        !self.kept.is_empty()
+    }
+
+    /// Returns whether a materialized view stores windows of them.
+    pub fn has_views(&self) -> bool {
+        !self.aggregates.is_empty()
+    }
+
+    /// Hides their rows until they are downsampled. Returns the reason if they must stay visible.
+    ///
+    /// # Errors
+    /// What the catalog says.
+    pub async fn hide(&self, session: &Session) -> Result<Option<String>> {
+        if let Some(view) = self.aggregates.iter().find_map(|one| one.name_unless_kept(&self.kept))
+        {
+            return Ok(Some(format!(
+                "DOWNSAMPLE needs the rows until the TTL, and its steps do not serve the materialized view \"{view}\""
+            )));
+        }
+        if !session.database().cluster().enable_formats(Formats::EXPIRY).await {
+            return Ok(Some(
+                "DOWNSAMPLE needs the rows, and not all nodes are upgraded".to_owned(),
+            ));
+        }
+        let hide = ExpiryCommand::Hide(self.table.id, self.times.max + 1);
+        session.submit_all(vec![Command::Expiry(hide)]).await.map(|()| None)
+    }
+
+    /// Makes COMMIT fail if others write to the chunks from now on.
+    ///
+    /// # Errors
+    /// What storage says.
+    pub async fn watch(&self, session: &Session) -> Result<()> {
+        let (database, table, times) = (self.table.database, self.table.id, self.times);
+        let mark =
+            session.database().cluster().mark(database, table).await.map_err(storage_error)?;
+        let scan = OpenedScan { database, table, times, mark: Some(mark) };
+        session.transaction.lock().checks.unrepeatable.opened(scan);
+        Ok(())
+    }
+
+    /// Does the same, and holds the writers of the database back for some seconds.
+    ///
+    /// # Errors
+    /// What storage says.
+    pub async fn lock(&self, session: &Session) -> Result<()> {
+        let (cluster, table) = (session.database().cluster(), &self.table);
+        session.release_change_locks();
+        let lock = session.lock_sets(&[(table.database, TimeRange::ALL)], &[]).await?;
+        let mark = cluster.mark(table.database, table.id).await.map_err(storage_error)?;
+        session.rely_on(table, mark, lock);
+        Ok(())
+    }
+
+    /// Stores the windows of the materialized views, and removes the rows.
+    ///
+    /// # Errors
+    /// What a view or the catalog says.
+    pub async fn remove(&self, session: &Arc<Session>) -> Result<()> {
+        let (database, table, times) = (self.table.database, self.table.id, self.times);
+        if self.ends_hiding {
+            session
+                .submit_all(vec![Command::Expiry(ExpiryCommand::Reveal(table, i64::MIN))])
+                .await?;
+        }
+        for aggregate in &self.aggregates {
+            let stored = Box::pin(aggregate.store_until(session, times.max + 1));
+            aggregate.computing(session, stored).await?;
+        }
+        let catalog = session.database().catalog();
+        let change = if session.database().cluster().enable_formats(Formats::EXPIRY).await {
+            session.submit_all(vec![Command::Expiry(ExpiryCommand::Drop(table, times))]).await?;
+            RowChange::Expire { table, times }
+        } else {
+            // Older nodes know only deletes, which would remove downsampled windows too.
+            let buckets = catalog.buckets(database, times);
+            let thin = buckets.iter().rfind(|bucket| bucket.thin.is_some());
+            let min = thin.map_or(times.min, |bucket| bucket.times.max + 1);
+            let (filter, times) = (SeriesFilter::default(), TimeRange { min, ..times });
+            RowChange::DeleteMatching { table, filter, times }
+        };
+        let holder = session.holder().ok_or_else(|| Error::internal("a transaction is open"))?;
+        holder
+            .add(vec![UncommittedChange { database, change }], &catalog, session.consistency())
+            .map(drop)
+    }
+}
+
+/// Returns `older_than`, moved back to where each materialized view has ended a window.
+async fn end_of_windows(
+    session: &Arc<Session>,
+    chosen: &Selection,
+    aggregates: &[Aggregate],
+) -> Result<Option<i64>> {
+    if chosen.older_than.or(chosen.newer_than).is_none() {
+        let message = "invalid time range for dropping chunks";
+        return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message)
+            .hint("give older_than or newer_than"));
+    }
+    if aggregates.is_empty() {
+        return Ok(chosen.older_than);
+    }
+    let (Some(mut end), None) = (chosen.older_than, chosen.newer_than) else {
+        let error = Error::unsupported("newer_than for a table with a materialized view");
+        return Err(error.hint("DELETE removes rows from both"));
+    };
+    let has_zone =
+        matches!(time_value(&chosen.table, 0), ScalarValue::TimestampNanosecond(_, Some(_)));
+    let asked = end.min(time_of(session, "0 seconds", has_zone).await?);
+    for aggregate in aggregates {
+        let start = Box::pin(aggregate.window_start(session, asked));
+        end = end.min(aggregate.computing(session, start).await?);
+    }
+    Ok(Some(end))
+}
+
+/// Returns a time after all rows that the open transaction has written to a table.
+fn end_of_own_rows(session: &Session, table: &TableSchema) -> Option<i64> {
+    let changes = session.held()?.changes();
+    let last_times =
+        changes.iter().filter(|one| one.table() == table.id).filter_map(|one| match &one.change {
+            RowChange::Write(points) => Some(points.time_range().max),
+            RowChange::Spilled(_) => {
+                Some(session.catalog().buckets(table.database, TimeRange::ALL).last()?.times.max)
+            }
+            _ => None,
+        });
+    last_times.max().map(|last| last.saturating_add(1))
+}

@@ -1,0 +1,99 @@
+//! Reads and writes at times that have expired.
+//!
+//! Rows past the TTL, and dropped chunks that wait to be downsampled, are stored but hidden. Copies
+//! of a table take them along. Invariant: a row that is written after a drop is visible.
+
+use cluster::{RowChange, UncommittedChange};
+use datafusion::arrow::array::AsArray;
+use datafusion::arrow::compute::min;
+use datafusion::arrow::datatypes::TimestampNanosecondType;
+use datafusion::arrow::record_batch::RecordBatch;
+use expressions::functions::stored::to_stored;
+use meta::{Catalog, Command, ExpiryCommand, Tenant};
+use model::schema::time_type;
+use model::{ColumnKind, TableSchema, TimeRange, sqlstate};
+use values::error::Result;
+
+use crate::state::Session;
+use crate::state::notice::Notice;
+use crate::write::points::Target;
+
+/// While it lives, the session's queries see hidden rows, and hypertables take rows past the TTL.
+pub struct ReadingExpired<'a> {
+    session: &'a Session,
+    before: bool,
+}
+
+impl<'a> ReadingExpired<'a> {
+    /// Begins that.
+    pub fn begin(session: &'a Session) -> Self {
+        let before = std::mem::replace(&mut session.settings.lock().reads_expired, true);
+        Self { session, before }
+    }
+}
+
+impl Drop for ReadingExpired<'_> {
+    fn drop(&mut self) {
+        self.session.settings.lock().reads_expired = self.before;
+    }
+}
+
+/// Returns the times at which a table may store hidden rows; `None` if no bucket has any.
+pub fn hidden_times(catalog: &Catalog, table: &TableSchema, now_ns: i64) -> Option<TimeRange> {
+    let database = catalog.database_by_id(table.database).filter(|_| table.is_series())?;
+    let max = database.visible_from(table.id, now_ns).checked_sub(1)?;
+    Some(TimeRange { min: i64::MIN, max })
+        .filter(|times| !catalog.buckets(database.id, *times).is_empty())
+}
+
+/// Returns the first time of some whole rows, if it lies in a hidden chunk.
+pub(super) fn first_hidden_time(target: &Target, rows: &RecordBatch) -> Result<Option<i64>> {
+    let Some(end) = target.database.expired.hidden_before(target.table.id) else { return Ok(None) };
+    let time = target.columns.iter().position(|column| column.kind == ColumnKind::Time);
+    let Some(time) = time else { return Ok(None) };
+    let times = to_stored(rows.column(time), &time_type())?;
+    Ok(min(times.as_primitive::<TimestampNanosecondType>()).filter(|first| *first < end))
+}
+
+/// Shows the hidden chunks again that whole rows are written to, in the open transaction.
+pub(super) async fn reopen_chunks(
+    session: &Session,
+    target: &Target,
+    rows: &RecordBatch,
+) -> Result<()> {
+    let Some(from) = first_hidden_time(target, rows)? else { return Ok(()) };
+    target.check_alive(&[from], session.now_ns())?;
+    session.submit_all(vec![Command::Expiry(ExpiryCommand::Reveal(target.table.id, from))]).await?;
+    let message = format!(
+        "a row is late for the dropped chunks of \"{}\", which wait to be downsampled: their rows from its time on are visible until the next drop",
+        target.table.name
+    );
+    session.notice(Notice::warning(sqlstate::WARNING, message));
+    Ok(())
+}
+
+/// Returns a transaction's deletes once more for each table whose windows it passes to a successor.
+/// Until the commit, only the old id finds these windows.
+pub(super) fn deletes_of_kept_windows(
+    tenant: &Tenant,
+    commands: &[Command],
+    changes: &[UncommittedChange],
+) -> Vec<UncommittedChange> {
+    let mut deletes = Vec::new();
+    for command in commands {
+        let Command::Expiry(ExpiryCommand::KeepWindows(old, _)) = command else { continue };
+        for UncommittedChange { database, change } in changes {
+            if let RowChange::DeleteMatching { table, filter, times } = change
+                && tenant.successor(*table) == tenant.successor(*old)
+            {
+                let change = RowChange::DeleteMatching {
+                    table: *old,
+                    filter: filter.clone(),
+                    times: *times,
+                };
+                deletes.push(UncommittedChange { database: *database, change });
+            }
+        }
+    }
+    deletes
+}

@@ -1,0 +1,105 @@
+//! Decides whether the downsampled windows of a table can pass to the one that replaces it.
+//!
+//! A window has no rows to compute anew. So it passes only if its series stay the same, and if each
+//! of its values is the same number in the new type.
+
+use cluster::{has_windows, stored_scales};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, ExactNumberInfo, Expr, Value};
+use execution::storage_error::storage_error;
+use meta::{Command, ExpiryCommand, Formats};
+use model::ordinary::{ColumnType, OrdinaryColumn};
+use session::Session;
+use session::write::rewrite::Rewrite;
+use sql::parser::fold;
+use table_definitions::define::keeps_fields;
+use values::error::{Error, Result};
+
+use super::outlives_rows;
+
+/// Returns the command that keeps the windows, if any may exist. Refuses a rewrite that would lose some.
+pub(super) async fn keep(session: &Session, rewrite: Rewrite<'_>) -> Result<Option<Command>> {
+    let (old, cluster) = (rewrite.old, session.database().cluster());
+    if !old.is_series() || !outlives_rows(session, old) {
+        return Ok(None);
+    }
+    let refusal = |which: &str| {
+        Error::unsupported(format!("copying the rows of \"{}\", which {which},", old.name))
+            .hint("create another table, and fill it with INSERT … SELECT")
+    };
+    if session.catalog().views_with_sets(old.id).next().is_some() {
+        return Err(refusal("has a materialized view"));
+    }
+    if !cluster.enable_formats(Formats::EXPIRY).await {
+        return Err(refusal("may have downsampled times").hint("upgrade all nodes first"));
+    }
+    if keeps_windows(rewrite) {
+        return Ok(Some(Command::Expiry(ExpiryCommand::KeepWindows(old.id, stored_scales(old)))));
+    }
+    // The transaction may have replaced the table before.
+    let shared = cluster.catalog();
+    let tenant = session.catalog().tenant_by_id(session.identity().tenant).cloned();
+    let earlier = tenant.iter().flat_map(|tenant| tenant.predecessors(old.id));
+    let stored = [old.id].into_iter().chain(earlier).find(|id| shared.table_by_id(*id).is_some());
+    if has_windows(cluster, old.database, stored.unwrap_or(old.id)).await.map_err(storage_error)? {
+        return Err(refusal("has downsampled windows that cannot follow").hint(
+            "they follow a field to a wider integer, to a numeric of up to 18 digits or to double precision, if USING changes no value; otherwise add a column",
+        ));
+    }
+    Ok(None)
+}
+
+fn keeps_windows(rewrite: Rewrite<'_>) -> bool {
+    let Some((old, new)) = rewrite.old.hypertable().zip(rewrite.new.hypertable()) else {
+        return false;
+    };
+    let (old_scales, new_scales) = (stored_scales(rewrite.old), stored_scales(rewrite.new));
+    let keeps = |column: &OrdinaryColumn| {
+        let Some(before) = old.column(column.id) else { return true };
+        let (from, to, scale) =
+            (&before.column_type, &column.column_type, old_scales.get(&column.id));
+        let has_places =
+            matches!(to, ColumnType::Numeric(_)) && new_scales.get(&column.id) >= scale;
+        let widens = scale.is_some() && (has_places || *to == ColumnType::F64);
+        let using = rewrite.using.iter().find(|(id, _)| *id == column.id);
+        (widens || (keeps_fields(from, to) && !column.rounds(before)))
+            && using.is_none_or(|(_, value)| is_identity(value, &before.name, scale.copied()))
+    };
+    (old.time, &old.layout) == (new.time, &new.layout) && new.definition.columns.iter().all(keeps)
+}
+
+/// Returns whether an expression surely has the value of a column with so many decimal places.
+fn is_identity(value: &Expr, column: &str, scale: Option<u32>) -> bool {
+    use BinaryOperator::{Minus, Multiply, Plus};
+    match value {
+        Expr::Identifier(name) => fold(name) == column,
+        Expr::Nested(inner) => is_identity(inner, column, scale),
+        Expr::Cast { expr, data_type, .. } => {
+            keeps_places(data_type, scale) && is_identity(expr, column, scale)
+        }
+        Expr::BinaryOp { left, op: op @ (Plus | Minus | Multiply), right } => {
+            let Expr::Value(constant) = right.as_ref() else { return false };
+            let neutral = if *op == Multiply { "1" } else { "0" };
+            matches!(&constant.value, Value::Number(number, _) if number.trim_end_matches(".0") == neutral)
+                && is_identity(left, column, scale)
+        }
+        _ => false,
+    }
+}
+
+/// Returns whether a cast rounds no number with so many decimal places.
+fn keeps_places(to: &DataType, scale: Option<u32>) -> bool {
+    use DataType::{
+        BigInt, Decimal, Double, DoublePrecision, Float8, Int, Int4, Int8, Integer, Numeric,
+    };
+    use ExactNumberInfo::PrecisionAndScale;
+    match to {
+        Double(_) | DoublePrecision | Float8 => true,
+        Numeric(PrecisionAndScale(_, places)) | Decimal(PrecisionAndScale(_, places)) => {
+            scale.is_some_and(|scale| i64::from(scale) <= *places)
+        }
+        Int(_) | Int4(_) | Int8(_) | Integer(_) | BigInt(_) | Numeric(_) | Decimal(_) => {
+            scale == Some(0)
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,228 @@
+//! Drops chunks, for a call or for a retention policy, once all who need their rows have them.
+//!
+//! Invariant: no row is removed that a subscription still has to copy, or that a regular Iceberg
+//! copy with `keep_expired` lacks, unless the disk of this node is filling.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use catalog::descriptions::time_text;
+use cluster::ChangeLog;
+use execution::storage_error::storage_error;
+use futures::future::BoxFuture;
+use meta::{Command, Excerpt, ExpiringRows, ExpiryCommand, Formats};
+use model::time::{DAY_NS, SECOND_NS, Span};
+use model::{TableSchema, TimeRange, sqlstate};
+use session::Session;
+use session::state::notice::Notice;
+use session::timescale::chunks::{Selection, retained_from};
+use session::timescale::drops::{ChunkDrop, outliving_states};
+use session::write::ordinary::atomically;
+use tokio::time::Instant;
+use values::error::{Error, Result};
+
+use crate::iceberg;
+
+/// How long a call waits for a subscription, and how often it looks.
+const CALL_WAIT_MAX: Duration = Duration::from_secs(5);
+const CALL_POLL: Duration = Duration::from_millis(500);
+/// The attempt in which a drop that meets late rows makes their writers wait.
+const LOCKED_ATTEMPT: u32 = 3;
+/// How long the retention policy of a restored table rests.
+const GRACE_NS: i64 = DAY_NS;
+
+enum Outcome {
+    /// These chunks are gone.
+    Dropped(Vec<String>),
+    /// All stay, for this reason.
+    Held(String),
+}
+
+/// How a drop meets the rows that others write to its chunks before it commits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LateRows {
+    /// They go too, unless a view or a copy would miss them.
+    Expire,
+    /// They make COMMIT fail.
+    Conflict,
+    /// Their writers wait.
+    Wait,
+}
+
+/// Applies the retention policies of the session's database.
+///
+/// # Errors
+/// The first error of a table. The other tables get their turn all the same.
+pub fn apply_retention(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let (catalog, database) =
+            (session.catalog(), session.user_database(&session.database_name())?);
+        // Like the TTL, it waits while the clocks are in doubt.
+        if session.database().cluster().clock_in_doubt() {
+            let message = "the clock of this node is in doubt";
+            return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .hint("run ALTER SYSTEM CONFIRM CLOCK if it is right"));
+        }
+        let mut outcome = Ok(());
+        for table in catalog.tables(database.id) {
+            outcome = outcome.and(Box::pin(apply_policy(session, &database, table)).await);
+        }
+        outcome
+    })
+}
+
+/// Runs `drop_chunks`. Returns the names of the dropped chunks.
+pub(crate) async fn drop_chunks(session: &Arc<Session>, chosen: &Selection) -> Result<Vec<String>> {
+    match expire(session, chosen, CALL_WAIT_MAX).await? {
+        Outcome::Dropped(names) => Ok(names),
+        Outcome::Held(reason) => {
+            let table = &chosen.table().name;
+            let message = format!(
+                "no chunk of \"{table}\" is dropped, because {reason}. DELETE does not wait"
+            );
+            session.notice(Notice::warning(sqlstate::WARNING, message));
+            Ok(Vec::new())
+        }
+    }
+}
+
+/// Ends the grace period and the hold of a retention policy that is set or removed.
+pub(crate) async fn reset_policy(session: &Session, table: &TableSchema) -> Result<()> {
+    let catalog = session.catalog();
+    let entry = catalog.database_by_id(table.database).and_then(|one| one.expired.table(table.id));
+    let reset = entry.map(|_| Command::Expiry(ExpiryCommand::ResetPolicy(table.id)));
+    session.submit_all(Vec::from_iter(reset)).await
+}
+
+/// Tells what DOWNSAMPLE means for the dropped chunks of a table.
+pub(crate) fn tell_of_downsampling(session: &Session, table: &TableSchema) {
+    let (catalog, name) = (session.catalog(), &table.name);
+    let Some(database) = catalog.database_by_id(table.database) else { return };
+    if !outliving_states(&catalog, table).is_empty() {
+        session.notice(Notice::plain(format!(
+            "the dropped chunks of \"{name}\" keep their downsampled windows, and their disk space until the TTL"
+        )));
+    } else if database.options.ttl == Span::Infinite && !database.options.downsample.is_off() {
+        let message =
+            format!("the dropped chunks of \"{name}\" leave no windows: DOWNSAMPLE needs a TTL");
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
+}
+
+/// Starts a grace period for each restored table whose retention policy may find rows to drop.
+/// Returns the warnings for the time after the commit.
+pub(crate) async fn protect_restored(session: &Session, excerpt: &mut Excerpt) -> Vec<String> {
+    let (now_ns, mut warnings) = (session.database().old_by_ns(), Vec::new());
+    for table in &excerpt.tables {
+        let database = excerpt.databases.iter_mut().find(|one| one.id == table.database);
+        let Some((database, max)) = database.zip(retained_from(table, now_ns)) else { continue };
+        let due = TimeRange { min: i64::MIN, max };
+        if !excerpt
+            .buckets
+            .iter()
+            .any(|one| one.database == database.id && one.times.overlaps(&due))
+        {
+            continue;
+        }
+        let fate = if session.database().cluster().enable_formats(Formats::EXPIRY).await {
+            database.expired.start_grace(table.id, now_ns - now_ns % SECOND_NS + GRACE_NS);
+            "It drops none for one day, unless it is added again or the disk is filling"
+        } else {
+            "Its next run drops them, because not all nodes are upgraded"
+        };
+        warnings.push(format!(
+            "restored rows of \"{}.{}\" may be past its retention policy. {fate}: remove_retention_policy keeps them",
+            database.name, table.name
+        ));
+    }
+    warnings
+}
+
+async fn apply_policy(
+    session: &Arc<Session>,
+    database: &meta::Database,
+    table: &Arc<TableSchema>,
+) -> Result<()> {
+    let Some(age) = table.hypertable().and_then(|table| table.drop_after.as_deref()) else {
+        return Ok(());
+    };
+    let (log, now_ns) =
+        (ChangeLog::new(session.database().cluster()), session.database().old_by_ns());
+    let grace = database.expired.table(table.id).and_then(|entry| entry.grace_until_ns);
+    let hold = match grace.filter(|until| now_ns < *until && !log.is_expiry_urgent()) {
+        Some(until) => Some(format!("restored rows stay until {} UTC", time_text(until))),
+        None => {
+            let chosen = Selection::of_policy(session, Arc::clone(table), age).await?;
+            match expire(session, &chosen, Duration::ZERO).await? {
+                Outcome::Dropped(_) => None,
+                Outcome::Held(reason) => Some(reason),
+            }
+        }
+    };
+    log.note_hold(database.id, table.id, hold).await.map_err(storage_error)
+}
+
+async fn expire(session: &Arc<Session>, chosen: &Selection, wait: Duration) -> Result<Outcome> {
+    let (attempts, is_in_block) = (AtomicU32::new(0), session.is_in_block());
+    let work = || -> BoxFuture<'_, _> {
+        let late = match attempts.fetch_add(1, Ordering::Relaxed) + 1 {
+            _ if is_in_block => LateRows::Conflict,
+            LOCKED_ATTEMPT => LateRows::Wait,
+            _ => LateRows::Expire,
+        };
+        Box::pin(async move {
+            let Some(chunks) = Box::pin(ChunkDrop::plan(session, chosen.clone())).await? else {
+                return Ok(Outcome::Dropped(Vec::new()));
+            };
+            let hold = match chunks.awaits_downsampling() {
+                true => chunks.hide(session).await?,
+                false => Box::pin(remove(session, &chunks, late, wait)).await?,
+            };
+            Ok(hold.map_or(Outcome::Dropped(chunks.names), Outcome::Held))
+        })
+    };
+    atomically(session, chosen.table().database, work).await
+}
+
+/// Removes the rows of chunks in the open transaction. Returns the reason if they must stay.
+async fn remove(
+    session: &Arc<Session>,
+    chunks: &ChunkDrop,
+    late: LateRows,
+    wait: Duration,
+) -> Result<Option<String>> {
+    let (log, table) = (ChangeLog::new(session.database().cluster()), &chunks.table);
+    let copies = iceberg::keeping_copies(session, table)?;
+    if late == LateRows::Wait {
+        chunks.lock(session).await?;
+    } else if late == LateRows::Conflict || chunks.has_views() || !copies.is_empty() {
+        chunks.watch(session).await?;
+    }
+    for copy in &copies {
+        let Err(error) = Box::pin(copy.update(session)).await else { continue };
+        let schedule = &copy.schedule.definition.name;
+        tracing::warn!(schedule, table = table.name, %error, "an Iceberg copy lacks expired rows");
+        if !log.is_expiry_urgent() {
+            return Ok(Some(format!(
+                "schedule \"{schedule}\" cannot copy the rows ({})",
+                error.sqlstate
+            )));
+        }
+    }
+    let rows = ExpiringRows {
+        database: table.database,
+        table: Some(table.id),
+        before_ns: chunks.times.max + 1,
+    };
+    let deadline = Instant::now() + wait;
+    while session.catalog().log_epoch() > 0
+        && let Some(reason) = Box::pin(log.admit_expiry(rows)).await.map_err(storage_error)?
+    {
+        if Instant::now() >= deadline {
+            return Ok(Some(reason));
+        }
+        tokio::time::sleep(CALL_POLL).await;
+    }
+    Box::pin(chunks.remove(session)).await.map(|()| None)
+}

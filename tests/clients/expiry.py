@@ -1,0 +1,238 @@
+"""Expiry loses nothing that windows, copies and subscribers must keep: expiry.py CNOSDB_BINARY [TEST…]
+
+`make test` runs all classes but ThreeNodes.
+"""
+
+import json
+import shutil
+import sys
+import unittest
+
+import clusters
+import feed_kit
+import psycopg
+import publications
+import subscriptions
+from feed_kit import SESSION, contents, eventually
+
+COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, v int, w int"
+KEYED = f"CREATE TABLE t ({COLUMNS}, PRIMARY KEY (time, k))"
+CHUNKS = "WITH (tsdb.hypertable, tsdb.chunk_interval = '1 day')"
+POLICY = "SELECT add_retention_policy('t', INTERVAL '11 days', schedule_interval => INTERVAL '1 second')"
+DROP = "SELECT drop_chunks('t', older_than => INTERVAL '11 days')"
+VIEW = "CREATE MATERIALIZED VIEW daily AS SELECT time_bucket('1 day', time) AS day, count(*) AS n, max(v) FROM t GROUP BY 1"
+REWRITE = "ALTER TABLE t ALTER v TYPE bigint USING v + 0"
+DOWNSAMPLE = "ALTER DATABASE d SET DOWNSAMPLE '1d:10y'", "ALTER DATABASE d SET TTL '21d'", "COMPACT DATABASE d"
+KEEP = "COPY INTO STORE 'lake' FROM DATABASE d FILE_FORMAT = (type = 'ICEBERG') COPY_OPTIONS = (keep_expired = true)"
+
+
+def fill(key="a", days="2, 40, 2", value=1):
+    """Returns an INSERT of a row for each of some past days: by default 20, of which 5 are newer than 11 days."""
+    time = "date_trunc('day', now()) + INTERVAL '12 hours' - n * INTERVAL '1 day'"
+    return f"INSERT INTO t (time, k, v, w) SELECT {time}, '{key}', {value}, 1 FROM generate_series({days}) AS g(n)"
+
+
+def run(db, *statements):
+    for statement in statements:
+        db.execute(statement, prepare=False)
+
+
+def count(db, source="t"):
+    return db.execute(f"SELECT count(*) FROM {source}", prepare=False).fetchone()[0]
+
+
+class Local(unittest.TestCase):
+    node_count = 1
+
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(clusters.Cluster(sys.argv[1]))
+        stores = "".join(f'[stores.{name}]\nurl = "{cls.cluster.folder}/{name}"\n' for name in ("lake", "backups", "cold"))
+        cls.nodes = [cls.cluster.add(settings=stores) for _ in range(cls.node_count)]
+
+    def setUp(self):
+        options = f"VNODE_DURATION '10d' REPLICA {min(self.node_count, 2)}"
+        run(self.nodes[0].connect(), "DROP DATABASE IF EXISTS d", "DROP DATABASE IF EXISTS e", f"CREATE DATABASE d WITH {options}")
+        self.lake = self.cluster.folder / "lake/cnosdb/d/t"
+        shutil.rmtree(self.lake, ignore_errors=True)
+        self.db = self.nodes[-1].connect(options=SESSION)
+        run(self.db, f"{KEYED} {CHUNKS}", fill())
+
+    def days(self, table="t"):
+        query = f"SELECT sum(v), min(v), avg(v), last(v, time) FROM {table} GROUP BY time_bucket('1 day', time)"
+        return self.db.execute(query, prepare=False).fetchall()
+
+    def copied(self):
+        """Returns the number of rows in the Iceberg copy, and the sum of `v`."""
+        from pyiceberg.table import StaticTable
+
+        rows = StaticTable.from_metadata(str(self.lake)).scan().to_arrow()
+        return len(rows), sum(rows["v"].to_pylist())
+
+    def assert_warned(self, text):
+        self.assertIn(text, " ".join(self.db.warnings))
+
+    def test_a_policy_keeps_the_downsampled_days_until_downsampling_is_off(self):
+        run(self.db, *DOWNSAMPLE, POLICY)
+        eventually(lambda: count(self.db), 5)
+        run(self.db, "COMPACT DATABASE d", "SELECT remove_retention_policy('t')")
+        self.assertEqual(len(self.days()), 20)
+        run(self.db, "ALTER DATABASE d SET DOWNSAMPLE 'off'", DROP, fill("late", "19, 19"))
+        self.assertEqual(count(self.db), 6)
+
+    def test_a_drop_keeps_the_downsampled_days_of_a_view_and_shows_late_rows(self):
+        run(self.db, VIEW, *DOWNSAMPLE, DROP)
+        self.assertEqual((count(self.db), count(self.db, "daily")), (5, 20))
+        run(self.db, fill("late", "15, 15"))
+        self.assertEqual((count(self.db, "t WHERE k = 'late'"), count(self.db, "daily")), (1, 21))
+        self.assert_warned("visible until the next drop")
+
+    def test_a_drop_in_a_transaction_takes_its_own_rows_and_none_of_later_writers(self):
+        run(self.db, "BEGIN", fill("own", "51, 51"), DROP)
+        self.assertEqual(count(self.db), 5)
+        run(self.nodes[0].connect(options=SESSION), fill("late", "15, 15"))
+        self.assertRaises(psycopg.errors.SerializationFailure, self.db.execute, "COMMIT")
+        self.assertEqual(count(self.db), 21)
+
+    def test_a_rewrite_keeps_the_rows_that_the_ttl_hides(self):
+        run(self.db, "CREATE TABLE plain (time timestamptz, k text, v bigint)", "INSERT INTO plain SELECT time, k, v FROM t")
+        run(self.db, "ALTER DATABASE d SET TTL '11d'", REWRITE, "ALTER TABLE t ALTER time TYPE timestamp")
+        run(self.db, "ALTER TABLE plain ADD PRIMARY KEY (time, k)")
+        self.assertEqual(count(self.db), 5)
+        run(self.db, "ALTER DATABASE d SET TTL 'INF'")
+        self.assertEqual((count(self.db), count(self.db, "plain")), (20, 20))
+
+    def test_hidden_rows_that_do_not_fit_a_new_type_go_with_a_warning(self):
+        run(self.db, fill("large", "30, 30", 100_000), "ALTER DATABASE d SET TTL '11d'", "ALTER TABLE t ALTER v TYPE smallint")
+        self.assert_warned("do not fit")
+        self.assertEqual(count(self.db), 5)
+        eventually(lambda: self.db.execute("SHOW JOBS").fetchall(), [])
+
+    def test_downsampled_windows_follow_wider_types_restores_and_deletes(self):
+        run(self.db, fill("b"), *DOWNSAMPLE)
+        for wider in "bigint USING v + 0", "numeric(12, 2)", "double precision":
+            run(self.db, f"ALTER TABLE t ALTER v TYPE {wider}", "COMPACT DATABASE d")
+            self.assertEqual(self.days(), [(2, 1, 1, 1)] * 20, wider)
+        for other in "text", "double precision USING v * 2":
+            self.assertRaises(psycopg.errors.FeatureNotSupported, self.db.execute, f"ALTER TABLE t ALTER v TYPE {other}")
+        run(self.db, "BACKUP DATABASE d TO 'backups'", "RESTORE DATABASE d AS e FROM 'backups'", "COMPACT DATABASE e")
+        run(self.db, "DELETE FROM t WHERE k = 'b'")
+        self.assertEqual((self.days(), self.days("e.t")), ([(1, 1, 1, 1)] * 20, [(2, 1, 1, 1)] * 20))
+        run(self.db, "BEGIN", "ALTER TABLE t ALTER w TYPE float8", "TRUNCATE t", "COMMIT")
+        self.assertEqual(self.days(), [])
+        run(self.db, "DROP TABLE t", f"{KEYED} {CHUNKS}", fill(days="2, 2"), "ALTER TABLE t ALTER v TYPE text")
+
+    def test_a_rewrite_sends_each_cold_bucket_back_before_it_commits(self):
+        def locations():
+            return {one["location"] for one in clusters.rows(self.db, "SHOW COLD STORAGE") if one["state"] == "cold"}
+
+        run(self.db, "INSERT INTO t SELECT time, 'k' || n, n, n FROM t, generate_series(1, 50) AS g(n)")
+        run(self.db, "ALTER DATABASE d SET COLD_STORE 'cold'", "ALTER DATABASE d SET COLD_AFTER '15d'", "COMPACT DATABASE d")
+        before = locations()
+        run(self.db, REWRITE)
+        self.assertEqual((bool(before), before & locations(), count(self.db)), (True, set(), 1020))
+
+    def test_a_restored_policy_rests_until_it_is_added_again(self):
+        run(self.db, "BEGIN", POLICY, "DROP SCHEDULE retention", "COMMIT")
+        run(self.db, "BACKUP DATABASE d TO 'backups'", "RESTORE DATABASE d AS e FROM 'backups'")
+        run(self.db, f"CREATE TABLE e.u ({COLUMNS}) {CHUNKS}", "INSERT INTO e.u SELECT * FROM t", POLICY.replace("'t'", "'e.u'"))
+        eventually(lambda: count(self.db, "e.u"), 5)
+        self.assertEqual(count(self.db, "e.t"), 20)
+        self.assert_warned("may be past its retention policy")
+        run(self.db, "SELECT remove_retention_policy('e.t')", POLICY.replace("'t'", "'e.t'"))
+        eventually(lambda: count(self.db, "e.t"), 5)
+
+    def test_an_iceberg_copy_keeps_dropped_chunks_and_takes_late_rows_once(self):
+        run(self.db, fill("b"), KEEP, DROP, KEEP)
+        self.assertEqual(self.copied(), (40, 40))
+        run(self.db, fill("a", "20, 21", 10), REWRITE, KEEP, DROP, KEEP)
+        self.assertEqual(self.copied(), (41, 59))
+        run(self.db, "TRUNCATE t", KEEP)
+        self.assertEqual(self.copied(), (31, 49))
+        run(self.db, KEEP.replace("true", "false"))
+        self.assertEqual(self.copied(), (0, 0))
+
+    def test_a_day_of_an_iceberg_copy_goes_on_changing_after_a_part_is_dropped(self):
+        run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS.replace('day', 'hour')}")
+        run(self.db, "INSERT INTO t SELECT to_timestamp(n * 3600), 'a', 1, 1 FROM generate_series(0, 23) AS g(n)", KEEP)
+        run(self.db, "SELECT drop_chunks('t', older_than => timestamptz '1970-01-01 10:00Z')", "UPDATE t SET v = 2", KEEP)
+        self.assertEqual(self.copied(), (24, 38))
+
+    def test_a_drop_runs_a_regular_iceberg_copy_first_and_waits_while_that_fails(self):
+        run(self.db, KEEP, f"{KEEP} EVERY '3000 days'", fill("b"))
+        foreign = self.lake / "metadata/foreign.metadata.json"
+        foreign.write_text(json.dumps({}))
+        self.assertEqual((self.db.execute(DROP).fetchall(), count(self.db)), ([], 40))
+        self.assert_warned("cannot copy the rows")
+        foreign.unlink()
+        run(self.db, POLICY)
+        eventually(lambda: count(self.db), 10)
+        run(self.db, KEEP)
+        self.assertEqual(self.copied(), (40, 40))
+
+    def test_the_ttl_waits_for_a_regular_iceberg_copy(self):
+        run(self.db, KEEP, f"{KEEP} EVERY '3000 days'", fill("b"), "ALTER DATABASE d SET TTL '11d'", "COMPACT DATABASE d", KEEP)
+        self.assertEqual(self.copied(), (40, 40))
+        run(self.db, "DROP SCHEDULE iceberg_d_to_lake", "COMPACT DATABASE d", "ALTER DATABASE d SET TTL 'INF'", KEEP)
+        self.assertEqual((self.copied(), count(self.db) < 40), ((40, 40), True))
+
+
+class ThreeNodes(Local):
+    node_count = 3
+
+
+class Edge(subscriptions.Servers):
+    def setUp(self):
+        super().setUp()
+        run(self.db, f"{KEYED} {CHUNKS}", fill())
+
+    def assert_cloud_has(self, rows):
+        self.drain()
+        self.assertEqual(count(self.cloud), rows)
+
+    def test_drops_are_not_sent_and_deletes_reach_only_the_rows_of_the_edge(self):
+        self.subscribe()
+        self.drain()
+        run(self.db, DROP)
+        self.assert_cloud_has(20)
+        for delete in "DELETE FROM t WHERE k = 'a'", "TRUNCATE t":
+            run(self.db, fill(days="3, 15, 12"), delete)
+            self.assert_cloud_has(15)
+        run(self.db, "BEGIN", fill("b", "2, 8, 6"), DROP.replace("11", "5"), "TRUNCATE t", "COMMIT")
+        self.assert_cloud_has(16)
+
+    def test_rows_that_wait_for_the_cloud_outlast_a_drop_and_a_rewrite(self):
+        with self.relay.offline():
+            self.subscribe()
+            run(self.db, DROP, "ALTER DATABASE d SET TTL '11d'", REWRITE)
+        self.assert_cloud_has(20)
+        run(self.db, "TRUNCATE t")
+        self.assert_cloud_has(15)
+
+
+class Subscriber(publications.Publisher):
+    def test_a_new_slot_knows_what_has_expired(self):
+        self.both(KEYED, CHUNKS)
+        run(self.db, fill())
+        self.subscribe()
+        self.wait_for_copies()
+        run(self.db, POLICY)
+        self.wait(lambda: count(self.db), 5)
+        (address,) = self.pg.execute("SELECT subconninfo FROM pg_subscription").fetchone()
+        run(self.pg, "DROP SUBSCRIPTION s", f"CREATE SUBSCRIPTION s CONNECTION '{address}' PUBLICATION p WITH (copy_data = false)")
+        run(self.db, REWRITE.replace("+ 0", "+ 1"))
+        self.wait(lambda: count(self.pg, "t WHERE v = 2"), 5)
+        self.assertEqual(count(self.pg), 20)
+
+    def test_new_tags_of_a_table_without_a_key_send_no_row_again(self):
+        self.both(f"CREATE TABLE t ({COLUMNS})", CHUNKS)
+        self.subscribe()
+        self.wait_for_copies()
+        run(self.db, fill(), DROP, fill("b", "1, 2"))
+        run(self.db, "BEGIN", "ALTER TABLE t SET (timescaledb.compress_segmentby = 'k')", fill("c", "1, 1"), "COMMIT")
+        run(self.db, "DELETE FROM t WHERE k = 'b'", fill("d", "1, 1"))
+        self.wait(lambda: dict(contents(self.pg, "t", "k")), {"t ('a',)": 20, "t ('c',)": 1, "t ('d',)": 1})
+
+
+if __name__ == "__main__":
+    feed_kit.main()
