@@ -119,6 +119,9 @@ pub(crate) fn keeping_copies(session: &Session, table: &TableSchema) -> Result<V
 impl KeepingCopy {
     /// Brings it up to date now, as the owner of its schedule.
     pub(crate) async fn update(&self, session: &Session) -> Result<()> {
+        if session.database().catalog().is_paused(&self.schedule) {
+            return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "it is paused"));
+        }
         let owner = Arc::new(owner_session(session.database(), &self.schedule.definition)?);
         let mut attempt = 1;
         loop {

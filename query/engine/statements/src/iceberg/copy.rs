@@ -150,14 +150,15 @@ impl<'a> Update<'a> {
         // A longer TTL shows rows again without any write.
         let has_longer_ttl = progress.ttl.replace(ttl).is_some_and(|before| before < ttl);
         let hides_less = std::mem::replace(&mut progress.hidden_before_ns, hidden) > hidden;
+        let last_drop = source.database.expired.dropped(table.id).last().map(|one| one.number);
         let mut ends_keeping = false;
         if !progress.keeps_expired {
             ends_keeping = progress.expired_day.take().is_some();
             run.state.files.retain(|file| !file.is_expired());
-            progress.last_drop =
-                source.database.expired.dropped(table.id).last().map(|one| one.number);
-        } else if !is_same_table {
-            progress.last_drop = None;
+            progress.last_drop = last_drop;
+        } else {
+            // A promoted standby may lack the last drops, and will use their numbers again.
+            progress.last_drop = progress.last_drop.min(last_drop).filter(|_| is_same_table);
         }
         let was_defined = std::mem::replace(&mut progress.is_defined, table.definition().is_some());
         let keeps_ids = has_same_id || (is_same_table && was_defined && progress.is_defined);
