@@ -2,6 +2,7 @@
 //!
 //! - `upkeep`: flushes, expiry, removal of what was dropped
 //! - `compaction`: compactions, one at a time
+//! - `reclaim`: the space of what was deleted or dropped
 //! - `expiry`: buckets past the TTL, dropped or downsampled
 //! - `auto_shards`: more shards for a database whose series have grown
 //! - `end_bucket`: buckets that end before their time
@@ -25,6 +26,7 @@ pub(crate) mod metrics;
 pub(crate) mod own_files;
 pub(crate) mod priority;
 pub(crate) mod quarantine;
+mod reclaim;
 pub(crate) mod retention_clock;
 pub(crate) mod stopped_log;
 pub(crate) mod stopping;

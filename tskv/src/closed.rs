@@ -52,6 +52,7 @@ impl Change {
             }
             Self::Checksum | Self::End { .. } | Self::Close(_) | Self::Resolve(_) => true,
             Self::SwitchLog(_) | Self::Expire { .. } | Self::Copied { .. } => true,
+            Self::Retire { .. } => true,
             Self::Write(_)
             | Self::DeleteRows(_)
             | Self::Move { .. }

@@ -18,7 +18,7 @@ use crate::compaction::{LEVEL_MAX, TOMBSTONES_MAX};
 use crate::disk::{Disk, DiskFile, parent};
 use crate::error::{Context, Error, Result};
 use crate::summary::FileEntry;
-use crate::tsm::{self, TsmFile, stub};
+use crate::tsm::{self, Effort, TsmFile, TsmWriter, stub};
 use crate::version::{Version, VersionFile, file_path};
 use crate::{CompactionRequest, TableIds, Vnode};
 
@@ -173,7 +173,9 @@ impl Vnode {
             base: stubs.first().and_then(|one| one.file.content.base()),
             base_bytes: stubs.iter().map(|one| one.file.content.whole_bytes).sum(),
             local_bytes: local.iter().map(|one| one.file.bytes()).sum(),
+            // Window sets may stand under a retired series, which other replicas have removed.
             is_compacted: stubs.is_empty()
+                && !self.series.stores_retired()
                 && self.pick_among(&version, CompactionRequest::Whole).is_none(),
             has_erased_rows: !version.tombstones.is_empty() || self.holds_dropped(&version),
             is_outdated: version.tombstones.len() >= TOMBSTONES_MAX
@@ -196,11 +198,6 @@ impl Vnode {
     /// Blocks on the disk and the store.
     pub fn write_base(&self, cut: &Cut, stop: &AtomicBool) -> Result<Option<BaseFile>> {
         let _only = self.compacting.lock();
-        let given_up = || {
-            Error::Stopped(
-                "the files of a cut were replaced, or their merge was stopped".to_owned(),
-            )
-        };
         let part = cut.within(&self.state.lock().version).ok_or_else(given_up)?;
         let merged = if cut.report.is_compacted {
             part.files.first().cloned()
@@ -213,6 +210,28 @@ impl Vnode {
         merged
             .map(|one| self.damage.note(one.file.verify()).map(|()| BaseFile(one.file)))
             .transpose()
+    }
+
+    /// Like [`Self::write_base`], but writes to an empty file that takes no space on the disk.
+    pub fn stream_base(
+        &self,
+        cut: &Cut,
+        to: Arc<dyn DiskFile>,
+        stop: &AtomicBool,
+    ) -> Result<Option<BaseFile>> {
+        let _only = self.compacting.lock();
+        let part = cut.within(&self.state.lock().version).ok_or_else(given_up)?;
+        let path = Path::new("the new cold base");
+        let mut writer = TsmWriter::to_file(Arc::clone(&to), path, Effort::Dense, &self.schemas);
+        if !self.damage.note(self.write_tables(part, cut.report.last_index, &mut writer, stop))? {
+            return Err(given_up());
+        }
+        if !writer.finish()? {
+            return Ok(None);
+        }
+        let bytes = to.size().context("measure", path)?;
+        let file = TsmFile::of_content(stub::Content::plain(to, bytes), path)?;
+        file.verify().map(|()| Some(BaseFile(Arc::new(file))))
     }
 
     /// Replaces the files of a cut by the stub of a base with the same rows. Returns false if they
@@ -284,4 +303,8 @@ impl Vnode {
         file.verify()?;
         file.content.admit().map(|()| file)
     }
+}
+
+fn given_up() -> Error {
+    Error::Stopped("the files of a cut were replaced, or their merge was stopped".to_owned())
 }

@@ -14,7 +14,7 @@ use model::{ColumnId, Points, TableId, TimeRange};
 use rowstore::Batch;
 
 use crate::fill::Fill;
-use crate::index::SeriesFilter;
+use crate::index::{ALL_IDS, Postings, SeriesFilter};
 use crate::sessions::WriteId;
 pub(crate) use recorded::recorded_form;
 pub use recorded::{RecordedChange, encode_log_switch, recorded_changes};
@@ -41,6 +41,7 @@ const FILL: u8 = 17;
 const SWITCH_LOG: u8 = 18;
 const EXPIRE: u8 = 19;
 const COPIED: u8 = 20;
+const RETIRE: u8 = 21;
 /// Version, kind, session, sequence and time.
 const HEAD_BYTES: usize = 26;
 
@@ -71,6 +72,8 @@ pub(crate) enum Change {
     Move { deleted: Points, written: Points },
     /// Keys of ordinary tables are written, if conditions hold.
     Rows(Arc<Batch>),
+    /// Series without rows are retired, if nothing has happened since the log index `after`.
+    Retire { after: u64, series: Postings },
     /// Nothing changes; what is visible is kept for a checksum.
     Checksum,
     /// No rows later than this are taken any more.
@@ -241,6 +244,13 @@ pub fn encode_close(id: WriteId, time_ns: i64, kept: &KeptStates) -> Bytes {
     out.into()
 }
 
+pub(crate) fn encode_retire(id: WriteId, time_ns: i64, after: u64, series: &Postings) -> Bytes {
+    let mut out = begin(RETIRE, id, time_ns);
+    out.put_u64(after);
+    out.put_bytes(&series.encode(&ALL_IDS));
+    out.into()
+}
+
 /// Returns the rows that a command writes.
 ///
 /// # Errors
@@ -323,6 +333,10 @@ impl Command {
             },
             COPIED => Change::Copied { table: TableId(reader.u32()?) },
             ROWS => rows::take_rows(&mut reader)?,
+            RETIRE => Change::Retire {
+                after: reader.u64()?,
+                series: Postings::decode(reader.bytes()?, &ALL_IDS)?,
+            },
             CHECKSUM => Change::Checksum,
             SWITCH_LOG => Change::SwitchLog(records::LogSwitch::decode(&mut reader)?),
             END => Change::End { until: reader.i64()? },
@@ -374,6 +388,7 @@ impl Change {
             | Self::Copied { .. }
             | Self::Fill { .. }
             | Self::Checksum
+            | Self::Retire { .. }
             | Self::SwitchLog(_)
             | Self::Close(_)
             | Self::End { .. } => Vec::new(),
@@ -411,6 +426,7 @@ impl Change {
             | Self::Fill { .. }
             | Self::Rows(_)
             | Self::Checksum
+            | Self::Retire { .. }
             | Self::SwitchLog(_)
             | Self::Resolve(_)
             | Self::Close(_)

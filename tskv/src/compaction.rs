@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use model::{ColumnId, TableId, ValueType};
 
 use crate::error::{Context, Result};
-use crate::index::{Segment, SeriesFilter, merge, segment_path, segments_due};
+use crate::index::{Postings, Segment, SeriesFilter, merge, segment_path, segments_due};
 use crate::reader::{RowReader, RowRequest};
 use crate::schemas::TableStatus;
 use crate::summary::{FileEntry, VersionEdit};
@@ -66,7 +66,7 @@ pub struct CompactionTotals {
     flushed_bytes: AtomicU64,
     compacted_bytes: AtomicU64,
     compactions: AtomicU64,
-    running: AtomicBool,
+    pub(crate) running: AtomicBool,
 }
 
 impl CompactionTotals {
@@ -105,13 +105,11 @@ impl Vnode {
             || self.pick_row_files(&version, wish).is_some()
     }
 
-    /// Returns about how many bytes a compaction would write; 0 if it removes rows, and so may make room.
+    /// Returns about how many bytes a compaction would write at most. Window states alone count as 0.
     pub fn bytes_to_rewrite(&self, wish: CompactionRequest) -> u64 {
         let version = Arc::clone(&self.state.lock().version);
-        let keeps_all = version.closed.is_none()
-            && version.tombstones.is_empty()
-            && !self.holds_dropped(&version);
-        let range = self.pick(&version, wish).filter(|_| keeps_all).unwrap_or_default();
+        let range =
+            self.pick(&version, wish).filter(|_| version.closed.is_none()).unwrap_or_default();
         let of_rows = self.pick_row_files(&version, wish).map_or(0, |merge| merge.kept_bytes());
         version.files[range].iter().map(|one| one.file.bytes()).sum::<u64>() + of_rows
     }
@@ -147,7 +145,7 @@ impl Vnode {
         }
         self.totals.running.store(true, Ordering::Release);
         let merged = match segments {
-            Some(segments) => self.merge_segments(&segments, stop),
+            Some(segments) => self.merge_segments(&segments, &Postings::default(), stop),
             None => Ok(()),
         };
         let merged = merged.and_then(|()| match rows {
@@ -177,11 +175,16 @@ impl Vnode {
         (due.len() > 1).then(|| segments[due].to_vec())
     }
 
-    /// Makes neighbouring segments of the index one.
-    fn merge_segments(&self, old: &[Arc<Segment>], stop: &AtomicBool) -> Result<()> {
+    /// Makes neighbouring segments of the index one, without the `removed` series.
+    pub(crate) fn merge_segments(
+        &self,
+        old: &[Arc<Segment>],
+        removed: &Postings,
+        stop: &AtomicBool,
+    ) -> Result<()> {
         let number = self.file_number();
         let path = segment_path(&self.folder, number);
-        let written = merge(&self.disk, &path, old, stop);
+        let written = merge(&self.disk, &path, old, removed, stop);
         if !matches!(written, Ok(true)) {
             self.discard(&path);
             return written.map(|_| ());
@@ -289,8 +292,7 @@ impl Vnode {
                     let last = version.files.iter().rposition(touched)?;
                     (version.tombstones.len() >= TOMBSTONES_MAX).then_some(first..last + 1)
                 };
-                let dropped = || self.holds_mostly_dropped(version).then_some(all);
-                level_due(&entries, self.partitions).or_else(deletes).or_else(dropped)
+                level_due(&entries, self.partitions).or_else(deletes)
             }
         }
     }
@@ -303,26 +305,22 @@ impl Vnode {
     }
 
     pub(crate) fn holds_dropped(&self, version: &Version) -> bool {
-        self.dropped_rows(version).0 > 0
+        let mut tables = version.files.iter().flat_map(|one| one.file.tables());
+        tables.any(|(table, _)| matches!(self.schemas.table(table), TableStatus::Dropped { .. }))
     }
 
-    fn holds_mostly_dropped(&self, version: &Version) -> bool {
-        let (dropped, rows) = self.dropped_rows(version);
-        dropped > 0 && dropped >= rows / 3
-    }
-
-    /// Returns the rows of dropped tables, and all rows.
-    fn dropped_rows(&self, version: &Version) -> (u64, u64) {
-        let (mut dropped, mut rows) = (0, 0);
-        for one in &version.files {
-            for (table, count) in one.file.tables() {
-                rows += count;
-                if matches!(self.schemas.table(table), TableStatus::Dropped { .. }) {
-                    dropped += count;
-                }
-            }
+    /// Returns the entry of the file that some neighbours become.
+    pub(crate) fn merged_entry(&self, version: &Version, range: Range<usize>) -> FileEntry {
+        let whole = range.len() + self.fixed_files(version) >= version.files.len();
+        let inputs = &version.files[range];
+        let level = inputs.iter().map(|one| one.entry.level).max().unwrap_or(0);
+        let seen = inputs.iter().map(|one| one.entry.seen);
+        let seen = seen.chain(version.tombstones.iter().map(|(_, one)| one.index)).max();
+        FileEntry {
+            number: self.file_number(),
+            seen: seen.unwrap_or(0),
+            level: if whole { LEVEL_MAX } else { (level + 1).min(LEVEL_MAX) },
         }
-        (dropped, rows)
     }
 
     pub(crate) fn merge_files(
@@ -331,16 +329,7 @@ impl Vnode {
         range: Range<usize>,
         stop: &AtomicBool,
     ) -> Result<Option<CompactionReport>> {
-        let inputs = &version.files[range.clone()];
-        let level = inputs.iter().map(|one| one.entry.level).max().unwrap_or(0);
-        let whole = range.len() + self.fixed_files(version) >= version.files.len();
-        let seen = inputs.iter().map(|one| one.entry.seen);
-        let seen = seen.chain(version.tombstones.iter().map(|(_, one)| one.index)).max();
-        let entry = FileEntry {
-            number: self.file_number(),
-            seen: seen.unwrap_or(0),
-            level: if whole { LEVEL_MAX } else { (level + 1).min(LEVEL_MAX) },
-        };
+        let (inputs, entry) = (&version.files[range.clone()], self.merged_entry(version, range));
         let pinned = Version { files: inputs.to_vec(), ..version.clone() };
         let path = file_path(&self.folder, entry.number);
         let written = self.write_merged(pinned, entry, stop);
@@ -371,12 +360,31 @@ impl Vnode {
         let path = file_path(&self.folder, entry.number);
         let mut writer =
             TsmWriter::create(Arc::clone(&self.disk), &path, Effort::Dense, &self.schemas)?;
+        if !self.write_tables(pinned, entry.seen, &mut writer, stop)? {
+            return Ok(None);
+        }
+        if !writer.finish()? {
+            self.disk.remove(&path).context("remove", &path)?;
+            return Ok(Some(None));
+        }
+        let file = Arc::new(TsmFile::open(&*self.disk, &path)?);
+        Ok(Some(Some(VersionFile { entry, file })))
+    }
+
+    /// Writes what is left of all tables, whose rows reach to the log index `seen`. Returns false if it was stopped.
+    pub(crate) fn write_tables(
+        &self,
+        pinned: Version,
+        seen: u64,
+        writer: &mut TsmWriter,
+        stop: &AtomicBool,
+    ) -> Result<bool> {
         let tables = tables(&pinned);
         let closed = pinned.closed.clone();
         let pinned =
             SuperVersion { version: Arc::new(pinned), runs: vec![], tombstones: vec![], closed };
         for table in tables {
-            let fate = self.schemas.table_until(table, entry.seen);
+            let fate = self.schemas.table_until(table, seen);
             if matches!(fate, TableStatus::Dropped { .. }) {
                 continue;
             }
@@ -388,17 +396,12 @@ impl Vnode {
                 None => self.schemas.windows(table).unwrap_or_default(),
             };
             let input = TableInput { pinned: &pinned, table, fields, series, wishes, stop };
-            self.write_table(&input, &mut writer)?;
+            self.write_table(&input, writer)?;
             if input.is_stopped() {
-                return Ok(None);
+                return Ok(false);
             }
         }
-        if !writer.finish()? {
-            self.disk.remove(&path).context("remove", &path)?;
-            return Ok(Some(None));
-        }
-        let file = Arc::new(TsmFile::open(&*self.disk, &path)?);
-        Ok(Some(Some(VersionFile { entry, file })))
+        Ok(true)
     }
 
     /// Writes the rows of a table, unless the vnode is closed, and its window states.

@@ -13,7 +13,7 @@ use runs::{Columns, Run, merge};
 use crate::changed_times::ChangedTimes;
 use crate::error::{Context, Error, Result};
 use crate::fill::filled;
-use crate::index::{Segment, segment_path, write_segment};
+use crate::index::{Segment, SegmentKeys, segment_path, write_segment};
 use crate::memcache::{Memcache, MemoryRun, TableRows};
 use crate::prepared::Unflushed;
 use crate::prepared::file::{self as prepared, Stored};
@@ -42,8 +42,7 @@ struct Frozen {
     prepared: Vec<Unflushed>,
     changed: Option<ChangedTimes>,
     records: Option<(FlushedLog, Vec<Record>)>,
-    /// The id of the first series that no segment holds, and the keys from there on.
-    series: (u32, Vec<Arc<[u8]>>),
+    series: SegmentKeys,
 }
 
 /// What a flush adds to the version.
@@ -160,11 +159,10 @@ impl Vnode {
 
     fn write_files(&self, frozen: &Frozen, edit: &mut VersionEdit) -> Result<Added> {
         let mut added = Added::default();
-        let (first, keys) = &frozen.series;
-        if !keys.is_empty() {
+        if !frozen.series.keys.is_empty() || !frozen.series.retired.is_empty() {
             let number = self.file_number();
             let path = segment_path(&self.folder, number);
-            write_segment(&self.disk, &path, *first, keys)?;
+            write_segment(&self.disk, &path, &frozen.series)?;
             added.segment = Some(Arc::new(Segment::open(&*self.disk, &path, number)?));
             edit.segments.push(number);
         }

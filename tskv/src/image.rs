@@ -28,7 +28,7 @@ use crate::summary::{self, FileEntry, VersionEdit};
 use crate::tombstone;
 use crate::tsm::TsmFile;
 use crate::version::{
-    Version, VersionFile, file_path, prepared_path, row_file_path, tombstone_path,
+    Lineage, Version, VersionFile, file_path, prepared_path, row_file_path, tombstone_path,
 };
 use crate::vnode::{Progress, Vnode};
 
@@ -71,6 +71,7 @@ pub(crate) struct PinnedImage {
     manifest: Bytes,
     files: Vec<(String, Arc<dyn DiskFile>)>,
     used: Instant,
+    _lineage: Lineage,
 }
 
 /// A piece that is still to be fetched.
@@ -178,12 +179,18 @@ impl Vnode {
             files.push((file.name(), open));
             manifest.files.push(file);
         }
+        let lineage = self.state.lock().version.lineage.clone();
         drop(summary);
         let progress = Progress { applied: whole.applied, raft_state: whole.raft_state };
         let manifest = encode(&manifest);
         let mut pinned = self.pinned_images.lock();
         pinned.retain(|image| image.used.elapsed() < PIN_TIME);
-        pinned.push(PinnedImage { manifest: manifest.clone(), files, used: Instant::now() });
+        pinned.push(PinnedImage {
+            manifest: manifest.clone(),
+            files,
+            used: Instant::now(),
+            _lineage: lineage,
+        });
         Ok(Some((progress, manifest)))
     }
 

@@ -7,7 +7,7 @@
 //! (`cache`, which all vnodes of a node share).
 //!
 //! Invariants: segments hold the ids from 0 on without a gap, oldest first; what is fresh follows them. An
-//! id means the same key for ever, whatever is flushed, merged or taken from another replica meanwhile.
+//! id never means another key. A key gets a new id only after the log has retired its old one (`reclaim`).
 
 mod bloom_filter;
 mod cache;
@@ -30,7 +30,8 @@ pub use cache::{SeriesCache, SeriesCacheTotals};
 pub use filter::{SeriesFilter, TagTest};
 use fresh::FreshSeries;
 pub(crate) use merge::{merge, segments_due};
-pub(crate) use segment::{Segment, salvage_keys};
+pub(crate) use postings::{ALL_IDS, Postings};
+pub(crate) use segment::{Segment, SegmentKeys, salvage_keys};
 pub(crate) use view::SeriesView;
 pub(crate) use write::write_segment;
 
@@ -53,6 +54,11 @@ pub(crate) struct SeriesIndex {
 struct Parts {
     segments: Vec<Arc<Segment>>,
     fresh: FreshSeries,
+    /// The ids that no key leads to any more.
+    retired: Arc<Postings>,
+    retired_count: usize,
+    /// Those of them that no segment records yet.
+    retired_fresh: Postings,
     /// Tells this vnode's keys, as they are now, from all others in the cache.
     salt: Salt,
 }
@@ -80,7 +86,10 @@ impl SeriesIndex {
             segments.push(Arc::new(segment));
         }
         let (fresh, salt) = (FreshSeries::new(end), cache.salt());
-        Ok(Self { parts: RwLock::new(Parts { segments, fresh, salt }), cache })
+        let retired = Arc::new(Postings::union(segments.iter().map(|one| one.retired())));
+        let (retired_count, retired_fresh) = (retired.len(), Postings::default());
+        let parts = Parts { segments, fresh, retired, retired_count, retired_fresh, salt };
+        Ok(Self { parts: RwLock::new(parts), cache })
     }
 
     /// Returns what tells its series from those of all others.
@@ -105,8 +114,8 @@ impl SeriesIndex {
         let mut ids = Vec::with_capacity(keys.len());
         for (key, found) in keys.iter().zip(&found) {
             ids.push(found.unwrap_or_else(|| {
-                let parts = parts.get_or_insert_with(|| self.parts.write());
-                let (id, more) = parts.fresh.give_id(key);
+                let parts = &mut **parts.get_or_insert_with(|| self.parts.write());
+                let (id, more) = parts.fresh.give_id(key, &parts.retired);
                 bytes += more;
                 id
             }));
@@ -129,21 +138,26 @@ impl SeriesIndex {
     }
 
     fn find_cached(&self, keys: &[Box<[u8]>]) -> Result<(Vec<Option<u32>>, Vec<cache::Mark>)> {
-        let (mut found, marks, segments) = {
+        let (mut found, marks, segments, retired) = {
             let parts = self.parts.read();
             let marks: Vec<cache::Mark> = keys.iter().map(|key| parts.salt.mark(key)).collect();
+            let is_live = |id: &u32| !parts.retired.contains(*id);
             let find = |(key, mark): (_, &cache::Mark)| {
-                self.cache.get(*mark).or_else(|| parts.fresh.find(key))
+                self.cache
+                    .get(*mark)
+                    .filter(is_live)
+                    .or_else(|| parts.fresh.find(key).filter(is_live))
             };
             let keys = keys.iter().map(AsRef::as_ref);
             let found: Vec<Option<u32>> = keys.zip(&marks).map(find).collect();
             // With what is fresh: a key is in one of both.
             let all = found.iter().all(Option::is_some);
-            (found, marks, if all { Vec::new() } else { parts.segments.clone() })
+            let segments = if all { Vec::new() } else { parts.segments.clone() };
+            (found, marks, segments, Arc::clone(&parts.retired))
         };
         for ((key, found), mark) in keys.iter().zip(&mut found).zip(&marks) {
             if found.is_none() {
-                *found = find_in(&segments, key)?;
+                *found = find_in(&segments, key, &retired)?;
                 if let Some(id) = found {
                     self.cache.put(*mark, *id);
                 }
@@ -152,7 +166,31 @@ impl SeriesIndex {
         Ok((found, marks))
     }
 
-    /// Returns the number of series.
+    /// Makes the keys of some series unknown to writes. Scans list them until they are removed.
+    pub(crate) fn retire(&self, ids: &Postings) {
+        let mut parts = self.parts.write();
+        parts.retired = Arc::new(Postings::union([&*parts.retired, ids]));
+        parts.retired_count = parts.retired.len();
+        parts.retired_fresh = Postings::union([&parts.retired_fresh, ids]);
+    }
+
+    pub(crate) fn retired(&self) -> Arc<Postings> {
+        Arc::clone(&self.parts.read().retired)
+    }
+
+    /// Returns whether the key of some retired series is still stored.
+    pub(crate) fn stores_retired(&self) -> bool {
+        let parts = self.parts.read();
+        parts.retired_count > parts.segments.iter().map(|one| one.removed_count()).sum::<usize>()
+    }
+
+    /// Returns the number of series that are not retired.
+    pub(crate) fn live_count(&self) -> usize {
+        let parts = self.parts.read();
+        (parts.fresh.end() as usize).saturating_sub(parts.retired_count)
+    }
+
+    /// Returns the number of ids that were given.
     pub(crate) fn len(&self) -> usize {
         self.parts.read().fresh.end() as usize
     }
@@ -197,16 +235,21 @@ impl SeriesIndex {
         Ok(keys)
     }
 
-    /// Returns the keys that no segment holds, and the id of the first.
-    pub(crate) fn fresh(&self) -> (u32, Vec<Arc<[u8]>>) {
+    /// Returns what no segment holds.
+    pub(crate) fn fresh(&self) -> SegmentKeys {
         let parts = self.parts.read();
-        (parts.fresh.first(), parts.fresh.keys().to_vec())
+        SegmentKeys {
+            first: parts.fresh.first(),
+            keys: parts.fresh.keys().to_vec(),
+            retired: parts.retired_fresh.clone(),
+        }
     }
 
     /// Takes a segment that holds what was fresh first.
     pub(crate) fn flushed(&self, segment: Arc<Segment>) {
         let mut parts = self.parts.write();
         parts.fresh.drop_before(segment.ids().end);
+        parts.retired_fresh = std::mem::take(&mut parts.retired_fresh).without(segment.retired());
         parts.segments.push(segment);
     }
 
@@ -226,9 +269,9 @@ impl SeriesIndex {
     }
 }
 
-fn find_in(segments: &[Arc<Segment>], key: &[u8]) -> Result<Option<u32>> {
+fn find_in(segments: &[Arc<Segment>], key: &[u8], retired: &Postings) -> Result<Option<u32>> {
     for segment in segments.iter().rev() {
-        if let Some(id) = segment.find(key)? {
+        if let Some(id) = segment.find(key, retired)? {
             return Ok(Some(id));
         }
     }

@@ -155,7 +155,7 @@ pub fn rows(disk: &dyn Disk, path: &Path) -> Result<Table> {
 pub fn index(disk: &dyn Disk, path: &Path) -> Result<Table> {
     let segment = Segment::open(disk, path, 0)?;
     let mut rows = Vec::new();
-    for (id, key) in segment.ids().zip(segment.all_keys()?) {
+    for (id, key) in segment.ids().zip(segment.all_keys()?).filter(|(_, key)| !key.is_empty()) {
         let mut row = vec![id.to_string()];
         match series_key::check(&key) {
             Ok(table) => {

@@ -22,6 +22,7 @@
 //! | `summary`    | the log of version edits                                                  |
 //! | `flush`      | memcache to file                                                          |
 //! | `compaction` | files to fewer files                                                      |
+//! | `reclaim`    | the space of deleted rows and of series without rows                      |
 //! | `windows`    | the window states that compaction writes                                  |
 //! | `closed`     | vnodes that keep window states instead of rows                            |
 //! | `cold`       | files whose rows lie in an object store                                   |
@@ -63,6 +64,7 @@ mod memcache;
 mod ordered;
 mod prepared;
 mod reader;
+pub mod reclaim;
 mod recording;
 pub mod repair;
 mod rows;
@@ -99,6 +101,7 @@ pub use image::{MissingPiece, PIECE_BYTES_MAX};
 pub use index::{SeriesCache, SeriesCacheTotals, SeriesFilter, TagTest};
 pub use reader::known::{FieldStatistics, NumberStatistics, RowGroupStatistics};
 pub use reader::{ExactCounts, ScanCounts};
+pub use reclaim::series::UnusedSeries;
 pub use records;
 pub use rows::RowSnapshot;
 pub use runs::{Comparison, Number, ValueTest};

@@ -179,7 +179,7 @@ impl Prepared {
     pub(crate) fn blocks(&self, change: &Change) -> bool {
         let part = match change {
             Change::Checksum | Change::End { .. } | Change::Resolve(_) => return false,
-            Change::SwitchLog(_) => return false,
+            Change::SwitchLog(_) | Change::Retire { .. } => return false,
             Change::Close(_) => return !self.0.is_empty(),
             Change::Prepare { part, .. } => Some(part),
             _ => None,

@@ -13,6 +13,7 @@ use crate::disk::{Disk, parent};
 use crate::error::{Context, Result};
 use crate::index::{salvage_keys, segment_path, write_segment};
 use crate::inspect::{self, Damage};
+use crate::reclaim::shorten;
 use crate::summary::{self, Summary, VersionEdit};
 use crate::version::file_path;
 
@@ -57,6 +58,9 @@ impl Action {
 pub fn repair(disk: &Arc<dyn Disk>, folder: &Path, dry: bool) -> Result<Vec<Repair>> {
     let mut repairs = Vec::new();
     for vnode in inspect::vnodes(&**disk, folder)? {
+        if !dry {
+            shorten::finish(disk, &vnode)?;
+        }
         for damage in inspect::damages_of(&**disk, &vnode)? {
             let action = mend(disk, &vnode, &damage.path, dry)?;
             repairs.push(Repair { damage, action });
@@ -97,9 +101,9 @@ fn mend(disk: &Arc<dyn Disk>, vnode: &Path, path: &Path, dry: bool) -> Result<Ac
         next_file: whole.next_file,
         ..VersionEdit::default()
     };
-    if let Some((first, keys)) = fresh {
+    if let Some(keys) = fresh {
         let number = whole.next_file;
-        write_segment(disk, &segment_path(vnode, number), first, &keys)?;
+        write_segment(disk, &segment_path(vnode, number), &keys)?;
         edit.segments.push(number);
         edit.next_file = number + 1;
     }

@@ -12,8 +12,8 @@ use crate::damage::Damage;
 use crate::decoded::DecodedCache;
 use crate::error::Result;
 use crate::held;
-use crate::index::{SeriesIndex, SeriesView};
-use crate::memcache::Tables;
+use crate::index::{Salt, SeriesIndex, SeriesView};
+use crate::memcache::{TableRows, Tables};
 use crate::scan::{ScanRequest, VnodeScan};
 use crate::version::{SuperVersion, Version};
 use crate::vnode::{State, Vnode};
@@ -21,7 +21,7 @@ use crate::vnode::{State, Vnode};
 /// Files and rows in memory. Taking it copies nothing.
 #[derive(Debug)]
 pub(crate) struct Sources {
-    version: Arc<Version>,
+    pub(crate) version: Arc<Version>,
     /// Oldest first.
     memcaches: [Option<Tables>; 2],
     closed: Option<Arc<KeptStates>>,
@@ -36,6 +36,7 @@ pub struct Snapshot {
     /// Other tables than that of the first scan, for which a committed transaction may be missing.
     in_doubt: BTreeSet<TableId>,
     series: Arc<SeriesIndex>,
+    salt: Salt,
     pub(crate) decoded: Arc<DecodedCache>,
     pub(crate) damage: Damage,
 }
@@ -45,6 +46,15 @@ impl Sources {
         let memcaches = [state.frozen.as_deref(), Some(&state.mutable)];
         let memcaches = memcaches.map(|memcache| memcache.map(|one| Arc::clone(&one.tables)));
         Self { version: Arc::clone(&state.version), memcaches, closed: state.closed.clone() }
+    }
+
+    /// Returns the sources of a vnode that is not open.
+    pub(crate) fn of_files(version: Version) -> Self {
+        Self { closed: version.closed.clone(), version: Arc::new(version), memcaches: [None, None] }
+    }
+
+    pub(crate) fn in_memory(&self) -> impl Iterator<Item = &Arc<TableRows>> {
+        self.memcaches.iter().flatten().flat_map(|tables| tables.values())
     }
 
     pub(crate) fn tables(&self) -> BTreeSet<TableId> {
@@ -79,6 +89,7 @@ impl Vnode {
             commits: state.commits.last.clone(),
             in_doubt: state.prepared.in_doubt().filter(|table| *table != request.table).collect(),
             series: Arc::clone(&self.series),
+            salt: self.series.salt(),
             decoded: Arc::clone(&self.decoded),
             damage: self.damage.clone(),
         };
@@ -112,7 +123,7 @@ impl Snapshot {
     ) -> Result<VnodeScan> {
         let mut pinned = self.sources.pin(request.table);
         // After the pin: rows pinned have their series already.
-        let mut series = SeriesView::new(&self.series);
+        let mut series = SeriesView::new(&self.series, self.salt);
         held::overlay(&mut pinned, &mut series, request.table, held)?;
         let ids = self.damage.note(series.matching(request.table, &request.filter))?;
         VnodeScan::new(pinned, (ids, series), request, self, commits)

@@ -33,6 +33,18 @@ pub(crate) struct Version {
     pub(crate) row_files: Vec<NumberedFile>,
     /// What stays, if a flush has recorded that the vnode is closed: then all its rows are in these files.
     pub(crate) closed: Option<Arc<KeptStates>>,
+    pub(crate) lineage: Lineage,
+}
+
+/// A token that a version shares with the versions before it, and with the images of their files.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lineage(Arc<()>);
+
+impl Lineage {
+    /// Returns whether no other version and no image is still being read.
+    pub(crate) fn is_alone(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
 }
 
 /// What a reader of one table pins.

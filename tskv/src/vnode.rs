@@ -32,6 +32,7 @@ use crate::index::{SeriesCache, SeriesIndex};
 use crate::memcache::Memcache;
 use crate::prepared::{Logged, Prepared};
 use crate::reader::survivors;
+use crate::reclaim::{self, shorten};
 use crate::recording::Recorder;
 use crate::rows;
 use crate::scan::{ScanRequest, VnodeScan};
@@ -177,6 +178,7 @@ impl Vnode {
             let folder = folder.join(part);
             disk.make_folders(&folder).context("make", &folder)?;
         }
+        shorten::finish(&disk, &folder)?;
         let summary = Summary::open(Arc::clone(&disk), &folder.join(summary::NAME))?;
         let whole = summary.whole().clone();
         let (version, series) = image::load(&*disk, &folder, &whole, &cache, &bases)?;
@@ -392,6 +394,9 @@ impl Vnode {
                 state.prepared.note_new_series(part.transaction, self.unknown_series(&changes)?);
             }
             Change::Resolve(resolve) => self.resolve(state, index, resolve)?,
+            Change::Retire { after, series } => {
+                reclaim::series::retire(state, &self.series, after..index, &series);
+            }
             Change::Checksum => {
                 self.pin_for_checksum(state, index);
             }
@@ -520,7 +525,7 @@ impl Vnode {
 
     /// Returns the number of series.
     pub fn series(&self) -> usize {
-        self.series.len()
+        self.series.live_count()
     }
 
     /// Returns how many series the rows of a command would make. Blocks on the disk.
@@ -555,7 +560,7 @@ impl Vnode {
             file_bytes: version.files.iter().map(|one| one.file.bytes()).chain(row_bytes).sum(),
             tombstones: version.tombstones.len(),
             memcache_bytes,
-            series: self.series.len(),
+            series: self.series.live_count(),
         }
     }
 

@@ -128,7 +128,8 @@ impl Vnode {
         layer.finish(writer)
     }
 
-    /// Groups ascending series by the values of some tags. Groups and their series ascend by id.
+    /// Groups ascending series by the values of some tags. Groups ascend by their first series,
+    /// which is no retired one if possible: other replicas may have removed those.
     fn groups_of_series(&self, series: &[u32], tags: &[ColumnId]) -> Result<Vec<Vec<u32>>> {
         let mut numbers: HashMap<Vec<u8>, usize> = HashMap::new();
         let mut groups: Vec<Vec<u32>> = Vec::new();
@@ -139,6 +140,9 @@ impl Vnode {
                 groups[number].push(*id);
             }
         }
+        let retired = self.series.retired();
+        groups.iter_mut().for_each(|ids| ids.sort_by_key(|id| retired.contains(*id)));
+        groups.sort_unstable_by_key(|ids| ids[0]);
         Ok(groups)
     }
 }

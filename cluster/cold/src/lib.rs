@@ -20,6 +20,7 @@ mod reader;
 mod remover;
 mod replica;
 mod store;
+mod streaming;
 mod upload;
 
 use std::collections::BTreeMap;

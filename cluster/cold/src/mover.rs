@@ -19,7 +19,7 @@ use tskv::cold::CutReport;
 
 use crate::replica::Request;
 use crate::store::{StoreError, check_marker};
-use crate::{ColdTier, RETRY_ROUNDS, seconds, unavailable, upload};
+use crate::{ColdTier, RETRY_ROUNDS, seconds, streaming, unavailable, upload};
 
 /// A cold set is visited once in so many quiet periods, and a busy one waits no longer.
 const PERIODS_MAX: u32 = 24;
@@ -223,13 +223,18 @@ impl Move<'_> {
         let cut = tier.cuts.get(self.own.id).ok_or_else(|| self.changed_meanwhile())?;
         let report = cut.report;
         self.compare(report.base_bytes + report.local_bytes).await?;
-        // A compacted file is sent as it is, so a full disk can still be relieved.
+        // A compacted file is sent as it is.
         let bytes = if report.is_compacted { 0 } else { report.base_bytes + report.local_bytes };
-        let file = tier
-            .cluster
-            .rewrite_vnode(self.own.id, bytes, move |vnode, stop| vnode.write_base(&cut, stop));
-        let Some(file) = file.await? else { return self.thaw().await };
-        let mut sent = upload::send(tier, store, Some(self.set), file).await?;
+        let sent = if tier.cluster.has_room_to_compact(bytes) {
+            let file = tier
+                .cluster
+                .rewrite_vnode(self.own.id, bytes, move |vnode, stop| vnode.write_base(&cut, stop));
+            let Some(file) = file.await? else { return self.thaw().await };
+            Some(upload::send(tier, store, Some(self.set), file).await?)
+        } else {
+            Box::pin(streaming::send(tier, store, self.set, self.own.id, cut)).await?
+        };
+        let Some(mut sent) = sent else { return self.thaw().await };
         sent.contents.indexes = Some((report.first_index, report.last_index));
         tier.meta.submit(&sent.finish(self.own.id)).await?;
         tracing::info!(replica_set = %self.set, base = %sent.id, bytes = sent.contents.bytes, store, "a replica set is cold");

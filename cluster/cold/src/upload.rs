@@ -30,6 +30,21 @@ pub struct SentBase {
     stub: Option<Arc<ScratchFile>>,
 }
 
+/// The checksums of a chunk and of its blocks.
+#[derive(Clone, Debug)]
+pub(crate) struct ChunkSums {
+    pub(crate) sha256: [u8; 32],
+    blocks: Vec<u32>,
+}
+
+impl ChunkSums {
+    pub(crate) fn of(chunk: &[u8]) -> Self {
+        let mut sha256 = [0; 32];
+        sha256.copy_from_slice(digest(&SHA256, chunk).as_ref());
+        Self { sha256, blocks: chunk.chunks(BLOCK_BYTES as usize).map(crc32fast::hash).collect() }
+    }
+}
+
 impl SentBase {
     /// Returns the command that makes it the base of a vnode's replica set.
     pub fn finish(&self, vnode: VnodeId) -> Command {
@@ -99,26 +114,48 @@ pub(crate) async fn send(
     set: Option<ReplicaSetId>,
     file: BaseFile,
 ) -> Result<SentBase> {
+    let (base, sent) = begin(tier, store, set).await?;
+    let file = Arc::new(file);
+    let sending = stream::iter(chunks(file.bytes()))
+        .map(|(number, range)| send_chunk(tier, &base, Arc::clone(&file), number, range));
+    let sums = sending.buffered(CHUNKS_AT_ONCE).try_collect().await?;
+    send_stub(tier, base, sent, file, sums).await
+}
+
+/// Adds the row of a new base to the catalog.
+pub(crate) async fn begin(
+    tier: &ColdTier,
+    store: &str,
+    set: Option<ReplicaSetId>,
+) -> Result<(Arc<Base>, SentBase)> {
     let prefix = new_prefix(tier, &set.map_or("restored".to_owned(), |set| set.to_string()));
-    let (now, file) = (tier.cluster.old_by_ns(), Arc::new(file));
+    let now = tier.cluster.old_by_ns();
     tier.submit(ColdCommand::Begin { set, store: store.to_owned(), prefix: prefix.clone(), now })
         .await?;
     let base = tier.meta.catalog().bases().find(|base| base.prefix == prefix).cloned();
     let base = base.ok_or_else(|| unavailable("the new cold base was given up"))?;
-    let contents = BaseContents { bytes: file.bytes(), stub_bytes: 0, indexes: None };
-    let mut sent =
+    let contents = BaseContents { bytes: 0, stub_bytes: 0, indexes: None };
+    let sent =
         SentBase { id: base.id, contents, meta: tier.meta.clone(), begun_ns: now, stub: None };
+    Ok((base, sent))
+}
 
-    let sending = stream::iter(chunks(file.bytes()))
-        .map(|(number, range)| send_chunk(tier, &base, Arc::clone(&file), number, range));
-    let (chunks, blocks): (Vec<_>, Vec<_>) = sending.buffered(CHUNKS_AT_ONCE).try_collect().await?;
+/// Completes a base whose chunks are in the store.
+pub(crate) async fn send_stub(
+    tier: &ColdTier,
+    base: Arc<Base>,
+    mut sent: SentBase,
+    file: Arc<BaseFile>,
+    sums: Vec<ChunkSums>,
+) -> Result<SentBase> {
+    sent.contents.bytes = file.bytes();
     let map = BaseMap {
         id: base.id,
-        store: store.to_owned(),
-        prefix,
+        store: base.store.clone(),
+        prefix: base.prefix.clone(),
         bytes: file.bytes(),
-        chunks,
-        blocks: blocks.concat(),
+        chunks: sums.iter().map(|chunk| chunk.sha256).collect(),
+        blocks: sums.into_iter().flat_map(|chunk| chunk.blocks).collect(),
     };
     let stub = tier.scratch_file().await?;
     let to = Arc::clone(&stub);
@@ -128,7 +165,7 @@ pub(crate) async fn send(
     while let Some((offset, bytes)) = pieces.try_next().await? {
         put_checked(tier, &base, &stub_name(&base.prefix, offset / CHUNK_BYTES), bytes).await?;
     }
-    check_marker(&*tier.bases.cache.stores, store, &base.prefix).await?;
+    check_marker(&*tier.bases.cache.stores, &base.store, &base.prefix).await?;
     sent.stub = Some(stub);
     Ok(sent)
 }
@@ -183,27 +220,28 @@ fn new_prefix(tier: &ColdTier, label: &str) -> String {
     format!("cold/{:016x}/{label}-{:016x}", tier.meta.catalog().cluster(), rand::random::<u64>())
 }
 
-/// Returns the checksums of the chunk and of its blocks.
 async fn send_chunk(
     tier: &ColdTier,
     base: &Base,
     file: Arc<BaseFile>,
     number: u64,
     range: Range<u64>,
-) -> Result<([u8; 32], Vec<u32>)> {
-    let (bytes, sha256, blocks) = blocking(move || {
-        let (bytes, mut sha256) =
-            (file.read(range.start, (range.end - range.start) as usize)?, [0; 32]);
-        sha256.copy_from_slice(digest(&SHA256, &bytes).as_ref());
-        let blocks = bytes.chunks(BLOCK_BYTES as usize).map(crc32fast::hash).collect();
-        Ok((bytes, sha256, blocks))
+) -> Result<ChunkSums> {
+    let (sums, bytes) = blocking(move || {
+        let bytes = file.read(range.start, (range.end - range.start) as usize)?;
+        Ok((ChunkSums::of(&bytes), bytes))
     })
     .await?;
-    put_checked(tier, base, &chunk_name(&base.prefix, number, &sha256), bytes.into()).await?;
-    Ok((sha256, blocks))
+    put_checked(tier, base, &chunk_name(&base.prefix, number, &sums.sha256), bytes.into()).await?;
+    Ok(sums)
 }
 
-async fn put_checked(tier: &ColdTier, base: &Base, name: &str, bytes: Bytes) -> Result<()> {
+pub(crate) async fn put_checked(
+    tier: &ColdTier,
+    base: &Base,
+    name: &str,
+    bytes: Bytes,
+) -> Result<()> {
     if !is_sending(&tier.meta, base.id) {
         return Err(unavailable(format!("cold base {} was given up meanwhile", base.id)));
     }

@@ -1,6 +1,6 @@
 //! Compactions of this node's vnodes: one at a time, by upkeep or on demand.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,10 +12,12 @@ use parking_lot::Mutex;
 use replication::Purge;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use tskv::CompactionRequest;
+use tskv::reclaim::{Step, Urgency};
+use tskv::{CompactionRequest, Vnode};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::maintenance::reclaim;
 use crate::replicas::vnodes::{HostedVnode, idle};
 use crate::rpc::client::{Request, Response, VnodeFiles, done, not_answered};
 
@@ -33,19 +35,30 @@ const COMPACT_TIMEOUT: Duration = Duration::from_secs(3_600);
 pub(crate) struct Compactions {
     /// One at a time: a node's disk and memory serve reads and writes first.
     pub(super) turn: Semaphore,
-    stop: Arc<AtomicBool>,
+    pub(super) stop: Arc<AtomicBool>,
+    /// The vnodes that were opened since the last survey of garbage.
+    pub(super) opened: Mutex<HashSet<VnodeId>>,
     failed: Mutex<HashMap<VnodeId, Instant>>,
 }
 
 impl Default for Compactions {
     fn default() -> Self {
-        Self { turn: Semaphore::new(1), stop: Arc::default(), failed: Mutex::default() }
+        Self {
+            turn: Semaphore::new(1),
+            stop: Arc::default(),
+            opened: Mutex::default(),
+            failed: Mutex::default(),
+        }
     }
 }
 
 impl Compactions {
     pub(crate) fn stop(&self) {
         self.stop.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn note_opened(&self, vnode: VnodeId) {
+        self.opened.lock().insert(vnode);
     }
 
     fn may_try(&self, vnode: VnodeId) -> bool {
@@ -61,26 +74,49 @@ pub(crate) fn all_read_states(catalog: &Catalog) -> bool {
         || catalog.nodes().all(|node| node.reads.catalog >= Formats::WINDOW_STATES)
 }
 
+/// Readies the catalog for a rewrite of files. Returns false if dropped tables must stay for now.
+pub(super) async fn prepare_rewrite(cluster: &Cluster, vnode: &Vnode) -> bool {
+    // Window states are a new format: no older node may join once a file may have them.
+    if all_read_states(&cluster.meta.catalog()) && !cluster.has_transactions().await {
+        tracing::debug!(target: LOG_TARGET, "the catalog does not refuse older nodes yet");
+    }
+    let flushed = vnode.flushed().map_or(0, |flushed| flushed.applied);
+    let holds_dropped = vnode.holds_dropped_tables();
+    let is_current = holds_dropped && cluster.meta.catch_up().await;
+    vnode.trust_catalog_until(if is_current { flushed } else { 0 });
+    is_current || !holds_dropped
+}
+
+/// Brings the deletes in memory to files, where a rewrite sees them.
+pub(super) async fn flush_for_rewrite(cluster: &Cluster, hosted: &HostedVnode) -> Result<()> {
+    let _flushing = cluster.space.flushing.lock().await;
+    cluster.make_room();
+    let vnode = &hosted.replica.vnode;
+    let bytes = vnode.memcache_bytes();
+    // A closed vnode becomes thin only after the flush of its `close`.
+    if bytes > 0 || vnode.kept_states().is_some() {
+        cluster.check_room_to_flush(vnode.id(), bytes)?;
+        hosted.group.snapshot(Purge::Replicated).await?;
+    }
+    Ok(())
+}
+
 impl Cluster {
     /// Compacts a vnode once. Returns whether there was something to do.
-    async fn compact_once(&self, hosted: &HostedVnode, wish: CompactionRequest) -> Result<bool> {
+    pub(super) async fn compact_once(
+        &self,
+        hosted: &HostedVnode,
+        wish: CompactionRequest,
+    ) -> Result<bool> {
         let _turn = self.compactions.turn.acquire().await.map_err(Error::internal)?;
         self.compact_in_turn(hosted, wish).await
     }
 
     async fn compact_in_turn(&self, hosted: &HostedVnode, wish: CompactionRequest) -> Result<bool> {
-        // Window states are a new format: no older node may join once a file may have them.
-        if all_read_states(&self.meta.catalog()) && !self.has_transactions().await {
-            tracing::debug!(target: LOG_TARGET, "the catalog does not refuse older nodes yet");
-        }
         let vnode = Arc::clone(&hosted.replica.vnode);
         let stop = Arc::clone(&self.compactions.stop);
         let id = vnode.id();
-        let flushed = vnode.flushed().map_or(0, |flushed| flushed.applied);
-        let holds_dropped = vnode.holds_dropped_tables();
-        let is_current = holds_dropped && self.meta.catch_up().await;
-        vnode.trust_catalog_until(if is_current { flushed } else { 0 });
-        if holds_dropped && !is_current {
+        if !prepare_rewrite(self, &vnode).await {
             // The rows stay, so the same compaction would be due again at once.
             self.compactions.failed.lock().insert(id, Instant::now());
         }
@@ -152,15 +188,18 @@ impl Cluster {
     pub(crate) async fn compact_whole(&self, hosted: &HostedVnode) -> Result<()> {
         // Before the flush: on a full disk there is room for it once a compaction under way has removed its old files.
         let _turn = self.compactions.turn.acquire().await.map_err(Error::internal)?;
-        let flushing = self.space.flushing.lock().await;
-        self.make_room();
-        let bytes = hosted.replica.vnode.memcache_bytes();
-        // A closed vnode becomes thin only after the flush of its `close`.
-        if bytes > 0 || hosted.replica.vnode.kept_states().is_some() {
-            self.check_room_to_flush(hosted.replica.vnode.id(), bytes)?;
-            hosted.group.snapshot(Purge::Replicated).await?;
+        flush_for_rewrite(self, hosted).await?;
+        let vnode = &hosted.replica.vnode;
+        while !self.has_room_to_compact(vnode.bytes_to_rewrite(CompactionRequest::Whole)) {
+            match reclaim::step(self, vnode, Urgency::Demanded).await? {
+                Step::Made => {}
+                Step::InUse => return Err(reclaim::in_use(vnode.id())),
+                Step::Done => {
+                    tracing::warn!(target: LOG_TARGET, vnode = %vnode.id(), "files are not merged, because the disk has no room for a copy");
+                    return Ok(());
+                }
+            }
         }
-        drop(flushing);
         self.compact_in_turn(hosted, CompactionRequest::Whole).await.map(|_| ())
     }
 

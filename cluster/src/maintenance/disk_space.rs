@@ -97,6 +97,11 @@ impl DiskSpace {
         self.is_full.load(Ordering::Acquire) || space(&self.folder).is_some_and(is_short)
     }
 
+    /// Returns the free bytes. A disk that does not say has no limit.
+    pub(super) fn free_bytes(&self) -> u64 {
+        space(&self.folder).map_or(u64::MAX, |(free, _)| free)
+    }
+
     /// Returns whether the last rows were refused.
     pub(crate) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Acquire)
@@ -176,7 +181,7 @@ impl Cluster {
     }
 
     /// Returns whether a compaction can write so many bytes and leave the room that rows in memory and the log need.
-    pub(crate) fn has_room_to_compact(&self, bytes: u64) -> bool {
+    pub fn has_room_to_compact(&self, bytes: u64) -> bool {
         bytes == 0
             || self
                 .space

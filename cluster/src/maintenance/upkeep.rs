@@ -21,6 +21,7 @@ use crate::change_log::{self, retention};
 use crate::error::{Error, Result};
 use crate::maintenance::auto_shards::FullBuckets;
 use crate::maintenance::quarantine::put_folder_aside;
+use crate::maintenance::reclaim::GarbageSurveys;
 use crate::replicas::members::Seen;
 use crate::replicas::vnodes::{HostedVnode, folder};
 
@@ -30,7 +31,7 @@ const LOG_TARGET: &str = "cluster::upkeep";
 /// How often upkeep looks around by itself.
 const ROUND: Duration = Duration::from_secs(1);
 /// A vnode nobody used for so long is compacted to one run, before it is closed.
-const COLD: Duration = Duration::from_secs(120);
+pub(super) const COLD: Duration = Duration::from_secs(120);
 /// How often one looks whether a dropped vnode is still in use.
 const CLOSE_PAUSE: Duration = Duration::from_millis(20);
 /// Rounds between two looks for replica sets whose lead may go back.
@@ -66,6 +67,7 @@ pub struct LocalSize {
 struct Chores {
     running: HashMap<&'static str, JoinHandle<()>>,
     seen: Arc<tokio::sync::Mutex<Seen>>,
+    surveys: Arc<tokio::sync::Mutex<GarbageSurveys>>,
     full_buckets: Arc<tokio::sync::Mutex<FullBuckets>>,
 }
 
@@ -120,6 +122,12 @@ impl Chores {
                 full.lock().await.grow_shards(&node).await;
             }
         });
+        let surveys = Arc::clone(&self.surveys);
+        self.begin_one(
+            "reclaim",
+            cluster,
+            |node| async move { surveys.lock().await.run(&node).await },
+        );
         self.begin_one("compare", cluster, |node| async move { node.compare_due().await });
     }
 

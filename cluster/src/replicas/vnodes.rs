@@ -252,6 +252,7 @@ impl Cluster {
 
     /// Returns all that the opening of a vnode needs.
     fn opening(&self, bucket: &Bucket, set: &ReplicaSet, id: VnodeId) -> Result<Opening> {
+        self.compactions.note_opened(id);
         let options = self.options_of(id);
         let vnode = VnodeConfig {
             disk: Arc::clone(&self.disk),
@@ -288,7 +289,7 @@ impl Cluster {
     }
 
     /// Returns what storage may ask of the catalog.
-    fn schemas(&self, vnode: VnodeId) -> Schemas {
+    pub(crate) fn schemas(&self, vnode: VnodeId) -> Schemas {
         let (meta, for_windows) = (self.meta.clone(), self.meta.clone());
         let schemas = Schemas::new(move |table| {
             let catalog = meta.catalog();

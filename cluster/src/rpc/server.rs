@@ -260,7 +260,7 @@ impl Cluster {
         }
     }
 
-    async fn propose_bounded(
+    pub(crate) async fn propose_bounded(
         &self,
         hosted: &Arc<HostedVnode>,
         (bucket, only_durable): (BucketId, bool),

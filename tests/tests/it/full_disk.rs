@@ -144,3 +144,9 @@ async fn a_server_starts_on_a_disk_that_another_program_has_filled() {
     assert_eq!(state_of(&client, "DROP TABLE m").await, None);
     assert!(server.stop());
 }
+
+#[test]
+#[ignore = "mounts a tmpfs, which needs root"]
+fn a_disk_that_one_bucket_has_filled_is_relieved() {
+    crate::guarantees::run_script("space.py", &["FullDisk"]);
+}

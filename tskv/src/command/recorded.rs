@@ -84,7 +84,7 @@ impl Change {
             Self::Expire { .. } | Self::Copied { .. } => true,
             Self::Rows(batch) => batch.has_writes(),
             Self::Transaction { changes, .. } => changes.iter().any(Self::is_recorded),
-            Self::Prepare { .. } | Self::Resolve(_) => false,
+            Self::Prepare { .. } | Self::Resolve(_) | Self::Retire { .. } => false,
             Self::Checksum | Self::End { .. } | Self::SwitchLog(_) => false,
         }
     }

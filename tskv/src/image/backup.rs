@@ -12,11 +12,11 @@ use super::{ImageFile, Manifest, PIECE_BYTES_MAX, decode, encode, files_of, load
 use crate::cold::Check;
 use crate::disk::Disk;
 use crate::error::{Context, Error, Result};
-use crate::index::{SeriesCache, SeriesIndex, segment_path, write_segment};
+use crate::index::{SegmentKeys, SeriesCache, SeriesIndex, segment_path, write_segment};
 use crate::summary::{self, Summary, VersionEdit};
 use crate::tombstone::{self, Tombstone};
 use crate::tsm::stub::Content;
-use crate::version::{file_path, remove_orphans, row_file_path, tombstone_path};
+use crate::version::{Lineage, file_path, remove_orphans, row_file_path, tombstone_path};
 use crate::vnode::Vnode;
 use crate::{rows, tsm};
 
@@ -38,6 +38,7 @@ pub struct PinnedFiles {
     folder: PathBuf,
     /// A stub reads as its base, so a backup needs no cold store.
     files: Vec<(u64, Content)>,
+    _lineage: Lineage,
 }
 
 /// A folder in which the files of an image become a vnode.
@@ -95,7 +96,8 @@ impl Vnode {
         }
         let (applied, folder) = (whole.applied, self.folder.clone());
         let manifest = encode(&Manifest { origin: self.id().0, whole, files: named });
-        Ok(PinnedFiles { manifest, applied, has_prepared, folder, files })
+        let lineage = self.state.lock().version.lineage.clone();
+        Ok(PinnedFiles { manifest, applied, has_prepared, folder, files, _lineage: lineage })
     }
 }
 
@@ -187,6 +189,7 @@ impl StagedImage {
                 .and_then(|(id, tags)| Some((ids.get(&TableId(u32::from_le_bytes(*id)))?, tags)))
             {
                 Some((table, tags)) => [&table.0.to_le_bytes(), tags].concat().into(),
+                None if key.is_empty() => key,
                 None => {
                     let unique = series.to_string();
                     let tags = [(ColumnId(1), Some(unique.as_str()))].into_iter();
@@ -194,11 +197,13 @@ impl StagedImage {
                 }
             }
         };
+        let mut retired = index.retired().as_ref().clone();
         for first in (0..index.len() as u32).step_by(SEGMENT_SERIES_MAX) {
             let series: Vec<u32> = (first..index.len() as u32).take(SEGMENT_SERIES_MAX).collect();
             let keys: Vec<_> = series.iter().zip(index.keys(&series)?).map(renumbered).collect();
             let (number, path) = self.new_file(whole, segment_path);
-            write_segment(&self.disk, &path, first, &keys)?;
+            let retired = std::mem::take(&mut retired);
+            write_segment(&self.disk, &path, &SegmentKeys { first, keys, retired })?;
             whole.segments.push(number);
         }
         Ok(())

@@ -8,6 +8,7 @@ use foldhash::fast::RandomState;
 use model::{ColumnId, TableId, series_key};
 
 use super::filter::SeriesFilter;
+use super::postings::Postings;
 
 /// Bytes of memory a series takes beside its key, about; and each of its tags.
 const SERIES_BYTES: usize = 96;
@@ -38,8 +39,8 @@ impl FreshSeries {
     }
 
     /// Returns the id of a key, giving the next one to a new key; and the bytes of memory that takes.
-    pub(super) fn give_id(&mut self, key: &[u8]) -> (u32, usize) {
-        if let Some(id) = self.ids.get(key) {
+    pub(super) fn give_id(&mut self, key: &[u8], retired: &Postings) -> (u32, usize) {
+        if let Some(id) = self.ids.get(key).filter(|id| !retired.contains(**id)) {
             return (*id, 0);
         }
         let id = self.end();

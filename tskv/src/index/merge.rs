@@ -35,7 +35,8 @@ pub(crate) fn segments_due(sizes: &[usize]) -> Option<Range<usize>> {
     })
 }
 
-/// Writes neighbours, oldest first, as one. Returns whether it was not stopped meanwhile.
+/// Writes neighbours, oldest first, as one that lacks the `removed` series.
+/// Returns whether it was not stopped meanwhile.
 ///
 /// # Errors
 /// A damaged segment, what the disk says.
@@ -43,17 +44,21 @@ pub(crate) fn merge(
     disk: &Arc<dyn Disk>,
     path: &Path,
     segments: &[Arc<Segment>],
+    removed: &Postings,
     stop: &AtomicBool,
 ) -> Result<bool> {
     let first = segments.first().map_or(0, |segment| segment.ids().start);
-    let mut writer = SegmentWriter::create(Arc::clone(disk), path, first)?;
+    let retired = Postings::union(segments.iter().map(|segment| segment.retired()));
+    let mut writer = SegmentWriter::create(Arc::clone(disk), path, first, retired)?;
+    let mut id = first;
     for segment in segments {
         for number in 0..segment.blocks()[0] {
             if stop.load(Ordering::Acquire) {
                 return Ok(false);
             }
             for key in segment.keys_of_block(number)? {
-                writer.key(&key)?;
+                writer.key(if removed.contains(id) { &[] } else { &key })?;
+                id += 1;
             }
         }
     }
@@ -63,7 +68,9 @@ pub(crate) fn merge(
         if stop.load(Ordering::Acquire) {
             return Ok(false);
         }
-        writer.hash(hash, id)?;
+        if !removed.contains(id) {
+            writer.hash(hash, id)?;
+        }
     }
     let entries = |segment: &Arc<Segment>, number| {
         let entries = segment.entries_of_block(number)?;
@@ -75,7 +82,9 @@ pub(crate) fn merge(
         if stop.load(Ordering::Acquire) {
             return Ok(false);
         }
+        let series = series.without(removed);
         match &mut last {
+            _ if series.is_empty() => {}
             Some((same, before)) if *same == key => before.append(series),
             _ => {
                 if let Some((key, series)) = last.replace((key, series)) {

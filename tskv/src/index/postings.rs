@@ -5,11 +5,56 @@ use std::ops::Range;
 
 use model::wire::{Decoded, Reader, Write, malformed};
 
+/// The range of lists that belong to no one segment.
+pub(crate) const ALL_IDS: Range<u32> = 0..u32::MAX;
+
 /// Ascending ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Postings(Vec<Range<u32>>);
+pub(crate) struct Postings(Vec<Range<u32>>);
+
+impl FromIterator<u32> for Postings {
+    fn from_iter<I: IntoIterator<Item = u32>>(ascending: I) -> Self {
+        let mut postings = Self::default();
+        ascending.into_iter().for_each(|id| postings.push(id));
+        postings
+    }
+}
 
 impl Postings {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn contains(&self, id: u32) -> bool {
+        let at = self.0.partition_point(|run| run.end <= id);
+        self.0.get(at).is_some_and(|run| run.start <= id)
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = u32> {
+        self.0.iter().cloned().flatten()
+    }
+
+    /// Returns the ids that are in any of some lists.
+    pub(crate) fn union<'a>(lists: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut runs: Vec<_> = lists.into_iter().flat_map(|list| &list.0).cloned().collect();
+        runs.sort_by_key(|run| run.start);
+        runs.dedup_by(|next, last| {
+            let touches = next.start <= last.end;
+            if touches {
+                last.end = last.end.max(next.end);
+            }
+            touches
+        });
+        Self(runs)
+    }
+
+    pub(super) fn without(self, other: &Self) -> Self {
+        if other.is_empty() {
+            return self;
+        }
+        self.ids().filter(|id| !other.contains(*id)).collect()
+    }
+
     /// Adds an id that is above all that are there.
     pub(super) fn push(&mut self, id: u32) {
         match self.0.last_mut() {
@@ -29,7 +74,7 @@ impl Postings {
     }
 
     /// Returns the number of ids.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.iter().map(|run| run.len()).sum()
     }
 
@@ -44,7 +89,7 @@ impl Postings {
     /// Writes the ids, which are all in `within`: for each run the ids left out before it and its length
     /// less one, as varints.
     // FORMAT: docs/formats/series_segment.md, v2
-    pub(super) fn encode(&self, within: &Range<u32>) -> Vec<u8> {
+    pub(crate) fn encode(&self, within: &Range<u32>) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut end = within.start;
         for run in &self.0 {
@@ -56,7 +101,7 @@ impl Postings {
     }
 
     /// Reads what [`Postings::encode`] wrote.
-    pub(super) fn decode(bytes: &[u8], within: &Range<u32>) -> Decoded<Self> {
+    pub(crate) fn decode(bytes: &[u8], within: &Range<u32>) -> Decoded<Self> {
         let mut reader = Reader::new(bytes);
         let (mut runs, mut end) = (Vec::new(), u64::from(within.start));
         while reader.remaining() > 0 {
@@ -76,9 +121,7 @@ mod tests {
     use super::*;
 
     fn of(ids: &[u32]) -> Postings {
-        let mut postings = Postings::default();
-        ids.iter().for_each(|id| postings.push(*id));
-        postings
+        ids.iter().copied().collect()
     }
 
     #[test]

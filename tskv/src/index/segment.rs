@@ -16,12 +16,14 @@ use model::{ColumnId, TableId, series_key};
 
 use super::bloom_filter::BloomFilter;
 use super::filter::SeriesFilter;
-use super::postings::Postings;
+use super::postings::{ALL_IDS, Postings};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Context, Error, Result};
 
 pub(super) const MAGIC: &[u8; 8] = b"CNOSIDX\0";
-pub(super) const VERSION: u32 = 2;
+/// The version of a segment that retires or has removed series, and that of any other.
+pub(super) const VERSION: u32 = 3;
+pub(super) const PLAIN_VERSION: u32 = 2;
 /// Magic, version, checksum of both.
 pub(super) const HEADER_BYTES: u64 = 16;
 /// The directory's offset, length and checksum, then the checksum of these.
@@ -59,6 +61,18 @@ pub(crate) struct Segment {
     filter: BloomFilter,
     /// Beside each block its first entry.
     entries: Vec<(Box<[u8]>, Block)>,
+    retired: Postings,
+    removed_count: usize,
+}
+
+/// The contents from which a segment is written.
+pub(crate) struct SegmentKeys {
+    /// The id of the first key.
+    pub(crate) first: u32,
+    /// The key of a removed series is empty.
+    pub(crate) keys: Vec<Arc<[u8]>>,
+    /// Retired series, of this segment or of any other.
+    pub(crate) retired: Postings,
 }
 
 /// What an entry says.
@@ -114,7 +128,7 @@ impl Segment {
             return Err(at(Malformed("directory checksum".to_owned())));
         }
         let directory = Directory::decode(&directory, trailer.offset).map_err(at)?;
-        let Directory { ids, keys, hashes, filter, entries } = directory;
+        let Directory { ids, keys, hashes, filter, entries, retired, removed_count } = directory;
         let segment = Self {
             number,
             path: path.to_path_buf(),
@@ -124,6 +138,8 @@ impl Segment {
             hashes,
             filter: BloomFilter::new(0),
             entries,
+            retired,
+            removed_count,
         };
         Ok((segment, filter))
     }
@@ -140,6 +156,21 @@ impl Segment {
     /// Returns the ids of its series.
     pub(crate) fn ids(&self) -> Range<u32> {
         self.ids.clone()
+    }
+
+    /// Returns the series whose retirement it records.
+    pub(crate) fn retired(&self) -> &Postings {
+        &self.retired
+    }
+
+    /// Returns how many of its ids have no key any more.
+    pub(crate) fn removed_count(&self) -> usize {
+        self.removed_count
+    }
+
+    /// Returns about the size of the file.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.entries.last().map_or(0, |(_, block)| block.offset + block.len as u64)
     }
 
     /// Returns the number of the file.
@@ -169,8 +200,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Returns the id of a key, if it is here.
-    pub(super) fn find(&self, key: &[u8]) -> Result<Option<u32>> {
+    /// Returns the id of a key, if it is here and is not retired.
+    pub(super) fn find(&self, key: &[u8], retired: &Postings) -> Result<Option<u32>> {
         let hash = hash_of(key);
         if !self.filter.may_hold(hash) {
             return Ok(None);
@@ -181,7 +212,7 @@ impl Segment {
                 break;
             }
             for (other, id) in self.hashes_of_block(number)? {
-                if other == hash && *self.key(id)? == *key {
+                if other == hash && !retired.contains(id) && *self.key(id)? == *key {
                     return Ok(Some(id));
                 }
             }
@@ -385,13 +416,17 @@ impl Segment {
     }
 }
 
-/// Reads the keys of a segment of which other parts may be damaged: its first id, and its keys.
+/// Reads the keys of a segment of which other parts may be damaged.
 ///
 /// # Errors
 /// `Corrupt` where the keys are what is damaged.
-pub(crate) fn salvage_keys(disk: &dyn Disk, path: &Path) -> Result<(u32, Vec<Arc<[u8]>>)> {
+pub(crate) fn salvage_keys(disk: &dyn Disk, path: &Path) -> Result<SegmentKeys> {
     let (segment, _) = Segment::without_filter(disk, path, 0)?;
-    Ok((segment.ids.start, segment.all_keys()?))
+    Ok(SegmentKeys {
+        first: segment.ids.start,
+        keys: segment.all_keys()?,
+        retired: segment.retired,
+    })
 }
 
 fn check_header(header: &[u8]) -> Decoded<()> {
@@ -401,7 +436,7 @@ fn check_header(header: &[u8]) -> Decoded<()> {
     if magic != MAGIC || summed != Some(crc) {
         return malformed("not an index segment");
     }
-    if version != VERSION {
+    if !(PLAIN_VERSION..=VERSION).contains(&version) {
         return malformed(format!("version {version} of index segments is not known"));
     }
     Ok(())
@@ -437,6 +472,8 @@ struct Directory {
     hashes: Vec<(u64, Block)>,
     filter: Block,
     entries: Vec<(Box<[u8]>, Block)>,
+    retired: Postings,
+    removed_count: usize,
 }
 
 /// Gives blocks their places, one behind the other.
@@ -479,11 +516,19 @@ impl Directory {
         for _ in 0..reader.count(2)? {
             entries.push((reader.bytes()?.into(), places.block(reader.varint()?)?));
         }
+        let (mut retired, mut removed_count) = (Postings::default(), 0);
+        if reader.remaining() > 0 {
+            retired = Postings::decode(reader.bytes()?, &ALL_IDS)?;
+            removed_count = id(reader.varint()?)? as usize;
+        }
         reader.finish()?;
-        if places.next != end || keys.len() != ids.len().div_ceil(BLOCK_KEYS) {
+        if places.next != end
+            || removed_count > ids.len()
+            || keys.len() != ids.len().div_ceil(BLOCK_KEYS)
+        {
             return malformed("directory does not describe the segment");
         }
-        Ok(Self { ids, keys, hashes, filter, entries })
+        Ok(Self { ids, keys, hashes, filter, entries, retired, removed_count })
     }
 }
 
@@ -507,7 +552,9 @@ fn decode_keys(bytes: &[u8], count: usize) -> Decoded<Vec<Arc<[u8]>>> {
     let mut keys = Vec::with_capacity(count);
     for _ in 0..count {
         let key = reader.bytes()?;
-        series_key::check(key)?;
+        if !key.is_empty() {
+            series_key::check(key)?;
+        }
         keys.push(key.into());
     }
     reader.finish()?;

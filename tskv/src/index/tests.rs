@@ -86,12 +86,12 @@ impl Indexed {
 
     /// Flushes what is fresh; `late` comes while it is written.
     fn flush(&mut self, late: &[Box<[u8]>]) {
-        let (first, keys) = self.index.fresh();
-        if keys.is_empty() {
+        let fresh = self.index.fresh();
+        if fresh.keys.is_empty() {
             return;
         }
         let (number, path) = self.path();
-        write_segment(&self.disk, &path, first, &keys).unwrap();
+        write_segment(&self.disk, &path, &fresh).unwrap();
         self.give(late);
         let segment = Segment::open(&*self.disk, &path, number).unwrap();
         segment.verify().unwrap();
@@ -107,7 +107,9 @@ impl Indexed {
         let end = random.random_range(start + 2..=segments.len());
         let (number, path) = self.path();
         let go_on = AtomicBool::new(false);
-        assert!(merge(&self.disk, &path, &segments[start..end], &go_on).unwrap());
+        assert!(
+            merge(&self.disk, &path, &segments[start..end], &Default::default(), &go_on).unwrap()
+        );
         let merged = Segment::open(&*self.disk, &path, number).unwrap();
         merged.verify().unwrap();
         self.index.merged(&segments[start..end], Arc::new(merged));

@@ -8,20 +8,22 @@ use std::sync::Arc;
 use model::TableId;
 
 use super::fresh::FreshSeries;
-use super::{Salt, SeriesFilter, SeriesIndex};
-use crate::error::Result;
+use super::{Postings, Salt, SeriesFilter, SeriesIndex};
+use crate::error::{Error, Result};
 
 #[derive(Debug)]
 pub(crate) struct SeriesView {
     index: Arc<SeriesIndex>,
     held: FreshSeries,
+    /// The salt of the index when the rows were pinned.
+    salt: Salt,
 }
 
 impl SeriesView {
     /// Must be called after the rows are pinned.
-    pub(crate) fn new(index: &Arc<SeriesIndex>) -> Self {
+    pub(crate) fn new(index: &Arc<SeriesIndex>, salt: Salt) -> Self {
         let end = index.parts.read().fresh.end();
-        Self { index: Arc::clone(index), held: FreshSeries::new(end) }
+        Self { index: Arc::clone(index), held: FreshSeries::new(end), salt }
     }
 
     pub(crate) fn salt(&self) -> Salt {
@@ -37,7 +39,9 @@ impl SeriesView {
     pub(crate) fn give_ids(&mut self, keys: &[Box<[u8]>]) -> Result<Vec<u32>> {
         let first = self.held.first();
         let ids = keys.iter().zip(self.index.find(keys)?).map(|(key, found)| {
-            found.filter(|id| *id < first).unwrap_or_else(|| self.held.give_id(key).0)
+            found
+                .filter(|id| *id < first)
+                .unwrap_or_else(|| self.held.give_id(key, &Postings::default()).0)
         });
         Ok(ids.collect())
     }
@@ -47,7 +51,7 @@ impl SeriesView {
         let mut ids = self.index.matching(table, filter)?;
         ids.truncate(ids.partition_point(|id| *id < self.held.first()));
         ids.extend(self.held.matching(table, filter));
-        Ok(ids)
+        self.check_not_replaced().map(|()| ids)
     }
 
     /// Returns the keys of ascending ids.
@@ -56,6 +60,15 @@ impl SeriesView {
         let (stored, held) = ids.split_at(ids.partition_point(|id| *id < first));
         let mut keys = self.index.keys(stored)?;
         keys.extend(held.iter().map(|id| Arc::clone(&self.held.keys()[(id - first) as usize])));
-        Ok(keys)
+        self.check_not_replaced().map(|()| keys)
+    }
+
+    /// The index of another replica may have removed series that have pinned rows.
+    fn check_not_replaced(&self) -> Result<()> {
+        let parts = self.index.parts.read();
+        if parts.salt != self.salt && !parts.retired.is_empty() {
+            return Err(Error::Stopped("the replica was rebuilt during the scan".to_owned()));
+        }
+        Ok(())
     }
 }

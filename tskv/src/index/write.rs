@@ -1,6 +1,6 @@
 //! Makes a segment: keys in order of id, then hashes in order, then entries in order.
 //! Invariant: the file and its name are durable when `finish` returns.
-// FORMAT: docs/formats/series_segment.md, v2
+// FORMAT: docs/formats/series_segment.md, v3
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use model::series_key;
 use model::wire::Write;
 
 use super::bloom_filter::BloomFilter;
-use super::postings::Postings;
+use super::postings::{ALL_IDS, Postings};
 use super::segment::{
-    ALL, BLOCK_KEYS, CRC_BYTES, HASH_BYTES, HEADER_BYTES, MAGIC, TRAILER_BYTES, VERSION, entry_key,
-    hash_of,
+    ALL, BLOCK_KEYS, CRC_BYTES, HASH_BYTES, HEADER_BYTES, MAGIC, PLAIN_VERSION, SegmentKeys,
+    TRAILER_BYTES, VERSION, entry_key, hash_of,
 };
 use crate::disk::{Disk, DiskFile, parent};
 use crate::error::{Context, Result};
@@ -24,28 +24,27 @@ const BLOCK_ENTRY_BYTES: usize = 4 << 10;
 /// Bytes gathered before they are written.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Writes the keys of neighbouring ids, the first of which is `first`, as one segment.
+/// Writes the keys of neighbouring ids as one segment.
 ///
 /// # Errors
 /// A file of that name that is there already, and what the disk says.
 pub(crate) fn write_segment(
     disk: &Arc<dyn Disk>,
     path: &Path,
-    first: u32,
-    keys: &[Arc<[u8]>],
+    SegmentKeys { first, keys, retired }: &SegmentKeys,
 ) -> Result<()> {
-    let mut writer = SegmentWriter::create(Arc::clone(disk), path, first)?;
+    let mut writer = SegmentWriter::create(Arc::clone(disk), path, *first, retired.clone())?;
+    let stored = || (*first..).zip(keys).filter(|(_, key)| !key.is_empty());
     for key in keys {
         writer.key(key)?;
     }
-    let mut hashes: Vec<(u64, u32)> =
-        (first..).zip(keys).map(|(id, key)| (hash_of(key), id)).collect();
+    let mut hashes: Vec<(u64, u32)> = stored().map(|(id, key)| (hash_of(key), id)).collect();
     hashes.sort_unstable();
     for (hash, id) in hashes {
         writer.hash(hash, id)?;
     }
     let mut tags = Vec::new();
-    for (id, key) in (first..).zip(keys) {
+    for (id, key) in stored() {
         let table = series_key::check(key).expect("keys were checked when they were decoded");
         tags.push((table, ALL, "", id));
         tags.extend(series_key::tags(key).map(|(column, value)| (table, column, value, id)));
@@ -71,6 +70,8 @@ pub(super) struct SegmentWriter {
     flushed: u64,
     first: u32,
     count: u32,
+    retired: Postings,
+    removed_count: u32,
     /// The block being filled, and what is in it.
     block: Vec<u8>,
     in_block: usize,
@@ -87,20 +88,23 @@ pub(super) struct SegmentWriter {
 
 impl SegmentWriter {
     /// Begins a file that must not be there yet.
-    pub(super) fn create(disk: Arc<dyn Disk>, path: &Path, first: u32) -> Result<Self> {
+    pub(super) fn create(
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        first: u32,
+        retired: Postings,
+    ) -> Result<Self> {
         let file = disk.create(path).context("create", path)?;
-        let mut buffer = MAGIC.to_vec();
-        buffer.put_u32(VERSION);
-        buffer.put_u32(crc32fast::hash(&buffer));
-        assert_eq!(buffer.len() as u64, HEADER_BYTES, "the header has a fixed length");
         Ok(Self {
             disk,
             path: path.to_path_buf(),
             file,
-            buffer,
+            buffer: header(PLAIN_VERSION),
             flushed: 0,
             first,
             count: 0,
+            retired,
+            removed_count: 0,
             block: Vec::new(),
             in_block: 0,
             first_hash: 0,
@@ -119,6 +123,7 @@ impl SegmentWriter {
         assert!(self.filter.is_none(), "keys come first");
         self.block.put_bytes(key);
         self.count += 1;
+        self.removed_count += u32::from(key.is_empty());
         self.in_block += 1;
         if self.in_block == BLOCK_KEYS { self.end_keys() } else { Ok(()) }
     }
@@ -147,7 +152,7 @@ impl SegmentWriter {
         if self.filter.is_none() {
             self.end_keys()?;
         }
-        let count = self.count as usize;
+        let count = (self.count - self.removed_count) as usize;
         self.filter.get_or_insert_with(|| BloomFilter::new(count)).insert(hash);
         if self.block.is_empty() {
             self.first_hash = hash;
@@ -231,9 +236,16 @@ impl SegmentWriter {
         trailer.put_u32(crc32fast::hash(&trailer));
         self.buffer.extend_from_slice(&trailer);
         self.write_out()?;
+        if !self.is_plain() {
+            self.file.write_at(0, &header(VERSION)).context("write", &self.path)?;
+        }
         self.file.sync().context("sync", &self.path)?;
         let folder = parent(&self.path);
         self.disk.sync_folder(folder).context("sync", folder)
+    }
+
+    fn is_plain(&self) -> bool {
+        self.retired.is_empty() && self.removed_count == 0
     }
 
     fn directory(&self) -> Vec<u8> {
@@ -255,8 +267,20 @@ impl SegmentWriter {
             directory.put_bytes(first);
             directory.put_varint(*len as u64);
         }
+        if !self.is_plain() {
+            directory.put_bytes(&self.retired.encode(&ALL_IDS));
+            directory.put_varint(u64::from(self.removed_count));
+        }
         directory
     }
+}
+
+fn header(version: u32) -> Vec<u8> {
+    let mut header = MAGIC.to_vec();
+    header.put_u32(version);
+    header.put_u32(crc32fast::hash(&header));
+    assert_eq!(header.len() as u64, HEADER_BYTES, "the header has a fixed length");
+    header
 }
 
 const _: () = assert!(CRC_BYTES == 4, "checksums are CRC-32");

@@ -4,7 +4,7 @@
 //! fence *in the files* shows the change that dropped them: no later command can pass its fence and still read them.
 //! That fence must be the catalog's: a later or a paused one may have keys in spaces that the catalog has only reserved.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,8 @@ use rowstore::{
 use crate::compaction::{BYTES_MAX, COLD_BYTES, COLD_SHARE, CompactionReport, CompactionRequest};
 use crate::disk::Disk;
 use crate::error::Result;
-use crate::schemas::TableStatus;
+use crate::reclaim::waste::Waste;
+use crate::schemas::{Schemas, TableStatus};
 use crate::summary::VersionEdit;
 use crate::version::{Version, row_file_path};
 use crate::vnode::Vnode;
@@ -38,6 +39,11 @@ pub(crate) struct RowMerge {
 }
 
 impl RowMerge {
+    /// Returns whether it leaves out any entry.
+    pub(crate) fn removes_entries(&self) -> bool {
+        !self.dropped.is_empty() || spaces(&self.inputs).any(|size| size.deletes > 0)
+    }
+
     /// Returns about how many bytes it writes; 0 if it removes spaces, and so may make room.
     pub(crate) fn kept_bytes(&self) -> u64 {
         if self.dropped.is_empty() {
@@ -151,6 +157,27 @@ impl Vnode {
         self.totals.compacted(report.bytes_written);
         Ok(Some(report))
     }
+}
+
+/// Returns the bytes of some files, and about how many of them are deleted or dropped.
+pub(crate) fn waste(files: &[NumberedFile], schemas: &Schemas) -> Waste {
+    let is_dropped = |KeySpace { table, space }| match schemas.table(table) {
+        TableStatus::Dropped { .. } => table != CONTROL_TABLE,
+        TableStatus::Live(schema) => schema.ordinary().is_some_and(|table| !table.keeps(space)),
+        TableStatus::Unknown => false,
+    };
+    let mut sizes: HashMap<KeySpace, Vec<&SpaceSize>> = HashMap::new();
+    spaces(files).for_each(|size| sizes.entry(size.space).or_default().push(size));
+    let (mut all, mut dead) = (1.0, 0.0);
+    for (space, sizes) in sizes {
+        let sum = |of: fn(&SpaceSize) -> u64| sizes.iter().map(|size| of(size) as f64).sum::<f64>();
+        let (bytes, deletes) = (sum(|size| size.bytes), sum(|size| size.deletes));
+        let puts = (sum(|size| size.entries) - deletes).max(1.0);
+        all += bytes;
+        dead += if is_dropped(space) { bytes } else { bytes * (deletes / puts).min(1.0) };
+    }
+    let bytes: u64 = files.iter().map(|(_, file)| file.bytes()).sum();
+    Waste { bytes, dropped_bytes: 0, deleted_bytes: (bytes as f64 * dead / all) as u64 }
 }
 
 /// Opens the files that a summary names.

@@ -298,6 +298,19 @@ pub(super) fn version_of(groups: &[RowGroup], states: &[TableStates]) -> u32 {
     if !states.is_empty() || groups.iter().any(is_new) { STATES_VERSION } else { PAGES_VERSION }
 }
 
+/// Returns the end of a file whose pages end at `offset`: the footer and the trailer.
+pub(super) fn with_trailer(groups: &[RowGroup], states: &[TableStates], offset: u64) -> Vec<u8> {
+    let mut footer = encode(groups, states);
+    let mut trailer = Vec::new();
+    trailer.put_u64(offset);
+    trailer.put_u64(footer.len() as u64);
+    trailer.put_u32(crc32fast::hash(&footer));
+    trailer.put_u32(version_of(groups, states));
+    trailer.put_u32(crc32fast::hash(&trailer));
+    footer.extend(trailer);
+    footer
+}
+
 /// Encodes the map.
 // FORMAT: docs/formats/tsm.md, v6
 pub(super) fn encode(groups: &[RowGroup], states: &[TableStates]) -> Vec<u8> {

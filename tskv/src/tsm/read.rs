@@ -1,6 +1,8 @@
 //! Reads a TSM file: the footer once, then the pages a scan asks for.
 #![deny(clippy::indexing_slicing)]
 
+mod parts;
+
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -63,7 +65,11 @@ impl TsmFile {
 
     /// Opens a file that may be a stub whose rows will be read.
     pub(crate) fn open_with(disk: &dyn Disk, path: &Path, bases: &Bases) -> Result<Self> {
-        let content = Arc::new(Content::open(disk, path, bases)?);
+        Self::of_content(Content::open(disk, path, bases)?, path)
+    }
+
+    pub(crate) fn of_content(content: Content, path: &Path) -> Result<Self> {
+        let content = Arc::new(content);
         let (bytes, read) =
             (content.whole_bytes, |at, len| content.read(path, at, len, Check::ByCaller));
         if bytes < HEADER_BYTES + TRAILER_BYTES {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use model::TableId;
-use model::wire::Write;
 
 use super::footer::{self, TRAILER_BYTES};
 use super::read::{TsmFile, check_trailer};
@@ -31,14 +30,7 @@ pub(crate) fn renumber(
     let trailer = file.read_at(at, TRAILER_BYTES as usize).context("read", path)?;
     let (offset, ..) =
         check_trailer(&trailer, at).map_err(|error| Error::corrupt(path, at, error))?;
-    let footer = footer::encode(&groups, &states);
-    let mut trailer = Vec::new();
-    trailer.put_u64(offset);
-    trailer.put_u64(footer.len() as u64);
-    trailer.put_u32(crc32fast::hash(&footer));
-    trailer.put_u32(footer::version_of(&groups, &states));
-    trailer.put_u32(crc32fast::hash(&trailer));
-    let end = [footer, trailer].concat();
+    let end = footer::with_trailer(&groups, &states, offset);
     let written =
         file.write_at(offset, &end).and_then(|()| file.set_len(offset + end.len() as u64));
     written.and_then(|()| file.sync()).context("write", path)?;

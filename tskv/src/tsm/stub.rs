@@ -25,7 +25,7 @@ const START_BYTES: usize = 16;
 /// The bytes of a file, wherever they lie.
 #[derive(Debug)]
 pub(crate) struct Content {
-    file: Arc<dyn DiskFile>,
+    pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) disk_bytes: u64,
     /// The size of the file, or of its base.
     pub(crate) whole_bytes: u64,
@@ -48,7 +48,7 @@ impl Content {
         let bytes = file.size().context("measure", path)?;
         let start =
             file.read_at(0, bytes.min(START_BYTES as u64) as usize).context("read", path)?;
-        let plain = Self { file, disk_bytes: bytes, whole_bytes: bytes, stub: None };
+        let plain = Self::plain(file, bytes);
         let Some(head_bytes) = start.strip_prefix(MAGIC).and_then(<[u8]>::last_chunk) else {
             return Ok(plain);
         };
@@ -59,6 +59,11 @@ impl Content {
         let whole_bytes = map.bytes;
         stub.reader = bases.as_ref().map(|bases| Arc::clone(bases).open(map));
         Ok(Self { whole_bytes, stub: Some(Box::new(stub)), ..plain })
+    }
+
+    /// Wraps a file that is no stub.
+    pub(crate) fn plain(file: Arc<dyn DiskFile>, bytes: u64) -> Self {
+        Self { file, disk_bytes: bytes, whole_bytes: bytes, stub: None }
     }
 
     pub(crate) fn base(&self) -> Option<BaseId> {

@@ -34,7 +34,8 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 /// Writes one file.
 pub(crate) struct TsmWriter {
-    disk: Arc<dyn Disk>,
+    /// `None` if the file has no name on a disk.
+    disk: Option<Arc<dyn Disk>>,
     path: PathBuf,
     file: Arc<dyn DiskFile>,
     buffer: Vec<u8>,
@@ -66,12 +67,22 @@ impl TsmWriter {
         schemas: &Schemas,
     ) -> Result<Self> {
         let file = disk.create(path).context("create", path)?;
+        Ok(Self { disk: Some(disk), ..Self::to_file(file, path, effort, schemas) })
+    }
+
+    /// Starts an empty file, which is written from front to back. Errors call it `path`.
+    pub(crate) fn to_file(
+        file: Arc<dyn DiskFile>,
+        path: &Path,
+        effort: Effort,
+        schemas: &Schemas,
+    ) -> Self {
         let mut buffer = MAGIC.to_vec();
         buffer.put_u32(PAGES_VERSION);
         buffer.put_u32(crc32fast::hash(&buffer));
         assert_eq!(buffer.len() as u64, HEADER_BYTES, "the header has a fixed length");
-        Ok(Self {
-            disk,
+        Self {
+            disk: None,
             path: path.to_path_buf(),
             file,
             buffer,
@@ -87,7 +98,7 @@ impl TsmWriter {
             pending: Vec::new(),
             pending_rows: 0,
             pending_text_bytes: 0,
-        })
+        }
     }
 
     /// Appends rows of a table. Tables must come in order of id, the rows of each in order of (series,
@@ -320,20 +331,14 @@ impl TsmWriter {
         if self.groups.is_empty() && self.states.is_empty() {
             return Ok(false);
         }
-        let footer = footer::encode(&self.groups, &self.states);
         let offset = self.flushed + self.buffer.len() as u64;
-        self.buffer.extend_from_slice(&footer);
-        let mut trailer = Vec::new();
-        trailer.put_u64(offset);
-        trailer.put_u64(footer.len() as u64);
-        trailer.put_u32(crc32fast::hash(&footer));
-        trailer.put_u32(footer::version_of(&self.groups, &self.states));
-        trailer.put_u32(crc32fast::hash(&trailer));
-        self.buffer.extend_from_slice(&trailer);
+        self.buffer.extend(footer::with_trailer(&self.groups, &self.states, offset));
         self.flush_buffer()?;
         self.file.sync().context("sync", &self.path)?;
         let folder = parent(&self.path);
-        self.disk.sync_folder(folder).context("sync", folder)?;
+        if let Some(disk) = &self.disk {
+            disk.sync_folder(folder).context("sync", folder)?;
+        }
         Ok(true)
     }
 }

@@ -17,6 +17,7 @@ mod images;
 mod keyless;
 mod ordered;
 mod packed;
+mod reclaim;
 mod rows;
 mod store;
 mod thin;

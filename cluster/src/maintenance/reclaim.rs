@@ -1,0 +1,254 @@
+//! Finds the vnodes of this node that hold garbage, and frees it ([`tskv::reclaim`]).
+//!
+//! A vnode is surveyed after a start, after a change, and after its database has lost a table or a
+//! column. One that sleeps is surveyed from its files, and is woken only if that pays.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use meta::{Bucket, Catalog, Formats, ReplicaSet};
+use model::{DatabaseId, ErrorKind, VnodeId};
+use replication::Bounds;
+use tokio::time::{Instant, timeout};
+use tskv::reclaim::{self, Garbage, Step, Urgency};
+use tskv::{CompactionRequest, UnusedSeries, Vnode};
+
+use super::compaction::{flush_for_rewrite, prepare_rewrite};
+use super::upkeep::COLD;
+use crate::Cluster;
+use crate::error::{Error, Result};
+use crate::replicas::vnodes::{HostedVnode, idle};
+use crate::transaction::change_locks::host::exclude_writers;
+
+/// So many sleeping vnodes are surveyed in one round.
+const SLEEPERS_MAX: usize = 32;
+/// The pause between two surveys of a vnode is so many times as long as the survey.
+const PAUSE_FACTOR: u32 = 50;
+/// The longest of these pauses, and the one after an attempt that has freed nothing.
+const PAUSE_MAX: Duration = Duration::from_secs(20);
+/// The pause after a failure.
+const FAILURE_PAUSE: Duration = Duration::from_secs(120);
+/// A vnode gets so many steps before the others have their turn.
+const STEPS_MAX: usize = 64;
+/// Writers queue behind the wait for the change lock, so it is short.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The last survey of each vnode.
+#[derive(Default)]
+pub(super) struct GarbageSurveys {
+    surveys: BTreeMap<VnodeId, Survey>,
+    catalog: Option<Arc<Catalog>>,
+}
+
+#[derive(Default)]
+struct Survey {
+    /// `None` if another survey is needed in any case.
+    state: Option<VnodeState>,
+    not_before: Option<Instant>,
+    /// The garbage that the vnode was last woken for. It is not woken for the same again.
+    woken_for: Garbage,
+}
+
+/// A survey holds as long as this stays the same.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum VnodeState {
+    Asleep,
+    Open { applied: Option<u64>, totals: (u64, u64, u64), leads: bool, urgency: Urgency },
+}
+
+/// A vnode of this node.
+struct Place<'a> {
+    cluster: &'a Cluster,
+    bucket: &'a Bucket,
+    set: &'a ReplicaSet,
+    id: VnodeId,
+}
+
+impl GarbageSurveys {
+    /// Runs one round.
+    pub(super) async fn run(&mut self, cluster: &Cluster) {
+        let catalog = cluster.meta.catalog();
+        let older = self.catalog.replace(Arc::clone(&catalog));
+        let shrunk = older.map(|older| shrunk_databases(&older, &catalog)).unwrap_or_default();
+        let opened = std::mem::take(&mut *cluster.compactions.opened.lock());
+        let (mut earlier, mut sleepers) = (std::mem::take(&mut self.surveys), 0);
+        let sets: Vec<_> = catalog.replica_sets().collect();
+        for (bucket, set) in sets {
+            let here = set.vnodes.iter().find(|place| place.node == cluster.config.node);
+            let Some(id) = here.filter(|place| place.state.counts()).map(|place| place.id) else {
+                continue;
+            };
+            let survey = self.surveys.entry(id).or_insert(earlier.remove(&id).unwrap_or_default());
+            if opened.contains(&id) || shrunk.contains(&bucket.database) {
+                survey.state = None;
+            }
+            let place = Place { cluster, bucket, set, id };
+            let state = place.state().await;
+            if survey.state == Some(state)
+                || survey.not_before.is_some_and(|at| Instant::now() < at)
+            {
+                continue;
+            }
+            sleepers += usize::from(state == VnodeState::Asleep);
+            if state == VnodeState::Asleep && sleepers > SLEEPERS_MAX {
+                continue;
+            }
+            let pause = Box::pin(place.visit(survey, state)).await.unwrap_or_else(|error| {
+                if cluster.meta.catalog().replica_set_of(id).is_some() {
+                    tracing::warn!(vnode = %id, %error, "the space of deleted rows is freed later");
+                }
+                *survey = Survey::default();
+                FAILURE_PAUSE
+            });
+            survey.not_before = Some(Instant::now() + pause);
+        }
+    }
+}
+
+impl Place<'_> {
+    async fn state(&self) -> VnodeState {
+        let Some(hosted) = self.cluster.vnodes.open_one(self.id).await else {
+            return VnodeState::Asleep;
+        };
+        let is_idle = idle(&hosted) >= COLD || self.cluster.space.is_filling();
+        VnodeState::Open {
+            applied: hosted.group.status().applied,
+            totals: hosted.replica.vnode.compaction_totals().get(),
+            leads: hosted.group.leads(),
+            urgency: if is_idle { Urgency::Idle } else { Urgency::Busy },
+        }
+    }
+
+    /// Surveys the vnode and frees its garbage. Returns the pause until the next survey.
+    async fn visit(&self, survey: &mut Survey, state: VnodeState) -> Result<Duration> {
+        let (cluster, begun) = (self.cluster, Instant::now());
+        let urgency = match state {
+            VnodeState::Asleep => Urgency::Idle,
+            VnodeState::Open { urgency, .. } => urgency,
+        };
+        let garbage = self.garbage(urgency).await?;
+        let pause = PAUSE_MAX.min(begun.elapsed() * PAUSE_FACTOR);
+        survey.state = Some(state);
+        let is_known = state == VnodeState::Asleep
+            && std::mem::replace(&mut survey.woken_for, garbage) == garbage;
+        if is_known || garbage == Garbage::default() {
+            return Ok(pause);
+        }
+        cluster.before_opening(self.id).await;
+        let hosted = cluster.called_vnode(self.bucket, self.set).await?;
+        let is_retired = garbage.series_to_retire == 0 || self.retire_series(&hosted).await?;
+        let has_work = garbage.bytes > 0 || garbage.series_to_remove > 0;
+        let step = if has_work { self.free(&hosted, urgency).await? } else { Step::Made };
+        if step == Step::InUse || !is_retired || (has_work && step == Step::Made) {
+            *survey = Survey::default();
+        }
+        Ok(if step == Step::Made && is_retired { pause } else { PAUSE_MAX })
+    }
+
+    async fn garbage(&self, urgency: Urgency) -> Result<Garbage> {
+        let cluster = self.cluster;
+        // The group is not held, so that it can go to sleep meanwhile.
+        let open = cluster.vnodes.open_one(self.id).await.map(|one| Arc::clone(&one.replica.vnode));
+        if let Some(vnode) = open {
+            return blocking(move || reclaim::garbage(&vnode, urgency)).await;
+        }
+        let folder = cluster.folder(self.bucket, self.set, self.id)?;
+        let (disk, schemas) = (Arc::clone(&cluster.disk), cluster.schemas(self.id));
+        let found = blocking(move || reclaim::garbage_in(&*disk, &folder, &schemas)).await;
+        // It may have woken meanwhile, or may need the recovery that opening it does.
+        Ok(found.unwrap_or_else(|error| {
+            tracing::debug!(vnode = %self.id, %error, "a sleeping vnode cannot be surveyed");
+            Garbage { bytes: 1, ..Garbage::default() }
+        }))
+    }
+
+    /// Returns `Step::Made` if it has freed anything.
+    async fn free(&self, hosted: &HostedVnode, urgency: Urgency) -> Result<Step> {
+        let (cluster, vnode) = (self.cluster, &hosted.replica.vnode);
+        flush_for_rewrite(cluster, hosted).await?;
+        if vnode.kept_states().is_some()
+            && cluster.compact_once(hosted, CompactionRequest::Due).await?
+        {
+            return Ok(Step::Made);
+        }
+        for steps in 0..STEPS_MAX {
+            let _turn = cluster.compactions.turn.acquire().await.map_err(Error::internal)?;
+            // Upkeep waits for a dropped vnode that is held.
+            if cluster.meta.catalog().replica_set_of(self.id).is_none() {
+                break;
+            }
+            match step(cluster, vnode, urgency).await? {
+                Step::Made => {}
+                last if steps == 0 => return Ok(last),
+                Step::Done | Step::InUse => break,
+            }
+        }
+        Ok(Step::Made)
+    }
+
+    /// Retires the series without rows if this replica leads. Returns false if it must try again.
+    async fn retire_series(&self, hosted: &Arc<HostedVnode>) -> Result<bool> {
+        let cluster = self.cluster;
+        if !hosted.group.leads() || !cluster.enable_formats(Formats::RETIRED_SERIES).await {
+            return Ok(true);
+        }
+        let vnode = Arc::clone(&hosted.replica.vnode);
+        let (unused, vnode) = blocking(move || Ok((UnusedSeries::of(&vnode)?, vnode))).await?;
+        let Ok(Ok((guard, term))) = timeout(LOCK_TIMEOUT, Box::pin(exclude_writers(hosted))).await
+        else {
+            return Ok(false);
+        };
+        let (id, now) = (cluster.vnodes.next_write(self.set.id), cluster.clock.now_ns());
+        let command = blocking(move || unused.into_command(&vnode, id, now)).await?;
+        let bounds = Bounds { term: Some(term), guard: Some(Box::new(guard)), durable: None };
+        Box::pin(cluster.propose_bounded(hosted, (self.bucket.id, false), bounds, command)).await?;
+        Ok(true)
+    }
+}
+
+/// Makes one step. The caller holds the turn of compactions.
+pub(super) async fn step(cluster: &Cluster, vnode: &Arc<Vnode>, urgency: Urgency) -> Result<Step> {
+    let is_current = prepare_rewrite(cluster, vnode).await;
+    // Half, because sizes are estimates, and the log and the catalog need room too.
+    let room_bytes = cluster.space.free_bytes().saturating_sub(cluster.gauge.bytes() as u64) / 2;
+    let (vnode, stop) = (Arc::clone(vnode), Arc::clone(&cluster.compactions.stop));
+    match blocking(move || reclaim::step(&vnode, urgency, room_bytes, &stop)).await? {
+        Step::Done if !is_current => Err(Error::of_kind(
+            ErrorKind::Unavailable,
+            "dropped tables stay until the leader of the catalog answers".to_owned(),
+        )),
+        step => Ok(step),
+    }
+}
+
+pub(super) fn in_use(vnode: VnodeId) -> Error {
+    let message = format!(
+        "the disk has no room for a copy of vnode {vnode}, and a query, a backup or a transfer \
+         still reads its files: try again when that has ended"
+    );
+    Error::of_kind(ErrorKind::Unavailable, message)
+}
+
+/// Returns the databases that have lost a series table or one of its columns. A drop among
+/// ordinary tables changes their vnode anyway.
+fn shrunk_databases(older: &Catalog, newer: &Catalog) -> BTreeSet<DatabaseId> {
+    let has_shrunk = |table: &Arc<meta::Table>| {
+        let lacks_column = |new: &Arc<meta::Table>| {
+            let is_kept = |id| new.columns.iter().any(|column| column.id == id);
+            !Arc::ptr_eq(new, table) && !table.columns.iter().all(|column| is_kept(column.id))
+        };
+        table.is_series() && newer.table_by_id(table.id).is_none_or(lacks_column)
+    };
+    if older.version() == newer.version() {
+        return BTreeSet::new();
+    }
+    let databases = older.all_databases().map(|database| database.id);
+    databases.filter(|id| older.relations_and_copies(*id).any(has_shrunk)).collect()
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> tskv::Result<T> + Send + 'static,
+) -> Result<T> {
+    Ok(tokio::task::spawn_blocking(work).await.map_err(Error::internal)??)
+}

@@ -1,0 +1,55 @@
+//! Parts of a local file as files of their own, and their sizes. A part has no window states.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::TsmFile;
+use crate::decoded::FileMark;
+use crate::schemas::TableStatus;
+use crate::tsm::footer::{self, RowGroup};
+use crate::tsm::page_list::PageList;
+use crate::tsm::stub::Content;
+
+impl TsmFile {
+    /// Returns the row groups from `first` on.
+    pub(crate) fn tail(&self, first: usize) -> Self {
+        let groups = self.groups.iter().skip(first).cloned().collect();
+        self.part(groups, self.path.clone(), self.bytes())
+    }
+
+    /// Returns the file as it is once it ends before a row group, and its last bytes then.
+    pub(crate) fn head(&self, end: usize, path: PathBuf) -> (Self, Vec<u8>) {
+        let next = self.groups.get(end).expect("the caller splits between two row groups");
+        let offset = next.pages.local().series.offset;
+        let mut groups: Vec<RowGroup> = self.groups.iter().take(end).cloned().collect();
+        for (number, group) in groups.iter_mut().enumerate() {
+            if let PageList::InMemory(pages) = &mut group.pages {
+                // The pages of a section follow its last row group.
+                pages.index.take_if(|section| number + usize::from(section.groups) > end);
+            }
+        }
+        let ending = footer::with_trailer(&groups, &[], offset);
+        (self.part(groups, path, offset + ending.len() as u64), ending)
+    }
+
+    fn part(&self, groups: Vec<RowGroup>, path: PathBuf, bytes: u64) -> Self {
+        let content = Arc::new(Content::plain(Arc::clone(&self.content.file), bytes));
+        Self { path, content, totals: None, groups, states: Vec::new(), mark: FileMark::fresh() }
+    }
+}
+
+impl RowGroup {
+    /// Returns the bytes of its pages. It must not be part of a stub.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.pages.local().bytes()
+    }
+
+    /// Returns those of them that belong to no dropped table or column.
+    pub(crate) fn wanted_bytes(&self, status: &TableStatus) -> u64 {
+        if matches!(status, TableStatus::Dropped { .. }) {
+            return 0;
+        }
+        let dropped = self.pages.local().columns.iter().filter(|one| !status.keeps(one.id));
+        self.bytes() - dropped.map(|one| u64::from(one.values.len)).sum::<u64>()
+    }
+}
