@@ -1,7 +1,7 @@
 //! `\h`: statements and how they are written.
 
 /// Statements by their first words, sorted, and their syntax.
-pub(crate) const STATEMENTS: [(&str, &str); 65] = [
+pub(crate) const STATEMENTS: [(&str, &str); 66] = [
     (
         "ALTER DATABASE",
         "ALTER DATABASE name SET TTL | SHARD | VNODE_DURATION | REPLICA | STRICT_WRITE | MAX_MEMCACHE_SIZE | WAL_MAX_FILE_SIZE | COLD_AFTER | COLD_STORE | PLACEMENT_POLICY value",
@@ -25,6 +25,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 65] = [
         "ALTER TENANT t SET option = value, … | UNSET option | ADD USER u AS role | REMOVE USER u",
     ),
     ("ALTER USER", "ALTER USER u SET option = value | RENAME TO v | PASSWORD '…'"),
+    ("APPLY REJECTS", "APPLY REJECTS ON d [TABLE t] [FORCE]"),
     (
         "BACKUP",
         "BACKUP ALL | DATABASE d TO 'store' [CONNECTION = (…)] [EVERY '1d' [KEEP '30d'] [LOG '10s']]",

@@ -294,6 +294,7 @@ mod tests {
             Definition::CreateRule(_) => "create rule",
             Definition::DropRule { .. } => "drop rule",
             Definition::Source(source) => source.tag(),
+            Definition::ApplyRejects(_) => "apply rejects",
             Definition::Feed(feed) => feed.tag(),
             Definition::CreateAlert(_) => "create alert",
             Definition::DropAlert { .. } => "drop alert",

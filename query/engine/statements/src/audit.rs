@@ -126,6 +126,7 @@ fn of_data(definition: &Definition) -> String {
             format!("CREATE RULE {} AS PROMQL {expression}", dotted(&rule.name))
         }
         Definition::CreateAlert(alert) => of_alert(alert),
+        Definition::ApplyRejects(apply) => format!("APPLY REJECTS ON {}", apply.database),
         Definition::Feed(feed) => format!("{} {}", feed.tag(), feed.subject()),
         Definition::Source(source) => format!("{} {}", source.tag(), dotted(&source.name)),
         Definition::DropAlert { name: alert, .. } => format!("DROP ALERT {}", dotted(alert)),

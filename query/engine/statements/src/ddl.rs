@@ -88,6 +88,7 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
         | Def::DropAlert { .. }
         | Def::DropSchedule { .. } => Box::pin(schedules::define(session, definition)).await,
         Def::Source(source) => crate::sources::define(session, source).await,
+        Def::ApplyRejects(apply) => crate::received::rejects::apply(session, apply).await,
         Def::Feed(feed) => feeds::define(session, feed).await.map(|()| Output::Done(feed.tag())),
         Def::Materialized(view) => Box::pin(materialized::define(session, view)).await,
         Def::Grant(statement) => roles::grant(session, statement).await,

@@ -9,6 +9,7 @@
 //! | `parameters`, `columns` | what front ends need to bind values and to describe tables     |
 //! | `ingest`, `event_tables` | tables for Arrow batches, and for log records and spans       |
 //! | `outdated_indexes` | the rebuild of the indexes of an earlier version                    |
+//! | `received`    | rows of another server as statements; APPLY REJECTS                      |
 //! | `secrets`     | the text of a statement without keys                                     |
 //! | the others    | one kind of statement each                                               |
 //!
@@ -48,6 +49,7 @@ mod policies;
 pub mod prepare;
 mod prepared;
 pub mod promql;
+pub mod received;
 mod returning;
 pub mod roles;
 pub mod running;

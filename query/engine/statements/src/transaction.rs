@@ -117,6 +117,7 @@ pub(crate) fn commits_by_itself(session: &Session, statement: &Statement) -> boo
             | Definition::RecoverDatabase { .. }
             | Definition::DropTenant { .. }
             | Definition::RecoverTenant { .. } => true,
+            Definition::ApplyRejects(_) => true,
             Definition::Feed(feed) => feed.changes_readers(),
             Definition::Source(source) => matches!(source.action, SourceAction::Drop { .. }),
             // Its name is free only once the DROP USER before it is committed.

@@ -6,6 +6,7 @@ mod copies;
 mod origins;
 pub(crate) mod senders;
 mod tables;
+mod tracking;
 mod types;
 
 use std::sync::Arc;
@@ -14,30 +15,24 @@ use bytes::BytesMut;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use feeds::definition::Subscription;
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::{FutureExt, TryStreamExt};
 use model::sqlstate;
 use runtime::access::{Need, Object};
 use runtime::database::threads::{beside_the_network, caught};
 use session::Session;
 use sql::fragment::Fragment;
-use statements::execute::execute;
-use statements::output::Output;
+use statements::received::{SETTINGS, attempt, run};
 use values::error::{Error, Result};
 
 use self::apply::Destination;
 use self::copies::CopyGuard;
 use self::origins::Origins;
+use self::tracking::TableHistory;
 use crate::body::{Body, Receipt, Step, TableChanges};
 use crate::rejects::{self, Reject};
 use crate::texts::Texts;
 
-const SETTINGS: [(&str, &str); 4] = [
-    ("cnosdb.dialect", "postgresql"),
-    ("timezone", "UTC"),
-    ("statement_timeout", "0"),
-    ("consistency", "quorum"),
-];
 /// Into how many parts rows are split after a refusal.
 const PARTS: usize = 16;
 /// So many rejects are stored at a time.
@@ -88,6 +83,7 @@ async fn accept(session: &Arc<Session>, bytes: &[u8]) -> Result<Receipt> {
     session.start_holding().await?;
     // At COMMIT nobody could tell which row has violated one.
     run(session, Fragment::sql("SET CONSTRAINTS ALL IMMEDIATE")).await?;
+    tracking::outdate_stored(session, &body.tables).boxed().await?;
     let mut tables = apply_whole(session, tables).boxed().await?;
     tables.extend(deletes);
     let mut refused = apply_whole(session, tables).boxed().await?;
@@ -97,7 +93,7 @@ async fn accept(session: &Arc<Session>, bytes: &[u8]) -> Result<Receipt> {
         (at, !matches!(steps, [Step::Delete(_)]))
     });
     for (destination, steps) in refused {
-        rejects_count += apply_parts(&destination, steps, &body.sender.name).boxed().await?;
+        rejects_count += apply_parts(&destination, steps, &body).boxed().await?;
     }
     rejects::store(session, &body.sender.name, warnings).boxed().await?;
     senders::advance(session, &body, rejects_count).await?;
@@ -165,10 +161,17 @@ async fn apply_whole<'a>(
 }
 
 /// Applies smaller and smaller parts, down to the rows that are refused. Returns their number.
-async fn apply_parts(destination: &Destination<'_>, steps: &[Step], sender: &str) -> Result<u64> {
+async fn apply_parts(destination: &Destination<'_>, steps: &[Step], body: &Body) -> Result<u64> {
     let (session, mut count, mut rejects) = (destination.session, 0, Vec::new());
-    let mut left: Vec<Step> = steps.iter().rev().cloned().collect();
-    while let Some(step) = left.pop() {
+    let (sender, history) =
+        (&body.sender.name, TableHistory::of(&body.tables, &destination.sent.name));
+    // An older node would receive later changes without a look at the rejects.
+    let can_track =
+        session.database().cluster().enable_formats(meta::Formats::TRACKED_REJECTS).await;
+    let first = steps.first().map_or(0, |step| history.index_of(step));
+    let mut left: Vec<_> =
+        steps.iter().enumerate().rev().map(|(at, step)| ((first + at, 0), step.clone())).collect();
+    while let Some(((index, row), step)) = left.pop() {
         tokio::task::coop::consume_budget().await;
         let Some(error) =
             attempt(session, STEP_SAVEPOINT, destination.apply(std::slice::from_ref(&step)))
@@ -179,45 +182,21 @@ async fn apply_parts(destination: &Destination<'_>, steps: &[Step], sender: &str
         if let Some(rows @ 2..) = step.rows().map(RecordBatch::num_rows) {
             let len = rows.div_ceil(PARTS);
             for start in (0..rows).step_by(len).rev() {
-                left.push(
-                    step.clone().try_map(|batch| Ok(batch.slice(start, len.min(rows - start))))?,
-                );
+                let part =
+                    step.clone().try_map(|batch| Ok(batch.slice(start, len.min(rows - start))))?;
+                left.push(((index, row + start), part));
             }
             continue;
         }
-        rejects.push(Reject {
-            table: destination.sent.name.clone(),
-            error,
-            message: as_json(step)?.into(),
-        });
+        let (place, tracking) = if can_track { history.track((index, row))? } else { (None, None) };
+        let reject = Reject::new(destination.sent.name.clone(), error, as_json(step)?.into());
+        rejects.push(Reject { place, tracking, ..reject });
         count += 1;
         if rejects.len() >= REJECTS_MAX {
             rejects::store(session, sender, std::mem::take(&mut rejects)).await?;
         }
     }
     rejects::store(session, sender, rejects).await.map(|()| count)
-}
-
-/// Returns the refusal, if the fault lies with the rows. The work is undone then.
-async fn attempt(
-    session: &Session,
-    savepoint: &str,
-    work: BoxFuture<'_, Result<()>>,
-) -> Result<Option<Error>> {
-    session.set_savepoint(savepoint)?;
-    let refusal = work.await.err();
-    if let Some(error) = &refusal {
-        let others = [sqlstate::CARDINALITY_VIOLATION, sqlstate::FEATURE_NOT_SUPPORTED];
-        // P0 is the class of what a trigger raises.
-        if !(error.is_of_rows()
-            || others.contains(&error.sqlstate)
-            || error.sqlstate.starts_with("P0"))
-        {
-            return Err(error.clone());
-        }
-        session.roll_back_to(savepoint).await?;
-    }
-    session.release_savepoint(savepoint).map(|()| refusal)
 }
 
 fn as_json(step: Step) -> Result<String> {
@@ -227,26 +206,4 @@ fn as_json(step: Step) -> Result<String> {
         serde_json::from_slice::<serde_json::Value>(&text).map_err(Error::internal)
     })?;
     Ok(serde_json::json!(step).to_string())
-}
-
-/// Runs a statement. Returns its rows as texts, with NULL as an empty one.
-fn run(session: &Arc<Session>, sql: Fragment) -> BoxFuture<'_, Result<Vec<Vec<String>>>> {
-    Box::pin(async move {
-        let mut rows = Vec::new();
-        if let Output::Rows(mut batches) | Output::Returned(_, mut batches) =
-            execute(session, &sql.statement()?, &[]).await?
-        {
-            while let Some(batch) = batches.try_next().await? {
-                let mut texts = Texts::of(&batch)?;
-                for row in 0..batch.num_rows() {
-                    rows.push(
-                        (0..batch.num_columns())
-                            .map(|at| Ok(texts.get(at, row)?.unwrap_or_default().to_owned()))
-                            .collect::<Result<_>>()?,
-                    );
-                }
-            }
-        }
-        Ok(rows)
-    })
 }

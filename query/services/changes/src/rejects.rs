@@ -3,14 +3,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use datafusion::arrow::array::{ArrayRef, BinaryArray, RecordBatch, StringArray};
+use datafusion::arrow::array::{ArrayRef, BinaryArray, Int64Array, RecordBatch, StringArray};
 use feeds::definition::REJECTS_OWNER;
 use session::Session;
 use session::write::copy::batches::BatchCopy;
+use sql::fragment::Fragment;
 use statements::execute::execute;
 use statements::output::Output;
+use statements::received::rejects::start_tracking;
 use statements::sources::rejects_table;
 use values::error::{Error, Result};
+
+use crate::change::project;
 
 /// The most that a reject keeps of its message, and of its error.
 const MESSAGE_BYTES_MAX: usize = 3 << 20;
@@ -21,13 +25,20 @@ pub(crate) struct Reject {
     pub(crate) table: String,
     pub(crate) error: Error,
     pub(crate) message: Bytes,
+    /// The columns of these names, for a row that can be applied later.
+    pub(crate) place: Option<i64>,
+    pub(crate) tracking: Option<String>,
 }
 
 impl Reject {
+    pub(crate) fn new(table: String, error: Error, message: Bytes) -> Self {
+        Self { table, error, message, place: None, tracking: None }
+    }
+
     /// Returns one without a row, which says why a table may differ from the sender's.
     pub(crate) fn warning(table: &str, reason: String) -> Self {
         let error = Error::new(model::sqlstate::WARNING, reason);
-        Self { table: table.to_owned(), error, message: Bytes::new() }
+        Self::new(table.to_owned(), error, Bytes::new())
     }
 }
 
@@ -45,12 +56,19 @@ pub(crate) async fn store(
         "changes go to the table cnosdb_changes_rejects"
     );
     let table = rejects_table(session, &session.database_name(), REJECTS_OWNER).await?;
-    let copy = table.clause("COPY {0} (topic, \"position\", sqlstate, error, message) FROM STDIN");
+    let mut batch = batch_of(sender, &rejects)?;
+    if rejects.iter().any(|it| it.tracking.is_some()) {
+        Box::pin(start_tracking(session)).await?;
+    } else {
+        batch = project(&batch, |name| name != "place" && name != "tracking")?;
+    }
+    let names = Fragment::names(batch.schema_ref().fields().iter().map(|field| field.name()));
+    let copy = Fragment::fill("COPY {0} ({1}) FROM STDIN", &[&table, &names]);
     let Output::CopyIn(copy) = execute(session, &copy.statement()?, &[]).await? else {
         return Err(Error::internal("COPY FROM takes rows"));
     };
     let mut copy = BatchCopy::new(*copy);
-    copy.push(&batch_of(sender, &rejects)?).await?;
+    copy.push(&batch).await?;
     copy.finish().await.map(drop)
 }
 
@@ -69,5 +87,10 @@ fn batch_of(sender: &str, rejects: &[Reject]) -> Result<RecordBatch> {
         ("sqlstate", texts(|it| it.error.sqlstate)),
         ("error", texts(|it| &it.error.message)),
         ("message", Arc::new(BinaryArray::from_iter_values(messages))),
+        ("place", Arc::new(Int64Array::from_iter(rejects.iter().map(|it| it.place)))),
+        (
+            "tracking",
+            Arc::new(StringArray::from_iter(rejects.iter().map(|it| it.tracking.as_deref()))),
+        ),
     ])?)
 }

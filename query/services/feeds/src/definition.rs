@@ -20,11 +20,11 @@ use crate::invalid;
 /// The positions of the senders to a database, and the name before `_rejects` of what was refused.
 pub const SENDERS_TABLE: &str = "cnosdb_senders";
 pub const REJECTS_OWNER: &str = "cnosdb_changes";
+pub const REJECTS_TABLE: &str = "cnosdb_changes_rejects";
 /// What each of those senders has sent to which table.
 pub const ORIGINS_TABLE: &str = "cnosdb_sender_tables";
 /// These describe their own database, and are never sent.
-const OWN_TABLES: [&str; 4] =
-    [SENDERS_TABLE, ORIGINS_TABLE, "cnosdb_changes_rejects", "cnosdb_sources"];
+const OWN_TABLES: [&str; 4] = [SENDERS_TABLE, ORIGINS_TABLE, REJECTS_TABLE, "cnosdb_sources"];
 /// The parameters that an address in a statement may have. Others might be passwords.
 const URL_PARAMETERS: [&str; 5] = ["db", "rp", "tenant", "org", "bucket"];
 /// What Kafka takes by default.

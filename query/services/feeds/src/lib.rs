@@ -23,7 +23,7 @@ use std::sync::Arc;
 use cluster::ChangeLog;
 use futures::future::BoxFuture;
 use meta::Formats;
-use model::sqlstate;
+use model::{ColumnKind, TableSchema, sqlstate};
 use session::Session;
 use sql::statement::feeds::FeedStatement;
 use values::error::{Error, Result};
@@ -57,6 +57,21 @@ pub fn define<'a>(
             Box::pin(subscriptions::define(session, name, database, action))
         }
     }
+}
+
+/// Returns the columns that identify a row; none for a table without a key.
+pub fn key_names(table: &TableSchema) -> Vec<String> {
+    if let Some(ordinary) = table.ordinary() {
+        let ids = ordinary.primary_key().into_iter().flat_map(|key| key.leading_columns());
+        return ids
+            .filter_map(|id| Some(ordinary.columns[ordinary.position(id)?].name.clone()))
+            .collect();
+    }
+    let key = table
+        .columns
+        .iter()
+        .filter(|one| !table.keyless && !matches!(one.kind, ColumnKind::Field(_)));
+    key.map(|one| one.name.clone()).collect()
 }
 
 /// Returns the log of a session's cluster.

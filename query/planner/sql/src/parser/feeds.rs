@@ -9,7 +9,7 @@ use crate::parser::definition::{definition, if_exists, if_not_exists};
 use crate::parser::files::file_options;
 use crate::parser::{Parsed, expect, name, object_name, skip, take, take_all, word};
 use crate::statement::feeds::{
-    FeedStatement, PublicationAction, PublishedObject, SlotCall, SubscriptionAction,
+    ApplyRejects, FeedStatement, PublicationAction, PublishedObject, SlotCall, SubscriptionAction,
     SubscriptionClauses,
 };
 use crate::statement::{Definition, FileOptions, Show, Statement};
@@ -21,7 +21,7 @@ const DROP_SLOT: &str = "PG_DROP_REPLICATION_SLOT";
 /// Returns whether such a statement comes. A subscription without ON follows PostgreSQL, and is a source.
 pub(super) fn is_next(p: &Parser<'_>, first: &str, second: &str) -> bool {
     match (first, second) {
-        ("CREATE" | "ALTER" | "DROP", "PUBLICATION") => true,
+        ("CREATE" | "ALTER" | "DROP", "PUBLICATION") | ("APPLY", "REJECTS") => true,
         ("CREATE", "SUBSCRIPTION") if word(p, 2) == "IF" => word(p, 6) == "ON",
         ("DROP", "SUBSCRIPTION") if word(p, 2) == "IF" => word(p, 5) == "ON",
         ("CREATE" | "ALTER" | "DROP", "SUBSCRIPTION") => word(p, 3) == "ON",
@@ -45,6 +45,14 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
         ("SHOW", _) => {
             expect(p, "ON")?;
             return Ok(Statement::Show(Show::Subscriptions(name(p)?)));
+        }
+        ("APPLY", _) => {
+            expect(p, "ON")?;
+            return definition(Definition::ApplyRejects(ApplyRejects {
+                database: name(p)?,
+                table: take(p, "TABLE").then(|| name(p)).transpose()?,
+                is_forced: take(p, "FORCE"),
+            }));
         }
         (_, "SUBSCRIPTION") => subscription(p, &verb)?,
         ("CREATE", _) => FeedStatement::CreatePublication {

@@ -38,6 +38,7 @@ pub enum Definition {
     },
     Source(Box<super::sources::SourceStatement>),
     Feed(Box<super::feeds::FeedStatement>),
+    ApplyRejects(super::feeds::ApplyRejects),
     CreateAlert(Box<NewAlert>),
     DropAlert {
         name: Vec<String>,

@@ -26,6 +26,16 @@ pub enum FeedStatement {
     },
 }
 
+/// APPLY REJECTS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ApplyRejects {
+    pub database: String,
+    /// `None` for all tables.
+    pub table: Option<String>,
+    /// Whether it also takes the rejects that later changes may have outdated.
+    pub is_forced: bool,
+}
+
 /// What a publication lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PublishedObject {

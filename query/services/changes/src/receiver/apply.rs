@@ -1,7 +1,6 @@
 //! Adds the steps of one table to the open transaction. Rows of series go to storage as they are,
 //! unless the table has constraints or defaults to apply; everything else becomes statements.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
@@ -22,6 +21,7 @@ use session::write::points::{Target, WriteContext, admit, store};
 use sql::fragment::Fragment;
 use statements::execute::execute;
 use statements::output::Output;
+use statements::received::{COMPARISONS_MAX, VALUES_MAX, is_among, key_conditions, upsert};
 use values::error::{Error, Result};
 
 use super::run;
@@ -30,11 +30,8 @@ use crate::change::{RangeDelete, project, time_range, times};
 use crate::shape::TableShape;
 use crate::texts::Texts;
 
-/// The most values of an INSERT, and the most keys of a DELETE.
-const VALUES_MAX: usize = 4_096;
+/// The most keys of a DELETE.
 const KEYS_MAX: usize = 1_000;
-/// Keys that differ in several columns become a chain of operators.
-const COMPARISONS_MAX: usize = 200;
 
 /// A table of the receiver.
 pub(super) struct Destination<'a> {
@@ -169,7 +166,8 @@ impl<'a> Destination<'a> {
         let generated = |name: &str| self.table.definition()?.column(name)?.1.generated();
         let rows = project(rows, |name| generated(name).is_none())?;
         for part in parts(&rows, VALUES_MAX / rows.num_columns().max(1)) {
-            run(self.session, self.upsert(&part)?).await?;
+            let insert = upsert(&self.name, &self.table, &names(&part), texts_of(&part)?);
+            run(self.session, insert).await?;
         }
         Ok(())
     }
@@ -215,40 +213,6 @@ impl<'a> Destination<'a> {
         let points =
             target.points(&arrays.collect::<Result<Vec<ArrayRef>>>()?, self.session.now_ns())?;
         Ok((target, points))
-    }
-
-    fn upsert(&self, rows: &RecordBatch) -> Result<Fragment> {
-        let names = names(rows);
-        let others: Vec<_> = names
-            .iter()
-            .filter(|name| !self.here.key.contains(name))
-            .map(|name| Fragment::name(name).clause("{0} = excluded.{0}"))
-            .collect();
-        let template = match self.table.definition() {
-            None => "INSERT INTO {0} ({1}) VALUES {2}",
-            Some(_) if self.here.is_keyless => {
-                "INSERT INTO {0} ({1}) OVERRIDING SYSTEM VALUE VALUES {2}"
-            }
-            Some(_) if others.is_empty() => {
-                "INSERT INTO {0} ({1}) OVERRIDING SYSTEM VALUE VALUES {2} ON CONFLICT ({3}) DO NOTHING"
-            }
-            Some(_) => {
-                "INSERT INTO {0} ({1}) OVERRIDING SYSTEM VALUE VALUES {2} ON CONFLICT ({3}) DO UPDATE SET {4}"
-            }
-        };
-        let literal =
-            |value: Option<String>| value.as_deref().map_or(Fragment::sql("NULL"), Fragment::text);
-        let values = texts_of(rows)?
-            .into_iter()
-            .map(|row| Fragment::join(", ", row.into_iter().map(literal)).clause("({0})"));
-        let parts = [
-            &self.name,
-            &Fragment::names(&names),
-            &Fragment::join(", ", values),
-            &Fragment::names(&self.here.key),
-            &Fragment::join(", ", others),
-        ];
-        Ok(Fragment::fill(template, &parts))
     }
 
     async fn delete(&self, keys: &RecordBatch) -> Result<()> {
@@ -317,61 +281,20 @@ impl<'a> Destination<'a> {
     }
 }
 
-fn names(rows: &RecordBatch) -> Vec<String> {
+pub(super) fn names(rows: &RecordBatch) -> Vec<String> {
     rows.schema_ref().fields().iter().map(|field| field.name().clone()).collect()
 }
 
-fn parts(rows: &RecordBatch, len: usize) -> Vec<RecordBatch> {
+pub(super) fn parts(rows: &RecordBatch, len: usize) -> Vec<RecordBatch> {
     let (count, len) = (rows.num_rows(), len.max(1));
     (0..count).step_by(len).map(|start| rows.slice(start, len.min(count - start))).collect()
 }
 
-fn texts_of(rows: &RecordBatch) -> Result<Vec<Vec<Option<String>>>> {
+pub(super) fn texts_of(rows: &RecordBatch) -> Result<Vec<Vec<Option<String>>>> {
     let mut texts = Texts::of(rows)?;
     (0..rows.num_rows())
         .map(|row| {
             (0..rows.num_columns()).map(|at| Ok(texts.get(at, row)?.map(str::to_owned))).collect()
         })
         .collect()
-}
-
-/// The list for each single column is what an index or a range of times can use.
-fn key_conditions(names: &[String], keys: &[Vec<Option<String>>]) -> Vec<Fragment> {
-    let lists = |keys: &[Vec<Option<String>>]| {
-        Fragment::join(
-            " AND ",
-            names
-                .iter()
-                .enumerate()
-                .map(|(at, name)| is_among(name, keys.iter().map(|key| &key[at]))),
-        )
-    };
-    if (0..names.len()).filter(|at| keys.iter().any(|key| key[*at] != keys[0][*at])).count() <= 1 {
-        return vec![lists(keys)];
-    }
-    let condition = |keys: &[Vec<Option<String>>]| {
-        Fragment::fill(
-            "{0} AND ({1})",
-            &[&lists(keys), &Fragment::join(" OR ", keys.chunks(1).map(lists))],
-        )
-    };
-    keys.chunks(COMPARISONS_MAX.div_ceil(names.len())).map(condition).collect()
-}
-
-fn is_among<'v>(column: &str, values: impl IntoIterator<Item = &'v Option<String>>) -> Fragment {
-    let values: BTreeSet<_> = values.into_iter().map(Option::as_deref).collect();
-    let template = match (values.contains(&None), values.len()) {
-        (_, 0) => "false",
-        (true, 1) => "{0} IS NULL",
-        (true, _) => "({0} IN ({1}) OR {0} IS NULL)",
-        (false, 1) => "{0} = {1}",
-        (false, _) => "{0} IN ({1})",
-    };
-    Fragment::fill(
-        template,
-        &[
-            &Fragment::name(column),
-            &Fragment::join(", ", values.into_iter().flatten().map(Fragment::text)),
-        ],
-    )
 }

@@ -151,11 +151,10 @@ async fn post_lines(client: &HttpClient, lines: &[KeyedMessage]) -> Result<Vec<R
         let said = client.post(&message).await.map_err(error)?;
         match said.status {
             200..300 => {}
-            400 | 422 => rejects.push(Reject {
-                table: String::new(),
-                error: Error::new(sqlstate::DATA_EXCEPTION, said.refusal().message),
-                message,
-            }),
+            400 | 422 => {
+                let error = Error::new(sqlstate::DATA_EXCEPTION, said.refusal().message);
+                rejects.push(Reject::new(String::new(), error, message));
+            }
             _ => return Err(error(said.refusal())),
         }
     }

@@ -164,11 +164,8 @@ impl Messages {
 
     fn reject(&mut self, table: &str, reason: &str, message: Bytes) {
         self.bytes += size_of::<Reject>() + message.len();
-        self.rejects.push(Reject {
-            table: table.to_owned(),
-            error: Error::new(sqlstate::DATA_EXCEPTION, reason),
-            message,
-        });
+        let error = Error::new(sqlstate::DATA_EXCEPTION, reason);
+        self.rejects.push(Reject::new(table.to_owned(), error, message));
     }
 }
 
