@@ -42,7 +42,7 @@ pub use log_state::{ClusterRole, LogScope, Standby};
 pub use logged_rows::CatalogRow;
 pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms};
 pub use ownership::DataDirectory;
-pub use publications::{Operation, Publication, PublicationChange};
+pub use publications::{Operation, Publication, PublicationChange, PublishedPart};
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
 pub(crate) use rows::{Change, Entity, Key};
 pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};

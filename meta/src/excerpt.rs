@@ -160,6 +160,7 @@ impl Excerpt {
         for tenant in &mut self.tenants {
             tenant.replacements.clear();
             for publication in tenant.publications.values_mut() {
+                publication.parts.retain_mut(|part| renumber(&mut part.table).is_ok());
                 let tables = publication.tables.iter().copied();
                 publication.tables =
                     tables.filter_map(|mut id| renumber(&mut id).ok().map(|()| id)).collect();

@@ -73,7 +73,7 @@ pub use catalog::{Downsample, Expiry, Materialized, Renamed, Retained, States, T
 pub use catalog::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use catalog::{Job, JobKind, JobPhase, JobProgress};
-pub use catalog::{Operation, Publication, PublicationChange};
+pub use catalog::{Operation, Publication, PublicationChange, PublishedPart};
 pub use client::MetaClient;
 pub use command::{
     AlterTable, COMMANDS_MAX, ColdCommand, Command, DatabaseChange, Formats, GrantChange,

@@ -185,7 +185,6 @@ class Quick(Publisher):
                 self.assertEqual(contents(self.db, [view], columns), contents(self.pg, [view], columns), statement)
         for rest in "q SET TABLE a", "p ADD TABLE b", "p DROP TABLE a", "p ADD TABLE c", "p SET (publish = 'x')", "p RENAME TO p":
             self.assertEqual(*(refusal(db, f"ALTER PUBLICATION {rest}") for db in (self.db, self.pg)), rest)
-        self.assertEqual(refusal(self.db, "ALTER PUBLICATION p ADD TABLE a WHERE (n > 0)"), "0A000")
         self.both("DROP PUBLICATION p")
 
     def test_an_exported_snapshot_stays_and_a_temporary_slot_goes(self):

@@ -235,6 +235,14 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
             Formats::SOURCES, /*CHANGES*/
             excerpt.tenants.iter().any(|one| !one.publications.is_empty()),
         ),
+        (
+            Formats::PUBLISHED_PARTS,
+            excerpt
+                .tenants
+                .iter()
+                .flat_map(|one| one.publications.values())
+                .any(|one| !one.parts.is_empty()),
+        ),
         (Formats::CHANGES, excerpt.users.iter().any(|user| user.replication)),
         (Formats::ALERTS, kinds.any(|kind| kind == meta::ScheduleKind::Alert)),
         (Formats::VIEW_CHANGES, views.iter().any(|view| view.owner.is_some())),

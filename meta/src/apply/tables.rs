@@ -209,7 +209,13 @@ pub(super) fn alter_table(
             table.name = name;
         }
     }
-    super::comments::follow(table_of(catalog, id)?, &mut table);
+    let old = table_of(catalog, id)?;
+    super::comments::follow(old, &mut table);
+    let tenant =
+        catalog.database_by_id(old.database).and_then(|it| catalog.tenant_by_id(it.tenant));
+    if let Some(tenant) = tenant.and_then(|tenant| tenant.with_renamed_columns(old, &table)) {
+        changes.put(Entity::Tenant(tenant));
+    }
     table.version += 1;
     changes.put(Entity::Table(table));
     Ok(())

@@ -1,8 +1,8 @@
 //! Publications: the tables whose changes PostgreSQL's subscribers get. They lie in their tenant's row.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::{DatabaseId, TableId, TableSchema, UserId};
+use model::{ColumnId, DatabaseId, TableId, TableSchema, UserId};
 use serde::{Deserialize, Serialize};
 
 use super::{GrantObject, Tenant};
@@ -28,6 +28,23 @@ pub struct Publication {
     pub tables: BTreeSet<TableId>,
     /// The changes that it sends.
     pub operations: BTreeSet<Operation>,
+    /// The column lists and row filters of some of `tables`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<PublishedPart>,
+}
+
+/// The columns and rows that are published of a table.
+// FORMAT: docs/formats/feeds.md, v1
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublishedPart {
+    /// The table.
+    pub table: TableId,
+    /// The present names of the columns; empty for all.
+    pub columns: Vec<String>,
+    /// A condition in the dialect `postgresql`.
+    pub filter: Option<String>,
+    /// The present name of each column, by its name in the filter.
+    pub tested: BTreeMap<String, String>,
 }
 
 /// A kind of change.
@@ -70,6 +87,22 @@ impl Operation {
 }
 
 impl Publication {
+    /// Returns the list and the filter of a table that it names.
+    pub fn listed_part(&self, table: TableId) -> Option<&PublishedPart> {
+        self.parts.iter().find(|part| part.table == table)
+    }
+
+    /// Returns them if they take effect, which they do not if it has the whole database.
+    pub fn part(&self, table: &TableSchema) -> Option<&PublishedPart> {
+        self.listed_part(table.id).filter(|_| !self.databases.contains(&table.database))
+    }
+
+    /// Takes a table out. Returns whether it was named.
+    pub fn remove_table(&mut self, table: TableId) -> bool {
+        self.parts.retain(|part| part.table != table);
+        self.tables.remove(&table)
+    }
+
     /// Returns whether it has a table of its tenant.
     pub fn has(&self, table: &TableSchema) -> bool {
         table.sequence().is_none()
@@ -106,14 +139,45 @@ impl Tenant {
         }
     }
 
+    /// Returns the tenant with the new names of a table's columns, if its publications name any.
+    pub(crate) fn with_renamed_columns(
+        &self,
+        old: &TableSchema,
+        new: &TableSchema,
+    ) -> Option<Self> {
+        self.publications.values().find_map(|one| one.listed_part(old.id))?;
+        let (before, after, mut tenant) = (column_ids(old), column_ids(new), self.clone());
+        let parts = tenant.publications.values_mut().flat_map(|one| &mut one.parts);
+        for part in parts.filter(|part| part.table == old.id) {
+            for name in part.columns.iter_mut().chain(part.tested.values_mut()) {
+                let id = before.get(name.as_str()).filter(|_| !after.contains_key(name.as_str()));
+                if let Some((renamed, _)) = after.iter().find(|(_, other)| Some(*other) == id) {
+                    *name = (*renamed).to_owned();
+                }
+            }
+        }
+        (tenant.publications != self.publications).then_some(tenant)
+    }
+
     /// Notes that a rewritten table takes the place of its original, also in publications.
     pub(crate) fn replace_table(&mut self, old: TableId, new: TableId) {
         for publication in self.publications.values_mut().filter(|one| one.tables.contains(&old)) {
             publication.tables.insert(new);
+            let copy = publication
+                .listed_part(old)
+                .map(|part| PublishedPart { table: new, ..part.clone() });
+            publication.parts.extend(copy);
         }
         if self.replacements.len() >= REPLACEMENTS_MAX {
             self.replacements.remove(0);
         }
         self.replacements.push((old, new));
+    }
+}
+
+fn column_ids(table: &TableSchema) -> BTreeMap<&str, ColumnId> {
+    match table.ordinary() {
+        Some(it) => it.columns.iter().map(|one| (one.name.as_str(), one.id)).collect(),
+        None => table.columns.iter().map(|one| (one.name.as_str(), one.id)).collect(),
     }
 }

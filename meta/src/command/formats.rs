@@ -80,6 +80,8 @@ impl Formats {
     pub const RETIRED_SERIES: u32 = 6;
     /// The first version whose nodes note which rejected changes are outdated.
     pub const TRACKED_REJECTS: u32 = 6;
+    /// The first version in which publications have row filters and column lists.
+    pub const PUBLISHED_PARTS: u32 = 6;
     /// The first version with jobs.
     pub const JOBS: u32 = 6;
     /// The first version in which all failures between nodes have their reasons.

@@ -5,6 +5,7 @@
 mod escapes;
 mod standard;
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use datafusion::sql::parser::Statement as DfStatement;
@@ -73,6 +74,22 @@ pub fn read_expression(text: &str) -> Result<Expr> {
         Some(ast::SelectItem::UnnamedExpr(expression)) => Ok(expression),
         _ => Err(Error::syntax(format!("an expression is expected, not {text}"))),
     }
+}
+
+/// Returns a stored expression with other names for its columns. A text that is none stays as it is.
+pub fn with_column_names(text: &str, names: &BTreeMap<String, String>) -> String {
+    let renamed = read_expression(text).and_then(|mut expression| {
+        crate::visit::change_expressions(&mut expression, &mut |part| {
+            if let Expr::Identifier(name) = part
+                && let Some((old, new)) = names.get_key_value(&crate::parser::fold(name))
+                && old != new
+            {
+                *name = crate::ast::quoted(new);
+            }
+        });
+        written_expression(&expression)
+    });
+    renamed.unwrap_or_else(|_| text.to_owned())
 }
 
 fn read(text: &str) -> Option<ast::Query> {

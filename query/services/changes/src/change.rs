@@ -22,6 +22,8 @@ pub(crate) struct Table {
     /// Its id, and those that it had before rewrites.
     pub(crate) ids: Vec<TableId>,
     pub(crate) database: String,
+    /// Its tenant then, which has the publications.
+    pub(crate) tenant: Arc<meta::Tenant>,
     pub(crate) shape: TableShape,
     pub(crate) wanted: Wanted,
 }
@@ -102,11 +104,13 @@ impl Table {
     ) -> Option<Arc<Self>> {
         let wanted = selection(catalog, schema).filter(|_| !is_being_filled(schema))?;
         let database = catalog.database_by_id(schema.database)?;
-        let earlier = catalog.tenant_by_id(database.tenant)?.predecessors(schema.id);
+        let tenant = catalog.tenant_by_id(database.tenant)?;
+        let earlier = tenant.predecessors(schema.id);
         Some(Arc::new(Self {
             schema: Arc::clone(schema),
             ids: [schema.id].into_iter().chain(earlier).collect(),
             database: database.name.clone(),
+            tenant: Arc::clone(tenant),
             shape: TableShape::of(schema),
             wanted,
         }))
@@ -191,6 +195,18 @@ pub(crate) fn rename_columns(
     let fields: Vec<_> =
         fields.map(|field| Field::clone(field).with_name(new_name(field.name()))).collect();
     Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), batch.columns().to_vec())?)
+}
+
+pub(crate) fn with_column(
+    batch: &RecordBatch,
+    name: &str,
+    values: ArrayRef,
+) -> Result<RecordBatch> {
+    let (mut fields, mut columns) =
+        (batch.schema_ref().fields().to_vec(), batch.columns().to_vec());
+    fields.push(Arc::new(Field::new(name, values.data_type().clone(), true)));
+    columns.push(values);
+    Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?)
 }
 
 pub(crate) fn take_rows(batch: &RecordBatch, rows: Vec<u32>) -> Result<RecordBatch> {

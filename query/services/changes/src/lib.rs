@@ -6,6 +6,7 @@
 //! | `cuts`             | the changes of a cut, in an order that can be applied        |
 //! | `expired`          | the times that deletes and copies spare at a destination     |
 //! | `scan`             | stored rows: for copies, and for fields that a write omits   |
+//! | `row_filter`       | which rows pass a condition                                  |
 //! | `key_set`          | the keys that a copy of an ordinary table must not delete    |
 //! | `body`             | the bytes of `POST /api/v1/changes`                          |
 //! | `sender`           | runs a subscription                                          |
@@ -24,6 +25,7 @@ mod key_set;
 pub mod receiver;
 mod rejects;
 pub mod replication;
+mod row_filter;
 mod scan;
 pub mod sender;
 mod shape;

@@ -6,12 +6,14 @@
 //! | `stream`   | cuts as transactions, and the positions that are confirmed |
 //! | `start`    | the cut that a client goes on from                         |
 //! | `copies`   | which tables are sent again, and which are emptied first   |
+//! | `parts`    | column lists and row filters                               |
 //! | `pgoutput` | the bytes of the messages                                  |
 //! | `keys`     | the keys of series rows, as PostgreSQL can store them      |
 
 mod command;
 mod copies;
 mod keys;
+mod parts;
 mod pgoutput;
 mod start;
 pub mod stream;
@@ -176,17 +178,33 @@ impl Replication {
     }
 }
 
-/// Runs a statement, if it copies a whole table from a slot's snapshot. Its rows then have the keys that
+/// Runs a statement, if it copies a table from a slot's snapshot. Its rows then have the keys that
 /// the slot will send. A table that was truncated since is empty, as in PostgreSQL.
 pub fn copy_from_snapshot<'a>(
     session: &'a Arc<Session>,
     statement: &Statement,
 ) -> Option<BoxFuture<'a, Result<Output>>> {
     let view = session.transaction.lock().snapshot.clone()?;
+    // PostgreSQL asks for the column list first, and needs an int2vector. In `cnosdb` its CASE is an array.
+    if matches!(statement, Statement::Query(query) if query.to_string().contains("ELSE gpt.attrs END"))
+    {
+        let statement = statement.clone();
+        return Some(Box::pin(async move {
+            let _dialect = session.impose(model::Dialect::Postgresql);
+            statements::execute::execute(session, &statement, &[]).await
+        }));
+    }
+    let (statement, filter) = keys::split_filter(statement);
+    if filter
+        .as_ref()
+        .is_some_and(|it| feeds::published_parts::tested_columns(session, it).is_err())
+    {
+        return None;
+    }
     let table = session
-        .relation_named(&keys::copied_table(statement)?)
+        .relation_named(&keys::copied_table(&statement)?)
         .filter(|table| table.sequence().is_none() && !table.id.is_temporary())?;
-    let (shape, statement) = (TableShape::of(&table), Box::new(keys::without_rows(statement)));
+    let (shape, statement) = (TableShape::of(&table), Box::new(keys::without_rows(&statement)));
     Some(Box::pin(async move {
         // It chooses the columns and the format.
         let mut output = statements::execute::execute(session, &statement, &[]).await?;
@@ -201,7 +219,7 @@ pub fn copy_from_snapshot<'a>(
                     other.name()
                 )));
             }
-            *rows = keys::copied_rows(Arc::clone(session), view, table, schema);
+            *rows = keys::copied_rows(Arc::clone(session), view, table, schema, filter);
         }
         Ok(output)
     }))

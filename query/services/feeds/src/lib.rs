@@ -3,6 +3,7 @@
 //! | module          | holds                                                    |
 //! |-----------------|----------------------------------------------------------|
 //! | `publications`  | CREATE, ALTER and DROP PUBLICATION                       |
+//! | `published_parts` | their column lists and row filters                     |
 //! | `slots`         | replication slots, which are readers of the log          |
 //! | `subscriptions` | CREATE, ALTER and DROP SUBSCRIPTION with DESTINATIONS    |
 //! | `definition`    | a subscription as the catalog has it, and its options    |
@@ -14,7 +15,8 @@
 pub mod definition;
 pub mod listing;
 pub mod position;
-mod publications;
+pub mod publications;
+pub mod published_parts;
 pub mod slots;
 mod subscriptions;
 
@@ -22,7 +24,6 @@ use std::sync::Arc;
 
 use cluster::ChangeLog;
 use futures::future::BoxFuture;
-use meta::Formats;
 use model::{ColumnKind, TableSchema, sqlstate};
 use session::Session;
 use sql::statement::feeds::FeedStatement;
@@ -79,8 +80,8 @@ pub fn log(session: &Session) -> ChangeLog {
     ChangeLog::new(session.database().cluster())
 }
 
-async fn require_formats(session: &Session, feature: &str) -> Result<()> {
-    if session.database().cluster().enable_formats(Formats::CHANGES).await {
+async fn require_formats(session: &Session, version: u32, feature: &str) -> Result<()> {
+    if session.database().cluster().enable_formats(version).await {
         return Ok(());
     }
     let message = format!("{feature} needs all nodes to run this version");

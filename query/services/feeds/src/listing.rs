@@ -161,7 +161,15 @@ fn publication_statement(catalog: &Catalog, name: &str, publication: &Publicatio
     };
     let tables = publication.tables.iter().filter_map(|id| {
         let table = catalog.table_by_id(*id)?;
-        Some(format!("TABLE {}.{}", database(table.database)?, quoting::name(&table.name)))
+        let part = publication.listed_part(*id).cloned().unwrap_or_default();
+        let filter = part.filter.map(|text| sql::written::with_column_names(&text, &part.tested));
+        Some(format!(
+            "TABLE {}.{}{}{}",
+            database(table.database)?,
+            quoting::name(&table.name),
+            clause(" (", &list(part.columns.iter().map(|one| quoting::name(one))), ")"),
+            clause(" WHERE (", &filter.unwrap_or_default(), ")")
+        ))
     });
     let databases = publication
         .databases

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use meta::{Command, Operation, Publication, PublicationChange, TenantChange};
-use model::sqlstate;
+use model::{TableId, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
 use sql::statement::feeds::{PublicationAction, PublishedObject};
 use values::error::{Error, Result};
 
-use crate::{duplicate, invalid, missing, require_formats, skip};
+use crate::{duplicate, invalid, missing, published_parts, require_formats, skip};
 
 const KIND: &str = "publication";
 
@@ -29,11 +29,13 @@ pub(crate) async fn create(
         databases: BTreeSet::new(),
         tables: BTreeSet::new(),
         operations: Operation::ALL.into(),
+        parts: Vec::new(),
     };
-    objects.iter().try_for_each(|object| add(session, &mut new, object).map(drop))?;
+    add_all(session, &mut new, objects).await?;
     set_options(&mut new, options)?;
+    published_parts::check_lists(&session.catalog(), name, &new)?;
     let command = creation(session, name, new)?;
-    require_formats(session, "a publication").await?;
+    require_formats(session, meta::Formats::CHANGES, "a publication").await?;
     session.submit_all(vec![command]).await
 }
 
@@ -42,6 +44,7 @@ pub(crate) async fn alter(session: &Session, name: &str, action: &PublicationAct
     let old = owned(session, name)?.ok_or_else(|| missing(KIND, name))?;
     let (mut new, catalog) = (old.clone(), session.catalog());
     new.tables.retain(|id| catalog.table_by_id(*id).is_some());
+    new.parts.retain(|part| new.tables.contains(&part.table));
     match action {
         Add(_) | Replace(_) | Remove(_) if old.has_all_tables => {
             let message = format!("publication \"{name}\" is defined as FOR ALL TABLES");
@@ -49,7 +52,7 @@ pub(crate) async fn alter(session: &Session, name: &str, action: &PublicationAct
         }
         Add(objects) => {
             for object in objects {
-                if !add(session, &mut new, object)? {
+                if !add(session, &mut new, object).await? {
                     let message =
                         format!("{} is already member of publication \"{name}\"", in_words(object));
                     return Err(Error::new(sqlstate::DUPLICATE_OBJECT, message));
@@ -57,8 +60,8 @@ pub(crate) async fn alter(session: &Session, name: &str, action: &PublicationAct
             }
         }
         Replace(objects) => {
-            (new.databases, new.tables) = Default::default();
-            objects.iter().try_for_each(|object| add(session, &mut new, object).map(drop))?;
+            (new.databases, new.tables, new.parts) = Default::default();
+            add_all(session, &mut new, objects).await?;
         }
         Remove(objects) => objects.iter().try_for_each(|object| take(session, &mut new, object))?,
         Set(options) => set_options(&mut new, options)?,
@@ -75,6 +78,9 @@ pub(crate) async fn alter(session: &Session, name: &str, action: &PublicationAct
                 .await;
         }
     }
+    if matches!(action, Add(_) | Replace(_) | Set(_)) {
+        published_parts::check_lists(&catalog, name, &new)?;
+    }
     session.submit_all(vec![change(session, name, Some(old), Some(new))]).await
 }
 
@@ -88,6 +94,21 @@ pub(crate) async fn remove(session: &Session, names: &[String], if_exists: bool)
         }
     }
     session.submit_all(commands).await
+}
+
+/// Returns the publications that list or test a column, each with the command that takes its table out.
+pub fn using_column(session: &Session, table: TableId, column: &str) -> Vec<(String, Command)> {
+    let catalog = session.catalog();
+    let all =
+        catalog.tenant_by_id(session.identity().tenant).into_iter().flat_map(|it| &it.publications);
+    let users = all.filter_map(|(name, old)| {
+        let part = old.listed_part(table)?;
+        part.columns.iter().chain(part.tested.values()).find(|name| *name == column)?;
+        let mut new = old.clone();
+        new.remove_table(table);
+        Some((name.clone(), change(session, name, Some(old.clone()), Some(new))))
+    });
+    users.collect()
 }
 
 fn find(session: &Session, name: &str) -> Option<Publication> {
@@ -119,10 +140,42 @@ fn change(
     Command::AlterTenant { tenant: session.identity().tenant, change }
 }
 
+async fn add_all(
+    session: &Session,
+    publication: &mut Publication,
+    objects: &[PublishedObject],
+) -> Result<()> {
+    for object in objects {
+        add(session, publication, object).await?;
+    }
+    Ok(())
+}
+
 /// Returns whether the object is new to the publication.
-fn add(session: &Session, publication: &mut Publication, object: &PublishedObject) -> Result<bool> {
+async fn add(
+    session: &Session,
+    publication: &mut Publication,
+    object: &PublishedObject,
+) -> Result<bool> {
     let found = resolve(session, object)?;
     session.check(found.map_or(Need::Govern, Need::Define))?;
+    if let (Some(table), PublishedObject::Table { columns, filter, .. }) =
+        (found.and_then(|it| it.table), object)
+    {
+        let part =
+            Box::pin(published_parts::define(session, table, columns, filter.as_deref())).await?;
+        if publication.tables.contains(&table)
+            && (part.is_some() || publication.listed_part(table).is_some())
+        {
+            let message = format!(
+                "conflicting or redundant WHERE clauses or column lists for {}",
+                in_words(object)
+            );
+            return Err(Error::new(sqlstate::DUPLICATE_OBJECT, message)
+                .hint("name each table once, or use SET TABLE"));
+        }
+        publication.parts.extend(part);
+    }
     Ok(match found {
         None => !std::mem::replace(&mut publication.has_all_tables, true),
         Some(Object { table: Some(table), .. }) => publication.tables.insert(table),
@@ -131,8 +184,14 @@ fn add(session: &Session, publication: &mut Publication, object: &PublishedObjec
 }
 
 fn take(session: &Session, publication: &mut Publication, object: &PublishedObject) -> Result<()> {
+    if matches!(object, PublishedObject::Table { columns, filter, .. } if filter.is_some() || !columns.is_empty())
+    {
+        return Err(Error::syntax(
+            "cannot use a WHERE clause or a column list when removing a table from a publication",
+        ));
+    }
     let was_there = resolve(session, object)?.is_some_and(|found| match found.table {
-        Some(table) => publication.tables.remove(&table),
+        Some(table) => publication.remove_table(table),
         None => publication.databases.remove(&found.database),
     });
     let message = format!("{} is not part of the publication", in_words(object));
@@ -147,7 +206,7 @@ fn resolve(session: &Session, object: &PublishedObject) -> Result<Option<Object>
             let name = name.clone().unwrap_or_else(|| session.database_name());
             return Ok(Some(Object::database(session.user_database(&name)?.id)));
         }
-        PublishedObject::Table(name) => name,
+        PublishedObject::Table { name, .. } => name,
     };
     let table = match session.relation_named(name) {
         Some(table) => table,
@@ -164,7 +223,7 @@ fn resolve(session: &Session, object: &PublishedObject) -> Result<Option<Object>
 
 fn in_words(object: &PublishedObject) -> String {
     match object {
-        PublishedObject::Table(name) => format!("relation \"{}\"", name.join(".")),
+        PublishedObject::Table { name, .. } => format!("relation \"{}\"", name.join(".")),
         PublishedObject::Database(Some(name)) => format!("schema \"{name}\""),
         _ => "the current schema".to_owned(),
     }

@@ -64,7 +64,7 @@ pub async fn create(
             Error::unsupported(format!("the output plugin \"{plugin}\"")).hint("use pgoutput")
         );
     }
-    require_formats(session, "a replication slot").await?;
+    require_formats(session, meta::Formats::CHANGES, "a replication slot").await?;
     let runtime = session.database();
     let note = SlotNote {
         owner: session.identity().user,
@@ -132,7 +132,7 @@ pub fn call<'a>(
 
 async fn find(session: &Session, name: &str) -> Result<Reader> {
     check(session)?;
-    require_formats(session, "a replication slot").await?;
+    require_formats(session, meta::Formats::CHANGES, "a replication slot").await?;
     if session.database().catalog().standby().is_some() {
         return Err(storage_error(cluster::Error::ReadOnly)
             .hint("use the slot on the primary, or promote this standby"));

@@ -57,7 +57,7 @@ pub(crate) async fn define(
             let owner = session.new_owner()?;
             let record = ScheduleDefinition { owner, ..record_of(session, name, &database, &new) };
             check(session, &database, &record).await?;
-            require_formats(session, "a subscription").await?;
+            require_formats(session, meta::Formats::CHANGES, "a subscription").await?;
             replace(session, None, Some(&record)).await?;
         }
         (SubscriptionAction::Create { if_not_exists: true, .. }, _) => {

@@ -4,23 +4,25 @@ use std::sync::Arc;
 
 use cluster::ChangeLog;
 use datafusion::catalog::MemTable;
+use deparser::Style;
 use execution::storage_error::storage_error;
-use meta::{Operation, ReaderKind, ReaderState};
+use meta::{Operation, PublishedPart, ReaderKind, ReaderState};
 use model::series_key::hash_bytes;
 use runtime::database::slots::{Lsn, PLUGIN, SlotNote, lock_key};
 use values::error::{Error, Result};
 
 use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
-use crate::pg_catalog::objects::{OWNER_OID, schema_oid, tenant_oid, user_oid};
+use crate::pg_catalog::objects::{OWNER_OID, Relation, schema_oid, tenant_oid, user_oid};
 use crate::pg_catalog::rows::{Cell, Rows, text_array};
+use crate::pg_catalog::texts::Texts;
 
 pub(super) const SLOTS: &str = "pg_replication_slots";
 /// The table behind the function of this name, which has to ask the catalog's leader.
 pub(super) const CURRENT_LSN: &str = "pg_current_wal_lsn";
 
 /// Adds the rows of a table whose name begins with `pg_publication`.
-pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &SystemCatalog) {
+pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &Arc<SystemCatalog>) {
     let (catalog, objects) = (system.catalog(), system.objects());
     let Some(tenant) = catalog.tenant_by_id(system.identity.tenant) else { return };
     for (name, publication) in &tenant.publications {
@@ -28,7 +30,7 @@ pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &SystemCata
         let published = objects.relations.iter().filter(|one| one.takes_rows());
         let published = published.filter_map(|relation| {
             let table = catalog.table_by_id(relation.object?.table?)?;
-            publication.has(table).then_some((relation, table.id))
+            publication.has(table).then_some((relation, table))
         });
         match table {
             "pg_publication" => {
@@ -63,24 +65,55 @@ pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &SystemCata
                 }
             }
             "pg_publication_rel" => {
-                for (one, _) in published.filter(|(_, id)| publication.tables.contains(id)) {
+                for (one, table) in published.filter(|(_, it)| publication.tables.contains(&it.id))
+                {
+                    let part = publication.listed_part(table.id);
+                    let list = part.filter(|part| !part.columns.is_empty());
+                    let numbers = listed_columns(one, part).map(|(number, _)| number);
                     rows.add([
                         ("oid", oid_of(name, one.oid).into()),
                         ("prpubid", oid.into()),
                         ("prrelid", one.oid.into()),
+                        ("prqual", part.and_then(stored_filter).into()),
+                        ("prattrs", list.map_or(Cell::NULL, |_| Cell::vector(numbers))),
                     ]);
                 }
             }
-            _ => published.for_each(|(one, _)| {
+            _ => published.for_each(|(one, table)| {
+                let part = publication.part(table);
+                let filter = part.and_then(stored_filter).map(|text| {
+                    Texts::new(&system.names(), Style::default()).expression(one, &text)
+                });
                 rows.add([
                     ("pubname", name.into()),
                     ("schemaname", (&one.schema_name).into()),
                     ("tablename", (&one.name).into()),
-                    ("attnames", text_array(one.columns.iter().map(|column| &column.name)).into()),
+                    (
+                        "attnames",
+                        text_array(listed_columns(one, part).map(|(_, name)| name)).into(),
+                    ),
+                    ("rowfilter", filter.into()),
                 ]);
             }),
         }
     }
+}
+
+/// Returns the number and the name of each published column.
+fn listed_columns<'a>(
+    table: &'a Relation,
+    part: Option<&'a PublishedPart>,
+) -> impl Iterator<Item = (usize, &'a String)> {
+    let all = (1..).zip(table.columns.iter().map(|column| &column.name));
+    all.filter(move |(_, name)| {
+        part.is_none_or(|it| it.columns.is_empty() || it.columns.contains(name))
+    })
+}
+
+/// Returns a filter as `pg_get_expr` takes it. Subscribers join several with OR.
+fn stored_filter(part: &PublishedPart) -> Option<String> {
+    let text = sql::written::with_column_names(part.filter.as_ref()?, &part.tested);
+    Some(sql::dialect_marks::marked(&format!("({text})"), model::Dialect::Postgresql))
 }
 
 /// Returns [`SLOTS`] or [`CURRENT_LSN`].

@@ -1,5 +1,7 @@
 //! What pg_catalog says of the server rather than of tables: users, settings, what runs, extensions, time zones.
 
+use std::sync::Arc;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
@@ -26,7 +28,7 @@ const UTF8: i32 = 6;
 pub(super) fn add(
     rows: &mut Rows<'_>,
     name: &str,
-    system: &SystemCatalog,
+    system: &Arc<SystemCatalog>,
     exported: &Exported,
 ) -> bool {
     match name {

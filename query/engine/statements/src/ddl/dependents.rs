@@ -51,14 +51,19 @@ pub(crate) fn with_readers(
     Ok(drops)
 }
 
-/// Returns the drops of the views that need a column, which `change` removes.
+/// Returns the drops of the views and published tables that need a column, which `change` removes.
 pub(super) async fn of_column(
     session: &Session,
     (table, column): (&TableSchema, &str),
     change: Vec<Command>,
     cascade: bool,
 ) -> Result<Vec<Command>> {
-    let mut drops = Vec::new();
+    let (mut drops, dropped) = (Vec::new(), format!("column {column} of table {}", table.name));
+    for (name, command) in feeds::publications::using_column(session, table.id, column) {
+        let dependent = format!("publication of table {} in publication {name}", table.name);
+        cascade_to(session, &dependent, &dropped, cascade)?;
+        drops.push(command);
+    }
     if session.dialect() != Dialect::Postgresql {
         return Ok(drops);
     }
@@ -76,7 +81,6 @@ pub(super) async fn of_column(
             Err(error) => error.sqlstate == INSUFFICIENT_PRIVILEGE && mentions(&view, column),
         };
         if is_needed {
-            let dropped = format!("column {column} of table {}", table.name);
             drops.push(drop_dependent(session, &view, &dropped, cascade)?);
         }
     }

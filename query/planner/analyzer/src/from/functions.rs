@@ -38,9 +38,11 @@ const QUERIES: [(&str, usize, &str); 15] = [
     ("pg_available_extensions", 0, "SELECT name, default_version, comment FROM pg_catalog.pg_available_extensions"),
     ("pg_config", 0, "SELECT * FROM pg_catalog.pg_config"),
     ("pg_get_keywords", 0, "SELECT * FROM pg_catalog.pg_get_keywords"),
-    ("pg_get_publication_tables", 1, "SELECT c.oid AS relid, NULL::int2[] AS attrs, t.rowfilter AS qual FROM pg_catalog.pg_publication_tables t
+    ("pg_get_publication_tables", 1, "SELECT c.oid AS relid, r.prattrs AS attrs, t.rowfilter AS qual FROM pg_catalog.pg_publication_tables t
         JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname
-        JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename WHERE t.pubname = $1"),
+        JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
+        JOIN pg_catalog.pg_publication p ON p.pubname = t.pubname
+        LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid WHERE t.pubname = $1"),
     ("pg_lock_status", 0, "SELECT * FROM pg_catalog.pg_locks"),
     ("pg_options_to_table", 1, "SELECT split_part(o, '=', 1) AS option_name,
         CASE WHEN strpos(o, '=') > 0 THEN substr(o, strpos(o, '=') + 1) END AS option_value FROM (SELECT unnest($1) AS o) AS options"),

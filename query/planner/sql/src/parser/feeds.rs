@@ -149,12 +149,18 @@ fn objects(p: &mut Parser<'_>) -> Parsed<Vec<PublishedObject>> {
             continue;
         }
         take(p, "ONLY");
-        objects.push(PublishedObject::Table(object_name(p)?));
+        let (name, mut columns, mut filter) = (object_name(p)?, Vec::new(), None);
         skip(p, &Token::Mul);
-        if p.peek_token_ref().token == Token::LParen || word(p, 0) == "WHERE" {
-            let error = Error::unsupported("a column list or a row filter in a publication");
-            return Err(error.hint("a subscription with DESTINATIONS takes both").into());
+        if p.consume_token(&Token::LParen) {
+            columns = names(p)?;
+            p.expect_token(&Token::RParen)?;
         }
+        if take(p, "WHERE") {
+            p.expect_token(&Token::LParen)?;
+            filter = Some(written_expression(&p.parse_expr()?)?);
+            p.expect_token(&Token::RParen)?;
+        }
+        objects.push(PublishedObject::Table { name, columns, filter });
     }
     Ok(objects)
 }

@@ -42,7 +42,11 @@ pub enum PublishedObject {
     AllTables,
     /// `None` for the session's.
     Database(Option<String>),
-    Table(Vec<String>),
+    Table {
+        name: Vec<String>,
+        columns: Vec<String>,
+        filter: Option<String>,
+    },
 }
 
 /// What ALTER PUBLICATION does.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster::ReadView;
 use datafusion::arrow::array::{Array, AsArray, RecordBatch, StringArray};
-use datafusion::arrow::compute::{cast, concat_batches};
+use datafusion::arrow::compute::{cast, concat_batches, filter_record_batch};
 use datafusion::arrow::datatypes::{SchemaRef, TimestampNanosecondType};
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -18,6 +18,7 @@ use session::Session;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
+use super::parts::passing;
 use crate::change::{column, project, take_rows, times};
 use crate::scan::TableScan;
 use crate::shape::{TableKind, TableShape};
@@ -84,6 +85,18 @@ pub(super) fn with_storable_keys(shape: &TableShape, batch: &RecordBatch) -> Res
     Ok(RecordBatch::try_new(batch.schema(), arrays)?)
 }
 
+/// Takes the condition out of `COPY (SELECT … WHERE …) TO`, by which a subscriber asks for filtered rows.
+pub(super) fn split_filter(statement: &Statement) -> (Statement, Option<Arc<Expr>>) {
+    let (mut statement, mut filter) = (statement.clone(), None);
+    if let Statement::Copy(copy) = &mut statement
+        && let CopySource::Query(query) = &mut copy.source
+        && let ast::SetExpr::Select(select) = query.body.as_mut()
+    {
+        filter = select.selection.take().map(Arc::new);
+    }
+    (statement, filter)
+}
+
 /// Returns the table of `COPY table TO`, or of a query that only lists columns of it.
 pub(super) fn copied_table(statement: &Statement) -> Option<Vec<String>> {
     let query = match statement {
@@ -123,21 +136,27 @@ pub(super) fn without_rows(statement: &Statement) -> Statement {
     statement
 }
 
-/// Reads some columns of a table in a snapshot.
+/// Reads some columns and rows of a table in a snapshot.
 pub(super) fn copied_rows(
     session: Arc<Session>,
     view: Arc<ReadView>,
     table: Arc<TableSchema>,
     schema: SchemaRef,
+    filter: Option<Arc<Expr>>,
 ) -> SendableRecordBatchStream {
     let wanted = Arc::clone(&schema);
     let open = async move {
         let scan = DistinctScan::open(&session, &view, &table).await?;
         Ok::<_, Error>(stream::try_unfold(
             (scan, session, wanted),
-            |(mut scan, session, schema)| {
+            move |(mut scan, session, schema)| {
+                let filter = filter.clone();
                 async move {
-                    let Some(batch) = scan.next().await? else { return Ok(None) };
+                    let Some(mut batch) = scan.next().await? else { return Ok(None) };
+                    if let Some(filter) = filter {
+                        let passes = passing(&session, &scan.shape.name, &batch, &filter).await?;
+                        batch = filter_record_batch(&batch, &passes.into())?;
+                    }
                     session
                         .admission()
                         .take(

@@ -38,6 +38,8 @@ pub(super) struct Encoder {
     has_begun: bool,
     last_offset: u64,
     relations: HashMap<TableId, Arc<model::TableSchema>>,
+    /// The column lists of the tables that have one.
+    lists: HashMap<TableId, Vec<String>>,
 }
 
 /// The columns of a batch that are sent, each with whether it identifies a row. `None` is unchanged.
@@ -78,6 +80,17 @@ impl Encoder {
         self.out.put_slice(fields.as_bytes());
     }
 
+    /// Chooses the columns of a table from now on. An empty list means all.
+    pub(super) fn list_columns(&mut self, table: &Table, columns: Vec<String>) {
+        let id = table.schema.id;
+        if self.lists.remove(&id).unwrap_or_default() != columns {
+            self.relations.remove(&id);
+        }
+        if !columns.is_empty() {
+            self.lists.insert(id, columns);
+        }
+    }
+
     /// Empties tables by one message, which their foreign keys need.
     pub(super) fn truncate(&mut self, tables: &[Arc<Table>]) {
         if tables.is_empty() {
@@ -96,7 +109,7 @@ impl Encoder {
     pub(super) fn rows(&mut self, table: &Table, first_seq: u64, rows: &Rows) -> Result<()> {
         let (batch, mut tuples) = (with_storable_keys(&table.shape, &rows.batch)?, Vec::new());
         let is_whole = batch.num_columns() == table.shape.columns.len();
-        for at in sent_columns(table) {
+        for at in self.sent_columns(table) {
             let values = if is_whole {
                 Some(batch.column(at))
             } else {
@@ -187,7 +200,7 @@ impl Encoder {
             self.relations.clear();
         }
         self.relations.insert(table.schema.id, Arc::clone(&table.schema));
-        let (start, columns) = (self.open(Lsn(0), b'R'), sent_columns(table));
+        let (start, columns) = (self.open(Lsn(0), b'R'), self.sent_columns(table));
         self.out.put_i32(relation_oid(table.schema.id));
         self.put_name(&table.database);
         self.put_name(&table.shape.name);
@@ -249,14 +262,16 @@ impl Encoder {
         let len = (self.out.len() - start) as u32;
         self.out[start..start + size_of::<u32>()].copy_from_slice(&len.to_be_bytes());
     }
-}
 
-/// Leaves out generated columns, as PostgreSQL 15 does.
-fn sent_columns(table: &Table) -> Vec<usize> {
-    let is_sent = |at: &usize| {
-        table.schema.definition().is_none_or(|it| it.columns[*at].generated().is_none())
-    };
-    (0..table.shape.columns.len()).filter(is_sent).collect()
+    /// Leaves out generated columns, as PostgreSQL 15 does.
+    fn sent_columns(&self, table: &Table) -> Vec<usize> {
+        let list = self.lists.get(&table.schema.id);
+        let is_sent = |at: &usize| {
+            table.schema.definition().is_none_or(|it| it.columns[*at].generated().is_none())
+                && list.is_none_or(|list| list.contains(&table.shape.columns[*at].name))
+        };
+        (0..table.shape.columns.len()).filter(is_sent).collect()
+    }
 }
 
 fn is_identity(table: &Table, at: usize) -> bool {

@@ -25,6 +25,7 @@ use values::error::{Error, Result};
 
 use super::copies::Copies;
 use super::keys::DistinctScan;
+use super::parts::{SentRows, TableParts};
 use super::pgoutput::{Encoder, Transaction, keepalive};
 use super::start::Start;
 use crate::change::{Action, RowOperation, Rows, Selection, Table, Wanted, successor};
@@ -317,13 +318,12 @@ impl Decoder {
                     if may_exist && !change.table.shape.is_keyless {
                         rows.is_new.fill(false);
                     }
-                    self.encoder.truncate(&std::mem::take(&mut emptied));
+                    self.put_truncate(&std::mem::take(&mut emptied))?;
                     self.put_rows(&change.table, change.seq, &rows).await?;
                 }
             }
         }
-        self.encoder.truncate(&emptied);
-        Ok(())
+        self.put_truncate(&emptied)
     }
 
     async fn put_with_copies(&mut self, first: OpenCut) -> Result<()> {
@@ -386,7 +386,7 @@ impl Decoder {
             }
             tables.push((table, is_emptied));
         }
-        self.encoder.truncate(&emptied);
+        self.put_truncate(&emptied)?;
         for (table, is_emptied) in tables {
             tracing::info!(
                 slot = self.reader.name.name,
@@ -404,17 +404,64 @@ impl Decoder {
     }
 
     async fn put_rows(&mut self, table: &Table, seq: u64, rows: &Rows) -> Result<()> {
-        for start in (0..rows.len()).step_by(ROWS_AT_ONCE) {
-            self.encoder.rows(
-                table,
-                seq + start as u64,
-                &rows.slice(start, ROWS_AT_ONCE.min(rows.len() - start)),
-            )?;
-            if self.encoder.out.len() >= PIECE_BYTES {
-                self.send(None).await?;
+        let SentRows { columns, runs } = self.choose(table, rows).boxed().await?;
+        self.encoder.list_columns(table, columns);
+        for (first, rows) in runs {
+            for start in (0..rows.len()).step_by(ROWS_AT_ONCE) {
+                let some = rows.slice(start, ROWS_AT_ONCE.min(rows.len() - start));
+                self.encoder.rows(table, seq + (first + start) as u64, &some)?;
+                if self.encoder.out.len() >= PIECE_BYTES {
+                    self.send(None).await?;
+                }
             }
         }
         Ok(())
+    }
+
+    fn put_truncate(&mut self, tables: &[Arc<Table>]) -> Result<()> {
+        for table in tables {
+            let columns = self
+                .parts(table)
+                .columns(table)
+                .or_else(|_| self.present_parts(table)?.columns(table))?;
+            self.encoder.list_columns(table, columns);
+        }
+        self.encoder.truncate(tables);
+        Ok(())
+    }
+
+    /// Applies the lists and filters of the change's time. If they fail, the present ones count, so
+    /// that ALTER PUBLICATION can free the slot.
+    async fn choose(&mut self, table: &Table, rows: &Rows) -> Result<SentRows> {
+        let parts = self.parts(table);
+        match parts.choose(&self.session, table, rows).await {
+            Err(error)
+                if error.is_of_rows() || error.sqlstate == sqlstate::FEATURE_NOT_SUPPORTED =>
+            {
+                let parts = self.present_parts(table)?;
+                let chosen = parts.choose(&self.session, table, rows).await;
+                chosen.map_err(|error| {
+                    error.hint(
+                        "correct the table's column list or row filter with ALTER PUBLICATION",
+                    )
+                })
+            }
+            chosen => chosen,
+        }
+    }
+
+    fn parts(&self, table: &Table) -> TableParts {
+        TableParts::of(
+            self.publications.iter().flat_map(|one| one.find(&table.tenant)),
+            &table.schema,
+        )
+    }
+
+    fn present_parts(&self, table: &Table) -> Result<TableParts> {
+        let (catalog, tenant) =
+            (self.session.catalog(), statements::roles::own_tenant(&self.session)?);
+        let schema = successor(&catalog, &table.schema).unwrap_or(&table.schema);
+        Ok(TableParts::of(self.publications.iter().flat_map(|one| one.find(&tenant)), schema))
     }
 
     async fn send(&mut self, ends: Option<u64>) -> Result<()> {

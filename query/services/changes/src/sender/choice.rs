@@ -5,24 +5,21 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, StringArray};
-use datafusion::arrow::datatypes::{Field, Int64Type, Schema};
-use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem};
+use datafusion::arrow::array::StringArray;
+use datafusion::sql::sqlparser::ast::Expr;
 use feeds::definition::{Options, Subscription};
 use model::TableId;
 use session::Session;
-use session::write::returned::NamedRows;
 use values::error::Result;
 
 use crate::body::Step;
 use crate::change::{
     Action, Change, RangeDelete, RowOperation, Rows, Table, project, rename_columns, take_rows,
-    times,
+    times, with_column,
 };
+use crate::row_filter::passing;
 use crate::shape::{Origin, TableKind, TableShape, column_ids};
 
-/// Numbers the rows for a filter, whose results may come in any order.
-const ROW: &str = "?row?";
 const SHAPES_MAX: usize = 4_096;
 
 /// A change as it is sent.
@@ -208,31 +205,10 @@ impl Choice {
         let tests_only_key = self.tested.iter().all(|name| table.shape.key.contains(name));
         // The delete of a series row has no fields to test.
         let can_test = !rows.operation.deletes() || tests_only_key || !table.schema.is_series();
-        let mut passes = vec![true; rows.len()];
-        if let Some(filter) = self.filter.as_ref().filter(|_| can_test) {
-            let numbered = with_column(
-                &rows.batch,
-                ROW,
-                Arc::new(Int64Array::from_iter_values(0..rows.len() as i64)),
-            )?;
-            let items = [
-                Expr::Identifier(Ident::with_quote('"', ROW)),
-                Expr::IsTrue(Box::new(Expr::Nested(filter.clone()))),
-            ];
-            let items = Vec::from(items.map(SelectItem::UnnamedExpr));
-            let relation =
-                NamedRows { name: Ident::with_quote('"', &table.shape.name), rows: numbered };
-            let results = Box::pin(session.returned(vec![relation], &items, &[])).await?;
-            for (row, result) in results
-                .column(0)
-                .as_primitive::<Int64Type>()
-                .values()
-                .iter()
-                .zip(results.column(1).as_boolean().values())
-            {
-                passes[*row as usize] = result;
-            }
-        }
+        let passes = match self.filter.as_ref().filter(|_| can_test) {
+            Some(filter) => passing(session, &table.shape.name, &rows.batch, filter).await?,
+            None => vec![true; rows.len()],
+        };
         let may_have_passed =
             |row: usize| !(rows.is_new[row] || tests_only_key || rows.operation.deletes());
         let operation = |row: usize| {
@@ -244,12 +220,4 @@ impl Choice {
         };
         Ok((0..rows.len()).filter_map(|row| Some((row as u32, operation(row)?))).collect())
     }
-}
-
-fn with_column(batch: &RecordBatch, name: &str, values: ArrayRef) -> Result<RecordBatch> {
-    let (mut fields, mut columns) =
-        (batch.schema_ref().fields().to_vec(), batch.columns().to_vec());
-    fields.push(Arc::new(Field::new(name, values.data_type().clone(), true)));
-    columns.push(values);
-    Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?)
 }
