@@ -4,7 +4,6 @@
 //! |------------|------------------------------------------------------------------|
 //! | `store`    | durable objects in a folder or a cloud                           |
 //! | `chunks`   | bytes under the name of their checksum                           |
-//! | `encryption` | the keys of an encrypted store                                 |
 //! | `lease`    | one backup or removal at a time in a store                       |
 //! | `heartbeat` | the sign that the cluster of a backup still runs                |
 //! | `list`     | the object that makes a backup; names of backups                 |
@@ -21,7 +20,6 @@
 
 mod chunks;
 mod contents;
-mod encryption;
 mod error;
 mod heartbeat;
 mod lease;

@@ -2,12 +2,12 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use blob_store::encryption::{KeyId, OpenError};
 use bytes::Bytes;
 use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
 use crate::chunks::{Checksum, Chunk};
-use crate::encryption::{KeyId, OpenError};
 use crate::error::{Error, Result};
 use crate::log::LogStart;
 use crate::store::{Folder, Store};

@@ -21,6 +21,7 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use blob_store::encryption::OpenError;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -32,7 +33,6 @@ use serde::{Deserialize, Serialize};
 use tskv::sealed;
 
 use crate::blocking;
-use crate::encryption::OpenError;
 use crate::error::{Error, Result};
 use crate::store::{Folder, Store};
 

@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path as FilePath;
 use std::sync::Arc;
 
+use blob_store::encryption::{Keys, SEAL_BYTES};
 use blob_store::{Cause, Location, NamedStore};
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -15,7 +16,6 @@ use ring::rand::{SecureRandom, SystemRandom};
 use tskv::disk::{Disk, OsDisk, parent};
 
 use crate::blocking;
-use crate::encryption::{Keys, SEAL_BYTES};
 use crate::error::{Error, Result};
 use crate::log::History;
 

@@ -3,9 +3,11 @@
 //! | module    | holds                                                          |
 //! |-----------|----------------------------------------------------------------|
 //! | `store`   | the objects of named stores                                    |
+//! | `sealing` | the objects of an encrypted store                              |
 //! | `cache`   | blocks of bases on the local disk                              |
 //! | `reader`  | reads bases for storage, ahead of a scan; knows which are open |
 //! | `upload`  | a file becomes a base, also in a restore                       |
+//! | `streaming` | a merge straight into the store, if the disk is full         |
 //! | `replica` | what a node does for its replicas when it is asked             |
 //! | `mover`   | brings the replicas of a set to one base, or back to the disks |
 //! | `remover` | removes bases that no replica uses or can come to use          |
@@ -19,6 +21,7 @@ mod mover;
 mod reader;
 mod remover;
 mod replica;
+mod sealing;
 mod store;
 mod streaming;
 mod upload;

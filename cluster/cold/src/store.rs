@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use blob_store::encryption::{Keys, OpenError};
 use blob_store::{Cause, Location, NamedStore};
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -16,6 +17,8 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 use tskv::cold::{BLOCK_BYTES, BaseMap, CHUNK_BYTES};
+
+use crate::sealing;
 
 /// A client is used for this long. The next one has the keys that its file holds then.
 const CLIENT_AGE_MAX: Duration = Duration::from_secs(300);
@@ -31,9 +34,13 @@ pub struct StoreError(Reason, String);
 pub trait Stores: Debug + Send + Sync {
     /// Fails unless the store is known and can hold bases. Sends no request.
     fn check(&self, store: &str) -> Result<()>;
+    /// Returns whether the objects of a store are encrypted.
+    fn is_encrypted(&self, _store: &str) -> bool {
+        false
+    }
     /// Writes an object durably.
     async fn put(&self, store: &str, name: &str, bytes: Bytes) -> Result<()>;
-    /// Reads a range of an object.
+    /// Reads whole blocks of an object.
     async fn get(&self, store: &str, name: &str, range: Range<u64>) -> Result<Bytes>;
     /// Returns the names and sizes of the objects in a directory.
     async fn list(&self, store: &str, prefix: &str) -> Result<Vec<(String, u64)>>;
@@ -118,6 +125,28 @@ impl NamedStores {
         Err(error)
     }
 
+    async fn get_stored(&self, store: &str, name: &str, range: Range<u64>) -> Result<Bytes> {
+        self.request(store, range.end - range.start, |at| async move {
+            Ok(at.store.get_range(&at.below(name), range).await?)
+        })
+        .await
+    }
+
+    /// Runs work with the keys that the file of an encrypted store holds now.
+    async fn with_keys<T: Send + 'static>(
+        &self,
+        store: &str,
+        work: impl FnOnce(&Keys) -> T + Send + 'static,
+    ) -> Result<T> {
+        let named = self.stores[store].clone();
+        let done = tokio::task::spawn_blocking(move || {
+            let keys = Keys::derive(&named.encryption_keys()?).ok_or("it has no key_file")?;
+            Ok(work(&keys))
+        });
+        let done = done.await.unwrap_or_else(|error| Err(error.to_string()));
+        done.map_err(|reason: String| StoreError::unavailable(store, reason))
+    }
+
     async fn client(&self, store: &str) -> blob_store::Result<Location> {
         let location = {
             let mut clients = self.clients.lock();
@@ -132,17 +161,24 @@ impl NamedStores {
 #[async_trait]
 impl Stores for NamedStores {
     fn check(&self, store: &str) -> Result<()> {
-        let reason = match self.stores.get(store) {
-            None => "the settings of the node do not name it",
-            Some(named) if named.key_file.is_some() => {
-                "it has a key_file, but cold rows are not encrypted"
-            }
-            Some(_) => return Ok(()),
-        };
-        Err(StoreError::unavailable(store, reason))
+        match self.stores.contains_key(store) {
+            true => Ok(()),
+            false => Err(StoreError::unavailable(store, "the settings of the node do not name it")),
+        }
     }
 
-    async fn put(&self, store: &str, name: &str, bytes: Bytes) -> Result<()> {
+    fn is_encrypted(&self, store: &str) -> bool {
+        self.stores.get(store).is_some_and(|named| named.key_file.is_some())
+    }
+
+    async fn put(&self, store: &str, name: &str, mut bytes: Bytes) -> Result<()> {
+        if self.is_encrypted(store) {
+            let name = name.to_owned();
+            let sealed =
+                self.with_keys(store, move |keys| sealing::seal(keys, &name, &bytes)).await?;
+            bytes = sealed.map_err(|error| StoreError::of(store, error))?;
+        }
+        let name = if self.is_encrypted(store) { sealing::stored_name(name) } else { name };
         self.request(store, bytes.len() as u64, |at| async move {
             at.put_durably(&at.below(name), bytes, PutMode::Overwrite).await
         })
@@ -150,17 +186,32 @@ impl Stores for NamedStores {
     }
 
     async fn get(&self, store: &str, name: &str, range: Range<u64>) -> Result<Bytes> {
-        self.request(store, range.end - range.start, |at| async move {
-            Ok(at.store.get_range(&at.below(name), range).await?)
+        if !self.is_encrypted(store) {
+            return self.get_stored(store, name, range).await;
+        }
+        let (stored, name) = (sealing::stored_name(name), name.to_owned());
+        let sealed = self.get_stored(store, stored, sealing::stored_range(&range)).await?;
+        let opened =
+            self.with_keys(store, move |keys| sealing::open(keys, &name, range.start, &sealed));
+        opened.await?.map_err(|error| match error {
+            OpenError::UnknownKey => StoreError::unavailable(
+                store,
+                format_args!("its key_file lacks the key of {stored}"),
+            ),
+            OpenError::Changed => StoreError::damaged(store, format_args!("{stored} was changed")),
         })
-        .await
     }
 
     async fn list(&self, store: &str, prefix: &str) -> Result<Vec<(String, u64)>> {
         self.request(store, 0, |at| async move {
             let listed = at.store.list(Some(&at.below(prefix)));
             let named = listed.map_ok(|one| {
-                (format!("{prefix}/{}", one.location.filename().unwrap_or_default()), one.size)
+                let bytes = if self.is_encrypted(store) {
+                    sealing::content_bytes(one.size)
+                } else {
+                    one.size
+                };
+                (format!("{prefix}/{}", one.location.filename().unwrap_or_default()), bytes)
             });
             Ok(named.try_collect().await?)
         })

@@ -10,6 +10,7 @@
 //! | `filtered_store` | a store without the files others keep for themselves  |
 //! | `upload`         | bytes to an object that nobody sees until it is whole |
 //! | `durable`        | whole objects that survive a power cut                |
+//! | `encryption`     | the keys of an encrypted store                        |
 //! | `error`          | what can be wrong with all of that                    |
 //!
 //! Invariant: no file is opened and no host is called but those the node's configuration names, and no
@@ -19,6 +20,7 @@ mod cloud_store;
 mod clouds;
 mod connection;
 mod durable;
+pub mod encryption;
 mod error;
 mod filtered_store;
 mod location;

@@ -6,7 +6,7 @@ use meta::{Base, ColdCommand, Command, Database, Formats};
 use model::time::{Span, exact_span};
 use model::{DatabaseId, TimeRange, sqlstate};
 use runtime::access::Need;
-use runtime::files::location::unencrypted_store;
+use runtime::files::location::named_store;
 use session::Session;
 use session::state::notice::Notice;
 use sql::statement::definition::AlterDatabaseOption::{self, ColdAfter, ColdStore};
@@ -42,7 +42,10 @@ pub(crate) async fn check<'a>(
         require_formats(session, Formats::LAKE, "cold storage").await?;
         let ColdStore(name) = option else { continue };
         session.check(Need::Administer)?;
-        unencrypted_store(session.database(), name)?;
+        if named_store(session.database(), name)?.key_file.is_some() {
+            require_formats(session, Formats::SEALED_BASES, "cold storage in an encrypted store")
+                .await?;
+        }
         session.database().cold().check_store(name).await.map_err(storage_error)?;
         store = Some(name);
     }

@@ -55,18 +55,25 @@ fn folder_of(tenant: &Tenant) -> String {
     format!("{}.{}", tenant.name, tenant.id)
 }
 
-/// Returns a store of the settings, for objects that its `key_file` would not protect.
-pub fn unencrypted_store<'a>(database: &'a QueryRuntime, store: &str) -> Result<&'a NamedStore> {
-    let named = database.files().stores.get(store).ok_or_else(|| {
+/// Returns a store of the settings.
+pub fn named_store<'a>(database: &'a QueryRuntime, store: &str) -> Result<&'a NamedStore> {
+    database.files().stores.get(store).ok_or_else(|| {
         let node = database.cluster().node();
         Error::new(
             sqlstate::UNDEFINED_OBJECT,
             format!("store \"{store}\" does not exist on node {node}"),
         )
         .hint("name it in the settings of each node, as [stores.NAME]")
-    })?;
+    })
+}
+
+/// Returns one for objects that its `key_file` would not protect.
+pub fn unencrypted_store<'a>(database: &'a QueryRuntime, store: &str) -> Result<&'a NamedStore> {
+    let named = named_store(database, store)?;
     if named.key_file.is_some() {
-        let message = format!("store \"{store}\" has a key_file, but only backups are encrypted");
+        let message = format!(
+            "store \"{store}\" has a key_file, but only backups and cold rows are encrypted"
+        );
         return Err(
             Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint("use another store")
         );

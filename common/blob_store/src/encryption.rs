@@ -7,25 +7,25 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac::{self, HMAC_SHA256};
 use ring::rand::{SecureRandom, SystemRandom};
 
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 
 const KEY_ID_BYTES: usize = 8;
 const TAG_BYTES: usize = 16;
 /// A sealed object is longer than its content by this many bytes.
-pub(crate) const SEAL_BYTES: usize = KEY_ID_BYTES + NONCE_LEN + TAG_BYTES;
+pub const SEAL_BYTES: usize = KEY_ID_BYTES + NONCE_LEN + TAG_BYTES;
 
 /// Tells which key sealed an object.
-pub(crate) type KeyId = [u8; KEY_ID_BYTES];
+pub type KeyId = [u8; KEY_ID_BYTES];
 
 /// The keys of a store. The first seals, and all open.
-pub(crate) struct Keys {
+pub struct Keys {
     first: Key,
     older: Vec<Key>,
 }
 
 /// Why an object does not open.
 #[derive(Debug)]
-pub(crate) enum OpenError {
+pub enum OpenError {
     /// None of the keys sealed it.
     UnknownKey,
     /// It was changed or renamed.
@@ -55,26 +55,29 @@ impl Key {
 
 impl Keys {
     /// Derives keys from the lines of a key file. Returns `None` if there are none.
-    pub(crate) fn derive(secrets: &[String]) -> Option<Self> {
+    pub fn derive(secrets: &[String]) -> Option<Self> {
         let mut keys = secrets.iter().map(|secret| Key::derive(secret));
         Some(Self { first: keys.next()?, older: keys.collect() })
     }
 
     /// Returns the id of the key that seals.
-    pub(crate) fn id(&self) -> KeyId {
+    pub fn id(&self) -> KeyId {
         self.first.id
     }
 
     /// Returns the name of a chunk. It tells nothing about the content to those without the key.
-    pub(crate) fn name_of(&self, content: &[u8]) -> [u8; 32] {
+    pub fn name_of(&self, content: &[u8]) -> [u8; 32] {
         let mut name = [0; 32];
         name.copy_from_slice(hmac::sign(&self.first.names, content).as_ref());
         name
     }
 
-    pub(crate) fn seal(&self, name: &str, content: &[u8]) -> Result<Vec<u8>> {
+    /// Encrypts the content of an object.
+    pub fn seal(&self, name: &str, content: &[u8]) -> Result<Vec<u8>> {
         let mut nonce = [0; NONCE_LEN];
-        SystemRandom::new().fill(&mut nonce).map_err(|_| Error::internal("no randomness"))?;
+        SystemRandom::new()
+            .fill(&mut nonce)
+            .map_err(|_| Error::new(Cause::Internal, "no randomness"))?;
         let mut sealed = Vec::with_capacity(content.len() + SEAL_BYTES);
         for part in [&self.first.id[..], &nonce[..], content] {
             sealed.extend_from_slice(part);
@@ -84,12 +87,14 @@ impl Keys {
             Aad::from(name),
             &mut sealed[KEY_ID_BYTES + NONCE_LEN..],
         );
-        sealed.extend_from_slice(tag.map_err(|_| Error::internal("too long to encrypt"))?.as_ref());
+        sealed.extend_from_slice(
+            tag.map_err(|_| Error::new(Cause::Internal, "too long to encrypt"))?.as_ref(),
+        );
         Ok(sealed)
     }
 
     /// Returns the content of an object, and the key that sealed it.
-    pub(crate) fn open(
+    pub fn open(
         &self,
         name: &str,
         sealed: &[u8],
