@@ -35,6 +35,12 @@ pub struct NodeLoad {
     /// When somebody confirmed its clock last.
     #[serde(default)]
     pub clock_confirmed_ns: i64,
+    /// Whether it has refused the last rows, and its disk is still short of space.
+    #[serde(default)]
+    pub refuses_rows: bool,
+    /// How many of its vnodes wait after a compaction that has failed.
+    #[serde(default)]
+    pub failed_compactions: u32,
     /// What it can read.
     #[serde(default)]
     pub reads: Formats,

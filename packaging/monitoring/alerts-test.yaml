@@ -180,3 +180,15 @@ tests:
           - exp_labels: {job: cnosdb, tenant: t, schedule: s, severity: critical}
             exp_annotations:
               summary: "s has made no backup for two intervals."
+  - interval: 1m
+    input_series:
+      - {series: 'cnosdb_problems{job="cnosdb",instance="a",state="held"}', values: 1+0x20}
+      - {series: 'cnosdb_problems{job="cnosdb-healthy",instance="b",state="held"}', values: 0+0x20}
+    alert_rule_test:
+      - {alertname: CnosdbProblems, eval_time: 9m}
+      - alertname: CnosdbProblems
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: cnosdb, state: held, severity: warning}
+            exp_annotations:
+              summary: "cluster_schema.problems has rows in the state held."

@@ -38,7 +38,7 @@ pub(crate) struct Compactions {
     pub(super) stop: Arc<AtomicBool>,
     /// The vnodes that were opened since the last survey of garbage.
     pub(super) opened: Mutex<HashSet<VnodeId>>,
-    failed: Mutex<HashMap<VnodeId, Instant>>,
+    pub(super) failed: Mutex<HashMap<VnodeId, Instant>>,
 }
 
 impl Default for Compactions {
@@ -59,6 +59,10 @@ impl Compactions {
 
     pub(crate) fn note_opened(&self, vnode: VnodeId) {
         self.opened.lock().insert(vnode);
+    }
+
+    pub(crate) fn failed_count(&self) -> u32 {
+        self.failed.lock().values().filter(|since| since.elapsed() < FAILURE_PAUSE).count() as u32
     }
 
     fn may_try(&self, vnode: VnodeId) -> bool {

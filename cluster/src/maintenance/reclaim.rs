@@ -96,6 +96,9 @@ impl GarbageSurveys {
             }
             let pause = Box::pin(place.visit(survey, state)).await.unwrap_or_else(|error| {
                 if cluster.meta.catalog().replica_set_of(id).is_some() {
+                    if error.kind() != ErrorKind::Unavailable {
+                        cluster.compactions.failed.lock().insert(id, Instant::now());
+                    }
                     tracing::warn!(vnode = %id, %error, "the space of deleted rows is freed later");
                 }
                 *survey = Survey::default();

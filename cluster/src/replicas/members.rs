@@ -355,6 +355,8 @@ impl Cluster {
             clock_ns: self.clock.now_ns(),
             clock_in_doubt: self.clock_in_doubt(),
             clock_confirmed_ns: self.clock_confirmed_ns(),
+            refuses_rows: self.space.is_full() && !self.has_room_to_compact(1),
+            failed_compactions: self.compactions.failed_count(),
             reads: Formats::OWN,
         };
         if let Err(error) = self.meta.heartbeat(self.config.node, load).await {

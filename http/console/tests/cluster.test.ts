@@ -42,6 +42,15 @@ test("a query on another node is listed and killed, but not by another user", as
   assert.equal((await running).lines.at(-1).error.sqlstate, "57014");
 });
 
+test("rejected rows show as a problem on the screen of the cluster", async () => {
+  await nodes[0].sql("CREATE TABLE cnosdb_changes_rejects (topic text) USING heap");
+  await nodes[0].sql("INSERT INTO cnosdb_changes_rejects VALUES ('air')");
+  await user.visit("Cluster");
+  await user.sees(/1 problem is listed below/);
+  await user.role("region", "Problems").getByText("cnosdb_changes_rejects").waitFor();
+  await nodes[0].sql("DROP TABLE cnosdb_changes_rejects");
+});
+
 test("a killed node shows on the screens of the cluster and of its activity", async (context) => {
   await user.visit("Cluster");
   await user.sees(/All is well. 3 nodes answer/);

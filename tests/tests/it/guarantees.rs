@@ -213,6 +213,26 @@ fn feeds_reach_the_subscribers_of_publications() {
     run_script("publications.py", if is_long { &[] } else { &["Quick"] });
 }
 
+#[test]
+fn publications_send_only_their_rows_and_columns() {
+    run_script("publication_filters.py", &[]);
+}
+
+#[test]
+fn rejects_are_reported_and_can_be_applied_later() {
+    run_script("problems.py", &[]);
+}
+
+#[test]
+fn space_comes_back_after_deletes_and_drops() {
+    run_script("space.py", &["OneNode", "ThreeNodes"]);
+}
+
+#[test]
+fn cold_rows_are_encrypted_in_a_store_with_a_key() {
+    run_script("cold_encrypted.py", &[]);
+}
+
 /// Runs some tests of a script on moto, or all of them in the long run on MinIO.
 fn run_on_store(script: &str, quick: &[&str]) {
     run_script(script, if std::env::var_os("CNOSDB_MINIO").is_some() { &[] } else { quick });

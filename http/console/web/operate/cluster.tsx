@@ -10,9 +10,10 @@ import { Button, Note, Page } from "../ui/parts";
 import { openDropForm, openForm } from "../ui/statement_form";
 import { isDown, problemsOf, replicaSets } from "./health";
 import { Badge, List, type ListColumn, Listing, useRows } from "./listing";
+import { PROBLEMS, Problems } from "./problems";
 import { Rates } from "./rates";
-import { Readers, readerProblems } from "./readers";
-import { Sources, sourceProblems } from "./sources";
+import { Readers } from "./readers";
+import { Sources } from "./sources";
 
 const NODES_MS = 1000;
 const LISTS_MS = 5000;
@@ -112,23 +113,15 @@ export function Schedules({ rows, empty }: { rows: Loaded<NamedRow[]>; empty: st
 function Verdict({
   nodes,
   sets: { value: sets, failure },
-  schedules,
-  sources,
-  readers,
+  listed,
 }: {
   nodes: Loaded<NamedRow[]>;
   sets: Loaded<NamedRow[]>;
-  schedules?: NamedRow[];
-  sources?: NamedRow[];
-  readers?: NamedRow[];
+  listed: Loaded<NamedRow[]>;
 }): JSX.Element {
   const problems = nodes.failure
     ? [nodes.failure.message]
-    : nodes.value && [
-        ...problemsOf(nodes.value, sets ?? [], schedules ?? []),
-        ...sourceProblems(sources ?? []),
-        ...readerProblems(readers ?? []),
-      ];
+    : nodes.value && problemsOf(nodes.value, sets ?? [], listed.value ?? []);
   if (problems?.length)
     return (
       <Note tone="bad">
@@ -143,7 +136,7 @@ function Verdict({
         <output>The state of the replica sets is unknown: {failure.message}</output>
       </Note>
     );
-  if (!nodes.value || !sets)
+  if (!nodes.value || !sets || !listed.value)
     return (
       <Note tone="plain">
         <output>Asking the nodes…</output>
@@ -163,6 +156,7 @@ function Verdict({
 export function ClusterScreen(): JSX.Element {
   const nodes = useRows("SHOW NODES", NODES_MS);
   const vnodes = useRows("SHOW VNODES", LISTS_MS);
+  const problems = useRows(PROBLEMS, LISTS_MS);
   const schedules = useRows("SHOW SCHEDULES", LISTS_MS);
   const sources = useRows("SHOW SOURCES", LISTS_MS);
   const readers = useRows("SHOW READERS", LISTS_MS);
@@ -193,7 +187,8 @@ export function ClusterScreen(): JSX.Element {
       title="Cluster"
       subtitle={`CnosDB ${version}. The rates are those of node ${node_id}, which serves this page.`}
     >
-      <Verdict nodes={nodes} sets={sets} schedules={schedules.value} sources={sources.value} readers={readers.value} />
+      <Verdict nodes={nodes} sets={sets} listed={problems} />
+      {(problems.failure || Boolean(problems.value?.length)) && <Problems rows={problems} />}
       <Rates />
       <List
         title="Nodes"

@@ -1,4 +1,4 @@
-// Says what is wrong with a cluster, from the rows of SHOW NODES, SHOW VNODES and SHOW SCHEDULES.
+// Says what is wrong with a cluster, from the rows of SHOW NODES, SHOW VNODES and cluster_schema.problems.
 
 import type { NamedRow } from "../api/result";
 import { bytes, counted } from "../text/format";
@@ -28,7 +28,7 @@ export function replicaSets(vnodes: NamedRow[], nodes: NamedRow[]): NamedRow[] {
 }
 
 /** Returns a sentence for each problem, the gravest first. */
-export function problemsOf(nodes: NamedRow[], sets: NamedRow[], schedules: NamedRow[]): string[] {
+export function problemsOf(nodes: NamedRow[], sets: NamedRow[], listed: NamedRow[]): string[] {
   if (nodes.every(({ state }) => state === "unknown"))
     return ["The catalog has no leader: most of its nodes do not answer."];
   const problems = nodes.filter(isDown).map(({ node_id }) => `Node ${node_id} does not answer.`);
@@ -45,6 +45,6 @@ export function problemsOf(nodes: NamedRow[], sets: NamedRow[], schedules: Named
       problems.push(`Node ${node_id} has only ${bytes(free)} of free disk.`);
     if (clock && clock !== "ok") problems.push(`The clock of node ${node_id} is ${clock}.`);
   }
-  const failing = schedules.filter(({ last_error }) => last_error).length;
-  return failing > 0 ? [...problems, `${counted(failing, "schedule")} failed at the last run.`] : problems;
+  const others = listed.filter(({ kind }) => kind !== "node" || problems.length === 0).length;
+  return others > 0 ? [...problems, `${counted(listed.length, "problem is", "problems are")} listed below.`] : problems;
 }

@@ -24,12 +24,6 @@ const COLUMNS: ListColumn[] = [
   { name: "last_error" },
 ];
 
-export function readerProblems(readers: NamedRow[]): string[] {
-  return readers
-    .filter(isInTrouble)
-    .map(({ kind, reader_name, state }) => `The ${kind} ${reader_name} is ${state === "active" ? "held up" : state}.`);
-}
-
 export function Readers({ rows }: { rows: Loaded<NamedRow[]> }): JSX.Element {
   return (
     <List

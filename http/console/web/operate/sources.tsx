@@ -19,10 +19,6 @@ const COLUMNS: ListColumn[] = [
   { name: "last_error" },
 ];
 
-export function sourceProblems(sources: NamedRow[]): string[] {
-  return sources.filter((row) => row.state === "failing").map((row) => `The source ${row.source_name} is failing.`);
-}
-
 export function Sources({ rows }: { rows: Loaded<NamedRow[]> }): JSX.Element {
   return (
     <List

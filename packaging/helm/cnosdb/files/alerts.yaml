@@ -87,3 +87,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.schedule }} has made no backup for two intervals."
+      - alert: CnosdbProblems
+        expr: max by (job, state) (cnosdb_problems) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "cluster_schema.problems has rows in the state {{ $labels.state }}."

@@ -18,15 +18,15 @@ use super::SessionCatalogs;
 use super::information_schema::texts;
 use crate::descriptions::time_text;
 use runtime::access::{Need, check};
-use runtime::database::running;
 use runtime::database::usage::{COUNTED, Counted, UsageKey};
+use runtime::database::{problems, running};
 
 pub(crate) const USAGE_SCHEMA: &str = "usage_schema";
 pub(crate) const CLUSTER_SCHEMA: &str = "cluster_schema";
 
 /// Tables of what vnodes take.
 const VNODES: [&str; 2] = ["vnode_disk_storage", "vnode_cache_size"];
-const CLUSTER: [&str; 4] = ["tenants", "users", "sql_history", "hand_off"];
+const CLUSTER: [&str; 5] = ["tenants", "users", "sql_history", "hand_off", "problems"];
 
 /// The schema of what is used.
 #[derive(Debug)]
@@ -235,6 +235,7 @@ impl ClusterSchema {
             let batch = match name {
                 "tenants" => self.tenants(),
                 "users" => self.users(),
+                "problems" => texts(&problems::COLUMNS, &problems::lines(&self.0.database).await),
                 "hand_off" => self.hand_off().await,
                 _ => texts(&running::COLUMNS, &self.0.database.running().history()),
             }?;

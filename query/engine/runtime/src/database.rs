@@ -9,6 +9,7 @@ pub mod messages;
 pub mod metrics;
 pub mod notifications;
 pub mod plans;
+pub mod problems;
 pub mod quotas;
 pub mod row_changes;
 mod rules;

@@ -392,10 +392,13 @@ impl Sender {
             sleep(backoff.next_pause()).await;
         };
         rejects.extend(answer.rejects);
-        self.position.rejects = answer
+        let count = answer
             .receipt
             .as_ref()
             .map_or(self.position.rejects + rejects.len() as u64, |it| it.rejects);
+        if std::mem::replace(&mut self.position.rejects, count) < count {
+            self.position.rejected_ns = Some(self.session.database().now_ns());
+        }
         rejects::store(&self.session, &self.route.reader.name, rejects).boxed().await?;
         Ok(answer.receipt)
     }

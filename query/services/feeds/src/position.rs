@@ -32,6 +32,9 @@ pub struct Position {
     /// How many rejects it has caused.
     #[serde(default)]
     pub rejects: u64,
+    /// When that number last grew. The view of problems reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejected_ns: Option<i64>,
     /// When its own database was last found to be restored or promoted; 0 if never.
     #[serde(default)]
     pub restored_ns: i64,

@@ -135,7 +135,9 @@ impl QueryRuntime {
             measures.extend(self.disk_measures());
             measures.extend(self.backup_measures());
             measures.extend(self.log_measures());
-            measures.extend(self.reader_measures().await);
+            let (readers, problems) =
+                tokio::join!(self.reader_measures(), super::problems::measures(self));
+            measures.extend(readers.into_iter().chain(problems));
             measures.extend(self.cold_measures());
             measures.extend(self.alert_measures());
             measures.extend(self.sources().measures(&self.catalog()));

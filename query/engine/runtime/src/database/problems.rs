@@ -1,0 +1,264 @@
+//! Lists whatever is stuck, rejects rows or holds back expiry, for `cluster_schema.problems` and a metric.
+//!
+//! Nothing is stored here: each row follows from the state of its subsystem, and goes with its cause.
+//! Invariant: a subsystem that does not answer gives a row too, so an empty list means that all is well.
+
+use std::time::Duration;
+
+use cluster::KeyRange;
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
+use meta::{Catalog, NodeReport, ReaderReport, ReaderState};
+use model::time::{HOUR_NS, MINUTE_NS};
+use model::{DatabaseId, TenantId};
+use ordinary_tables::key::space_prefix;
+
+use super::QueryRuntime;
+use super::metrics::Metric;
+
+/// The columns of the view.
+pub const COLUMNS: [&str; 6] = ["kind", "tenant_name", "database_name", "name", "state", "detail"];
+/// How long the view waits for other nodes, and how long a scrape does.
+const VIEW_TIMEOUT: Duration = Duration::from_secs(10);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A reader or a standby is behind from this lag on.
+const LAG_NS_MAX: i64 = 15 * MINUTE_NS;
+/// A sender cannot see whether its rejects were applied, so it reports them for this long.
+const REJECTED_AGE_NS_MAX: i64 = HOUR_NS;
+const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Failing,
+    Lost,
+    Behind,
+    Rejecting,
+    Held,
+    Unknown,
+}
+
+struct Problem {
+    kind: &'static str,
+    /// Not needed beside a database.
+    tenant: Option<TenantId>,
+    database: Option<DatabaseId>,
+    name: String,
+    state: State,
+    detail: String,
+}
+
+/// Returns the rows of the view.
+pub fn lines(runtime: &QueryRuntime) -> BoxFuture<'_, Vec<Vec<String>>> {
+    Box::pin(async move {
+        let (all, catalog) = (find(runtime, VIEW_TIMEOUT).await, runtime.catalog());
+        let mut lines: Vec<_> = all.iter().map(|problem| problem.line(&catalog)).collect();
+        lines.sort_unstable();
+        lines
+    })
+}
+
+/// Counts them by state, on the node that leads the catalog.
+pub(super) async fn measures(runtime: &QueryRuntime) -> Vec<Metric> {
+    if runtime.meta().leading_term().is_none() {
+        return Vec::new();
+    }
+    let all = find(runtime, SCRAPE_TIMEOUT).await;
+    Vec::from(State::ALL.map(|state| {
+        let count = all.iter().filter(|problem| problem.state == state).count();
+        Metric::gauge("problems", "Rows of cluster_schema.problems", count as f64)
+            .with("state", state.name())
+    }))
+}
+
+impl State {
+    const ALL: [Self; 6] =
+        [Self::Failing, Self::Lost, Self::Behind, Self::Rejecting, Self::Held, Self::Unknown];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Failing => "failing",
+            Self::Lost => "lost",
+            Self::Behind => "behind",
+            Self::Rejecting => "rejecting",
+            Self::Held => "held",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+impl Problem {
+    fn new(kind: &'static str, name: impl ToString, state: State, detail: impl ToString) -> Self {
+        Self {
+            kind,
+            tenant: None,
+            database: None,
+            name: name.to_string(),
+            state,
+            detail: detail.to_string(),
+        }
+    }
+
+    fn within(self, database: Option<DatabaseId>) -> Self {
+        Self { database, ..self }
+    }
+
+    fn line(&self, catalog: &Catalog) -> Vec<String> {
+        let database = self.database.and_then(|id| catalog.database_by_id(id));
+        let tenant =
+            self.tenant.or(database.map(|it| it.tenant)).and_then(|id| catalog.tenant_by_id(id));
+        let (tenant, database) =
+            (tenant.map_or("", |it| &it.name), database.map_or("", |it| &it.name));
+        [self.kind, tenant, database, &self.name, self.state.name(), &self.detail]
+            .map(str::to_owned)
+            .into()
+    }
+}
+
+async fn find(runtime: &QueryRuntime, timeout: Duration) -> Vec<Problem> {
+    let catalog = runtime.catalog();
+    let subsystems = [
+        ask("node", timeout, of_nodes(runtime).boxed()),
+        ask("reader", timeout, of_readers(runtime).boxed()),
+        ask("rejects", timeout, of_rejects(runtime, &catalog).boxed()),
+        ask("cold storage", timeout, of_cold_storage(runtime, &catalog).map(Ok).boxed()),
+    ];
+    let asked = join_all(subsystems).await.into_iter().flatten();
+    asked.chain(of_catalog(&catalog, runtime.now_ns())).collect()
+}
+
+async fn ask(
+    kind: &'static str,
+    timeout: Duration,
+    question: BoxFuture<'_, cluster::Result<Vec<Problem>>>,
+) -> Vec<Problem> {
+    let reason = match tokio::time::timeout(timeout, question).await {
+        Ok(Ok(problems)) => return problems,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no answer within {} s", timeout.as_secs()),
+    };
+    vec![Problem::new(kind, "", State::Unknown, reason)]
+}
+
+fn of_catalog(catalog: &Catalog, now_ns: i64) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for schedule in catalog.schedules() {
+        let it = &schedule.definition;
+        if let Some(error) = &schedule.progress.error
+            && is_in_use(catalog, it.database)
+        {
+            let problem = Problem::new(it.kind.name(), &it.name, State::Failing, error);
+            all.push(Problem { tenant: Some(it.tenant), ..problem.within(it.database) });
+        }
+    }
+    if let Some(standby) = catalog.standby() {
+        let failure = standby.error.clone().map(|error| (State::Failing, error));
+        let trouble = failure.or_else(|| lag(now_ns, standby.time_ns));
+        all.extend(
+            trouble.map(|(state, detail)| Problem::new("standby", &standby.store, state, detail)),
+        );
+    }
+    all
+}
+
+async fn of_nodes(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
+    let mut all = Vec::new();
+    for report in runtime.meta().nodes().await?.1 {
+        let NodeReport { node, load, .. } = report;
+        let troubles = [
+            (!report.was_heard_within(HEARTBEAT_AGE_MAX), State::Failing, "it does not answer"),
+            (load.refuses_rows, State::Rejecting, "its disk is full"),
+            (load.failed_compactions > 0, State::Failing, "a compaction has failed: see its log"),
+            (load.clock_in_doubt, State::Held, "nothing expires until ALTER SYSTEM CONFIRM CLOCK"),
+        ];
+        let present = troubles.into_iter().filter(|(is_present, ..)| *is_present);
+        all.extend(present.map(|(_, state, detail)| Problem::new("node", node, state, detail)));
+    }
+    Ok(all)
+}
+
+async fn of_readers(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
+    let (now_ns, mut all) = (runtime.now_ns(), Vec::new());
+    if !runtime.catalog().uses_formats(meta::Formats::CHANGES) {
+        return Ok(all);
+    }
+    for ReaderReport { reader, oldest_unread_ns, .. } in runtime.meta().readers().await?.readers {
+        let trouble = match (&reader.state, &reader.last_error) {
+            (ReaderState::Lost(reason), _) => Some((State::Lost, reason.clone())),
+            (_, Some(error)) => Some((State::Failing, error.clone())),
+            _ => oldest_unread_ns.and_then(|time_ns| lag(now_ns, time_ns)),
+        };
+        let note: serde_json::Value = serde_json::from_str(&reader.note).unwrap_or_default();
+        let rejected_ns = note["position"]["rejected_ns"].as_i64();
+        let rejects =
+            rejected_ns.filter(|time_ns| now_ns - time_ns < REJECTED_AGE_NS_MAX).map(|_| {
+                let detail =
+                    "it has caused rejects within the last hour: see cnosdb_changes_rejects";
+                (State::Rejecting, detail.to_owned())
+            });
+        let database =
+            reader.databases.filter(|ids| ids.len() == 1).and_then(|mut ids| ids.pop_first());
+        for (state, detail) in trouble.into_iter().chain(rejects) {
+            let problem = Problem::new(reader.name.kind.name(), &reader.name.name, state, detail);
+            all.push(Problem { tenant: reader.name.tenant, ..problem.within(database) });
+        }
+    }
+    Ok(all)
+}
+
+/// Finds the tables of rejects that have rows.
+async fn of_rejects(runtime: &QueryRuntime, catalog: &Catalog) -> cluster::Result<Vec<Problem>> {
+    let (mut tables, mut all) = (Vec::new(), Vec::new());
+    for database in catalog.all_databases() {
+        let table = catalog.relation(database.id, "cnosdb_changes_rejects");
+        tables.extend(
+            table.map(|table| (table, "correct their cause and run APPLY REJECTS, or delete them")),
+        );
+    }
+    for source in catalog.sources() {
+        let name = format!("{}_rejects", source.definition.name);
+        let table = source.definition.database.and_then(|id| catalog.relation(id, &name));
+        tables.extend(table.map(|table| (table, "delete them once they are dealt with")));
+    }
+    for (table, remedy) in tables {
+        let Some(ordinary) = table.ordinary().filter(|_| is_in_use(catalog, Some(table.database)))
+        else {
+            continue;
+        };
+        let rows = KeyRange::prefix(&space_prefix(table.id, ordinary.rows));
+        let snapshot = runtime.cluster().table_snapshot(table.database, None).await?;
+        if !snapshot.scan(&rows, 1).await?.entries.is_empty() {
+            let detail = format!("the table has rows: {remedy}");
+            all.push(
+                Problem::new("rejects", &table.name, State::Rejecting, detail)
+                    .within(Some(table.database)),
+            );
+        }
+    }
+    Ok(all)
+}
+
+async fn of_cold_storage(runtime: &QueryRuntime, catalog: &Catalog) -> Vec<Problem> {
+    if catalog.bases().next().is_none() && catalog.all_databases().all(|it| it.cold.store.is_none())
+    {
+        return Vec::new();
+    }
+    let errors = runtime.cold().last_errors().await;
+    let failure = |name, error| Problem::new("cold storage", name, State::Failing, error);
+    let moves = errors.moves.into_iter().map(|(set, error)| {
+        let database = catalog.replica_set(set).map(|(bucket, _)| bucket.database);
+        failure(format!("replica set {set}"), error).within(database)
+    });
+    let removals =
+        errors.removals.into_iter().map(|(base, error)| failure(format!("base {base}"), error));
+    moves.chain(removals).collect()
+}
+
+fn is_in_use(catalog: &Catalog, database: Option<DatabaseId>) -> bool {
+    database.is_none_or(|id| catalog.database_by_id(id).is_some_and(|it| it.drop_at.is_none()))
+}
+
+fn lag(now_ns: i64, reached_ns: i64) -> Option<(State, String)> {
+    let lag_ns = now_ns.saturating_sub(reached_ns);
+    (lag_ns >= LAG_NS_MAX)
+        .then(|| (State::Behind, format!("it is {} minutes behind", lag_ns / MINUTE_NS)))
+}
