@@ -150,6 +150,10 @@ fn of_catalog(catalog: &Catalog, now_ns: i64) -> Vec<Problem> {
             all.push(Problem { tenant: Some(it.tenant), ..problem.within(it.database) });
         }
     }
+    for (database, table, hold) in catalog.expiry_holds() {
+        let name = table.and_then(|id| catalog.table_by_id(id)).map_or("TTL", |it| &it.name);
+        all.push(Problem::new("expiry", name, State::Held, &hold.reason).within(Some(database.id)));
+    }
     if let Some(standby) = catalog.standby() {
         let failure = standby.error.clone().map(|error| (State::Failing, error));
         let trouble = failure.or_else(|| lag(now_ns, standby.time_ns));
