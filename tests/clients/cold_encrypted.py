@@ -24,6 +24,7 @@ class Encrypted(unittest.TestCase):
     def restart(self, *keys):
         """A start empties the cache."""
         self.node.stop()
+        self.node.process.stdout.close()
         (self.node.folder / "keys").write_text("\n".join(keys))
         self.node.start()
         self.db = self.enterContext(self.node.connect())

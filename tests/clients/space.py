@@ -4,6 +4,7 @@
 """
 
 import contextlib
+import pathlib
 import shutil
 import signal
 import subprocess
@@ -43,10 +44,12 @@ class Disks(unittest.TestCase):
         self.fill(table, rows, **options)
 
     def size(self, extension):
-        """Returns the bytes of one kind of file on all nodes."""
+        """Returns the bytes of one kind of file on all nodes, with those that are removed but still open."""
         while True:
             with contextlib.suppress(FileNotFoundError):
-                return sum(file.stat().st_size for file in self.cluster.folder.glob(f"node*/data/**/*.{extension}"))
+                opened = [file for node in self.nodes for file in pathlib.Path(f"/proc/{node.process.pid}/fd").iterdir()]
+                removed = [file for file in opened if file.readlink().name.endswith(f".{extension} (deleted)")]
+                return sum(file.stat().st_size for file in [*removed, *self.cluster.folder.glob(f"node*/data/**/*.{extension}")])
 
     @contextlib.contextmanager
     def shrinking(self, **shares):
@@ -80,10 +83,14 @@ class OneNode(Disks):
 
     def test_one_delete_frees_the_space_of_a_bucket_that_is_being_written(self):
         self.create("t", 24_000, hashes=5)
+        self.db.execute("CREATE TABLE plain (n int, s text) USING heap; INSERT INTO plain SELECT n, s FROM t WHERE n < 12000")
         self.db.execute("COMPACT DATABASE d")
-        limit = self.size("tsm") / 4
+        self.restart()
+        limit = (self.size("tsm") + self.size("rows")) / 4
+        self.db.execute("DELETE FROM plain WHERE n > 9")
         self.db.execute("SELECT drop_chunks('t', older_than => timestamptz '2024-02-10')")
-        eventually(lambda: self.db.execute("INSERT INTO t VALUES ('2024-02-20')") and self.size("tsm") < limit)
+        writes = "INSERT INTO t VALUES ('2024-02-20'); INSERT INTO plain VALUES (0)"
+        eventually(lambda: self.db.execute(writes) and self.size("tsm") + self.size("rows") < limit)
         self.assertEqual(self.db.execute("SELECT count(n) FROM t").fetchone(), (2_400,))
 
 

@@ -71,6 +71,7 @@ pub(crate) struct PinnedImage {
     manifest: Bytes,
     files: Vec<(String, Arc<dyn DiskFile>)>,
     used: Instant,
+    pub(crate) is_read: bool,
     _lineage: Lineage,
 }
 
@@ -189,6 +190,7 @@ impl Vnode {
             manifest: manifest.clone(),
             files,
             used: Instant::now(),
+            is_read: false,
             _lineage: lineage,
         });
         Ok(Some((progress, manifest)))
@@ -219,7 +221,7 @@ impl Vnode {
         let found = self.pinned_images.lock().iter_mut().find_map(|image| {
             let (_, file) = image.files.iter().find(|(name, _)| name == part)?;
             let file = Arc::clone(file);
-            image.used = Instant::now();
+            (image.used, image.is_read) = (Instant::now(), true);
             Some(file)
         });
         let file = found.ok_or_else(|| Error::Stopped(format!("no image has file {part}")))?;

@@ -12,6 +12,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use rowstore::Snapshot;
+
 use crate::compaction::CompactionRequest;
 use crate::disk::Disk;
 use crate::error::Result;
@@ -56,20 +58,30 @@ pub enum Step {
 
 /// Returns the garbage of an open vnode, with the deletes in memory. Blocks on the disk.
 pub fn garbage(vnode: &Vnode, urgency: Urgency) -> Result<Garbage> {
-    let sources = Sources::of(&vnode.state.lock());
-    vnode.damage.note(survey(&sources, &vnode.series, &vnode.schemas, urgency))
+    let (sources, map) = {
+        let state = vnode.state.lock();
+        (Sources::of(&state), state.pin_rows())
+    };
+    vnode.damage.note(survey(&sources, &map, &vnode.series, &vnode.schemas, urgency))
 }
 
 /// Returns the garbage in the directory of a vnode that is not open. It writes nothing.
 pub fn garbage_in(disk: &dyn Disk, folder: &Path, schemas: &Schemas) -> Result<Garbage> {
     let (whole, cache) = (inspect::whole(disk, folder)?, Arc::new(SeriesCache::new(0)));
     let (version, index) = image::load(disk, folder, &whole, &cache, &None)?;
-    survey(&Sources::of_files(version), &index, schemas, Urgency::Idle)
+    survey(&Sources::of_files(version), &Snapshot::default(), &index, schemas, Urgency::Idle)
+}
+
+/// Drops the images that no replica has begun to fetch, because their open files keep their space.
+/// Raft asks for one whenever it opens a vnode. A replica that wants one is offered a new one.
+pub fn release_unread_images(vnode: &Vnode) {
+    vnode.pinned_images.lock().retain(|image| image.is_read);
 }
 
 /// Frees some flushed garbage, and writes about `room_bytes` at most. Blocks on the disk.
 pub fn step(vnode: &Vnode, urgency: Urgency, room_bytes: u64, stop: &AtomicBool) -> Result<Step> {
     let _only = vnode.compacting.lock();
+    release_unread_images(vnode);
     vnode.totals.running.store(true, Ordering::Release);
     let step = rewrite_file(vnode, urgency, room_bytes, stop).and_then(|step| match step {
         Step::Done => series::remove_retired(vnode, room_bytes, stop),
@@ -81,13 +93,14 @@ pub fn step(vnode: &Vnode, urgency: Urgency, room_bytes: u64, stop: &AtomicBool)
 
 fn survey(
     sources: &Sources,
+    map: &Snapshot,
     index: &SeriesIndex,
     schemas: &Schemas,
     urgency: Urgency,
 ) -> Result<Garbage> {
     let version = &sources.version;
     let in_memory = || sources.in_memory().flat_map(|rows| &rows.tombstones).map(|(_, one)| one);
-    let mut bytes = rows::files::waste(&version.row_files, schemas).worth_freeing(urgency);
+    let mut bytes = rows::files::waste(&version.row_files, map, schemas).worth_freeing(urgency);
     for one in version.files.iter().filter(|one| one.file.content.base().is_none()) {
         let deletes = version.masks(&one.entry).chain(in_memory());
         let gauge = waste::FileGauge::new(&one.file, deletes, |table| schemas.table(table));
@@ -125,7 +138,7 @@ fn rewrite_file(
             _ => shorten::split(vnode, version, at, first, stop),
         };
     }
-    let waste = rows::files::waste(&version.row_files, &vnode.schemas);
+    let waste = rows::files::waste(&version.row_files, &Snapshot::default(), &vnode.schemas);
     if waste.worth_freeing(urgency) > 0
         && (waste.live_bytes() <= room_bytes || urgency == Urgency::Demanded)
         && let Some(merge) = vnode.pick_row_files(&version, CompactionRequest::Whole)

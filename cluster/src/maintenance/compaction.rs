@@ -96,6 +96,7 @@ pub(super) async fn flush_for_rewrite(cluster: &Cluster, hosted: &HostedVnode) -
     let _flushing = cluster.space.flushing.lock().await;
     cluster.make_room();
     let vnode = &hosted.replica.vnode;
+    tskv::reclaim::release_unread_images(vnode);
     let bytes = vnode.memcache_bytes();
     // A closed vnode becomes thin only after the flush of its `close`.
     if bytes > 0 || vnode.kept_states().is_some() {

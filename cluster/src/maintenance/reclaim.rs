@@ -27,6 +27,8 @@ const SLEEPERS_MAX: usize = 32;
 const PAUSE_FACTOR: u32 = 50;
 /// The longest of these pauses, and the one after an attempt that has freed nothing.
 const PAUSE_MAX: Duration = Duration::from_secs(20);
+/// The pause after readers or writers were in the way.
+const IN_USE_PAUSE: Duration = Duration::from_secs(5);
 /// The pause after a failure.
 const FAILURE_PAUSE: Duration = Duration::from_secs(120);
 /// A vnode gets so many steps before the others have their turn.
@@ -142,11 +144,23 @@ impl Place<'_> {
         let hosted = cluster.called_vnode(self.bucket, self.set).await?;
         let is_retired = garbage.series_to_retire == 0 || self.retire_series(&hosted).await?;
         let has_work = garbage.bytes > 0 || garbage.series_to_remove > 0;
-        let step = if has_work { self.free(&hosted, urgency).await? } else { Step::Made };
+        let mut step = if has_work { Step::Done } else { Step::Made };
+        // Right after a flush, scans of a busy vnode would always hold an earlier version.
+        if has_work && garbage.bytes == 0 {
+            step = self.free(&hosted, urgency).await?;
+        }
+        if step == Step::Done {
+            flush_for_rewrite(cluster, &hosted).await?;
+            step = self.free(&hosted, urgency).await?;
+        }
         if step == Step::InUse || !is_retired || (has_work && step == Step::Made) {
             *survey = Survey::default();
         }
-        Ok(if step == Step::Made && is_retired { pause } else { PAUSE_MAX })
+        Ok(match step {
+            Step::Made if is_retired => pause,
+            Step::Made | Step::InUse => pause.max(IN_USE_PAUSE),
+            Step::Done => PAUSE_MAX,
+        })
     }
 
     async fn garbage(&self, urgency: Urgency) -> Result<Garbage> {
@@ -169,7 +183,6 @@ impl Place<'_> {
     /// Returns `Step::Made` if it has freed anything.
     async fn free(&self, hosted: &HostedVnode, urgency: Urgency) -> Result<Step> {
         let (cluster, vnode) = (self.cluster, &hosted.replica.vnode);
-        flush_for_rewrite(cluster, hosted).await?;
         if vnode.kept_states().is_some()
             && cluster.compact_once(hosted, CompactionRequest::Due).await?
         {

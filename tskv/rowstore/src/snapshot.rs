@@ -1,6 +1,6 @@
 //! The map at one moment: reads by key and by range, tests of conditions, and merging into one file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
@@ -66,6 +66,17 @@ impl Snapshot {
     ) -> Self {
         let runs = memtables.into_iter().flat_map(|memtable| &memtable.runs);
         Self { files: files.into_iter().collect(), runs: runs.map(Arc::clone).collect() }
+    }
+
+    /// Counts the deletes of each space that are not in a file yet.
+    pub fn deletes_in_memory(&self) -> HashMap<KeySpace, u64> {
+        let mut counts = HashMap::new();
+        for Run { entries, .. } in self.runs.iter().map(AsRef::as_ref) {
+            for at in (0..entries.len()).filter(|at| entries.value(*at).is_none()) {
+                *counts.entry(KeySpace::of(entries.key(at))).or_default() += 1;
+            }
+        }
+        counts
     }
 
     /// Returns the values of the first keys: at least one, and no more once they fill a page.

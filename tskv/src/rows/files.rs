@@ -160,7 +160,8 @@ impl Vnode {
 }
 
 /// Returns the bytes of some files, and about how many of them are deleted or dropped.
-pub(crate) fn waste(files: &[NumberedFile], schemas: &Schemas) -> Waste {
+/// The deletes that `map` has in memory count too.
+pub(crate) fn waste(files: &[NumberedFile], map: &Snapshot, schemas: &Schemas) -> Waste {
     let is_dropped = |KeySpace { table, space }| match schemas.table(table) {
         TableStatus::Dropped { .. } => table != CONTROL_TABLE,
         TableStatus::Live(schema) => schema.ordinary().is_some_and(|table| !table.keeps(space)),
@@ -168,11 +169,12 @@ pub(crate) fn waste(files: &[NumberedFile], schemas: &Schemas) -> Waste {
     };
     let mut sizes: HashMap<KeySpace, Vec<&SpaceSize>> = HashMap::new();
     spaces(files).for_each(|size| sizes.entry(size.space).or_default().push(size));
-    let (mut all, mut dead) = (1.0, 0.0);
+    let (mut all, mut dead, unflushed) = (1.0, 0.0, map.deletes_in_memory());
     for (space, sizes) in sizes {
         let sum = |of: fn(&SpaceSize) -> u64| sizes.iter().map(|size| of(size) as f64).sum::<f64>();
         let (bytes, deletes) = (sum(|size| size.bytes), sum(|size| size.deletes));
         let puts = (sum(|size| size.entries) - deletes).max(1.0);
+        let deletes = deletes + unflushed.get(&space).map_or(0.0, |count| *count as f64);
         all += bytes;
         dead += if is_dropped(space) { bytes } else { bytes * (deletes / puts).min(1.0) };
     }
