@@ -3,7 +3,6 @@
 `make test` runs all classes but ThreeNodes.
 """
 
-import json
 import shutil
 import sys
 import unittest
@@ -75,7 +74,7 @@ class Local(unittest.TestCase):
     def test_a_policy_keeps_the_downsampled_days_until_downsampling_is_off(self):
         run(self.db, *DOWNSAMPLE, POLICY)
         eventually(lambda: count(self.db), 5)
-        run(self.db, "COMPACT DATABASE d", "SELECT remove_retention_policy('t')")
+        run(self.db, "COMPACT DATABASE d", "SELECT remove_retention_policy('t')", "ALTER DATABASE d SET TTL 'INF'", DROP)
         self.assertEqual(len(self.days()), 20)
         run(self.db, "ALTER DATABASE d SET DOWNSAMPLE 'off'", DROP, fill("late", "19, 19"))
         self.assertEqual(count(self.db), 6)
@@ -161,7 +160,7 @@ class Local(unittest.TestCase):
     def test_a_drop_runs_a_regular_iceberg_copy_first_and_waits_while_that_fails(self):
         run(self.db, KEEP, f"{KEEP} EVERY '3000 days'", fill("b"))
         foreign = self.lake / "metadata/foreign.metadata.json"
-        foreign.write_text(json.dumps({}))
+        foreign.write_text("{}")
         self.assertEqual((self.db.execute(DROP).fetchall(), count(self.db)), ([], 40))
         self.assert_warned("cannot copy the rows")
         foreign.unlink()
@@ -173,6 +172,7 @@ class Local(unittest.TestCase):
     def test_the_ttl_waits_for_a_regular_iceberg_copy(self):
         run(self.db, KEEP, f"{KEEP} EVERY '3000 days'", fill("b"), "ALTER DATABASE d SET TTL '11d'", "COMPACT DATABASE d", KEEP)
         self.assertEqual(self.copied(), (40, 40))
+        self.assertEqual(count(self.db, "cluster_schema.problems WHERE kind = 'expiry'"), 1)
         run(self.db, "DROP SCHEDULE iceberg_d_to_lake", "COMPACT DATABASE d", "ALTER DATABASE d SET TTL 'INF'", KEEP)
         self.assertEqual((self.copied(), count(self.db) < 40), ((40, 40), True))
 
@@ -223,6 +223,8 @@ class Subscriber(publications.Publisher):
         run(self.db, REWRITE.replace("+ 0", "+ 1"))
         self.wait(lambda: count(self.pg, "t WHERE v = 2"), 5)
         self.assertEqual(count(self.pg), 20)
+        run(self.db, "TRUNCATE t")
+        self.assertIn("also lose the rows that have expired", " ".join(self.db.warnings))
 
     def test_new_tags_of_a_table_without_a_key_send_no_row_again(self):
         self.both(f"CREATE TABLE t ({COLUMNS})", CHUNKS)

@@ -418,6 +418,7 @@ impl TableRead {
             }
             history.is_open = self.table.reads_history;
             options.context.iter().for_each(|context| context.notices.add(history.notice()));
+            self.table.tell_of_uncommitted_rewrite(&catalog, options);
         }
         let tags: Vec<String> = table.tags().map(|tag| tag.name.clone()).collect();
         let bucket_times =
@@ -536,6 +537,21 @@ pub fn computed(filter: Expr) -> Result<Expr> {
 }
 
 impl ReadTable {
+    /// Says so if windows are missing because storage finds them only by the committed catalog.
+    fn tell_of_uncommitted_rewrite(&self, committed: &meta::Catalog, options: &ReadOptions) {
+        let Self { database, table, .. } = self;
+        if let Some(context) = options.context.as_ref().filter(|_| self.reads_history)
+            && database.expired.table(table.id).is_some()
+            && committed.table_by_id(table.id).is_none_or(|one| one.is_copy())
+        {
+            let text = format!(
+                "table \"{}\" is rewritten: its oldest times are left out until COMMIT",
+                table.name
+            );
+            context.notices.add(Arc::new(Some(text).into()));
+        }
+    }
+
     fn finds_keys(&self, filter: &KeyFilter) -> bool {
         filter.sample().is_some_and(|list| self.push(&list).is_some())
     }

@@ -37,9 +37,13 @@ pub struct ChunkDrop {
 
 /// Returns the states that will outlive the rows of a table.
 pub fn outliving_states(catalog: &Catalog, table: &TableSchema) -> Vec<Retained> {
-    let ttl = catalog.database_by_id(table.database).map(|database| database.options.ttl);
+    let Some(database) = catalog.database_by_id(table.database) else { return Vec::new() };
+    // Hidden chunks count in windows already, and a longer TTL must not end that.
+    let has_hidden = database.expired.hidden_before(table.id).is_some();
     let mut kept = catalog.retained(table.database);
-    kept.retain(|one| one.states.are_of(table.id) && Some(one.keep) > ttl);
+    kept.retain(|one| {
+        one.states.are_of(table.id) && (has_hidden || one.keep > database.options.ttl)
+    });
     kept
 }
 

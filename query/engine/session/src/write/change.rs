@@ -404,6 +404,7 @@ impl Session {
                 found => found?,
             };
             self.check(Need::Write(Object::table(database.id, table.id)))?;
+            published::warn_of_truncate(self, &database, &table);
             changes.extend(Box::pin(published::late_deletes(self, &table)).await?);
             let (filter, times) = (SeriesFilter::default(), TimeRange::ALL);
             let change = RowChange::DeleteMatching { table: table.id, filter, times };

@@ -9,12 +9,13 @@ use std::sync::Arc;
 use cluster::{RowChange, UncommittedChange};
 use futures::TryStreamExt;
 use meta::Operation;
-use model::{TableSchema, TimeRange};
+use model::{TableSchema, TimeRange, sqlstate};
 use values::error::Result;
 
 use super::compute_unlocked;
 use crate::planning;
 use crate::state::Session;
+use crate::state::notice::Notice;
 use crate::write::rewrite::rows_within;
 
 /// The most rows that such a DELETE names.
@@ -22,13 +23,20 @@ const NAMED_ROWS_MAX: u64 = 1_000_000;
 
 /// Returns whether a publication sends the deletes of a table.
 pub fn is_published(session: &Session, table: &TableSchema) -> bool {
-    let catalog = session.catalog();
-    catalog.tenant_by_id(session.identity().tenant).is_some_and(|tenant| {
-        tenant
-            .publications
-            .values()
-            .any(|one| one.has(table) && one.operations.contains(&Operation::Delete))
-    })
+    publishes(session, table, Operation::Delete)
+}
+
+/// Warns of a TRUNCATE that takes expired rows from PostgreSQL's subscribers, which can spare none.
+pub(super) fn warn_of_truncate(session: &Session, database: &meta::Database, table: &TableSchema) {
+    if !database.expired.removed(table.id).is_empty()
+        && publishes(session, table, Operation::Truncate)
+    {
+        let message = format!(
+            "the subscribers of \"{}\" also lose the rows that have expired here, which DELETE would leave them",
+            table.name
+        );
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
 }
 
 /// Returns whether readers need a delete of so many rows to name them.
@@ -81,4 +89,13 @@ async fn late_times(
         late.extend(rows.iter().any(|batch| batch.num_rows() > 0).then_some(times));
     }
     Ok(late)
+}
+
+fn publishes(session: &Session, table: &TableSchema, operation: Operation) -> bool {
+    session.catalog().tenant_by_id(session.identity().tenant).is_some_and(|tenant| {
+        tenant
+            .publications
+            .values()
+            .any(|one| one.has(table) && one.operations.contains(&operation))
+    })
 }

@@ -10,6 +10,7 @@ use meta::{Command, ExpiryCommand, Formats};
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use session::Session;
 use session::write::rewrite::Rewrite;
+use sql::dialect_marks::split_dialect;
 use sql::parser::fold;
 use table_definitions::define::keeps_fields;
 use values::error::{Error, Result};
@@ -70,7 +71,7 @@ fn keeps_windows(rewrite: Rewrite<'_>) -> bool {
 /// Returns whether an expression surely has the value of a column with so many decimal places.
 fn is_identity(value: &Expr, column: &str, scale: Option<u32>) -> bool {
     use BinaryOperator::{Minus, Multiply, Plus};
-    match value {
+    match split_dialect(value).1 {
         Expr::Identifier(name) => fold(name) == column,
         Expr::Nested(inner) => is_identity(inner, column, scale),
         Expr::Cast { expr, data_type, .. } => {
