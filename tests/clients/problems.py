@@ -51,6 +51,7 @@ class Rejects(Servers):
         self.accept("", "TABLE a")
         self.assertIn("left in cnosdb_changes_rejects: 2", self.cloud.warnings[-1])
         self.assertEqual(refusal(self.cloud, "APPLY REJECTS ON d TABLE c"), "42P01")
+        self.assertEqual(refusal(self.cloud_node.connect(), "BEGIN; APPLY REJECTS ON d"), "25001")
         self.assertEqual(problems(self.cloud), [("rejects", "d", "rejecting")])
         self.wait(lambda: 'cnosdb_problems{state="rejecting"} 1' in requests.get(f"{self.cloud_node.http}/metrics").text)
         self.wait(lambda: problems(self.db), [("subscription", "d", "rejecting")])

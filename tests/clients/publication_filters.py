@@ -18,7 +18,7 @@ class Filters(Publisher):
         for table in TABLES:
             self.pg.execute(f"ALTER TABLE {table} DROP n")
         change(self.db, 0, 20)
-        filters = {"p": "upper(k) IN ('A', 'B') AND time > '2023-12-19 02:00'", "q": "n % 2 = 0"}
+        filters = {"p": "upper(k) IN ('A', 'B') AND time > '2023-12-19 02:00'", "q": "mod(n, 2) = 0"}
         self.db.execute("SET timezone = 'Europe/Berlin'")
         self.pg.execute("SET timezone = 'Europe/Berlin'")
         for name, condition in filters.items():
@@ -55,6 +55,7 @@ class Filters(Publisher):
         for statement in *statements, "ALTER PUBLICATION p DROP TABLE a WHERE (n > 5)", "ALTER TABLE a DROP s":
             self.assertEqual(refusal(self.db, statement), refusal(self.pg, statement), statement)
         self.assertEqual(refusal(self.db, "ALTER PUBLICATION p SET TABLE a (n)"), "42P10")
+        self.assertEqual(refusal(self.db, "ALTER PUBLICATION p SET TABLE a WHERE (n = $1)"), "0A000")
         for statement in 'ALTER TABLE a RENAME s TO "S"', 'ALTER TABLE a DROP "S" CASCADE':
             self.both(statement)
             for view, columns in ("pg_publication_tables", "*"), ("pg_publication_rel", "prattrs::text, pg_get_expr(prqual, prrelid)"):

@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use datafusion::logical_expr::Volatility;
-use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, SetExpr};
+use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, SetExpr, Value};
 use meta::{Catalog, Formats, Operation, Publication, PublishedPart};
 use model::{Dialect, TableId, TableSchema, sqlstate};
 use session::Session;
+use session::planning::binding::bind_names;
 use session::planning::fixed_times::fix_times;
 use sql::fragment::Fragment;
 use sql::parser::fold;
@@ -19,6 +20,10 @@ use values::error::{Error, Result};
 
 use crate::{invalid, key_names, require_formats};
 
+/// Immutable functions that the analyzer writes in terms of others.
+const IMMUTABLE_SPELLINGS: [&str; 7] =
+    ["ceiling", "date", "div", "isfinite", "mod", "sign", "trim_array"];
+
 /// Returns the names of the columns that a filter reads.
 ///
 /// # Errors
@@ -27,17 +32,22 @@ pub fn tested_columns(session: &Session, filter: &Expr) -> Result<BTreeSet<Strin
     let (functions, mut names) =
         (session.database().template().scalar_functions(), BTreeSet::new());
     let is_pure = |path: &[String]| {
-        // The planner takes `age` for immutable, but with one argument it reads the clock.
-        let function =
-            path.last().filter(|name| *name != "age").and_then(|name| functions.get(name));
-        function.is_some_and(|it| it.signature().volatility == Volatility::Immutable)
-            && session.routines_named(path).is_empty()
+        let is_immutable = |name: &String| {
+            let volatility = functions.get(name).map(|it| it.signature().volatility);
+            // With one argument `age` reads the clock.
+            IMMUTABLE_SPELLINGS.contains(&name.as_str())
+                || (volatility == Some(Volatility::Immutable) && name != "age")
+        };
+        path.last().is_some_and(is_immutable) && session.routines_named(path).is_empty()
     };
     let found = visit_expressions(filter, |part| {
         match part {
             Expr::Identifier(name) => drop(names.insert(fold(name))),
             Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => {
                 return ControlFlow::Break("a subquery".to_owned());
+            }
+            Expr::Value(value) if matches!(value.value, Value::Placeholder(_)) => {
+                return ControlFlow::Break("a parameter".to_owned());
             }
             Expr::Function(call)
                 if matches!(call.args, FunctionArguments::Subquery(_))
@@ -143,6 +153,7 @@ async fn bound_filter(session: &Session, table: &TableSchema, text: &str) -> Res
     }
     let _dialect = session.impose(Dialect::Postgresql);
     fix_times(session, &mut query).await?;
+    bind_names(session, &mut query)?;
     let filter = query.body.as_select().and_then(|select| select.selection.clone());
     let mut filter = filter.ok_or_else(|| Error::internal("the query has a condition"))?;
     change_expressions(&mut filter, &mut |part| {

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use session::Session;
 use session::state::notice::Notice;
+use session::state::transaction::TransactionState;
 use sql::fragment::Fragment;
 use sql::statement::feeds::ApplyRejects;
 use values::error::{Error, Result};
@@ -110,6 +111,11 @@ pub(crate) fn apply<'a>(
     statement: &'a ApplyRejects,
 ) -> BoxFuture<'a, Result<Output>> {
     Box::pin(async move {
+        if client.transaction_state() == TransactionState::Explicit {
+            let message = "APPLY REJECTS cannot run inside a transaction block";
+            return Err(Error::new(sqlstate::ACTIVE_SQL_TRANSACTION, message)
+                .hint("run it with autocommit on"));
+        }
         let (catalog, database) = (client.catalog(), client.user_database(&statement.database)?);
         client.check(Need::Define(Object::database(database.id)))?;
         if let Some(table) =
