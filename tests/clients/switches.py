@@ -95,7 +95,7 @@ class Plant(LogTest):
         change(self.db, next(self.seeds), 12)
 
     def insert(self, n, tables=TABLES):
-        self.db.execute("; ".join(f"INSERT INTO {name} ({COLUMNS}) VALUES ('2024-01-01', 'k{n}', {n}, '')" for name in tables))
+        self.db.execute("; ".join(f"INSERT INTO {name} ({COLUMNS}) VALUES (to_timestamp({n}), 'k{n}', {n}, '')" for name in tables))
 
     def shown(self, db=None):
         return rows(db or self.db, "SHOW SUBSCRIPTIONS ON d")[0]
@@ -259,22 +259,26 @@ class Quick(Plant):
 
 
 class Backlogs(Plant):
-    def test_unsent_rows_arrive_after_a_switch_although_they_have_expired(self):
+    def test_unsent_rows_arrive_after_a_switch_although_they_expired_before_the_standby_began(self):
         self.begin()
-        self.add_standby()
+        archive(self.db)
         self.insert(1)
         self.assert_arrives()
-        self.wait_for_standby()
+        self.wait(lambda: self.shown()["kept_bytes"], "0")
         with self.uplink.offline():
             self.insert(2)
             self.db.execute("DELETE FROM hyper WHERE n = 1")
             expected = contents(self.db, TABLES, COLUMNS)
             self.db.execute("SELECT add_retention_policy('hyper', INTERVAL '7 days', schedule_interval => INTERVAL '1 second')")
             self.wait(lambda: one(self.db, "SELECT count(*) FROM hyper"), 0)
+            self.db.execute("ALTER SYSTEM DEMOTE")
+            self.standby = self.cluster()
+            self.standby[0].connect().execute(FOLLOW)
+            self.assertEqual(contents(self.standby[0].connect(options=SESSION), TABLES), contents(self.db, TABLES))
             self.switch()
         self.assert_arrives(expected)
 
-    def test_a_promotion_names_the_readers_whose_changes_are_older_than_the_standby(self):
+    def test_a_promotion_names_the_readers_whose_changes_are_older_than_the_archive(self):
         self.begin()
         self.db.execute("SELECT pg_create_logical_replication_slot('s', 'pgoutput')")
         self.insert(1)

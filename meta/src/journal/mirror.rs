@@ -179,6 +179,7 @@ impl Journal {
         reader.position = own.map_or(last_cut, |own| own.max(found));
         if reader.state == ReaderState::Active && (own.is_none() || reader.position != wanted) {
             (reader.state, reader.last_error) = (ReaderState::Starting, Some(BEHIND.to_owned()));
+            reader.removals.give_up_records(wanted);
         }
         if self.readers.get(&reader.id) != Some(&reader) {
             self.put(JournalRow::Reader(reader));

@@ -12,9 +12,13 @@ use meta::{
 use model::ReplicaSetId;
 use serde_json::{Map, Value};
 
+use super::ranges::RestoreRange;
 use super::{Block, LogObject};
 use crate::Job;
 use crate::error::Result;
+
+/// A new standby goes back by at most so many objects for a reader: five hours at `LOG '1s'`.
+const BACKLOG_OBJECTS_MAX: u64 = 18_000;
 
 /// The records of an object, by cut and replica set.
 #[derive(Debug, Default)]
@@ -42,6 +46,31 @@ pub(super) async fn of_readers(job: &Job, object: &LogObject) -> Option<Box<Mirr
     let primary = object.journal.clone().unwrap_or_default();
     let is_read = job.cluster.enable_formats(Formats::MIRRORS).await;
     is_read.then(|| Box::new(Mirror { primary, ..Mirror::default() }))
+}
+
+/// Returns the cut that a new standby loads, so that it applies and records what readers still need.
+/// It is the last one of an object. `None`: no reader gains from an earlier start.
+pub(super) async fn backlog_start(range: &RestoreRange) -> Result<Option<u64>> {
+    let (start, last) = (range.backups[0].0, &range.last);
+    let readers = last.journal.iter().flat_map(|journal| &journal.readers);
+    let positions: BTreeSet<_> =
+        readers.filter(|one| !one.is_lost()).map(|one| one.position).collect();
+    for position in positions.into_iter().filter(|cut| (start.cut..last.last_cut).contains(cut)) {
+        let first = (start.object + 1).max(last.number.saturating_sub(BACKLOG_OBJECTS_MAX));
+        let (mut left, mut found) = (first..last.number, None);
+        while !left.is_empty() {
+            let object = range.log.read(left.start.midpoint(left.end)).await?;
+            if object.last_cut <= position {
+                (left.start, found) = (object.number + 1, object.journal.map(|_| object.last_cut));
+            } else {
+                left.end = object.number;
+            }
+        }
+        if found >= Some(start.cut) {
+            return Ok(found);
+        }
+    }
+    Ok(None)
 }
 
 impl RecordCounts {

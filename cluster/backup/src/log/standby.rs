@@ -37,7 +37,8 @@ struct Follower {
     probed_epoch: u64,
 }
 
-/// Stages the end of the newest log of a whole cluster. Committed, it makes this cluster a standby.
+/// Stages the newest log of a whole cluster. Committed, it makes this cluster a standby. Also returns
+/// the last object, which the standby has yet to reach if it begins earlier for the primary's readers.
 ///
 /// # Errors
 /// `OutsideLog` if there is no log to follow; as [`Restore::stage`].
@@ -45,7 +46,7 @@ pub fn stage_standby<'a>(
     job: &'a Job,
     store: &'a Store,
     backup: Option<&'a str>,
-) -> BoxFuture<'a, Result<Restore>> {
+) -> BoxFuture<'a, Result<(Restore, u64)>> {
     Box::pin(async move {
         let catalog = job.meta.catalog();
         let is_wanted = |list: &List| {
@@ -57,7 +58,7 @@ pub fn stage_standby<'a>(
         let problem = match ranges.last() {
             Some(range) if range.end == RangeEnd::Open => {
                 range.check_has_no_rival(ranges.iter())?;
-                return stage(job, range).await;
+                return Ok((stage_for_readers(job, range).await?, range.last.number));
             }
             Some(_) => "no backup since its last gap or promotion yet",
             None => "no backup of another cluster that BACKUP ALL … LOG took",
@@ -129,14 +130,31 @@ fn other_standby() -> Error {
     )
 }
 
-async fn stage(job: &Job, range: &RestoreRange) -> Result<Restore> {
-    let recovery = Recovery::within(job, range, Target::Latest).await?;
+async fn stage_for_readers(job: &Job, range: &RestoreRange) -> Result<Restore> {
+    let earlier = async {
+        let Some(cut) = mirror::backlog_start(range).await? else { return Ok(None) };
+        stage(job, range, Target::Cut(cut)).await.map(Some)
+    };
+    match Box::pin(earlier).await {
+        Ok(Some(staged)) => return Ok(staged),
+        Ok(None) => {}
+        Err(error @ (Error::OutsideLog(_) | Error::LogDamaged(_) | Error::Damaged { .. })) => {
+            tracing::warn!(%error, "the standby begins without the unread changes of its primary");
+        }
+        Err(error) => return Err(error),
+    }
+    stage(job, range, Target::Latest).await
+}
+
+async fn stage(job: &Job, range: &RestoreRange, target: Target) -> Result<Restore> {
+    let recovery = Recovery::within(job, range, target).await?;
+    let last = range.log.read(recovery.last_object).await?;
     let to = Standby {
         store: range.log.store.name().to_owned(),
         history: range.log.history.0,
         object: recovery.last_object,
         cut: recovery.point.cut,
-        time_ns: range.last().time_ns,
+        time_ns: last.until_ns.max(recovery.point.time_ns),
         error: None,
     };
     let catalog = job.meta.catalog();
@@ -150,7 +168,7 @@ async fn stage(job: &Job, range: &RestoreRange) -> Result<Restore> {
     }))?;
     let (rows, excerpt) = (recovery.catalog.logged_rows(), recovery.backup().catalog().clone());
     let backup = Box::pin(recovery.load(job, &excerpt)).await?;
-    let mut mirror = mirror::of_readers(job, &range.last).await;
+    let mut mirror = mirror::of_readers(job, &last).await;
     // The objects of 0.3.0 do not name their cluster.
     mirror.iter_mut().for_each(|mirror| mirror.primary.cluster = backup.list.cluster);
     let load = |rows| RoleCommand::Load { from, to, rows, mirror };
@@ -207,7 +225,7 @@ async fn reload(job: &Job, log: &Log, standby: &Standby, reason: &str) -> Result
     };
     tracing::warn!(reason, "the standby loads a newer backup");
     note_standby_error(job, Some(format!("{reason}: the standby loads a newer backup"))).await?;
-    stage(job, &range).await?.commit().await
+    stage_for_readers(job, &range).await?.commit().await
 }
 
 /// Passes an object that is too large for a commit as a restore does, which applies it in steps.
@@ -221,7 +239,7 @@ async fn restore_past(job: &Job, log: &Log, object: &LogObject) -> Result<()> {
         object = object.number,
         "changes exceed storage.memcache_bytes: the standby loads them with a backup"
     );
-    stage(job, &range).await?.commit().await
+    stage(job, &range, Target::Latest).await?.commit().await
 }
 
 async fn apply(

@@ -52,11 +52,17 @@ pub fn data_directory(path: &Path) -> io::Result<DataDirectory> {
 /// Returns the tasks that a catalog asks for, of a node that runs in `own`.
 pub fn due(runtime: &QueryRuntime, catalog: &Catalog, own: &DataDirectory) -> Vec<Arc<dyn Task>> {
     let (node, mut all) = (runtime.cluster().node(), Vec::new());
-    let known = catalog.data_directory(node);
-    let is_member = known.is_some() || catalog.node(node).is_some_and(|node| node.roles.meta);
-    if catalog.uses_formats(Formats::OWNERSHIP) && is_member && known != Some(own) {
-        all.push(Work::Register(own.clone()));
-    } else if catalog.may_be_copy() {
+    let is_member = catalog.node(node).is_some_and(|node| node.roles.meta);
+    let is_needed = catalog.uses_formats(Formats::OWNERSHIP)
+        || catalog.reaches_out()
+        || catalog.has_readers()
+        || catalog.bases().next().is_some();
+    match catalog.data_directory(node) {
+        Some(known) if known != own => return vec![Arc::new(Work::Register(own.clone()))],
+        None if is_needed && is_member => all.push(Work::Register(own.clone())),
+        _ => {}
+    }
+    if catalog.may_be_copy() {
         all.push(Work::LookForOriginal);
     } else if let role @ (ClusterRole::Primary | ClusterRole::Standby(_)) = catalog.role()
         && catalog.reaches_out()
@@ -135,6 +141,9 @@ impl Task for Work {
 }
 
 async fn register(runtime: &QueryRuntime, own: &DataDirectory) -> Result<()> {
+    if !runtime.cluster().enable_formats(Formats::OWNERSHIP).await {
+        return Err(backup_error(backup::Error::NotUpgraded));
+    }
     let (catalog, node) = (runtime.catalog(), runtime.cluster().node());
     let mut commands = vec![OwnershipCommand::Start(node, own.clone())];
     // The copy of one node among several would tell this to the catalog of the original.

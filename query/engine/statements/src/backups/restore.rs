@@ -72,6 +72,10 @@ pub(super) async fn restore(
         of_schedules = Box::pin(decided).await?;
     }
     let feeds = live_feeds(session).await?;
+    if !feeds.is_empty() {
+        // Older formats lose each slot of the tenant.
+        source.job.cluster.enable_formats(Formats::MIRRORS).await;
+    }
     // Hours may have passed.
     session.check(Need::Administer)?;
     let warnings = match (staged.excerpt_mut(), what) {

@@ -43,7 +43,8 @@ pub(super) async fn follow(
     if matches!(session.catalog().role(), ClusterRole::Demoted | ClusterRole::Fenced) {
         check_all_archived(session).await?;
     }
-    let mut staged = backup::stage_standby(&job, &store, backup).await.map_err(backup_error)?;
+    let (mut staged, last) =
+        backup::stage_standby(&job, &store, backup).await.map_err(backup_error)?;
     session.check(Need::Administer)?;
     if let Some(running) = session.running_now().upgrade() {
         running.begin_to_apply()?;
@@ -54,6 +55,9 @@ pub(super) async fn follow(
     session.notice(Notice::plain(
         "this cluster is a standby now, with the users and passwords of its primary",
     ));
+    if let Err(error) = wait_for_standby(session, |standby| standby.object >= last).await {
+        session.notice(Notice::warning(WARNING, error.message));
+    }
     Ok(Output::Done("RESTORE"))
 }
 
