@@ -82,8 +82,35 @@ class Plans(Shapes):
         join = self.choice([f"{left} LEFT JOIN {right}", f"{right} RIGHT JOIN {left}"])
         return f"SELECT {fixed} AS a, {self.column([one])} AS b FROM {join} ON {on}"
 
+    def pipeline(self, steps):
+        """Returns steps that each may keep the order of the one below, and whether `a` decides `b` in their rows."""
+        if steps == 0:
+            return f"SELECT a, b FROM {self.choice(['series', 'series', 'series', 'mixed', 'indexed', 'keyed'])}", False
+        query, is_keyed = self.pipeline(steps - 1)
+        rows, count = f"FROM ({query}) s", self.kind.of_number.format("count(*) {}")
+        over = self.choice(["OVER ()", "OVER (PARTITION BY a)", "OVER (ORDER BY a)", "OVER (ORDER BY a DESC)"])
+        limit = self.choice(["", " LIMIT 2", " LIMIT 3", " LIMIT 7", " LIMIT 3 OFFSET 1", " OFFSET 1"])
+        return self.pick(
+            lambda: (f"SELECT a, {self.choice([count, 'max(a) {}', 'max(b) {}']).format(over)} AS b {rows}", True),
+            lambda: (f"SELECT a, {self.choice([count.format(''), 'a', 'max(b)'])} AS b {rows} GROUP BY a", True),
+            lambda: (f"SELECT DISTINCT a, b {rows}", is_keyed),
+            lambda: (f"SELECT DISTINCT ON (a) a, b {rows} ORDER BY a, b", True),
+            lambda: (f"SELECT a, b {rows} WHERE {self.choice('ab')} {self.choice(['>', '<>'])} {self.constant()}", is_keyed),
+            lambda: (f"SELECT a, b {rows} ORDER BY {self.total_order(is_keyed)}{limit}", is_keyed),
+            lambda: (f"SELECT a, b {rows} ORDER BY {self.total_order(is_keyed)}{limit}", is_keyed),
+            lambda: (f"SELECT a, unnest(ARRAY[a, b]) AS b {rows}", False),
+            lambda: (f"SELECT s.a, k.b {rows} {self.choice(['JOIN', 'LEFT JOIN'])} keyed k ON k.a = s.b", is_keyed),
+            lambda: (f"({query}) UNION ALL ({self.pipeline(self.randrange(steps))[0]})", False),
+        )
+
+    def total_order(self, is_keyed):
+        return self.choice(["1", "1", "1 DESC", "1, 2"] if is_keyed else ["1, 2", "1, 2", "1 DESC, 2", "1, 2 DESC"])
+
     def statement(self):
         """Returns a query whose rows, and their order if it ends with one, are the same however ties are broken."""
+        if self.random() < 0.25:
+            query, is_keyed = self.pipeline(self.randint(1, 4))
+            return f"SELECT a, b FROM ({query}) s ORDER BY {self.total_order(is_keyed)}{self.choice(['', ' LIMIT 1', ' LIMIT 2'])}"
         if self.random() < 0.3:
             return self.query([], self.choice([0, 0, 1]))
         source, own = self.source([], self.choice([0, 0, 0, 1]))

@@ -15,4 +15,5 @@ pub mod requirements;
 pub mod retained_batches;
 pub mod series_partitions;
 pub mod slot_estimates;
+pub mod sorts_and_exchanges;
 pub mod top_groups;

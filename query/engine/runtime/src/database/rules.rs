@@ -113,7 +113,7 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         unoptimized(FalseOrders::All),
         faster(physical::limited_distinct_aggregation::LimitedDistinctAggregation::new()),
         faster(Only::new(FilterPushdown::new(), guarded::can_filter_files)),
-        needed(physical::ensure_requirements::EnsureRequirements::new()),
+        needed(own::sorts_and_exchanges::PlaceSortsAndExchanges),
         faster(physical::combine_partial_final_agg::CombinePartialFinalAggregate::new()),
         needed(physical::update_aggr_exprs::OptimizeAggregateOrder::new()),
         faster(projections()),
