@@ -291,11 +291,12 @@ impl OptimizerRule for KeepAggregates {
             return self.0.rewrite(plan, config);
         }
         let dropped = self.0.rewrite(plan.clone(), config)?;
-        if bare_groupings(&dropped.data)? <= bare_groupings(&plan)? {
+        let bare = bare_groupings(&dropped.data)?;
+        if bare.len() <= bare_groupings(&plan)?.len() {
             return Ok(dropped);
         }
-        let plan =
-            self.0.rewrite(plan.rewrite_up_with_subqueries(&mut read_aggregates)?.data, config)?;
+        let plan = plan.rewrite_up_with_subqueries(&mut |node| read_aggregates(node, &bare))?;
+        let plan = self.0.rewrite(plan.data, config)?;
         let plan = plan.data.rewrite_up_with_subqueries(&mut |node| match node {
             LogicalPlan::Filter(Filter {
                 predicate: Expr::InList(InList { expr, .. }),
@@ -310,21 +311,25 @@ impl OptimizerRule for KeepAggregates {
     }
 }
 
-/// Counts the aggregations without an aggregate.
-fn bare_groupings(plan: &LogicalPlan) -> Result<usize> {
-    let mut count = 0;
+/// Returns the keys of each aggregation without an aggregate.
+fn bare_groupings(plan: &LogicalPlan) -> Result<Vec<Vec<Expr>>> {
+    let mut all = Vec::new();
     plan.inspect_with_subqueries(&mut |node| {
-        count += usize::from(
-            matches!(node, LogicalPlan::Aggregate(groups) if groups.aggr_expr.is_empty()),
-        );
+        if let LogicalPlan::Aggregate(groups) = node
+            && groups.aggr_expr.is_empty()
+        {
+            all.push(groups.group_expr.clone());
+        }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    Ok(count)
+    Ok(all)
 }
 
-fn read_aggregates(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+/// Keys tell an aggregation from the others, because each relation of a statement has its own name.
+fn read_aggregates(node: LogicalPlan, bare: &[Vec<Expr>]) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Aggregate(groups) = &node else { return Ok(Transformed::no(node)) };
-    if groups.group_expr.is_empty() || !reads_table(&node, &TskvTable::is_downsampled)? {
+    let becomes_bare = bare.iter().flatten().any(|key| groups.group_expr.contains(key));
+    if !becomes_bare || !reads_table(&node, &TskvTable::is_downsampled)? {
         return Ok(Transformed::no(node));
     }
     let mut columns = Vec::new();
