@@ -80,9 +80,13 @@ async fn views_of_version_0_2_0_that_a_later_meaning_would_refuse_give_its_answe
     let insert = "INSERT INTO m (time, k, v) \
         VALUES ('2024-01-01', 'a', 5), ('2024-01-02', 'a', 1), ('2024-01-03', 'a', 3)";
     lines(&client, insert).await;
-    for (view, rows) in
-        [("running", "5|6|9"), ("peak_day", "T"), ("above", "T|3"), ("change", "-2")]
-    {
+    for (view, rows) in [
+        ("running", "5|6|9"),
+        ("peak_day", "T"),
+        ("above", "T|3"),
+        ("change", "-2"),
+        ("peak_year", "2024"),
+    ] {
         assert_eq!(row_of(&client, &format!("SELECT * FROM {view}")).await, rows, "{view}");
     }
 }

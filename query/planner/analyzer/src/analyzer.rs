@@ -49,8 +49,8 @@ impl Nested {
     }
 }
 
-/// Which second arguments order the rows of `first` and `last`.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+/// Which second arguments order the rows of `first` and `last`. The latest rule is the least.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum OrderRule {
     #[default]
     TimesAndDates,

@@ -312,16 +312,15 @@ impl Analyzer<'_> {
             ..Context::default()
         };
         let (relations, swaps) = (self.relations, self.swapped_orders);
-        let mut rows = self.apart(context(OrderRule::default()), |own| own.query(&query));
-        // It was valid when it was stored, so `first` and `last` may have had an earlier meaning.
+        let latest = self.context.order_rule;
+        let mut rows = self.apart(context(latest), |own| own.query(&query));
+        // It was valid when it was stored, so `first` and `last` may have had an earlier meaning, also in the views it reads.
         for earlier in [OrderRule::Times, OrderRule::Never] {
-            if rows.is_err() && self.swapped_orders > swaps {
+            if earlier > latest && rows.is_err() && self.swapped_orders > swaps {
                 (self.relations, self.swapped_orders) = (relations, swaps);
                 rows = self.apart(context(earlier), |own| own.query(&query)).or(rows);
             }
         }
-        // The calls within it are no reason to read a view around it again.
-        self.swapped_orders = swaps;
         let mut rows = rows?.into_relation();
         if has_early_wildcards && rows.columns.len() != columns.len() {
             // A table has got or lost a column, perhaps in the middle.
