@@ -64,6 +64,7 @@ impl Analyzer<'_> {
         mut arguments: Vec<Typed>,
         clauses: &Clauses,
     ) -> Result<Typed> {
+        self.name_own_zone(name, &mut arguments);
         if let Some(value) = self.subscripts_from_zero(name, &arguments)? {
             return Ok(value);
         }

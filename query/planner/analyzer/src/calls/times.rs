@@ -47,6 +47,9 @@ const LONG_UNITS: [(&[&str], i64, i64); 3] = [
     (&["millennium", "millennia"], 1, 1000),
 ];
 
+const TAKE_A_ZONE: [&str; 5] =
+    ["timezone", "date_trunc", "time_bucket", TIME_BUCKET_GAPFILL, DATE_BIN_GAPFILL];
+
 /// The digits that `extract` has as a `numeric`.
 pub(super) const EXTRACTED_DIGITS: u8 = 24;
 
@@ -74,6 +77,25 @@ fn infinite(expr: &Expr) -> Option<&str> {
 }
 
 impl Analyzer<'_> {
+    /// Names the session's zone where a function gets it from `current_setting`. In the dialect `cnosdb` that shows
+    /// `+02:00` for two hours ahead of UTC, which these functions read as two hours behind.
+    pub(super) fn name_own_zone(&mut self, function: &str, arguments: &mut [Typed]) {
+        if !TAKE_A_ZONE.contains(&function) || !self.zone.name().starts_with(['+', '-']) {
+            return;
+        }
+        for argument in arguments {
+            if let Expr::ScalarFunction(call) = &argument.expr
+                && call.name() == "current_setting"
+            {
+                let setting = call.args.first().and_then(|name| name.as_literal()?.try_as_str()?);
+                self.is_specific |= setting.is_none();
+                if setting.is_some_and(|name| name.eq_ignore_ascii_case("timezone")) {
+                    *argument = Typed::literal(self.zone.posix_name());
+                }
+            }
+        }
+    }
+
     /// Computes such a function; `None` for any other.
     pub(super) fn of_time(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
         Ok(Some(match (name, arguments) {
