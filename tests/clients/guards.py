@@ -316,6 +316,19 @@ def test_idle_connections_share_the_system_tables(binary):
             assert float(metrics.split(f'cnosdb_memory_bytes{{consumer="{consumer}"}} ')[1].split()[0]) > 0, consumer
 
 
+def test_a_misspelled_label_is_never_accepted_in_silence(binary):
+    with watched(binary) as guard, guard.member() as db:
+        db.execute("CREATE TYPE level AS ENUM ('low', 'high'); CREATE TABLE alarm (id int PRIMARY KEY, l level)")
+        said = []
+        db.add_notice_handler(lambda notice: said.append(notice.message_primary))
+        for condition in "l IS DISTINCT FROM '{}'", "coalesce(l, 'low') <> '{}'", "l IN ('low', '{}')", "id = 1 AND l <> '{}'":
+            for head in "SELECT id FROM alarm", "UPDATE alarm SET l = 'low'", "DELETE FROM alarm":
+                for label in ["high"] * 3 + ["hihg"] * 3:
+                    said.clear()
+                    found = outcome(db, f"{head} WHERE {condition.format(label)}")
+                    assert (found == "22P02" or len(said) == 1) == (label == "hihg"), (head, condition, found, said)
+
+
 if __name__ == "__main__":
     chosen = [test for name, test in list(globals().items()) if name.startswith("test_") and any(part in name for part in sys.argv[2:] or [""])]
     assert chosen

@@ -40,3 +40,8 @@ fn no_tenant_takes_all_statements_sessions_or_threads() {
 fn idle_connections_share_the_system_tables() {
     check("guards.py", &["idle_connections"]);
 }
+
+#[test]
+fn a_misspelled_label_gives_an_error_or_a_warning_each_time() {
+    check("guards.py", &["misspelled_label"]);
+}

@@ -486,7 +486,12 @@ impl Session {
         // Each round finds one more table, and their number has a limit.
         loop {
             let error = match analyzer::analyze(query, (state, &relations), dialect, parameters) {
-                Ok(analyzed) => return Ok(analyzed),
+                Ok(mut analyzed) => {
+                    if let Some(warning) = analyzed.warning.take() {
+                        self.warn_once(warning);
+                    }
+                    return Ok(analyzed);
+                }
                 Err(error) => error,
             };
             if !relations.add_ctid(&error) && !relations.wait().await? {

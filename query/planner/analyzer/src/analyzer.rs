@@ -112,6 +112,7 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) marked: HashSet<String>,
     pub(crate) readings: Vec<crate::Reading>,
     pub(crate) routines: Vec<model::routine::Routine>,
+    pub(crate) warning: Option<String>,
     names: UniqueNames,
     depths: [usize; 4],
     /// How many nodes the plan has so far, with views and WITH queries written out.
@@ -197,6 +198,7 @@ impl<'a> Analyzer<'a> {
             marked: HashSet::new(),
             readings: Vec::new(),
             routines: Vec::new(),
+            warning: None,
             names: UniqueNames::default(),
             depths: [0; 4],
             nodes: 0,

@@ -43,6 +43,8 @@ pub struct Analyzed {
     pub readings: Vec<Reading>,
     /// The users' functions that it calls.
     pub routines: Vec<model::routine::Routine>,
+    /// What is probably a mistake in it, but was accepted by a released version.
+    pub warning: Option<String>,
 }
 
 /// A quoted literal that was given a type.
@@ -87,6 +89,7 @@ pub fn analyze(
         is_specific: analyzer.is_specific,
         readings: analyzer.readings,
         routines: analyzer.routines,
+        warning: analyzer.warning,
     })
 }
 

@@ -70,6 +70,15 @@ impl Remarks {
 }
 
 impl Session {
+    /// Sends a warning unless it waits to be sent, because a statement may be analyzed several times.
+    pub(crate) fn warn_once(&self, message: String) {
+        let warning = Notice::warning("01000", message);
+        let is_new = !self.notices.lock().contains(&warning);
+        if is_new {
+            self.notice(warning);
+        }
+    }
+
     /// Sends those warnings and notices of a report that were not `told` yet.
     pub fn tell_of(&self, report: Report, told: &mut Vec<Notice>) {
         let warnings = report.warnings.into_iter().map(|text| Notice::warning("01000", text));

@@ -126,7 +126,10 @@ impl Analyzer<'_> {
         }
         self.is_specific |= values.iter().any(Typed::is_parameter);
         let mut texts = values.iter().filter(|value| value.ty.is_unknown()).filter_map(Typed::text);
-        if texts.any(|text| self.input(text, &beside).is_err()) {
+        if let Some(error) = texts.find_map(|text| self.input(text, &beside).err()) {
+            // A cached plan would not warn again.
+            self.is_specific = true;
+            self.warning = Some(format!("{}; it is compared as a string", error.message));
             for value in values.iter_mut().filter(|value| value.ty.oid() == beside.oid()) {
                 value.ty = self.usual(pg::TEXT);
             }
