@@ -170,6 +170,7 @@ LONG = [
     "UPDATE plain SET v = levenshtein(repeat('a', 300000) || id, repeat('b', 300000)) WHERE id = 1",
     doubled("SELECT 1 AS v", " UNION ALL ".join(["SELECT v FROM {0}"] * 4), 15),
     "SELECT " + "CAST(" * 40 + "1" + " AS)" * 40,
+    "SELECT v" + " # v" * 4900 + " FROM plain",
 ]
 
 

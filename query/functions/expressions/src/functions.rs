@@ -23,6 +23,7 @@
 //! | `keys`            | equality and order of records, and of arrays of `jsonb` or intervals     |
 //! | `each_element`    | an expression of each element of an array                                |
 //! | `with_operands`   | an expression that reads its operands more than once                     |
+//! | `checkpoint`      | where the planning of a very deep expression stops                       |
 //! | `moving`          | `avg`, `stddev` and the like over frames that move                       |
 //! | `variance`        | `stddev`, `corr` and the like that keep the digits of large values       |
 //! | `shifts`          | `lead` and `lag` that ignore NULLs                                       |
@@ -62,6 +63,7 @@ pub mod asof_match;
 mod by_row;
 mod byte_strings;
 pub mod characters;
+pub mod checkpoint;
 pub mod clock;
 mod date_part;
 mod date_trunc;

@@ -119,6 +119,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) nodes: usize,
     /// How many nodes the statement's own text has so far.
     own_nodes: usize,
+    /// The levels of the highest operand so far of the present expression.
+    pub(crate) height: usize,
 }
 
 /// Hands out names that differ from each other.
@@ -203,6 +205,7 @@ impl<'a> Analyzer<'a> {
             depths: [0; 4],
             nodes: 0,
             own_nodes: 0,
+            height: 0,
         }
     }
 

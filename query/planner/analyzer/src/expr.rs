@@ -27,6 +27,7 @@ pub(crate) mod wide_times;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
+use expressions::functions::checkpoint;
 use sql::dialect_marks::split_dialect;
 use sql::parser::elements::WITH_PART;
 use sql::statement::routines::read_type;
@@ -41,6 +42,11 @@ pub(crate) use choices::Choice;
 pub(crate) use conversions::plain_cast;
 use patterns::Pattern;
 pub(crate) use sql::ast::bare;
+
+/// The levels of an expression between two checkpoints.
+const CHECKPOINT_LEVELS: usize = 128;
+/// The levels of a condition below its first checkpoint: more than the longest chain of AND has.
+const CONDITION_LEVELS_MAX: usize = 600;
 
 /// Joins conditions by AND or OR, in pairs, so that many are no deep expression.
 pub(crate) fn balanced(mut terms: Vec<Expr>, join: fn(Expr, Expr) -> Expr) -> Option<Expr> {
@@ -67,12 +73,27 @@ impl Analyzer<'_> {
     pub(crate) fn expr(&mut self, tree: &ast::Expr) -> Result<Typed> {
         self.count_nodes(1)?;
         let (Some(dialect), stored) = split_dialect(tree) else {
-            return self.among_repeating(tree).at(tree);
+            return self.with_checkpoints(tree).at(tree);
         };
         let around = std::mem::replace(&mut self.context.dialect, dialect);
         let value = self.stored_value(stored);
         self.context.dialect = around;
         value
+    }
+
+    /// Analyzes an expression, and counts its levels from the leaves, so that equal texts get equal checkpoints.
+    fn with_checkpoints(&mut self, tree: &ast::Expr) -> Result<Typed> {
+        let of_siblings = std::mem::take(&mut self.height);
+        let value = self.among_repeating(tree);
+        let height = self.height + 1;
+        self.height = of_siblings.max(height);
+        let mut value = value?;
+        // Rules and scans must see the terms of a condition.
+        let is_opaque = value.ty.form != DataType::Boolean || height > CONDITION_LEVELS_MAX;
+        if height.is_multiple_of(CHECKPOINT_LEVELS) && is_opaque && !value.is_constant() {
+            value.expr = checkpoint::around(value.expr);
+        }
+        Ok(value)
     }
 
     /// Analyzes an expression of a table. Rows and indexes hold a `char` without its blanks.
