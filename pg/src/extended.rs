@@ -84,13 +84,17 @@ impl Connection {
         let session = self.session()?;
         let prepared = query::prepare(session, &message.query, &types, &message.type_oids).await;
         let located = |error| wire_error(query::located(error, &message.query));
-        let prepared = Arc::new(prepared.map_err(located)?);
-        if let Some(name) = &message.name {
-            session
-                .keep_prepared(name, &prepared, query::PreparedBy::Protocol(&message.query))
-                .map_err(wire_error)?;
-            self.statement_names.lock().insert(name.to_owned());
-        }
+        let prepared = prepared.map_err(located)?;
+        let prepared = match &message.name {
+            None => Arc::new(prepared),
+            Some(name) => {
+                let (text, oids) = (message.query.into(), message.type_oids);
+                let source = query::PreparedBy::Protocol { text, declared: types, oids };
+                let kept = session.keep_prepared(name, prepared, source).map_err(wire_error)?;
+                self.statement_names.lock().insert(name.to_owned());
+                kept
+            }
+        };
         put_statement(client, message.name.as_deref(), prepared, &declared);
         client.feed(PgWireBackendMessage::ParseComplete(ParseComplete::new())).await?;
         Ok(())
@@ -99,8 +103,13 @@ impl Connection {
     pub(crate) async fn on_bind(&self, client: &mut Socket, message: Bind) -> PgWireResult<()> {
         let portal_name = message.portal_name.as_deref().unwrap_or(DEFAULT_NAME);
         match self.statement(client, message.statement_name.as_deref())? {
-            Entry::Value(statement) => {
+            Entry::Value(mut statement) => {
                 check_bind(&message, &statement.statement)?;
+                if statement.statement.prepared.source.is_some() {
+                    let WireStatement { prepared, parameters } = statement.statement.clone();
+                    let prepared = query::with_tree(self.session()?, prepared).await;
+                    statement = stored(&statement.id, prepared.map_err(wire_error)?, parameters);
+                }
                 if let Some(name) = &message.portal_name {
                     let values = message.parameters.iter().flatten().map(|value| value.len());
                     let bytes = values.sum::<usize>() + statement.statement.prepared.size_bytes();
@@ -252,7 +261,7 @@ fn put_statement(
     declared: &[Option<Type>],
 ) {
     let name = name.unwrap_or(DEFAULT_NAME);
-    if prepared.statement.is_none() {
+    if prepared.is_empty() {
         return client.portal_store().put_empty_statement(name);
     }
     let wire = |(at, found): (usize, &arrow::datatypes::DataType)| {
@@ -265,11 +274,17 @@ fn put_statement(
         let field = arrow::datatypes::Field::new("p", found.clone(), true);
         said.or(cast).unwrap_or_else(|| wire_type(&field))
     };
-    let parameters: Vec<Type> = prepared.parameters.iter().enumerate().map(wire).collect();
+    let parameters = prepared.parameters.iter().enumerate().map(wire).collect();
+    client.portal_store().put_statement(stored(name, prepared, parameters));
+}
+
+fn stored(
+    name: &str,
+    prepared: Arc<Prepared>,
+    parameters: Vec<Type>,
+) -> Arc<StoredStatement<WireStatement>> {
     let known = parameters.iter().cloned().map(Some).collect();
-    let statement = WireStatement { prepared, parameters };
-    let stored = StoredStatement::new(name.to_owned(), statement, known);
-    client.portal_store().put_statement(Arc::new(stored));
+    Arc::new(StoredStatement::new(name.to_owned(), WireStatement { prepared, parameters }, known))
 }
 
 /// Returns the types that have no type of their own in a column.
@@ -323,7 +338,7 @@ impl Connection {
         };
         let is_same = match client.portal_store().get_statement(name) {
             Some(Entry::Value(found)) => Arc::ptr_eq(&found.statement.prepared, &kept),
-            Some(Entry::Empty) => kept.statement.is_none(),
+            Some(Entry::Empty) => kept.is_empty(),
             None => false,
         };
         if !is_same {

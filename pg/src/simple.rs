@@ -138,10 +138,14 @@ pub(crate) fn transaction_status(session: &Session) -> TransactionStatus {
 /// Returns the tag of a statement that gave rows.
 pub(crate) fn tag_of_rows(session: &Session, statement: &Statement, sent: usize) -> Tag {
     let executed = match statement {
-        Statement::Execute(name, _) => session.kept_prepared(name),
+        Statement::Execute(name, _) => session.kept_prepared(name).and_then(|kept| {
+            let parse = || session.parse(kept.source.as_ref()?.text()).ok()?.pop().map(Arc::new);
+            kept.statement.clone().or_else(parse)
+        }),
         _ => None,
     };
-    match executed.as_ref().and_then(|kept| kept.statement.as_deref()).unwrap_or(statement) {
+    match executed.as_deref().unwrap_or(statement) {
+        Statement::Prepare(_, _, inner, _) => tag_of_rows(session, inner, sent),
         Statement::Show(_) => Tag::new("SHOW"),
         Statement::Backup(backup) => Tag::new(backup.action.tag()),
         statement if statement.generates_token() => Tag::new("CREATE TOKEN"),

@@ -75,6 +75,7 @@ pub use statements::output::Output;
 pub use statements::parameters::{number_placeholders, parameter_of_text};
 pub use statements::parsing::parse;
 pub use statements::prepare::prepare;
+pub use statements::prepared::with_tree;
 pub use statements::promql;
 pub use statements::transaction::commit_implicit;
 pub use statements::upload::examine::{ColumnRole, FileColumn, FilePreview};

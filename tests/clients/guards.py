@@ -41,8 +41,9 @@ def cursors(fetches):
 
 
 def prepared():
+    # The semicolon makes the server keep each tree, because the text may have several statements.
     numbers = ", ".join(map(str, range(1000)))
-    return (f"PREPARE p{number} AS SELECT v FROM plain WHERE id IN ({numbers})" for number in range(9000))
+    return (f"PREPARE p{number} AS SELECT v, ';' FROM plain WHERE id IN ({numbers})" for number in range(9000))
 
 
 def settings(count):
@@ -315,6 +316,21 @@ def test_idle_connections_share_the_system_tables(binary):
         metrics = requests.get(guard.server.http + "/metrics").text
         for consumer in "system_tables", "plan_cache":
             assert float(metrics.split(f'cnosdb_memory_bytes{{consumer="{consumer}"}} ')[1].split()[0]) > 0, consumer
+
+
+def test_prepared_statements_work_when_their_trees_do_not_fit(binary):
+    numbers = ", ".join(map(str, range(1000)))
+    with watched(binary) as guard, guard.member() as db, guard.member("other") as other:
+        for number in range(300):
+            db.execute(f"PREPARE p{number} (int) AS SELECT v FROM plain WHERE id = $1 AND id IN ({numbers})")
+        assert [db.execute(f"EXECUTE p{number} (3)").fetchall() for number in (0, 299)] == [[(3,)]] * 2
+        change = f"UPDATE plain SET v = v + $1 WHERE id = 1 AND id IN ({numbers}) RETURNING v"
+        other.execute(f"PREPARE by_sql (int) AS {change}")
+        other.pgconn.prepare(b"by_protocol", change.encode(), [23])
+        for name, wanted in ("by_sql", b"3"), ("by_protocol", b"5"):
+            assert other.execute(f"EXECUTE {name} (1)").statusmessage == "UPDATE 1"
+            result = other.pgconn.exec_prepared(name.encode(), [b"1"])
+            assert (result.command_status, result.get_value(0, 0)) == (b"UPDATE 1", wanted), result.error_message
 
 
 def test_a_misspelled_label_is_never_accepted_in_silence(binary):

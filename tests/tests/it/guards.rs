@@ -45,3 +45,8 @@ fn idle_connections_share_the_system_tables() {
 fn a_misspelled_label_gives_an_error_or_a_warning_each_time() {
     check("guards.py", &["misspelled_label"]);
 }
+
+#[test]
+fn prepared_statements_work_when_their_trees_do_not_fit() {
+    check("guards.py", &["trees_do_not_fit"]);
+}

@@ -194,6 +194,7 @@ pub(crate) fn prepare<'a>(
         let parameters = known.into_iter().map(|known| known.unwrap_or(DataType::Utf8)).collect();
         Ok(Prepared {
             statement: Some(Arc::new(Statement::Compound(query))),
+            source: None,
             parameters,
             casts,
             columns,

@@ -41,6 +41,7 @@ pub(super) async fn complete(session: &Session, mut description: Description) ->
         description.parameters.into_iter().map(|found| found.unwrap_or(DataType::Utf8));
     Ok(Prepared {
         statement: None,
+        source: None,
         parameters: parameters.collect(),
         casts: description.casts,
         columns: description.columns,

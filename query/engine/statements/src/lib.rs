@@ -47,7 +47,7 @@ pub mod parameters;
 pub mod parsing;
 mod policies;
 pub mod prepare;
-mod prepared;
+pub mod prepared;
 pub mod promql;
 pub mod received;
 mod returning;

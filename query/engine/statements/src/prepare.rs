@@ -116,7 +116,7 @@ pub(crate) async fn prepare_statement(
             let (parameters, columns) =
                 plan_cache::description(session, &query, declared, describe).await?;
             let statement = Some(Arc::new(Statement::Query(Box::new(query))));
-            Ok(Prepared { statement, parameters, columns: Some(columns), casts })
+            Ok(Prepared { statement, source: None, parameters, columns: Some(columns), casts })
         }
         Statement::Insert(insert) => {
             let parameters = insert_parameters(session, &insert, declared).await?;

@@ -6,7 +6,8 @@ use datafusion::arrow::compute::cast_with_options;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
-use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt};
 use sql::ast::{cast_to, select_values};
 use sql::ast::{element_type, literal_text};
 use sql::statement::Statement;
@@ -16,10 +17,11 @@ use values::types::sql_type;
 
 use crate::output::Output;
 use crate::parameters::parameter_of_text;
+use crate::parsing::parse_one;
 use crate::prepare;
 use session::Session;
 use session::planning;
-use session::state::prepared::{PreparedBy, taken};
+use session::state::prepared::{Prepared, PreparedBy, taken};
 use session::write::points::WriteContext;
 
 /// Keeps a statement under a name.
@@ -33,12 +35,51 @@ pub(crate) async fn prepare(
     if session.kept.prepared.lock().contains_key(name) {
         return Err(taken(name));
     }
+    let prepared = describe(session, types, statement.clone()).await?;
+    session.keep_prepared(name, prepared, PreparedBy::Sql(Arc::clone(text)))?;
+    Ok(Output::Done("PREPARE"))
+}
+
+async fn describe(
+    session: &Session,
+    types: &[ast::DataType],
+    statement: Statement,
+) -> Result<Prepared> {
     let declared = types.iter().map(|sql_type| arrow_type(sql_type).map(Some));
     let declared = declared.collect::<Result<Vec<_>>>()?;
-    let prepared = prepare::prepare_statement(session, statement.clone(), &declared).await?;
-    let prepared = planning::integers::described(prepared);
-    session.keep_prepared(name, &Arc::new(prepared), PreparedBy::Sql(text))?;
-    Ok(Output::Done("PREPARE"))
+    let prepared = prepare::prepare_statement(session, statement, &declared).await?;
+    Ok(planning::integers::described(prepared))
+}
+
+/// Returns a kept statement with its tree, which is made again if only its text was kept. Its parameters and columns
+/// stay those that the client was told.
+///
+/// # Errors
+/// What is wrong with its names by now.
+pub fn with_tree(
+    session: &Arc<Session>,
+    kept: Arc<Prepared>,
+) -> BoxFuture<'_, Result<Arc<Prepared>>> {
+    Box::pin(async move {
+        let again = match kept.source.as_deref() {
+            None => return Ok(kept),
+            Some(PreparedBy::Protocol { text, declared, oids }) => {
+                prepare::prepare(session, text, declared, oids).await?
+            }
+            Some(PreparedBy::Sql(text)) => {
+                let Some(Statement::Prepare(_, types, statement, _)) = parse_one(session, text)?
+                else {
+                    return Err(Error::internal("the text of PREPARE has another statement"));
+                };
+                describe(session, &types, *statement).boxed().await?
+            }
+        };
+        Ok(Arc::new(Prepared {
+            statement: again.statement,
+            source: None,
+            ..Prepared::clone(&kept)
+        }))
+    })
 }
 
 /// Forgets a statement, or all.
@@ -53,7 +94,7 @@ pub(crate) async fn to_execute(
     name: &str,
     arguments: &[ast::Expr],
 ) -> Result<(Arc<Statement>, Vec<ScalarValue>)> {
-    let prepared = session.kept.prepared(name)?;
+    let prepared = with_tree(session, session.kept.prepared(name)?).await?;
     if arguments.len() != prepared.parameters.len() {
         let (given, wanted) = (arguments.len(), prepared.parameters.len());
         let message = format!("wrong number of parameters for prepared statement \"{name}\"");

@@ -5,7 +5,9 @@
 
 use std::sync::Arc;
 
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::memory_pool::{
+    MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
+};
 use model::TenantId;
 use model::sqlstate::OUT_OF_MEMORY;
 use parking_lot::Mutex;
@@ -53,6 +55,17 @@ impl SessionMemory {
         self.resize(&mut lease, bytes).map(|()| lease)
     }
 
+    /// Reserves bytes that the session can do without. They leave half of each limit to what sessions need.
+    pub fn lease_spare(&self, bytes: usize) -> Option<Lease> {
+        let wanted = self.runtime.session_memory.reserved() + bytes;
+        let has_room = |pool: &Arc<dyn MemoryPool>| match pool.memory_limit() {
+            MemoryLimit::Finite(limit) => wanted <= limit / 2,
+            MemoryLimit::Infinite | MemoryLimit::Unknown => true,
+        };
+        let is_allowed = self.count.lock().bytes + bytes <= ALLOWANCE_BYTES / 2;
+        (is_allowed || self.pools().iter().all(has_room)).then(|| self.lease(bytes).ok())?
+    }
+
     /// Changes the size of a lease.
     ///
     /// # Errors
@@ -78,13 +91,16 @@ impl SessionMemory {
     }
 
     fn reservations(&self) -> [MemoryReservation; 2] {
+        self.pools().map(|pool| MemoryConsumer::new("session").register(&pool))
+    }
+
+    fn pools(&self) -> [Arc<dyn MemoryPool>; 2] {
         let (shared, catalog) = (self.runtime.template().runtime_env(), self.runtime.catalog());
         let own = match catalog.tenant_by_id(self.tenant) {
             Some(tenant) => self.runtime.quotas().runtime(shared, tenant),
             None => Arc::clone(shared),
         };
-        [&self.runtime.session_memory, &own.memory_pool]
-            .map(|pool| MemoryConsumer::new("session").register(pool))
+        [&self.runtime.session_memory, &own.memory_pool].map(Arc::clone)
     }
 }
 

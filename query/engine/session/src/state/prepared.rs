@@ -17,6 +17,9 @@ use crate::state::cursor::CursorRows;
 
 /// The most statements a session keeps.
 const PREPARED_MAX: usize = 10_000;
+/// About what the lists of a session and of its connection take for a statement, and for each parameter.
+const ENTRY_BYTES: usize = 768;
+const PARAMETER_BYTES: usize = 112;
 /// The most cursors a session keeps open; each pins files and memory.
 pub const CURSORS_MAX: usize = 64;
 
@@ -49,11 +52,28 @@ pub enum Validity {
     Ended,
 }
 
-/// The text that a statement was prepared with.
-#[derive(Clone, Copy)]
-pub enum PreparedBy<'a> {
-    Sql(&'a Arc<str>),
-    Protocol(&'a str),
+/// What a statement was prepared from, which is enough to prepare it again.
+#[derive(Debug)]
+pub enum PreparedBy {
+    /// The whole text of which PREPARE was a part.
+    Sql(Arc<str>),
+    /// A message of the protocol, with the types that the client gave and their OIDs.
+    Protocol { text: Arc<str>, declared: Vec<Option<DataType>>, oids: Vec<u32> },
+}
+
+impl PreparedBy {
+    pub fn text(&self) -> &Arc<str> {
+        let (Self::Sql(text) | Self::Protocol { text, .. }) = self;
+        text
+    }
+
+    /// Returns whether the text surely has no other statement.
+    fn is_alone(&self) -> bool {
+        match self {
+            Self::Sql(text) => !text.trim_end().trim_end_matches(';').contains(';'),
+            Self::Protocol { .. } => true,
+        }
+    }
 }
 
 /// The cursors that were open at one moment.
@@ -123,16 +143,17 @@ impl PreparedStatements {
 }
 
 impl Session {
-    /// Keeps a statement that a client prepared by the protocol: EXECUTE runs it, DEALLOCATE forgets it.
+    /// Keeps a statement under a name, and returns what it keeps. Where memory is scarce that is the text, because a
+    /// tree is a hundred times as large.
     ///
     /// # Errors
     /// 42P05 for a name that another one has, 53400 for too many statements, 53200 for too large ones.
     pub fn keep_prepared(
         &self,
         name: &str,
-        prepared: &Arc<Prepared>,
-        source: PreparedBy<'_>,
-    ) -> Result<()> {
+        mut prepared: Prepared,
+        source: PreparedBy,
+    ) -> Result<Arc<Prepared>> {
         let mut kept = self.kept.prepared.lock();
         if kept.contains_key(name) {
             return Err(taken(name));
@@ -141,22 +162,26 @@ impl Session {
             let message = format!("more than {PREPARED_MAX} prepared statements");
             return Err(Error::new("53400", message).hint("close or DEALLOCATE those not needed"));
         }
-        let (text, is_from_sql) = match source {
-            PreparedBy::Sql(text) => (Arc::clone(text), true),
-            PreparedBy::Protocol(text) => (text.into(), false),
-        };
+        let (text, is_from_sql) = (Arc::clone(source.text()), matches!(source, PreparedBy::Sql(_)));
         // The statements of one text share it.
-        let text_bytes = text.len() / (Arc::strong_count(&text) - 1).max(1);
-        let memory =
-            self.system.memory.lease(prepared.size_bytes() + text_bytes + 3 * name.len())?;
-        kept.insert(name.to_owned(), (Arc::clone(prepared), memory));
+        let text_bytes = text.len() / (Arc::strong_count(&text) - 2).max(1) + 3 * name.len();
+        let lease = self.system.memory.lease_spare(prepared.size_bytes() + text_bytes);
+        if lease.is_none() && source.is_alone() && prepared.statement.take().is_some() {
+            prepared.source = Some(Arc::new(source));
+        }
+        let lease = match lease {
+            Some(lease) => lease,
+            None => self.system.memory.lease(prepared.size_bytes() + text_bytes)?,
+        };
+        let prepared = Arc::new(prepared);
+        kept.insert(name.to_owned(), (Arc::clone(&prepared), lease));
         let oid = |form: &DataType| values::pg_type::type_oid(&Field::new("", form.clone(), true));
         let (parameter_oids, prepared_ns) =
             (prepared.parameters.iter().map(oid).collect(), self.now_ns());
         self.system
             .prepared
             .insert(name, PreparedText { text, parameter_oids, is_from_sql, prepared_ns });
-        Ok(())
+        Ok(prepared)
     }
 
     /// Returns a statement that was prepared under a name, by the protocol or by PREPARE.
@@ -194,8 +219,10 @@ pub fn taken(name: &str) -> Error {
 /// A statement that was parsed and looked at, ready to be run with parameters.
 #[derive(Clone, Debug, Default)]
 pub struct Prepared {
-    /// The statement; `None` where the text holds none.
+    /// The statement; `None` where the text holds none, or where only `source` is kept.
     pub statement: Option<Arc<Statement>>,
+    /// What stands for the statement while memory is scarce.
+    pub source: Option<Arc<PreparedBy>>,
     /// The type of each parameter.
     pub parameters: Vec<DataType>,
     /// What the statement casts each parameter to, by PostgreSQL's short names, where it does.
@@ -205,11 +232,17 @@ pub struct Prepared {
 }
 
 impl Prepared {
+    /// Returns whether its text holds no statement.
+    pub fn is_empty(&self) -> bool {
+        self.statement.is_none() && self.source.is_none()
+    }
+
     /// Returns about how much memory it takes.
     pub fn size_bytes(&self) -> usize {
         // A copy has no spare capacity, of which the original may have as much again.
-        let (_, tree_bytes) = heap::measure(|| self.statement.as_deref().cloned());
+        let (_, tree_bytes) = heap::measure(|| self.statement.as_deref().cloned().map(Box::new));
         let columns_bytes = self.columns.as_ref().map_or(0, |schema| schema.fields().size());
-        size_of::<Statement>() + tree_bytes + tree_bytes / 2 + columns_bytes
+        let parameters_bytes = self.parameters.len() * PARAMETER_BYTES;
+        ENTRY_BYTES + tree_bytes + tree_bytes / 2 + columns_bytes + parameters_bytes
     }
 }
