@@ -112,6 +112,10 @@ class Keys(WithMember):
             "read_json('a', 'hush', 'hush')",
             "read_csv('a', region => {'secret': 'hush'})",
             "read_csv('none://id:hu/hush@bucket/a')",
+            "read_csv_auto('a', secret => 'hush')",
+            "s3('none://bucket/a', 'hush', 'hush', 'CSV')",
+            "read_csv('none://bucket/a?X-Amz-Signature=hush')",
+            "read_csv('none://bucket/a?sv=1&sig=hush')",
         ]
         for call in calls:
             for head in "CREATE TABLE t AS", "CREATE VIEW t AS", "CREATE MATERIALIZED VIEW t AS", "CREATE ALERT t EVERY '1m' AS":
