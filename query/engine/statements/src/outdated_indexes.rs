@@ -68,7 +68,7 @@ impl Task for RebuildTask {
     }
 }
 
-/// Tries once to rebuild each outdated index. Returns a message for each that has duplicates or has failed.
+/// Tries once to rebuild each outdated index. Returns a message for each that needs its owner's attention.
 pub(crate) fn rebuild_now(runtime: &Arc<QueryRuntime>) -> BoxFuture<'_, Vec<String>> {
     Box::pin(async move { rebuild_all(runtime, &mut Failures::new()).await })
 }
@@ -103,7 +103,12 @@ async fn rebuild_all(runtime: &Arc<QueryRuntime>, failures: &mut Failures) -> Ve
         let Ok(session) = session_for(runtime, index.database) else { continue };
         let name = [session.database_name(), index.name];
         let (tenant, shown) = (session.tenant_name(), name.join("."));
-        let problem = match rebuild(&session, &name).await {
+        let rebuilt = rebuild(&session, &name).await;
+        if let Some(notice) = session.take_notices().pop().filter(|_| rebuilt.is_ok()) {
+            tracing::warn!(tenant, index = shown, "{}", notice.message);
+            problems.push(notice.message);
+        }
+        let problem = match rebuilt {
             Ok(None) => {
                 tracing::info!(tenant, index = shown, "an index of an earlier version was rebuilt");
                 continue;

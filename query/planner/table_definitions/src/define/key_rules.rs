@@ -56,6 +56,16 @@ impl Draft<'_> {
         for (at, index) in old.definition.indexes.iter().enumerate().filter(|(_, it)| is_meant(it))
         {
             let kept = index.key_rules.as_ref().map(|rules| rules.settings.clone());
+            if kept.is_none()
+                && cause != ReindexCause::Statement
+                && index.expressions().any(|text| may_follow_settings(&old, text))
+            {
+                self.notice(format!(
+                    "index \"{}\" now computes its keys in UTC and with the default styles. If its writers use another \
+                     zone or DateStyle, create it again in such a session",
+                    index.name
+                ));
+            }
             let mut key_rules = self.key_rules(&old, index, kept);
             if let Some(rules) = &mut key_rules {
                 rules.has_duplicates = cause == ReindexCause::UpgradeWithDuplicates;
