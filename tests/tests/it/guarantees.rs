@@ -75,6 +75,11 @@ fn numerics_have_the_digits_of_postgresql() {
 }
 
 #[test]
+fn writes_have_the_effect_of_postgresql_on_every_kind_of_table() {
+    run_script("write_cases.py", &[]);
+}
+
+#[test]
 fn merges_and_changes_within_with_respect_privileges_and_other_writers() {
     run_script("statements.py", &[]);
 }

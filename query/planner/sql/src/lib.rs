@@ -13,6 +13,7 @@
 //! | `normalize`    | queries without their constants: one plan serves all that differ in these |
 //! | `point_query`  | queries that only fetch rows by equal values                              |
 //! | `relations`    | the tables that a statement names, and what WITH hides of them            |
+//! | `assignments`  | the list of SET                                                           |
 //! | `ast`, `visit` | parts of syntax trees, and one walk over them for all visitors            |
 //! | `position`     | where in a text the name is that an error is about                        |
 //! | `early_views`  | the meaning of the views that version 0.1.0 stored                        |
@@ -29,6 +30,7 @@
 //!
 //! Nothing here knows sessions or storage, and nothing waits.
 
+pub mod assignments;
 pub mod ast;
 pub mod column_names;
 pub mod compound;

@@ -13,7 +13,6 @@ mod keyless;
 pub mod published;
 mod whole;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use cluster::{ChangeLock, RowChange, ScanRequest, SeriesFilter, UncommittedChange};
@@ -43,8 +42,7 @@ use crate::state::transaction::checks::{Check, Expected, Matched, Reading, Readi
 use crate::state::transaction::held::{deletes, writes};
 use crate::write::change::changed::{Assignments, Changed};
 use crate::write::change::downsampled::History;
-use crate::write::change::whole::stored_part;
-use crate::write::hypertable::{check_updated, has_row_constraints};
+use crate::write::hypertable::has_row_constraints;
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX, convert, in_column};
 use crate::write::ordinary::atomically;
 use crate::write::points::Target;
@@ -72,9 +70,10 @@ pub fn change<'a>(
         if let Statement::Update(update) = statement
             && session.held().is_none()
             && let Ok(changed) = session.update_target(update)
-            && has_row_constraints(&changed.table)
+            && (has_row_constraints(&changed.table)
+                || changed.assignments(update).is_ok_and(|all| all.has_time))
         {
-            // Constraints are checked within a transaction.
+            // A transaction checks constraints, and locks the times that rows move to.
             let work = || -> BoxFuture<'a, _> { Box::pin(session.hold_change(statement, params)) };
             return atomically(session, changed.database.id, work).await;
         }
@@ -279,20 +278,14 @@ impl Session {
         assignments: Option<&'a Assignments>,
         params: &'a [ScalarValue],
     ) -> BoxFuture<'a, Result<Computed>> {
-        match assignments {
-            _ if changed.table.keyless => {
-                Box::pin(self.change_keyless(changed, assignments, params))
-            }
-            Some(assignments) if assignments.tags => {
-                Box::pin(self.update_tags(changed, assignments, params))
-            }
-            _ if changed.needs_whole_rows()
-                || (assignments.is_some() && has_row_constraints(&changed.table)) =>
-            {
-                Box::pin(self.change_whole_rows(changed, assignments, params))
-            }
-            _ => Box::pin(self.change_by_key(changed, assignments, params)),
+        let reads_more = |all: &Assignments| all.moves() || has_row_constraints(&changed.table);
+        if changed.table.keyless
+            || changed.needs_whole_rows()
+            || assignments.is_some_and(reads_more)
+        {
+            return Box::pin(self.change_whole_rows(changed, assignments, params));
         }
+        Box::pin(self.change_by_key(changed, assignments, params))
     }
 
     async fn change_by_key(
@@ -309,88 +302,6 @@ impl Session {
         let changes_of = if assignments.is_some() { writes } else { deletes };
         let changes = changes_of(changed.database.id, points);
         Ok(Computed { changes, rows: ChangedRows::counted(count), matched: Matched::Named })
-    }
-
-    /// Moves rows to other series: all their fields are read, written under the new tags and deleted
-    /// under the old ones. Refused where a row would meet another.
-    async fn update_tags(
-        self: &Arc<Self>,
-        changed: &Changed<'_>,
-        assignments: &Assignments,
-        params: &[ScalarValue],
-    ) -> Result<Computed> {
-        if !changed.others.is_empty() {
-            let hint = "write the condition as WHERE … IN (SELECT …)";
-            return Err(Error::unsupported("UPDATE of tags with FROM").hint(hint));
-        }
-        let assigned: HashSet<&str> =
-            assignments.all.iter().map(|(name, _)| name.as_str()).collect();
-        let names = changed.columns();
-        let (target, key) = (changed.target(&names)?, changed.key_target()?);
-        // One query for both, so that the rows correspond one to one.
-        let mut columns = names.clone();
-        columns.extend(changed.key());
-        let read = changed.rows_as(&columns, assignments, names.len());
-        let mut stream = coalesce_batches(planning::query(self, &read, params).await?);
-        let (mut rows, mut moves) = (0, Vec::new());
-        while let Some(batch) = stream.next().await {
-            let batch = batch?;
-            rows += batch.num_rows();
-            if rows > SELECTED_ROWS_MAX {
-                return Err(too_many("UPDATE of tags"));
-            }
-            let (moved, old) = batch.columns().split_at(names.len());
-            let mut moved = target.points(&converted(&target, moved)?, i64::MIN)?;
-            for points in &mut moved {
-                stored_part(changed, points, &assigned)?;
-            }
-            moves.extend(key.points(&converted(&key, old)?, i64::MIN)?.into_iter().zip(moved));
-        }
-        self.check_free(changed, &moves).await?;
-        let (old, moved): (Vec<Points>, Vec<Points>) = moves.into_iter().unzip();
-        check_updated(self, &changed.table, Some(assignments), &moved).await?;
-        let (count, returned) = (rows as u64, self.returned_rows(changed, &moved, params).await?);
-        // All deletes come first: a row may move to where another one was.
-        let changes =
-            [deletes(changed.database.id, old), writes(changed.database.id, moved)].concat();
-        Ok(Computed {
-            changes,
-            rows: ChangedRows { count, returned },
-            matched: Matched::Count(count),
-        })
-    }
-
-    /// Refuses moves to where a row is that is not itself moved away, or where two rows would meet.
-    async fn check_free(
-        self: &Arc<Self>,
-        changed: &Changed<'_>,
-        moves: &[(Points, Points)],
-    ) -> Result<()> {
-        let mut left: HashSet<(&[u8], i64)> = HashSet::new();
-        let mut wanted: HashSet<(&[u8], i64)> = HashSet::new();
-        let conflict = || {
-            let message =
-                format!("a row of \"{}\" has these tags and this time", changed.table.name);
-            Error::new("23505", message).hint("rows are identified by their tags and their time")
-        };
-        for (old, moved) in moves {
-            left.extend(keys(old));
-            for key in keys(moved) {
-                if !wanted.insert(key) {
-                    return Err(conflict());
-                }
-            }
-        }
-        if wanted.is_empty() {
-            return Ok(());
-        }
-        let all = Changed { selection: None, ..changed.clone() };
-        let (_, present) = self.read(&all.rows(&all.key()), &all.key_target()?, &[]).await?;
-        let mut present = present.iter().flat_map(keys);
-        if present.any(|key| wanted.contains(&key) && !left.contains(&key)) {
-            return Err(conflict());
-        }
-        Ok(())
     }
 
     /// Runs a TRUNCATE: all tables are there before the first is emptied.

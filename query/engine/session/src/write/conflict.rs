@@ -358,6 +358,10 @@ impl Session {
         let assignments = Assignments::of(&target.table, &update.assignments, |name, value| {
             is_excluded(value, name)
         })?;
+        if assignments.moves() {
+            let error = Error::unsupported("ON CONFLICT DO UPDATE of the time or of a tag");
+            return Err(error.hint("change them by UPDATE"));
+        }
         let values: Vec<&ast::Expr> = assignments.all.iter().map(|(_, value)| value).collect();
         let relations =
             [(insertion.name.clone(), there.clone()), (ast::Ident::new(EXCLUDED), excluded)];

@@ -26,6 +26,7 @@ use model::schema::TIME_ZONE;
 use model::{Column, ColumnKind, TableSchema};
 use ordinary_tables::write::hypertable::assigned;
 use runtime::database::row_changes::points_bytes;
+use sql::assignments::is_default;
 use sql::ast::{cast_to, quoted};
 use values::declared;
 use values::error::{Error, Result};
@@ -378,11 +379,6 @@ fn of_wall(wall_ns: Option<i64>, target: &Target) -> Result<Cell<'static>> {
     let wall = wall_ns.map(|ns| DateTime::from_timestamp_nanos(ns).naive_utc());
     let instant = wall.and_then(|wall| target.intake.zone.instant(&wall));
     instant.map(Cell::Time).ok_or_else(|| Error::new("22008", "timestamp out of range"))
-}
-
-fn is_default(expression: &ast::Expr) -> bool {
-    matches!(expression, ast::Expr::Identifier(name)
-        if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
 }
 
 /// Puts the defaults of columns into the place of DEFAULT.

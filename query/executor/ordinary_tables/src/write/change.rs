@@ -13,9 +13,9 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor, VisitorMut};
 use model::ordinary::ColumnDefault;
-use sql::ast::{STORED, quoted, select_from_all, table_as, template};
+use sql::assignments::{is_default, pairs};
+use sql::ast::{STORED, quoted, select_from_all, table_as};
 use sql::parameters::with_types;
-use sql::parser::elements::whole_columns;
 use sql::parser::fold;
 use sql::statement::Statement;
 use sql::visit::visit_mut;
@@ -25,7 +25,7 @@ use crate::STORED_SCHEMA;
 use crate::row::{StoredRow, stored_rows};
 use crate::write::assign::assign;
 use crate::write::by_key::KeyCondition;
-use crate::write::given::{Given, is_default};
+use crate::write::given::Given;
 use crate::write::returning::{PlainColumns, numbered_items};
 use crate::write::triggers::changed_meanwhile;
 use crate::write::violations::generated_always;
@@ -75,38 +75,24 @@ impl Assignments {
 
     pub(super) fn of(table: &Table<'_>, assignments: &[ast::Assignment]) -> Result<Self> {
         let mut all: Vec<(usize, Expr)> = Vec::new();
-        for ast::Assignment { target, value } in whole_columns(assignments)?.iter() {
-            let (names, values) = match target {
-                ast::AssignmentTarget::ColumnName(name) => {
-                    (std::slice::from_ref(name), vec![value.clone()])
-                }
-                ast::AssignmentTarget::Tuple(names) => {
-                    (names.as_slice(), row_values(value, names.len())?)
-                }
-            };
-            for (name, value) in names.iter().zip(values) {
-                let at = table.column(&table.column_name(name)?)?;
-                let column = &table.definition.columns[at];
-                if all.iter().any(|(other, _)| *other == at) {
-                    return Err(Error::syntax(format!(
-                        "multiple assignments to same column \"{}\"",
-                        column.name
-                    )));
-                }
-                if matches!(
-                    column.default,
-                    Some(
-                        ColumnDefault::Identity { is_always: true, .. }
-                            | ColumnDefault::Generated(_)
-                    )
-                ) && !is_default(&value)
-                {
-                    let message =
-                        format!("column \"{}\" can only be updated to DEFAULT", column.name);
-                    return Err(generated_always(column, message));
-                }
-                all.push((at, value));
+        for (name, value) in pairs(assignments)? {
+            let at = table.column(&table.column_name(&name)?)?;
+            let column = &table.definition.columns[at];
+            if all.iter().any(|(other, _)| *other == at) {
+                return Err(Error::syntax(format!(
+                    "multiple assignments to same column \"{}\"",
+                    column.name
+                )));
             }
+            if matches!(
+                column.default,
+                Some(ColumnDefault::Identity { is_always: true, .. } | ColumnDefault::Generated(_))
+            ) && !is_default(&value)
+            {
+                let message = format!("column \"{}\" can only be updated to DEFAULT", column.name);
+                return Err(generated_always(column, message));
+            }
+            all.push((at, value));
         }
         Ok(Self(all))
     }
@@ -497,63 +483,4 @@ pub(super) fn divided(found: &RecordBatch, names: Vec<ast::Ident>) -> Result<Vec
     let positions: Vec<usize> = (0..found.num_columns()).collect();
     let parts = positions.split(|at| schema.field(*at).name().starts_with(DIVIDER)).skip(1);
     names.into_iter().zip(parts).map(|(name, part)| Ok((name, found.project(part)?))).collect()
-}
-
-/// Returns the values of `SET (a, b) = …`.
-fn row_values(row: &Expr, count: usize) -> Result<Vec<Expr>> {
-    let values = match row {
-        Expr::Tuple(values) => values.clone(),
-        Expr::Function(ast::Function {
-            name, args: ast::FunctionArguments::List(list), ..
-        }) if name.to_string().eq_ignore_ascii_case("row") => {
-            list.args.iter().filter_map(sql::ast::plain).cloned().collect()
-        }
-        Expr::Subquery(query) => (0..count).map(|at| column_of(query, at, count)).collect(),
-        _ => {
-            let message =
-                "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
-            return Err(Error::new("0A000", message));
-        }
-    };
-    let width = match row {
-        Expr::Subquery(query) => width_of(query).unwrap_or(count),
-        _ => values.len(),
-    };
-    if width != count {
-        return Err(Error::syntax("number of columns does not match number of values"));
-    }
-    Ok(values)
-}
-
-/// Returns the number of a query's columns, if its text tells.
-fn width_of(query: &ast::Query) -> Option<usize> {
-    let items = &query.body.as_select()?.projection;
-    let is_one = |item: &SelectItem| {
-        matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. })
-    };
-    items.iter().all(is_one).then_some(items.len())
-}
-
-/// Returns one column of a subquery as a subquery of its own.
-fn column_of(query: &ast::Query, at: usize, count: usize) -> Expr {
-    let name = |at: usize| quoted(&format!("?{at}?"));
-    let columns = (0..count).map(|at| ast::TableAliasColumnDef { name: name(at), data_type: None });
-    let alias = ast::TableAlias {
-        explicit: true,
-        name: quoted("?row?"),
-        columns: columns.collect(),
-        at: None,
-    };
-    let relation = TableFactor::Derived {
-        lateral: false,
-        subquery: Box::new(query.clone()),
-        alias: Some(alias),
-        sample: None,
-    };
-    let mut outer = template();
-    if let ast::SetExpr::Select(select) = outer.body.as_mut() {
-        select.projection = vec![SelectItem::UnnamedExpr(Expr::Identifier(name(at)))];
-        select.from = vec![ast::TableWithJoins { relation, joins: Vec::new() }];
-    }
-    Expr::Subquery(Box::new(outer))
 }

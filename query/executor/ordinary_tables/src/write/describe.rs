@@ -11,6 +11,7 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::TableSchema;
 use model::ordinary::ColumnType;
+use sql::assignments::is_default;
 use sql::ast::{of_query, quoted, select_from_all, table_as};
 use sql::parameters::{declared_by_place, places};
 use sql::statement::Statement;
@@ -21,7 +22,6 @@ use values::types::NUMERIC;
 
 use crate::write::change::{Assignments, Change};
 use crate::write::conflict::EXCLUDED;
-use crate::write::given::is_default;
 use crate::write::insert::Insert;
 use crate::write::merge::{Action, Merge};
 use crate::write::returning::{PlainColumns, numbered_items};

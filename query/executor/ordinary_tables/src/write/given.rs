@@ -12,6 +12,7 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn};
 use model::schema::TIME_ZONE;
+use sql::assignments::is_default;
 use sql::ast::{element_type, literal_text};
 use sql::written::read_expression;
 use values::error::{Error, Result};
@@ -235,12 +236,6 @@ impl Context<'_> {
         let sources: Vec<&dyn Array> = sources.iter().map(AsRef::as_ref).collect();
         Ok(interleave(&sources, &places)?)
     }
-}
-
-/// Returns whether an expression is the keyword DEFAULT.
-pub(super) fn is_default(expression: &Expr) -> bool {
-    matches!(expression, Expr::Identifier(name)
-        if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
 }
 
 /// Returns whether a cast does nothing that the assignment to a column would not do.

@@ -15,6 +15,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr, TableFactor};
 use futures::future::BoxFuture;
 use model::TableSchema;
 use model::routine::Event;
+use sql::assignments::is_default;
 use sql::ast::{STORED, alias_of, quoted, select_from, table_as};
 use sql::parser::merge::{self as parsed, clauses};
 use sql::statement::Statement;
@@ -26,7 +27,6 @@ use crate::write::change::{
     Assignments, add_names, carried_items, divided, unchanged, unless_outdated,
 };
 use crate::write::compiled::truth_values;
-use crate::write::given::is_default;
 use crate::write::insert::takes_values;
 use crate::write::returning::numbered_items;
 use crate::write::writer::Found;

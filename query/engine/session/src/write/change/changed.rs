@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
-use model::{Column, ColumnKind, DatabaseId, TableSchema};
+use model::{Column, ColumnKind, DatabaseId, TableSchema, TimeRange};
+use sql::assignments::{is_default, pairs};
 use sql::ast::makes_rows;
 use sql::ast::{cast_to, parts, quoted, select_from_all};
-use sql::parser::elements::whole_columns;
-use sql::parser::fold;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use values::time_zone::Zone;
@@ -16,7 +16,7 @@ use crate::state::Session;
 use crate::write::defaults;
 use crate::write::hypertable::{check_assignments, check_generated};
 use crate::write::insert::with_all_digits;
-use crate::write::points::{Target, WriteContext};
+use crate::write::points::{Target, WriteContext, time_value};
 use runtime::access::Object;
 
 /// A table, as a statement that changes rows names it, and which of its rows.
@@ -38,8 +38,8 @@ pub(super) struct Changed<'a> {
 pub struct Assignments {
     /// Column name and the expression assigned to it.
     pub all: Vec<(String, ast::Expr)>,
-    /// Whether tags are among them.
-    pub(super) tags: bool,
+    has_tags: bool,
+    pub(super) has_time: bool,
 }
 
 impl Session {
@@ -90,13 +90,6 @@ impl Session {
             return Err(Error::unsupported("a change of a join"));
         }
         let (database, table) = self.user_table(&parts(name)?)?;
-        // MERGE names each row once.
-        let is_merged = |other: &ast::TableWithJoins| matches!(&other.relation, ast::TableFactor::Table { name, .. } if parts(name).is_ok_and(|name| name[0] == sql::ast::HELD_SCHEMA));
-        if table.keyless && !others.iter().all(is_merged) {
-            let hint = "write the condition as WHERE … IN (SELECT …)";
-            let what = format!("FROM or USING, as table \"{}\" has no key", table.name);
-            return Err(Error::unsupported(what).hint(hint));
-        }
         Ok(Changed { relation, others, selection, returning, database, table, zone: self.zone() })
     }
 }
@@ -170,29 +163,34 @@ impl Changed<'_> {
 
     /// Returns the query of some columns of the rows, those assigned as they will be.
     pub(super) fn rows_with(&self, names: &[String], assignments: &Assignments) -> Statement {
-        self.rows_as(names, assignments, names.len())
+        self.query(self.items(names, assignments, names.len()))
     }
 
-    /// Returns the query of some columns; the first `assigned` as they will be, the others as they are.
-    pub(super) fn rows_as(
+    /// Returns the query of some columns, the first `assigned` as they will be; then of those of the other table that
+    /// RETURNING may read.
+    pub(super) fn rows_beside(
         &self,
         names: &[String],
-        assignments: &Assignments,
+        assignments: Option<&Assignments>,
         assigned: usize,
-    ) -> Statement {
-        let items = self.items(names, assignments, assigned);
-        self.query(items)
+    ) -> Result<Statement> {
+        let mut items = self.items(names, assignments.unwrap_or(&Assignments::default()), assigned);
+        items.extend(self.other_returned()?.map(|other| {
+            let kind = ast::SelectItemQualifiedWildcardKind::ObjectName(vec![other].into());
+            ast::SelectItem::QualifiedWildcard(kind, ast::WildcardAdditionalOptions::default())
+        }));
+        Ok(self.query(items))
     }
 
-    /// Returns the query of all columns of the rows as they will be, then those of the other table.
-    pub(super) fn rows_beside(&self, assignments: &Assignments, other: &ast::Ident) -> Statement {
-        let names = self.columns();
-        let mut items = self.items(&names, assignments, names.len());
-        let other = ast::ObjectName::from(vec![other.clone()]);
-        let kind = ast::SelectItemQualifiedWildcardKind::ObjectName(other);
-        let options = ast::WildcardAdditionalOptions::default();
-        items.push(ast::SelectItem::QualifiedWildcard(kind, options));
-        self.query(items)
+    /// Returns the query of some columns of all rows of some times, and its parameters.
+    pub(super) fn all_within(
+        &self,
+        names: &[String],
+        times: TimeRange,
+    ) -> (Statement, [ScalarValue; 2]) {
+        let within = within_parameters(self.table.time_name());
+        let all = Changed { selection: Some(&within), others: &[], ..self.clone() };
+        (all.rows(names), [times.min, times.max].map(|time| time_value(&self.table, time)))
     }
 
     /// Returns the query of some expressions over the rows.
@@ -229,18 +227,19 @@ impl Assignments {
     /// Reads what SET assigns. Where a key column gets the value that it has, as `keeps` tells, nothing is assigned.
     ///
     /// # Errors
-    /// 42703 for a column that is not there, 42601 for one that is named twice, 0A000 for `time`.
+    /// 42703 for a column that is not there, 42601 for one that is named twice.
     pub fn of(
         table: &TableSchema,
         assignments: &[ast::Assignment],
         keeps: impl Fn(&str, &ast::Expr) -> bool,
     ) -> Result<Self> {
-        let (mut all, mut tags): (Vec<(String, ast::Expr)>, _) = (Vec::new(), false);
-        for (name, value) in pairs(&whole_columns(assignments)?)? {
+        let mut found = Self::default();
+        for (name, value) in &pairs(assignments)? {
+            let name = parts(name)?.pop().unwrap_or_default();
             if matches!(value, ast::Expr::Function(call) if makes_rows(call)) {
                 return Err(Error::unsupported("a function that chooses rows, in UPDATE"));
             }
-            if all.iter().any(|(other, _)| *other == name) {
+            if found.names(&name) {
                 let message = format!("multiple assignments to same column \"{name}\"");
                 return Err(Error::new("42601", message));
             }
@@ -251,49 +250,38 @@ impl Assignments {
             };
             match column.kind {
                 ColumnKind::Time | ColumnKind::Tag if keeps(&name, value) => continue,
-                ColumnKind::Time => {
-                    let hint = "insert the row at its new time and delete the old one";
-                    return Err(Error::unsupported(format!("UPDATE of \"{name}\"")).hint(hint));
-                }
-                ColumnKind::Tag => tags = true,
+                ColumnKind::Time => found.has_time = true,
+                ColumnKind::Tag => found.has_tags = true,
                 ColumnKind::Field(_) => {}
             }
             check_generated(table, &name, is_default(value))?;
-            all.push((name, assigned(value, column)?));
+            found.all.push((name, assigned(value, column)?));
         }
-        let assignments = Self { all, tags };
-        check_assignments(table, &assignments).map(|()| assignments)
+        check_assignments(table, &found).map(|()| found)
+    }
+
+    pub(super) fn names(&self, column: &str) -> bool {
+        self.all.iter().any(|(name, _)| name == column)
+    }
+
+    /// Returns whether rows get another time or series.
+    pub(crate) fn moves(&self) -> bool {
+        self.has_time || self.has_tags
     }
 }
 
-/// Returns columns and what is assigned to each, also by `(a, b) = (1, 2)`.
-fn pairs(assignments: &[ast::Assignment]) -> Result<Vec<(String, &ast::Expr)>> {
-    let column =
-        |name: &ast::ObjectName| -> Result<String> { Ok(parts(name)?.pop().unwrap_or_default()) };
-    let mut all = Vec::with_capacity(assignments.len());
-    for assignment in assignments {
-        match (&assignment.target, &assignment.value) {
-            (ast::AssignmentTarget::ColumnName(name), value) => all.push((column(name)?, value)),
-            (ast::AssignmentTarget::Tuple(names), ast::Expr::Tuple(values)) => {
-                if names.len() != values.len() {
-                    let message = "number of columns does not match number of values";
-                    return Err(Error::syntax(message));
-                }
-                for (name, value) in names.iter().zip(values) {
-                    all.push((column(name)?, value));
-                }
-            }
-            (ast::AssignmentTarget::Tuple(_), _) => {
-                let hint = "assign each column by itself";
-                return Err(Error::unsupported("assignment of a row to columns").hint(hint));
-            }
-        }
+/// Returns `time >= $1 AND time <= $2`.
+fn within_parameters(time: &str) -> ast::Expr {
+    let compared = |op, name: &str| ast::Expr::BinaryOp {
+        left: Box::new(ast::Expr::Identifier(ast::Ident::with_quote('"', time))),
+        op,
+        right: Box::new(ast::Expr::value(ast::Value::Placeholder(name.to_owned()))),
+    };
+    ast::Expr::BinaryOp {
+        left: Box::new(compared(ast::BinaryOperator::GtEq, "$1")),
+        op: ast::BinaryOperator::And,
+        right: Box::new(compared(ast::BinaryOperator::LtEq, "$2")),
     }
-    Ok(all)
-}
-
-fn is_default(value: &ast::Expr) -> bool {
-    matches!(value, ast::Expr::Identifier(name) if name.quote_style.is_none() && fold(name) == "default")
 }
 
 /// Returns what a column is to get: its default for DEFAULT, a parameter in the column's type.

@@ -7,182 +7,109 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use cluster::UncommittedChange;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, TimestampNanosecondArray};
-use datafusion::arrow::compute::{concat, filter};
-use datafusion::arrow::row::{RowConverter, SortField};
-use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast;
+use datafusion::arrow::compute::{concat, filter, interleave_record_batch};
+use datafusion::arrow::row::Row;
 use execution::coalesce::coalesce_batches;
 use futures::StreamExt;
 use model::points::{PointsColumn, SeriesDictionary, array_bytes};
-use model::{ColumnKind, Points, TableId, ValueType};
+use model::{ColumnKind, Points, TableId, TimeRange, ValueType};
 use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
-use crate::state::transaction::checks::Matched;
 use crate::state::transaction::held::{deletes, writes};
-use crate::write::change::changed::{Assignments, Changed};
-use crate::write::change::{Computed, converted, keys, too_many};
-use crate::write::hypertable::check_updated;
+use crate::write::change::changed::Changed;
+use crate::write::change::whole::Matches;
+use crate::write::change::{converted, keys, too_many};
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX};
-use crate::write::points::{Target, time_value};
-use crate::write::returned::ChangedRows;
+use crate::write::points::Target;
 
 /// A command ends with the time at which it has so many bytes of values.
 const COMMAND_BYTES: usize = 4 << 20;
 /// The rows of one time have so many bytes of values at most: the log takes no larger command.
 const TIME_BYTES_MAX: usize = 48 << 20;
 
-/// The rows that match, told apart by all their values, and how often each is there.
-struct Matching {
-    converter: RowConverter,
-    rows: HashMap<Box<[u8]>, usize>,
-    times: BTreeSet<i64>,
-    /// The time and the series of all rows that are deleted or written again.
-    keys: BTreeSet<(i64, Box<[u8]>)>,
-    count: usize,
-    bytes: usize,
-}
-
-impl Session {
-    /// Updates rows, or deletes them where nothing is assigned.
-    pub(super) async fn change_keyless(
-        self: &Arc<Self>,
-        changed: &Changed<'_>,
-        assignments: Option<&Assignments>,
-        params: &[ScalarValue],
-    ) -> Result<Computed> {
-        let names = changed.columns();
-        let target = changed.target(&names)?;
-        let mut matching = Matching::new(&target)?;
-        let is_published = super::published::is_published(self, &changed.table);
-        let (mut written, mut deleted, mut times) = (Vec::new(), Vec::new(), Vec::new());
-        let read = match assignments {
-            None => changed.rows(&names),
-            // One query for both, so that the rows correspond one to one.
-            Some(assignments) => {
-                let columns = [names.as_slice(), &names].concat();
-                changed.rows_as(&columns, assignments, names.len())
-            }
-        };
-        let mut stream = coalesce_batches(planning::query(self, &read, params).await?);
-        while let Some(batch) = stream.next().await {
-            let batch = batch?;
-            let (new, old) = batch.columns().split_at(batch.num_columns() - names.len());
-            let old = converted(&target, old)?;
-            matching.add(&target, &old)?;
-            times.extend_from_slice(times_of(&target, &old)?.values());
-            let old = target.points(&old, i64::MIN)?;
-            for (series, time) in old.iter().flat_map(keys) {
-                matching.keys.insert((time, series.into()));
-            }
-            if is_published || (assignments.is_none() && changed.returning.is_some()) {
-                deleted.extend(old);
-            }
-            if !new.is_empty() {
-                let new = converted(&target, new)?;
-                matching.bytes += new.iter().map(array_bytes).sum::<usize>();
-                written.extend(target.new_points(&new, i64::MIN)?);
-            }
+/// Reads the other rows of the times of those that match.
+///
+/// A join cannot tell how many equal rows it has matched, so it gives them once. Here they get their number back.
+pub(super) async fn staying(
+    session: &Arc<Session>,
+    changed: &Changed<'_>,
+    matches: &mut Matches,
+) -> Result<Vec<Points>> {
+    let (target, converter) = (&matches.identity, matches.converter()?);
+    // For the values of a row: its batch and number, and how many such rows are still to be found.
+    let mut wanted = HashMap::<Box<[u8]>, ((usize, usize), usize)>::new();
+    let (mut times, is_joined) = (BTreeSet::<i64>::new(), !changed.others.is_empty());
+    for (number, batch) in matches.batches.iter().enumerate() {
+        let arrays = matches.identities(batch)?;
+        times.extend(times_of(target, &arrays)?.values());
+        for (at, row) in converter.convert_columns(&arrays)?.iter().enumerate() {
+            let count = &mut wanted.entry(row.data().into()).or_insert(((number, at), 0)).1;
+            *count = if is_joined { usize::MAX } else { *count + 1 };
         }
-        check_updated(self, &changed.table, assignments, &written).await?;
-        let count = matching.count as u64;
-        let changed_rows = if assignments.is_none() { &deleted } else { &written };
-        let returned = self.returned_rows(changed, changed_rows, params).await?;
-        let staying = self.staying(changed, &target, &mut matching).await?;
-        for (series, time) in staying.iter().flat_map(keys) {
-            matching.keys.insert((time, series.into()));
-        }
-        let old_rows = is_published
-            .then(|| together(changed, [deleted, staying.clone()].concat()))
-            .transpose()?;
-        // What stays comes first, as if updated rows were inserted anew.
-        written.splice(0..0, staying);
-        let mut changes = Vec::new();
-        for (old, left) in commands(changed, &matching, written)? {
-            let old = match &old_rows {
-                Some(all) => with_fields(&old, all),
-                None => vec![old],
-            };
-            changes.extend(deletes(changed.database.id, old));
-            changes.extend(writes(changed.database.id, vec![left]));
-        }
-        times.sort_unstable();
-        Ok(Computed {
-            changes,
-            rows: ChangedRows { count, returned },
-            matched: Matched::Times(times),
-        })
     }
-
-    /// Reads the rows of the times concerned that do not match.
-    async fn staying(
-        self: &Arc<Self>,
-        changed: &Changed<'_>,
-        target: &Target,
-        matching: &mut Matching,
-    ) -> Result<Vec<Points>> {
-        let (Some(first), Some(last)) = (matching.times.first(), matching.times.last()) else {
-            return Ok(Vec::new());
-        };
-        let within = within_parameters(changed.table.time_name());
-        let all = Changed { selection: Some(&within), others: &[], ..changed.clone() };
-        let ends = [*first, *last].map(|time| time_value(&changed.table, time));
-        let mut stream =
-            coalesce_batches(planning::query(self, &all.rows(&all.columns()), &ends).await?);
-        let (mut staying, mut rows, mut bytes) = (Vec::new(), 0, 0);
-        while let Some(batch) = stream.next().await {
-            let arrays = converted(target, batch?.columns())?;
-            let time = times_of(target, &arrays)?;
-            let are_concerned = time.values().iter().map(|time| matching.times.contains(time));
-            let are_concerned = BooleanArray::from(are_concerned.collect::<Vec<bool>>());
-            let of_times = filtered(&arrays, &are_concerned)?;
-            let arrays = filtered(&of_times, &matching.others(&of_times)?)?;
-            rows += arrays[0].len();
-            bytes += arrays.iter().map(array_bytes).sum::<usize>();
-            if rows > SELECTED_ROWS_MAX || bytes > SELECTED_BYTES_MAX {
-                return Err(too_many("a change, with all rows of its times,"));
-            }
-            staying.extend(target.points(&arrays, i64::MIN)?);
-        }
-        Ok(staying)
-    }
-}
-
-impl Matching {
-    fn new(target: &Target) -> Result<Self> {
-        let columns = target.columns.iter().map(|column| column.arrow().data_type().clone());
-        let converter = RowConverter::new(columns.map(SortField::new).collect())?;
-        let (rows, times) = (HashMap::new(), BTreeSet::new());
-        Ok(Self { converter, rows, times, keys: BTreeSet::new(), count: 0, bytes: 0 })
-    }
-
-    fn add(&mut self, target: &Target, arrays: &[ArrayRef]) -> Result<()> {
-        self.times.extend(times_of(target, arrays)?.values());
-        for row in &self.converter.convert_columns(arrays)? {
-            self.bytes += row.data().len();
-            self.count += 1;
-            *self.rows.entry(row.data().into()).or_default() += 1;
-        }
-        if self.count > SELECTED_ROWS_MAX || self.bytes > SELECTED_BYTES_MAX {
-            return Err(too_many("a change"));
-        }
-        Ok(())
-    }
-
-    /// Tells which rows are others. Each that matches is found as often as it was there.
-    fn others(&mut self, arrays: &[ArrayRef]) -> Result<BooleanArray> {
-        let rows = self.converter.convert_columns(arrays)?;
-        let are_others = rows.iter().map(|row| match self.rows.get_mut(row.data()) {
-            Some(count) if *count > 0 => {
+    let (Some(&min), Some(&max)) = (times.first(), times.last()) else { return Ok(Vec::new()) };
+    let (query, ends) = changed.all_within(&changed.columns(), TimeRange { min, max });
+    let mut stream = coalesce_batches(planning::query(session, &query, &ends).await?);
+    let (mut staying, mut found, mut rows, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
+    while let Some(batch) = stream.next().await {
+        let arrays = converted(target, batch?.columns())?;
+        let are_concerned =
+            BooleanArray::from_unary(times_of(target, &arrays)?, |time| times.contains(&time));
+        let of_times = filtered(&arrays, &are_concerned)?;
+        let stays = |row: Row<'_>| match wanted.get_mut(row.data()) {
+            Some((place, count)) if *count > 0 => {
                 *count -= 1;
-                false
+                found.extend(is_joined.then_some(*place));
+                Some(false)
             }
-            _ => true,
-        });
-        Ok(BooleanArray::from(are_others.collect::<Vec<bool>>()))
+            _ => Some(true),
+        };
+        let arrays = filtered(
+            &of_times,
+            &converter.convert_columns(&of_times)?.iter().map(stays).collect(),
+        )?;
+        rows += arrays[0].len();
+        bytes += arrays.iter().map(array_bytes).sum::<usize>();
+        if rows > SELECTED_ROWS_MAX || bytes > SELECTED_BYTES_MAX {
+            return Err(too_many("a change, with all rows of its times,"));
+        }
+        staying.extend(target.points(&arrays, i64::MIN)?);
     }
+    if is_joined {
+        let all = interleave_record_batch(&Vec::from_iter(&matches.batches), &found)?;
+        matches.batches = vec![all];
+    }
+    Ok(staying)
+}
+
+/// Returns the changes that leave only the `staying` and the `updated` rows at the times of the `old` ones.
+pub(super) fn replace_times(
+    session: &Session,
+    changed: &Changed<'_>,
+    mut old: Vec<Points>,
+    mut staying: Vec<Points>,
+    updated: Vec<Points>,
+) -> Result<Vec<UncommittedChange>> {
+    old.extend_from_slice(&staying);
+    let places = old.iter().flat_map(keys).map(|(series, time)| (time, series.into())).collect();
+    let is_published = super::published::is_published(session, &changed.table);
+    let old_rows = is_published.then(|| together(changed, old)).transpose()?;
+    // What stays comes first, as if updated rows were inserted anew.
+    staying.extend(updated);
+    let mut changes = Vec::new();
+    for (old, left) in commands(changed, &places, staying)? {
+        let old = match &old_rows {
+            Some(all) => with_fields(&old, all),
+            None => vec![old],
+        };
+        changes.extend(deletes(changed.database.id, old));
+        changes.extend(writes(changed.database.id, vec![left]));
+    }
+    Ok(changes)
 }
 
 fn times_of<'a>(target: &Target, arrays: &'a [ArrayRef]) -> Result<&'a TimestampNanosecondArray> {
@@ -195,24 +122,10 @@ fn filtered(arrays: &[ArrayRef], kept: &BooleanArray) -> Result<Vec<ArrayRef>> {
     Ok(arrays.iter().map(|array| filter(array, kept)).collect::<std::result::Result<_, _>>()?)
 }
 
-/// Returns `time >= $1 AND time <= $2`.
-fn within_parameters(time: &str) -> ast::Expr {
-    let compared = |op, name: &str| ast::Expr::BinaryOp {
-        left: Box::new(ast::Expr::Identifier(ast::Ident::with_quote('"', time))),
-        op,
-        right: Box::new(ast::Expr::value(ast::Value::Placeholder(name.to_owned()))),
-    };
-    ast::Expr::BinaryOp {
-        left: Box::new(compared(ast::BinaryOperator::GtEq, "$1")),
-        op: ast::BinaryOperator::And,
-        right: Box::new(compared(ast::BinaryOperator::LtEq, "$2")),
-    }
-}
-
 /// Returns what is deleted and what is written by each command: the rows of some times, none of which another has.
 fn commands(
     changed: &Changed<'_>,
-    matching: &Matching,
+    places: &BTreeSet<(i64, Box<[u8]>)>,
     written: Vec<Points>,
 ) -> Result<Vec<(Points, Points)>> {
     let written = together(changed, written)?;
@@ -221,8 +134,8 @@ fn commands(
     let mut rest = rows.as_slice();
     let mut commands = Vec::new();
     let (mut old, mut new, mut bytes) = (Vec::new(), Vec::new(), 0);
-    let mut named_keys = matching.keys.iter().peekable();
-    for time in &matching.times {
+    let mut named_keys = places.iter().peekable();
+    while let Some((time, _)) = named_keys.peek().copied() {
         let of_time = rest.partition_point(|row| written.times[*row as usize] <= *time);
         let (of_time, after) = rest.split_at(of_time);
         rest = after;

@@ -1,0 +1,90 @@
+//! Reads the list of SET as one value for each column, for all kinds of tables.
+
+use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor};
+use values::error::{Error, Result};
+
+use crate::ast::{plain, quoted, template};
+use crate::parser::elements::whole_columns;
+
+/// Returns each assigned column with its value.
+///
+/// # Errors
+/// 42601 for a row of another length than its list of columns, 0A000 for one that is no list or subquery.
+pub fn pairs(assignments: &[ast::Assignment]) -> Result<Vec<(ast::ObjectName, Expr)>> {
+    let mut all = Vec::with_capacity(assignments.len());
+    for ast::Assignment { target, value } in whole_columns(assignments)?.into_owned() {
+        match target {
+            ast::AssignmentTarget::ColumnName(name) => all.push((name, value)),
+            ast::AssignmentTarget::Tuple(names) => {
+                let values = row_values(&value, names.len())?;
+                all.extend(names.into_iter().zip(values));
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// Returns whether an expression is the keyword DEFAULT.
+pub fn is_default(value: &Expr) -> bool {
+    matches!(value, Expr::Identifier(name)
+        if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
+}
+
+/// Returns the values of `SET (a, b) = …`.
+fn row_values(row: &Expr, count: usize) -> Result<Vec<Expr>> {
+    let values = match row {
+        Expr::Tuple(values) => values.clone(),
+        Expr::Function(ast::Function {
+            name, args: ast::FunctionArguments::List(list), ..
+        }) if name.to_string().eq_ignore_ascii_case("row") => {
+            list.args.iter().filter_map(plain).cloned().collect()
+        }
+        Expr::Subquery(query) => (0..count).map(|at| column_of(query, at, count)).collect(),
+        _ => {
+            let message =
+                "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
+            return Err(Error::new("0A000", message));
+        }
+    };
+    let width = match row {
+        Expr::Subquery(query) => width_of(query).unwrap_or(count),
+        _ => values.len(),
+    };
+    if width != count {
+        return Err(Error::syntax("number of columns does not match number of values"));
+    }
+    Ok(values)
+}
+
+/// Returns the number of a query's columns, if its text tells.
+fn width_of(query: &ast::Query) -> Option<usize> {
+    let items = &query.body.as_select()?.projection;
+    let is_one = |item: &SelectItem| {
+        matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. })
+    };
+    items.iter().all(is_one).then_some(items.len())
+}
+
+/// Returns one column of a subquery as a subquery of its own.
+fn column_of(query: &ast::Query, at: usize, count: usize) -> Expr {
+    let name = |at: usize| quoted(&format!("?{at}?"));
+    let columns = (0..count).map(|at| ast::TableAliasColumnDef { name: name(at), data_type: None });
+    let alias = ast::TableAlias {
+        explicit: true,
+        name: quoted("?row?"),
+        columns: columns.collect(),
+        at: None,
+    };
+    let relation = TableFactor::Derived {
+        lateral: false,
+        subquery: Box::new(query.clone()),
+        alias: Some(alias),
+        sample: None,
+    };
+    let mut outer = template();
+    if let ast::SetExpr::Select(select) = outer.body.as_mut() {
+        select.projection = vec![SelectItem::UnnamedExpr(Expr::Identifier(name(at)))];
+        select.from = vec![ast::TableWithJoins { relation, joins: Vec::new() }];
+    }
+    Expr::Subquery(Box::new(outer))
+}

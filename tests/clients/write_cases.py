@@ -1,0 +1,90 @@
+"""The statements of write_cases.sql have PostgreSQL's effect on every kind of table: write_cases.py BINARY [NODES]"""
+
+import collections
+import contextlib
+import pathlib
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import servers
+from clusters import Cluster
+from feed_kit import HYPERTABLE, SESSION
+from node import refusal
+
+COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, n bigint, s text DEFAULT 'usual'"
+KEYED, KEYLESS = f"TABLE t ({COLUMNS}, PRIMARY KEY (time, k))", f"TABLE t ({COLUMNS})"
+KINDS = {
+    "series": (KEYED, "USING series"),
+    "keyless": (KEYLESS, "USING series"),
+    "hypertable": (KEYED, HYPERTABLE),
+    "keyless hypertable": (KEYLESS, "WITH (tsdb.hypertable, tsdb.segmentby = 'k')"),
+    "ordinary": (KEYED, "USING heap"),
+    "temporary": (f"TEMPORARY {KEYLESS}", ""),
+}
+ROWS = "('2024-01-01', 'a', 1, 'p'), ('2024-01-01', 'b', 2, 'q'), ('2024-01-02', 'a', 3, NULL), ('2025-06-01', 'c', NULL, 'p')"
+REPEATS = ", ('2024-01-01', 'a', 1, 'p'), ('2024-01-01', 'a', 5, 'r')"
+OTHER = "CREATE TABLE u (k text PRIMARY KEY, n bigint, name text); INSERT INTO u VALUES ('a', 10, 'one'), ('c', 30, 'three')"
+
+
+def effect(db, rows, statement, is_in_block):
+    db.execute(f"TRUNCATE t; INSERT INTO t VALUES {rows}")
+    try:
+        with db.transaction() if is_in_block else contextlib.nullcontext():
+            cursor = db.execute(statement)
+        answer = cursor.statusmessage, cursor.description and collections.Counter(cursor)
+    except psycopg.Error as error:
+        answer = error.sqlstate
+    return answer, collections.Counter(db.execute("SELECT time, k, n, s FROM t"))
+
+
+def differences(own, judge):
+    lines = pathlib.Path(__file__).with_suffix(".sql").read_text().splitlines()
+    for kind, (table, storage) in KINDS.items():
+        judge.execute(f"CREATE {table}")
+        own.execute(f"CREATE {table} {storage}")
+        rows = ROWS if table == KEYED else ROWS + REPEATS
+        for statement, _, refusing in (line.partition(" -- ") for line in lines if not line.startswith("--")):
+            is_refused = kind in refusing.split(", ")
+            wanted = ("0A000", effect(judge, rows, "", False)[1]) if is_refused else effect(judge, rows, statement, False)
+            for is_in_block in False, True:
+                if (got := effect(own, rows, statement, is_in_block)) != wanted:
+                    yield f"{kind}: {statement}\n  wanted {wanted[0]} {wanted[1] - got[1]}\n  got {got[0]} {got[1] - wanted[1]}"
+        for db in own, judge:
+            db.execute("DROP TABLE t")
+
+
+def check_concurrent_moves_lose_no_row(nodes, db):
+    """Four sessions move their rows to one key in a new bucket, which one of them gets."""
+    sessions = [nodes[at % len(nodes)].connect(options=SESSION) for at in range(4)]
+    db.execute(f"CREATE {KEYED} USING series")
+
+    def move(at, year):
+        with contextlib.suppress(psycopg.errors.UniqueViolation, psycopg.errors.SerializationFailure):
+            sessions[at].execute(f"UPDATE t SET time = '{year}-06-01' WHERE time = '{2021 + at}-06-01'")
+
+    for year in range(2010, 2014):
+        db.execute("TRUNCATE t; INSERT INTO t SELECT make_date(2021 + n, 6, 1), 'a', n FROM generate_series(0, 3) AS g(n)")
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(move, range(4), [year] * 4))
+        assert db.execute("SELECT count(*), count(*) FILTER (WHERE time < '2020-01-01') FROM t").fetchone() == (4, 1)
+    db.execute("ALTER DATABASE d SET TTL '36500d'")
+    assert refusal(db, "UPDATE t SET time = time - interval '200 years'") == "22008"
+
+
+def main():
+    with Cluster(sys.argv[1]) as cluster, servers.postgres() as url, psycopg.connect(url, autocommit=True) as judge:
+        nodes = [cluster.add() for _ in range(int(sys.argv[2]) if sys.argv[2:] else 1)]
+        nodes[0].connect().execute(f"CREATE DATABASE d WITH SHARD 2 REPLICA {len(nodes)}")
+        own = nodes[-1].connect(options=SESSION)
+        for db in own, judge:
+            db.prepare_threshold = None
+            db.execute(OTHER)
+        found = dict.fromkeys(differences(own, judge))
+        assert not found, "\n".join(found)
+        check_concurrent_moves_lose_no_row(nodes, own)
+    print("ok")
+
+
+if __name__ == "__main__":
+    main()
