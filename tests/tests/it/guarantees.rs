@@ -75,6 +75,11 @@ fn numerics_have_the_digits_of_postgresql() {
 }
 
 #[test]
+fn each_place_holds_what_a_model_of_the_life_of_data_says() {
+    run_script("life_of_data.py", &["2"]);
+}
+
+#[test]
 fn writes_have_the_effect_of_postgresql_on_every_kind_of_table() {
     run_script("write_cases.py", &[]);
 }
