@@ -1,13 +1,17 @@
 """Cold rows in a store with a key_file: cold_encrypted.py CNOSDB_BINARY [TEST…]"""
 
 import hashlib
+import pathlib
+import shutil
 import sys
+import tarfile
 import unittest
 
 import feed_kit
 from feed_kit import eventually
 from node import refusal, started
 
+FIXTURE = pathlib.Path(__file__).parent / "fixtures/cold-2.tar.gz"
 SETTINGS = "[cold]\nkeep_seconds = 0\n[stores.vault]\nurl = 'FOLDER/vault'\nkey_file = 'FOLDER/keys'"
 OLD_KEY, NEW_KEY = "o" * 32, "n" * 32
 ROWS = 70_000
@@ -19,12 +23,14 @@ class Encrypted(unittest.TestCase):
     def setUp(self):
         self.node = self.enterContext(started(sys.argv[1]))
         (self.node.folder / "settings").write_text(SETTINGS.replace("FOLDER", str(self.node.folder)))
-        self.restart(OLD_KEY)
 
-    def restart(self, *keys):
+    def restart(self, *keys, fixture=None):
         """A start empties the cache."""
         self.node.stop()
         self.node.process.stdout.close()
+        if fixture:
+            shutil.rmtree(self.node.folder / "data")
+            fixture.extractall(self.node.folder)
         (self.node.folder / "keys").write_text("\n".join(keys))
         self.node.start()
         self.db = self.enterContext(self.node.connect())
@@ -32,7 +38,14 @@ class Encrypted(unittest.TestCase):
     def objects(self):
         return sorted(self.node.folder.glob("vault/cold/*/*-*/*"))
 
+    def test_a_stored_base_and_an_index_with_removed_series_are_read(self):
+        with tarfile.open(FIXTURE) as fixture:
+            self.restart(OLD_KEY, fixture=fixture)
+        self.db.execute("INSERT INTO d.m (time, n, s) SELECT to_timestamp(n), n, md5(n::text) FROM generate_series(39, 41) g(n)")
+        self.assertEqual(self.db.execute(QUERY).fetchone(), (12,))
+
     def test_rows_are_read_only_with_their_key_and_only_unchanged(self):
+        self.restart(OLD_KEY)
         self.db.execute("CREATE DATABASE d WITH COLD_AFTER '30d' COLD_STORE 'vault'")
         self.db.execute("CREATE TABLE d.m (n BIGINT, s STRING CODEC(NULL), TAGS(k))")
         self.db.execute(f"INSERT INTO d.m (time, n, s) SELECT to_timestamp(n), n, md5(n::text) FROM generate_series(1, {ROWS}) g(n)")
