@@ -38,6 +38,8 @@ pub(crate) async fn admit(
     rows: ExpiringRows,
     needs_space: bool,
 ) -> Result<Option<String>> {
+    // Without the ledger, only the present readers would learn of it.
+    cluster.enable_formats(Formats::EXPIRY).await;
     let (mut reports, catalog) = (cluster.meta.readers().await?.readers, cluster.catalog());
     reports.retain(|one| one.reader.feeds(&catalog, rows.database));
     for ReaderReport { reader, .. } in reports.iter().filter(|one| is_behind(one, rows)) {
@@ -63,8 +65,10 @@ pub(crate) async fn note_hold(
 ) -> Result<()> {
     let catalog = cluster.catalog();
     let known = catalog.database_by_id(database).and_then(|one| one.expired.hold(table));
-    let may_note = catalog.uses_formats(Formats::EXPIRY) && !catalog.is_read_only();
-    if may_note && known.map(|hold| &hold.reason) != reason.as_ref() {
+    if known.map(|hold| &hold.reason) != reason.as_ref()
+        && !catalog.is_read_only()
+        && cluster.enable_formats(Formats::EXPIRY).await
+    {
         let since_ns = known.map_or_else(|| cluster.clock.now_ns(), |hold| hold.since_ns);
         let hold = reason.map(|reason| ExpiryHold { reason, since_ns });
         cluster.meta.submit(&Command::Expiry(ExpiryCommand::Hold(database, table, hold))).await?;

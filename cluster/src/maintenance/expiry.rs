@@ -6,7 +6,9 @@
 
 use std::collections::HashMap;
 
-use meta::{Bucket, Catalog, Command, Database, ExpiringRows, Expiry, ReplicaSet, Schedule};
+use meta::{
+    Bucket, Catalog, Command, Database, ExpiringRows, Expiry, Formats, ReplicaSet, Schedule,
+};
 use model::time::{DAY_NS, Span};
 use model::windows::{KeptStates, window_of};
 use model::{DatabaseId, TimeRange, VnodeId};
@@ -65,12 +67,12 @@ impl Cluster {
                 }
             }
             tracing::info!(target: LOG_TARGET, %database, bucket = %bucket.id, ?expiry, "bucket expired");
+            let has_ledger = self.catalog().uses_formats(Formats::EXPIRY);
             // Older nodes know only the second. Nothing is downsampled while there may be any.
-            let command =
-                match catalog.has_transactions() || catalog.uses_formats(meta::Formats::EXPIRY) {
-                    true => Command::ExpireBucket { bucket: bucket.id, now },
-                    false => Command::DropBucket { bucket: bucket.id },
-                };
+            let command = match catalog.has_transactions() || has_ledger {
+                true => Command::ExpireBucket { bucket: bucket.id, now },
+                false => Command::DropBucket { bucket: bucket.id },
+            };
             self.meta.submit(&command).await?;
             is_unread |= expiry == Expiry::Drop && self.catalog().bucket(bucket.id).is_some();
         }

@@ -176,10 +176,9 @@ impl<'a> Update<'a> {
     async fn write_keeping(&mut self, mark: ReadMark) -> Result<()> {
         let (runtime, database) =
             (self.source.session.database(), Arc::clone(&self.source.database));
-        let catalog = runtime.catalog();
         if !database.expired.has_keeping_copy
-            && catalog.uses_formats(Formats::EXPIRY)
-            && !catalog.is_read_only()
+            && !runtime.catalog().is_read_only()
+            && runtime.cluster().enable_formats(Formats::EXPIRY).await
         {
             let note = Command::Expiry(ExpiryCommand::NoteKeepingCopy(database.id));
             runtime.meta().submit(&note).await.map_err(storage_error)?;
