@@ -58,7 +58,9 @@ impl StateFunction {
         };
         // Stored numbers have the order of their values; stored texts only tell whether there is one.
         let stored = |has_order: bool| {
-            let Some((stored, _)) = stored_in(&argument) else { return field(&argument) };
+            let Some((stored, _)) = stored_or_widened(&argument, input) else {
+                return field(&argument);
+            };
             field(stored).filter(|(_, value_type)| !has_order || value_type.arrow().is_numeric())
         };
         let number = || {
@@ -67,7 +69,7 @@ impl StateFunction {
             let found = field(cast.map_or(&argument, CastExpr::expr));
             found.filter(|(_, value_type)| value_type.arrow().is_numeric())
         };
-        let declared = stored_in(&argument).map(|(_, declared)| declared);
+        let declared = stored_or_widened(&argument, input).map(|(_, declared)| declared);
         let is_time = column(&argument) == Some(&ScanColumn::Time);
         let is_constant =
             is_value(&argument) && (input.path.is_empty() || arguments[0].is::<Literal>());
@@ -263,6 +265,21 @@ impl StateFunction {
             _ => return Err(Error::internal("a part of the states was not asked for").into()),
         })
     }
+}
+
+/// Returns the stored column of an argument, and the type that it is read in. That may be the
+/// `numeric` in which PostgreSQL sums a `bigint`.
+fn stored_or_widened<'a>(
+    argument: &'a Expression,
+    input: &Input<'_>,
+) -> Option<(&'a Expression, &'a DataType)> {
+    let Some(cast) = argument.downcast_ref::<CastExpr>() else { return stored_in(argument) };
+    let column = input.scan.request().columns.get(cast.expr().downcast_ref::<Column>()?.index())?;
+    let is_exact = matches!(
+        (column, cast.cast_type()),
+        (ScanColumn::Field(_, ValueType::I64), DataType::Decimal128(20.., 0))
+    );
+    is_exact.then_some((cast.expr(), cast.cast_type()))
 }
 
 fn is_value(expr: &Expression) -> bool {
