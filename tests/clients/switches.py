@@ -16,7 +16,7 @@ import brokers
 import psycopg
 import servers
 from clusters import rows
-from feed_kit import SESSION, TABLES, Relay, change, contents, eventually, main
+from feed_kit import SESSION, TABLES, Relay, change, contents, eventually, main, writing
 from log_kit import ARCHIVE, LogTest, archive, one, points
 from pyiceberg.table import StaticTable
 
@@ -259,6 +259,23 @@ class Quick(Plant):
 
 
 class Backlogs(Plant):
+    def test_destinations_that_leave_in_the_midst_of_writes_go_on_through_a_new_column_and_a_rewrite(self):
+        self.begin()
+        self.publish()
+        self.add_standby()
+        with contextlib.ExitStack() as away:
+            with writing(self.pods):
+                first = int(rows(self.db, "SHOW READERS")[0]["cut"])
+                self.wait(lambda: int(rows(self.db, "SHOW READERS")[0]["cut"]) > first + 12)
+                away.enter_context(self.destinations_away())
+            for db in self.pg, self.db:
+                db.execute("ALTER TABLE plain ADD extra int")
+                db.execute("ALTER TABLE hyper ALTER n TYPE bigint USING n + 0")
+            self.change()
+            self.assertEqual(self.switch(), "")
+        self.assert_arrives()
+        self.assertEqual(self.shown()["gaps"], "0")
+
     def test_unsent_rows_arrive_after_a_switch_although_they_expired_before_the_standby_began(self):
         self.begin()
         archive(self.db)
