@@ -32,12 +32,15 @@ class Rejects(Servers):
     def count(self):
         return self.cloud.execute("SELECT count(*) FROM cnosdb_changes_rejects").fetchone()[0]
 
-    def test_rejects_undo_no_later_write_or_delete(self):
+    def test_rejects_undo_no_later_write_or_delete_through_renames_and_rewrites(self):
         create_tables(self.db)
         self.refuse(CHECKED, "n % 3 = 0")
         for seed in range(3):
             change(self.db, seed, 20)
             self.drain()
+            action = ["RENAME k TO renamed", "RENAME renamed TO k", "ALTER n TYPE bigint USING n + 0"][seed]
+            for table in CHECKED if seed == 2 else ["hyper", "plain"]:
+                self.cloud.execute(f"ALTER TABLE {table} {action}")
         self.assertNotEqual(contents(self.cloud, TABLES, COLUMNS), contents(self.db, TABLES, COLUMNS))
         self.accept(CHECKED)
         self.assert_arrives()

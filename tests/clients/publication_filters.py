@@ -44,6 +44,14 @@ class Filters(Publisher):
         self.db.execute("ALTER PUBLICATION p SET TABLE t (time, k) WHERE (m < 3)")
         self.assert_has("t", "time, k", "m < 3")
 
+    def test_an_update_arrives_although_the_tested_field_has_expired_since(self):
+        self.both("CREATE TABLE t (time timestamptz, k int, v int, w int, PRIMARY KEY (time, k))", HYPERTABLE)
+        self.db.execute("INSERT INTO t VALUES ('2024-01-01', 1, 1, 0), ('2024-01-01', 2, 0, 0)")
+        self.subscribe("FOR TABLE t WHERE (v > 0)")
+        with self.paused():
+            self.run_in_cuts("UPDATE t SET w = 7", "SELECT drop_chunks('t', older_than => INTERVAL '1 day')")
+        self.wait(lambda: self.pg.execute("SELECT k, w FROM t").fetchall(), [(1, 7)])
+
     def test_definitions_are_shown_and_refused_as_in_postgresql(self):
         self.both("CREATE TABLE a (id int PRIMARY KEY, n int, s text, g int GENERATED ALWAYS AS (n + 1) STORED)")
         self.both("CREATE FUNCTION own(int) RETURNS bool LANGUAGE sql IMMUTABLE AS 'SELECT true'")

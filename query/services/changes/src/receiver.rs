@@ -164,7 +164,7 @@ async fn apply_whole<'a>(
 async fn apply_parts(destination: &Destination<'_>, steps: &[Step], body: &Body) -> Result<u64> {
     let (session, mut count, mut rejects) = (destination.session, 0, Vec::new());
     let (sender, history) =
-        (&body.sender.name, TableHistory::of(&body.tables, &destination.sent.name));
+        (&body.sender.name, TableHistory::of(session, &body.tables, &destination.sent.name));
     // An older node would receive later changes without a look at the rejects.
     let can_track =
         session.database().cluster().enable_formats(meta::Formats::TRACKED_REJECTS).await;

@@ -37,8 +37,10 @@ const SAVEPOINT: &str = "reject";
 // FORMAT: docs/formats/feeds.md, v1
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tracking {
-    /// The values of the row's key that are not NULL.
-    pub key: BTreeMap<String, String>,
+    /// The values of the row's key that are not NULL, by the id of their column.
+    pub key: BTreeMap<u32, String>,
+    /// Those ids, by the names in the message.
+    pub ids: BTreeMap<String, u32>,
     /// The fields that no later change has written; `None` for a delete.
     pub fields: Option<BTreeSet<String>>,
     /// The other fields of the row.
@@ -57,6 +59,7 @@ struct Reject {
     /// `rejected_at`, `position`, `message`, `place` and `tracking`, to put it back.
     stored: Vec<String>,
     is_delete: bool,
+    key_ids: BTreeMap<String, u32>,
     names: Vec<String>,
     values: Vec<Option<String>>,
 }
@@ -93,6 +96,17 @@ pub async fn start_tracking(session: &Arc<Session>) -> Result<()> {
         on_rejects(session, "CREATE INDEX ON {0} (topic, place)", &[]).await?;
     }
     Ok(())
+}
+
+/// Returns the id of each column of a table in the session's database.
+pub fn column_ids(session: &Session, table: &str) -> BTreeMap<String, u32> {
+    let Some(table) = session.relation_named(&[session.database_name(), table.to_owned()]) else {
+        return BTreeMap::new();
+    };
+    match table.definition() {
+        Some(it) => it.columns.iter().map(|one| (one.name.clone(), one.id.0)).collect(),
+        None => table.columns.iter().map(|one| (one.name.clone(), one.id.0)).collect(),
+    }
 }
 
 /// Runs a statement in which `{0}` is the table of rejects, and the values follow.
@@ -233,7 +247,9 @@ impl Backlog<'_> {
         let mut rejects: Vec<_> =
             on_rejects(session, take, &[condition]).await?.into_iter().map(Reject::read).collect();
         rejects.sort_by(|a, b| a.stored.first().cmp(&b.stored.first()));
-        let alike = |a: &Reject, b: &Reject| (a.is_delete, &a.names) == (b.is_delete, &b.names);
+        let alike = |a: &Reject, b: &Reject| {
+            (a.is_delete, &a.names, &a.key_ids) == (b.is_delete, &b.names, &b.key_ids)
+        };
         let (mut left, mut refused) = (rejects.chunk_by(alike).rev().collect::<Vec<_>>(), 0);
         while let Some(part) = left.pop() {
             match (attempt(session, SAVEPOINT, self.store(part).boxed()).await?, part) {
@@ -261,10 +277,11 @@ impl Backlog<'_> {
         let Some(table) = session.relation_named(&name) else {
             return Err(Error::new(sqlstate::UNDEFINED_OBJECT, missing_table(self.table).message));
         };
+        let present = first.present_names(&column_ids(session, self.table))?;
         let generated = |name: &str| table.definition()?.column(name)?.1.generated();
         let mut places: Vec<usize> = (0..first.names.len()).collect();
-        places.retain(|at| first.is_delete || generated(&first.names[*at]).is_none());
-        let names: Vec<_> = places.iter().map(|at| first.names[*at].clone()).collect();
+        places.retain(|at| first.is_delete || generated(&present[*at]).is_none());
+        let names: Vec<_> = places.iter().map(|at| present[*at].clone()).collect();
         let name = Fragment::dotted(name);
         for part in rejects.chunks(VALUES_MAX.div_ceil(first.names.len())) {
             let row = |one: &Reject| places.iter().map(|at| one.values[*at].clone()).collect();
@@ -308,7 +325,9 @@ impl Reject {
             Ok(Message::Delete(key)) => (true, key),
             Err(_) => (false, BTreeMap::new()),
         };
-        if let Ok(Tracking { replaced, .. }) = serde_json::from_str(tracking) {
+        let mut key_ids = BTreeMap::new();
+        if let Ok(Tracking { replaced, ids, .. }) = serde_json::from_str(tracking) {
+            key_ids = ids;
             row.retain(|name, _| !replaced.contains(name));
         }
         let text = |value| match value {
@@ -317,7 +336,20 @@ impl Reject {
             other => Some(other.to_string()),
         };
         let (names, values) = row.into_iter().map(|(name, value)| (name, text(value))).unzip();
-        Self { stored, is_delete, names, values }
+        Self { stored, is_delete, key_ids, names, values }
+    }
+
+    /// Returns what its columns are called now. Those of the key may have been renamed.
+    fn present_names(&self, ids: &BTreeMap<String, u32>) -> Result<Vec<String>> {
+        let present = |name: &String| {
+            let Some(id) = self.key_ids.get(name) else { return Ok(name.clone()) };
+            let found = ids.iter().find(|(_, other)| *other == id).map(|(now, _)| now.clone());
+            found.filter(|now| now == name || !ids.contains_key(name)).ok_or_else(|| {
+            let message = format!("column \"{name}\" was replaced, so the reject may be outdated: set its place and tracking to NULL, and use FORCE");
+            Error::new(sqlstate::UNDEFINED_COLUMN, message)
+        })
+        };
+        self.names.iter().map(present).collect()
     }
 }
 

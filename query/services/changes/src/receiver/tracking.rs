@@ -11,7 +11,7 @@ use model::TimeRange;
 use model::series_key::hash_bytes;
 use session::Session;
 use sql::fragment::Fragment;
-use statements::received::rejects::{OUTDATED, Tracking, is_tracked, on_rejects};
+use statements::received::rejects::{OUTDATED, Tracking, column_ids, is_tracked, on_rejects};
 use values::error::Result;
 
 use super::apply::{names, parts, texts_of};
@@ -22,13 +22,15 @@ use crate::shape::TableShape;
 /// The most places that one query asks for.
 const PLACES_MAX: usize = 1_000;
 
-type Key = BTreeMap<String, String>;
+type Key = BTreeMap<u32, String>;
 /// The index of a step, and that of a row in it.
 pub(super) type RowNumber = (usize, usize);
 
 /// The changes of one table in a body.
 pub(super) struct TableHistory<'a> {
     name: &'a str,
+    /// The ids of the columns here, which outlast a rename.
+    ids: BTreeMap<String, u32>,
     steps: Vec<(&'a TableShape, &'a Step)>,
     /// The rows by the hash of their key, once they are needed.
     rows: OnceLock<HashMap<i64, Vec<RowNumber>>>,
@@ -41,16 +43,16 @@ pub(super) async fn outdate_stored(session: &Arc<Session>, tables: &[TableChange
     }
     let names: BTreeSet<&str> = tables.iter().map(|one| one.shape.name.as_str()).collect();
     for name in names {
-        TableHistory::of(tables, name).outdate_stored(session).await?;
+        TableHistory::of(session, tables, name).outdate_stored(session).await?;
     }
     Ok(())
 }
 
 impl<'a> TableHistory<'a> {
-    pub(super) fn of(tables: &'a [TableChanges], name: &'a str) -> Self {
+    pub(super) fn of(session: &Session, tables: &'a [TableChanges], name: &'a str) -> Self {
         let own = tables.iter().filter(|one| one.shape.name == name);
         let steps = own.flat_map(|one| one.steps.iter().map(|step| (&one.shape, step))).collect();
-        Self { name, steps, rows: OnceLock::new() }
+        Self { name, ids: column_ids(session, name), steps, rows: OnceLock::new() }
     }
 
     pub(super) fn index_of(&self, step: &Step) -> usize {
@@ -72,8 +74,13 @@ impl<'a> TableHistory<'a> {
             Step::Delete(keys) if !shape.is_keyless => (keys.slice(number.1, 1), None),
             _ => return Ok((None, None)),
         };
-        let (place, key) = (places(shape, &row)?[0], keys(shape, &row)?.remove(0));
-        let tracking = Tracking { key, fields, replaced: BTreeSet::new() };
+        let (place, key) = (self.places(shape, &row)?[0], self.keys(shape, &row)?.remove(0));
+        let ids = shape
+            .key
+            .iter()
+            .filter_map(|name| Some((name.clone(), *self.ids.get(name)?)))
+            .collect();
+        let tracking = Tracking { key, ids, fields, replaced: BTreeSet::new() };
         let (place, text) = columns(place, self.remainder(place, tracking, Some(number))?);
         Ok((place, Some(text)))
     }
@@ -123,7 +130,7 @@ impl<'a> TableHistory<'a> {
                 (_, Some(rows)) if shape.time().is_some() => {
                     of_rows = of_rows.hull(&time_range(shape, [rows])?)
                 }
-                (_, Some(rows)) => hashes.extend(places(shape, rows)?),
+                (_, Some(rows)) => hashes.extend(self.places(shape, rows)?),
                 (_, None) => {}
             }
         }
@@ -152,7 +159,7 @@ impl<'a> TableHistory<'a> {
         after: Option<RowNumber>,
     ) -> Result<Option<Tracking>> {
         let mut later_steps = self.steps.iter().skip(after.map_or(0, |(step, _)| step));
-        if later_steps.any(|(_, step)| matches!(step, Step::DeleteRange(range) if covers(range, place, &reject.key))) {
+        if later_steps.any(|(_, step)| matches!(step, Step::DeleteRange(range) if self.covers(range, place, &reject.key))) {
             return Ok(None);
         }
         for number in self.rows()?.get(&identity(&reject.key)).into_iter().flatten() {
@@ -180,12 +187,44 @@ impl<'a> TableHistory<'a> {
         }
         let mut all: HashMap<_, Vec<_>> = HashMap::new();
         for (index, (shape, step)) in self.steps.iter().enumerate() {
-            let hashes = step.rows().map(|rows| identities(shape, rows)).transpose()?;
+            let hashes = step.rows().map(|rows| self.identities(shape, rows)).transpose()?;
             for (row, hash) in hashes.into_iter().flatten().enumerate() {
                 all.entry(hash).or_default().push((index, row));
             }
         }
         Ok(self.rows.get_or_init(|| all))
+    }
+
+    fn covers(&self, range: &RangeDelete, place: i64, key: &Key) -> bool {
+        (range.times.is_empty() || range.times.iter().any(|times| times.contains(place)))
+            && range.terms.iter().all(|(name, values)| {
+                values.contains(&self.ids.get(name).and_then(|id| key.get(id)).cloned())
+            })
+    }
+
+    fn keys(&self, shape: &TableShape, rows: &RecordBatch) -> Result<Vec<Key>> {
+        let rows = project(rows, |name| shape.key.contains(name))?;
+        let names = names(&rows);
+        let key = |values: Vec<Option<String>>| {
+            names
+                .iter()
+                .zip(values)
+                .filter_map(|(name, value)| Some((*self.ids.get(name)?, value?)))
+                .collect()
+        };
+        Ok(texts_of(&rows)?.into_iter().map(key).collect())
+    }
+
+    fn identities(&self, shape: &TableShape, rows: &RecordBatch) -> Result<Vec<i64>> {
+        let mut hashes = Vec::with_capacity(rows.num_rows());
+        for part in parts(rows, PLACES_MAX) {
+            hashes.extend(self.keys(shape, &part)?.iter().map(identity));
+        }
+        Ok(hashes)
+    }
+
+    fn places(&self, shape: &TableShape, rows: &RecordBatch) -> Result<Vec<i64>> {
+        if shape.time().is_some() { times(shape, rows) } else { self.identities(shape, rows) }
     }
 }
 
@@ -194,33 +233,7 @@ fn columns(place: i64, tracking: Option<Tracking>) -> (Option<i64>, String) {
         .map_or((None, OUTDATED.to_owned()), |it| (Some(place), serde_json::json!(it).to_string()))
 }
 
-fn covers(range: &RangeDelete, place: i64, key: &Key) -> bool {
-    (range.times.is_empty() || range.times.iter().any(|times| times.contains(place)))
-        && range.terms.iter().all(|(name, values)| values.contains(&key.get(name).cloned()))
-}
-
-fn keys(shape: &TableShape, rows: &RecordBatch) -> Result<Vec<Key>> {
-    let rows = project(rows, |name| shape.key.contains(name))?;
-    let names = names(&rows);
-    let key = |values: Vec<Option<String>>| {
-        names.iter().zip(values).filter_map(|(name, value)| Some((name.clone(), value?))).collect()
-    };
-    Ok(texts_of(&rows)?.into_iter().map(key).collect())
-}
-
 // FORMAT: docs/formats/feeds.md, v1
 fn identity(key: &Key) -> i64 {
     hash_bytes(serde_json::json!(key).to_string().as_bytes()).cast_signed()
-}
-
-fn identities(shape: &TableShape, rows: &RecordBatch) -> Result<Vec<i64>> {
-    let mut hashes = Vec::with_capacity(rows.num_rows());
-    for part in parts(rows, PLACES_MAX) {
-        hashes.extend(keys(shape, &part)?.iter().map(identity));
-    }
-    Ok(hashes)
-}
-
-fn places(shape: &TableShape, rows: &RecordBatch) -> Result<Vec<i64>> {
-    if shape.time().is_some() { times(shape, rows) } else { identities(shape, rows) }
 }

@@ -71,15 +71,14 @@ impl TableParts {
         let tested: Vec<_> = parts.iter().flat_map(|part| part.tested.values()).collect();
         let tests_fields =
             !table.shape.is_keyless && tested.iter().any(|name| !table.shape.key.contains(name));
-        let lacks_fields = tests_fields && rows.operation.deletes() && table.schema.is_series();
+        // The update of a row that has expired since lacks fields too. A subscriber without the row skips both.
+        let is_missing = |name: &&String| {
+            table.shape.column(name).is_some() && rows.batch.column_by_name(name).is_none()
+        };
+        let lacks_fields = tested.iter().any(is_missing)
+            || (tests_fields && rows.operation.deletes() && table.schema.is_series());
         if lacks_fields || parts.iter().any(|part| part.filter.is_none()) {
             return Ok(SentRows { columns, runs: vec![(0, rows.clone())] });
-        }
-        // The row has expired, and with it a field that the filter needs.
-        if tested.iter().any(|name| {
-            table.shape.column(name).is_some() && rows.batch.column_by_name(name).is_none()
-        }) {
-            return Ok(SentRows { columns, runs: Vec::new() });
         }
         let (batch, mut passes) =
             (with_storable_keys(&table.shape, &rows.batch)?, vec![false; rows.len()]);
