@@ -26,7 +26,7 @@ WIDER = {"int": "bigint", "bigint": "float8", "float8": "float8"}
 #: What makes a value too large or too fine for the type before.
 ADDENDS = {"int": 0, "bigint": 5_000_000_000, "float8": 0.5}
 WEIGHTS = {
-    **{"write": 8, "update": 3, "delete": 3, "delete_range": 2, "add_column": 1, "widen": 2, "rewrite": 1},
+    **{"write": 8, "update": 3, "move": 1, "delete": 3, "delete_range": 2, "add_column": 1, "widen": 2, "rewrite": 1},
     **{"drop_chunks": 3, "policy": 1, "undone_ttl": 1, "ttl": 1, "cool": 1},
     **{"outage": 2, "kill": 2, "restore_table": 1, "trial_restore": 1, "switch": 1, "check": 2},
 }
@@ -109,6 +109,13 @@ class Life(random.Random):
         self.run(f"UPDATE {table} SET n = {value} WHERE {condition}")
         self.model.live.update(dict.fromkeys(keys, value))
 
+    def move(self):
+        table, keys, condition = self.some_rows()
+        self.run(f"UPDATE {table} SET time = time + INTERVAL '1000 seconds' WHERE {condition}")
+        moved = {(table, second + 1000): self.model.live[table, second] for _, second in keys}
+        self.model.delete(keys)
+        self.model.live.update(moved)
+
     def delete(self):
         table, keys, condition = self.some_rows()
         self.run(f"DELETE FROM {table} WHERE {condition}")
@@ -128,7 +135,11 @@ class Life(random.Random):
     def widen(self):
         table = self.choice(["hyper", "hyper", "plain"])
         self.types[table] = WIDER[self.types[table]]
-        self.run(f"ALTER TABLE {table} ALTER n TYPE {self.types[table]}")
+        statement = f"ALTER TABLE {table} ALTER n TYPE {self.types[table]}"
+        if self.types[table] == "float8":
+            # It cannot hold every bigint, so the subscription would wait for this.
+            self.places.cloud.db.execute(statement)
+        self.run(statement)
         self.model.copied_again.add(table)
         self.write(table)
 
