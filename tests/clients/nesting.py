@@ -161,6 +161,7 @@ def check_chains_of_earlier_versions(guard):
     with guard.member() as db:
         assert db.execute("SELECT 1" + "|1" * 600).fetchone() == (1,)
         assert len(db.execute("SELECT 1, 1" + " UNION ALL SELECT 1, 1" * 600).fetchall()) == 601
+        assert len(db.execute(f"SELECT (v){' + v' * 130} FROM plain GROUP BY v{' + v' * 130}").fetchall()) == 10
         for link in "|1", "->0", "[0]":
             assert outcome(db, "SELECT ('1')" + link * 30_000) == "54001", link
 

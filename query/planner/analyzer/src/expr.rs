@@ -83,6 +83,9 @@ impl Analyzer<'_> {
 
     /// Analyzes an expression, and counts its levels from the leaves, so that equal texts get equal checkpoints.
     fn with_checkpoints(&mut self, tree: &ast::Expr) -> Result<Typed> {
+        if matches!(tree, ast::Expr::Nested(_)) {
+            return self.among_repeating(tree);
+        }
         let of_siblings = std::mem::take(&mut self.height);
         let value = self.among_repeating(tree);
         let height = self.height + 1;
