@@ -26,9 +26,9 @@ WIDER = {"int": "bigint", "bigint": "float8", "float8": "float8"}
 #: What makes a value too large or too fine for the type before.
 ADDENDS = {"int": 0, "bigint": 5_000_000_000, "float8": 0.5}
 WEIGHTS = {
-    **{"write": 8, "update": 3, "move": 1, "delete": 3, "delete_range": 2, "add_column": 1, "widen": 2, "rewrite": 1},
-    **{"drop_chunks": 3, "policy": 1, "undone_ttl": 1, "ttl": 1, "cool": 1},
-    **{"outage": 2, "kill": 2, "restore_table": 1, "trial_restore": 1, "switch": 1, "check": 2},
+    "write": 8, "update": 3, "move": 1, "delete": 3, "delete_range": 2, "add_column": 1, "widen": 2, "rewrite": 1,
+    "drop_chunks": 3, "policy": 1, "undone_ttl": 1, "ttl": 1, "cool": 1,
+    "outage": 2, "kill": 2, "restore_table": 1, "trial_restore": 1, "switch": 1, "check": 2,
 }
 
 
