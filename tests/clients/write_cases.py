@@ -54,6 +54,30 @@ def differences(own, judge):
             db.execute("DROP TABLE t")
 
 
+def check_equal_rows_get_their_own_random_values(db):
+    db.execute(f"CREATE {KEYLESS} USING series; INSERT INTO t VALUES {ROWS}{REPEATS}")
+    db.execute("UPDATE t SET s = gen_random_uuid()::text FROM u")
+    assert db.execute("SELECT count(*), count(DISTINCT s) FROM t; DROP TABLE t").fetchone() == (6, 6)
+
+
+def check_other_types_of_time(own, judge):
+    for kind in "date", "timestamp", "timestamptz(0)":
+        for db, storage in (own, HYPERTABLE), (judge, ""):
+            db.execute(f"CREATE {KEYED.replace('timestamptz', kind)} {storage}")
+        for statement in "UPDATE t SET time = time + interval '2 days 1.3 s'", "MERGE INTO t USING u ON u.k = t.k WHEN MATCHED THEN DELETE":
+            assert effect(own, ROWS, statement, False) == effect(judge, ROWS, statement, False), (kind, statement)
+        for db in own, judge:
+            db.execute("DROP TABLE t")
+
+
+def check_commit_moves_no_other_row(db, other):
+    db.execute(f"CREATE {KEYED} USING series; INSERT INTO t VALUES {ROWS}")
+    db.execute("BEGIN; UPDATE t SET time = time + interval '1 hour' WHERE n = 1")
+    other.execute("UPDATE t SET n = 3 - n")
+    assert refusal(db, "COMMIT") == "40001"
+    db.execute("DROP TABLE t")
+
+
 def check_concurrent_moves_lose_no_row(nodes, db):
     """Four sessions move their rows to one key in a new bucket, which one of them gets."""
     sessions = [nodes[at % len(nodes)].connect(options=SESSION) for at in range(4)]
@@ -82,6 +106,9 @@ def main():
             db.execute(OTHER)
         found = dict.fromkeys(differences(own, judge))
         assert not found, "\n".join(found)
+        check_equal_rows_get_their_own_random_values(own)
+        check_other_types_of_time(own, judge)
+        check_commit_moves_no_other_row(own, nodes[0].connect(options=SESSION))
         check_concurrent_moves_lose_no_row(nodes, own)
     print("ok")
 

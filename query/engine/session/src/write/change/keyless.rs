@@ -33,22 +33,24 @@ const TIME_BYTES_MAX: usize = 48 << 20;
 
 /// Reads the other rows of the times of those that match.
 ///
-/// A join cannot tell how many equal rows it has matched, so it gives them once. Here they get their number back.
+/// A join gives a row once for each partner, and cannot tell equal rows apart. Here each stored row keeps one match.
 pub(super) async fn staying(
     session: &Arc<Session>,
     changed: &Changed<'_>,
     matches: &mut Matches,
 ) -> Result<Vec<Points>> {
     let (target, converter) = (&matches.identity, matches.converter()?);
-    // For the values of a row: its batch and number, and how many such rows are still to be found.
-    let mut wanted = HashMap::<Box<[u8]>, ((usize, usize), usize)>::new();
+    // For the values of a row, the batch and the number of each match.
+    let mut wanted = HashMap::<Box<[u8]>, Vec<(usize, usize)>>::new();
     let (mut times, is_joined) = (BTreeSet::<i64>::new(), !changed.others.is_empty());
     for (number, batch) in matches.batches.iter().enumerate() {
         let arrays = matches.identities(batch)?;
         times.extend(times_of(target, &arrays)?.values());
         for (at, row) in converter.convert_columns(&arrays)?.iter().enumerate() {
-            let count = &mut wanted.entry(row.data().into()).or_insert(((number, at), 0)).1;
-            *count = if is_joined { usize::MAX } else { *count + 1 };
+            wanted
+                .entry(row.data().into())
+                .or_insert_with(|| Vec::with_capacity(1))
+                .push((number, at));
         }
     }
     let (Some(&min), Some(&max)) = (times.first(), times.last()) else { return Ok(Vec::new()) };
@@ -60,13 +62,10 @@ pub(super) async fn staying(
         let are_concerned =
             BooleanArray::from_unary(times_of(target, &arrays)?, |time| times.contains(&time));
         let of_times = filtered(&arrays, &are_concerned)?;
-        let stays = |row: Row<'_>| match wanted.get_mut(row.data()) {
-            Some((place, count)) if *count > 0 => {
-                *count -= 1;
-                found.extend(is_joined.then_some(*place));
-                Some(false)
-            }
-            _ => Some(true),
+        let stays = |row: Row<'_>| {
+            let place = wanted.get_mut(row.data()).and_then(Vec::pop);
+            found.extend(place.filter(|_| is_joined));
+            Some(place.is_none())
         };
         let arrays = filtered(
             &of_times,

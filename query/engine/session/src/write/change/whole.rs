@@ -17,6 +17,7 @@ use execution::coalesce::coalesce_batches;
 use futures::TryStreamExt;
 use model::points::array_bytes;
 use model::{Points, TimeRange, sqlstate};
+use ordinary_tables::write::hypertable::assigned;
 use values::error::{Error, Result};
 
 use crate::planning;
@@ -57,10 +58,11 @@ impl Session {
             true => Some(keyless::staying(self, changed, &mut matches).await?),
             false => None,
         };
-        let (old, mut new) = (matches.old()?, matches.left()?);
+        let has_time = assignments.is_some_and(|all| all.has_time);
+        let (old, mut new) = (matches.old()?, matches.left(has_time)?);
         let assigned = new.iter_mut().map(|whole| stored_part(changed, whole, assignments));
         let assigned = assigned.collect::<Result<Vec<Points>>>()?;
-        if assignments.is_some_and(|all| all.has_time) {
+        if has_time {
             new.iter()
                 .try_for_each(|rows| matches.whole.check_alive(&rows.times, self.now_ns()))?;
         }
@@ -75,7 +77,7 @@ impl Session {
         }
         // Deletes come first: a row may move to where another one was.
         let (changes, matched) = match (staying, assignments) {
-            (Some(staying), Some(all)) if all.has_time => {
+            (Some(staying), _) if has_time => {
                 let left = keyless::replace_times(self, changed, old, staying, Vec::new())?;
                 ([left, writes(database, new)].concat(), Matched::Count(count))
             }
@@ -101,7 +103,7 @@ impl Session {
 }
 
 impl Matches {
-    /// Reads the rows. One that several rows of another table choose comes once, as the first of them has it.
+    /// Reads the rows. A key that several rows of another table choose comes once, as the first of them has it.
     async fn read(
         session: &Arc<Session>,
         changed: &Changed<'_>,
@@ -132,7 +134,7 @@ impl Matches {
             if rows > SELECTED_ROWS_MAX || bytes > SELECTED_BYTES_MAX {
                 return Err(too_many("a change"));
             }
-            if !changed.others.is_empty() {
+            if !changed.others.is_empty() && !changed.table.keyless {
                 let identities = converter.convert_columns(&matches.identities(&batch)?)?;
                 let are_new = identities.iter().map(|row| Some(seen.insert(row.data().into())));
                 batch = filter_record_batch(&batch, &are_new.collect::<BooleanArray>())?;
@@ -161,11 +163,17 @@ impl Matches {
         Ok(all)
     }
 
-    /// Returns the whole rows as the statement leaves them.
-    fn left(&self) -> Result<Vec<Points>> {
+    /// Returns the whole rows as the statement leaves them. Only a new time is rounded, because a stored one names its row.
+    fn left(&self, has_new_time: bool) -> Result<Vec<Points>> {
+        let table = &self.whole.table;
+        let time = table.definition().and_then(|own| own.column(table.time_name()));
         let mut all = Vec::new();
         for batch in &self.batches {
-            all.extend(self.whole.points(&converted(&self.whole, batch.columns())?, i64::MIN)?);
+            let mut columns = batch.columns().to_vec();
+            if let Some((at, time)) = time.filter(|_| has_new_time) {
+                columns[at] = assigned(&columns[at], time, &self.whole.intake.zone)?;
+            }
+            all.extend(self.whole.points(&converted(&self.whole, &columns)?, i64::MIN)?);
         }
         Ok(all)
     }

@@ -14,7 +14,7 @@ use execution::storage_error::storage_error;
 use execution::table::context::OpenedScan;
 use futures::TryStreamExt;
 use model::{DatabaseId, Points, TableId, TimeRange};
-use runtime::database::row_changes::{points_of, with_points};
+use runtime::database::row_changes::{is_write, points_of, with_points};
 use sql::statement::Statement;
 use tokio::time::Instant;
 use values::error::{Error, Result};
@@ -275,6 +275,11 @@ fn matched_count(matched: &Matched, changes: &[UncommittedChange]) -> u64 {
     }
 }
 
+fn deleted_keys(changes: &[UncommittedChange]) -> HashSet<(&[u8], i64)> {
+    let deletes = changes.iter().filter(|change| !is_write(change));
+    deletes.filter_map(points_of).flat_map(keys).collect()
+}
+
 /// Returns the new changes of the rows that matched at first; `None` if one of them matches no longer.
 fn of_same_rows(
     new: Computed,
@@ -286,7 +291,9 @@ fn of_same_rows(
         return None;
     }
     if let Matched::Count(_) = matched {
-        return (new.matched == *matched).then_some(new.changes);
+        // Rows that move are known by the places that they leave.
+        let are_same = deleted_keys(old).is_subset(&deleted_keys(&new.changes));
+        return (new.matched == *matched && are_same).then_some(new.changes);
     }
     let named: HashSet<(&[u8], i64)> = old.iter().filter_map(points_of).flat_map(keys).collect();
     let mut kept = Vec::new();

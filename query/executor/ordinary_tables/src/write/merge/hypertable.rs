@@ -7,8 +7,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, AsArray};
-use datafusion::arrow::compute::concat_batches;
-use datafusion::arrow::datatypes::{Schema, TimestampNanosecondType};
+use datafusion::arrow::compute::{cast, concat_batches};
+use datafusion::arrow::datatypes::{DataType, Int64Type, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use model::ColumnKind;
@@ -101,7 +101,8 @@ async fn change(
 ) -> Result<u64> {
     let (table, width) = (merge.table, old.num_columns());
     let times = old.column(table.column(table.schema.time_name())?);
-    let time = |row: &usize| times.as_primitive::<TimestampNanosecondType>().value(*row);
+    let numbers = cast(times, &DataType::Int64)?;
+    let time = |row: &usize| numbers.as_primitive::<Int64Type>().value(*row);
     let (Some(first), Some(last)) =
         ((0..times.len()).min_by_key(time), (0..times.len()).max_by_key(time))
     else {
