@@ -72,6 +72,16 @@ class Rejects(Servers):
         self.accept([])
         self.assertEqual(self.cloud.execute("SELECT n, s FROM m").fetchall(), [(2, "kept")])
 
+    def test_a_truncate_outdates_the_rejects_of_a_table_with_children(self):
+        create_tables(self.db)
+        self.refuse(["plain"], "n <> 2")
+        self.cloud.execute("CREATE TABLE child (time timestamptz, k text, site text, FOREIGN KEY (time, k, site) REFERENCES plain) USING heap")
+        self.db.execute(bulk("plain", 1, 3))
+        self.drain()
+        self.db.execute("TRUNCATE plain; " + bulk("plain", 4, 1))
+        self.accept(["plain"])
+        self.assert_arrives(["plain"])
+
     def test_the_rejects_of_an_earlier_version_need_force(self):
         create_tables(self.db)
         self.refuse(["hyper"], "n < 0")

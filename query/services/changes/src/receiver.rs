@@ -64,8 +64,9 @@ async fn accept(session: &Arc<Session>, bytes: &[u8]) -> Result<Receipt> {
     if Some(body.receipt.serial) != stored.serial.checked_add(1) {
         return Ok(stored);
     }
-    let (mut rejects_count, warnings) =
-        prepare(session, &database, &mut body, &memory).boxed().await?;
+    let Origins { reports: warnings, stored_count, narrowed, .. } =
+        prepare(session, &database, &body.sender.name, &mut body.tables, &memory).boxed().await?;
+    let mut rejects_count = stored_count + warnings.len() as u64;
     let (mut tables, mut deletes) = (Vec::new(), Vec::new());
     for (at, TableChanges { shape, steps }) in body.tables.iter().enumerate() {
         // The steps of an ordinary table have different keys, so foreign keys may choose their order.
@@ -83,7 +84,7 @@ async fn accept(session: &Arc<Session>, bytes: &[u8]) -> Result<Receipt> {
     session.start_holding().await?;
     // At COMMIT nobody could tell which row has violated one.
     run(session, Fragment::sql("SET CONSTRAINTS ALL IMMEDIATE")).await?;
-    tracking::outdate_stored(session, &body.tables).boxed().await?;
+    tracking::outdate_stored(session, &body.tables, &narrowed).boxed().await?;
     let mut tables = apply_whole(session, tables).boxed().await?;
     tables.extend(deletes);
     let mut refused = apply_whole(session, tables).boxed().await?;
@@ -101,27 +102,27 @@ async fn accept(session: &Arc<Session>, bytes: &[u8]) -> Result<Receipt> {
     Ok(Receipt { rejects: stored.rejects + rejects_count, ..body.receipt })
 }
 
-/// Makes a body and the tables here fit each other. Returns the number of warnings, and those that
-/// are to be stored with the body.
-async fn prepare(
-    session: &Arc<Session>,
+/// Makes a body and the tables here fit each other.
+async fn prepare<'a>(
+    session: &'a Arc<Session>,
     database: &Arc<meta::Database>,
-    body: &mut Body,
+    sender: &'a str,
+    tables: &mut Vec<TableChanges>,
     memory: &MemoryReservation,
-) -> Result<(u64, Vec<Reject>)> {
-    let mut origins = Origins::load(session, &body.sender.name, &body.tables).boxed().await?;
-    for mut changes in std::mem::take(&mut body.tables) {
-        origins.prepare(database, &mut changes, &body.tables).boxed().await?;
+) -> Result<Origins<'a>> {
+    let mut origins = Origins::load(session, sender, tables).boxed().await?;
+    for mut changes in std::mem::take(tables) {
+        origins.prepare(database, &mut changes, tables).boxed().await?;
         let TableChanges { shape, mut steps } = changes;
         let destination = Destination::find(session, database, &shape)?;
         let mut guard = CopyGuard { destination, origins: &mut origins, memory };
-        if body.tables.iter().all(|earlier| earlier.shape.name != shape.name) {
+        if tables.iter().all(|earlier| earlier.shape.name != shape.name) {
             guard.spare_rewritten(&mut steps).boxed().await?;
         }
         let steps = guard.resolve(steps).boxed().await?;
-        body.tables.push(TableChanges { shape, steps });
+        tables.push(TableChanges { shape, steps });
     }
-    Ok((origins.stored_count + origins.reports.len() as u64, origins.reports))
+    Ok(origins)
 }
 
 fn refuse_circle(session: &Session, database: &meta::Database, chain: &[u64]) -> Result<()> {

@@ -41,6 +41,8 @@ pub struct Tracking {
     pub key: BTreeMap<u32, String>,
     /// Those ids, by the names in the message.
     pub ids: BTreeMap<String, u32>,
+    /// The hash by which a copy spares this key of an ordinary table.
+    pub sent_hash: Option<u64>,
     /// The fields that no later change has written; `None` for a delete.
     pub fields: Option<BTreeSet<String>>,
     /// The other fields of the row.

@@ -56,7 +56,7 @@ impl CopyGuard<'_, '_> {
 
     /// Narrows the TRUNCATE of an ordinary table to the rows that do not come again, as they do after
     /// a rewrite. These must be the table's first steps in the body.
-    pub(super) async fn spare_rewritten(&self, steps: &mut Vec<Step>) -> Result<()> {
+    pub(super) async fn spare_rewritten(&mut self, steps: &mut Vec<Step>) -> Result<()> {
         let sent = self.destination.sent;
         if let [Step::DeleteRange(range), .., Step::Write(rows)] = steps.as_slice()
             && sent.time().is_none()
@@ -66,6 +66,7 @@ impl CopyGuard<'_, '_> {
             let mut keys = KeySet::first();
             keys.add(key_hashes(sent, rows)?, usize::MAX);
             let deletes = self.deletes_besides(range, &keys).await?;
+            self.origins.narrowed.push((sent.name.clone(), range.clone()));
             steps.splice(..1, deletes);
         }
         Ok(())
@@ -144,7 +145,10 @@ impl CopyGuard<'_, '_> {
         let kept_until_ns =
             if obstacle.is_some() { Some(i64::MAX) } else { self.origins.kept_until_ns(name) };
         let (steps, keeps_rows) = match (&range.spared, kept_until_ns) {
-            (Some(keys), None) => (self.deletes_besides(&range, keys).await?, false),
+            (Some(keys), None) => {
+                self.origins.narrowed.push((name.clone(), range.clone()));
+                (self.deletes_besides(&range, keys).await?, false)
+            }
             (Some(keys), Some(_)) if self.has_same_key_types() => {
                 (Vec::new(), !self.deletes_besides(&range, keys).await?.is_empty())
             }

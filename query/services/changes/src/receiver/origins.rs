@@ -20,7 +20,7 @@ use super::apply::Destination;
 use super::types::{self, SentTypes};
 use super::{run, tables};
 use crate::body::{Step, TableChanges};
-use crate::change::{rename_columns, time_range};
+use crate::change::{RangeDelete, rename_columns, time_range};
 use crate::rejects::{self, Reject};
 use crate::shape::{Origin, TableShape, column_ids, column_names};
 
@@ -43,6 +43,8 @@ pub(super) struct Origins<'a> {
     known: HashMap<String, Entry>,
     /// Why tables may differ from the sender's.
     pub(super) reports: Vec<Reject>,
+    /// The deletes that were narrowed to the stored keys of a table. They reach its rejects too.
+    pub(super) narrowed: Vec<(String, RangeDelete)>,
     /// How many other warnings are stored already.
     pub(super) stored_count: u64,
 }
@@ -72,8 +74,14 @@ impl<'a> Origins<'a> {
         sender: &'a str,
         tables: &[TableChanges],
     ) -> Result<Self> {
-        let mut origins =
-            Self { session, sender, known: HashMap::new(), reports: Vec::new(), stored_count: 0 };
+        let mut origins = Self {
+            session,
+            sender,
+            known: HashMap::new(),
+            reports: Vec::new(),
+            narrowed: Vec::new(),
+            stored_count: 0,
+        };
         if session.relation_named(&[session.database_name(), ORIGINS_TABLE.to_owned()]).is_none() {
             origins.run(CREATE, &[]).await?;
         }

@@ -17,6 +17,7 @@ use values::error::Result;
 use super::apply::{names, parts, texts_of};
 use crate::body::{Step, TableChanges};
 use crate::change::{RangeDelete, joined, project, time_range, times};
+use crate::key_set::key_hashes;
 use crate::shape::TableShape;
 
 /// The most places that one query asks for.
@@ -36,14 +37,23 @@ pub(super) struct TableHistory<'a> {
     rows: OnceLock<HashMap<i64, Vec<RowNumber>>>,
 }
 
-/// Updates the stored rejects for the changes of a body.
-pub(super) async fn outdate_stored(session: &Arc<Session>, tables: &[TableChanges]) -> Result<()> {
+/// Updates the stored rejects for the changes of a body, and for its deletes as they were sent.
+pub(super) async fn outdate_stored(
+    session: &Arc<Session>,
+    tables: &[TableChanges],
+    narrowed: &[(String, RangeDelete)],
+) -> Result<()> {
     if !is_tracked(session) {
         return Ok(());
     }
-    let names: BTreeSet<&str> = tables.iter().map(|one| one.shape.name.as_str()).collect();
-    for name in names {
-        TableHistory::of(session, tables, name).outdate_stored(session).await?;
+    let shapes: BTreeMap<_, _> =
+        tables.iter().map(|one| (one.shape.name.as_str(), &one.shape)).collect();
+    for (name, shape) in shapes {
+        let own = narrowed.iter().filter(|(table, _)| table == name);
+        let deletes: Vec<_> = own.map(|(_, range)| Step::DeleteRange(range.clone())).collect();
+        let mut history = TableHistory::of(session, tables, name);
+        history.steps.extend(deletes.iter().map(|step| (shape, step)));
+        history.outdate_stored(session).await?;
     }
     Ok(())
 }
@@ -80,7 +90,8 @@ impl<'a> TableHistory<'a> {
             .iter()
             .filter_map(|name| Some((name.clone(), *self.ids.get(name)?)))
             .collect();
-        let tracking = Tracking { key, ids, fields, replaced: BTreeSet::new() };
+        let sent_hash = if shape.time().is_none() { key_hashes(shape, &row)?.pop() } else { None };
+        let tracking = Tracking { key, sent_hash, ids, fields, replaced: BTreeSet::new() };
         let (place, text) = columns(place, self.remainder(place, tracking, Some(number))?);
         Ok((place, Some(text)))
     }
@@ -159,7 +170,7 @@ impl<'a> TableHistory<'a> {
         after: Option<RowNumber>,
     ) -> Result<Option<Tracking>> {
         let mut later_steps = self.steps.iter().skip(after.map_or(0, |(step, _)| step));
-        if later_steps.any(|(_, step)| matches!(step, Step::DeleteRange(range) if self.covers(range, place, &reject.key))) {
+        if later_steps.any(|(_, step)| matches!(step, Step::DeleteRange(range) if self.covers(range, place, &reject))) {
             return Ok(None);
         }
         for number in self.rows()?.get(&identity(&reject.key)).into_iter().flatten() {
@@ -195,8 +206,10 @@ impl<'a> TableHistory<'a> {
         Ok(self.rows.get_or_init(|| all))
     }
 
-    fn covers(&self, range: &RangeDelete, place: i64, key: &Key) -> bool {
-        (range.times.is_empty() || range.times.iter().any(|times| times.contains(place)))
+    fn covers(&self, range: &RangeDelete, place: i64, reject: &Tracking) -> bool {
+        let Tracking { key, sent_hash, .. } = reject;
+        range.spared.as_ref().is_none_or(|keys| sent_hash.is_some_and(|hash| keys.lacks(hash)))
+            && (range.times.is_empty() || range.times.iter().any(|times| times.contains(place)))
             && range.terms.iter().all(|(name, values)| {
                 values.contains(&self.ids.get(name).and_then(|id| key.get(id)).cloned())
             })
