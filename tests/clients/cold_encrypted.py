@@ -43,6 +43,10 @@ class Encrypted(unittest.TestCase):
             self.restart(OLD_KEY, fixture=fixture)
         self.db.execute("INSERT INTO d.m (time, n, s) SELECT to_timestamp(n), n, md5(n::text) FROM generate_series(39, 41) g(n)")
         self.assertEqual(self.db.execute(QUERY).fetchone(), (12,))
+        settings = self.node.folder / "settings"
+        settings.write_text(settings.read_text().split("key_file")[0])
+        self.restart()
+        self.assertEqual(refusal(self.db, "CREATE DATABASE e WITH COLD_STORE 'vault'"), "58030")
 
     def test_rows_are_read_only_with_their_key_and_only_unchanged(self):
         self.restart(OLD_KEY)

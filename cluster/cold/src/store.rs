@@ -261,6 +261,18 @@ pub(crate) async fn check_marker(stores: &dyn Stores, store: &str, prefix: &str)
     Ok(())
 }
 
+/// Fails if the store has got or lost its `key_file` since a base was written.
+pub(crate) async fn check_sealing(stores: &dyn Stores, store: &str, prefix: &str) -> Result<()> {
+    let (objects, first) = (stores.list(store, prefix).await?, format!("{prefix}/000000"));
+    let chunk = objects.iter().find(|(name, _)| sealing::stored_name(name) == first);
+    let reason = match (chunk.map(|(name, _)| *name == first), stores.is_encrypted(store)) {
+        (Some(true), false) => "its rows are encrypted, but it has no key_file",
+        (Some(false), true) => "it has a key_file, but its rows are plain: take the key_file out",
+        _ => return Ok(()),
+    };
+    Err(StoreError::unavailable(store, reason))
+}
+
 /// Fetches some blocks of one chunk in one request, and checks each.
 pub(crate) async fn get_blocks(
     stores: &dyn Stores,
@@ -276,6 +288,7 @@ pub(crate) async fn get_blocks(
     let bytes = stores.get(&map.store, &name, start..start + len).await;
     if bytes.as_ref().is_err_and(|error| error.0 == Reason::StoreDamaged) {
         check_marker(stores, &map.store, &map.prefix).await?;
+        check_sealing(stores, &map.store, &map.prefix).await?;
     }
     let mut rest = bytes?;
     let checked = blocks.map(|block| {

@@ -15,7 +15,9 @@ use tskv::cold::{BLOCK_BYTES, BaseFile, BaseMap, CHUNK_BYTES};
 
 use crate::cache::ScratchFile;
 use crate::replica::Request;
-use crate::store::{StoreError, check_marker, chunk_name, marker_directory, stub_name};
+use crate::store::{
+    StoreError, check_marker, check_sealing, chunk_name, marker_directory, stub_name,
+};
 use crate::{ColdTier, blocking, unavailable};
 
 const CHUNKS_AT_ONCE: usize = 2;
@@ -193,6 +195,12 @@ pub(crate) async fn mark(tier: &ColdTier, store: &str) -> Result<()> {
 pub(crate) async fn probe(tier: &ColdTier, store: &str, readers: Vec<NodeId>) -> Result<()> {
     let (stores, prefix) = (&tier.bases.cache.stores, new_prefix(tier, "probe"));
     check_marker(&**stores, store, &prefix).await?;
+    let catalog = tier.meta.catalog();
+    let stored =
+        catalog.bases().find(|base| base.store == store && base.state == BaseState::Current);
+    if let Some(base) = stored {
+        check_sealing(&**stores, store, &base.prefix).await?;
+    }
     let name = format!("{prefix}/probe");
     stores.put(store, &name, Bytes::from_static(b"probe")).await?;
     let found = async {
