@@ -51,7 +51,7 @@ pub enum JournalCommand {
     NoteExpiry(ExpiringRows),
     /// Adds a cut.
     Cut(NewCut),
-    /// Leaves the numbers up to this one to the cluster that a backup was taken of.
+    /// Leaves the numbers up to this one to the cluster that this is a copy of.
     SkipCuts(u64),
 }
 
@@ -157,7 +157,7 @@ impl Journal {
                 head.stalled = databases;
             }
             JournalCommand::NoteExpiry(rows) => self.note_expiry(catalog, rows),
-            JournalCommand::SkipCuts(_) if self.is_in_use() => {}
+            JournalCommand::SkipCuts(_) if catalog.is_read_only() => {}
             JournalCommand::SkipCuts(number) => self.skip_cuts(number),
             JournalCommand::DropReader(id) => self.remove_readers(|one| one.id == id),
         }

@@ -301,7 +301,8 @@ class Endings(LogTest):
         self.wait_until_equal(self.new, self.old, "d")
 
     def test_a_primary_does_not_follow_a_standby_that_has_not_applied_its_whole_log(self):
-        archive(self.new, "ALTER SYSTEM PROMOTE FORCE")
+        self.new.execute("ALTER SYSTEM PROMOTE FORCE")
+        archive(self.new, "ALTER SYSTEM RESUME")
         run(self.old, [CHANGES[0], "ALTER SYSTEM DEMOTE"])
         self.refused(self.old, FOLLOW, "55000", "no standby has taken over")
 

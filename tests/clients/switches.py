@@ -127,6 +127,7 @@ class Plant(LogTest):
             lsn = one(self.db, "SELECT pg_current_wal_lsn()::text")
             self.assertEqual(self.switch(), "")
             self.assertTrue(one(self.db, f"SELECT pg_current_wal_lsn() > '{lsn}'"))
+            self.assertIn("goes on", notices(self.db, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')"))
         self.assert_arrives()
         self.change()
         self.assert_arrives()
@@ -308,6 +309,8 @@ class Backlogs(Plant):
             self.assertEqual([row["kind"] for row in rows(standby, "SHOW READERS")], ["standby", "subscription", "slot"])
             self.refused(standby, "SELECT pg_drop_replication_slot('s')", "25006")
             self.assertIn('slot "s" needs a new copy', self.switch())
+        self.db.execute("SELECT pg_create_logical_replication_slot('s', 'pgoutput')")
+        self.assertEqual(one(self.db, "SELECT wal_status FROM pg_replication_slots"), "reserved")
         self.assert_arrives()
 
 
@@ -343,9 +346,38 @@ class Successors(Plant):
         self.insert(1)
         self.assert_arrives()
         self.assertTrue(one(self.db, f"SELECT pg_current_wal_lsn() > '{lsn}'"))
+        self.assertIn("still runs", notices(self.cluster()[0].connect(), "RESTORE ALL FROM 'archive'"))
         self.assertEqual(self.shown(trial)["state"], "paused")
         trial.execute("ALTER SUBSCRIPTION up ON d ENABLE")
         self.assertNotEqual(self.shown(trial)["state"], "paused")
+
+    def test_the_backup_of_a_standby_counts_as_one_of_its_primary(self):
+        self.begin()
+        self.add_standby()
+        self.insert(1)
+        self.wait_for_standby()
+        self.standby[0].connect().execute("BACKUP ALL TO 'archive'")
+        self.db.execute("RESTORE TABLE d.hyper AS public.h FROM 'archive'")
+        self.assertEqual(one(self.db, "SELECT count(*) FROM public.h"), 1)
+        self.assertIn("still runs", notices(self.cluster()[0].connect(), "RESTORE ALL FROM 'archive'"))
+        self.pods[0].stop()
+        self.assertIn("run here now", notices(self.cluster()[0].connect(), "RESTORE ALL FROM 'archive'"))
+
+    def test_a_forced_promotion_takes_the_destinations_only_from_a_primary_that_has_stopped(self):
+        self.begin()
+        self.add_standby()
+        self.db.execute(ICEBERG)
+        drill = self.cluster()[0].connect()
+        drill.execute(FOLLOW)
+        drill.execute("ALTER SYSTEM PROMOTE FORCE")
+        self.wait(lambda: self.shown(drill)["state"], "paused")
+        self.refused(drill, ICEBERG, "42P07")
+        self.pods[0].stop()
+        self.use(self.standby)
+        self.db.execute("ALTER SYSTEM PROMOTE FORCE")
+        self.insert(1)
+        self.assert_arrives()
+        self.db.execute(ICEBERG)
 
     def test_a_moved_directory_goes_on_and_a_further_copy_hears_its_heartbeat(self):
         self.begin()
@@ -363,11 +395,12 @@ class Successors(Plant):
         self.db.execute("ALTER SYSTEM DEMOTE")
         self.assertEqual(len(points(self.db, "first")), 1)
 
-    def test_an_older_directory_that_is_put_back_uses_no_position_twice(self):
+    def test_an_older_directory_that_is_put_back_again_uses_no_position_twice(self):
         self.begin()
         self.publish()
         archive(self.db)
-        older = self.copy_directory()
+        first, older = self.copy_directory(), self.copy_directory()
+        self.pods = [first]
         self.restart()
         for n in range(5):
             self.insert(n)

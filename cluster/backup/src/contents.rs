@@ -161,7 +161,9 @@ impl Backup {
                 // It was dropped since the listing.
                 (Err(Error::NotFound(_)), _) => continue,
                 (Err(error @ Error::Store(_)), _) => return Err(error),
-                (Ok(list), Choice::NewestOf(clusters)) if clusters.contains(&list.cluster) => list,
+                (Ok(list), Choice::NewestOf(clusters)) if clusters.contains(&list.original()) => {
+                    list
+                }
                 (_, Choice::NewestOf(_)) => continue,
                 (read, _) => read?,
             };

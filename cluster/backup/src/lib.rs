@@ -36,7 +36,7 @@ use std::sync::Arc;
 
 pub use contents::{Backup, Choice};
 pub use error::{Error, Result};
-pub use heartbeat::{hears_heartbeat, renew_heartbeats};
+pub use heartbeat::{Beat, hears_heartbeat, renew_heartbeats};
 pub use list::{List, Scope, list_names, read_list};
 pub use log::archive::Archive;
 pub use log::ranges::{RangeEnd, RestorePoint, RestoreRange, restore_ranges};
@@ -44,8 +44,8 @@ pub use log::recovery::{Recovery, Target};
 pub use log::standby::{end_log, follow, note_standby_error, stage_standby};
 pub use progress::Progress;
 pub use remove::{Removed, remove, remove_old};
-pub use restore::Restore;
 pub use restore::table::NewTable;
+pub use restore::{Restore, skip_cuts};
 pub use store::Store;
 pub use take::{Wanted, take};
 
@@ -72,7 +72,7 @@ impl Job {
     /// The catalog has no leader.
     pub async fn own_identities(&self) -> Result<BTreeSet<u64>> {
         let (catalog, mut forks) = (self.meta.catalog(), Vec::new());
-        if !catalog.is_read_only() {
+        if catalog.is_successor() {
             forks = self.meta.readers().await?.forks;
         }
         Ok(forks.iter().map(|fork| fork.cluster).chain([catalog.identity()]).collect())

@@ -46,6 +46,9 @@ pub struct List {
     pub time_ns: i64,
     /// The cluster that it is of.
     pub cluster: u64,
+    /// The primary of that cluster, if it was a standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub primary: Option<u64>,
     /// The schedule that took it.
     pub schedule: Option<String>,
     /// The number of its files.
@@ -156,6 +159,11 @@ fn with_checksum(line: &[u8]) -> Bytes {
 }
 
 impl List {
+    /// Returns the cluster that has written its rows, and ran its schedules.
+    pub fn original(&self) -> u64 {
+        self.primary.unwrap_or(self.cluster)
+    }
+
     /// Makes the backup exist.
     pub(crate) async fn write(&self, store: &Store) -> Result<()> {
         let line = match store.keys() {

@@ -14,8 +14,8 @@ use cold::SentBase;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{
-    CUTS_SKIPPED, CatalogRow, Command, Database, Excerpt, Formats, JournalCommand, ReplicaSet,
-    Reply, RoleCommand, Schedule,
+    CUTS_SKIPPED, CatalogRow, Command, Database, Excerpt, Formats, JournalCommand,
+    OwnershipCommand, ReplicaSet, Reply, RoleCommand, Schedule,
 };
 use model::time::MILLISECOND_NS;
 use model::{ErrorKind, TableId, TenantId, VnodeId};
@@ -32,8 +32,10 @@ const CATALOG_BYTES_MAX: usize = 32 << 20;
 
 /// A cluster makes about one cut in this time while it is written.
 const CUT_NS: i64 = 200 * MILLISECOND_NS;
-/// No more cuts are skipped for the age of a backup, because LSNs have room for 2³².
-const LATER_CUTS_MAX: i64 = 1 << 28;
+/// No more cuts are skipped for the age of a copy, because LSNs have room for 2³².
+const LATER_CUTS_MAX: i64 = 1 << 29;
+/// From this cut on, the rest of that room is left to writes.
+const SKIPPING_CUT_MAX: u64 = 3 << 30;
 
 /// A restore that is ready to be committed. Dropped, it leaves nothing.
 #[derive(Debug)]
@@ -97,8 +99,11 @@ impl Restore {
             let bare = Box::new(Excerpt { tables, views, buckets, ..excerpt.clone() });
             catalog.with(&Command::Restore { into, excerpt: bare })?;
             check_size(&excerpt)?;
-            if into.is_none() {
-                skip_cuts(job, backup).await?;
+            let last_cut =
+                backup.contents.last_cut.max(backup.list.log.map_or(0, |start| start.cut));
+            let is_published = excerpt.tenants.iter().any(|one| !one.publications.is_empty());
+            if into.is_none() && (last_cut > 0 || is_published) {
+                skip_cuts(job, last_cut, backup.list.time_ns).await?;
             }
             let keeps_ids = into.is_none() && catalog.excerpt().last_table == 0;
             let ids = reserve(job, &mut excerpt, keeps_ids).await?;
@@ -167,18 +172,14 @@ impl Restore {
         })
     }
 
-    /// Pauses the schedules that affect other systems.
-    pub fn pause_schedules(&mut self) {
-        let mut notices = std::mem::take(&mut self.notices);
-        let schedules = self.excerpt_mut().into_iter().flat_map(|excerpt| &mut excerpt.schedules);
-        for schedule in schedules.filter(|one| one.definition.kind.reaches_out()) {
-            let before = schedule_notice(schedule, None);
-            schedule.progress.pause();
-            if let Some(notice) = notices.iter_mut().find(|notice| **notice == before) {
-                *notice = schedule_notice(schedule, None);
-            }
+    /// Notes whose place the cluster takes. A trial pauses the schedules that affect other systems.
+    pub fn derive_from(&mut self, backup: &Backup, is_trial: bool) {
+        let schedules = backup.catalog().schedules.iter();
+        for paused in schedules.filter(|one| is_trial && one.definition.kind.reaches_out()) {
+            self.notices.retain(|notice| *notice != schedule_notice(paused, None));
         }
-        self.notices = notices;
+        let original = backup.list.original();
+        self.commands.push(Command::Ownership(OwnershipCommand::Derived { original, is_trial }));
     }
 
     /// Makes everything visible at once.
@@ -277,14 +278,13 @@ fn schedule_notice(schedule: &Schedule, into: Option<TenantId>) -> String {
     format!("schedule \"{}\" {fate}", schedule.definition.name)
 }
 
-/// Leaves out the cuts that the original may have made, because its subscribers remember their LSNs.
-async fn skip_cuts(job: &Job, backup: &Backup) -> Result<()> {
-    let last_cut = backup.contents.last_cut.max(backup.list.log.map_or(0, |start| start.cut));
-    let is_published = backup.catalog().tenants.iter().any(|one| !one.publications.is_empty());
-    if (last_cut > 0 || is_published) && job.cluster.enable_formats(Formats::MIRRORS).await {
-        let age_ns = job.cluster.now_ns().saturating_sub(backup.list.time_ns);
+/// Leaves out the cuts that an original may have made after one, and all its copies since a time.
+/// Subscribers remember their LSNs.
+pub async fn skip_cuts(job: &Job, last_cut: u64, since_ns: i64) -> Result<()> {
+    if last_cut < SKIPPING_CUT_MAX && job.cluster.enable_formats(Formats::MIRRORS).await {
+        let age_ns = job.cluster.now_ns().saturating_sub(since_ns);
         let later = (age_ns / CUT_NS).clamp(0, LATER_CUTS_MAX).unsigned_abs();
-        let skip = JournalCommand::SkipCuts(last_cut.min(u32::MAX.into()) + later + CUTS_SKIPPED);
+        let skip = JournalCommand::SkipCuts(last_cut + later + CUTS_SKIPPED);
         job.meta.submit(&Command::Journal(skip)).await?;
     }
     Ok(())

@@ -114,6 +114,7 @@ async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) ->
         scope,
         time_ns,
         cluster,
+        primary: job.meta.readers().await?.primary,
         schedule: wanted.schedule.clone(),
         files: contents.sets.values().map(|image| image.files.len() as u64).sum(),
         bytes: bytes_of(contents.chunks()),
@@ -125,7 +126,7 @@ async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) ->
     chunks.extend(contents.chunks());
     taking.sender.confirm(chunks).await?;
     if store.is_named && job.meta.catalog().reaches_out() {
-        heartbeat::write(job, store, cluster).await?;
+        heartbeat::create(job, store, list.original()).await?;
     }
     lease.confirm().await?;
     list.write(store).await?;

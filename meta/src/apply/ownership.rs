@@ -11,11 +11,15 @@ use crate::catalog::{
 /// A change of what a cluster owns. Each may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OwnershipCommand {
-    /// Notes where a node runs. Other files than before put a primary in doubt.
-    Start(NodeId, DataDirectory),
+    /// Notes where a node runs at some time. Other files than before put a primary in doubt.
+    Start(NodeId, DataDirectory, i64),
+    /// Notes that the primary with this identity may run, because no fence was set.
+    Doubt(u64),
     /// Ends the doubt: nothing shows that the original runs.
-    Moved,
-    /// The original runs. The cluster takes this identity, and pauses what affects other systems.
+    Alone,
+    /// The cluster has the data of another one. A trial pauses what affects other systems.
+    Derived { original: u64, is_trial: bool },
+    /// The original of a copied directory runs. The cluster takes this identity, and pauses too.
     Copied(u64),
     /// Takes over all that was left to the original.
     Resume,
@@ -28,26 +32,29 @@ pub(super) fn apply(catalog: &Catalog, command: OwnershipCommand, changes: &mut 
     let own = &mut state.ownership;
     let schedules = catalog.schedules().map(|one| Schedule::clone(one));
     match command {
-        OwnershipCommand::Start(node, directory) => {
+        OwnershipCommand::Start(node, directory, now) => {
+            own.registered_ns = now;
             let fingerprint = directory.fingerprint;
             own.directories.retain(|node, _| catalog.node(*node).is_some());
             let before = own.directories.insert(node, directory);
             if before.is_some_and(|before| before.fingerprint != fingerprint) {
                 own.last_shared_base = catalog.counters.base;
-                own.is_in_doubt = !catalog.is_read_only();
+                own.doubted = (!catalog.is_read_only()).then(|| catalog.identity());
             }
         }
-        OwnershipCommand::Moved => own.is_in_doubt = false,
+        OwnershipCommand::Doubt(primary) => own.doubted = Some(primary),
+        OwnershipCommand::Alone => own.doubted = None,
+        OwnershipCommand::Derived { original, is_trial } => {
+            (own.original, own.is_trial, own.doubted) = (Some(original), is_trial, None);
+            schedules.filter(|_| is_trial).for_each(|schedule| pause(schedule, changes));
+        }
         OwnershipCommand::Copied(identity) => {
-            (own.identity, own.is_in_doubt) = (Some(identity), false);
-            own.last_shared_base = catalog.counters.base;
-            for mut schedule in schedules.filter(|one| one.definition.kind.reaches_out()) {
-                schedule.progress.pause();
-                changes.put(Entity::Schedule(schedule));
-            }
+            (own.original, own.is_trial, own.doubted) = (Some(catalog.identity()), true, None);
+            (own.identity, own.last_shared_base) = (Some(identity), catalog.counters.base);
+            schedules.for_each(|schedule| pause(schedule, changes));
         }
         OwnershipCommand::Resume => {
-            (own.last_shared_base, own.is_in_doubt) = (0, false);
+            (own.last_shared_base, own.doubted, own.is_trial) = (0, None, false);
             // The schedules of a read-only cluster are as its log says.
             let paused = schedules.filter(|one| one.progress.is_paused && !catalog.is_read_only());
             paused.for_each(|schedule| resume(schedule, changes));
@@ -68,6 +75,13 @@ pub(super) fn keep_paused(before: &Catalog, change: &mut Change) {
     let old = before.schedule(*tenant, *database, *kind, name);
     if old.is_some_and(|old| old.progress.is_paused) {
         new.progress.pause();
+    }
+}
+
+fn pause(mut schedule: Schedule, changes: &mut Changes) {
+    if schedule.definition.kind.reaches_out() {
+        schedule.progress.pause();
+        changes.put(Entity::Schedule(schedule));
     }
 }
 

@@ -9,6 +9,7 @@ use super::{Catalog, Progress, Schedule};
 
 // FORMAT: docs/formats/meta.md, v1
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Ownership {
     /// Replaces the number of the cluster in stores, once it is known to be a copy.
     pub(crate) identity: Option<u64>,
@@ -16,8 +17,14 @@ pub(crate) struct Ownership {
     pub(crate) directories: BTreeMap<NodeId, DataDirectory>,
     /// The cold bases up to this id existed when a data directory was copied.
     pub(crate) last_shared_base: u32,
-    /// Whether a directory was copied, and it is not known yet whether the original runs.
-    pub(crate) is_in_doubt: bool,
+    /// When a directory was last noted, nanoseconds. Each copy of the cluster is younger.
+    pub(crate) registered_ns: i64,
+    /// The cluster whose work this one would do, while it is not known whether that runs.
+    pub(crate) doubted: Option<u64>,
+    /// The cluster that this one was restored from, or was promoted beside.
+    pub(crate) original: Option<u64>,
+    /// Whether it has not taken the place of that cluster.
+    pub(crate) is_trial: bool,
 }
 
 /// The place of a node's files.
@@ -37,7 +44,7 @@ impl Ownership {
 
 impl Progress {
     /// Keeps the schedule from running until `ALTER SYSTEM RESUME`, and says so.
-    pub fn pause(&mut self) {
+    pub(crate) fn pause(&mut self) {
         let reason = "paused, because this cluster is a copy: ALTER SYSTEM RESUME starts it";
         (self.is_paused, self.error) = (true, Some(reason.to_owned()));
     }
@@ -54,9 +61,24 @@ impl Catalog {
         self.log.ownership.directories.get(&node)
     }
 
-    /// Returns whether the cluster has yet to find out if it was moved or copied.
-    pub fn may_be_copy(&self) -> bool {
-        self.log.ownership.is_in_doubt
+    /// Returns when a data directory was last noted, nanoseconds.
+    pub fn registered_ns(&self) -> i64 {
+        self.log.ownership.registered_ns
+    }
+
+    /// Returns the identity of an original that may still run. A copied directory has it too.
+    pub fn doubted_original(&self) -> Option<u64> {
+        self.log.ownership.doubted
+    }
+
+    /// Returns whether the cluster does the work of those that it comes from.
+    pub fn is_successor(&self) -> bool {
+        !self.is_read_only() && !self.log.ownership.is_trial && self.doubted_original().is_none()
+    }
+
+    /// Returns the cluster that this one was restored from, if it has taken its place.
+    pub fn replaced_original(&self) -> Option<u64> {
+        self.log.ownership.original.filter(|_| self.is_successor())
     }
 
     /// Returns whether the cluster that this one was copied from may use a cold base.
@@ -72,6 +94,6 @@ impl Catalog {
     /// Returns whether a schedule is left to the original of this cluster.
     pub fn is_paused(&self, schedule: &Schedule) -> bool {
         schedule.progress.is_paused
-            || (self.may_be_copy() && schedule.definition.kind.reaches_out())
+            || (self.doubted_original().is_some() && schedule.definition.kind.reaches_out())
     }
 }

@@ -18,8 +18,6 @@ use crate::catalog::{Catalog, CatalogRow, Key};
 
 /// The numbers that a cluster leaves to the one that it replaces: those of nine days of writes.
 pub const CUTS_SKIPPED: u64 = 1 << 22;
-/// Copies of a directory use up at most half of the cuts that LSNs have room for.
-const SKIPPING_CUT_MAX: u64 = 1 << 31;
 /// So many promotions are remembered.
 const FORKS_MAX: usize = 16;
 /// A standby merges cuts only beyond this count, because the primary may have kept their boundaries.
@@ -126,13 +124,6 @@ impl Journal {
         head.last_reader += NUMBERS_SKIPPED;
         head.cut_commit = head.last_commit;
         self.skip_cuts(last_cut + CUTS_SKIPPED);
-    }
-
-    /// Leaves out the numbers that the original may have used since its data directory was copied.
-    pub(crate) fn skip_cuts_of_original(&mut self) {
-        if (1..SKIPPING_CUT_MAX).contains(&self.head.last_cut) {
-            self.skip_cuts(self.head.last_cut + CUTS_SKIPPED);
-        }
     }
 
     /// Goes on with an empty cut of this number, if it is a later one.

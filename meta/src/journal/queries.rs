@@ -50,6 +50,9 @@ pub struct Readers {
     /// The promotions that have led to this history, oldest first.
     #[serde(default)]
     pub forks: Vec<Fork>,
+    /// On a standby, the identity of its primary, if it is known.
+    #[serde(default)]
+    pub primary: Option<u64>,
 }
 
 /// A reader and its lag.
@@ -95,6 +98,7 @@ impl Journal {
             JournalQuery::Readers => JournalAnswer::Readers(Readers {
                 history: self.head.history,
                 forks: self.head.forks.clone(),
+                primary: catalog.standby().map(|_| self.head.primary).filter(|one| *one != 0),
                 last_cut: self.head.last_cut,
                 readers: self.readers.values().map(|one| self.report(catalog, one)).collect(),
             }),

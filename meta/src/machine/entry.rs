@@ -90,12 +90,8 @@ impl<'a> Entry<'a> {
             return Ok(reply);
         }
         let known = self.changes.len();
-        let was_in_doubt = self.catalog.may_be_copy();
         changes.into_iter().for_each(|change| self.absorb(change));
         let (catalog, journal) = (&*self.catalog, &mut self.side.journal);
-        if catalog.may_be_copy() && !was_in_doubt {
-            journal.skip_cuts_of_original();
-        }
         let keys = self.changes[known..].iter().map(Change::key);
         let databases =
             || keys.filter_map(|key| catalog.database_of_row(key)).collect::<BTreeSet<_>>();

@@ -135,7 +135,7 @@ async fn start_new_readers(job: &Job, standby: &Standby, mirror: &Mirror) -> Res
     Ok(())
 }
 
-/// Leaves out what names the nodes or replica sets of this cluster.
+/// Leaves out what names the nodes or replica sets of this cluster, and marks a slot as inherited.
 // FORMAT: docs/formats/feeds.md, v1
 fn portable(mut reader: Reader) -> Option<Reader> {
     if reader.name.kind == ReaderKind::Archive {
@@ -146,6 +146,9 @@ fn portable(mut reader: Reader) -> Option<Reader> {
             return None;
         }
         note.remove("checkpoint");
+        if reader.name.kind == ReaderKind::Slot {
+            note.insert("inherited".to_owned(), "Unread".into());
+        }
         reader.note = Value::Object(note).to_string();
     }
     Some(Reader { last_error: None, ..reader })

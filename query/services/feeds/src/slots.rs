@@ -11,8 +11,9 @@ use meta::{NewReader, Reader, ReaderKind, ReaderName};
 use model::sqlstate;
 use runtime::access::{Need, check_replicates};
 use runtime::database::advisory_locks::{IfBusy, Owner, Until};
-use runtime::database::slots::{Lsn, PLUGIN, SlotNote, lock_key};
+use runtime::database::slots::{Inheritance, Lsn, PLUGIN, SlotNote, lock_key};
 use session::Session;
+use session::state::notice::Notice;
 use sql::statement::feeds::SlotCall;
 use values::error::{Error, Result};
 
@@ -41,7 +42,16 @@ pub fn check(session: &Session) -> Result<()> {
     check_replicates(&session.database().catalog(), session.identity())
 }
 
-/// Creates a slot at the present.
+/// Refuses a standby, whose slots only follow those of its primary.
+pub fn check_no_standby(session: &Session) -> Result<()> {
+    if session.database().catalog().standby().is_some() {
+        return Err(storage_error(cluster::Error::ReadOnly)
+            .hint("use the slot on the primary, or promote this standby"));
+    }
+    Ok(())
+}
+
+/// Creates a slot at the present. It replaces an inherited one that is unread.
 pub async fn create(
     session: &Session,
     name: &str,
@@ -65,13 +75,16 @@ pub async fn create(
         );
     }
     require_formats(session, meta::Formats::CHANGES, "a replication slot").await?;
+    if is_replaceable(session, name).await {
+        remove(session, name, RELEASE_WAIT).await?;
+    }
     let runtime = session.database();
     let note = SlotNote {
         owner: session.identity().user,
         database: session.tenant_name(),
         temporary: (lifetime == Lifetime::Connection)
             .then(|| (runtime.cluster().node(), runtime.started_ns())),
-        replaces_until_ns: None,
+        ..SlotNote::default()
     };
     let new = NewReader {
         name: reader_name(session, name),
@@ -123,20 +136,37 @@ pub fn call<'a>(
                 remove(session, name, RELEASE_WAIT).await.map(|()| vec![String::new()])
             }
             SlotCall::Create { name, plugin } => {
-                let slot = create(session, name, plugin, Lifetime::UntilDropped).await?;
+                let slot = match find(session, name).await {
+                    // Its subscriber may have come back before the script that creates it again.
+                    Ok(slot)
+                        if !slot.is_lost()
+                            && plugin == PLUGIN
+                            && SlotNote::of(&slot).inherited.is_some() =>
+                    {
+                        let message = format!("{KIND} \"{name}\" goes on from the old primary");
+                        session.notice(Notice::plain(message));
+                        slot
+                    }
+                    _ => create(session, name, plugin, Lifetime::UntilDropped).await?,
+                };
                 Ok(vec![name.clone(), Lsn::after(slot.position).to_string()])
             }
         }
     })
 }
 
+/// Scripts for 0.3.0 create their slots again after a promotion.
+async fn is_replaceable(session: &Session, name: &str) -> bool {
+    let is_primary = !session.database().catalog().is_read_only();
+    find(session, name)
+        .await
+        .is_ok_and(|slot| is_primary && SlotNote::of(&slot).inherited == Some(Inheritance::Unread))
+}
+
 async fn find(session: &Session, name: &str) -> Result<Reader> {
     check(session)?;
     require_formats(session, meta::Formats::CHANGES, "a replication slot").await?;
-    if session.database().catalog().standby().is_some() {
-        return Err(storage_error(cluster::Error::ReadOnly)
-            .hint("use the slot on the primary, or promote this standby"));
-    }
+    check_no_standby(session)?;
     let found = log(session).reader(&reader_name(session, name)).await.map_err(storage_error)?;
     let reader = found.ok_or_else(|| missing(KIND, name))?;
     if SlotNote::of(&reader).owner != session.identity().user

@@ -34,6 +34,16 @@ pub struct SlotNote {
     /// Up to this time an inserted row replaces its key, which a lost primary may have sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces_until_ns: Option<i64>,
+    /// Set if it comes from an earlier primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited: Option<Inheritance>,
+}
+
+/// Whether a client has read a slot since the promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Inheritance {
+    Unread,
+    Read,
 }
 
 /// The snapshots that other sessions can import, for as long as their exporters hold them.

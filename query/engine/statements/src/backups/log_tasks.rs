@@ -43,7 +43,7 @@ struct LogTask {
 
 /// Returns the tasks that a catalog asks for.
 pub fn due(catalog: &Catalog) -> Vec<Arc<dyn Task>> {
-    if catalog.may_be_copy() {
+    if catalog.doubted_original().is_some() {
         return Vec::new();
     }
     let archives = archives(catalog);

@@ -11,32 +11,37 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use backup::{Backup, Job, Restore, Store, hears_heartbeat};
+use backup::{Backup, Beat, Job, Restore, Store, hears_heartbeat};
 use execution::storage_error::storage_error;
-use futures::future::{BoxFuture, join_all};
-use meta::{Catalog, ClusterRole, Command, DataDirectory, Formats, OwnershipCommand};
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use meta::{Catalog, Command, DataDirectory, Formats, OwnershipCommand};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
 use sql::statement::backups::Schedules;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use values::error::{Error, Result};
 
-use super::{backup_error, job_of, store_in_settings};
+use super::{backup_error, is_name, job_of, store_in_settings};
 use crate::nodes::require_formats;
 use crate::output::Output;
 
 /// A store that takes longer gives no evidence.
-const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(40);
+const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The longest pause before a task starts again. No heartbeat is written meanwhile.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 enum Work {
     Register(DataDirectory),
-    LookForOriginal,
-    /// With the name of the store, and that of the cluster's role.
-    Heartbeat(String, &'static str),
+    /// With its identity.
+    LookForOriginal(u64),
+    Heartbeat {
+        store: String,
+        is_successor: bool,
+    },
 }
 
 /// Describes a data directory by its file `format`, which is written once. Blocks on the disk.
@@ -62,13 +67,11 @@ pub fn due(runtime: &QueryRuntime, catalog: &Catalog, own: &DataDirectory) -> Ve
         None if is_needed && is_member => all.push(Work::Register(own.clone())),
         _ => {}
     }
-    if catalog.may_be_copy() {
-        all.push(Work::LookForOriginal);
-    } else if let role @ (ClusterRole::Primary | ClusterRole::Standby(_)) = catalog.role()
-        && catalog.reaches_out()
-    {
-        let stores = runtime.files().stores.keys();
-        all.extend(stores.map(|store| Work::Heartbeat(store.clone(), role.name())));
+    if let Some(original) = catalog.doubted_original() {
+        all.push(Work::LookForOriginal(original));
+    } else if !catalog.is_read_only() && catalog.reaches_out() {
+        let (stores, is_successor) = (runtime.files().stores.keys(), catalog.is_successor());
+        all.extend(stores.map(|store| Work::Heartbeat { store: store.clone(), is_successor }));
     }
     all.into_iter().map(|work| Arc::new(work) as _).collect()
 }
@@ -82,38 +85,43 @@ pub(crate) async fn resume(session: &Session) -> Result<Output> {
 
 /// Decides whether the schedules of a restored cluster run. Returns the warning that says so.
 pub(super) async fn protect_original(
+    runtime: &QueryRuntime,
     job: &Job,
     store: &Store,
     backup: &Backup,
     staged: &mut Restore,
     wanted: Schedules,
-) -> Result<Option<String>> {
+) -> Option<String> {
     const WHAT: &str = "sources, subscriptions, alerts, backups and Iceberg copies";
     let mut schedules = backup.catalog().schedules.iter();
     if !schedules.any(|one| one.definition.kind.reaches_out() && !one.progress.is_paused) {
-        return Ok(None);
+        return None;
     }
-    let reason = if wanted == Schedules::Paused {
-        ""
-    } else if job.cluster.enable_formats(Formats::OWNERSHIP).await
-        && hears_heartbeat(job, store, backup.list.cluster).await.map_err(backup_error)?
-    {
-        ", because the original cluster still runs"
-    } else {
-        return Ok(Some(format!(
-            "{WHAT} run here now, and compete with the original cluster if that runs too: RESTORE ALL … PAUSED is for trials"
-        )));
+    let mut is_trial = wanted == Schedules::Paused;
+    if job.cluster.enable_formats(Formats::OWNERSHIP).await {
+        let beats = [Beat::Own, Beat::Successor].map(|beat| beat(backup.list.original()));
+        is_trial = is_trial || hears_any(runtime, job, Some(store), &beats).await;
+        staged.derive_from(backup, is_trial);
+    }
+    let fate = match wanted {
+        Schedules::Paused => "are paused: ALTER SYSTEM RESUME starts them",
+        Schedules::Automatic if is_trial => {
+            "are paused, because the original cluster still runs: ALTER SYSTEM RESUME starts them"
+        }
+        Schedules::Automatic => {
+            "run here now, and compete with the original cluster if that runs too: \
+             RESTORE ALL … PAUSED is for trials"
+        }
     };
-    staged.pause_schedules();
-    Ok(Some(format!("{WHAT} are paused{reason}: ALTER SYSTEM RESUME starts them")))
+    Some(format!("{WHAT} {fate}"))
 }
 
 impl Task for Work {
     fn key(&self) -> String {
         match self {
             Self::Register(_) => "the data directory".to_owned(),
-            Self::LookForOriginal => "the original cluster".to_owned(),
-            Self::Heartbeat(store, role) => format!("heartbeat of a {role} in {store}"),
+            Self::LookForOriginal(original) => format!("the original cluster {original:x}"),
+            Self::Heartbeat { store, is_successor } => format!("heartbeat {store} {is_successor}"),
         }
     }
 
@@ -129,8 +137,8 @@ impl Task for Work {
         let runtime = &*attempt.runtime;
         Box::pin(attempt.until_stopped(match self {
             Self::Register(own) => Box::pin(register(runtime, own)),
-            Self::LookForOriginal => Box::pin(look_for_original(runtime)),
-            Self::Heartbeat(name, _) => Box::pin(async move {
+            Self::LookForOriginal(original) => Box::pin(look_for_original(runtime, *original)),
+            Self::Heartbeat { store: name, .. } => Box::pin(async move {
                 let (job, store) = (job_of(runtime), open(runtime, name).await?);
                 backup::renew_heartbeats(&job, &store).await.map_err(backup_error)?;
                 attempt.note_progress();
@@ -145,7 +153,12 @@ async fn register(runtime: &QueryRuntime, own: &DataDirectory) -> Result<()> {
         return Err(backup_error(backup::Error::NotUpgraded));
     }
     let (catalog, node) = (runtime.catalog(), runtime.cluster().node());
-    let mut commands = vec![OwnershipCommand::Start(node, own.clone())];
+    if catalog.data_directory(node).is_some_and(|known| known.fingerprint != own.fingerprint) {
+        let job = job_of(runtime);
+        let last_cut = job.meta.readers().await.map_err(storage_error)?.last_cut;
+        backup::skip_cuts(&job, last_cut, catalog.registered_ns()).await.map_err(backup_error)?;
+    }
+    let mut commands = vec![OwnershipCommand::Start(node, own.clone(), runtime.now_ns())];
     // The copy of one node among several would tell this to the catalog of the original.
     if let Some(before) = catalog.data_directory(node).cloned()
         && catalog.nodes().count() == 1
@@ -171,27 +184,54 @@ fn is_in_use(original: &DataDirectory, own: &DataDirectory) -> io::Result<bool> 
         && matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
-async fn look_for_original(runtime: &QueryRuntime) -> Result<()> {
-    let (job, identity) = (&job_of(runtime), runtime.catalog().identity());
-    let listen = |name: String| async move {
-        let store = open(runtime, &name).await?;
-        // The first may be a late one of this cluster.
-        Ok::<_, Error>(
-            hears_heartbeat(job, &store, identity).await.map_err(backup_error)?
-                && hears_heartbeat(job, &store, identity).await.map_err(backup_error)?,
-        )
-    };
-    let stores = runtime.files().stores.keys();
-    let asked: Vec<_> =
-        stores.map(|name| timeout(EVIDENCE_TIMEOUT, listen(name.clone()))).collect();
-    if join_all(asked).await.iter().any(|heard| matches!(heard, Ok(Ok(true)))) {
+async fn look_for_original(runtime: &QueryRuntime, original: u64) -> Result<()> {
+    let (job, own) = (job_of(runtime), Beat::Own(original));
+    if original != runtime.catalog().identity() {
+        if !hears_any(runtime, &job, None, &[own, Beat::Successor(original)]).await {
+            return submit(runtime, OwnershipCommand::Alone).await;
+        }
+        tracing::warn!(
+            "the primary still runs: what affects other systems is paused until ALTER SYSTEM RESUME"
+        );
+        return submit(runtime, OwnershipCommand::Derived { original, is_trial: true }).await;
+    }
+    // The first may be a late one of this cluster.
+    let has_heard = hears_any(runtime, &job, None, &[own]).await;
+    if has_heard && hears_any(runtime, &job, None, &[own]).await {
         return submit(runtime, become_copy(runtime)).await;
     }
     tracing::warn!(
         "a data directory was copied, and takes the original's place: do not start that again. \
          Cold rows from before stay in their store until ALTER SYSTEM RESUME"
     );
-    submit(runtime, OwnershipCommand::Moved).await
+    submit(runtime, OwnershipCommand::Alone).await
+}
+
+/// Returns whether one of some heartbeats is renewed in a store of the settings, or in a further one.
+async fn hears_any(
+    runtime: &QueryRuntime,
+    job: &Job,
+    further: Option<&Store>,
+    beats: &[Beat],
+) -> bool {
+    let mut asked = FuturesUnordered::<BoxFuture<'_, Option<bool>>>::new();
+    for &beat in beats {
+        for name in runtime.files().stores.keys() {
+            asked.push(Box::pin(async move {
+                hears_heartbeat(job, &open(runtime, name).await.ok()?, beat).await.ok()
+            }));
+        }
+        if let Some(store) = further.filter(|store| !is_name(store.name())) {
+            asked.push(Box::pin(async move { hears_heartbeat(job, store, beat).await.ok() }));
+        }
+    }
+    let deadline = Instant::now() + EVIDENCE_TIMEOUT;
+    while let Ok(Some(heard)) = timeout_at(deadline, asked.next()).await {
+        if heard == Some(true) {
+            return true;
+        }
+    }
+    false
 }
 
 fn become_copy(runtime: &QueryRuntime) -> OwnershipCommand {

@@ -68,8 +68,15 @@ pub(super) async fn restore(
     }?;
     let mut of_schedules = None;
     if let Restored::All(wanted) = what {
-        let decided = protect_original(&source.job, &source.store, &backup, &mut staged, *wanted);
-        of_schedules = Box::pin(decided).await?;
+        let decided = protect_original(
+            session.database(),
+            &source.job,
+            &source.store,
+            &backup,
+            &mut staged,
+            *wanted,
+        );
+        of_schedules = Box::pin(decided).await;
     }
     let feeds = live_feeds(session).await?;
     if !feeds.is_empty() {
@@ -188,7 +195,7 @@ impl Source<'_> {
         })?;
         // A trial cluster may run the schedules that it has restored, into the same store.
         let clusters = own_identities(self.session).await?;
-        if self.name.is_some() || clusters.contains(&newest.list.cluster) {
+        if self.name.is_some() || clusters.contains(&newest.list.original()) {
             return Ok(newest);
         }
         let own = Backup::find(&self.store, Choice::NewestOf(&clusters), &visible, holds).await;

@@ -8,7 +8,10 @@ use cluster::ChangeLog;
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use execution::storage_error::storage_error;
-use meta::{ClusterRole, Command, ReaderKind, ReaderReport, ReaderState, RoleCommand, Standby};
+use meta::{
+    ClusterRole, Command, OwnershipCommand, ReaderKind, ReaderReport, ReaderState, RoleCommand,
+    Standby,
+};
 use model::sqlstate::{INVALID_PARAMETER_VALUE, OBJECT_NOT_IN_PREREQUISITE_STATE, WARNING};
 use runtime::access::Need;
 use session::Session;
@@ -91,7 +94,12 @@ pub(crate) async fn promote(session: &Session, how: Promotion) -> Result<Output>
     match &from {
         ClusterRole::Primary => return Err(wrong_state("this cluster is a primary already")),
         _ if how == Promotion::Forced => {
-            submit(session, RoleCommand::ForcePromote).await?;
+            let meta = session.database().meta();
+            let primary = meta.readers().await.map_err(storage_error)?.primary;
+            let mut commands = vec![Command::Role(RoleCommand::ForcePromote)];
+            // This may be a drill beside a primary that runs.
+            commands.extend(primary.map(OwnershipCommand::Doubt).map(Command::Ownership));
+            meta.submit(&Command::All(commands)).await.map_err(storage_error)?;
             session.notice(Notice::warning(
                 WARNING,
                 "no fence was set: make sure that no other primary takes writes",

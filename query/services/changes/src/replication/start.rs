@@ -6,7 +6,7 @@ use execution::storage_error::storage_error;
 use meta::{CUTS_SKIPPED, Fork, Reader, ReaderState, ReaderUpdate};
 use model::sqlstate;
 use model::time::DAY_NS;
-use runtime::database::slots::{Lsn, SlotNote};
+use runtime::database::slots::{Inheritance, Lsn, SlotNote};
 use session::Session;
 use values::error::{Error, Result};
 
@@ -42,9 +42,6 @@ impl Start {
             after = fork.last_cut;
             warning = Some("the subscriber may have changes that were lost with the old primary");
             note.replaces_until_ns = Some(session.now_ns().saturating_add(REPLACING_NS));
-            let note = Some(serde_json::json!(note).to_string());
-            let update = ReaderUpdate { note, ..ReaderUpdate::default() };
-            log.update_reader(slot, update).await.map_err(storage_error)?;
         } else if asked > 0 && slot.ahead == 0 && after - asked > CUTS_SKIPPED / 2 {
             warning = Some(
                 "the subscriber comes from another cluster, and does not get the changes from before this slot was created",
@@ -52,6 +49,12 @@ impl Start {
         }
         if !log.has_cut(slot, after).await.map_err(storage_error)? {
             return Err(refusal(format!("the start at {lsn} is not in the log of this server")));
+        }
+        if note.inherited == Some(Inheritance::Unread) || warning.is_some() {
+            note.inherited = note.inherited.and(Some(Inheritance::Read));
+            let note = Some(serde_json::json!(note).to_string());
+            let update = ReaderUpdate { note, ..ReaderUpdate::default() };
+            log.update_reader(slot, update).await.map_err(storage_error)?;
         }
         let next = all.forks.iter().find(|fork| fork.last_cut >= after);
         let skipped = next.map_or(0..0, Fork::skipped_cuts);

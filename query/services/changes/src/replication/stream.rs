@@ -228,6 +228,7 @@ impl Decoder {
         self.session.confirm_catalog().await?;
         self.session.take_notices();
         slots::check(&self.session)?;
+        slots::check_no_standby(&self.session)?;
         self.publications
             .iter()
             .try_for_each(|one| Subscribed::of(&self.session, &one.name).map(drop))
