@@ -85,6 +85,10 @@ class Local(unittest.TestCase):
         run(self.db, fill("late", "15, 15"))
         self.assertEqual((count(self.db, "t WHERE k = 'late'"), count(self.db, "daily")), (1, 21))
         self.assert_warned("visible until the next drop")
+        run(self.db, DROP, fill(days="12, 20, 2"), DROP)
+        self.assertRaises(psycopg.errors.DatetimeFieldOverflow, self.db.execute, "UPDATE t SET time = time - INTERVAL '5 days'")
+        run(self.db, "ALTER DATABASE d SET DOWNSAMPLE 'off'")
+        self.assertEqual(count(self.db, "daily WHERE n = 1"), 11)
 
     def test_a_drop_in_a_transaction_takes_its_own_rows_and_none_of_later_writers(self):
         run(self.db, "BEGIN", fill("own", "51, 51"), DROP)
@@ -96,7 +100,9 @@ class Local(unittest.TestCase):
     def test_a_rewrite_keeps_the_rows_that_the_ttl_hides(self):
         run(self.db, "CREATE TABLE plain (time timestamptz, k text, v bigint)", "INSERT INTO plain SELECT time, k, v FROM t")
         run(self.db, "ALTER DATABASE d SET TTL '11d'", REWRITE, "ALTER TABLE t ALTER time TYPE timestamp")
-        run(self.db, "ALTER TABLE plain ADD PRIMARY KEY (time, k)")
+        shift = "ALTER TABLE t ALTER time TYPE timestamp USING time - INTERVAL '{}'"
+        self.assertRaises(psycopg.errors.DatetimeFieldOverflow, self.db.execute, shift.format("5 days"))
+        run(self.db, shift.format("1 hour"), "ALTER TABLE plain ADD PRIMARY KEY (time, k)")
         self.assertEqual(count(self.db), 5)
         run(self.db, "ALTER DATABASE d SET TTL 'INF'")
         self.assertEqual((count(self.db), count(self.db, "plain")), (20, 20))
@@ -108,7 +114,8 @@ class Local(unittest.TestCase):
         eventually(lambda: self.db.execute("SHOW JOBS").fetchall(), [])
 
     def test_downsampled_windows_follow_wider_types_restores_and_deletes(self):
-        run(self.db, fill("b"), *DOWNSAMPLE)
+        run(self.db, fill("b"), "UPDATE t SET w = 1000 WHERE time < now() - INTERVAL '35 days'", *DOWNSAMPLE)
+        self.assertRaises(psycopg.errors.NumericValueOutOfRange, self.db.execute, "ALTER TABLE t ALTER w TYPE numeric(5, 2)")
         for wider in "bigint USING v + 0", "numeric(12, 2)", "double precision":
             run(self.db, f"ALTER TABLE t ALTER v TYPE {wider}", "COMPACT DATABASE d")
             self.assertEqual(self.days(), [(2, 1, 1, 1)] * 20, wider)
@@ -151,6 +158,11 @@ class Local(unittest.TestCase):
         run(self.db, KEEP.replace("true", "false"))
         self.assertEqual(self.copied(), (0, 0))
 
+    def test_an_iceberg_copy_keeps_hidden_chunks_once(self):
+        run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS}", fill(), KEEP, *DOWNSAMPLE, DROP, KEEP)
+        run(self.db, fill("late", "14, 14"), KEEP, DROP, "TRUNCATE t", fill("later", "16, 16"), KEEP)
+        self.assertEqual(self.copied(), (17, 17))
+
     def test_a_day_of_an_iceberg_copy_goes_on_changing_after_a_part_is_dropped(self):
         run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS.replace('day', 'hour')}")
         run(self.db, "INSERT INTO t SELECT to_timestamp(n * 3600), 'a', 1, 1 FROM generate_series(0, 23) AS g(n)", KEEP)
@@ -166,7 +178,7 @@ class Local(unittest.TestCase):
         foreign.unlink()
         run(self.db, POLICY)
         eventually(lambda: count(self.db), 10)
-        run(self.db, KEEP)
+        run(self.db, "DROP TABLE t", f"{KEYED} {CHUNKS}", fill(days="1, 10"), KEEP)
         self.assertEqual(self.copied(), (40, 40))
 
     def test_the_ttl_waits_for_a_regular_iceberg_copy(self):
@@ -200,6 +212,22 @@ class Edge(subscriptions.Servers):
             self.assert_cloud_has(15)
         run(self.db, "BEGIN", fill("b", "2, 8, 6"), DROP.replace("11", "5"), "TRUNCATE t", "COMMIT")
         self.assert_cloud_has(16)
+
+    def test_changes_of_late_rows_without_a_key_leave_the_expired_rows_of_their_time(self):
+        run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}, j json DEFAULT '1', r real DEFAULT 0.1, n date) {CHUNKS}", fill())
+        self.subscribe()
+        self.drain()
+        run(self.db, DROP, fill("b", "20, 20"), fill("c", "20, 20"), "UPDATE t SET v = 2", "DELETE FROM t WHERE k = 'b'")
+        self.assert_cloud_has(21)
+        run(self.db, "TRUNCATE t")
+        self.assert_cloud_has(15)
+
+    def test_a_late_row_is_visible_in_the_hidden_chunks_of_the_cloud(self):
+        self.subscribe()
+        self.drain()
+        run(self.cloud, *DOWNSAMPLE, DROP.replace("11", "5"))
+        run(self.db, fill("late", "19, 19"))
+        self.wait(lambda: count(self.cloud, "t WHERE k = 'late'"), 1)
 
     def test_rows_that_wait_for_the_cloud_outlast_a_drop_and_a_rewrite(self):
         with self.relay.offline():

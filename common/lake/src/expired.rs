@@ -22,7 +22,7 @@ const BATCH_ROWS: usize = 8_192;
 /// The most keys of late rows that are compared at a time.
 const KEYS_MAX: usize = 1 << 19;
 
-/// The bytes of a row's key; `None` if it has a NULL, which equals nothing.
+/// The bytes of a row's key; `None` if it has a NULL, which equals nothing unless the key is the whole row.
 type Key = Option<Box<[u8]>>;
 
 impl Run {
@@ -105,7 +105,10 @@ impl Run {
         }
         let types = columns.iter().map(|values| SortField::new(values.data_type().clone()));
         let keys = RowConverter::new(types.collect())?.convert_columns(&columns)?;
-        let is_whole = |row: usize| columns.iter().all(|values| values.is_valid(row));
+        let is_whole = |row: usize| {
+            key.len() == self.schema.fields().len()
+                || columns.iter().all(|values| values.is_valid(row))
+        };
         Ok((0..rows.num_rows())
             .map(|row| is_whole(row).then(|| keys.row(row).as_ref().into()))
             .collect())

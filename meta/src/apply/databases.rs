@@ -240,7 +240,12 @@ fn alter_database(
         DatabaseChange::MaxMemcache(bytes) => options.max_memcache_bytes = Some(*bytes),
         DatabaseChange::WalMaxFile(bytes) => options.wal_max_file_bytes = Some(*bytes),
         DatabaseChange::Windows(are_on) => options.windows_off = !are_on,
-        DatabaseChange::Downsample(steps) => options.downsample = *steps,
+        DatabaseChange::Downsample(steps) => {
+            // Views may lose the windows of hidden chunks, so the next drop decides anew.
+            if std::mem::replace(&mut options.downsample, *steps) != *steps {
+                database.expired.tables.values_mut().for_each(|one| one.hidden_before_ns = None);
+            }
+        }
         DatabaseChange::Placement(policy) => options.placement = *policy,
     }
     check_options(options)?;

@@ -17,7 +17,7 @@ use crate::error::Result;
 // FORMAT: docs/formats/meta.md, v6
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExpiryCommand {
-    /// Notes the times whose rows this commit removes.
+    /// Notes the times whose rows this commit removes or hides.
     Drop(TableId, TimeRange),
     /// Hides the rows before a time.
     Hide(TableId, i64),

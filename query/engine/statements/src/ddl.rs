@@ -8,7 +8,7 @@ pub(crate) mod enums;
 pub(crate) mod hypertable;
 pub(crate) mod ordinary;
 mod primary_key;
-mod replacement;
+pub(crate) mod replacement;
 pub(crate) mod restore;
 pub mod retention;
 pub(crate) mod tables;

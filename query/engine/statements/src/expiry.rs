@@ -75,7 +75,10 @@ pub fn apply_retention(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
 /// Runs `drop_chunks`. Returns the names of the dropped chunks.
 pub(crate) async fn drop_chunks(session: &Arc<Session>, chosen: &Selection) -> Result<Vec<String>> {
     match expire(session, chosen, CALL_WAIT_MAX).await? {
-        Outcome::Dropped(names) => Ok(names),
+        Outcome::Dropped(names) => {
+            tell_of_downsampling(session, chosen.table());
+            Ok(names)
+        }
         Outcome::Held(reason) => {
             let table = &chosen.table().name;
             let message = format!(
@@ -101,7 +104,7 @@ pub(crate) fn tell_of_downsampling(session: &Session, table: &TableSchema) {
     let Some(database) = catalog.database_by_id(table.database) else { return };
     if !outliving_states(&catalog, table).is_empty() {
         session.notice(Notice::plain(format!(
-            "the dropped chunks of \"{name}\" keep their downsampled windows, and their disk space until the TTL"
+            "the dropped chunks of \"{name}\" keep their downsampled windows, and their disk space until the TTL: to load such times again, DELETE them first"
         )));
     } else if database.options.ttl == Span::Infinite && !database.options.downsample.is_off() {
         let message =
@@ -175,9 +178,9 @@ async fn expire(session: &Arc<Session>, chosen: &Selection, wait: Duration) -> R
             let Some(chunks) = Box::pin(ChunkDrop::plan(session, chosen.clone())).await? else {
                 return Ok(Outcome::Dropped(Vec::new()));
             };
-            let hold = match chunks.awaits_downsampling() {
-                true => chunks.hide(session).await?,
-                false => Box::pin(remove(session, &chunks, late, wait)).await?,
+            let hold = match chunks.downsampling_hold(session).await {
+                None => Box::pin(remove(session, &chunks, late, wait)).await?,
+                hold => hold,
             };
             Ok(hold.map_or(Outcome::Dropped(chunks.names), Outcome::Held))
         })
@@ -200,7 +203,7 @@ async fn remove(
         chunks.watch(session).await?;
     }
     for copy in &copies {
-        let Err(error) = Box::pin(copy.update(session)).await else { continue };
+        let Err(error) = Box::pin(copy.update(session, chunks.times)).await else { continue };
         let schedule = &copy.schedule.definition.name;
         tracing::warn!(schedule, table = table.name, %error, "an Iceberg copy lacks expired rows");
         if !log.is_expiry_urgent() {

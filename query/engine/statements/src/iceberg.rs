@@ -13,7 +13,7 @@ use intake::options::switch;
 use lake::Directory;
 use meta::{Database, Formats, Schedule, ScheduleDefinition, ScheduleKind};
 use model::time::{DAY_NS, Span, exact_span};
-use model::{TableSchema, sqlstate};
+use model::{TableSchema, TimeRange, sqlstate};
 use runtime::access::{Need, Object};
 use runtime::files::location::{files_error, locate, unencrypted_store};
 use session::Session;
@@ -25,6 +25,7 @@ use values::error::{Error, Result};
 use values::quoting;
 
 use crate::backups::own_identities;
+use crate::ddl::replacement::committed_table;
 use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::supervision::owner_session;
@@ -45,6 +46,8 @@ struct Options {
     keep_expired: Option<bool>,
     /// Whether the copy of another database or cluster may be taken over.
     overwrite: bool,
+    /// The times whose chunks are dropped after this run.
+    expiring: Option<TimeRange>,
 }
 
 pub(crate) async fn copy_into(
@@ -52,9 +55,18 @@ pub(crate) async fn copy_into(
     statement: &CopyInto,
     what: &IcebergCopy,
 ) -> Result<Output> {
+    Box::pin(run(session, statement, what, None)).await
+}
+
+async fn run(
+    session: &Arc<Session>,
+    statement: &CopyInto,
+    what: &IcebergCopy,
+    expiring: Option<TimeRange>,
+) -> Result<Output> {
     session.check(if what.is_store { Need::Administer } else { Need::Govern })?;
     check_session(session)?;
-    let options = Options::of(statement)?;
+    let options = Options { expiring, ..Options::of(statement)? };
     let (database, tables) = tables_of(session, &what.of)?;
     let directory = if what.is_store {
         tenant_directory(session, &statement.url).await?.child(&database.name)
@@ -101,7 +113,7 @@ pub fn run_scheduled<'a>(
 /// Returns the regular copies of a committed table that may keep its expired rows.
 pub(crate) fn keeping_copies(session: &Session, table: &TableSchema) -> Result<Vec<KeepingCopy>> {
     let (catalog, mut copies) = (session.database().catalog(), Vec::new());
-    let found = catalog.database_by_id(table.database).zip(catalog.table_by_id(table.id));
+    let found = catalog.database_by_id(table.database).zip(committed_table(session, table));
     let Some((database, table)) = found else { return Ok(copies) };
     for schedule in catalog.keeping_copies(database) {
         let mut statement = statement_of(&schedule)?;
@@ -118,14 +130,15 @@ pub(crate) fn keeping_copies(session: &Session, table: &TableSchema) -> Result<V
 
 impl KeepingCopy {
     /// Brings it up to date now, as the owner of its schedule.
-    pub(crate) async fn update(&self, session: &Session) -> Result<()> {
+    pub(crate) async fn update(&self, session: &Session, expiring: TimeRange) -> Result<()> {
+        let CopyIntoWhat::Iceberg(what) = &self.statement.what else { return Ok(()) };
         if session.database().catalog().is_paused(&self.schedule) {
             return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "it is paused"));
         }
         let owner = Arc::new(owner_session(session.database(), &self.schedule.definition)?);
         let mut attempt = 1;
         loop {
-            match crate::copy_into::copy_into(&owner, &self.statement).await {
+            match Box::pin(run(&owner, &self.statement, what, Some(expiring))).await {
                 // The schedule may run at the same time.
                 Err(error)
                     if error.sqlstate == sqlstate::SERIALIZATION_FAILURE

@@ -74,6 +74,8 @@ pub(crate) enum RowOperation {
     Upsert,
     Copy,
     Delete,
+    /// Deletes series rows without a key by all their values, so that others of their time stay.
+    DeleteEqual,
     /// The two halves of an update that changes a key.
     MoveOut,
     MoveIn,
@@ -139,7 +141,7 @@ impl Rows {
 
 impl RowOperation {
     pub(crate) fn deletes(self) -> bool {
-        matches!(self, Self::Delete | Self::MoveOut)
+        matches!(self, Self::Delete | Self::DeleteEqual | Self::MoveOut)
     }
 }
 

@@ -18,6 +18,7 @@ use execution::storage_error::storage_error;
 use meta::{Catalog, Formats, Reader, ReaderUpdate};
 use model::time::Span;
 use model::{Points, ReplicaSetId};
+use session::write::expired::are_late;
 use session::write::returned::rows_of;
 use values::error::{Error, Result};
 
@@ -192,8 +193,9 @@ impl CutReader {
             RecordedChange::DeleteRows(mut points) => {
                 self.next_seq += points.rows() as u64;
                 let Some(table) = self.tables.get(points.table) else { return Ok(()) };
+                let operation = delete_operation(&self.tables.catalog, &table, &points);
                 self.outline.fill_deleted(set, self.records_count, &mut points)?;
-                let runs = Box::pin(deleted(&self.cluster, &table, points)).await?;
+                let runs = Box::pin(deleted(&self.cluster, &table, points, operation)).await?;
                 if runs.iter().any(|(_, rows)| !rows.operation.deletes()) {
                     Box::pin(self.note_look_ahead(&table)).await?;
                 }
@@ -237,6 +239,15 @@ impl CutReader {
     }
 }
 
+/// Returns how to send deleted rows. At expired times, the destination has others that must stay.
+fn delete_operation(catalog: &Catalog, table: &Table, rows: &Points) -> RowOperation {
+    let has_values = table.schema.keyless && !table.wanted.is_postgres && !rows.fields.is_empty();
+    match catalog.database_by_id(table.schema.database) {
+        Some(database) if has_values && are_late(database, rows) => RowOperation::DeleteEqual,
+        _ => RowOperation::Delete,
+    }
+}
+
 /// Returns whether the reader inserts and deletes one row for all of a series in a microsecond.
 fn merges_rows(Table { wanted, shape, .. }: &Table) -> bool {
     wanted.is_postgres
@@ -248,13 +259,18 @@ fn merges_rows(Table { wanted, shape, .. }: &Table) -> bool {
 
 /// Returns deleted rows in runs, each after the index of its first. PostgreSQL has one row for all
 /// of a microsecond, so that is replaced if another of them is left.
-async fn deleted(cluster: &Cluster, table: &Table, points: Points) -> Result<Vec<(usize, Rows)>> {
+async fn deleted(
+    cluster: &Cluster,
+    table: &Table,
+    points: Points,
+    operation: RowOperation,
+) -> Result<Vec<(usize, Rows)>> {
     let left = if merges_rows(table) {
         neighbours(cluster, &table.schema, &points).await?
     } else {
         Vec::new()
     };
-    let all = Rows::new(RowOperation::Delete, rows_of(&table.schema, &[points])?);
+    let all = Rows::new(operation, rows_of(&table.schema, &[points])?);
     let (mut runs, mut start) = (Vec::new(), 0);
     for (row, batch) in left {
         runs.push((start, all.slice(start, row - start)));

@@ -18,7 +18,7 @@ use values::error::{Error, Result};
 use crate::state::Session;
 use crate::timescale::aggregates::{Aggregate, aggregates_of};
 use crate::timescale::chunks::{Selection, time_of};
-use crate::write::points::{oldest_kept, time_value};
+use crate::write::points::time_value;
 
 /// Chunks that are about to be dropped.
 pub struct ChunkDrop {
@@ -26,13 +26,11 @@ pub struct ChunkDrop {
     pub table: Arc<TableSchema>,
     /// The names of those with committed rows.
     pub names: Vec<String>,
-    /// Their times, as far as these are within the TTL.
+    /// Their times.
     pub times: TimeRange,
     aggregates: Vec<Aggregate>,
     /// The states that are still to be made of their rows.
     kept: Vec<Retained>,
-    /// Whether they include hidden chunks that no downsampling needs any more.
-    ends_hiding: bool,
 }
 
 /// Returns the states that will outlive the rows of a table.
@@ -63,14 +61,9 @@ impl ChunkDrop {
         let is_oldest = chosen.newer_than.is_none();
         let kept = if is_oldest { outliving_states(&catalog, table) } else { Vec::new() };
         chosen.database = Arc::clone(catalog.database_by_id(table.database).ok_or_else(dropped)?);
-        let hidden = chosen.database.expired.hidden_before(table.id);
-        let ends_hiding = is_oldest && kept.is_empty() && hidden.is_some();
-        let mut first = chosen.database.visible_from(table.id, now_ns);
-        if ends_hiding {
-            Arc::make_mut(&mut chosen.database).expired = Box::default();
-            (chosen.older_than, first) =
-                (chosen.older_than.max(hidden), oldest_kept(&chosen.database, now_ns));
-        }
+        // Hiding reaches all earlier times.
+        let first =
+            if kept.is_empty() { chosen.database.visible_from(table.id, now_ns) } else { i64::MIN };
         let chunks = chosen.chunks(session).await?;
         let length = table.hypertable().map_or(1, |table| table.chunk_ns);
         let start_of = |time: i64| window_of(time, length).min;
@@ -86,38 +79,26 @@ impl ChunkDrop {
         let min = chosen.newer_than.map_or(first, |time| first.max(next_start(time)));
         let times = TimeRange { min, max: end.saturating_sub(1) };
         let names = chunks.iter().map(|chunk| chunk.full_name(table)).collect();
-        let planned = Self { table: chosen.table, names, times, aggregates, kept, ends_hiding };
+        let planned = Self { table: chosen.table, names, times, aggregates, kept };
         Ok((!times.is_empty()).then_some(planned))
-    }
-
-    /// Returns whether their rows must stay until they are downsampled.
-    pub fn awaits_downsampling(&self) -> bool {
-        !self.kept.is_empty()
     }
 
     /// Returns whether a materialized view stores windows of them.
     pub fn has_views(&self) -> bool {
-        !self.aggregates.is_empty()
+        self.kept.is_empty() && !self.aggregates.is_empty()
     }
 
-    /// Hides their rows until they are downsampled. Returns the reason if they must stay visible.
-    ///
-    /// # Errors
-    /// What the catalog says.
-    pub async fn hide(&self, session: &Session) -> Result<Option<String>> {
+    /// Returns the reason if downsampling needs their rows, and these cannot be hidden meanwhile.
+    pub async fn downsampling_hold(&self, session: &Session) -> Option<String> {
+        self.kept.first()?;
         if let Some(view) = self.aggregates.iter().find_map(|one| one.name_unless_kept(&self.kept))
         {
-            return Ok(Some(format!(
+            return Some(format!(
                 "DOWNSAMPLE needs the rows until the TTL, and its steps do not serve the materialized view \"{view}\""
-            )));
-        }
-        if !session.database().cluster().enable_formats(Formats::EXPIRY).await {
-            return Ok(Some(
-                "DOWNSAMPLE needs the rows, and not all nodes are upgraded".to_owned(),
             ));
         }
-        let hide = ExpiryCommand::Hide(self.table.id, self.times.max + 1);
-        session.submit_all(vec![Command::Expiry(hide)]).await.map(|()| None)
+        let can_hide = session.database().cluster().enable_formats(Formats::EXPIRY).await;
+        (!can_hide).then(|| "DOWNSAMPLE needs the rows, and not all nodes are upgraded".to_owned())
     }
 
     /// Makes COMMIT fail if others write to the chunks from now on.
@@ -146,16 +127,16 @@ impl ChunkDrop {
         Ok(())
     }
 
-    /// Stores the windows of the materialized views, and removes the rows.
+    /// Stores the windows of the materialized views, and removes the rows; or else hides them.
     ///
     /// # Errors
     /// What a view or the catalog says.
     pub async fn remove(&self, session: &Arc<Session>) -> Result<()> {
         let (database, table, times) = (self.table.database, self.table.id, self.times);
-        if self.ends_hiding {
-            session
-                .submit_all(vec![Command::Expiry(ExpiryCommand::Reveal(table, i64::MIN))])
-                .await?;
+        if !self.kept.is_empty() {
+            let both =
+                [ExpiryCommand::Drop(table, times), ExpiryCommand::Hide(table, times.max + 1)];
+            return session.submit_all(both.map(Command::Expiry).into()).await;
         }
         for aggregate in &self.aggregates {
             let stored = Box::pin(aggregate.store_until(session, times.max + 1));

@@ -11,8 +11,8 @@ use datafusion::arrow::record_batch::RecordBatch;
 use expressions::functions::stored::to_stored;
 use meta::{Catalog, Command, ExpiryCommand, Tenant};
 use model::schema::time_type;
-use model::{ColumnKind, TableSchema, TimeRange, sqlstate};
-use values::error::Result;
+use model::{ColumnKind, Points, TableSchema, TimeRange, sqlstate};
+use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
@@ -44,6 +44,21 @@ pub fn hidden_times(catalog: &Catalog, table: &TableSchema, now_ns: i64) -> Opti
     let max = database.visible_from(table.id, now_ns).checked_sub(1)?;
     Some(TimeRange { min: i64::MIN, max })
         .filter(|times| !catalog.buckets(database.id, *times).is_empty())
+}
+
+/// Returns whether some rows lie at times at which earlier ones have expired.
+pub fn are_late(database: &meta::Database, rows: &Points) -> bool {
+    database.expired.removed(rows.table).iter().any(|times| times.overlaps(&rows.time_range()))
+}
+
+/// Refuses an UPDATE that moves rows into hidden chunks.
+pub(super) fn check_visible(database: &meta::Database, rows: &Points) -> Result<()> {
+    if Some(rows.time_range().min) < database.expired.hidden_before(rows.table) {
+        let message = "a row cannot move into dropped chunks that wait to be downsampled";
+        return Err(Error::new(sqlstate::DATETIME_FIELD_OVERFLOW, message)
+            .hint("insert it anew, and delete the old one"));
+    }
+    Ok(())
 }
 
 /// Returns the first time of some whole rows, if it lies in a hidden chunk.

@@ -51,13 +51,16 @@ pub(super) fn append<'a>(
 ) -> BoxFuture<'a, Result<ChangedRows>> {
     Box::pin(async move {
         let target = whole_target(session, table)?;
-        reopen_chunks(session, &target, &rows).await?;
         let hypertable =
             table.hypertable().ok_or_else(|| Error::internal("a hypertable was expected"))?;
         let on = insert.and_then(|(insert, _)| insert.on.as_ref()).filter(|_| rows.num_rows() > 0);
         let skips = matches!(on_conflict(on, &target)?, OnConflict::Nothing);
         let keys: Vec<&Index> = hypertable.unique_indexes().collect();
-
+        // The key of a hidden row is free, if storage then puts the new row in its place.
+        let replaces_hidden = on.is_none() && hypertable.has_only_stored_key();
+        if !replaces_hidden {
+            reopen_chunks(session, &target, &rows).await?;
+        }
         match insert.filter(|_| on.is_some() && !keys.is_empty()) {
             Some(insert) if hypertable.has_only_stored_key() => {
                 let points = points_of(session, &target, &rows).await?;
@@ -75,6 +78,9 @@ pub(super) fn append<'a>(
             keys.into_iter().filter(|_| !(hypertable.upserts() && hypertable.has_only_stored_key()))
         {
             rows = with_free_keys(session, &target, key, rows, skips).await?;
+        }
+        if replaces_hidden {
+            reopen_chunks(session, &target, &rows).await?;
         }
         let mut changed = ChangedRows::counted(rows.num_rows() as u64);
         let points = points_of(session, &target, &rows).await?;

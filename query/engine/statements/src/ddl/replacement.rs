@@ -44,6 +44,15 @@ pub(super) fn outlives_rows(session: &Session, table: &TableSchema) -> bool {
             && matches!(ttl, Some(Span::Ns(ttl)) if has_expired(ttl)))
 }
 
+/// Returns what other sessions see of a table, which the open transaction may have replaced.
+pub(crate) fn committed_table(session: &Session, table: &TableSchema) -> Option<Arc<TableSchema>> {
+    let (own, shared) = (session.catalog(), session.database().catalog());
+    let mut ids = [table.id]
+        .into_iter()
+        .chain(own.tenant_by_id(session.identity().tenant)?.predecessors(table.id));
+    ids.find_map(|id| shared.table_by_id(id).filter(|one| !one.is_copy()).cloned())
+}
+
 pub(super) fn name_of(session: &Session, table: &TableSchema) -> Result<Fragment> {
     Ok(Fragment::dotted([database_name(session, table)?.as_str(), &table.name]))
 }
@@ -89,6 +98,20 @@ async fn copy_with_hidden_rows(
     rewrite: Rewrite<'_>,
 ) -> Result<(TableId, Vec<Command>)> {
     let (catalog, savepoint, old) = (session.catalog(), session.savepoint(), rewrite.old);
+    let now_ns = session.database().old_by_ns();
+    let time = rewrite.new.hypertable().map(|table| table.time);
+    let keeps_times = old.is_series()
+        && old.time_name() == rewrite.new.time_name()
+        && rewrite.using.iter().all(|(column, _)| Some(*column) != time);
+    let has_hidden = hidden_times(&catalog, old, now_ns).is_some();
+    if !keeps_times {
+        // This refuses a visible row that would come to lie past the TTL.
+        let copied = Box::pin(copy(session, rewrite)).await?;
+        if !has_hidden {
+            return Ok(copied);
+        }
+        session.start_again(&savepoint).await;
+    }
     let reading = ReadingExpired::begin(session);
     let error = match Box::pin(copy(session, rewrite)).await {
         Ok(copied) => return Ok(copied),
@@ -96,7 +119,7 @@ async fn copy_with_hidden_rows(
     };
     drop(reading);
     let is_of_row = ["22", "23"].iter().any(|class| error.sqlstate.starts_with(class));
-    if !is_of_row || hidden_times(&catalog, old, session.database().old_by_ns()).is_none() {
+    if !is_of_row || !has_hidden {
         return Err(error);
     }
     if !outliving_states(&catalog, old).is_empty() {

@@ -58,6 +58,9 @@ struct Progress {
     /// The time before which dropped chunks were hidden.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     hidden_before_ns: Option<i64>,
+    /// The times of the last drop that was announced. The ledger may go with its table before the next run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    expiring: Option<TimeRange>,
 }
 
 struct Update<'a> {
@@ -68,6 +71,8 @@ struct Update<'a> {
     expired_before: Option<i64>,
     /// Whether the last run has read this table, or one that was rewritten to it.
     is_same_table: bool,
+    /// Whether hidden chunks have become visible again.
+    hides_less: bool,
 }
 
 /// Returns the number of rows that were written.
@@ -108,6 +113,11 @@ pub(super) async fn update(
     }
     let _expired = progress.keeps_expired.then(|| ReadingExpired::begin(session));
     let mut update = Update::begin(source, run, progress);
+    if update.progress.keeps_expired && !update.is_same_table {
+        let announced = Vec::from_iter(update.progress.expiring.take());
+        Box::pin(update.run.expire(&announced)).await.map_err(lake_error)?;
+    }
+    update.progress.expiring = options.expiring.or(update.progress.expiring);
     match mark {
         Some(mark) if update.progress.keeps_expired => Box::pin(update.write_keeping(mark)).await?,
         Some(mark) => Box::pin(update.write_series(mark, BTreeSet::new())).await?,
@@ -169,7 +179,14 @@ impl<'a> Update<'a> {
         if !run.set_columns(columns) || has_longer_ttl || hides_less || ends_keeping {
             (progress.mark, progress.ordinary) = (None, None);
         }
-        Self { expired_before: progress.expired_day, source, run, progress, is_same_table }
+        Self {
+            expired_before: progress.expired_day,
+            source,
+            run,
+            progress,
+            is_same_table,
+            hides_less,
+        }
     }
 
     /// Writes the changed days, after it has set the rows of dropped chunks aside.
@@ -186,6 +203,10 @@ impl<'a> Update<'a> {
         let (files, since) = (self.run.state.files.clone(), self.progress.mark.clone());
         let mut drops = self.new_drops();
         for _ in 0..ROUNDS_MAX {
+            let ledger = runtime.catalog().database_by_id(database.id).cloned();
+            let hidden = ledger.and_then(|one| one.expired.hidden_before(self.source.table.id));
+            self.progress.hidden_before_ns = self.progress.hidden_before_ns.max(hidden);
+            self.source.from_ns = self.progress.hidden_before_ns;
             let times: Vec<_> = drops.iter().map(|one| one.times).collect();
             let days = Box::pin(self.run.expire(&times)).await.map_err(lake_error)?;
             Box::pin(self.write_series(mark.clone(), days)).await?;
@@ -195,10 +216,12 @@ impl<'a> Update<'a> {
             if now == drops || files.is_empty() {
                 self.progress.last_drop =
                     self.progress.last_drop.max(drops.last().map(|one| one.number));
+                // Without a key, an equal row is the same one only if expired rows have come back.
+                let are_back = self.hides_less || !self.is_same_table;
                 let key = self
                     .source
                     .key()
-                    .or_else(|| self.source.time_key().filter(|_| !self.is_same_table));
+                    .or_else(|| are_back.then(|| (0..self.source.columns.len()).collect()));
                 let Some(key) = key else { return Ok(()) };
                 return Box::pin(self.run.replace_expired(&key)).await.map_err(lake_error);
             }
@@ -328,8 +351,7 @@ impl<'a> Update<'a> {
             files.retain(|file| Some(file.day) >= expiring_day.max(hidden_day));
         }
         let settled_before = self.expired_before.min(expiring_day);
-        let last_hidden =
-            expiring_day.max(hidden_day.map(|day| day - 1)).filter(|_| progress.keeps_expired);
+        let last_hidden = expiring_day.filter(|_| progress.keeps_expired);
         let written: BTreeSet<i64> = new.iter().map(|file| file.day).collect();
         let stays = |day: i64| {
             // A TRUNCATE removes hidden rows too, but they have expired before it.

@@ -30,6 +30,8 @@ pub(super) struct Source<'a> {
     pub(super) database: Arc<Database>,
     pub(super) table: Arc<TableSchema>,
     pub(super) columns: Vec<Column>,
+    /// Earlier rows are not read.
+    pub(super) from_ns: Option<i64>,
     progress: &'a CopyProgress,
 }
 
@@ -45,7 +47,8 @@ impl<'a> Source<'a> {
             .filter(|table| table.name == listed.name && table.is_series() == listed.is_series());
         let found = table.cloned().zip(catalog.database_by_id(listed.database).cloned());
         let (table, database) = found.ok_or_else(|| altered(listed))?;
-        let mut source = Self { session, database, table, columns: Vec::new(), progress };
+        let mut source =
+            Self { session, database, table, columns: Vec::new(), from_ns: None, progress };
         let schema =
             source.query(source.select(&source.names()).clause("{0} LIMIT 0"), &[]).await?.schema();
         for ((id, name), field) in columns_of(&source.table).into_iter().zip(schema.fields()) {
@@ -85,11 +88,6 @@ impl<'a> Source<'a> {
             None => self.table.tags().map(|tag| tag.id).chain([ColumnId::TIME]).collect(),
         };
         ids.into_iter().map(|id| self.columns.iter().position(|one| one.id == Some(id))).collect()
-    }
-
-    /// Returns the place of its time column, as a key.
-    pub(super) fn time_key(&self) -> Option<Vec<usize>> {
-        Some(vec![self.columns.iter().position(|one| one.name == self.table.time_name())?])
     }
 
     /// Returns those of some days that lie between their first and their last row.
@@ -192,9 +190,10 @@ impl<'a> Source<'a> {
         params: &mut Vec<ScalarValue>,
     ) -> Fragment {
         let (time, mut terms) = (Fragment::name(self.table.time_name()), Vec::new());
-        for (test, day) in [("{0} >= {1}", *days.start()), ("{0} < {1}", days.end() + 1)] {
-            // The first and the last day that exist are open on one side.
-            if let Some(bound) = day.checked_mul(DAY_NS) {
+        // The first and the last day that exist are open on one side.
+        let [first, after] = [*days.start(), days.end() + 1].map(|day| day.checked_mul(DAY_NS));
+        for (test, bound) in [("{0} >= {1}", first.max(self.from_ns)), ("{0} < {1}", after)] {
+            if let Some(bound) = bound {
                 params.push(bound_of(&self.table, bound));
                 terms.push(Fragment::fill(test, &[&time, &Fragment::parameter(params.len())]));
             }

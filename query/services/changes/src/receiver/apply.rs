@@ -178,6 +178,7 @@ impl<'a> Destination<'a> {
             table.columns.iter().filter(|column| rows.column_by_name(&column.name).is_none());
         table.is_series()
             && !has_row_constraints(table)
+            && !self.reaches_hidden_chunks(rows)
             && match table.hypertable() {
                 None => omitted.all(|column| column.default.is_none() && !column.not_null),
                 Some(it) => {
@@ -189,6 +190,12 @@ impl<'a> Destination<'a> {
                         })
                 }
             }
+    }
+
+    /// Returns whether rows need an INSERT, which makes their times visible again.
+    fn reaches_hidden_chunks(&self, rows: &RecordBatch) -> bool {
+        let end = self.database.expired.hidden_before(self.table.id);
+        end.is_some_and(|end| time_range(self.sent, [rows]).is_ok_and(|times| times.min < end))
     }
 
     fn points(&self, rows: &RecordBatch) -> Result<(Target, Vec<Points>)> {

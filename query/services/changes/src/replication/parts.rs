@@ -129,7 +129,9 @@ impl TableParts {
         let publishes = |published: &BTreeSet<Operation>| match operation {
             RowOperation::Copy => true,
             RowOperation::Insert => published.contains(&Operation::Insert),
-            RowOperation::Delete => published.contains(&Operation::Delete),
+            RowOperation::Delete | RowOperation::DeleteEqual => {
+                published.contains(&Operation::Delete)
+            }
             RowOperation::Upsert => {
                 published.contains(&Operation::Insert) || published.contains(&Operation::Update)
             }

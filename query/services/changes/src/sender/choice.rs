@@ -96,7 +96,7 @@ impl Choice {
             let operation = run[0].1;
             let is_sent = |name: &String| {
                 shape.key.contains(&self.sent_name(name))
-                    || (!operation.deletes() && self.lists(name))
+                    || (has_field(&table, operation, name) && self.lists(name))
             };
             let mut batch = project(&rows.batch, is_sent)?;
             // A write of only other fields changes nothing there.
@@ -220,4 +220,17 @@ impl Choice {
         };
         Ok((0..rows.len()).filter_map(|row| Some((row as u32, operation(row)?))).collect())
     }
+}
+
+/// Returns whether a change is sent with a column that is not in the key.
+fn has_field(table: &Table, operation: RowOperation, name: &str) -> bool {
+    use model::ordinary::ColumnType::{Array, Json};
+    if operation != RowOperation::DeleteEqual {
+        return !operation.deletes();
+    }
+    // The receiver compares with `=`, which some types lack.
+    table
+        .schema
+        .column(name)
+        .is_some_and(|one| one.shape.is_none() && !matches!(one.exact_type, Some(Json | Array(_))))
 }

@@ -58,7 +58,9 @@ impl Messages {
                     RowOperation::Update => "update",
                     RowOperation::Upsert => "upsert",
                     RowOperation::Copy => "copy",
-                    RowOperation::Delete | RowOperation::MoveOut => "delete",
+                    RowOperation::Delete | RowOperation::DeleteEqual | RowOperation::MoveOut => {
+                        "delete"
+                    }
                 };
                 let head = format!(
                     r#"{{"database":{},"table":{},"op":"{operation}","cut":{cut},"seq":"#,

@@ -96,7 +96,8 @@ pub(super) fn replace_times(
     old.extend_from_slice(&staying);
     let places = old.iter().flat_map(keys).map(|(series, time)| (time, series.into())).collect();
     let is_published = super::published::is_published(session, &changed.table);
-    let old_rows = is_published.then(|| together(changed, old)).transpose()?;
+    let is_late = old.iter().any(|rows| crate::write::expired::are_late(&changed.database, rows));
+    let old_rows = (is_published || is_late).then(|| together(changed, old)).transpose()?;
     // What stays comes first, as if updated rows were inserted anew.
     staying.extend(updated);
     let mut changes = Vec::new();

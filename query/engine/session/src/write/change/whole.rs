@@ -26,6 +26,7 @@ use crate::state::transaction::checks::Matched;
 use crate::state::transaction::held::{deletes, writes};
 use crate::write::change::changed::{Assignments, Changed, name_of};
 use crate::write::change::{Computed, converted, keyless, keys, too_many};
+use crate::write::expired::check_visible;
 use crate::write::hypertable::check_updated;
 use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX};
 use crate::write::points::{Target, admit};
@@ -65,6 +66,7 @@ impl Session {
         if has_time {
             new.iter()
                 .try_for_each(|rows| matches.whole.check_alive(&rows.times, self.now_ns()))?;
+            new.iter().try_for_each(|rows| check_visible(&changed.database, rows))?;
         }
         check_updated(self, &changed.table, assignments, &new).await?;
         let count = new.iter().map(Points::rows).sum::<usize>() as u64;

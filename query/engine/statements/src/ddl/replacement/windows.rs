@@ -3,22 +3,29 @@
 //! A window has no rows to compute anew. So it passes only if its series stay the same, and if each
 //! of its values is the same number in the new type.
 
+use std::sync::Arc;
+
 use cluster::{has_windows, stored_scales};
+use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, ExactNumberInfo, Expr, Value};
 use execution::storage_error::storage_error;
+use futures::TryStreamExt;
 use meta::{Command, ExpiryCommand, Formats};
 use model::ordinary::{ColumnType, OrdinaryColumn};
+use model::sqlstate;
 use session::Session;
+use session::planning::generated_query;
 use session::write::rewrite::Rewrite;
 use sql::dialect_marks::split_dialect;
+use sql::fragment::Fragment;
 use sql::parser::fold;
 use table_definitions::define::keeps_fields;
 use values::error::{Error, Result};
 
-use super::outlives_rows;
+use super::{committed_table, name_of, outlives_rows};
 
 /// Returns the command that keeps the windows, if any may exist. Refuses a rewrite that would lose some.
-pub(super) async fn keep(session: &Session, rewrite: Rewrite<'_>) -> Result<Option<Command>> {
+pub(super) async fn keep(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<Option<Command>> {
     let (old, cluster) = (rewrite.old, session.database().cluster());
     if !old.is_series() || !outlives_rows(session, old) {
         return Ok(None);
@@ -34,19 +41,50 @@ pub(super) async fn keep(session: &Session, rewrite: Rewrite<'_>) -> Result<Opti
         return Err(refusal("may have downsampled times").hint("upgrade all nodes first"));
     }
     if keeps_windows(rewrite) {
+        check_digits(session, rewrite).await?;
         return Ok(Some(Command::Expiry(ExpiryCommand::KeepWindows(old.id, stored_scales(old)))));
     }
-    // The transaction may have replaced the table before.
-    let shared = cluster.catalog();
-    let tenant = session.catalog().tenant_by_id(session.identity().tenant).cloned();
-    let earlier = tenant.iter().flat_map(|tenant| tenant.predecessors(old.id));
-    let stored = [old.id].into_iter().chain(earlier).find(|id| shared.table_by_id(*id).is_some());
+    let stored = committed_table(session, old).map(|table| table.id);
     if has_windows(cluster, old.database, stored.unwrap_or(old.id)).await.map_err(storage_error)? {
         return Err(refusal("has downsampled windows that cannot follow").hint(
             "they follow a field to a wider integer, to a numeric of up to 18 digits or to double precision, if USING changes no value; otherwise add a column",
         ));
     }
     Ok(None)
+}
+
+/// Refuses a `numeric` that has too few digits for the extremes of a window.
+async fn check_digits(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<()> {
+    let (old, scales) = (rewrite.old, stored_scales(rewrite.new));
+    for (field, _) in rewrite.new.fields() {
+        let before =
+            old.columns.iter().find(|one| one.id == field.id && one.exact_type != field.exact_type);
+        let (Some(before), Some(ColumnType::Numeric(Some((digits, _)))), Some(scale)) =
+            (before, &field.exact_type, scales.get(&field.id))
+        else {
+            continue;
+        };
+        let limit = 10_i64.pow(u32::from(*digits).saturating_sub(*scale));
+        let parts = [
+            &name_of(session, old)?,
+            &Fragment::name(old.time_name()),
+            &Fragment::name(&before.name),
+        ];
+        let beyond = "SELECT 1 FROM {0} GROUP BY time_bucket('1 day', {1}) HAVING max({2}) >= $1 OR min({2}) <= $2";
+        let (query, limits) =
+            (Fragment::fill(beyond, &parts).statement()?, [limit, -limit].map(ScalarValue::from));
+        let days: Vec<_> = generated_query(session, &query, &limits).await?.try_collect().await?;
+        if days.iter().any(|batch| batch.num_rows() > 0) {
+            let message = format!(
+                "a row or a downsampled window of \"{}\" is too large for {}",
+                field.name,
+                field.sql()
+            );
+            return Err(Error::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message)
+                .hint("give it more digits"));
+        }
+    }
+    Ok(())
 }
 
 fn keeps_windows(rewrite: Rewrite<'_>) -> bool {
