@@ -74,10 +74,16 @@ class Local(unittest.TestCase):
     def test_a_policy_keeps_the_downsampled_days_until_downsampling_is_off(self):
         run(self.db, *DOWNSAMPLE, POLICY)
         eventually(lambda: count(self.db), 5)
-        run(self.db, "COMPACT DATABASE d", "SELECT remove_retention_policy('t')", "ALTER DATABASE d SET TTL 'INF'", DROP)
+        run(self.db, "COMPACT DATABASE d", "ALTER DATABASE d SET TTL 'INF'", fill("late", "12, 12"))
+        eventually(lambda: count(self.db), 5)
         self.assertEqual(len(self.days()), 20)
-        run(self.db, "ALTER DATABASE d SET DOWNSAMPLE 'off'", DROP, fill("late", "19, 19"))
+        run(self.db, "SELECT remove_retention_policy('t')", "ALTER DATABASE d SET DOWNSAMPLE 'off'", DROP, fill("late", "19, 19"))
         self.assertEqual(count(self.db), 6)
+
+    def test_a_drop_spares_the_downsampled_days_and_its_chunks_can_be_loaded_again(self):
+        run(self.db, *DOWNSAMPLE, DROP, fill(days="12, 12"))
+        self.assertEqual((count(self.db), len(self.days())), (6, 16))
+        self.assert_warned("leave no windows")
 
     def test_a_drop_keeps_the_downsampled_days_of_a_view_and_shows_late_rows(self):
         run(self.db, VIEW, *DOWNSAMPLE, DROP)
@@ -159,7 +165,7 @@ class Local(unittest.TestCase):
         self.assertEqual(self.copied(), (0, 0))
 
     def test_an_iceberg_copy_keeps_hidden_chunks_once(self):
-        run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS}", fill(), KEEP, *DOWNSAMPLE, DROP, KEEP)
+        run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS}", fill(), VIEW, KEEP, *DOWNSAMPLE, DROP, KEEP)
         run(self.db, fill("late", "14, 14"), KEEP, DROP, "TRUNCATE t", fill("later", "16, 16"), KEEP)
         self.assertEqual(self.copied(), (17, 17))
 
@@ -225,7 +231,7 @@ class Edge(subscriptions.Servers):
     def test_a_late_row_is_visible_in_the_hidden_chunks_of_the_cloud(self):
         self.subscribe()
         self.drain()
-        run(self.cloud, *DOWNSAMPLE, DROP.replace("11", "5"))
+        run(self.cloud, VIEW, *DOWNSAMPLE, DROP.replace("11", "5"))
         run(self.db, fill("late", "19, 19"))
         self.wait(lambda: count(self.cloud, "t WHERE k = 'late'"), 1)
 

@@ -75,10 +75,7 @@ pub fn apply_retention(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
 /// Runs `drop_chunks`. Returns the names of the dropped chunks.
 pub(crate) async fn drop_chunks(session: &Arc<Session>, chosen: &Selection) -> Result<Vec<String>> {
     match expire(session, chosen, CALL_WAIT_MAX).await? {
-        Outcome::Dropped(names) => {
-            tell_of_downsampling(session, chosen.table());
-            Ok(names)
-        }
+        Outcome::Dropped(names) => Ok(names),
         Outcome::Held(reason) => {
             let table = &chosen.table().name;
             let message = format!(
@@ -98,7 +95,7 @@ pub(crate) async fn reset_policy(session: &Session, table: &TableSchema) -> Resu
     session.submit_all(Vec::from_iter(reset)).await
 }
 
-/// Tells what DOWNSAMPLE means for the dropped chunks of a table.
+/// Tells what DOWNSAMPLE means for the retention policy of a table.
 pub(crate) fn tell_of_downsampling(session: &Session, table: &TableSchema) {
     let (catalog, name) = (session.catalog(), &table.name);
     let Some(database) = catalog.database_by_id(table.database) else { return };

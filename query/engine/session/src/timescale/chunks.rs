@@ -30,6 +30,7 @@ pub struct Selection {
     pub(super) database: Arc<meta::Database>,
     pub(super) older_than: Option<i64>,
     pub(super) newer_than: Option<i64>,
+    pub(super) is_of_policy: bool,
 }
 
 impl Selection {
@@ -51,7 +52,7 @@ impl Selection {
         table: Arc<TableSchema>,
         age: &str,
     ) -> Result<Self> {
-        Self::of(session, table, [Some(age), None]).await
+        Ok(Self { is_of_policy: true, ..Self::of(session, table, [Some(age), None]).await? })
     }
 
     /// Returns their table.
@@ -82,7 +83,7 @@ impl Selection {
                 Error::new(sqlstate::INVALID_PARAMETER_VALUE, "invalid time range for chunks");
             return Err(error.hint("older_than must be later than newer_than"));
         }
-        Ok(Self { table, database, older_than, newer_than })
+        Ok(Self { table, database, older_than, newer_than, is_of_policy: false })
     }
 
     /// Returns the names of those that have rows.

@@ -1,7 +1,7 @@
 //! Drops chunks in the open transaction. The caller waits for the readers that need their rows.
 //!
-//! Materialized views store their windows first (`aggregates`). Under DOWNSAMPLE the rows are only
-//! hidden, as the TTL hides them, because their bucket still has to make its windows of them.
+//! Materialized views store their windows first (`aggregates`). Under DOWNSAMPLE, a policy or a view
+//! only hides the rows, as the TTL does, because their bucket still has to make its windows of them.
 
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use runtime::access::{Need, Object};
 use values::error::{Error, Result};
 
 use crate::state::Session;
+use crate::state::notice::Notice;
 use crate::timescale::aggregates::{Aggregate, aggregates_of};
 use crate::timescale::chunks::{Selection, time_of};
 use crate::write::points::time_value;
@@ -58,8 +59,9 @@ impl ChunkDrop {
         chosen.table = Arc::clone(table);
         let aggregates = aggregates_of(session, table)?;
         chosen.older_than = end_of_windows(session, &chosen, &aggregates).await?;
-        let is_oldest = chosen.newer_than.is_none();
-        let kept = if is_oldest { outliving_states(&catalog, table) } else { Vec::new() };
+        // A program may load the chunks of a call again, so only a view makes their rows stay.
+        let keeps_windows = chosen.is_of_policy || !aggregates.is_empty();
+        let kept = if keeps_windows { outliving_states(&catalog, table) } else { Vec::new() };
         chosen.database = Arc::clone(catalog.database_by_id(table.database).ok_or_else(dropped)?);
         // Hiding reaches all earlier times.
         let first =
@@ -143,6 +145,13 @@ impl ChunkDrop {
             aggregate.computing(session, stored).await?;
         }
         let catalog = session.database().catalog();
+        if !outliving_states(&catalog, &self.table).is_empty() {
+            let message = format!(
+                "these chunks of \"{}\" are not downsampled yet, and leave no windows: a retention policy would keep those",
+                self.table.name
+            );
+            session.notice(Notice::warning(sqlstate::WARNING, message));
+        }
         let change = if session.database().cluster().enable_formats(Formats::EXPIRY).await {
             session.submit_all(vec![Command::Expiry(ExpiryCommand::Drop(table, times))]).await?;
             RowChange::Expire { table, times }
