@@ -6,7 +6,7 @@ use cluster::ChangeLog;
 use datafusion::catalog::MemTable;
 use deparser::Style;
 use execution::storage_error::storage_error;
-use meta::{Operation, PublishedPart, ReaderKind, ReaderState};
+use meta::{Catalog, Operation, Publication, PublishedPart, ReaderKind, ReaderState};
 use model::series_key::hash_bytes;
 use runtime::database::slots::{Lsn, PLUGIN, SlotNote, lock_key};
 use values::error::{Error, Result};
@@ -33,25 +33,7 @@ pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &Arc<System
             publication.has(table).then_some((relation, table))
         });
         match table {
-            "pg_publication" => {
-                let owner = catalog
-                    .user_by_id(publication.owner)
-                    .map_or(OWNER_OID, |user| user_oid(user.id));
-                let flags = ["pubinsert", "pubupdate", "pubdelete", "pubtruncate"]
-                    .into_iter()
-                    .zip(Operation::ALL);
-                rows.add(
-                    flags
-                        .map(|(flag, one)| (flag, publication.operations.contains(&one).into()))
-                        .chain([
-                            ("oid", oid.into()),
-                            ("pubname", name.into()),
-                            ("pubowner", owner.into()),
-                            ("puballtables", publication.has_all_tables.into()),
-                            ("pubviaroot", false.into()),
-                        ]),
-                );
-            }
+            "pg_publication" => add_publication(rows, &catalog, name, publication),
             "pg_publication_namespace" => {
                 for id in
                     publication.databases.iter().filter(|id| catalog.database_by_id(**id).is_some())
@@ -97,6 +79,21 @@ pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &Arc<System
             }),
         }
     }
+}
+
+fn add_publication(rows: &mut Rows<'_>, catalog: &Catalog, name: &str, publication: &Publication) {
+    let owner = catalog.user_by_id(publication.owner).map_or(OWNER_OID, |user| user_oid(user.id));
+    let flags =
+        ["pubinsert", "pubupdate", "pubdelete", "pubtruncate"].into_iter().zip(Operation::ALL);
+    rows.add(flags.map(|(flag, one)| (flag, publication.operations.contains(&one).into())).chain(
+        [
+            ("oid", oid_of(name, 0).into()),
+            ("pubname", name.into()),
+            ("pubowner", owner.into()),
+            ("puballtables", publication.has_all_tables.into()),
+            ("pubviaroot", false.into()),
+        ],
+    ));
 }
 
 /// Returns the number and the name of each published column.
