@@ -127,7 +127,7 @@ class Upgrade(WithChecks):
             server.start()
             self.addCleanup(server.process.kill)
             self.assertEqual('unique index "old.one_a_day" has duplicates' in server.log(), is_first)
-            self.assertEqual(server.log().count("now computes its keys in UTC"), is_first)
+            self.assertEqual(server.log().count('"one_a_day" now computes its keys in UTC'), is_first)
             with server.connect() as db:
                 self.assertEqual(outcome(db, "INSERT INTO old.o VALUES (2, '{t,f}')"), "23505")
                 is_first or self.check_rebuilt(db)
