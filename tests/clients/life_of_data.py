@@ -137,7 +137,8 @@ class Life(random.Random):
         self.types[table] = WIDER[self.types[table]]
         statement = f"ALTER TABLE {table} ALTER n TYPE {self.types[table]}"
         if self.types[table] == "float8":
-            # It cannot hold every bigint, so the subscription would wait for this.
+            # It cannot hold every bigint, so the subscription waits whenever only one side has it.
+            self.check()
             self.places.cloud.db.execute(statement)
         self.run(statement)
         self.model.copied_again.add(table)
