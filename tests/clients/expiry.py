@@ -119,6 +119,12 @@ class Local(unittest.TestCase):
         self.assertEqual(count(self.db), 5)
         eventually(lambda: self.db.execute("SHOW JOBS").fetchall(), [])
 
+    def test_a_table_that_becomes_ordinary_warns_of_its_hidden_rows(self):
+        run(self.db, "CREATE TABLE u (time timestamptz, id bigint)", "INSERT INTO u SELECT time, row_number() OVER () FROM t")
+        run(self.db, "ALTER DATABASE d SET TTL '11d'", "ALTER TABLE u ADD PRIMARY KEY (id)")
+        self.assert_warned("an ordinary table has no TTL")
+        self.assertEqual(count(self.db, "u"), 5)
+
     def test_downsampled_windows_follow_wider_types_restores_and_deletes(self):
         run(self.db, fill("b"), "UPDATE t SET w = 1000 WHERE time < now() - INTERVAL '35 days'", *DOWNSAMPLE)
         self.assertRaises(psycopg.errors.NumericValueOutOfRange, self.db.execute, "ALTER TABLE t ALTER w TYPE numeric(5, 2)")
@@ -225,6 +231,9 @@ class Edge(subscriptions.Servers):
         self.drain()
         run(self.db, DROP, fill("b", "20, 20"), fill("c", "20, 20"), "UPDATE t SET v = 2", "DELETE FROM t WHERE k = 'b'")
         self.assert_cloud_has(21)
+        run(self.db, REWRITE, fill("after", "1, 1"))
+        self.wait(lambda: "late rows" in self.shown()["last_warning"] and count(self.cloud, "t WHERE k = 'after'"), 1)
+        self.assert_cloud_has(22)
         run(self.db, "TRUNCATE t")
         self.assert_cloud_has(15)
 

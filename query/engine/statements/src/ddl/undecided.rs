@@ -35,6 +35,7 @@ use session::planning;
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
 use session::state::transaction::definitions::Preview;
+use session::write::expired::hidden_times;
 use session::write::first_row::has_rows;
 use session::write::insert;
 
@@ -226,6 +227,13 @@ async fn decide_with_rows(
         "\"{}\" becomes an ordinary table: its values get the types that CREATE TABLE declared",
         table.name
     )));
+    if hidden_times(&session.catalog(), table, session.now_ns()).is_some() {
+        let message = format!(
+            "an ordinary table has no TTL, so any rows of \"{}\" that are past it are removed",
+            table.name
+        );
+        session.notice(Notice::warning(model::sqlstate::WARNING, message));
+    }
     apply_step(session, step, &[]).await?;
     let into = Fragment::dotted([&session.locate(name)?.0, &copy.name]);
     let insert =

@@ -21,7 +21,7 @@ use super::Sender;
 use super::choice::Item;
 use crate::body::Step;
 use crate::change::{
-    Action, Change, RangeDelete, RowOperation, Rows, Table, joined, time_range, times,
+    Action, Change, RangeDelete, RowOperation, Rows, Table, joined, take_rows, time_range, times,
 };
 use crate::expired::{expired_times, unrecorded_times, without};
 use crate::key_set::{HASH_BYTES, KeySet, key_hashes};
@@ -34,10 +34,12 @@ struct Copier<'a> {
     sender: &'a mut Sender,
     snapshot: &'a CutSnapshot,
     next_seq: u64,
+    /// The last table whose late rows have caused a warning.
+    warned: Option<TableId>,
 }
 
 pub(super) async fn copy_all(sender: &mut Sender, snapshot: &CutSnapshot) -> Result<()> {
-    let mut copier = Copier { sender, snapshot, next_seq: FIRST_SEQ };
+    let mut copier = Copier { sender, snapshot, next_seq: FIRST_SEQ, warned: None };
     while let Some(&pending) = copier.sender.position.copies.first() {
         for table in copier.tables(pending) {
             let id = table.schema.id;
@@ -208,18 +210,50 @@ impl Copier<'_> {
             !self.sender.options.tags.is_empty() && self.sender.subscription.filter.is_none();
         if may_displace && (reason != CopyReason::First || owns_tags) {
             for batch in rows {
-                for item in
-                    self.items(table, Rows::new(RowOperation::Delete, batch.clone())).await?
-                {
-                    if let Step::Delete(keys) = item.step {
-                        self.sender
-                            .add(self.snapshot.cut, Item { step: Step::Displace(keys), ..item })?;
-                    }
-                }
+                self.displace(table, batch, reason).await?;
             }
         } else if reason != CopyReason::First {
             let step = if table.wanted.deletes_ranges { Step::Clear } else { Step::ExpectEmpty };
             self.add_range(table, time_range(&table.shape, rows)?.intersect(&sent), step)?;
+        }
+        Ok(())
+    }
+
+    /// Replaces all rows of the times of some. Where rows have expired here, it replaces only equal ones.
+    async fn displace(
+        &mut self,
+        table: &Arc<Table>,
+        batch: &RecordBatch,
+        reason: CopyReason,
+    ) -> Result<()> {
+        let database = self.snapshot.catalog.database_by_id(self.sender.database);
+        let expired = database.map(|one| one.expired.removed(table.schema.id)).unwrap_or_default();
+        let times = times(&table.shape, batch)?;
+        let is_late = |row: &u32| {
+            times
+                .get(*row as usize)
+                .is_some_and(|time| expired.iter().any(|one| one.contains(*time)))
+        };
+        let (late, others): (Vec<u32>, Vec<u32>) = (0..batch.num_rows() as u32).partition(is_late);
+        if !late.is_empty() && reason != CopyReason::First && self.warned != Some(table.schema.id) {
+            self.warned = Some(table.schema.id);
+            let message = format!(
+                "table \"{}\" has no key, so late rows of expired times may stay beside their changed copies",
+                table.schema.name
+            );
+            self.sender.progress.warn(&message).await?;
+        }
+        for (operation, rows) in [(RowOperation::DeleteEqual, late), (RowOperation::Delete, others)]
+        {
+            if rows.is_empty() {
+                continue;
+            }
+            for item in self.items(table, Rows::new(operation, take_rows(batch, rows)?)).await? {
+                if let Step::Delete(keys) = item.step {
+                    self.sender
+                        .add(self.snapshot.cut, Item { step: Step::Displace(keys), ..item })?;
+                }
+            }
         }
         Ok(())
     }
