@@ -11,13 +11,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use heap::{Ceiling, Counting};
-use tikv_jemallocator::Jemalloc;
+use heap::Ceiling;
 
 use crate::config::Config;
-
-#[global_allocator]
-static ALLOCATOR: Counting<Jemalloc> = Counting(Jemalloc);
 
 /// Where the allocator reads its options from, before the program begins.
 const ALLOCATOR_OPTIONS: &str = "_RJEM_MALLOC_CONF";

@@ -4,22 +4,27 @@
 
 use std::alloc::{GlobalAlloc, Layout};
 
+use tikv_jemallocator::Jemalloc;
+
 use crate::{accounts, overflow};
 
-/// Counts what another allocator hands out.
-#[derive(Debug)]
-pub struct Counting<Inner>(pub Inner);
+/// Its code is compiled where it is declared, and this crate is optimized in every profile.
+#[global_allocator]
+static ALLOCATOR: Counting = Counting;
 
-// SAFETY: each block comes from `Inner` or from `overflow::map`, which both honour its layout, and
+/// Counts what jemalloc hands out.
+struct Counting;
+
+// SAFETY: each block comes from jemalloc or from `overflow::map`, which both honour its layout, and
 // goes back to where it came from. Nothing here unwinds.
-unsafe impl<Inner: GlobalAlloc> GlobalAlloc for Counting<Inner> {
+unsafe impl GlobalAlloc for Counting {
     #[inline(always)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if let Some(block) = overflow::map(layout, 0) {
             return block;
         }
-        // SAFETY: the caller's promises are those that `Inner` needs.
-        counted(unsafe { self.0.alloc(layout) }, layout.size())
+        // SAFETY: the caller's promises are those that jemalloc needs.
+        counted(unsafe { Jemalloc.alloc(layout) }, layout.size())
     }
 
     #[inline(always)]
@@ -29,16 +34,16 @@ unsafe impl<Inner: GlobalAlloc> GlobalAlloc for Counting<Inner> {
             return block;
         }
         // SAFETY: as in `alloc`.
-        counted(unsafe { self.0.alloc_zeroed(layout) }, layout.size())
+        counted(unsafe { Jemalloc.alloc_zeroed(layout) }, layout.size())
     }
 
     #[inline(always)]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: the caller has given up the block. If it is no mapping, it came from `Inner`.
+        // SAFETY: the caller has given up the block. If it is no mapping, it came from jemalloc.
         unsafe {
             if !overflow::unmap(block, layout.size()) {
                 accounts::remove(block.addr(), layout.size());
-                self.0.dealloc(block, layout);
+                Jemalloc.dealloc(block, layout);
             }
         }
     }
@@ -65,8 +70,9 @@ unsafe impl<Inner: GlobalAlloc> GlobalAlloc for Counting<Inner> {
         }
         // Before the call: afterwards another thread may own the address.
         accounts::remove(block.addr(), layout.size());
-        // SAFETY: the block came from `Inner`, with this layout.
-        let moved = accounts::while_moving(size, || unsafe { self.0.realloc(block, layout, size) });
+        // SAFETY: the block came from jemalloc, with this layout.
+        let moved =
+            accounts::while_moving(size, || unsafe { Jemalloc.realloc(block, layout, size) });
         if moved.is_null() {
             accounts::add(block.addr(), layout.size());
         }
@@ -84,13 +90,7 @@ fn counted(block: *mut u8, size: usize) -> *mut u8 {
 
 #[cfg(test)]
 mod tests {
-    use std::alloc::System;
-
-    use super::*;
     use crate::{Account, AccountId, Ceiling, charge_to, measure};
-
-    #[global_allocator]
-    static ALLOCATOR: Counting<System> = Counting(System);
 
     #[test]
     fn a_large_block_counts_for_its_account_until_any_thread_frees_it() {

@@ -2,17 +2,16 @@
 //!
 //! | module      | holds                                                            |
 //! |-------------|------------------------------------------------------------------|
-//! | `allocator` | the allocator that counts, around the one that allocates         |
+//! | `allocator` | the allocator that counts, around jemalloc                       |
 //! | `accounts`  | the bytes of the process and of each account                     |
 //! | `overflow`  | the ceiling, and the files that hold large blocks which exceed it |
 //!
 //! Nothing here stops a statement: `runtime::database::watchdog` does, by these figures. The state is
-//! global because the allocator is. In a program without [`Counting`], all figures are 0.
+//! global because the allocator is. Every program that links this crate gets it.
 
 mod accounts;
 mod allocator;
 mod overflow;
 
 pub use accounts::{Account, AccountId, allocated_bytes, charge_to, measure};
-pub use allocator::Counting;
 pub use overflow::{Ceiling, ceiling_bytes, has_room_for, release_overflow_pages, set_ceiling};
