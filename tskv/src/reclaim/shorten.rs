@@ -175,3 +175,16 @@ impl<'a> Journal<'a> {
         disk.sync_folder(parent(path))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_journal_of_version_1_is_read_and_written_unchanged() {
+        let stored = include_bytes!("../../tests/fixtures/one.ending");
+        let journal = Journal::decode(stored).unwrap();
+        assert_eq!((journal.old_number, journal.offset, journal.ending), (7, 4096, &b"footer"[..]));
+        assert_eq!(journal.encode(), stored);
+    }
+}
