@@ -73,7 +73,6 @@ class Life(random.Random):
     def begin(self, places, seconds):
         self.places, self.seconds, self.model, self.story = places, seconds, Model(), []
         self.types, self.serial, self.outages = dict.fromkeys(TABLES, "int"), 0, contextlib.ExitStack()
-        self.has_switched = False
         self.first_day = (int(time.time()) // (2 * DAY) - BUCKETS - 1) * 2 * DAY
         for table in TABLES:
             self.write(table)
@@ -224,13 +223,7 @@ class Life(random.Random):
             trial.db.execute("DROP DATABASE d")
 
     def switch(self):
-        if self.has_switched:
-            # An old primary follows from a new backup, so it lacks what a reader has not read since the last switch.
-            self.check()
-            self.write()
-            self.expect("the standby's readers", lambda: self.places.standby.db.execute("SHOW READERS").fetchall()[1:], [])
         self.places.switch()
-        self.has_switched = True
 
     def expect(self, place, ask, wanted, seconds=None):
         def state():

@@ -83,6 +83,10 @@ class Plant(LogTest):
         self.db.execute("ALTER SYSTEM DEMOTE")
         return self.promote()
 
+    def follow_successor(self, promotions=1):
+        self.wait(lambda: len(points(self.db, "first")), promotions + 1)
+        return notices(self.standby[0].connect(), FOLLOW)
+
     @contextlib.contextmanager
     def destinations_away(self):
         self.pg.execute("ALTER SUBSCRIPTION s DISABLE")
@@ -160,6 +164,42 @@ class Quick(Plant):
         copied = StaticTable.from_metadata(f"{self.folder}/lake/cnosdb/d/hyper").scan().to_arrow()
         self.assertCountEqual([(row["k"], row["n"]) for row in copied.to_pylist()], self.db.execute("SELECT k, n FROM hyper"))
         self.refused(self.standby[0].connect(), ICEBERG, "42P07")
+
+    def test_destinations_miss_nothing_of_several_switches_during_one_outage(self):
+        self.begin()
+        self.publish()
+        self.add_standby()
+        self.change()
+        self.assert_arrives()
+        self.wait_for_standby()
+        with self.destinations_away():
+            for promotions in 1, 2:
+                self.change()
+                self.assertEqual(self.switch(), "")
+                self.change()
+                self.follow_successor(promotions)
+        self.assert_arrives()
+        self.wait_for_standby()
+        self.assertEqual([self.shown()[name] for name in ("gaps", "last_warning")], ["0", ""])
+
+    def test_an_old_primary_with_a_change_of_its_own_loads_a_backup(self):
+        self.begin()
+        self.add_standby()
+        self.insert(1)
+        self.wait_for_standby()
+        self.pods[0].stop(signal.SIGTERM)
+        self.promote()
+        self.wait(lambda: len(points(self.db, "first")), 2)
+        (old,) = self.standby
+        settings = old.folder / "settings.toml"
+        settings.write_text(settings.read_text().replace("[stores.archive]", "[stores.away]"))
+        old.start()
+        old.connect().execute("CREATE TYPE unarchived AS ENUM ('a')")
+        old.stop(signal.SIGTERM)
+        settings.write_text(settings.read_text().replace("[stores.away]", "[stores.archive]"))
+        old.start()
+        self.assertNotIn("no backup is loaded", self.follow_successor())
+        self.assertEqual(one(old.connect(), "SELECT count(*) FROM pg_type WHERE typname = 'unarchived'"), 0)
 
     def test_destinations_that_are_ahead_of_a_promoted_standby_keep_their_rows_and_skip_none(self):
         self.begin("")
@@ -328,8 +368,7 @@ class ThreeNodes(Plant):
         self.add_standby()
         self.publish()
         self.switch_with_a_backlog(restart_standby)
-        self.wait(lambda: len(points(self.db, "first")), 2)
-        self.standby[0].connect().execute(FOLLOW)
+        self.follow_successor()
         self.switch_with_a_backlog()
 
 

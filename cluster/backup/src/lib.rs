@@ -41,7 +41,7 @@ pub use list::{List, Scope, list_names, read_list};
 pub use log::archive::Archive;
 pub use log::ranges::{RangeEnd, RestorePoint, RestoreRange, restore_ranges};
 pub use log::recovery::{Recovery, Target};
-pub use log::standby::{end_log, follow, note_standby_error, stage_standby};
+pub use log::standby::{StandbyStart, end_log, follow, note_standby_error, stage_standby};
 pub use progress::Progress;
 pub use remove::{Removed, remove, remove_old};
 pub use restore::table::NewTable;

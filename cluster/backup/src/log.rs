@@ -5,6 +5,7 @@
 //! - `recovery` brings a backup forward to a cut
 //! - `standby` follows the log, and ends it with the fence
 //! - `mirror` gives a standby the slots and subscriptions
+//! - `rejoin` lets an old primary follow without a backup
 //!
 //! Invariant: the objects of one span have every change in order. A gap begins another span.
 // FORMAT: docs/formats/log.md, v1
@@ -14,6 +15,7 @@ mod draft;
 mod mirror;
 pub(crate) mod ranges;
 pub(crate) mod recovery;
+mod rejoin;
 pub(crate) mod standby;
 
 use std::fmt;

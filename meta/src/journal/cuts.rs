@@ -93,6 +93,11 @@ pub struct CutPart {
 }
 
 impl CutEntry {
+    /// Returns whether it changes neither rows nor objects.
+    pub fn is_empty(&self) -> bool {
+        self.sets.is_empty() && self.rows.iter().all(|row| row.0.key() == Key::Counters)
+    }
+
     pub(super) fn is_shown_to(&self, reader: &Reader) -> bool {
         !self.hidden_from.contains(&reader.id)
     }

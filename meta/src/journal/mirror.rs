@@ -11,7 +11,7 @@ use model::series_key::hash_bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CutEntry, Journal, JournalRow, NUMBERS_SKIPPED, Reader, ReaderState, SetBounds,
+    CutEntry, Journal, JournalKey, JournalRow, NUMBERS_SKIPPED, Reader, ReaderState, SetBounds,
     recorded_database,
 };
 use crate::catalog::{Catalog, CatalogRow, Key};
@@ -95,6 +95,7 @@ impl Journal {
     /// Follows a step that the catalog has taken.
     pub(crate) fn mirror(&mut self, catalog: &Catalog, Mirror { primary, before, cuts }: Mirror) {
         let Some(standby) = catalog.standby() else { return };
+        self.rewind(standby.cut);
         if self.is_in_use() {
             for (set, bounds) in before {
                 self.put(JournalRow::Frontier(set, bounds));
@@ -137,6 +138,16 @@ impl Journal {
         }
     }
 
+    /// Drops the empty cuts that an old primary has made after the last one of its log.
+    fn rewind(&mut self, last_cut: u64) {
+        let later = self.cuts.split_off(&(last_cut + 1));
+        self.unsaved.extend(later.into_keys().map(JournalKey::Cut));
+        for reader in self.readers.values_mut().filter(|one| one.position > last_cut) {
+            reader.position = last_cut;
+            self.unsaved.insert(JournalKey::Reader(reader.id));
+        }
+    }
+
     /// A standby numbers no commits, so each cut has a plain range of the records of a set.
     fn mirror_cuts(&mut self, catalog: &Catalog, cuts: Vec<MirroredCut>) {
         let former = self.take_former();
@@ -164,7 +175,15 @@ impl Journal {
     /// A reader whose position is no cut here is starting: it keeps the later cuts until it reaches one.
     fn mirror_reader(&mut self, mut reader: Reader) {
         let last_cut = self.head.last_cut;
-        let own = self.live_reader(reader.id).ok().map(|own| own.position);
+        let own = self.live_reader(reader.id).ok();
+        // An old primary may have heard from a destination after its last object.
+        if let Some(own) = own
+            && own.state == ReaderState::Active
+            && own.position > reader.position
+        {
+            (reader.position, reader.note) = (own.position, own.note.clone());
+        }
+        let own = own.map(|own| own.position);
         let wanted = reader.position.min(last_cut);
         let found = self.cuts.range(..=wanted).next_back().map_or(0, |(number, _)| *number);
         reader.position = own.map_or(last_cut, |own| own.max(found));

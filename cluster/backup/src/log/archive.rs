@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::draft::Draft;
 use super::mirror::primary_journal;
+use super::rejoin::is_at_fork;
 use super::{History, Log, LogObject, LogStart, name_of};
 use crate::Job;
 use crate::error::{Error, Result};
@@ -98,7 +99,8 @@ impl Archive {
                 || last.reader != reader.id
                 || !changes.has_cut(&reader, last.last_cut).await?
             {
-                if !is_new {
+                let continues_primary = last.number == 0 && is_at_fork(job, &reader).await?;
+                if !is_new && !continues_primary {
                     reader = changes.restart_reader(&self.reader).await?;
                 }
                 if last.number > 0 {

@@ -18,7 +18,7 @@ use crate::Job;
 use crate::error::Result;
 
 /// A new standby goes back by at most so many objects for a reader: five hours at `LOG '1s'`.
-const BACKLOG_OBJECTS_MAX: u64 = 18_000;
+pub(super) const BACKLOG_OBJECTS_MAX: u64 = 18_000;
 
 /// The records of an object, by cut and replica set.
 #[derive(Debug, Default)]

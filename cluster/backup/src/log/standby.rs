@@ -16,7 +16,7 @@ use tskv::records::decode_block;
 use super::mirror::{self, RecordCounts};
 use super::ranges::{RangeEnd, RestoreRange, restore_ranges};
 use super::recovery::{Recovery, Target};
-use super::{History, Log, LogObject, name_of};
+use super::{History, Log, LogObject, name_of, rejoin};
 use crate::error::{Error, Result};
 use crate::list::{List, Scope};
 use crate::restore::Restore;
@@ -37,8 +37,17 @@ struct Follower {
     probed_epoch: u64,
 }
 
-/// Stages the newest log of a whole cluster. Committed, it makes this cluster a standby. Also returns
-/// the last object, which the standby has yet to reach if it begins earlier for the primary's readers.
+/// What makes a cluster a standby.
+#[derive(Debug)]
+pub enum StandbyStart {
+    /// A backup that replaces all its data.
+    Load(Box<Restore>),
+    /// A step after which it follows with the data that it has.
+    Rejoin(Box<RoleCommand>),
+}
+
+/// Prepares to follow the newest log of a whole cluster. Also returns its last object, which the
+/// standby has yet to reach if it begins earlier for the primary's readers.
 ///
 /// # Errors
 /// `OutsideLog` if there is no log to follow; as [`Restore::stage`].
@@ -46,7 +55,7 @@ pub fn stage_standby<'a>(
     job: &'a Job,
     store: &'a Store,
     backup: Option<&'a str>,
-) -> BoxFuture<'a, Result<(Restore, u64)>> {
+) -> BoxFuture<'a, Result<(StandbyStart, u64)>> {
     Box::pin(async move {
         let catalog = job.meta.catalog();
         let is_wanted = |list: &List| {
@@ -58,7 +67,14 @@ pub fn stage_standby<'a>(
         let problem = match ranges.last() {
             Some(range) if range.end == RangeEnd::Open => {
                 range.check_has_no_rival(ranges.iter())?;
-                return Ok((stage_for_readers(job, range).await?, range.last.number));
+                let start = match Box::pin(rejoin::first_step(job, range)).await {
+                    Ok(Some(step)) if backup.is_none() => StandbyStart::Rejoin(Box::new(step)),
+                    Ok(_) | Err(Error::LogDamaged(_) | Error::Damaged { .. }) => {
+                        StandbyStart::Load(Box::new(stage_for_readers(job, range).await?))
+                    }
+                    Err(error) => return Err(error),
+                };
+                return Ok((start, range.last.number));
             }
             Some(_) => "no backup since its last gap or promotion yet",
             None => "no backup of another cluster that BACKUP ALL … LOG took",
@@ -201,6 +217,7 @@ async fn step(
     *listed_at = listed_at.map(|_| Instant::now());
     match object.ended_by {
         Some(cluster) if cluster == job.meta.catalog().identity() => {
+            rejoin::start_archive(job, log, standby).await;
             job.meta.submit(&Command::Role(RoleCommand::Promote { from })).await?;
             Ok(())
         }

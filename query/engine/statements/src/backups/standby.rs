@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::Archive;
+use backup::{Archive, StandbyStart};
 use cluster::ChangeLog;
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -46,15 +46,25 @@ pub(super) async fn follow(
     if matches!(session.catalog().role(), ClusterRole::Demoted | ClusterRole::Fenced) {
         check_all_archived(session).await?;
     }
-    let (mut staged, last) =
-        backup::stage_standby(&job, &store, backup).await.map_err(backup_error)?;
+    let (start, last) = backup::stage_standby(&job, &store, backup).await.map_err(backup_error)?;
     session.check(Need::Administer)?;
     if let Some(running) = session.running_now().upgrade() {
         running.begin_to_apply()?;
     }
-    let notices = std::mem::take(&mut staged.notices);
-    Box::pin(staged.commit()).await.map_err(backup_error)?;
-    notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
+    match start {
+        StandbyStart::Load(mut staged) => {
+            let notices = std::mem::take(&mut staged.notices);
+            Box::pin(staged.commit()).await.map_err(backup_error)?;
+            notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
+        }
+        StandbyStart::Rejoin(step) => {
+            submit(session, *step).await?;
+            job.meta.publish().await;
+            session.notice(Notice::plain(
+                "the log continues the data of this cluster: no backup is loaded",
+            ));
+        }
+    }
     session.notice(Notice::plain(
         "this cluster is a standby now, with the users and passwords of its primary",
     ));
