@@ -1,9 +1,11 @@
 """Expiry loses nothing that windows, copies and subscribers must keep: expiry.py CNOSDB_BINARY [TEST…]
 
-`make test` runs all classes but ThreeNodes.
+`make test` runs all classes but ThreeNodes and Upgrade.
 """
 
+import os
 import shutil
+import signal
 import sys
 import unittest
 
@@ -11,8 +13,11 @@ import clusters
 import feed_kit
 import psycopg
 import publications
+import servers
 import subscriptions
 from feed_kit import SESSION, contents, eventually
+from log_kit import LogTest
+from pods import Pod
 
 COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, v int, w int"
 KEYED = f"CREATE TABLE t ({COLUMNS}, PRIMARY KEY (time, k))"
@@ -277,6 +282,35 @@ class Subscriber(publications.Publisher):
         run(self.db, "BEGIN", "ALTER TABLE t SET (timescaledb.compress_segmentby = 'k')", fill("c", "1, 1"), "COMMIT")
         run(self.db, "DELETE FROM t WHERE k = 'b'", fill("d", "1, 1"))
         self.wait(lambda: dict(contents(self.pg, "t", "k")), {"t ('a',)": 20, "t ('c',)": 1, "t ('d',)": 1})
+
+
+@unittest.skipUnless(publications.OLD_BINARY, "needs CNOSDB_OLD_BINARY, of 0.3.0")
+class Upgrade(LogTest):
+    def test_beside_older_nodes_a_drop_waits_and_a_policy_is_not_sent(self):
+        (leader,), (cloud_pod,) = self.cluster(binary=publications.OLD_BINARY), self.cluster()
+        # Policies run on the leader of the catalog, and 0.3.0 sends their drops under a TTL as deletes.
+        older = Pod(leader.cluster, roles="data,query")
+        older.seeds = [leader]
+        older.start()
+        leader.stop(signal.SIGTERM)
+        leader.binary = os.path.abspath(sys.argv[1])
+        leader.start()
+        run(leader.connect(), "CREATE DATABASE d WITH TTL '100d'")
+        run(cloud_pod.connect(), "CREATE DATABASE d")
+        db, cloud = (pod.connect(options=SESSION) for pod in (leader, cloud_pod))
+        address = cloud_pod.http.replace("http", "cnosdb")
+        run(db, f"{KEYED} {CHUNKS}", fill(), f"CREATE SUBSCRIPTION up ON d DESTINATIONS ALL '{address}' WITH (deletes = true)")
+        pg = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True, options="-c search_path=d"))
+        run(db, "CREATE PUBLICATION p FOR TABLE t")
+        run(pg, "CREATE SCHEMA d", KEYED, f"CREATE SUBSCRIPTION s CONNECTION '{older.url}' PUBLICATION p")
+        eventually(lambda: [len(contents(copy, "t")) for copy in (cloud, pg)], [20, 20])
+        run(db, DROP)
+        self.assertIn("until all nodes are upgraded", " ".join(db.warnings))
+        run(db, POLICY)
+        eventually(lambda: count(db), 5)
+        run(db, fill("after", "1, 1"))
+        eventually(lambda: [count(copy, "t WHERE k = 'after'") for copy in (cloud, pg)], [1, 1])
+        self.assertEqual([count(cloud), count(pg)], [21, 21])
 
 
 if __name__ == "__main__":

@@ -210,6 +210,11 @@ async fn remove(
             )));
         }
     }
+    if !log.is_expiry_urgent()
+        && let Some(reason) = Box::pin(chunks.upgrade_hold(session)).await?
+    {
+        return Ok(Some(reason));
+    }
     let rows = ExpiringRows {
         database: table.database,
         table: Some(table.id),

@@ -29,6 +29,9 @@ pub struct ChunkDrop {
     pub names: Vec<String>,
     /// Their times.
     pub times: TimeRange,
+    /// Whether `newer_than` spares earlier chunks.
+    spares_oldest: bool,
+    is_of_policy: bool,
     aggregates: Vec<Aggregate>,
     /// The states that are still to be made of their rows.
     kept: Vec<Retained>,
@@ -81,7 +84,16 @@ impl ChunkDrop {
         let min = chosen.newer_than.map_or(first, |time| first.max(next_start(time)));
         let times = TimeRange { min, max: end.saturating_sub(1) };
         let names = chunks.iter().map(|chunk| chunk.full_name(table)).collect();
-        let planned = Self { table: chosen.table, names, times, aggregates, kept };
+        let (spares_oldest, is_of_policy) = (chosen.newer_than.is_some(), chosen.is_of_policy);
+        let planned = Self {
+            table: chosen.table,
+            names,
+            times,
+            spares_oldest,
+            is_of_policy,
+            aggregates,
+            kept,
+        };
         Ok((!times.is_empty()).then_some(planned))
     }
 
@@ -101,6 +113,32 @@ impl ChunkDrop {
         }
         let can_hide = session.database().cluster().enable_formats(Formats::EXPIRY).await;
         (!can_hide).then(|| "DOWNSAMPLE needs the rows, and not all nodes are upgraded".to_owned())
+    }
+
+    /// Returns the reason if older nodes would send their removal to a copy. Those know expiry only
+    /// as the delete of a policy, without a lower bound.
+    ///
+    /// # Errors
+    /// What the catalog says.
+    pub async fn upgrade_hold(&self, session: &Session) -> Result<Option<String>> {
+        let (catalog, cluster) = (session.database().catalog(), session.database().cluster());
+        if !catalog.is_recorded(self.table.database)
+            || (self.is_of_policy && self.deleted_times(&catalog).min == i64::MIN)
+            || cluster.enable_formats(Formats::EXPIRY).await
+        {
+            return Ok(None);
+        }
+        let all = session.database().meta().readers().await.map_err(storage_error)?;
+        let is_fed = all.readers.iter().any(|one| one.reader.feeds(&catalog, self.table.database));
+        Ok(is_fed.then(|| "copies would lose the rows until all nodes are upgraded".to_owned()))
+    }
+
+    /// Returns the times of the delete that older nodes get, which must spare downsampled windows.
+    fn deleted_times(&self, catalog: &Catalog) -> TimeRange {
+        let min = if self.spares_oldest { self.times.min } else { i64::MIN };
+        let buckets = catalog.buckets(self.table.database, TimeRange { min, ..self.times });
+        let thin = buckets.iter().rfind(|bucket| bucket.thin.is_some());
+        TimeRange { min: thin.map_or(min, |bucket| bucket.times.max + 1), ..self.times }
     }
 
     /// Makes COMMIT fail if others write to the chunks from now on.
@@ -156,11 +194,7 @@ impl ChunkDrop {
             session.submit_all(vec![Command::Expiry(ExpiryCommand::Drop(table, times))]).await?;
             RowChange::Expire { table, times }
         } else {
-            // Older nodes know only deletes, which would remove downsampled windows too.
-            let buckets = catalog.buckets(database, times);
-            let thin = buckets.iter().rfind(|bucket| bucket.thin.is_some());
-            let min = thin.map_or(times.min, |bucket| bucket.times.max + 1);
-            let (filter, times) = (SeriesFilter::default(), TimeRange { min, ..times });
+            let (filter, times) = (SeriesFilter::default(), self.deleted_times(&catalog));
             RowChange::DeleteMatching { table, filter, times }
         };
         let holder = session.holder().ok_or_else(|| Error::internal("a transaction is open"))?;
