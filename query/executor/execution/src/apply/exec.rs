@@ -36,6 +36,7 @@ use crate::apply::inner::InnerQuery;
 use crate::apply::shared::SharedRows;
 use crate::apply::stored_rows::StoredRows;
 use crate::apply::{Apply, Output};
+use crate::lazy_conditions::lazy_value;
 use crate::plan_nodes::{only, recomputed};
 
 /// What earlier runs gave is dropped once it takes more memory.
@@ -55,7 +56,9 @@ pub fn plan(
 ) -> Result<Arc<dyn ExecutionPlan>> {
     let schema = node.input.schema();
     let props = session.execution_props();
-    let outer = node.outer.iter().map(|expr| create_physical_expr(expr, schema, props, context));
+    let outer = node.outer.iter().map(|expr| {
+        create_physical_expr(&lazy_value(expr.clone(), schema)?, schema, props, context)
+    });
     let made = ApplyExec::new(
         input,
         outer.collect::<Result<_>>()?,
@@ -276,7 +279,12 @@ impl Runs {
     fn outer_rows(&self, batch: RecordBatch) -> Result<OuterRows> {
         let count = batch.num_rows();
         let outer = self.node.outer.iter().map(|outer| outer.evaluate(&batch)?.into_array(count));
-        let outer = outer.collect::<Result<Vec<ArrayRef>>>()?;
+        let mut outer: Vec<Result<ArrayRef>> = outer.collect();
+        // An AND around the choice may spare the rows that its guard fails on. If not, the choice fails too.
+        if let (true, Some(guard @ Err(_))) = (self.node.is_guarded, outer.last_mut()) {
+            *guard = ScalarValue::from(true).to_array_of_size(count);
+        }
+        let outer = outer.into_iter().collect::<Result<Vec<_>>>()?;
         let keys = match outer.is_empty() {
             true => vec![Box::default(); count],
             false => {

@@ -1,6 +1,7 @@
 //! The analyzer rule that replaces subqueries by [`Apply`] nodes. It is the last one: right after it DataFusion refuses
 //! what it cannot plan.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use datafusion::common::config::ConfigOptions;
@@ -8,7 +9,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::common::{Column, JoinType, Result, ScalarValue};
 use datafusion::functions_aggregate::expr_fn::{bool_or, count};
 use datafusion::logical_expr::expr::{
-    Case, Exists, InSubquery, ScalarFunction, SetComparison, SetQuantifier,
+    AggregateFunction, Case, Exists, InSubquery, ScalarFunction, SetComparison, SetQuantifier,
 };
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
@@ -131,7 +132,7 @@ struct Lowering {
     place: Place,
     /// What was lowered, its guard, and its column.
     made: Vec<(Expr, Option<Expr>, Expr)>,
-    /// True for the rows that reach the present branch of a CASE.
+    /// True for the rows that reach the present part of a [choice](is_choice).
     guard: Option<Expr>,
 }
 
@@ -159,38 +160,69 @@ impl Lowering {
         if !matches!(expr, Expr::InSubquery(_) | Expr::SetComparison(_)) {
             return Ok(expr);
         }
-        let place = std::mem::replace(&mut self.place, Place::Elsewhere);
-        let lowered = expr.map_children(|operand| self.expr(operand).map(Transformed::yes));
-        self.place = place;
-        lowered.data()
+        self.in_place(Place::Elsewhere, |this| {
+            expr.map_children(|operand| this.expr(operand).map(Transformed::yes)).data()
+        })
     }
 
-    /// Lowers a CASE so that a subquery in a result runs only for the rows that take this result.
-    fn case(&mut self, case: Case) -> Result<Expr> {
-        // The conditions so far, each with the result false.
-        let mut passed = Case::new(case.expr.clone(), Vec::new(), Some(Box::new(lit(false))));
-        let mut branches = Vec::new();
-        for (condition, result) in case.when_then_expr {
-            let mut taken = passed.clone();
-            taken.when_then_expr.push((condition.clone(), Box::new(lit(true))));
-            passed.when_then_expr.push((condition.clone(), Box::new(lit(false))));
-            branches.push((condition, Box::new(self.guarded(*result, taken)?)));
+    fn in_place<T>(&mut self, place: Place, lower: impl FnOnce(&mut Self) -> T) -> T {
+        let around = std::mem::replace(&mut self.place, place);
+        let lowered = lower(self);
+        self.place = around;
+        lowered
+    }
+
+    /// Lowers a CASE so that each subquery runs only for the rows that reach it.
+    fn case(&mut self, mut case: Case) -> Result<Expr> {
+        // A guard cannot read a subquery that DataFusion joins, as in "if there is one row, take it".
+        let mut results = case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
+        let place =
+            if results.any(|one| may_find_several(one)) { Place::Elsewhere } else { self.place };
+        if let Some(operand) = &mut case.expr {
+            **operand = self.in_place(place, |this| this.expr(take(operand)))?;
         }
-        passed.else_expr = Some(Box::new(lit(true)));
-        let otherwise =
-            case.else_expr.map(|result| self.guarded(*result, passed).map(Box::new)).transpose()?;
-        Ok(Expr::Case(Case::new(case.expr, branches, otherwise)))
+        // The conditions so far, each with the result false.
+        let mut reached = Case::new(case.expr.clone(), Vec::new(), Some(Box::new(lit(true))));
+        let mut is_followed = case.expr.as_deref().is_none_or(can_guard);
+        for (condition, result) in &mut case.when_then_expr {
+            **condition = self.in_place(place, |this| this.guarded(take(condition), &reached))?;
+            is_followed &= can_guard(condition);
+            let mut taken = reached.clone();
+            if is_followed {
+                taken.when_then_expr.push((condition.clone(), Box::new(lit(true))));
+                taken.else_expr = Some(Box::new(lit(false)));
+                reached.when_then_expr.push((condition.clone(), Box::new(lit(false))));
+            }
+            **result = self.guarded(take(result), &taken)?;
+        }
+        if let Some(result) = &mut case.else_expr {
+            **result = self.guarded(take(result), &reached)?;
+        }
+        Ok(Expr::Case(case))
+    }
+
+    /// Lowers an aggregate so that the subqueries of its arguments run only for the rows that pass its FILTER.
+    fn filtered(&mut self, mut call: AggregateFunction) -> Result<Expr> {
+        let mut passes = Case::new(None, Vec::new(), Some(Box::new(lit(false))));
+        if let Some(filter) = &mut call.params.filter {
+            **filter = self.expr(take(filter))?;
+            if can_guard(filter) {
+                passes.when_then_expr.push((filter.clone(), Box::new(lit(true))));
+            }
+        }
+        let keys = call.params.order_by.iter_mut().map(|key| &mut key.expr);
+        for value in call.params.args.iter_mut().chain(keys) {
+            *value = self.guarded(take(value), &passes)?;
+        }
+        Ok(Expr::AggregateFunction(call))
     }
 
     /// Lowers `coalesce` so that a subquery runs only for the rows in which the arguments before it are NULL.
     fn coalesce(&mut self, mut call: ScalarFunction) -> Result<Expr> {
         let mut reached = Case::new(None, Vec::new(), Some(Box::new(lit(true))));
         for argument in &mut call.args {
-            *argument = match reached.when_then_expr.is_empty() {
-                true => self.expr(std::mem::take(argument))?,
-                false => self.guarded(std::mem::take(argument), reached.clone())?,
-            };
-            if !argument.is_volatile() && !holds_subquery(argument) {
+            *argument = self.guarded(take(argument), &reached)?;
+            if can_guard(argument) {
                 let is_known = Box::new(argument.clone().is_not_null());
                 reached.when_then_expr.push((is_known, Box::new(lit(false))));
             }
@@ -198,10 +230,15 @@ impl Lowering {
         Ok(Expr::ScalarFunction(call))
     }
 
-    fn guarded(&mut self, result: Expr, taken: Case) -> Result<Expr> {
+    /// Lowers an expression for the rows in which `taken` is true; for all if that has no branch.
+    fn guarded(&mut self, result: Expr, taken: &Case) -> Result<Expr> {
+        if taken.when_then_expr.is_empty() || !holds_subquery(&result) {
+            return self.expr(result);
+        }
+        let taken = Expr::Case(taken.clone());
         let guard = match self.guard.clone() {
-            Some(around) => when(around, Expr::Case(taken)).otherwise(lit(false))?,
-            None => Expr::Case(taken),
+            Some(around) => when(around, taken).otherwise(lit(false))?,
+            None => taken,
         };
         let around = self.guard.replace(guard);
         let lowered = self.expr(result);
@@ -210,21 +247,14 @@ impl Lowering {
     }
 
     fn subquery(&mut self, expr: Expr) -> Result<Transformed<Expr>> {
-        if let Expr::Case(case) = &expr
-            && holds_subquery(&expr)
-            && can_guard(case)
-        {
-            return Ok(Transformed::new(self.case(case.clone())?, true, TreeNodeRecursion::Jump));
-        }
-        if let Expr::ScalarFunction(call) = &expr
-            && matches!(call.name(), "coalesce" | "nvl")
-            && holds_subquery(&expr)
-        {
-            return Ok(Transformed::new(
-                self.coalesce(call.clone())?,
-                true,
-                TreeNodeRecursion::Jump,
-            ));
+        if is_choice(&expr) && holds_subquery(&expr) {
+            let lowered = match expr {
+                Expr::Case(case) => self.case(case)?,
+                Expr::ScalarFunction(call) => self.coalesce(call)?,
+                Expr::AggregateFunction(call) => self.filtered(call)?,
+                other => other,
+            };
+            return Ok(Transformed::new(lowered, true, TreeNodeRecursion::Jump));
         }
         let expr = self.with_lowered_operand(expr)?;
         if is_left(&expr, self.place, &self.input) && array_of(&expr).is_none() {
@@ -271,7 +301,7 @@ impl Lowering {
         let mut outer = parameters.outer;
         let guard = self.guard.clone().filter(|_| !outer.is_empty());
         outer.extend(guard.clone());
-        let input = std::mem::take(&mut self.input);
+        let input = take(&mut self.input);
         let apply = Apply::try_new(input, Arc::new(inner), outer, output)?;
         let node = Arc::new(Apply { is_guarded: guard.is_some(), ..apply });
         self.input = LogicalPlan::Extension(Extension { node });
@@ -313,17 +343,33 @@ impl Lowering {
         let value = columns.next().map(|value| Expr::Column(value).alias(name));
         let newest = LogicalPlanBuilder::from(plan);
         let newest = newest.project(value.into_iter().chain(columns.map(Expr::Column)))?.build()?;
-        let input = LogicalPlanBuilder::from(std::mem::take(&mut self.input));
+        let input = LogicalPlanBuilder::from(take(&mut self.input));
         self.input = input.join_on(newest, JoinType::Left, newest::condition(&keys))?.build()?;
         Ok(true)
     }
 }
 
-/// Returns whether the conditions of a CASE can be computed a second time, before its subqueries.
-fn can_guard(case: &Case) -> bool {
-    let mut conditions =
-        case.expr.iter().chain(case.when_then_expr.iter().map(|(condition, _)| condition));
-    conditions.all(|condition| !condition.is_volatile() && !holds_subquery(condition))
+/// Returns whether an expression computes some of its parts only for some rows.
+fn is_choice(expr: &Expr) -> bool {
+    match expr {
+        Expr::ScalarFunction(call) => matches!(call.name(), "coalesce" | "nvl"),
+        Expr::AggregateFunction(call) => call.params.filter.is_some(),
+        other => matches!(other, Expr::Case(_)),
+    }
+}
+
+/// Returns whether a lowered condition can be computed a second time, before the subqueries that it guards.
+fn can_guard(condition: &Expr) -> bool {
+    !condition.is_volatile() && !holds_subquery(condition)
+}
+
+/// Returns whether an expression runs a subquery for each row that fails if it finds several.
+fn may_find_several(expr: &Expr) -> bool {
+    let may_fail = |part: &Expr| {
+        Ok(matches!(part, Expr::ScalarSubquery(inner)
+            if is_correlated(&inner.subquery) && inner.subquery.max_rows().is_none_or(|rows| rows > 1)))
+    };
+    expr.exists(may_fail).unwrap_or(true)
 }
 
 pub(super) fn holds_subquery(expr: &Expr) -> bool {
