@@ -160,6 +160,7 @@ LONG = [
     [POSTGRESQL, f"SELECT max(ln(n + 1e-900)) {ROWS}"],
     [POSTGRESQL, "SELECT repeat('9', 2000000)::numeric"],
     "SELECT repeat('9', 2000000)::numeric",
+    f"SELECT max(to_char(to_timestamp(n), repeat('b', 10000) || n)) {ROWS}",
     "SELECT jsonb_path_exists((repeat('[', 100) || repeat(']', 100))::jsonb, 'strict $" + ".**" * 8 + " ? (@ == 0)')",
     rf"SELECT count(*) {ROWS} WHERE (repeat('a', 300) || n) ~ '^(a*)*\1(a*)\2b'",
     f"SELECT count(*) {ROWS} WHERE md5(repeat('x', 1000) || n) IN (SELECT md5(m::text) FROM generate_series(1, 1000000000) AS h(m))",
@@ -172,6 +173,8 @@ LONG = [
     doubled("SELECT 1 AS v", " UNION ALL ".join(["SELECT v FROM {0}"] * 4), 15),
     "SELECT " + "CAST(" * 40 + "1" + " AS)" * 40,
     "SELECT v" + " # v" * 4900 + " FROM plain",
+    "SELECT v" + " OPERATOR(+) 1" * 2400 + " FROM plain",
+    "SELECT ('1'::jsonb)" + "[0]" * 2400,
 ]
 
 

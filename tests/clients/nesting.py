@@ -26,6 +26,12 @@ POSTFIXES = [
     *[' COLLATE "C"', " AT TIME ZONE 'UTC'", " ILIKE 'a'", " SIMILAR TO 'a'", " BETWEEN 1 AND 2", " OPERATOR(+) 1"],
     *[" = ANY ('{1}')", " OVERLAPS 1", " REGEXP 'a'", " MEMBER OF (1)"],
 ]
+# Each level doubles a text.
+ESCAPES = [
+    *["«ROW(»x«)»::text", "«ROW(ARRAY[»x«])»::text", "«ARRAY[»x«]::text»", "«to_json(»x«)::text»", "«jsonb_build_array(»x«)::text»"],
+    *["«quote_literal(»x«)»", "«quote_ident(»x«)»", "«format('%L', »x«)»", "«encode(convert_to(»x«, 'UTF8'), 'hex')»"],
+    *["«convert_to(»x«, 'UTF8')::text»", r"«regexp_replace(»x«, '.+', '\&\&')»"],
+]
 SQL = [
     *(f"SELECT v« {operator} v» FROM plain" for operator in OPERATORS),
     *(f"SELECT (v)«{postfix}» FROM plain" for postfix in POSTFIXES),
@@ -119,12 +125,15 @@ PROMQL = [
 ]
 
 
+def repeated(form, count):
+    return "".join(part * count if at % 2 else part for at, part in enumerate(form.replace("»", "«").split("«")))
+
+
 def texts(form):
     """Yields the form with each count that fits into a statement."""
-    parts = form.replace("»", "«").split("«")
-    most = (TEXT_BYTES_MAX - len(form)) // sum(map(len, parts[1::2]))
+    most = (TEXT_BYTES_MAX - len(form)) // (len(repeated(form, 1)) - len(repeated(form, 0)))
     for count in sorted({min(count, most) for count in COUNTS}):
-        yield count, "".join(part * count if at % 2 else part for at, part in enumerate(parts))
+        yield count, repeated(form, count)
 
 
 def check_sql(guard):
@@ -138,6 +147,17 @@ def check_sql(guard):
                 for count, text in texts(form):
                     with guard.bounded((form[:80], count), CPU_SECONDS):
                         assert outcome(db, text) != "XX000", (form[:80], count)
+
+
+def check_texts_that_double(guard):
+    row = "(SELECT repeat(chr(34) || chr(39), v) AS x FROM plain WHERE id = 1) AS one"
+    with guard.member() as db:
+        # The long run ends at the limit of memory.
+        db.execute(f"SET cnosdb.dialect = 'postgresql'; SET statement_timeout = {0 if IS_LONG else 400}")
+        for form in ESCAPES:
+            with guard.bounded(form, CPU_SECONDS):
+                found = outcome(db, f"SELECT length({repeated(form, 34)}) FROM {row}")
+            assert found in ("53200", "54000", "57014"), (form, found)
 
 
 def check_other_languages(guard):
@@ -181,5 +201,6 @@ if __name__ == "__main__":
         check_chains_of_earlier_versions(guard)
         check_stack_holds_the_highest_trees(guard)
         check_sql(guard)
+        check_texts_that_double(guard)
         check_other_languages(guard)
     print("ok")

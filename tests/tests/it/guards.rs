@@ -28,7 +28,7 @@ fn the_process_stays_below_its_ceiling_of_memory() {
 
 #[test]
 fn long_work_stops_in_time_and_lets_others_run() {
-    check("guards.py", &["long_work", "views_that_multiply"]);
+    check("guards.py", &["long_work", "views_that_multiply", "rows_of_a_copy"]);
 }
 
 #[test]

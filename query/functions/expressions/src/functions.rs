@@ -233,8 +233,9 @@ pub fn no_such_call<T>(name: &str, found: &[DataType], wanted: &str) -> Result<T
     Err(Error::new("42883", message).hint(format!("write {name}{wanted}")).into())
 }
 
-/// Returns a scalar where all arguments were.
+/// Returns a scalar where all arguments were. A statement that has to stop does so here, between two nested calls.
 pub fn scalar_if(args: &[ColumnarValue], array: ArrayRef) -> Result<ColumnarValue> {
+    values::token::check()?;
     if args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
         return Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?));
     }

@@ -68,6 +68,16 @@ pub(crate) fn negated_if(negated: bool, condition: Expr) -> Typed {
     Typed::boolean(if negated { Expr::Not(Box::new(condition)) } else { condition })
 }
 
+/// Puts a checkpoint around a value with so many levels, if one is due.
+fn at_height(mut value: Typed, height: usize) -> Typed {
+    // Rules and scans must see the terms of a condition.
+    let is_opaque = value.ty.form != DataType::Boolean || height > CONDITION_LEVELS_MAX;
+    if height.is_multiple_of(CHECKPOINT_LEVELS) && is_opaque && !value.is_constant() {
+        value.expr = checkpoint::around(value.expr);
+    }
+    value
+}
+
 impl Analyzer<'_> {
     #[recursive::recursive]
     pub(crate) fn expr(&mut self, tree: &ast::Expr) -> Result<Typed> {
@@ -90,13 +100,7 @@ impl Analyzer<'_> {
         let value = self.among_repeating(tree);
         let height = self.height + 1;
         self.height = of_siblings.max(height);
-        let mut value = value?;
-        // Rules and scans must see the terms of a condition.
-        let is_opaque = value.ty.form != DataType::Boolean || height > CONDITION_LEVELS_MAX;
-        if height.is_multiple_of(CHECKPOINT_LEVELS) && is_opaque && !value.is_constant() {
-            value.expr = checkpoint::around(value.expr);
-        }
-        Ok(value)
+        Ok(at_height(value?, height))
     }
 
     /// Analyzes an expression of a table. Rows and indexes hold a `char` without its blanks.

@@ -172,6 +172,7 @@ impl ScalarUDFImpl for Function {
         let count = arrays.first().map_or(1, |array| array.len());
         let mut answers = StringBuilder::new();
         for row in 0..count {
+            values::token::check()?;
             let call = Call { session, arguments: &arrays, row };
             let has_null = arrays.iter().any(|array| array.is_null(row));
             let is_null = has_null && !self.lookup.takes_null;

@@ -21,6 +21,7 @@ pub(super) static OF_ARRAY: Definition = Definition {
 pub(super) fn formatted(arrays: &[ArrayRef]) -> Result<StringArray> {
     let columns: Vec<StringArray> = arrays.iter().map(texts).collect();
     let row = |row: usize| {
+        values::token::check()?;
         let values: Vec<Option<&str>> =
             columns.iter().map(|one| one.is_valid(row).then(|| one.value(row))).collect();
         let Some((Some(pattern), _)) = values.split_first() else { return Ok(None) };

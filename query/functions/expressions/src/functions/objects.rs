@@ -161,6 +161,7 @@ impl ScalarUDFImpl for ObjectOf {
 
 impl ObjectOf {
     fn read(&self, text: &str, objects: Option<&dyn ObjectNames>) -> Result<Option<i32>> {
+        values::token::check()?;
         if let Ok(number) = text.parse::<i32>() {
             return Ok(Some(number));
         }

@@ -243,11 +243,11 @@ impl ScalarUDFImpl for Postgres {
             Kind::Age => Arc::new(ages(&arrays)),
             Kind::WidthBucket => Arc::new(width_bucket(&arrays)?),
             Kind::Format => Arc::new(formatted(&arrays)?),
-            Kind::QuoteLiteral => texts(&arrays[0], |text| text.map(quoted_literal)),
-            Kind::QuoteIdent => texts(&arrays[0], |text| text.map(quoted_ident)),
+            Kind::QuoteLiteral => texts(&arrays[0], |text| text.map(quoted_literal))?,
+            Kind::QuoteIdent => texts(&arrays[0], |text| text.map(quoted_ident))?,
             Kind::QuoteNullable => texts(&arrays[0], |text| {
                 Some(text.map_or_else(|| "NULL".to_owned(), quoted_literal))
-            }),
+            })?,
             Kind::Div => Arc::new(divided(&arrays)?),
             Kind::NsOfMinute => ns_of_minute(&arrays[0]),
             Kind::ZoneSeconds => zone_seconds(&arrays[0]),
@@ -301,7 +301,10 @@ fn read<T: ArrowPrimitiveType>(
 ) -> Result<PrimitiveArray<T>> {
     let pairs = arrays[0].as_string::<i32>().iter().zip(arrays[1].as_string::<i32>());
     let row = |pair| match pair {
-        (Some(text), Some(pattern)) => Ok(Some(read(text, pattern)?)),
+        (Some(text), Some(pattern)) => {
+            values::token::check()?;
+            Ok(Some(read(text, pattern)?))
+        }
         _ => Ok(None),
     };
     pairs.map(row).collect()
@@ -341,8 +344,8 @@ fn nulls(arrays: &[ArrayRef], wanted: bool) -> Int32Array {
     (0..arrays[0].len()).map(|row| Some(count(row) as i32)).collect()
 }
 
-fn texts(array: &ArrayRef, make: impl Fn(Option<&str>) -> Option<String>) -> ArrayRef {
-    Arc::new(array.as_string::<i32>().iter().map(make).collect::<StringArray>())
+fn texts(array: &ArrayRef, make: impl Fn(Option<&str>) -> Option<String>) -> Result<ArrayRef> {
+    super::size_limits::collect_texts(array.as_string::<i32>().iter().map(make))
 }
 
 pub(super) fn quoted_literal(text: &str) -> String {
@@ -477,6 +480,7 @@ fn to_char(arrays: &[ArrayRef], is_constant: bool) -> Result<StringArray> {
         if arrays.iter().any(|array| array.is_null(row)) {
             return Ok(None);
         }
+        values::token::check()?;
         let pattern = patterns.value(row);
         let number = match arrays[0].data_type() {
             DataType::Interval(_) => {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, AsArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringBuilder};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{Result, ScalarValue};
@@ -135,6 +135,23 @@ pub(super) fn check_batch(total_bytes: usize, added_bytes: usize) -> values::err
         return Err(too_large());
     }
     values::token::check_room(added_bytes)
+}
+
+/// Adds a text to the results of one batch. Each quoting can double a text, so a few nested calls need this limit.
+pub(crate) fn append_text(texts: &mut StringBuilder, text: Option<&str>) -> Result<()> {
+    let bytes = text.map_or(0, str::len);
+    check_batch(texts.values_slice().len() + bytes, bytes)?;
+    texts.append_option(text);
+    Ok(())
+}
+
+/// Collects the results of one batch by [`append_text`].
+pub(crate) fn collect_texts(made: impl Iterator<Item = Option<String>>) -> Result<ArrayRef> {
+    let mut texts = StringBuilder::new();
+    for text in made {
+        append_text(&mut texts, text.as_deref())?;
+    }
+    Ok(Arc::new(texts.finish()))
 }
 
 pub(super) fn too_large() -> Error {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, ListArray, ListBuilder, StringArray, StringBuilder, StructArray,
+    Array, ArrayRef, AsArray, ListArray, ListBuilder, StringBuilder, StructArray,
 };
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::config::ConfigOptions;
@@ -20,6 +20,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use values::numeric::arrays::is_free;
 
+use crate::functions::size_limits::{append_text, collect_texts};
 use crate::functions::{scalar_if, text_input};
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use crate::walk::WalkPlan;
@@ -230,7 +231,7 @@ fn texts(values: &ArrayRef, zone: &Zone, dimensions: u64, as_records: bool) -> R
     for row in 0..values.len() {
         text.clear();
         if column.put_text(row, &mut text)? {
-            texts.append_value(std::str::from_utf8(&text).map_err(Error::internal)?);
+            append_text(&mut texts, Some(std::str::from_utf8(&text).map_err(Error::internal)?))?;
         } else {
             texts.append_null();
         }
@@ -253,5 +254,5 @@ fn texts_of_records(records: &StructArray, zone: &Zone) -> Result<ArrayRef> {
         let fields = fields.iter().map(|texts| field(texts, row));
         records.is_valid(row).then(|| format!("({})", fields.collect::<Vec<_>>().join(",")))
     };
-    Ok(Arc::new((0..records.len()).map(record).collect::<StringArray>()))
+    collect_texts((0..records.len()).map(record))
 }

@@ -41,7 +41,7 @@ pub fn columns_read(plan: &LogicalPlan) -> Result<DFSchema> {
 /// columns get their new types.
 ///
 /// # Errors
-/// What `rewrite` says, and columns that do not fit any more.
+/// What `rewrite` says, columns that do not fit any more, and a statement that has to stop.
 pub fn rewrite_expressions(
     plan: LogicalPlan,
     mut rewrite: impl FnMut(Expr) -> Result<Transformed<Expr>>,
@@ -49,7 +49,11 @@ pub fn rewrite_expressions(
     let names = NamePreserver::new(&plan);
     let rewritten = plan.map_own_expressions(&mut |expr| {
         let name = names.save(&expr);
-        let rewritten = expr.transform_up(&mut rewrite)?;
+        let rewritten = expr.transform_up(|part| {
+            // A rule may derive the type of each part from all those below it.
+            values::token::check()?;
+            rewrite(part)
+        })?;
         Ok(rewritten.update_data(|expr| name.restore(expr)))
     })?;
     if rewritten.transformed {

@@ -152,7 +152,11 @@ impl Analyzer<'_> {
             slices > 0 && chain.len() > 1 && value.ty.dimensions() > 1 && self.is_postgresql(),
             "a slice of several dimensions",
         )])?;
-        for access in chain {
+        for (at, access) in chain.iter().enumerate() {
+            if at > 0 {
+                self.height += 1;
+                value = super::at_height(value, self.height);
+            }
             value = match access {
                 ast::AccessExpr::Dot(ast::Expr::Identifier(name)) => {
                     self.field(value, &fold(name))?
