@@ -171,7 +171,7 @@ def check(servers, seed, outcomes):
     plans = Plans(seed, KINDS[case[1]])
     query = plans.statement()
     condition = plans.lists(plans.column(["p"])) if plans.random() < 0.4 else plans.condition(["p"], 0)
-    if isinstance(wanted := answer(judge, query), str) or isinstance(in_parts(judge, query, condition), str):
+    if isinstance(wanted := answer(judge, query), str):
         outcomes["invalid"] += 1
         return
     answers = {"new plan": answer(own, query)}
@@ -189,7 +189,8 @@ def check(servers, seed, outcomes):
         answers["cached plan"] = answer(own, query)
         outcomes["cached"] += seed % 5 == 0 and is_cached(own, query)
     wrong = {way: got for way, got in answers.items() if got != wanted}
-    if (got := in_parts(own, query, condition)) != collections.Counter(wanted):
+    got = in_parts(own, query, condition)
+    if got != collections.Counter(wanted) and not isinstance(in_parts(judge, query, condition), str):
         wrong[f"parts by {condition}"] = got
     outcomes["different" if wrong else "equal"] += 1
     if wrong:
