@@ -68,8 +68,11 @@ pub async fn before_next_poll() {
     tokio::time::sleep(POLL_INTERVAL).await;
 }
 
-/// Returns a binary of the workspace, built beside the running test.
+/// Returns a binary of the workspace: the one in `CNOSDB_BINARIES`, or else beside the running test.
 pub fn binary(name: &str) -> PathBuf {
+    if let Some(folder) = std::env::var_os("CNOSDB_BINARIES") {
+        return Path::new(&folder).join(name);
+    }
     let test = std::env::current_exe().expect("a running test has a path");
     let folder = test.parent().and_then(Path::parent).expect("tests lie in target/<profile>/deps");
     folder.join(name)

@@ -31,7 +31,7 @@ const JOB_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 pub(crate) fn run(arguments: &[String]) -> Result<bool> {
     let target = std::path::absolute(crate::target_directory())?;
     let selection = Selection::parse(arguments)?;
-    let mut jobs = jobs::build_and_list(&selection, &target)?;
+    let mut jobs = jobs::build_and_list(&selection)?;
     if jobs.is_empty() {
         return Err(Error::other("no tests were found"));
     }

@@ -73,7 +73,8 @@ impl Drop for Server {
 fn start(data_dir: &Path, arguments: &[String]) -> Server {
     let test = std::env::current_exe().expect("a running test has a path");
     let target = test.parent().and_then(Path::parent).expect("tests lie in target/<profile>/deps");
-    let mut child = Command::new(target.join("cnosdb"))
+    let binaries = std::env::var_os("CNOSDB_BINARIES").map_or(target.to_owned(), PathBuf::from);
+    let mut child = Command::new(binaries.join("cnosdb"))
         .args(["run", "--pg-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"])
         .args(["--log", "warn,openraft=off"])
         .arg("--data-dir")

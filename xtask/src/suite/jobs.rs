@@ -63,14 +63,14 @@ struct Program {
 }
 
 /// Returns the selected jobs, with those that start servers first.
-pub(super) fn build_and_list(selection: &Selection, target: &Path) -> Result<Vec<Job>> {
+pub(super) fn build_and_list(selection: &Selection) -> Result<Vec<Job>> {
     let mut programs = build(selection)?;
     programs
         .sort_by_key(|it| (it.target != SQL_RUNNER, it.target != BLACK_BOX, it.directory.clone()));
     let mut jobs = Vec::new();
     if !selection.is_sql_only && selection.matches(CONSOLE) {
         let mut command = Command::new("scripts/console.sh");
-        command.arg("test").arg(target.join("debug/cnosdb"));
+        command.arg("test").arg(std::path::absolute(crate::server())?);
         jobs.push(Job { name: CONSOLE.to_owned(), command });
     }
     for program in &programs {

@@ -1,0 +1,121 @@
+//! Runs the tests that take too long for `make test`. `docs/long-runs.md` says what each covers.
+
+use std::time::Instant;
+
+/// Each is a Rust test with its variables, or a script of `tests` with its arguments.
+const RUNS: &[&str] = &[
+    "no_crash_loses CNOSDB_CRASH_SEEDS=200",
+    "states_equal_those CNOSDB_WINDOW_SEEDS=500",
+    "closed_replicas_answer CNOSDB_WINDOW_SEEDS=500",
+    "kill_9_loses CNOSDB_KILL_CYCLES=200",
+    "no_seed_breaks CNOSDB_SIM_SEEDS=5000",
+    "no_fault_splits CNOSDB_BANK_SEEDS=10000",
+    "every_cut_has_whole CNOSDB_CUT_SEEDS=2000",
+    "clients/recovery.py",
+    "clients/switches.py",
+    "money_is_conserved CNOSDB_BANK_KILLS=30",
+    "a_first_message_without",
+    "feeds_reach CNOSDB_FEED_KILLS=100 CNOSDB_FEED_CUTS=12000",
+    "the_subscribers_of CNOSDB_FEED_KILLS=100 CNOSDB_SUBSCRIBER=18",
+    "definitions_are_seen CNOSDB_DDL_ROUNDS=1000",
+    "a_large_write_crosses CNOSDB_LARGE_WRITE_MIB=60",
+    "locks_stall_nobody CNOSDB_STALL_SLACK_SECONDS=0",
+    "killed_nodes_lose CNOSDB_NODE_KILLS=60",
+    "every_history_of_registers CNOSDB_HISTORIES=200",
+    "expressions_of_dashboards CNOSDB_PROMQL_EVERY=1",
+    "power_cuts_lose CNOSDB_POWER_CUTS=100",
+    "a_flipped_bit_anywhere CNOSDB_FLIPS=5000",
+    "a_server_with_a_flipped_bit CNOSDB_SERVER_FLIPS=100",
+    "random_queries_answer CNOSDB_RANDOM_QUERIES=2000",
+    "random_queries_whose CNOSDB_RANDOM_QUERIES=400",
+    "aggregates_out_of_statistics CNOSDB_RANDOM_QUERIES=400",
+    "::hypertables_ CNOSDB_HYPERTABLE_ROUNDS=40",
+    "rows_go_to_s3 CNOSDB_STORE_ROWS=200000",
+    "queries_from_states_equal CNOSDB_STATE_QUERIES=100000",
+    "a_follower_that_pauses CNOSDB_PAUSES=50",
+    "random_transactions_are CNOSDB_SCRIPT_STATEMENTS=50000",
+    "random_statements_are CNOSDB_COMPARED_STATEMENTS=100000",
+    "recorded_statements_keep CNOSDB_RECORD_SAMPLE=1000000",
+    "random_selects_are CNOSDB_INFLUXQL_SELECTS=10000",
+    "random_flux_equals CNOSDB_FLUX_QUERIES=2000",
+    "transfers_survive CNOSDB_SLOW_LINK_SECONDS=35",
+    "hostile_bodies CNOSDB_HOSTILE_BODIES=10000",
+    "backups_under_writers CNOSDB_BACKUPS=20",
+    "a_leader_hands_over CNOSDB_HAND_OVER_PAUSE_SECONDS=0.25",
+    "equal_nodes_found CNOSDB_WHOLE_REPLACEMENT=1",
+    "queries_of_cold_rows CNOSDB_STATE_QUERIES=30000",
+    "sources_store CNOSDB_SOURCE_KILLS=100",
+    "clients/cold_azure.py",
+    "no_fault_loses_a_row CNOSDB_COLD_SEEDS=2000",
+    "in_a_store CNOSDB_MINIO=ROOT/target/minio CNOSDB_COLD_STEPS=200",
+    "clients/healing.py Shrinking Founding",
+    "clients/hypertable_kills.py Retention Constraints",
+    "clients/regions.py Distance",
+    "the_scripts_of_native",
+    "clients/native_histograms.py Nodes",
+    "clients/alerts.py Nodes BesidePrometheus",
+    "clients/random_shapes.py 10000",
+    "clients/random_shapes.py 1000 --nodes=3 --rounds=3",
+    "clients/random_shapes.py 500 --rows=10000",
+    "clients/random_plans.py 200000",
+    "clients/random_plans.py 2000 --nodes=3",
+    "clients/life_of_data.py 200",
+    "clients/life_of_data.py 30 --nodes=3",
+    "clients/write_cases.py 3",
+    "clients/nesting.py long",
+    "clients/largest_arguments.py long",
+    "clients/random_dumps.py 12 1",
+    "clients/catalog_texts.py 2000",
+    "windows_bars_and CNOSDB_OPERATOR_ROUNDS=1000",
+    "clients/series_operators.py Nodes",
+    "formulas_cached_columns CNOSDB_SHORTCUT_ROUNDS=200",
+    "caches_and_commit_groups CNOSDB_SHORTCUT_ROUNDS=100",
+    "replicas_move_side CNOSDB_MOVED_SETS=48",
+    "clients/scale.py Throttle RandomShuffles",
+    "clients/moving_in.py",
+    "clients/frameworks.py",
+    // These skip themselves without CNOSDB_OLD_BINARY.
+    "clients/expiry.py Upgrade",
+    "clients/guarantees.py RollingUpgrade",
+    "clients/encryption.py Upgrade",
+    "clients/logins.py Upgrade",
+    "clients/index_rules.py RollingUpgrade",
+    "clients/released_temporary.py",
+    "kubernetes/chart.py",
+];
+/// What `ROOT` stands for in a variable: tests run in the directories of their crates.
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
+/// Does the runs that contain one of the names, or all. Returns whether all of them passed.
+pub(crate) fn run(names: &[String]) -> bool {
+    if let Some(name) = names.iter().find(|name| !RUNS.iter().any(|line| line.contains(*name))) {
+        eprintln!("No long run has {name:?} in its name. There are:\n{}", RUNS.join("\n"));
+        return false;
+    }
+    if !crate::build_tests() {
+        return false;
+    }
+    let is_chosen = |line: &&&str| names.is_empty() || names.iter().any(|it| line.contains(it));
+    let timed = |line: &&'static str| {
+        let began = Instant::now();
+        (run_one(line), began.elapsed().as_secs(), *line)
+    };
+    let outcomes: Vec<_> = RUNS.iter().filter(is_chosen).map(timed).collect();
+    for (has_passed, seconds, line) in &outcomes {
+        println!("{:6} {seconds:5} s  {line}", if *has_passed { "ok" } else { "FAILED" });
+    }
+    outcomes.iter().all(|(has_passed, ..)| *has_passed)
+}
+
+fn run_one(line: &str) -> bool {
+    let mut words = line.split(' ');
+    let name = words.next().unwrap_or_default();
+    if name.contains('/') {
+        return crate::script(&format!("tests/{name}"), &Vec::from_iter(words));
+    }
+    let words: Vec<_> = words.map(|word| word.replace("ROOT", ROOT)).collect();
+    let variables: Vec<_> = words.iter().filter_map(|word| word.split_once('=')).collect();
+    let test =
+        ["test", "--workspace", "--test", "*", name, "--", "--nocapture", "--include-ignored"];
+    crate::run("cargo", &test, &variables)
+}
