@@ -280,9 +280,20 @@ impl Runs {
         let count = batch.num_rows();
         let outer = self.node.outer.iter().map(|outer| outer.evaluate(&batch)?.into_array(count));
         let mut outer: Vec<Result<ArrayRef>> = outer.collect();
-        // An AND around the choice may spare the rows that its guard fails on. If not, the choice fails too.
-        if let (true, Some(guard @ Err(_))) = (self.node.is_guarded, outer.last_mut()) {
-            *guard = ScalarValue::from(true).to_array_of_size(count);
+        // A row that the guard fails on needs no run: its choice fails too, unless an AND spares it.
+        if let (true, Some(guard), Some(reached @ Err(_))) =
+            (self.node.is_guarded, self.node.outer.last(), outer.last_mut())
+        {
+            let of_row = |row| {
+                ScalarValue::try_from_array(
+                    &guard.evaluate(&batch.slice(row, 1))?.into_array(1)?,
+                    0,
+                )
+            };
+            *reached = ScalarValue::iter_to_array(
+                (0..count).map(|row| of_row(row).unwrap_or_else(|_| false.into())),
+            );
+            values::token::check()?;
         }
         let outer = outer.into_iter().collect::<Result<Vec<_>>>()?;
         let keys = match outer.is_empty() {
