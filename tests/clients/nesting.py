@@ -5,6 +5,7 @@
 Each form is tried within the limits and far beyond. `long` adds sizes up to each limit.
 """
 
+import itertools
 import sys
 
 import requests
@@ -31,6 +32,13 @@ ESCAPES = [
     *["«ROW(»x«)»::text", "«ROW(ARRAY[»x«])»::text", "«ARRAY[»x«]::text»", "«to_json(»x«)::text»", "«jsonb_build_array(»x«)::text»"],
     *["«quote_literal(»x«)»", "«quote_ident(»x«)»", "«format('%L', »x«)»", "«encode(convert_to(»x«, 'UTF8'), 'hex')»"],
     *["«convert_to(»x«, 'UTF8')::text»", r"«regexp_replace(»x«, '.+', '\&\&')»"],
+]
+# DataFusion takes twice as long for each level that it may reason about.
+CASES = [
+    *["«CASE WHEN »v« > 1 THEN v END»", "«CASE WHEN »v« IS NULL THEN v ELSE id END»", "«abs(CASE WHEN v > 1 THEN »v« END)»"],
+    *["«(CASE WHEN »v« > 0 THEN v > 1 WHEN v > 2 THEN v > 3 ELSE v > 4 END)::int»", "«(»v« > 0 AND 2 / v > 0)::int»"],
+    *["«(NOT »v« > 1)::int»", "«(»v« IS DISTINCT FROM v)::int»", "«(»v«::text LIKE v::text)::int»"],
+    *["«CASE WHEN »v« > 1 THEN (SELECT q.v FROM plain q WHERE q.id = p.v) END»", "«(»v«)::bigint::int»"],
 ]
 SQL = [
     *(f"SELECT v« {operator} v» FROM plain" for operator in OPERATORS),
@@ -149,6 +157,19 @@ def check_sql(guard):
                         assert outcome(db, text) != "XX000", (form[:80], count)
 
 
+def check_cases_and_casts(guard):
+    """Each form has the same value with 2 levels as with 24, in one expression and in as many subqueries."""
+    with guard.member() as db:
+        for dialect, form in itertools.product(["cnosdb", "postgresql"], CASES):
+            db.execute(f"SET cnosdb.dialect = '{dialect}'")
+            whole = f"SELECT id, {form} AS x FROM plain p"
+            steps = f"«SELECT id, v, {repeated(form.replace('»v«', 'x'), 1)} AS x FROM (»SELECT id, v, v AS x FROM plain«) p»"
+            queries = [repeated(whole, 2), repeated(whole, 24), repeated(steps, 24)]
+            with guard.bounded((dialect, form), CPU_SECONDS):
+                wanted, *found = (db.execute(f"SELECT id, x FROM ({query}) q WHERE x >= 0 ORDER BY id").fetchall() for query in queries)
+            assert wanted and found == [wanted] * 2, (dialect, form, found)
+
+
 def check_texts_that_double(guard):
     row = "(SELECT repeat(chr(34) || chr(39), v) AS x FROM plain WHERE id = 1) AS one"
     with guard.member() as db:
@@ -200,6 +221,7 @@ if __name__ == "__main__":
     with watched(sys.argv[1]) as guard:
         check_chains_of_earlier_versions(guard)
         check_stack_holds_the_highest_trees(guard)
+        check_cases_and_casts(guard)
         check_sql(guard)
         check_texts_that_double(guard)
         check_other_languages(guard)

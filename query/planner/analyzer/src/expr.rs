@@ -28,6 +28,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::checkpoint;
+use expressions::rules::levels::{LEVELS_MAX, levels};
 use sql::dialect_marks::split_dialect;
 use sql::parser::elements::WITH_PART;
 use sql::statement::routines::read_type;
@@ -68,8 +69,15 @@ pub(crate) fn negated_if(negated: bool, condition: Expr) -> Typed {
     Typed::boolean(if negated { Expr::Not(Box::new(condition)) } else { condition })
 }
 
-/// Puts a checkpoint around a value with so many levels, if one is due.
+/// Gives a value of this height the checkpoints that are due.
 fn at_height(mut value: Typed, height: usize) -> Typed {
+    // A physical cast asks its operand twice for its nullability, and only a call remembers the answer.
+    if let Expr::Cast(cast) = &mut value.expr
+        && !matches!(*cast.expr, Expr::ScalarFunction(_))
+        && levels(&cast.expr) >= LEVELS_MAX
+    {
+        *cast.expr = checkpoint::around(std::mem::take(&mut cast.expr));
+    }
     // Rules and scans must see the terms of a condition.
     let is_opaque = value.ty.form != DataType::Boolean || height > CONDITION_LEVELS_MAX;
     if height.is_multiple_of(CHECKPOINT_LEVELS) && is_opaque && !value.is_constant() {

@@ -96,7 +96,12 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
 /// Returns the rules for physical plans. Each runs once.
 pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     use execution::rules as own;
-    let projections = || FiltersFirst(Arc::new(ProjectionPushdown::new()));
+    let projections = || {
+        Only::new(
+            FiltersFirst(Arc::new(ProjectionPushdown::new())),
+            guarded::has_shallow_projections,
+        )
+    };
     let statistics = physical::aggregate_statistics::AggregateStatistics::new();
     let window_limits = physical::limit_pushdown_past_window::LimitPushPastWindows::new();
     vec![

@@ -14,6 +14,7 @@ use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::windows::BoundedWindowAggExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+use expressions::rules::levels::{LEVELS_MAX, deepest_path, physical_levels};
 use expressions::walk::Walk;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -71,13 +72,26 @@ pub fn has_distinct_names(plan: &Plan) -> bool {
     })
 }
 
+/// Tells that the projections on each path can be written into each other. The limit is generous, because most of their
+/// expressions do not read each other.
+pub fn has_shallow_projections(plan: &Plan) -> bool {
+    let levels = |node: &Plan| {
+        let list = node.downcast_ref::<ProjectionExec>().map_or(&[][..], ProjectionExec::expr);
+        list.iter().map(|one| physical_levels(&one.expr)).max().unwrap_or(0)
+    };
+    deepest_path(plan, levels) <= 2 * LEVELS_MAX
+}
+
 /// Tells that filters can be pushed into a scan of files. All other scans got theirs from the logical plan.
 pub fn can_filter_files(plan: &Plan) -> bool {
     let reads_files = |node: &Plan| {
         let scan = node.downcast_ref::<DataSourceExec>();
         scan.is_some_and(|scan| scan.data_source().is::<FileScanConfig>())
     };
-    has_node(plan, reads_files) && has_distinct_names(plan) && copies(plan) <= COPIES_MAX
+    has_node(plan, reads_files)
+        && has_distinct_names(plan)
+        && copies(plan) <= COPIES_MAX
+        && has_shallow_projections(plan)
 }
 
 /// Tells that each window reads one partition, and no other window.

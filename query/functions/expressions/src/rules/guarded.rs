@@ -13,6 +13,7 @@ use datafusion::optimizer::single_distinct_to_groupby::SingleDistinctToGroupBy;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
 use crate::gap_fill::GapFill;
+use crate::rules::levels::{LEVELS_MAX, levels};
 use crate::walk::Walk;
 
 /// By how many nodes a term of a filter may grow when it passes a projection or the keys of groups.
@@ -92,7 +93,7 @@ pub fn filtered(plan: &LogicalPlan) -> (Vec<&Expr>, &LogicalPlan) {
 
 /// Below a projection, a term has a copy of an expression for each use of its column. So `v + v AS v` doubles it.
 fn grows_too_much(term: &Expr, list: &[Expr], schema: &DFSchema) -> bool {
-    let mut added = 0;
+    let (mut added, own_levels, mut is_too_deep) = (0, levels(term), false);
     let grows = term.exists(|part| {
         let at = part.try_as_col().and_then(|column| schema.maybe_index_of_column(column));
         if let Some(source) = at.and_then(|at| list.get(at)) {
@@ -102,8 +103,9 @@ fn grows_too_much(term: &Expr, list: &[Expr], schema: &DFSchema) -> bool {
                 Ok(TreeNodeRecursion::Continue)
             })?;
             added += nodes - 1;
+            is_too_deep |= own_levels > 0 && levels(source) > LEVELS_MAX.saturating_sub(own_levels);
         }
-        Ok(added > GROWTH_NODES_MAX)
+        Ok(added > GROWTH_NODES_MAX || is_too_deep)
     });
     grows.unwrap_or(true)
 }

@@ -6,6 +6,7 @@ use datafusion::logical_expr::binary::{
 };
 use datafusion::logical_expr::{Case, Expr, cast, lit};
 use datafusion::sql::sqlparser::ast;
+use expressions::rules::levels::{LEVELS_MAX, levels};
 use expressions::walk::Walk;
 use model::sqlstate::{CANNOT_COERCE, DATATYPE_MISMATCH};
 use typing::{Detail, Reach, SqlType, common_type};
@@ -145,6 +146,20 @@ fn must_be_lazy(case: &Case) -> bool {
     let mut parts = branches.chain(&case.else_expr);
     parts.next().is_some_and(|first| first.is_volatile())
         || parts.any(|part| part.exists(may_fail).unwrap_or(true))
+}
+
+/// Keeps DataFusion from reading the parts of a CASE with too many [levels] again and again. With an operand it reads no
+/// condition, and a cast tells it the type.
+fn opaque_if_deep(mut expr: Expr, ty: &SqlType) -> Expr {
+    if levels(&expr) > LEVELS_MAX
+        && let Expr::Case(case) = &mut expr
+    {
+        case.expr.get_or_insert_with(|| Box::new(lit(true)));
+        if let Some((_, first)) = case.when_then_expr.first_mut() {
+            **first = cast(std::mem::take(&mut **first), ty.form.clone());
+        }
+    }
+    expr
 }
 
 impl Analyzer<'_> {
@@ -397,6 +412,6 @@ impl Analyzer<'_> {
         {
             case.expr = Some(Box::new(lit(true)));
         }
-        Ok(Typed::new(Expr::Case(case), ty))
+        Ok(Typed::new(opaque_if_deep(Expr::Case(case), &ty), ty))
     }
 }
