@@ -235,9 +235,17 @@ impl Bank {
                 continue;
             };
             let number = self.next.fetch_add(1, Ordering::Relaxed);
+            let doubled_before = self.nodes.wires.doubled_count();
             tokio::select! {
                 acted = Box::pin(self.act(&cluster, number, &mut random)) => {
-                    if power.is_on() && !matches!(acted, Err(Error::CommitUnknown(_))) {
+                    let is_known = match acted {
+                        Err(Error::CommitUnknown(_)) => false,
+                        // The double of an attempt that was told `Busy` may be applied, and fail the next attempt.
+                        // No real connection repeats a request without its sender knowing.
+                        Err(Error::ConditionFailed) => self.nodes.wires.doubled_count() == doubled_before,
+                        _ => true,
+                    };
+                    if power.is_on() && is_known {
                         self.learn(number, acted.unwrap_or(false));
                     }
                 }

@@ -80,6 +80,7 @@ struct State {
     cut: BTreeSet<(NodeId, NodeId)>,
     held_until: BTreeMap<NodeId, Instant>,
     weather: Weather,
+    doubled_count: u64,
     interceptor: Option<Interceptor>,
 }
 
@@ -98,6 +99,7 @@ impl Wires {
             cut: BTreeSet::new(),
             held_until: BTreeMap::new(),
             weather: Weather::FAIR,
+            doubled_count: 0,
             interceptor: None,
         };
         Self { trace, state: Mutex::new(state) }
@@ -135,6 +137,11 @@ impl Wires {
         state.cut.clear();
         state.held_until.clear();
         state.weather = Weather::FAIR;
+    }
+
+    /// Returns how many requests have been delivered twice.
+    pub(crate) fn doubled_count(&self) -> u64 {
+        self.state.lock().doubled_count
     }
 
     fn fate(&self, from: NodeId, to: NodeId) -> Fate {
@@ -188,6 +195,7 @@ impl Wire {
         };
         self.wires.trace.step((self.node.0, node.0, &request));
         if let Some(after) = there.again_after {
+            self.wires.state.lock().doubled_count += 1;
             let (services, request) = (services.clone(), request.clone());
             tokio::spawn(async move {
                 tokio::time::sleep(after).await;
