@@ -55,6 +55,12 @@ fn hide(condition: &mut Expr, schema: &DFSchema) {
 fn is_sound(term: &Expr, schema: &DFSchema) -> bool {
     use Operator::{Eq, Gt, GtEq, Lt, LtEq};
     match term {
+        // It puts equal expressions in each other's place, which never ends for `a = f(a)`, or `a = f(b) AND b = g(a)`.
+        Expr::BinaryExpr(both)
+            if both.op == Eq && both.left.any_column_refs() && both.right.any_column_refs() =>
+        {
+            both.left.try_as_col().is_some() && both.right.try_as_col().is_some()
+        }
         Expr::BinaryExpr(both) if matches!(both.op, Eq | Gt | GtEq | Lt | LtEq) => {
             is_plain(&both.left, schema) && is_plain(&both.right, schema)
         }
