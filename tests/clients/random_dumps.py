@@ -55,7 +55,7 @@ OF_DEFINED = {
     "mood": ["'low'", "'it''s'"],
     "mood[]": ["'{low}'"],
 }
-OF_POSTGRESQL = {"numeric": ["1.50", "1.4e-11", "'NaN'"], "timestamptz": ["'infinity'", "'9999-01-01Z'"], "timestamp[]": ["'{1000-01-01}'"]}
+OF_POSTGRESQL = {"numeric": ["1.50", "1.4e-11", "'NaN'"], "timestamptz": ["'infinity'", "'9999-01-01 00:00Z'"], "timestamp[]": ["'{1000-01-01}'"]}
 NAMES = ["{}", "{}", "Up {}", 'q"{}', "b\\{}", "{}*/%"]
 CATALOG = """
 SELECT table_schema, table_name, column_name, ordinal_position, data_type, udt_name, numeric_precision, numeric_scale,
