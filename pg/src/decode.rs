@@ -92,6 +92,7 @@ fn numeric(bytes: &[u8]) -> Result<String> {
 
 /// Reads a numeric as a whole number; halves go away from zero.
 fn whole(text: &str, wanted: &DataType) -> Result<ScalarValue> {
+    query::TextUse::Decimal.check(text)?;
     let steps = [&NUMERIC, &DataType::Decimal128(38, 0), wanted];
     let number = ScalarValue::Utf8(Some(text.to_owned()));
     let cast = |number: ScalarValue, to: &&DataType| number.cast_to(to);

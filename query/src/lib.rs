@@ -85,6 +85,7 @@ pub use values::bytes::numeric_text;
 pub use values::declared::uuid;
 pub use values::error::{Error, Result};
 pub use values::infinity::bound as time_bound;
+pub use values::long_texts::TextUse;
 pub use values::moment::{Moment, wide_form, wire_count};
 pub use values::named::{readable, readable_schema};
 pub use values::pg_type::{PG_TYPE, modifier, origin, type_oid};

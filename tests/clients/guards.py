@@ -187,6 +187,27 @@ def test_long_work_ends_at_its_timeout(binary):
             assert found == "57014" if statements in (DEEP_PATH, LEVENSHTEIN) else found != "XX000", (statements, found)
 
 
+def test_texts_that_libraries_cannot_bear_are_refused(binary):
+    """The numerics are just beyond the limit. With 50 MB, they overflow the stack of a server without it."""
+    digits, pattern, names = "repeat('9', 2000000 + id)", "repeat('%a', 2000000 + id)", "List(" * 150_000
+    cases = {
+        "22003": [
+            *[f"{digits}::numeric", f"try_cast({digits} AS numeric(9, 2))", f"ARRAY[{digits}]::numeric(9, 2)[]"],
+            *[f"{digits} = v::numeric(9, 2)", f"arrow_cast({digits}, 'Decimal128(9, 2)')"],
+            "('Can''t cast value x to type ' || repeat('List(', 2000000))::int",
+        ],
+        "53200": [*(f"'a' {operator} {pattern}" for operator in ("LIKE", "SIMILAR TO", "~")), f"'a' LIKE ANY (ARRAY[{pattern}])"],
+        "54001": [f"arrow_cast(NULL, '{names}')"],
+    }
+    with watched(binary) as guard, guard.member() as db:
+        for wanted, values in cases.items():
+            for value in values:
+                with guard.bounded(value[:80]):
+                    assert (found := outcome(db, f"SELECT {value} FROM plain WHERE id = 1")) == wanted, (value[:80], found)
+        result = db.pgconn.exec_params(b"SELECT $1::numeric(9, 2)", [b"9" * 2_000_000])
+        assert b"a text of 2000000 bytes" in result.error_message, result.error_message[:80]
+
+
 def test_the_rows_of_a_copy_are_under_the_guards(binary):
     slow = "levenshtein(repeat('a', 300000) || id, repeat('b', 300000)) > 0"
     cases = [

@@ -32,6 +32,11 @@ fn long_work_stops_in_time_and_lets_others_run() {
 }
 
 #[test]
+fn long_numerics_patterns_and_names_of_types_are_refused() {
+    check("guards.py", &["libraries_cannot_bear"]);
+}
+
+#[test]
 fn no_tenant_takes_all_statements_sessions_or_threads() {
     check("guards.py", &["do_counts", "sessions_are_kept", "flux_of_one_tenant"]);
 }

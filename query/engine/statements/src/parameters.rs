@@ -10,6 +10,7 @@ use sql::dialect::Postgres;
 use values::array::parse_array;
 use values::error::{Error, Result};
 use values::interval::in_words;
+use values::long_texts::{TextUse, reads_decimals};
 use values::moment::Moment;
 use values::numeric::Numeric;
 use values::numeric::arrays::{is_free, scalar};
@@ -68,6 +69,9 @@ pub fn parameter_of_text(
     session_zone: &Zone,
     now_ns: i64,
 ) -> Result<ScalarValue> {
+    if reads_decimals(&DataType::Utf8, wanted) && !matches!(wanted, DataType::List(_)) {
+        TextUse::Decimal.check(text)?;
+    }
     match wanted {
         DataType::Utf8 => Ok(ScalarValue::Utf8(Some(text.to_owned()))),
         DataType::Timestamp(TimeUnit::Nanosecond, zone @ Some(_)) => {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::compute::cast_with_options;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
@@ -109,7 +108,6 @@ pub(crate) async fn to_execute(
     let arguments: Vec<_> = arguments.iter().zip(&prepared.parameters).map(typed).collect();
     let mut rows = planning::query(session, &select_values(&arguments), &[]).await?;
     let batch = rows.next().await.ok_or_else(|| Error::internal("a row was expected"))??;
-    let options = datafusion::arrow::compute::CastOptions { safe: false, ..Default::default() };
     let intake = WriteContext::of(session);
     let value = |(array, wanted): (&Arc<dyn datafusion::arrow::array::Array>, &DataType)| {
         if matches!(wanted, DataType::Timestamp(..)) {
@@ -119,7 +117,7 @@ pub(crate) async fn to_execute(
                 other => other,
             };
         }
-        let array = cast_with_options(array, wanted, &options)?;
+        let array = values::numeric::arrays::by_arrow(array, wanted)?;
         Ok(ScalarValue::try_from_array(&array, 0)?)
     };
     let params = batch.columns().iter().zip(&prepared.parameters).map(value);

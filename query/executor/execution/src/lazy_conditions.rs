@@ -24,7 +24,7 @@ use expressions::walk::{Walk, WalkPlan};
 use crate::plan_template::SLOT;
 
 /// Functions that fail on no value, or only by an overflow. Any other function counts as one that may fail.
-const SAFE_FUNCTIONS: [&str; 24] = [
+const SAFE_FUNCTIONS: [&str; 25] = [
     SLOT,
     "__float_add",
     "__float_multiply",
@@ -37,6 +37,7 @@ const SAFE_FUNCTIONS: [&str; 24] = [
     "character_length",
     "checked_add",
     "checked_multiply",
+    "checked_pattern",
     "checked_subtract",
     "date_bin",
     "date_part",

@@ -3,6 +3,7 @@
 //! | module            | holds                                                                    |
 //! |-------------------|--------------------------------------------------------------------------|
 //! | `size_limits`     | DataFusion's functions that could make texts without end                 |
+//! | `long_texts`      | checks of the patterns and digits that Arrow would read without a limit  |
 //! | `quadratic`       | DataFusion's functions whose time is the product of two lengths          |
 //! | `of_texts`        | DataFusion's functions of texts that take numbers as well                |
 //! | `domains`         | functions of numbers outside of where they are defined                   |
@@ -84,6 +85,7 @@ mod interval_sums;
 pub mod intervals;
 pub mod json;
 pub mod keys;
+pub(crate) mod long_texts;
 mod made_times;
 pub mod maybe_null;
 pub mod moving;

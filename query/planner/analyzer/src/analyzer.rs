@@ -8,7 +8,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::simplify::SimplifyContext;
-use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use expressions::rules::simplify::simplified;
 use expressions::walk::Walk;
 use model::sqlstate::STATEMENT_TOO_COMPLEX;
 use typing::{Dialect, SqlType};
@@ -316,6 +316,6 @@ impl<'a> Analyzer<'a> {
             .with_query_execution_start_time(
                 self.state.execution_props().query_execution_start_time,
             );
-        Ok(ExprSimplifier::new(context.build()).simplify(expr.clone())?.as_literal().cloned())
+        Ok(simplified(expr.clone(), context.build())?.as_literal().cloned())
     }
 }

@@ -201,6 +201,10 @@ fn syntax_error(message: &str) -> (String, Option<String>) {
 
 /// Returns PostgreSQL's name of a type that Arrow writes so.
 fn pg_type(written: &str) -> String {
+    // A message can quote a user's text here.
+    if written.len() > crate::types::ARROW_NAME_BYTES_MAX {
+        return "unknown".to_owned();
+    }
     match written.parse::<DataType>() {
         Ok(DataType::List(item)) => format!("{}[]", pg_name(item.data_type())),
         Ok(DataType::Null) => "unknown".to_owned(),

@@ -34,6 +34,7 @@ pub mod interval;
 pub mod interval_style;
 pub mod json;
 pub mod json_path;
+pub mod long_texts;
 pub mod moment;
 pub mod named;
 pub mod numeric;

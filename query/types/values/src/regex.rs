@@ -13,6 +13,7 @@ mod search;
 mod tree;
 
 use crate::error::{Error, Result};
+use crate::long_texts::TextUse;
 
 pub use matcher::{Groups, Matcher};
 
@@ -67,6 +68,7 @@ fn compiled(translated: &str) -> Result<regex::Regex> {
 impl Options {
     /// Returns the options of the flags and of the start of a pattern, and the rest of the pattern.
     fn read<'a>(pattern: &'a str, flags: &str) -> Result<(Self, &'a str)> {
+        TextUse::Pattern.check(pattern)?;
         let mut options = Self { is_strict: pattern.starts_with(STRICT), ..Self::default() };
         flags.chars().try_for_each(|flag| options.set(flag))?;
         let mut pattern = pattern.trim_start_matches(STRICT).trim_start_matches("***:");

@@ -7,6 +7,9 @@ use model::{Shape, ValueType};
 use crate::error::{Error, Result};
 use crate::numeric::arrays::is_free;
 
+/// The longest name of a type that Arrow parses. It recurses for each level, without a limit.
+pub const ARROW_NAME_BYTES_MAX: usize = 8 << 10;
+
 /// What a column definition's type says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColumnType {

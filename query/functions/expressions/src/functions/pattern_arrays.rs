@@ -22,6 +22,7 @@ fn matches_any(row: &Row<'_>) -> Result<Option<bool>> {
     if row.is_null(0) || patterns.is_empty() {
         return Ok(patterns.is_empty().then_some(false));
     }
+    values::long_texts::TextUse::Pattern.check_all(&patterns)?;
     let results = match row.text(2) {
         "~~" => like(&StringArray::new_scalar(text), &patterns)?,
         "~~*" => ilike(&StringArray::new_scalar(text), &patterns)?,

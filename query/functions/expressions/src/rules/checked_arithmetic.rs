@@ -31,12 +31,13 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::AnalyzerRule;
 
-use crate::functions::checked_domain;
 use crate::functions::size_limits::{Sizes, check};
+use crate::functions::{checked_domain, long_texts};
 use crate::rules::opaque_casts::hidden;
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use crate::walk::WalkPlan;
 use values::error::Error;
+use values::long_texts::TextUse;
 use values::types::pg_name;
 
 /// Puts checked functions in the places of what would wrap or cut.
@@ -162,6 +163,7 @@ pub fn checked_functions() -> impl Iterator<Item = ScalarUDF> {
     let casts = [C::RoundDouble, C::RoundNumeric, C::ToDouble];
     let all = operators.into_iter().chain(signs_and_times).chain(casts);
     all.map(|function| CheckedNumbers::new(function).into())
+        .chain([TextUse::Decimal, TextUse::Pattern].map(long_texts::function))
 }
 
 /// Makes 0 of -0.

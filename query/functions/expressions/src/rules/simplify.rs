@@ -18,6 +18,7 @@ use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::simplify_expressions::{ExprSimplifier, SimplifyExpressions};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
+use crate::functions::long_texts::guard_texts;
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use crate::walk::{Walk, WalkPlan};
 
@@ -34,6 +35,7 @@ pub struct ExpandCalls;
 /// # Errors
 /// A constant that cannot be computed.
 pub fn simplified(expr: Expr, context: SimplifyContext) -> Result<Expr> {
+    let expr = expr.transform_up(|part| Ok(guard_texts(part, context.schema())))?.data;
     let simplifier = ExprSimplifier::new(context);
     if !has_two_lists(&expr)? {
         return simplifier.simplify(expr);

@@ -20,6 +20,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use values::numeric::arrays::is_free;
 
+use crate::functions::long_texts::guard_texts;
 use crate::functions::size_limits::{append_text, collect_texts};
 use crate::functions::{scalar_if, text_input};
 use crate::rules::walk::{columns_read, rewrite_expressions};
@@ -39,7 +40,7 @@ impl AnalyzerRule for TextCasts {
         let zone = Zone::of_query(options);
         let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
             let schema = columns_read(&plan)?;
-            rewrite_expressions(plan, |expr| {
+            let with_kernel = |expr| -> Result<Transformed<Expr>> {
                 let Expr::Cast(Cast { expr: inner, field }) = expr else {
                     return Ok(with_elements_as_texts(expr, &schema, &zone));
                 };
@@ -59,6 +60,9 @@ impl AnalyzerRule for TextCasts {
                     return Ok(Transformed::no(Expr::Cast(Cast { expr: inner, field })));
                 }
                 Ok(Transformed::yes(text_of(*inner, &zone, 0)))
+            };
+            rewrite_expressions(plan, |expr| {
+                with_kernel(expr)?.transform_data(|expr| Ok(guard_texts(expr, &schema)))
             })
         });
         rewritten.data()

@@ -8,10 +8,11 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::type_coercion::functions::{UDFCoercionExt, fields_with_udf};
 use datafusion::logical_expr::{Cast, Expr, ReturnFieldArgs, ScalarUDF};
 use expressions::rules::opaque_casts::hidden;
-use model::sqlstate::UNDEFINED_FUNCTION;
+use model::sqlstate::{STATEMENT_TOO_COMPLEX, UNDEFINED_FUNCTION};
 use typing::{Dialect, Reach, SqlType};
 use values::error::{Error, Result};
 use values::numeric::arrays::{can_cast, has_free};
+use values::types::ARROW_NAME_BYTES_MAX;
 
 use crate::analyzer::Analyzer;
 use crate::expr::plain_cast;
@@ -102,6 +103,12 @@ impl Analyzer<'_> {
     pub(crate) fn scalar(&self, function: &Arc<ScalarUDF>, arguments: Vec<Typed>) -> Result<Typed> {
         let (exprs, fields) = fit(function.as_ref(), arguments)?;
         let literals: Vec<_> = exprs.iter().map(Expr::as_literal).collect();
+        if let ("arrow_cast" | "arrow_try_cast", [_, Some(name)]) = (function.name(), &literals[..])
+            && name.try_as_str().flatten().is_some_and(|name| name.len() > ARROW_NAME_BYTES_MAX)
+        {
+            let message = format!("the name of a type has at most {ARROW_NAME_BYTES_MAX} bytes");
+            return Err(Error::new(STATEMENT_TOO_COMPLEX, message));
+        }
         let result = function.return_field_from_args(ReturnFieldArgs {
             arg_fields: &fields,
             scalar_arguments: &literals,

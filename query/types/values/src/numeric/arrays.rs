@@ -19,6 +19,7 @@ use model::sqlstate::{FEATURE_NOT_SUPPORTED, NUMERIC_VALUE_OUT_OF_RANGE, PROGRAM
 
 use super::{Numeric, encoding};
 use crate::error::{Error, Result};
+use crate::long_texts::{TextUse, reads_decimals};
 use crate::types::pg_name;
 
 /// The name in plans of the function that computes [`keys`].
@@ -218,7 +219,14 @@ fn check_size(size_bytes: usize) -> Result<()> {
     Ok(())
 }
 
-fn by_arrow(array: &dyn Array, to: &DataType) -> Result<ArrayRef> {
+/// Casts as Arrow does.
+///
+/// # Errors
+/// A value that the type cannot hold.
+pub fn by_arrow(array: &dyn Array, to: &DataType) -> Result<ArrayRef> {
+    if reads_decimals(array.data_type(), to) {
+        TextUse::Decimal.check_all(array)?;
+    }
     Ok(cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })?)
 }
 
