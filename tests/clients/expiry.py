@@ -249,6 +249,17 @@ class Edge(subscriptions.Servers):
         run(self.db, fill("late", "19, 19"))
         self.wait(lambda: count(self.cloud, "t WHERE k = 'late'"), 1)
 
+    def test_a_drop_waits_for_the_copy_that_an_unread_rewrite_will_need(self):
+        self.subscribe()
+        self.drain()
+        with self.relay.offline():
+            run(self.db, fill("first", "1, 1"))
+            self.wait(lambda: bool(self.shown()["last_error"]), True)
+            run(self.db, REWRITE, fill("b"), DROP)
+            self.assertEqual(count(self.db), 41)
+        self.assert_cloud_has(41)
+        self.wait(lambda: self.db.execute(DROP) and count(self.db), 11)
+
     def test_rows_that_wait_for_the_cloud_outlast_a_drop_and_a_rewrite(self):
         with self.relay.offline():
             self.subscribe()

@@ -42,8 +42,11 @@ pub(crate) async fn admit(
     cluster.enable_formats(Formats::EXPIRY).await;
     let (mut reports, catalog) = (cluster.meta.readers().await?.readers, cluster.catalog());
     reports.retain(|one| one.reader.feeds(&catalog, rows.database));
-    for ReaderReport { reader, .. } in reports.iter().filter(|one| is_behind(one, rows)) {
-        let reader = &reader.name.name;
+    for report in &reports {
+        if !is_behind(report, rows) && !has_unread_rewrite(cluster, report, rows).await {
+            continue;
+        }
+        let reader = &report.reader.name.name;
         if !needs_space {
             tracing::warn!(reader, ?rows, "expired rows wait for a subscription");
             return Ok(Some(format!("subscription \"{reader}\" may not have sent the rows")));
@@ -81,4 +84,21 @@ fn is_behind(report: &ReaderReport, rows: ExpiringRows) -> bool {
     let is_late = report.oldest_unread_ns.is_some_and(|time| time < rows.before_ns);
     report.reader.needs_stored_rows()
         || (is_late && report.reader.name.kind == ReaderKind::Subscription)
+}
+
+/// A subscription copies a table that was rewritten, but learns of that only when it gets there.
+async fn has_unread_rewrite(cluster: &Cluster, report: &ReaderReport, rows: ExpiringRows) -> bool {
+    let (catalog, reader) = (cluster.catalog(), &report.reader);
+    let tenant = reader.name.tenant.and_then(|id| catalog.tenant_by_id(id));
+    let Some((tenant, table)) = tenant.zip(rows.table) else { return false };
+    let originals = Vec::from_iter(tenant.predecessors(table));
+    if reader.name.kind != ReaderKind::Subscription
+        || originals.is_empty()
+        || report.oldest_unread_ns.is_none()
+    {
+        return false;
+    }
+    // It fails if the reader has just moved. The drop is then tried again.
+    let reached = Box::pin(cluster.meta.catalog_at(reader, reader.position)).await;
+    reached.ok().is_none_or(|then| originals.iter().any(|id| then.table_by_id(*id).is_some()))
 }
