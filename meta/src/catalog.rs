@@ -711,7 +711,7 @@ impl Catalog {
         match entity {
             Entity::Counters(counters) => self.counters = counters,
             Entity::Log(state) => self.log = Arc::new(state),
-            Entity::Commits(_) | Entity::Journal(_) => {}
+            Entity::Commits(_) | Entity::Journal(_) | Entity::Receipt(_) => {}
             Entity::Tenant(tenant) => {
                 self.tenants.insert(tenant.id, Arc::new(tenant));
             }
@@ -753,7 +753,7 @@ impl Catalog {
 
     fn delete(&mut self, key: Key) {
         match key {
-            Key::Counters | Key::Commits(_) | Key::Log | Key::Journal(_) => {}
+            Key::Counters | Key::Commits(_) | Key::Log | Key::Journal(_) | Key::Receipt(_) => {}
             Key::Tenant(id) => drop(self.tenants.remove(&id)),
             Key::User(id) => {
                 if let Some(old) = self.users.remove(&id) {

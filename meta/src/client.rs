@@ -12,17 +12,20 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::catalog::Catalog;
-use crate::command::{Command, Reply};
+use crate::command::{Command, Formats, Reply};
 use crate::error::{Error, Result};
 use crate::lease::Lease;
 use crate::limits::RateGroup;
 use crate::placement::NodeLoad;
+use crate::receipts::Ticket;
 use crate::service::{
     COMMAND_TIMEOUT, META, MetaService, NodeReport, Request, Response, decode, encode,
 };
 
 /// How long a change of the catalog may take.
 const DEADLINE: Duration = Duration::from_secs(30);
+/// How long a request is sent again after its answer was lost. It outlasts a few elections.
+const REPEAT_FOR: Duration = Duration::from_secs(8);
 /// How long one waits for another leader before asking again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How often a caller that waits for a silent leader asks whether another one leads.
@@ -66,12 +69,16 @@ impl MetaClient {
     /// that start on other nodes see it.
     ///
     /// # Errors
-    /// `Refused`: nothing changed. `Unavailable`: nobody knows, or nobody leads.
+    /// `Refused`: nothing changed. `Unavailable`: nobody leads. `Unknown`: an answer was lost, and
+    /// no leader told the outcome in time.
     pub fn submit<'a>(&'a self, command: &'a Command) -> BoxFuture<'a, Result<Reply>> {
         Box::pin(async move {
             let deadline = Instant::now() + DEADLINE;
+            let mut ticket = self.ticket_for(command);
+            let mut last_attempt = deadline;
             loop {
-                let request = Request::Submit { command: command.clone(), passed_on: false };
+                let request =
+                    Request::Submit { command: command.clone(), ticket, passed_on: false };
                 let failed = match self.ask(request).await {
                     Ok(Response::Answer(answer)) => {
                         let reply = answer.outcome?;
@@ -83,16 +90,35 @@ impl MetaClient {
                     }
                     Ok(Response::NoLeader) => "no meta member leads".to_owned(),
                     Ok(Response::Unknown(reason)) if command.is_repeatable() => reason,
-                    Ok(Response::Unknown(reason)) => return Err(Error::Unknown(reason)),
+                    Ok(Response::Unknown(reason)) => {
+                        let Some(ticket) = &mut ticket else { return Err(Error::Unknown(reason)) };
+                        ticket.is_repeated = true;
+                        last_attempt = last_attempt.min(Instant::now() + REPEAT_FOR);
+                        self.ask_another_member_first();
+                        reason
+                    }
                     Ok(_) => return Err(Error::Corrupt("another answer was asked for".to_owned())),
                     Err(error) => error,
                 };
-                if Instant::now() + RETRY_DELAY >= deadline {
-                    return Err(Error::Unavailable(failed));
+                if Instant::now() + RETRY_DELAY >= last_attempt {
+                    let may_be_done = ticket.is_some_and(|ticket| ticket.is_repeated);
+                    return Err(if may_be_done {
+                        Error::Unknown(failed)
+                    } else {
+                        Error::Unavailable(failed)
+                    });
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         })
+    }
+
+    /// Returns a ticket if the command needs one to be sent again, and all nodes keep receipts.
+    fn ticket_for(&self, command: &Command) -> Option<Ticket> {
+        let catalog = self.catalog.borrow();
+        let is_needed = self.transport.is_some() && !command.is_repeatable();
+        (is_needed && catalog.uses_formats(Formats::RECEIPTS))
+            .then(|| Ticket::new(catalog.version()))
     }
 
     /// Hears of what others have changed, for who did not find what may have been made this moment.

@@ -21,6 +21,7 @@ use crate::catalog::{
 use crate::commits::Commit;
 use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
+use crate::receipts::Ticket;
 pub use cold::ColdCommand;
 pub use formats::Formats;
 pub use nodes::{NewNode, NodeChange};
@@ -28,6 +29,7 @@ pub use users::{NewUser, UserChange};
 pub use views::ViewChange;
 
 const VERSION: u8 = 1;
+const VERSION_WITH_TICKET: u8 = 2;
 /// The most commands that are done together.
 pub const COMMANDS_MAX: usize = 10_000;
 
@@ -710,7 +712,7 @@ pub enum Reply {
 }
 
 impl Command {
-    /// Returns whether a second application does no harm, so that an unknown outcome may be repeated.
+    /// Returns whether a second application does no harm, so that it needs no receipt.
     pub(crate) fn is_repeatable(&self) -> bool {
         matches!(
             self,
@@ -752,23 +754,25 @@ impl Command {
 }
 
 // FORMAT: docs/formats/meta.md, v1
-pub(crate) fn encode(command: &Command) -> Result<Bytes> {
-    let mut bytes = vec![VERSION];
-    let json = serde_json::to_vec(command).map_err(|error| Error::Corrupt(error.to_string()))?;
-    bytes.extend_from_slice(&json);
-    Ok(bytes.into())
+pub(crate) fn encode(ticket: Option<Ticket>, command: &Command) -> Result<Bytes> {
+    let (version, json) = match ticket {
+        None => (VERSION, serde_json::to_vec(command)),
+        Some(ticket) => (VERSION_WITH_TICKET, serde_json::to_vec(&(ticket, command))),
+    };
+    let json = json.map_err(|error| Error::Corrupt(error.to_string()))?;
+    Ok([&[version][..], &json].concat().into())
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> Result<Command> {
-    match bytes.split_first() {
-        Some((&VERSION, json)) => {
-            serde_json::from_slice(json).map_err(|error| Error::Corrupt(error.to_string()))
-        }
+pub(crate) fn decode(bytes: &[u8]) -> Result<(Option<Ticket>, Command)> {
+    let decoded = match bytes.split_first() {
+        Some((&VERSION, json)) => serde_json::from_slice(json).map(|command| (None, command)),
+        Some((&VERSION_WITH_TICKET, json)) => serde_json::from_slice(json),
         other => {
             let version = other.map(|(version, _)| *version);
-            Err(Error::Corrupt(format!(
-                "command version {version:?}; this program reads {VERSION}"
-            )))
+            return Err(Error::Corrupt(format!(
+                "command version {version:?}; this program reads up to {VERSION_WITH_TICKET}"
+            )));
         }
-    }
+    };
+    decoded.map_err(|error| Error::Corrupt(error.to_string()))
 }

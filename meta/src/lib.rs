@@ -6,6 +6,7 @@
 //! | `command` | what may be asked to change, as versioned bytes                         |
 //! | `apply`   | the pure state machine: (catalog, command) → changes and a reply        |
 //! | `commits` | the outcomes of two-phase commits                                       |
+//! | `receipts` | the outcomes of requests that may be sent again                        |
 //! | `journal` | the cuts and readers of the change log                                  |
 //! | `store`   | RocksDB: column families, log, state                                    |
 //! | `rocks_log` | finds damage that RocksDB would pass over                            |
@@ -44,6 +45,7 @@ mod machine;
 mod node;
 mod placement;
 mod rates;
+mod receipts;
 mod rocks_log;
 mod service;
 mod stewardship;

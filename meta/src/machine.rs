@@ -98,7 +98,8 @@ impl MetaMachine {
         let mut entry = Entry::new(Arc::clone(&self.catalog.borrow()), &mut side);
         let mut outcomes = Vec::with_capacity(commands.len());
         for command in commands {
-            outcomes.push(entry.apply(command::decode(command).map_err(damaged)?));
+            let (ticket, command) = command::decode(command).map_err(damaged)?;
+            outcomes.push(entry.apply_once(ticket, command));
         }
         let beside = entry.finish();
         let Entry { catalog, changes, .. } = entry;
@@ -130,6 +131,7 @@ fn state_of(rows: &[Bytes]) -> io::Result<(Catalog, SideState)> {
         side.commits.put(&entity);
         match entity {
             Entity::Journal(row) => side.journal.load(row),
+            Entity::Receipt(receipt) => side.receipts.load(receipt),
             entity => catalog.put(entity),
         }
     }

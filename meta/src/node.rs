@@ -310,7 +310,7 @@ pub fn register<'a>(
     command: Command,
 ) -> BoxFuture<'a, Result<NodeId>> {
     Box::pin(async move {
-        let request = encode(&Request::Submit { command, passed_on: false });
+        let request = encode(&Request::Submit { command, ticket: None, passed_on: false });
         let mut failed = "no address to join was given".to_owned();
         for addr in addresses {
             let asked = transport.call_address(addr, META, request.clone(), COMMAND_TIMEOUT).await;

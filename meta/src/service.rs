@@ -24,6 +24,7 @@ use crate::limits::RateGroup;
 use crate::machine::{Answer, CatalogChange, MetaMachine, Row, decode_answer};
 use crate::placement::{self, NodeLoad};
 use crate::rates::Buckets;
+use crate::receipts::Ticket;
 use crate::votes::voters_of;
 
 /// The service's name.
@@ -43,7 +44,12 @@ const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Change the catalog. Who does not lead passes it on once.
-    Submit { command: Command, passed_on: bool },
+    Submit {
+        command: Command,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        ticket: Option<Ticket>,
+        passed_on: bool,
+    },
     /// A sign of life.
     Heartbeat { node: NodeId, load: NodeLoad, passed_on: bool },
     /// Who is alive, and what do they carry?
@@ -183,8 +189,8 @@ impl MetaService {
             return self.answer_here(request).await;
         }
         let (passed_on, request) = match request {
-            Request::Submit { command, passed_on } => {
-                (passed_on, Request::Submit { command, passed_on: true })
+            Request::Submit { command, ticket, passed_on } => {
+                (passed_on, Request::Submit { command, ticket, passed_on: true })
             }
             Request::Heartbeat { node, load, passed_on } => {
                 (passed_on, Request::Heartbeat { node, load, passed_on: true })
@@ -279,7 +285,7 @@ impl MetaService {
 
     async fn answer_here(&self, request: Request) -> Response {
         match request {
-            Request::Submit { command, .. } => self.submit(command).await,
+            Request::Submit { command, ticket, .. } => self.submit(ticket, command).await,
             Request::Heartbeat { node, load, .. } => {
                 self.alive.lock().insert(node, (Instant::now(), load));
                 Response::Done
@@ -344,10 +350,13 @@ impl MetaService {
         }
     }
 
-    async fn submit(&self, mut command: Command) -> Response {
+    async fn submit(&self, ticket: Option<Ticket>, mut command: Command) -> Response {
         let free = self.machine.upgrade().and_then(|machine| machine.disk_free());
         if free.is_some_and(|free| free < ROOM_BYTES) && !command.frees_space() {
             let message = "disk of the catalog is full: make room, or drop what is not needed";
+            if ticket.is_some_and(|ticket| ticket.is_repeated) {
+                return Response::Unknown(message.to_owned());
+            }
             let error =
                 Error::refused_for(model::Reason::DiskFull, ErrorKind::LimitReached, message);
             return Response::Answer(Answer { outcome: Err(error), version: 0 });
@@ -369,7 +378,7 @@ impl MetaService {
             let load = |node| self.load(node);
             *nodes = placement::candidates(&catalog, database, answers, load);
         }
-        let bytes = match command::encode(&command) {
+        let bytes = match command::encode(ticket, &command) {
             Ok(bytes) => bytes,
             Err(error) => return Response::Answer(Answer { outcome: Err(error), version: 0 }),
         };

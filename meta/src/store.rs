@@ -19,6 +19,7 @@ use rocksdb::{
 
 use crate::error::{Error, Result};
 use crate::journal::JournalKey;
+use crate::receipts::Receipt;
 use crate::rocks_log;
 
 const LOG: &str = "log";
@@ -162,11 +163,12 @@ impl MetaStore {
         rows.map(|row| row.map(|(_, value)| Bytes::from(value)).map_err(io)).collect()
     }
 
-    /// Returns the rows without those of the journal, which may be many.
+    /// Returns the rows without the journal and the receipts, which may be many.
     pub(crate) fn cached_rows(&self) -> io::Result<Vec<Bytes>> {
         let rows = self.db.iterator_cf(self.family(ROWS), IteratorMode::Start);
         let rows = rows.filter(|row| {
-            !row.as_ref().is_ok_and(|(key, _)| key.first() == Some(&JournalKey::KIND))
+            !row.as_ref()
+                .is_ok_and(|(key, _)| matches!(**key, [JournalKey::KIND | Receipt::KIND, ..]))
         });
         rows.map(|row| row.map(|(_, value)| Bytes::from(value)).map_err(io)).collect()
     }

@@ -5,6 +5,7 @@
 //! several seeds, and every core runs clusters. The catalog's store uses real threads, so a run does not repeat exactly.
 
 mod cuts;
+mod elections;
 mod nodes;
 mod ordinary;
 mod table_sets;

@@ -25,6 +25,7 @@ impl Key {
                 | Self::Log
                 | Self::Journal(_)
                 | Self::Job(_)
+                | Self::Receipt(_)
         )
     }
 }
@@ -126,7 +127,8 @@ impl Catalog {
             | Key::Commits(_)
             | Key::Log
             | Key::Journal(_)
-            | Key::Job(_) => None,
+            | Key::Job(_)
+            | Key::Receipt(_) => None,
         };
         CatalogRow(entity.map_or(Change::Delete(key), |entity| Change::Put(Box::new(entity))))
     }

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::commits::SessionCommits;
 use crate::journal::{JournalKey, JournalRow};
+use crate::receipts::Receipt;
 
 /// One stored row of the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,8 @@ pub(crate) enum Entity {
     Commits(SessionCommits),
     /// The same.
     Journal(JournalRow),
+    /// The same.
+    Receipt(Receipt),
 }
 
 /// The key of a row.
@@ -53,6 +56,7 @@ pub(crate) enum Key {
     Log,
     Journal(JournalKey),
     Job(TableId),
+    Receipt(u64),
 }
 
 /// A change of the catalog.
@@ -90,6 +94,7 @@ impl Entity {
             Self::Job(job) => Key::Job(job.id),
             Self::Journal(row) => Key::Journal(row.key()),
             Self::Commits(commits) => Key::Commits(commits.session),
+            Self::Receipt(receipt) => Key::Receipt(receipt.number),
         }
     }
 }
@@ -114,6 +119,7 @@ impl Key {
             Self::Log => (12, 0),
             Self::Journal(key) => return key.bytes(),
             Self::Job(id) => (14, id.0),
+            Self::Receipt(number) => return [&[Receipt::KIND][..], &number.to_be_bytes()].concat(),
         };
         let mut bytes = vec![kind];
         bytes.extend_from_slice(&u32::to_be_bytes(id));

@@ -84,6 +84,8 @@ impl Formats {
     pub const PUBLISHED_PARTS: u32 = 6;
     /// The first version with cold storage in an encrypted store.
     pub const SEALED_BASES: u32 = 6;
+    /// The first version in which requests have receipts.
+    pub const RECEIPTS: u32 = 6;
     /// The first version with jobs.
     pub const JOBS: u32 = 6;
     /// The first version in which all failures between nodes have their reasons.

@@ -1,4 +1,4 @@
-//! Applies the commands of one log entry to the catalog, the commit records and the journal.
+//! Applies the commands of one log entry to the catalog and to the state beside it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,12 +10,14 @@ use crate::command::{Command, Formats, Reply};
 use crate::commits::Commits;
 use crate::error::Result;
 use crate::journal::{Journal, JournalCommand, Mirror};
+use crate::receipts::{Receipts, Ticket};
 
 /// The state that is stored with the catalog, but that nodes do not cache.
 #[derive(Debug, Default)]
 pub(super) struct SideState {
     pub(super) commits: Commits,
     pub(super) journal: Journal,
+    pub(super) receipts: Receipts,
 }
 
 /// An entry that is being applied.
@@ -23,7 +25,7 @@ pub(super) struct Entry<'a> {
     pub(super) catalog: Arc<Catalog>,
     pub(super) changes: Vec<Change>,
     side: &'a mut SideState,
-    records: BTreeMap<u64, Change>,
+    records: BTreeMap<Key, Change>,
 }
 
 /// What a command means for readers, beyond the rows that it changes.
@@ -50,7 +52,20 @@ impl<'a> Entry<'a> {
         Self { catalog, changes: Vec::new(), side, records: BTreeMap::new() }
     }
 
-    pub(super) fn apply(&mut self, command: Command) -> Result<Reply> {
+    /// Applies a command, unless its request has a receipt.
+    pub(super) fn apply_once(&mut self, ticket: Option<Ticket>, command: Command) -> Result<Reply> {
+        let Some(ticket) = ticket else { return self.apply(command) };
+        if let Some(answer) = self.side.receipts.answer(ticket) {
+            return answer;
+        }
+        let version = self.catalog.version();
+        let outcome = self.apply(command);
+        let changes = self.side.receipts.add(ticket, version, outcome.clone());
+        self.records.extend(changes.into_iter().map(|change| (change.key(), change)));
+        outcome
+    }
+
+    fn apply(&mut self, command: Command) -> Result<Reply> {
         check_allowed(&self.catalog, &command)?;
         let (known, is_of_journal) = (self.changes.len(), matches!(command, Command::Journal(_)));
         let reply = match command {
@@ -82,7 +97,7 @@ impl<'a> Entry<'a> {
     }
 
     fn change_catalog(&mut self, command: Command) -> Result<Reply> {
-        let (effect, SideState { commits, journal }) =
+        let (effect, SideState { commits, journal, .. }) =
             (effect_of(&self.catalog, &command), &mut *self.side);
         let (changes, reply) = commits.apply(&self.catalog, journal, command)?;
         let is_unread = |change: &Change| matches!(change, Change::Delete(Key::Bucket(id)) if journal.needs_bucket(&self.catalog, *id));
@@ -108,9 +123,9 @@ impl<'a> Entry<'a> {
     }
 
     fn absorb(&mut self, change: Change) {
-        if let (Key::Commits(session), Change::Put(entity)) = (change.key(), &change) {
+        if let (key @ Key::Commits(_), Change::Put(entity)) = (change.key(), &change) {
             self.side.commits.put(entity);
-            self.records.insert(session, change);
+            self.records.insert(key, change);
             return;
         }
         self.side.journal.before_change(&self.catalog, change.key());

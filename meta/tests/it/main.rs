@@ -14,6 +14,7 @@ mod expiry;
 mod jobs;
 mod journal;
 mod mirror;
+mod receipts;
 mod schedules;
 mod tokens;
 

@@ -79,7 +79,11 @@ impl Nodes {
     }
 
     pub(super) fn meta(&self) -> MetaClient {
-        self.running.lock()[&ALL[0]].meta.client()
+        self.meta_of(ALL[0])
+    }
+
+    pub(super) fn meta_of(&self, id: NodeId) -> MetaClient {
+        self.running.lock()[&id].meta.client()
     }
 
     pub(super) fn get(&self, id: NodeId) -> Option<(Arc<Cluster>, Power)> {
