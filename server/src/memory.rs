@@ -17,7 +17,7 @@ use crate::config::Config;
 
 /// Where the allocator reads its options from, before the program begins.
 const ALLOCATOR_OPTIONS: &str = "_RJEM_MALLOC_CONF";
-/// Few arenas, so that threads reuse what others have freed. Free pages go back soon, and large pieces at once.
+/// Few arenas, so that threads reuse what others have freed. Large pieces share one. Free pages go back soon.
 const FRUGAL: &str = "narenas:4,dirty_decay_ms:200,muzzy_decay_ms:0,oversize_threshold:1048576";
 /// The least that a node works with.
 const BYTES_MIN: u64 = 128 << 20;

@@ -9,6 +9,7 @@
 use std::alloc::Layout;
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
+use std::ptr::null_mut;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -24,6 +25,8 @@ const ALIGNMENT_MAX: usize = 4_096;
 const MAPPINGS_MAX: usize = 8_192;
 /// A statement with less than the ceiling divided by this is not the cause of a shortage.
 const SMALL_DIVISOR: usize = 64;
+/// Before a block of the ceiling divided by this, free pages go back to the system.
+const PURGE_DIVISOR: usize = 32;
 
 static CEILING: OnceLock<Ceiling> = OnceLock::new();
 static MAPPINGS: Mutex<Vec<Mapping>> = Mutex::new(Vec::new());
@@ -114,6 +117,9 @@ fn may_be_mapped(size: usize) -> bool {
 #[cold]
 fn map_large(layout: Layout, replaced: usize) -> Option<*mut u8> {
     let (ceiling, account, size) = (CEILING.get()?, accounts::current(), layout.size());
+    if size > replaced && size >= ceiling.bytes / PURGE_DIVISOR {
+        purge_free_pages();
+    }
     if account == AccountId::NONE
         || size <= replaced
         || has_room_for(size - replaced)
@@ -126,7 +132,7 @@ fn map_large(layout: Layout, replaced: usize) -> Option<*mut u8> {
     let file = tempfile::tempfile_in(&ceiling.overflow_dir).ok()?;
     // A page that the disk has no room for would end the process when it is written.
     fallocate(&file, FallocateFlags::empty(), 0, size as u64).ok()?;
-    let (anywhere, access) = (std::ptr::null_mut(), libc::PROT_READ | libc::PROT_WRITE);
+    let (anywhere, access) = (null_mut(), libc::PROT_READ | libc::PROT_WRITE);
     // SAFETY: the kernel chooses the range, and nobody else can open the file.
     let block =
         unsafe { libc::mmap(anywhere, size, access, libc::MAP_SHARED, file.as_raw_fd(), 0) };
@@ -137,6 +143,14 @@ fn map_large(layout: Layout, replaced: usize) -> Option<*mut u8> {
     account.add_overflow(size.cast_signed());
     mappings().push(Mapping { address: block.addr(), size, account });
     Some(block.cast())
+}
+
+/// jemalloc leaves that to a thread, which comes too late for a statement that frees one huge block after another.
+fn purge_free_pages() {
+    // This number stands for all arenas. A failure only leaves the pages to that thread.
+    let name = c"arena.4096.purge";
+    // SAFETY: the command neither reads nor writes a value.
+    unsafe { tikv_jemalloc_sys::mallctl(name.as_ptr(), null_mut(), null_mut(), null_mut(), 0) };
 }
 
 #[cold]
