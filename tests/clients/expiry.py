@@ -260,6 +260,33 @@ class Edge(subscriptions.Servers):
         self.assert_cloud_has(41)
         self.wait(lambda: self.db.execute(DROP) and count(self.db), 11)
 
+    def test_a_drop_right_after_an_alter_waits_for_its_copy(self):
+        self.subscribe()
+        for number, (alter, copied) in enumerate([
+            (REWRITE.replace("+ 0", "+ 1"), "t WHERE v = 2"),
+            ("ALTER TABLE t ADD COLUMN c int DEFAULT 7", "t WHERE c = 7"),
+            ("ALTER TABLE t RENAME c TO e", "t WHERE e = 7"),
+        ]):
+            run(self.db, fill(number))
+            self.drain()
+            run(self.db, alter)
+            self.wait(lambda: self.db.execute(DROP) and count(self.db), 10 + 5 * number)
+            self.drain()
+            self.assertEqual(count(self.cloud, f"{copied} AND k = '{number}'"), 20, alter)
+
+    def test_the_ttl_waits_for_the_copy_that_an_unread_rewrite_will_need(self):
+        run(self.db, fill("old", "800, 1600, 800"))
+        self.subscribe()
+        self.drain()
+        with self.relay.offline():
+            run(self.db, fill("first", "1, 1"))
+            self.wait(lambda: bool(self.shown()["last_error"]), True)
+            run(self.db, REWRITE.replace("+ 0", "+ 1"), fill("b", "800, 800", 2), "ALTER DATABASE d SET TTL '11d'", "COMPACT DATABASE d")
+        self.assert_cloud_has(24)
+        self.assertEqual(count(self.cloud, "t WHERE v = 2"), 24)
+        expire = "ALTER DATABASE d SET TTL '11d'", "COMPACT DATABASE d", "ALTER DATABASE d SET TTL 'INF'"
+        self.wait(lambda: run(self.db, *expire) or count(self.db, "t WHERE k = 'old'"), 0)
+
     def test_rows_that_wait_for_the_cloud_outlast_a_drop_and_a_rewrite(self):
         with self.relay.offline():
             self.subscribe()
@@ -284,6 +311,19 @@ class Subscriber(publications.Publisher):
         self.assertEqual(count(self.pg), 20)
         run(self.db, "TRUNCATE t")
         self.assertIn("also lose the rows that have expired", " ".join(self.db.warnings))
+
+    def test_expiry_waits_for_the_copy_that_an_unread_rewrite_will_need(self):
+        self.both(KEYED, CHUNKS)
+        run(self.db, fill(), fill("old", "800, 800"))
+        self.subscribe()
+        self.wait_for_copies()
+        run(self.pg, "ALTER SUBSCRIPTION s DISABLE")
+        self.wait(lambda: count(self.db, "pg_replication_slots WHERE active"), 0)
+        run(self.db, REWRITE.replace("+ 0", "+ 1"), fill("b", value=2), DROP, "ALTER DATABASE d SET TTL '100d'", "COMPACT DATABASE d")
+        self.assertIn('slot "s" may not have sent', " ".join(self.db.warnings))
+        run(self.pg, "ALTER SUBSCRIPTION s ENABLE")
+        self.wait(lambda: dict(contents(self.pg, "t", "v")), {"t (2,)": 41})
+        self.wait(lambda: self.db.execute(DROP) and count(self.db), 10)
 
     def test_new_tags_of_a_table_without_a_key_send_no_row_again(self):
         self.both(f"CREATE TABLE t ({COLUMNS})", CHUNKS)

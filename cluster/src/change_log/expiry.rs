@@ -1,8 +1,8 @@
-//! Makes expiry wait for the subscriptions that may not have sent the rows, while the disk has room.
+//! Makes expiry wait for the subscriptions and slots that may not have sent the rows, while the disk has room.
 
 use meta::{
-    Command, ExpiringRows, ExpiryCommand, ExpiryHold, Formats, JournalCommand, ReaderKind,
-    ReaderReport,
+    Catalog, Command, ExpiringRows, ExpiryCommand, ExpiryHold, Formats, JournalCommand, Reader,
+    ReaderKind, ReaderReport,
 };
 use model::{DatabaseId, TableId};
 
@@ -43,13 +43,15 @@ pub(crate) async fn admit(
     let (mut reports, catalog) = (cluster.meta.readers().await?.readers, cluster.catalog());
     reports.retain(|one| one.reader.feeds(&catalog, rows.database));
     for report in &reports {
-        if !is_behind(report, rows) && !has_unread_rewrite(cluster, report, rows).await {
+        if !is_behind(report, rows) && !will_copy(cluster, report, rows).await {
             continue;
         }
         let reader = &report.reader.name.name;
         if !needs_space {
-            tracing::warn!(reader, ?rows, "expired rows wait for a subscription");
-            return Ok(Some(format!("subscription \"{reader}\" may not have sent the rows")));
+            let kind =
+                if report.reader.name.kind == ReaderKind::Slot { "slot" } else { "subscription" };
+            tracing::warn!(reader, ?rows, "expired rows wait for a {kind}");
+            return Ok(Some(format!("{kind} \"{reader}\" may not have sent the rows")));
         }
         tracing::warn!(reader, ?rows, "the disk is filling, so rows expire that may not be sent");
     }
@@ -86,19 +88,32 @@ fn is_behind(report: &ReaderReport, rows: ExpiringRows) -> bool {
         || (is_late && report.reader.name.kind == ReaderKind::Subscription)
 }
 
-/// A subscription copies a table that was rewritten, but learns of that only when it gets there.
-async fn has_unread_rewrite(cluster: &Cluster, report: &ReaderReport, rows: ExpiringRows) -> bool {
+/// A reader copies a table that was rewritten, and a subscription also one with new names or columns.
+/// It learns of that only when it gets there. The TTL spares the buckets with unread records by itself.
+async fn will_copy(cluster: &Cluster, report: &ReaderReport, rows: ExpiringRows) -> bool {
     let (catalog, reader) = (cluster.catalog(), &report.reader);
     let tenant = reader.name.tenant.and_then(|id| catalog.tenant_by_id(id));
-    let Some((tenant, table)) = tenant.zip(rows.table) else { return false };
-    let originals = Vec::from_iter(tenant.predecessors(table));
-    if reader.name.kind != ReaderKind::Subscription
-        || originals.is_empty()
-        || report.oldest_unread_ns.is_none()
-    {
+    let table = rows.table.and_then(|id| catalog.table_by_id(id));
+    let Some((tenant, table)) = tenant.zip(table) else { return false };
+    let follows_ddl = reader.name.kind == ReaderKind::Subscription;
+    let is_sent = follows_ddl || tenant.publications.values().any(|one| one.has(table));
+    if !is_sent || reader.is_lost() {
         return false;
     }
-    // It fails if the reader has just moved. The drop is then tried again.
-    let reached = Box::pin(cluster.meta.catalog_at(reader, reader.position)).await;
-    reached.ok().is_none_or(|then| originals.iter().any(|id| then.table_by_id(*id).is_some()))
+    let Some(reached) = Box::pin(reached_catalog(cluster, reader)).await else { return true };
+    match reached.table_by_id(table.id) {
+        None => tenant.predecessors(table.id).next().is_some(),
+        Some(old) if follows_ddl => old.name != table.name || old.columns != table.columns,
+        Some(old) => old.is_copy(),
+    }
+}
+
+/// Returns the catalog at a reader's position. The first attempt fails if the reader has just moved.
+async fn reached_catalog(cluster: &Cluster, reader: &Reader) -> Option<Catalog> {
+    if let Ok(catalog) = cluster.meta.catalog_at(reader, reader.position).await {
+        return Some(catalog);
+    }
+    let reports = cluster.meta.readers().await.ok()?.readers;
+    let moved = reports.iter().find(|report| report.reader.id == reader.id)?;
+    cluster.meta.catalog_at(reader, moved.reader.position).await.ok()
 }
