@@ -25,8 +25,6 @@ use crate::execute::execute;
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// How often a node tries to rebuild an index between two starts, if its error may pass.
 const ATTEMPTS_MAX: u32 = 30;
-/// The classes of the errors that may pass.
-const PASSING: [&str; 7] = ["08", "40", "42704", "53", "55P03", "57", "58"];
 
 /// An index to rebuild.
 struct OutdatedIndex {
@@ -117,7 +115,7 @@ async fn rebuild_all(runtime: &Arc<QueryRuntime>, failures: &mut Failures) -> Ve
                 "unique index \"{shown}\" has duplicates, which stay: {duplicate} Change these rows, and run REINDEX INDEX"
             ),
             Err(error) => {
-                let may_pass = PASSING.iter().any(|class| error.sqlstate.starts_with(class));
+                let may_pass = error.is_transient() || error.sqlstate == sqlstate::UNDEFINED_OBJECT;
                 let count = failures.entry(index.id).or_default();
                 *count = if may_pass { *count + 1 } else { ATTEMPTS_MAX };
                 if *count < ATTEMPTS_MAX {

@@ -95,6 +95,11 @@ impl Error {
                     .contains(&self.sqlstate))
     }
 
+    /// Returns whether the same work may succeed later: it failed for a lack of resources, a conflict or a cancel.
+    pub fn is_transient(&self) -> bool {
+        ["08", "40", "53", "55P03", "57", "58"].iter().any(|class| self.sqlstate.starts_with(class))
+    }
+
     /// Adds a reason.
     #[must_use]
     pub fn because(self, reason: Reason) -> Self {

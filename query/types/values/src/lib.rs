@@ -10,6 +10,7 @@
 //! | `numeric`                                          | numerics with any number of digits               |
 //! | `patterns`                                         | times and numbers by the patterns of `to_char`   |
 //! | `strict`                                           | literals that the dialect `postgresql` refuses   |
+//! | `long_texts`                                       | texts that are too long for Arrow's parsers      |
 //! | `floats`                                           | one NaN for all that is stored                   |
 //! | `date_time`, `interval`, `time_zone`, `zone_rules` | times                                            |
 //! | `date_style`, `interval_style`, `infinity`         | a session's styles; times beyond the range       |

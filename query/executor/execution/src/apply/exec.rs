@@ -290,8 +290,12 @@ impl Runs {
                     0,
                 )
             };
+            let or_false = |row| match of_row(row).map_err(Error::from) {
+                Err(error) if error.is_transient() => Err(error),
+                value => Ok(value.unwrap_or_else(|_| false.into())),
+            };
             *reached = ScalarValue::iter_to_array(
-                (0..count).map(|row| of_row(row).unwrap_or_else(|_| false.into())),
+                (0..count).map(or_false).collect::<Result<Vec<_>, _>>()?,
             );
             values::token::check()?;
         }
