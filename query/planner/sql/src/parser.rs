@@ -23,10 +23,12 @@ mod nodes;
 mod ordinary;
 mod prepared;
 mod qualified;
+mod rewrites;
 mod roles;
 mod routines;
 mod schedules;
 mod series;
+mod settings;
 mod sources;
 mod spellings;
 mod table_kind;
@@ -42,13 +44,11 @@ pub(crate) mod with_change;
 use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement as DfStatement};
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whitespace, Word};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use values::error::{Error, Result};
-use values::quoting;
 
-use crate::ast::literal_text;
 use crate::dialect::DIALECT;
-use crate::statement::{Compacted, ISOLATION, READ_ONLY, Savepoint, Show, Statement};
+use crate::statement::{Compacted, Savepoint, Show, Statement};
 
 pub use with_change::is_copied;
 
@@ -69,7 +69,7 @@ pub fn parse(text: &str) -> Result<Vec<Statement>> {
 
 /// Reads all statements of some tokens. Errors point into `text`.
 pub fn parse_tokens(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Statement>> {
-    let tokens = rewritten(tokens, text)?;
+    let tokens = rewrites::rewritten(tokens, text)?;
     let parser = DFParserBuilder::new(tokens).with_dialect(&DIALECT);
     let mut parser = parser.with_recursion_limit(RECURSION_MAX).build().map_err(Error::from)?;
     let mut statements = Vec::new();
@@ -118,157 +118,6 @@ pub fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
     limits::check_room(text)?;
     let tokens = Tokenizer::new(&DIALECT, text).tokenize_with_location();
     tokens.map_err(|error| Error::parser(&ParserError::from(error), text))
-}
-
-fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan>> {
-    let tokens = crate::dump_notes::applied(tokens)?;
-    limits::check(&tokens)?;
-    let tokens = joined_texts(tokens, text)?;
-    let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));
-    values::token::check()?;
-    let mut tokens = names_alone(qualified::without_schema(tokens));
-    plan_format(&mut tokens);
-    let tokens = traversals::rewrite(crate::locking::tokens::rewrite(tokens));
-    values::token::check()?;
-    latest_on::rewrite(insert::rewrite(from_items::rewrite(merge::rewrite(elements::rewrite(
-        tokens,
-    )))))
-}
-
-/// Joins texts with a line end between them to one, as SQL has it, and refuses others side by side: the second would be
-/// taken for a name.
-fn joined_texts(mut tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan>> {
-    // From the end, so that the places before stay as they are. Most statements have none.
-    let found = neighbours(&tokens);
-    // `OPTIONS ('name' 'value')` has pairs.
-    let is_options = |token: &TokenWithSpan| matches!(&token.token, Token::Word(word) if word.value.eq_ignore_ascii_case("options"));
-    if found.is_empty() || tokens.iter().any(is_options) {
-        return Ok(tokens);
-    }
-    for (first, second, has_line_end) in found.into_iter().rev() {
-        let Token::SingleQuotedString(next) = tokens[second].token.clone() else { continue };
-        if !has_line_end {
-            let near = format!("at or near \"{}\"", quoting::text(&next));
-            let place = tokens[second].span.start;
-            return Err(Error::parser(&ParserError::ParserError(format!("{near}{place}")), text));
-        }
-        if let Token::SingleQuotedString(joined) | Token::EscapedStringLiteral(joined) =
-            &mut tokens[first].token
-        {
-            joined.push_str(&next);
-        }
-        tokens.drain(first + 1..=second);
-    }
-    Ok(tokens)
-}
-
-/// Returns the places of texts with nothing but blanks between them, and whether a line ends there.
-fn neighbours(tokens: &[TokenWithSpan]) -> Vec<(usize, usize, bool)> {
-    let mut found = Vec::new();
-    let mut last: Option<(usize, bool)> = None;
-    for (at, token) in tokens.iter().enumerate() {
-        match (&token.token, &mut last) {
-            (
-                Token::Whitespace(Whitespace::Newline | Whitespace::SingleLineComment { .. }),
-                Some((_, has_line_end)),
-            ) => *has_line_end = true,
-            (Token::Whitespace(_), _) => {}
-            (Token::SingleQuotedString(_), _) => {
-                if let Some((first, has_line_end)) = last {
-                    found.push((first, at, has_line_end));
-                }
-                last = Some((at, false));
-            }
-            (Token::EscapedStringLiteral(_), _) => last = Some((at, false)),
-            _ => last = None,
-        }
-    }
-    found
-}
-
-/// Takes signs off the ends of operators: `a>-1` compares with -1. As in PostgreSQL an operator ends in a sign
-/// only where it has one of `~!@#%^&|`?` (Lexical structure, 4.1.3).
-fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    let mut apart = Vec::with_capacity(tokens.len());
-    for token in tokens {
-        let Token::CustomBinaryOperator(operator) = &token.token else {
-            apart.push(token);
-            continue;
-        };
-        let bare = operator.trim_end_matches(['+', '-']);
-        let known = match bare {
-            "<" => Some(Token::Lt),
-            ">" => Some(Token::Gt),
-            "<=" => Some(Token::LtEq),
-            ">=" => Some(Token::GtEq),
-            "<>" => Some(Token::Neq),
-            "=" => Some(Token::Eq),
-            "*" => Some(Token::Mul),
-            "/" => Some(Token::Div),
-            "->" => Some(Token::Arrow),
-            "->>" => Some(Token::LongArrow),
-            _ => None,
-        };
-        let Some(known) = known else {
-            apart.push(token);
-            continue;
-        };
-        let signs = operator[bare.len()..].chars().map(|sign| match sign {
-            '+' => Token::Plus,
-            _ => Token::Minus,
-        });
-        let all = std::iter::once(known).chain(signs);
-        apart.extend(all.map(|sign| TokenWithSpan { token: sign, span: token.span }));
-    }
-    apart
-}
-
-/// Gives the format of `EXPLAIN (FORMAT JSON)` the planner's name for it.
-fn plan_format(tokens: &mut [TokenWithSpan]) {
-    let is_statement = |token: &TokenWithSpan| token.token != Token::SemiColon;
-    for statement in tokens.chunk_by_mut(|one, _| is_statement(one)) {
-        let words = statement.iter_mut().filter_map(|token| match &mut token.token {
-            Token::Word(word) => Some(word),
-            _ => None,
-        });
-        let mut words = words.peekable();
-        if !words.next().is_some_and(|word| word.value.eq_ignore_ascii_case("explain")) {
-            continue;
-        }
-        let begins = ["SELECT", "WITH", "VALUES", "TABLE"];
-        let is_option =
-            |word: &&mut Word| !begins.contains(&word.value.to_ascii_uppercase().as_str());
-        while let Some(word) = words.next_if(is_option) {
-            if word.value.eq_ignore_ascii_case("format")
-                && let Some(format) = words.next()
-            {
-                match format.value.to_ascii_uppercase().as_str() {
-                    "JSON" => "pgjson".clone_into(&mut format.value),
-                    "TEXT" => "indent".clone_into(&mut format.value),
-                    _ => {}
-                }
-                break;
-            }
-        }
-    }
-}
-
-/// Takes the parentheses away behind names that PostgreSQL writes without any: `current_user()`.
-fn names_alone(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    const NAMES: [&str; 3] = ["current_user", "session_user", "current_catalog"];
-    let mut kept: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    for token in tokens {
-        kept.push(token);
-        if let [.., name, open, close] = kept.as_slice()
-            && let Token::Word(word) = &name.token
-            && open.token == Token::LParen
-            && close.token == Token::RParen
-            && NAMES.iter().any(|name| word.value.eq_ignore_ascii_case(name))
-        {
-            kept.truncate(kept.len() - 2);
-        }
-    }
-    kept
 }
 
 /// A failure of the parser, or an error of our own that needs no position.
@@ -451,7 +300,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
             take(p, "PREPARE");
             Ok(Statement::Deallocate(prepared::name_or_all(p)?))
         }
-        ("RESET", _) => reset(p),
+        ("RESET", _) => settings::reset(p),
         ("SET", "CONSTRAINTS") => set_constraints(p),
         ("UNLISTEN" | "LISTEN" | "NOTIFY", _) => channels::channel(p, &first),
         ("ABORT", _) => Ok(transactions::abort(p)),
@@ -460,21 +309,6 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("SELECT" | "VALUES" | "WITH" | "EXPLAIN" | "", _) => query(parser.parse_statement()?),
         _ => standard(p.parse_statement()?),
     }
-}
-
-/// Reads `RESET ALL | TIME ZONE | name`.
-fn reset(p: &mut Parser<'_>) -> Parsed<Statement> {
-    p.advance_token();
-    if take(p, "ALL") {
-        return Ok(Statement::ResetAll);
-    }
-    if take_all(p, &["TIME", "ZONE"]) {
-        return Ok(Statement::Set("timezone".to_owned(), None));
-    }
-    if take_all(p, &["SESSION", "AUTHORIZATION"]) {
-        return Ok(Statement::Set("session_authorization".to_owned(), None));
-    }
-    Ok(Statement::Set(object_name(p)?.join("."), None))
 }
 
 /// Reads `SET CONSTRAINTS ALL | name, … DEFERRED | IMMEDIATE`.
@@ -536,7 +370,7 @@ fn standard(statement: ast::Statement) -> Parsed<Statement> {
             let statement = Box::new(prepared::prepared(*statement)?);
             Statement::Prepare(fold(&name), data_types, statement, "".into())
         }
-        Sql::Set(set) => setting(set)?,
+        Sql::Set(set) => settings::setting(set)?,
         Sql::Commit { chain: true, .. } => Statement::Chain(Box::new(Statement::Commit)),
         Sql::Rollback { chain: true, savepoint: None } => {
             Statement::Chain(Box::new(Statement::Rollback))
@@ -576,72 +410,6 @@ fn compact(p: &mut Parser<'_>) -> Parsed<Statement> {
             return Ok(Statement::Compact(Compacted::Vnodes(vnodes)));
         }
     }
-}
-
-fn setting(set: ast::Set) -> Parsed<Statement> {
-    // The quotes keep a comma within one name of the list.
-    let is_path = matches!(&set, ast::Set::SingleAssignment { variable, .. }
-        if variable.to_string().eq_ignore_ascii_case("search_path"));
-    let text = |expression: &ast::Expr| match expression {
-        ast::Expr::Identifier(name) if is_path && name.quote_style.is_some() => {
-            quoting::name(&name.value)
-        }
-        ast::Expr::Value(value) => match &value.value {
-            ast::Value::SingleQuotedString(text)
-                if is_path && !text.eq_ignore_ascii_case("default") =>
-            {
-                format!("'{}'", text.replace('\'', "''"))
-            }
-            ast::Value::SingleQuotedString(text) => text.clone(),
-            other => other.to_string(),
-        },
-        ast::Expr::Identifier(ident) => fold(ident),
-        // `SET TIME ZONE INTERVAL '+02:00' HOUR TO MINUTE`.
-        ast::Expr::Interval(interval) => match literal_text(&interval.value) {
-            Some(text) => values::time_zone::iso_zone_setting(text),
-            None => interval.to_string(),
-        },
-        other => other.to_string(),
-    };
-    let value = |text: String| (!text.eq_ignore_ascii_case("default")).then_some(text);
-    Ok(match set {
-        ast::Set::SingleAssignment { scope, variable, values, .. } => {
-            let all: Vec<String> = values.iter().map(text).collect();
-            let name = crate::ast::parts(&variable)?.join(".").to_lowercase();
-            let value = value(all.join(", "));
-            match scope {
-                Some(ast::ContextModifier::Local) => Statement::SetLocal(name, value),
-                _ if name == READ_ONLY || name == ISOLATION => Statement::SetLocal(name, value),
-                _ => Statement::Set(name, value),
-            }
-        }
-        ast::Set::SetTimeZone { local, value: zone } => {
-            let (name, value) = ("timezone".to_owned(), value(text(&zone)));
-            if local { Statement::SetLocal(name, value) } else { Statement::Set(name, value) }
-        }
-        ast::Set::SetNames { charset_name, .. } => {
-            Statement::Set("client_encoding".to_owned(), Some(charset_name.value))
-        }
-        ast::Set::SetNamesDefault {} => Statement::Set("client_encoding".to_owned(), None),
-        ast::Set::SetRole { context_modifier: Some(ast::ContextModifier::Local), role_name } => {
-            Statement::SetLocal(
-                "role".to_owned(),
-                Some(role_name.as_ref().map_or("none".to_owned(), fold)),
-            )
-        }
-        ast::Set::SetRole { role_name, .. } => Statement::Set(
-            "role".to_owned(),
-            Some(role_name.as_ref().map_or("none".to_owned(), fold)),
-        ),
-        ast::Set::SetSessionAuthorization(who) => {
-            let user = match &who.kind {
-                ast::SetSessionAuthorizationParamKind::Default => None,
-                ast::SetSessionAuthorizationParamKind::User(user) => Some(fold(user)),
-            };
-            Statement::Set("session_authorization".to_owned(), user)
-        }
-        other => return Err(Error::unsupported(other).into()),
-    })
 }
 
 fn insert(p: &mut Parser<'_>) -> Parsed<Statement> {

@@ -1,0 +1,161 @@
+//! The passes over the tokens of a text before it is parsed, in their order, and those too short for a module.
+
+use datafusion::sql::sqlparser::parser::ParserError;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace, Word};
+use values::error::{Error, Result};
+use values::quoting;
+
+use super::{
+    elements, from_items, insert, latest_on, limits, merge, qualified, spellings, traversals,
+};
+
+pub(super) fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan>> {
+    let tokens = crate::dump_notes::applied(tokens)?;
+    limits::check(&tokens)?;
+    let tokens = joined_texts(tokens, text)?;
+    let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));
+    values::token::check()?;
+    let mut tokens = names_alone(qualified::without_schema(tokens));
+    plan_format(&mut tokens);
+    let tokens = traversals::rewrite(crate::locking::tokens::rewrite(tokens));
+    values::token::check()?;
+    latest_on::rewrite(insert::rewrite(from_items::rewrite(merge::rewrite(elements::rewrite(
+        tokens,
+    )))))
+}
+
+/// Joins texts with a line end between them to one, as SQL has it, and refuses others side by side: the second would be
+/// taken for a name.
+fn joined_texts(mut tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan>> {
+    // From the end, so that the places before stay as they are. Most statements have none.
+    let found = neighbours(&tokens);
+    // `OPTIONS ('name' 'value')` has pairs.
+    let is_options = |token: &TokenWithSpan| matches!(&token.token, Token::Word(word) if word.value.eq_ignore_ascii_case("options"));
+    if found.is_empty() || tokens.iter().any(is_options) {
+        return Ok(tokens);
+    }
+    for (first, second, has_line_end) in found.into_iter().rev() {
+        let Token::SingleQuotedString(next) = tokens[second].token.clone() else { continue };
+        if !has_line_end {
+            let near = format!("at or near \"{}\"", quoting::text(&next));
+            let place = tokens[second].span.start;
+            return Err(Error::parser(&ParserError::ParserError(format!("{near}{place}")), text));
+        }
+        if let Token::SingleQuotedString(joined) | Token::EscapedStringLiteral(joined) =
+            &mut tokens[first].token
+        {
+            joined.push_str(&next);
+        }
+        tokens.drain(first + 1..=second);
+    }
+    Ok(tokens)
+}
+
+/// Returns the places of texts with nothing but blanks between them, and whether a line ends there.
+fn neighbours(tokens: &[TokenWithSpan]) -> Vec<(usize, usize, bool)> {
+    let mut found = Vec::new();
+    let mut last: Option<(usize, bool)> = None;
+    for (at, token) in tokens.iter().enumerate() {
+        match (&token.token, &mut last) {
+            (
+                Token::Whitespace(Whitespace::Newline | Whitespace::SingleLineComment { .. }),
+                Some((_, has_line_end)),
+            ) => *has_line_end = true,
+            (Token::Whitespace(_), _) => {}
+            (Token::SingleQuotedString(_), _) => {
+                if let Some((first, has_line_end)) = last {
+                    found.push((first, at, has_line_end));
+                }
+                last = Some((at, false));
+            }
+            (Token::EscapedStringLiteral(_), _) => last = Some((at, false)),
+            _ => last = None,
+        }
+    }
+    found
+}
+
+/// Takes signs off the ends of operators: `a>-1` compares with -1. As in PostgreSQL an operator ends in a sign
+/// only where it has one of `~!@#%^&|`?` (Lexical structure, 4.1.3).
+fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let mut apart = Vec::with_capacity(tokens.len());
+    for token in tokens {
+        let Token::CustomBinaryOperator(operator) = &token.token else {
+            apart.push(token);
+            continue;
+        };
+        let bare = operator.trim_end_matches(['+', '-']);
+        let known = match bare {
+            "<" => Some(Token::Lt),
+            ">" => Some(Token::Gt),
+            "<=" => Some(Token::LtEq),
+            ">=" => Some(Token::GtEq),
+            "<>" => Some(Token::Neq),
+            "=" => Some(Token::Eq),
+            "*" => Some(Token::Mul),
+            "/" => Some(Token::Div),
+            "->" => Some(Token::Arrow),
+            "->>" => Some(Token::LongArrow),
+            _ => None,
+        };
+        let Some(known) = known else {
+            apart.push(token);
+            continue;
+        };
+        let signs = operator[bare.len()..].chars().map(|sign| match sign {
+            '+' => Token::Plus,
+            _ => Token::Minus,
+        });
+        let all = std::iter::once(known).chain(signs);
+        apart.extend(all.map(|sign| TokenWithSpan { token: sign, span: token.span }));
+    }
+    apart
+}
+
+/// Gives the format of `EXPLAIN (FORMAT JSON)` the planner's name for it.
+fn plan_format(tokens: &mut [TokenWithSpan]) {
+    let is_statement = |token: &TokenWithSpan| token.token != Token::SemiColon;
+    for statement in tokens.chunk_by_mut(|one, _| is_statement(one)) {
+        let words = statement.iter_mut().filter_map(|token| match &mut token.token {
+            Token::Word(word) => Some(word),
+            _ => None,
+        });
+        let mut words = words.peekable();
+        if !words.next().is_some_and(|word| word.value.eq_ignore_ascii_case("explain")) {
+            continue;
+        }
+        let begins = ["SELECT", "WITH", "VALUES", "TABLE"];
+        let is_option =
+            |word: &&mut Word| !begins.contains(&word.value.to_ascii_uppercase().as_str());
+        while let Some(word) = words.next_if(is_option) {
+            if word.value.eq_ignore_ascii_case("format")
+                && let Some(format) = words.next()
+            {
+                match format.value.to_ascii_uppercase().as_str() {
+                    "JSON" => "pgjson".clone_into(&mut format.value),
+                    "TEXT" => "indent".clone_into(&mut format.value),
+                    _ => {}
+                }
+                break;
+            }
+        }
+    }
+}
+
+/// Takes the parentheses away behind names that PostgreSQL writes without any: `current_user()`.
+fn names_alone(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    const NAMES: [&str; 3] = ["current_user", "session_user", "current_catalog"];
+    let mut kept: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
+    for token in tokens {
+        kept.push(token);
+        if let [.., name, open, close] = kept.as_slice()
+            && let Token::Word(word) = &name.token
+            && open.token == Token::LParen
+            && close.token == Token::RParen
+            && NAMES.iter().any(|name| word.value.eq_ignore_ascii_case(name))
+        {
+            kept.truncate(kept.len() - 2);
+        }
+    }
+    kept
+}
