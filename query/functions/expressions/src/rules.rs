@@ -7,6 +7,7 @@ mod effects;
 pub mod empty_sorts;
 pub mod float_matches;
 pub mod guarded;
+pub mod lateral_joins;
 pub mod levels;
 pub mod nested_firsts;
 pub mod newer_zones;

@@ -65,7 +65,7 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         faster(logical::eliminate_join::EliminateJoin::new()),
         needed(logical::decorrelate_predicate_subquery::DecorrelatePredicateSubquery::new()),
         needed(logical::scalar_subquery_to_join::ScalarSubqueryToJoin::new()),
-        needed(logical::decorrelate_lateral_join::DecorrelateLateralJoin::new()),
+        needed(rules::lateral_joins::LateralJoins::default()),
         // The join of NOT IN must have a key.
         needed(logical::extract_equijoin_predicate::ExtractEquijoinPredicate::new()),
         needed(rules::null_safe_joins::NullSafeConditions),
