@@ -150,8 +150,9 @@ impl Analyzer<'_> {
             matches!(&otherwise.origin, Origin::Number(number) if !number.is_integer());
         match self.is_postgresql() {
             true => {
-                (otherwise.ty.is_number() || self.may_be_far(otherwise))
-                    && otherwise.ty.form != value.ty.form
+                let is_number = otherwise.ty.is_number()
+                    || (otherwise.is_quoted() && value.ty.base == pg::NUMERIC);
+                (is_number || self.may_be_far(otherwise)) && otherwise.ty.form != value.ty.form
             }
             false => value.ty.is_free() || (has_fraction && value.ty.form.is_integer()),
         }
