@@ -12,7 +12,7 @@ import requests
 from guard_kit import outcome, watched
 
 IS_LONG = "long" in sys.argv[2:]
-COUNTS = [14, 30, 60, 120, 190, 490, 990, 2400, 4900, 30_000, 100_000] if IS_LONG else [30, 600, 30_000]
+COUNTS = [12, 30, 60, 120, 190, 490, 990, 2400, 4900, 30_000, 100_000] if IS_LONG else [30, 600, 30_000]
 TEXT_BYTES_MAX = 1_000_000
 # Planning is stopped between its steps, and one step of a deep tree takes long in a debug build.
 CPU_SECONDS = 40 if IS_LONG else 10
@@ -39,6 +39,7 @@ CASES = [
     *["«(CASE WHEN »v« > 0 THEN v > 1 WHEN v > 2 THEN v > 3 ELSE v > 4 END)::int»", "«(»v« > 0 AND 2 / v > 0)::int»"],
     *["«(NOT »v« > 1)::int»", "«(»v« IS DISTINCT FROM v)::int»", "«(»v«::text LIKE v::text)::int»"],
     *["«CASE WHEN »v« > 1 THEN (SELECT q.v FROM plain q WHERE q.id = p.v) END»", "«(»v«)::bigint::int»"],
+    *["«arrow_cast(»v« > 0, 'Int32')»", "«cast_to_type(»v« > 0, 1)»", "«starts_with(»v«::text, '1')::int»"],
 ]
 SQL = [
     *(f"SELECT v« {operator} v» FROM plain" for operator in OPERATORS),
@@ -170,6 +171,31 @@ def check_cases_and_casts(guard):
             assert wanted and found == [wanted] * 2, (dialect, form, found)
 
 
+def check_coalesce(guard):
+    """As a CASE, each level has its first argument twice. Later arguments are computed only where they are needed."""
+    with guard.member() as db:
+        for dialect in "cnosdb", "postgresql":
+            db.execute(f"SET cnosdb.dialect = '{dialect}'; SET statement_timeout = 0")
+            with guard.bounded(dialect, CPU_SECONDS):
+                plain = repeated("«coalesce(»coalesce(nullif(v, 2), 1 / (v - 1))« + 1, 0)»", 11)
+                assert db.execute(f"SELECT {plain} FROM plain WHERE id < 4 ORDER BY id").fetchall() == [(12,), (12,), (14,)]
+            db.execute("SET statement_timeout = '200ms'")
+            for name in "coalesce", "nvl":
+                with guard.bounded((dialect, name), CPU_SECONDS):
+                    assert outcome(db, repeated(f"SELECT «{name}(»v« + 1, 1 / id)» FROM plain", 12)) in ("ok", "57014")
+
+
+def check_deep_keys(guard):
+    """A key of GROUP BY is found within any other form."""
+    keys = ["«nullif(greatest(»v«, 9), 0)»", "«concat(»v > 9«, 'x')»", "«coalesce(»v / 10« + 1, 0)»", "«(»v > 9«) IN (true, NULL)»"]
+    with guard.member() as db:
+        for dialect, form in itertools.product(["cnosdb", "postgresql"], keys):
+            db.execute(f"SET cnosdb.dialect = '{dialect}'")
+            key = repeated(form, 9)
+            query = f"SELECT count(*), ({key})::text, nullif({key}, NULL) FROM plain GROUP BY {key} HAVING (({key}) IN (NULL)) IS NULL"
+            assert sorted(row[0] for row in db.execute(query)) == [1, 9], (dialect, form)
+
+
 def check_texts_that_double(guard):
     row = "(SELECT repeat(chr(34) || chr(39), v) AS x FROM plain WHERE id = 1) AS one"
     with guard.member() as db:
@@ -222,6 +248,8 @@ if __name__ == "__main__":
         check_chains_of_earlier_versions(guard)
         check_stack_holds_the_highest_trees(guard)
         check_cases_and_casts(guard)
+        check_coalesce(guard)
+        check_deep_keys(guard)
         check_sql(guard)
         check_texts_that_double(guard)
         check_other_languages(guard)

@@ -28,7 +28,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::checkpoint;
-use expressions::rules::levels::{LEVELS_MAX, levels};
+use expressions::rules::levels::{LEVELS_MAX, is_replaced_call, levels};
 use sql::dialect_marks::split_dialect;
 use sql::parser::elements::WITH_PART;
 use sql::statement::routines::read_type;
@@ -72,11 +72,19 @@ pub(crate) fn negated_if(negated: bool, condition: Expr) -> Typed {
 /// Gives a value of this height the checkpoints that are due.
 fn at_height(mut value: Typed, height: usize) -> Typed {
     // A physical cast asks its operand twice for its nullability, and only a call remembers the answer.
-    if let Expr::Cast(cast) = &mut value.expr
-        && !matches!(*cast.expr, Expr::ScalarFunction(_))
-        && levels(&cast.expr) >= LEVELS_MAX
-    {
-        *cast.expr = checkpoint::around(std::mem::take(&mut cast.expr));
+    let is_replaced = is_replaced_call(&value.expr);
+    let operands = match &mut value.expr {
+        Expr::Cast(cast) => std::slice::from_mut(&mut *cast.expr),
+        Expr::ScalarFunction(call) if is_replaced => &mut call.args[..],
+        _ => &mut [],
+    };
+    for operand in operands {
+        let is_lasting_call =
+            matches!(operand, Expr::ScalarFunction(_)) && !is_replaced_call(operand);
+        // `coalesce` copies its operands, calls too, so there must be a place to stop.
+        if (is_replaced || !is_lasting_call) && levels(operand) >= LEVELS_MAX {
+            *operand = checkpoint::around(std::mem::take(operand));
+        }
     }
     // Rules and scans must see the terms of a condition.
     let is_opaque = value.ty.form != DataType::Boolean || height > CONDITION_LEVELS_MAX;

@@ -13,8 +13,11 @@ use datafusion::logical_expr::{
     Volatility,
 };
 
-/// Returns an expression with the same value.
+/// Returns an expression with the same value. A checkpoint stays as it is, so that it still equals its copies.
 pub fn around(value: Expr) -> Expr {
+    if matches!(&value, Expr::ScalarFunction(call) if call.func.inner().is::<Checkpoint>()) {
+        return value;
+    }
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     let name = format!("checkpoint_{:x}", hasher.finish());

@@ -14,10 +14,35 @@ use crate::walk::Walk;
 
 /// The most levels that are planned as they are written.
 pub const LEVELS_MAX: usize = 7;
+/// The functions that the simplifier may replace by a cast, a CASE, an operator or an argument.
+const REPLACED: [&str; 15] = [
+    "array_has",
+    "arrow_cast",
+    "arrow_try_cast",
+    "cast_to_type",
+    "coalesce",
+    "concat",
+    "concat_ws",
+    "get_field",
+    "log",
+    "nvl",
+    "nvl2",
+    "power",
+    "regexp_like",
+    "starts_with",
+    "try_cast_to_type",
+];
 
-/// Returns the levels of casts and CASE.
+/// Returns whether an expression is a call that may be none in the physical plan.
+pub fn is_replaced_call(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if REPLACED.contains(&call.name()))
+}
+
+/// Returns the levels of casts, of CASE, and of the calls that may become one.
 pub fn levels(expr: &Expr) -> usize {
-    deepest_path(expr, |part| matches!(part, Expr::Cast(_) | Expr::Case(_)).into())
+    deepest_path(expr, |part| {
+        (matches!(part, Expr::Cast(_) | Expr::Case(_)) || is_replaced_call(part)).into()
+    })
 }
 
 /// Returns the same of a physical expression.

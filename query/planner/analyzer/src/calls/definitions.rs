@@ -8,6 +8,7 @@ use expressions::functions::postgres::DATE_BY_PATTERN;
 use expressions::functions::postgres::quoted_ident;
 use expressions::functions::texts::ESCAPED;
 use expressions::numeric::{FloatOperation, Kernel};
+use expressions::rules::levels::deepest_path;
 use expressions::rules::timestamps::INSTANT_OF;
 use expressions::walk::Walk;
 use model::sqlstate::WRONG_OBJECT_TYPE;
@@ -24,6 +25,9 @@ use crate::expr::casts::is_half;
 use crate::expr::numerics::{free_call, freed};
 use crate::expr::records::populates;
 use crate::typed::{Origin, Typed};
+
+/// How many calls of `coalesce` within each other may double their arguments.
+const COPYING_COALESCES_MAX: usize = 4;
 
 /// A function with so many arguments, and the name of its implementation.
 const RENAMED: [(&str, usize, &str); 22] = [
@@ -102,6 +106,13 @@ const ROUNDED_DIGITS_MAX: u64 = 80;
 /// Returns the name of the implementation of a function.
 pub(super) fn renamed(name: &str, count: usize) -> &str {
     RENAMED.iter().find(|known| (known.0, known.1) == (name, count)).map_or(name, |(.., own)| own)
+}
+
+fn may_be_copied(argument: &Expr) -> bool {
+    let is_coalesce = |part: &Expr| {
+        matches!(part, Expr::ScalarFunction(call) if call.name() == "coalesce").into()
+    };
+    !argument.is_volatile() && deepest_path(argument, is_coalesce) < COPYING_COALESCES_MAX
 }
 
 impl Analyzer<'_> {
@@ -443,8 +454,8 @@ impl Analyzer<'_> {
         arguments[1..].iter().try_fold(first.clone(), choose).map(Some)
     }
 
-    /// Joins a volatile argument of `coalesce` with the arguments behind it. As a CASE, `coalesce` would
-    /// compute it once to test it, and again for the result.
+    /// Joins an argument of `coalesce` that must not be copied with those behind it. As a CASE,
+    /// `coalesce` would compute it once to test it, and again for the result.
     fn tested_once(&mut self, mut arguments: Vec<Typed>, ty: &SqlType) -> Result<Vec<Typed>> {
         // The optimizer would compute constants that are never reached, and fail on them.
         let is_known = |argument: &Typed| {
@@ -483,7 +494,7 @@ impl Analyzer<'_> {
                     && !arguments[*at..].iter().any(|one| one.expr.exists(waits).unwrap_or(true))
             });
         if let Some(at) = first.or(last).filter(|at| {
-            at + 1 < arguments.len() && arguments[*at].expr.is_volatile() && !ty.form.is_nested()
+            at + 1 < arguments.len() && !may_be_copied(&arguments[*at].expr) && !ty.form.is_nested()
         }) {
             let rest = self.array(arguments.split_off(at))?;
             arguments.push(

@@ -2,7 +2,7 @@
 //!
 //! Within each other they would double the expression at each level. So a form with several levels of others within it
 //! is analyzed over columns that stand for its operands, and becomes a function of those. That depends on its own text,
-//! so that it still equals a key of GROUP BY. The outermost form stays as it is, for storage and indexes.
+//! so that it still equals a key of GROUP BY. Before grouping, the outermost form stays as it is, for storage and indexes.
 
 use std::ops::ControlFlow;
 
@@ -18,7 +18,7 @@ use values::error::Result;
 use super::bare;
 use super::rows::is_row;
 use crate::analyzer::Analyzer;
-use crate::scope::subquery_of;
+use crate::scope::{Clause, subquery_of};
 use crate::typed::{Origin, Typed};
 
 /// How many such forms within each other are written out.
@@ -104,8 +104,13 @@ impl Analyzer<'_> {
     pub(super) fn among_repeating(&mut self, tree: &ast::Expr) -> Result<Typed> {
         let Some(level) = self.context.levels.last_mut() else { return self.dispatch(tree) };
         let repeats = repeats_operands(tree);
-        let is_function =
-            repeats && level.nesting.is_inner && visit(tree, &mut Levels(0)).is_break();
+        let may_be_key = matches!(
+            level.clause,
+            Clause::List | Clause::GroupBy | Clause::Having | Clause::Qualify | Clause::OrderBy
+        );
+        let is_function = repeats
+            && (level.nesting.is_inner || may_be_key)
+            && visit(tree, &mut Levels(0)).is_break();
         let own = Nesting {
             is_inner: level.nesting.is_inner || repeats,
             may_be_negated: level.nesting.may_be_negated || may_negate(tree),
