@@ -5,6 +5,7 @@
 //! | `allocator` | the allocator that counts, around jemalloc                       |
 //! | `accounts`  | the bytes of the process and of each account                     |
 //! | `overflow`  | the ceiling, and the files that hold large blocks which exceed it |
+//! | `stacks`    | the release of what deep recursion has left in a stack           |
 //!
 //! Nothing here stops a statement: `runtime::database::watchdog` does, by these figures. The state is
 //! global because the allocator is. Every program that links this crate gets it.
@@ -12,6 +13,8 @@
 mod accounts;
 mod allocator;
 mod overflow;
+mod stacks;
 
 pub use accounts::{Account, AccountId, allocated_bytes, charge_to, measure};
 pub use overflow::{Ceiling, ceiling_bytes, has_room_for, release_overflow_pages, set_ceiling};
+pub use stacks::release_unused_stack;

@@ -38,6 +38,8 @@ thread_local! {
     /// The tick at which the thread began its present work, and that of its next offer.
     static BEGAN: Cell<u64> = const { Cell::new(0) };
     static NEXT_OFFER: Cell<u64> = const { Cell::new(0) };
+    /// The tick at which it last released its stack. Work that goes deep takes longer than one.
+    static RELEASED: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Stops a statement, or a part of one, and counts its memory.
@@ -320,6 +322,10 @@ impl Entered {
 impl Drop for Entered {
     fn drop(&mut self) {
         heap::charge_to(self.1);
+        let now = TICKS.load(Ordering::Relaxed);
+        if self.0.is_none() && RELEASED.replace(now) != now {
+            heap::release_unused_stack();
+        }
         CURRENT.replace(self.0.take());
     }
 }
