@@ -82,9 +82,10 @@ pub(super) fn unquoted(quoted: &str) -> (Vec<&str>, &str) {
 }
 
 /// Takes a pattern apart.
-pub(super) fn tokens(pattern: &str) -> Vec<Token<'_>> {
+pub(super) fn tokens(pattern: &str) -> crate::error::Result<Vec<Token<'_>>> {
     let (mut tokens, mut rest, mut fills) = (Vec::new(), pattern, true);
     while let Some(first) = rest.chars().next() {
+        crate::token::check()?;
         if let Some(quoted) = rest.strip_prefix('"') {
             let (pieces, after) = unquoted(quoted);
             tokens.extend(pieces.into_iter().map(Token::Text));
@@ -116,7 +117,7 @@ pub(super) fn tokens(pattern: &str) -> Vec<Token<'_>> {
         tokens.push(Token::Part { name, fills, suffix });
         fills = true;
     }
-    tokens
+    Ok(tokens)
 }
 
 /// What a pattern is filled with: what clocks show, or an interval.
@@ -173,7 +174,7 @@ pub fn by_pattern(shown: &Shown, pattern: &str) -> Result<String> {
         return Err(Error::new("54000", "requested length too large").into());
     }
     let mut text = String::new();
-    for token in tokens(pattern) {
+    for token in tokens(pattern)? {
         match token {
             Token::Char(c) => text.push(c),
             Token::Text(words) => text.push_str(words),

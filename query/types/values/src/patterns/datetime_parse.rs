@@ -81,7 +81,7 @@ pub struct DateTimeParts {
 pub(crate) fn read_exactly(text: &str, pattern: &str) -> Result<DateTimeParts> {
     const OF_CLOCK: [&str; 10] = ["HH", "MI", "SS", "MS", "US", "FF", "AM", "PM", "A.M", "P.M"];
     let unmatched = || invalid(text, pattern);
-    let (tokens, mut parts, mut rest) = (tokens(pattern), Parts::default(), text);
+    let (tokens, mut parts, mut rest) = (tokens(pattern)?, Parts::default(), text);
     let (mut has_date, mut has_time) = (false, false);
     for (at, token) in tokens.iter().enumerate() {
         rest = match *token {
@@ -121,7 +121,7 @@ fn is_number(token: Option<&Token<'_>>) -> bool {
 }
 
 fn read(text: &str, pattern: &str) -> Result<Parts> {
-    let tokens = tokens(pattern);
+    let tokens = tokens(pattern)?;
     let mut parts = Parts::default();
     let mut rest = text;
     for (at, token) in tokens.iter().enumerate() {
