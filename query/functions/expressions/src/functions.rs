@@ -25,6 +25,7 @@
 //! | `each_element`    | an expression of each element of an array                                |
 //! | `with_operands`   | an expression that reads its operands more than once                     |
 //! | `checkpoint`      | where the planning of a very deep expression stops                       |
+//! | `nth_value`       | the aggregate `nth_value` with an order                                  |
 //! | `moving`          | `avg`, `stddev` and the like over frames that move                       |
 //! | `variance`        | `stddev`, `corr` and the like that keep the digits of large values       |
 //! | `shifts`          | `lead` and `lag` that ignore NULLs                                       |
@@ -89,6 +90,7 @@ pub(crate) mod long_texts;
 mod made_times;
 pub mod maybe_null;
 pub mod moving;
+pub mod nth_value;
 pub mod objects;
 mod of_texts;
 pub mod parts_assigned;
@@ -197,7 +199,7 @@ pub fn aggregate() -> Vec<Arc<AggregateUDF>> {
     let mut all = SessionStateDefaults::default_aggregate_functions();
     let own: Vec<_> = moving::moving()
         .chain(extremes::extremes())
-        .chain([sums::sum(), array_agg::aggregate()])
+        .chain([sums::sum(), array_agg::aggregate(), nth_value::aggregate()])
         .collect();
     all.retain(|function| own.iter().all(|own| own.name() != function.name()));
     all.retain(|function| function.name() != distinct::APPROX_DISTINCT);

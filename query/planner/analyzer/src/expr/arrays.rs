@@ -3,11 +3,11 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::functions_aggregate::first_last::first_value_udaf;
-use datafusion::functions_aggregate::nth_value::nth_value_udaf;
 use datafusion::functions_nested::expr_fn::make_array;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::array_search::{self, HAS_ELEMENT};
+use expressions::functions::nth_value;
 use model::sqlstate::{DATATYPE_MISMATCH, WRONG_OBJECT_TYPE};
 use sql::parser::fold;
 use typing::{Reach, SqlType};
@@ -232,8 +232,7 @@ impl Analyzer<'_> {
         {
             // It needs only so many values of each group.
             let mut call = call.clone();
-            // Calls of `nth_value` must agree on one order; those of `first_value` need not.
-            call.func = if place == 1 { first_value_udaf() } else { nth_value_udaf() };
+            call.func = if place == 1 { first_value_udaf() } else { nth_value::aggregate() };
             call.params.args.extend((place > 1).then_some(index.expr));
             return Ok(Typed::new(Expr::AggregateFunction(call), item));
         }
