@@ -680,6 +680,8 @@ pub enum AlterTable {
         /// A SQL expression.
         default: Option<String>,
     },
+    /// Other checks or another retention of a series table.
+    Rules(model::schema::SeriesRules),
 }
 
 /// What a command answers.

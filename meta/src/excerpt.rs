@@ -117,9 +117,9 @@ impl Excerpt {
         let mut ids: Vec<TableId> = self.views.iter().map(|view| view.id).collect();
         for table in &self.tables {
             ids.push(table.id);
+            ids.extend(table.checks().iter().map(|check| check.id));
             if let Some(defined) = table.definition().or(table.declared()) {
                 ids.extend(defined.indexes.iter().map(|index| index.id));
-                ids.extend(defined.checks.iter().map(|check| check.id));
                 ids.extend(defined.foreign_keys.iter().map(|key| key.id));
             }
         }
@@ -145,7 +145,8 @@ impl Excerpt {
             renumber(&mut table.id)?;
             table.placed_as = Some(placed_as).filter(|id| table.is_series() && *id != table.id);
             let named = table.relation.as_deref_mut().map(ids_named_by);
-            named.into_iter().flatten().try_for_each(renumber)?;
+            let checks = table.rules.checks.iter_mut().map(|check| &mut check.id);
+            named.into_iter().flatten().chain(checks).try_for_each(renumber)?;
         }
         self.databases.iter_mut().for_each(|database| database.expired.renumber(ids));
         self.views.iter_mut().try_for_each(|view| renumber(&mut view.id))?;

@@ -141,6 +141,7 @@ fn table(codec: Codec) -> TableSchema {
         keyless: false,
         key_name: None,
         placed_as: None,
+        rules: Default::default(),
         comments: Vec::new(),
     }
 }

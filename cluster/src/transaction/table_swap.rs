@@ -1,5 +1,5 @@
-//! Keeps rows from being lost while a table without a key is replaced by a copy, as ADD PRIMARY KEY does, or
-//! an undecided table becomes an ordinary one, or a table becomes a hypertable.
+//! Keeps rows from being lost while a series table is replaced by a copy, or an undecided table
+//! becomes an ordinary one.
 //!
 //! The transaction that drops the table has checked its rows under the change locks. Two kinds of writers escape that
 //! check: those that make a new bucket before it commits, and those that reach the old table afterwards.
@@ -25,15 +25,15 @@ pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
     let guard = |command: &Command| {
         let replaced = match command {
             Command::DropTable { table } => {
-                // A key alone spares the check unless a hypertable takes the table's place.
+                // A key alone spares the check unless a copy takes the table's place.
                 let is_copied = |one: &&Arc<TableSchema>| {
-                    one.relation.is_some() || ddl.iter().any(defines_hypertable)
+                    one.relation.is_some() || ddl.iter().any(|other| replaces(other, *table))
                 };
                 locked
                     .table_by_id(*table)
                     .filter(|one| one.is_series() && (one.keyless || is_copied(one)))
             }
-            Command::AlterTable { table, change: AlterTable::Define(_) } => {
+            Command::AlterTable { table, change: AlterTable::Define(_) | AlterTable::Rules(_) } => {
                 locked.table_by_id(*table).filter(|one| one.is_series())
             }
             Command::AlterTable { table, change: AlterTable::Add(new) }
@@ -58,9 +58,8 @@ pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
     ddl.iter().filter_map(guard).collect()
 }
 
-fn defines_hypertable(command: &Command) -> bool {
-    matches!(command, Command::CreateRelation { relation, .. } | Command::AlterTable { change: AlterTable::Define(relation), .. }
-        if matches!(**relation, model::ordinary::Relation::Hypertable(_)))
+fn replaces(command: &Command, table: TableId) -> bool {
+    matches!(command, Command::CopyGrants { from, .. } if *from == table)
 }
 
 /// Returns whether a table is gone as a series table.

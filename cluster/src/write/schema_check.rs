@@ -26,7 +26,7 @@ pub(crate) fn check_tables(catalog: &Catalog, made_for: &[Arc<TableSchema>]) -> 
 }
 
 /// Refuses rows that were made for these definitions, if they have NULL where that is refused now,
-/// or if their hypertable has a new constraint.
+/// or if their table has a new constraint.
 pub(crate) fn check_rows(
     catalog: &Catalog,
     made_for: &[Arc<TableSchema>],
@@ -43,11 +43,11 @@ fn check(
     is_violated: impl Fn(&TableSchema, &Column) -> bool,
 ) -> Result<()> {
     for old in made_for {
-        // A table with TAGS has become a hypertable. `table_swap` sees to the other tables that are replaced.
+        // A table with TAGS was replaced by a copy. `table_swap` sees to the other tables.
         if old.relation.is_none()
             && !old.keyless
             && catalog.table_was_dropped(old.id)
-            && catalog.table(old.database, &old.name).is_some_and(|new| new.hypertable().is_some())
+            && has_successor(catalog, old)
         {
             return Err(Error::Altered {
                 table: old.name.clone(),
@@ -61,6 +61,12 @@ fn check(
         }
     }
     Ok(())
+}
+
+fn has_successor(catalog: &Catalog, old: &TableSchema) -> bool {
+    let database = catalog.database_by_id(old.database);
+    let tenant = database.and_then(|database| catalog.tenant_by_id(database.tenant));
+    tenant.is_some_and(|tenant| tenant.successor(old.id) != old.id)
 }
 
 fn may_break(rows: &Points, column: &Column) -> bool {

@@ -157,7 +157,8 @@ impl Hypertable {
             return Layout { tags, is_keyed: true };
         }
         let can_be_tag = |id: &&ColumnId| {
-            **id != self.time && self.column(**id).is_some_and(|one| one.column_type.fits_tag())
+            let given = self.column(**id).filter(|one| one.generated().is_none());
+            **id != self.time && given.is_some_and(|one| one.column_type.fits_tag())
         };
         let mut tags: Vec<_> =
             segment_by.into_iter().flatten().filter(can_be_tag).copied().collect();
@@ -176,15 +177,15 @@ impl Hypertable {
             && (is_key || !layout.is_keyed)
     }
 
-    /// Returns whether rows that were made for an older definition may break this one.
-    pub fn is_stricter_than(&self, old: &Self) -> bool {
+    /// Returns whether rows that were made for an older definition may break this one, checks aside.
+    pub(crate) fn is_stricter_than(&self, old: &Self) -> bool {
         let (new, before) = (&self.definition, &old.definition);
         let is_stricter = |column: &OrdinaryColumn| match old.column(column.id) {
             Some(old) => column.not_null && !old.not_null,
             None => column.not_null || column.default.is_some(),
         };
         new.columns.iter().any(is_stricter)
-            || new.checks.iter().any(|new| before.checks.iter().all(|old| old.id != new.id))
+            || new.triggers.iter().any(|new| new.is_enabled && !before.triggers.contains(new))
             || self.unique_indexes().any(|new| old.unique_indexes().all(|old| old.id != new.id))
             || new
                 .foreign_keys

@@ -1,13 +1,17 @@
 //! Columns and tables. A table has a time, tags and fields; columns are told apart by stable ids.
 
+use std::borrow::Cow;
+
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Codec;
 use crate::comments::{Commented, Comments};
-use crate::hypertable::Hypertable;
+use crate::hypertable::{DEFAULT_CHUNK_NS, Hypertable};
 use crate::ids::{ColumnId, DatabaseId, NodeId, TableId};
-use crate::ordinary::{ColumnType, IndexKind, OrdinaryTable, Relation, Sequence};
+use crate::ordinary::{
+    Check, ColumnDefault, ColumnType, IndexKind, OrdinaryColumn, OrdinaryTable, Relation, Sequence,
+};
 use crate::shape::Shape;
 
 /// The most columns a table may have, dropped ones not counted.
@@ -158,6 +162,29 @@ pub struct TableSchema {
     /// What COMMENT ON has said.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub comments: Comments,
+    /// The checks and the retention of a series table. Other tables have theirs in `relation`.
+    #[serde(default, skip_serializing_if = "SeriesRules::is_empty")]
+    pub rules: SeriesRules,
+}
+
+/// Which rows a series table takes, and how long it keeps them.
+// FORMAT: docs/formats/meta.md, version 6
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SeriesRules {
+    /// Its CHECK constraints.
+    pub checks: Vec<Check>,
+    /// The length of a chunk, if one was set.
+    pub chunk_ns: Option<i64>,
+    /// The interval after which its retention policy drops a chunk.
+    pub drop_after: Option<String>,
+}
+
+impl SeriesRules {
+    /// Returns whether nothing is set.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl TableSchema {
@@ -199,6 +226,42 @@ impl TableSchema {
         self.ordinary().or(self.hypertable().map(|table| &table.definition))
     }
 
+    /// Returns whether it is a series table and no hypertable.
+    pub fn is_plain_series(&self) -> bool {
+        self.is_series() && self.hypertable().is_none()
+    }
+
+    /// Returns the definition of a table of any kind. That of a plain series table is derived: it
+    /// has the table's column ids, types that hold all its values, and no index for its key.
+    pub fn as_defined(&self) -> Option<Cow<'_, OrdinaryTable>> {
+        if !self.is_plain_series() {
+            return self.definition().map(Cow::Borrowed);
+        }
+        Some(Cow::Owned(OrdinaryTable {
+            next_space: 1,
+            next_column: self.next_column,
+            columns: self.columns.iter().map(Column::as_defined).collect(),
+            checks: self.rules.checks.clone(),
+            ..OrdinaryTable::default()
+        }))
+    }
+
+    /// Returns the CHECK constraints of a table of any kind.
+    pub fn checks(&self) -> &[Check] {
+        self.definition().map_or(&self.rules.checks, |table| &table.checks)
+    }
+
+    /// Returns the length of a chunk of a series table or a hypertable.
+    pub fn chunk_ns(&self) -> i64 {
+        let own = self.hypertable().map(|table| table.chunk_ns);
+        own.or(self.rules.chunk_ns).unwrap_or(DEFAULT_CHUNK_NS)
+    }
+
+    /// Returns the age at which its retention policy drops a chunk, if it has a policy.
+    pub fn drop_after(&self) -> Option<&str> {
+        self.hypertable().map_or(&self.rules.drop_after, |table| &table.drop_after).as_deref()
+    }
+
     /// Sets what it is. The columns of a hypertable follow from that.
     pub fn define(&mut self, relation: Relation) {
         (self.columns, self.keyless) = match &relation {
@@ -209,6 +272,7 @@ impl TableSchema {
             _ => (Vec::new(), false),
         };
         self.relation = Some(Box::new(relation));
+        self.rules = SeriesRules::default();
     }
 
     /// Returns the name of the time column of a series table.
@@ -227,7 +291,8 @@ impl TableSchema {
 
     /// Returns the ordinary table that it may still become, if it is undecided.
     pub fn undecided(&self) -> Option<&OrdinaryTable> {
-        self.declared().filter(|table| self.keyless || table.column("time").is_none())
+        let declared = self.declared().filter(|_| self.rules.is_empty());
+        declared.filter(|table| self.keyless || table.column("time").is_none())
     }
 
     /// Returns the columns of a series table with the types that CREATE TABLE declared, if they are known.
@@ -247,12 +312,7 @@ impl TableSchema {
     /// Returns what can have a comment, each with a number that a change of its name keeps.
     pub fn commentable(&self) -> Vec<(Commented, u32)> {
         let mut all = vec![(Commented::Itself, 0)];
-        let Some(table) = self.definition() else {
-            all.extend(
-                self.columns.iter().map(|one| (Commented::Column(one.name.clone()), one.id.0)),
-            );
-            return all;
-        };
+        let Some(table) = self.as_defined() else { return all };
         all.extend(table.columns.iter().map(|one| (Commented::Column(one.name.clone()), one.id.0)));
         for index in table.indexes.iter().filter(|index| index.kind != IndexKind::Hidden) {
             all.push((Commented::Index(index.name.clone()), index.id.0));
@@ -311,22 +371,24 @@ impl TableSchema {
         })
     }
 
-    /// Returns whether a column has a default, or a field refuses NULL.
+    /// Returns whether it has a check, a column with a default, or a field that refuses NULL.
     pub fn has_constraints(&self) -> bool {
-        self.columns.iter().any(|column| {
-            column.default.is_some()
-                || (column.not_null && matches!(column.kind, ColumnKind::Field(_)))
-        })
+        !self.checks().is_empty()
+            || self.columns.iter().any(|column| {
+                column.default.is_some()
+                    || (column.not_null && matches!(column.kind, ColumnKind::Field(_)))
+            })
     }
 
     /// Returns the columns that refuse NULL or have a default now, but did not when rows were made for an older version.
-    /// The time column stands for any new constraint of a hypertable.
+    /// The time column stands for a new check, and for any new constraint or trigger of a hypertable.
     pub fn stricter_than<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = &'a Column> {
         let changed = if self.version > old.version { self.columns.as_slice() } else { &[] };
         let is_constrained = |(new, old): (&Hypertable, _)| new.is_stricter_than(old);
         changed.iter().filter(move |new| match old.columns.iter().find(|old| old.id == new.id) {
             _ if new.kind == ColumnKind::Time => {
-                self.hypertable().zip(old.hypertable()).is_some_and(is_constrained)
+                self.checks().iter().any(|new| old.checks().iter().all(|old| old.id != new.id))
+                    || self.hypertable().zip(old.hypertable()).is_some_and(is_constrained)
             }
             Some(old) => new.not_null && !old.not_null,
             None => new.not_null || new.default.is_some(),
@@ -341,6 +403,32 @@ impl TableSchema {
 }
 
 impl Column {
+    /// Returns it as a column of a definition, with a type that holds all its values.
+    pub fn as_defined(&self) -> OrdinaryColumn {
+        let widest = match (self.kind, self.declared) {
+            (ColumnKind::Time, _) => ColumnType::TimestampTz,
+            (_, Some(DeclaredType::Date)) => ColumnType::Date,
+            (_, Some(DeclaredType::Uuid)) => ColumnType::Uuid,
+            (ColumnKind::Field(ValueType::I64), _) | (_, Some(DeclaredType::Integer)) => {
+                ColumnType::I64
+            }
+            (ColumnKind::Field(ValueType::U64), _) => ColumnType::Numeric(Some((20, 0))),
+            (ColumnKind::Field(ValueType::F64), _) => ColumnType::F64,
+            (ColumnKind::Field(ValueType::Bool), _) => ColumnType::Bool,
+            (ColumnKind::Field(ValueType::Str) | ColumnKind::Tag, None) => ColumnType::Text,
+        };
+        OrdinaryColumn {
+            id: self.id,
+            name: self.name.clone(),
+            column_type: self.exact_type.clone().unwrap_or(widest),
+            not_null: self.not_null,
+            default: self.default.clone().map(ColumnDefault::Expression),
+            missing: None,
+            second_digits: None,
+            is_lenient: false,
+        }
+    }
+
     /// Returns whether a stored number or truth value is the value itself, unlike a date or a scaled `numeric`.
     pub fn stores_its_values(&self) -> bool {
         self.exact_type.as_ref().is_none_or(|exact| {

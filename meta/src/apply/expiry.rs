@@ -50,8 +50,7 @@ pub(super) fn apply(
             entry.hidden_before_ns = end.filter(|end| *end > i64::MIN);
         })?,
         ExpiryCommand::Hold(_, Some(table), hold) => {
-            let policy =
-                table_of(catalog, table)?.hypertable().and_then(|it| it.drop_after.as_ref());
+            let policy = table_of(catalog, table)?.drop_after();
             edit_table(catalog, table, changes, |entry| entry.hold = policy.and(hold))?;
         }
         ExpiryCommand::Hold(database, None, hold) => {

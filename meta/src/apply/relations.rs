@@ -55,6 +55,7 @@ pub(super) fn create_relation(
         relation: None,
         key_name: None,
         placed_as: None,
+        rules: Default::default(),
         comments: Vec::new(),
     };
     table.define(*relation);
@@ -112,7 +113,7 @@ pub(super) fn follow_change(table: &mut TableSchema, change: &AlterTable) {
 fn followed(table: &mut OrdinaryTable, change: &AlterTable) -> Option<()> {
     let position = |table: &OrdinaryTable, name: &str| table.column(name).map(|(at, _)| at);
     match change {
-        AlterTable::Rename(_) | AlterTable::Define(_) => {}
+        AlterTable::Rename(_) | AlterTable::Define(_) | AlterTable::Rules(_) => {}
         AlterTable::Codec { .. } => return None,
         AlterTable::Add(column) => {
             table.columns.push(ordinary_column(ColumnId(table.next_column), column)?);
@@ -163,10 +164,10 @@ fn ordinary_column(id: ColumnId, column: &NewColumn) -> Option<OrdinaryColumn> {
     })
 }
 
-fn check_definition(catalog: &Catalog, schema: &TableSchema) -> Result<()> {
-    let Some(table) = schema.definition() else { return Ok(()) };
+pub(super) fn check_definition(catalog: &Catalog, schema: &TableSchema) -> Result<()> {
+    let Some(table) = schema.as_defined() else { return Ok(()) };
     let keys = table.indexes.iter().map(|index| index.keys.len()).max().unwrap_or(0);
-    let bytes = serde_json::to_vec(table).map_or(usize::MAX, |json| json.len());
+    let bytes = serde_json::to_vec(&table).map_or(usize::MAX, |json| json.len());
     let sizes = [
         (table.columns.len(), COLUMNS_MAX, "columns"),
         (table.indexes.len(), CONSTRAINTS_MAX, "indexes"),

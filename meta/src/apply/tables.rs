@@ -11,7 +11,7 @@ use crate::command::{AlterTable, Formats, NewColumn};
 use crate::error::{Error, Result};
 
 use super::databases::database_of;
-use super::relations::{define, follow_change, other_kind};
+use super::relations::{check_definition, define, follow_change, other_kind};
 use super::roles::forget_object;
 use super::{Changes, check_name};
 
@@ -66,6 +66,7 @@ pub(super) fn create_table(
         keyless,
         key_name,
         placed_as: None,
+        rules: Default::default(),
         comments: Vec::new(),
     };
     for (at, column) in columns.iter().enumerate() {
@@ -173,8 +174,8 @@ pub(super) fn alter_table(
     changes: &mut Changes,
 ) -> Result<()> {
     let mut table = table_of(catalog, id)?.clone();
-    let is_defined = !table.is_series() || table.hypertable().is_some();
-    if is_defined && !matches!(change, AlterTable::Define(_) | AlterTable::Rename(_)) {
+    if !table.is_plain_series() && !matches!(change, AlterTable::Define(_) | AlterTable::Rename(_))
+    {
         return Err(other_kind(&table));
     }
     follow_change(&mut table, &change);
@@ -202,6 +203,10 @@ pub(super) fn alter_table(
         }
         AlterTable::Default { column, default } => {
             column_mut(&mut table, &column)?.default = default;
+        }
+        AlterTable::Rules(rules) => {
+            table.rules = rules;
+            check_definition(catalog, &table)?;
         }
         AlterTable::Rename(name) => {
             check_name("table", &name)?;

@@ -62,6 +62,7 @@ impl Catalog {
             relation: None,
             key_name: None,
             placed_as: None,
+            rules: Default::default(),
             comments: Vec::new(),
         }))
     }

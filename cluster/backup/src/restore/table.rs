@@ -13,6 +13,7 @@ use cluster::{Consistency, RunningJob};
 use futures::future::{BoxFuture, OptionFuture};
 use meta::{AlterTable, Command, JobKind, NewColumn, Reply, Table};
 use model::points::{PointsColumn, SeriesDictionary, array_bytes};
+use model::schema::SeriesRules;
 use model::time::Span;
 use model::{Column, ColumnKind, DatabaseId, ErrorKind, Points, SeriesKey, TimeRange};
 use tskv::{ScanColumn, ScanRequest, SeriesFilter, Vnode, VnodeScan};
@@ -105,9 +106,7 @@ impl Fetching<'_> {
         let (id, create) = if old.hypertable().is_some() {
             self.create_hypertable(old, new, notices).await?
         } else {
-            let Reply::Table(id) = meta.submit(&Command::ReserveTable).await? else {
-                return Err(Error::internal("an id was asked for"));
-            };
+            let id = self.reserve_id().await?;
             let provisional = cluster.copy_name(id);
             (id, Command::WithId { id, create: Box::new(create(old, new.database, provisional)) })
         };
@@ -145,8 +144,27 @@ impl Fetching<'_> {
             name: new.name.clone(),
             table: Box::new(table.clone()),
         }));
+        commands.extend(self.restored_rules(old, id).await?);
         commands.extend(copying.finish());
         Ok(commands)
+    }
+
+    /// Returns the command that gives the copy of a series table its checks, under new ids.
+    async fn restored_rules(&self, old: &Table, copy: model::TableId) -> Result<Option<Command>> {
+        // Its policy would drop the very rows that are restored.
+        let mut rules = SeriesRules { drop_after: None, ..old.rules.clone() };
+        for check in &mut rules.checks {
+            check.id = self.reserve_id().await?;
+        }
+        let rules = Some(rules).filter(|rules| !rules.is_empty());
+        Ok(rules.map(|rules| Command::AlterTable { table: copy, change: AlterTable::Rules(rules) }))
+    }
+
+    async fn reserve_id(&self) -> Result<model::TableId> {
+        match self.job.meta.submit(&Command::ReserveTable).await? {
+            Reply::Table(id) => Ok(id),
+            _ => Err(Error::internal("the catalog reserved no id")),
+        }
     }
 
     /// Reads the next rows while those before them are written.

@@ -160,6 +160,7 @@ fn target_of(session: &Session, database: &Arc<meta::Database>, column: &Column)
         keyless: false,
         key_name: None,
         placed_as: None,
+        rules: Default::default(),
         comments: Vec::new(),
     };
     let mut target = Target::whole(Arc::clone(database), Arc::new(table));

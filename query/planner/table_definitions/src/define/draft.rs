@@ -186,6 +186,7 @@ impl<'a> Draft<'a> {
             relation: Some(Box::new(relation)),
             key_name: None,
             placed_as: None,
+            rules: Default::default(),
             comments: Vec::new(),
         };
         self.changed.insert(id, Some(schema));
