@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Writes query/types/typing/src/postgres15.zst: what PostgreSQL 15 says of its own types, functions, operators
+# Writes query/types/values/src/postgres15.zst: what PostgreSQL 15 says of its own types, functions, operators
 # and system tables. Run it against a fresh server of PostgreSQL 15 that holds nothing of yours:
 #   scripts/export-pg-catalog.sh -h 127.0.0.1 -U postgres
 # The file is text: a line "@table", then its rows as COPY writes them, all columns in order.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-out=query/types/typing/src/postgres15.zst
+out=query/types/values/src/postgres15.zst
 run=(psql -X -q -At -v ON_ERROR_STOP=1 "$@")
 
 # Names of the server that made the export, and what changes from one run to the next, stay out.

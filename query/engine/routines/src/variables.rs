@@ -136,12 +136,14 @@ fn type_of(field: &Field) -> Option<ast::DataType> {
         typing::UNKNOWN | typing::RECORD => None,
         // Its name would mean one character.
         typing::BPCHAR if ty.form != DataType::Utf8 => None,
-        typing::BPCHAR => Some(match values::pg_type::width(field) {
-            Some(width) => ast::DataType::Char(Some(ast::CharacterLength::IntegerLength {
-                length: width.into(),
-                unit: None,
-            })),
-            None => ast::DataType::Custom(vec![quoted("bpchar")].into(), Vec::new()),
+        typing::BPCHAR => Some(match ty.detail {
+            typing::Detail::Width(width) => {
+                ast::DataType::Char(Some(ast::CharacterLength::IntegerLength {
+                    length: width.into(),
+                    unit: None,
+                }))
+            }
+            _ => ast::DataType::Custom(vec![quoted("bpchar")].into(), Vec::new()),
         }),
         _ => read_type(&ty.name()).ok(),
     }

@@ -14,7 +14,7 @@ use sql::ast::select_all;
 use sql::fragment::Fragment;
 use sql::statement::ordinary::{Constraint, Ddl, NewColumn, NewDefault, NewTable, Rule};
 use sql::statement::{NewTemporary, TableLike, TemporaryContents};
-use table_definitions::define::{like_ordinary, temporary_type};
+use table_definitions::define::{column_of_query, like_ordinary, temporary_type};
 use values::error::{Error, Result};
 
 use crate::ddl::ordinary::{apply_ddl, in_transaction};
@@ -79,11 +79,21 @@ async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
 }
 
 fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
+    let enums = session.schema(&name[0]).map(|own| own.enums.clone()).unwrap_or_default();
     let columns = schema.fields().iter().map(|field| {
-        // A `regclass` or the like keeps its name.
-        let column_type = match values::named::reads_otherwise(values::pg_type::type_oid(field)) {
-            true => ColumnType::Text,
-            false => temporary_type(field, session.dialect()),
+        let exact = column_of_query(field, Dialect::Postgresql, &enums);
+        let column_type = match exact {
+            // A `regclass` or the like keeps its name, and an `oid` its number.
+            _ if values::named::reads_otherwise(values::pg_type::type_oid(field)) => {
+                ColumnType::Text
+            }
+            Ok(column)
+                if session.dialect() == Dialect::Postgresql
+                    && !field.data_type().is_signed_integer() =>
+            {
+                return column;
+            }
+            _ => temporary_type(field, session.dialect()),
         };
         NewColumn::new(field.name().clone(), column_type)
     });

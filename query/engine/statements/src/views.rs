@@ -20,6 +20,7 @@ use sql::relations::each_source;
 use sql::statement::ordinary::{Ddl, NewTable, TableKind};
 use sql::statement::{Statement, TableAs};
 use sql::written::written;
+use table_definitions::define::column_of_query;
 use table_definitions::define::undecided::lacks_time;
 use values::error::{Error, Result};
 use values::pg_type::{UUID, type_oid};
@@ -100,8 +101,9 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
     if !table.tags.is_empty() {
         return Err(Error::unsupported("TAGS of an ordinary table").hint("leave USING heap out"));
     }
-    let (name, columns) =
-        (table.name.clone(), table_definitions::define::columns_of_query(schema)?);
+    let (name, database) = (table.name.clone(), session.schema(&table.name[0])?);
+    let column = |field: &Arc<Field>| column_of_query(field, session.dialect(), &database.enums);
+    let columns = schema.fields().iter().map(column).collect::<Result<_>>()?;
     let new = NewTable { name, if_not_exists: false, columns, constraints: Vec::new() };
     apply_ddl(session, &Ddl::CreateTable(new)).await?;
     if !table.with_data {

@@ -32,6 +32,7 @@ use expressions::rules::levels::{LEVELS_MAX, is_replaced_call, levels};
 use sql::dialect_marks::split_dialect;
 use sql::parser::elements::WITH_PART;
 use sql::statement::routines::read_type;
+use typing::TypeModifier;
 use values::error::{Error, Result};
 use values::pg_type::{BOOL, BPCHAR};
 
@@ -67,6 +68,21 @@ pub(crate) fn balanced(mut terms: Vec<Expr>, join: fn(Expr, Expr) -> Expr) -> Op
 
 pub(crate) fn negated_if(negated: bool, condition: Expr) -> Typed {
     Typed::boolean(if negated { Expr::Not(Box::new(condition)) } else { condition })
+}
+
+/// Returns whether an expression only casts or chooses values. What is computed of a `varchar(3)` may be longer.
+fn keeps_modifier(tree: &ast::Expr) -> bool {
+    use ast::Expr::{Array, Case, Cast, Collate, Function, Identifier, Subquery, TypedString};
+    const CHOICES: [&str; 5] = ["array", "coalesce", "greatest", "least", "nullif"];
+    match tree {
+        Identifier(_)
+        | ast::Expr::CompoundIdentifier(_)
+        | ast::Expr::CompoundFieldAccess { .. } => true,
+        Array(_) | Cast { .. } | Collate { .. } | Subquery(_) | TypedString(_) => true,
+        Case { else_result, .. } => else_result.is_some(),
+        Function(call) => CHOICES.contains(&call.name.to_string().to_lowercase().as_str()),
+        _ => false,
+    }
 }
 
 /// Gives a value of this height the checkpoints that are due.
@@ -116,7 +132,11 @@ impl Analyzer<'_> {
         let value = self.among_repeating(tree);
         let height = self.height + 1;
         self.height = of_siblings.max(height);
-        Ok(at_height(value?, height))
+        let mut value = at_height(value?, height);
+        if value.ty.modifier != TypeModifier::None && !keeps_modifier(tree) {
+            value.ty.modifier = TypeModifier::None;
+        }
+        Ok(value)
     }
 
     /// Analyzes an expression of a table. Rows and indexes hold a `char` without its blanks.

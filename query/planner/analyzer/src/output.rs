@@ -12,13 +12,11 @@ use datafusion::logical_expr::{Analyze, Explain, LogicalPlan};
 use datafusion::sql::parser::{ExplainStatement, Statement};
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Location;
-use model::ordinary::ColumnType;
 use model::sqlstate::UNDEFINED_COLUMN;
 use typing::{Detail, Dialect, Reach, SqlType};
-use values::column_types::modifier;
 use values::error::{Error, Result};
 use values::named::is_named;
-use values::pg_type::{INT4, pg_metadata, with_modifier, with_width};
+use values::pg_type::{INT4, pg_metadata, with_modifier};
 
 use crate::analyzer::Analyzer;
 use crate::catalog::Catalog;
@@ -141,12 +139,8 @@ impl Analyzer<'_> {
         let Rows { plan, columns } = self.as_answered(rows)?;
         let field = |name: &str, ty: &SqlType| {
             let mut field = ty.field(name, self.context.dialect);
-            // The blanks are added when the rows are sent.
-            if let (Detail::Width(width), true) = (ty.detail, self.is_postgresql()) {
-                field = with_modifier(
-                    &with_width(field, width),
-                    modifier(&ColumnType::Char(width)).unwrap_or(-1),
-                );
+            if self.is_postgresql() {
+                field = with_modifier(field, ty.modifier);
             }
             if is_named(&ty.form) {
                 field.set_metadata(pg_metadata(typing::RECORD));
@@ -178,7 +172,7 @@ impl Analyzer<'_> {
                 false if lacks_blanks(&value.ty) => self.padded(value)?,
                 false => value,
             };
-            column.ty = ty;
+            column.ty = SqlType { modifier: column.ty.modifier, ..ty };
             exprs.push(expr);
         }
         let names = rows.columns.iter().map(|column| column.name.as_str());

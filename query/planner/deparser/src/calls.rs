@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use sql::ast::parts;
 use sql::parser::fold;
+use typing::SqlType;
 use values::pg_type as pg;
 
 use crate::catalog::Function;
@@ -10,7 +11,7 @@ use crate::deparser::{Deparser, require};
 use crate::expr::{array, row};
 use crate::layout::{Text, text};
 use crate::scope::only;
-use crate::types::{Signature, Type};
+use crate::types::Signature;
 use crate::value::{Shape, Value, types_of};
 
 /// The functions that are keywords, and their types.
@@ -33,9 +34,9 @@ pub(crate) type Argument = (Option<String>, Value);
 pub(crate) struct Call {
     name: String,
     arguments: Vec<Value>,
-    pub(crate) returns: Type,
+    pub(crate) returns: SqlType,
     /// The columns of its result, if that is a row.
-    pub(crate) outputs: Vec<(String, Type)>,
+    pub(crate) outputs: Vec<(String, SqlType)>,
 }
 
 impl Call {
@@ -45,12 +46,12 @@ impl Call {
 }
 
 /// Returns the types of the parameters that some arguments are for.
-fn parameter_types(function: &Function, arguments: &[Argument]) -> Option<Vec<Type>> {
+fn parameter_types(function: &Function, arguments: &[Argument]) -> Option<Vec<SqlType>> {
     let input = |(at, (name, _)): (usize, &Argument)| match name {
         Some(name) => function.inputs.iter().find(|(own, _)| own == name),
         None => function.inputs.get(at),
     };
-    arguments.iter().enumerate().map(input).map(|input| Some(input?.1)).collect()
+    arguments.iter().enumerate().map(input).map(|input| Some(input?.1.clone())).collect()
 }
 
 impl Deparser<'_> {
@@ -77,7 +78,11 @@ impl Deparser<'_> {
             }
             ast::FunctionArguments::Subquery(query) if is_plain && path == ["array"] => {
                 let (text, types) = self.subquery(query)?;
-                return Some(Value::new(text!["ARRAY", text], only(types)?.array(), Shape::Test));
+                return Some(Value::new(
+                    text!["ARRAY", text],
+                    only(types)?.element().array(),
+                    Shape::Test,
+                ));
             }
             ast::FunctionArguments::None | ast::FunctionArguments::Subquery(_) => return None,
         };
@@ -158,8 +163,8 @@ impl Deparser<'_> {
     /// Chooses a function, and casts the arguments to its types.
     pub(crate) fn resolved(&self, path: &[String], written: Vec<Argument>) -> Option<Call> {
         let (functions, name) = (self.catalog.functions(path), path.last()?);
-        let actual: Vec<Type> = written.iter().map(|(_, value)| value.ty.unmodified()).collect();
-        let taking = |types: &[Type]| {
+        let actual: Vec<SqlType> = written.iter().map(|(_, value)| value.ty.unmodified()).collect();
+        let taking = |types: &[SqlType]| {
             only(functions.iter().filter(|one| {
                 one.inputs.len() == types.len()
                     && parameter_types(one, &written).as_deref() == Some(types)
@@ -179,13 +184,13 @@ impl Deparser<'_> {
                 Some(function),
                 Signature {
                     arguments: parameter_types(function, &written)?,
-                    returns: function.returns,
+                    returns: function.returns.clone(),
                 },
             )
         };
         let mut arguments = Vec::new();
         for ((name, value), ty) in written.into_iter().zip(signature.arguments) {
-            let mut value = self.coerced(value, ty)?;
+            let mut value = self.coerced(value, &ty)?;
             if let Some(name) = name {
                 value.text = text![self.catalog.quoted(&name), " => ", value.text];
             }
@@ -193,7 +198,7 @@ impl Deparser<'_> {
         }
         // These are the variadic functions whose last parameter has a type.
         if is_built_in && name.contains("_extract_path") {
-            let steps = array(arguments.drain(1..).collect(), Type::of(pg::TEXT));
+            let steps = array(arguments.drain(1..).collect(), &SqlType::of(pg::TEXT));
             arguments.push(Value { text: text!["VARIADIC ", steps.text], ..steps });
         }
         Some(Call {
@@ -209,13 +214,13 @@ impl Deparser<'_> {
         let (values, ty) = match name {
             "row" => return row(values),
             "coalesce" | "greatest" | "least" => self.unified(values)?,
-            "grouping" => (values, Type::of(pg::INT4)),
+            "grouping" => (values, SqlType::of(pg::INT4)),
             "nullif" => {
                 let (operands, _) = self.operands("=", values.try_into().ok()?)?;
-                let ty = operands[0].ty;
+                let ty = operands[0].ty.clone();
                 (operands.into(), ty)
             }
-            _ => (values, Type::of(KEYWORDS.iter().find(|(known, _)| *known == name)?.1)),
+            _ => (values, SqlType::of(KEYWORDS.iter().find(|(known, _)| *known == name)?.1)),
         };
         let has_list = !values.is_empty();
         let shape = if name == "grouping" { Shape::Open } else { Shape::KeywordCall };
@@ -241,7 +246,7 @@ impl Deparser<'_> {
                 let field = field.to_string().trim_matches('\'').to_lowercase();
                 require(field.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_'))?;
                 let text = text!["EXTRACT(", field, " FROM ", self.expr(expr)?, ")"];
-                Some(Value::new(text, Type::of(pg::NUMERIC), Shape::Call))
+                Some(Value::new(text, SqlType::of(pg::NUMERIC), Shape::Call))
             }
             Expr::AtTimeZone { timestamp, time_zone } => {
                 let (values, ty) = self.spelled_arguments("timezone", &[time_zone, timestamp])?;
@@ -312,10 +317,10 @@ impl Deparser<'_> {
     }
 
     /// Returns the arguments of such a call, which show no implicit casts, and its type.
-    fn spelled_arguments(&mut self, name: &str, trees: &[&Expr]) -> Option<(Vec<Value>, Type)> {
+    fn spelled_arguments(&mut self, name: &str, trees: &[&Expr]) -> Option<(Vec<Value>, SqlType)> {
         let values = self.exprs(trees.iter().copied())?;
         let Signature { arguments, returns } = Signature::of_function(name, &types_of(&values))?;
-        let values = values.into_iter().zip(arguments).map(|(value, ty)| self.assigned(value, ty));
+        let values = values.into_iter().zip(arguments).map(|(value, ty)| self.assigned(value, &ty));
         Some((values.collect::<Option<_>>()?, returns))
     }
 }

@@ -1,8 +1,7 @@
 //! What the deparser asks of the catalog.
 
+use typing::SqlType;
 use values::time_zone::Zone;
-
-use crate::types::Type;
 
 /// The objects that a text refers to, and how its reader names them.
 pub trait Catalog {
@@ -13,10 +12,10 @@ pub trait Catalog {
     fn functions(&self, path: &[String]) -> Vec<Function>;
 
     /// Finds a type by its SQL text. Its modifier is ignored.
-    fn type_named(&self, text: &str) -> Option<Type>;
+    fn type_named(&self, text: &str) -> Option<SqlType>;
 
-    /// Writes a type that is no array.
-    fn type_name(&self, oid: i32, modifier: i32) -> Option<String>;
+    /// Writes a type, or that of its elements.
+    fn type_name(&self, ty: &SqlType) -> Option<String>;
 
     /// Returns the name of what a literal of `regclass` or its like refers to.
     fn object_name(&self, type_oid: i32, text: &str) -> Option<String>;
@@ -45,7 +44,7 @@ pub struct TableColumn {
     /// Its name in the stored text; `None` if it is younger than that.
     pub known_as: Option<String>,
     /// `None` if it behaves as no type of PostgreSQL does.
-    pub ty: Option<Type>,
+    pub ty: Option<SqlType>,
 }
 
 /// A signature. The names of its inputs and outputs may be empty.
@@ -53,8 +52,8 @@ pub struct Function {
     /// Its name as SQL, with its schema if the reader needs that.
     pub written: String,
     pub is_built_in: bool,
-    pub inputs: Vec<(String, Type)>,
+    pub inputs: Vec<(String, SqlType)>,
     /// The columns of its result, if that is a row.
-    pub outputs: Vec<(String, Type)>,
-    pub returns: Type,
+    pub outputs: Vec<(String, SqlType)>,
+    pub returns: SqlType,
 }

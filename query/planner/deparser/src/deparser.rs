@@ -4,6 +4,7 @@ use datafusion::sql::sqlparser::ast;
 use sql::locking::tree;
 use sql::parser::{fold, parse_one};
 use sql::written::{exact_text, read_expression};
+use typing::SqlType;
 use values::quoting;
 
 use crate::catalog::{Catalog, TableColumn};
@@ -11,7 +12,7 @@ use crate::layout::{Text, text};
 use crate::names::Names;
 use crate::query::{Query, Titles};
 use crate::scope::{Entry, Field, Scope};
-use crate::types::Type;
+use crate::types::or_text;
 use crate::value::{Shape, Value};
 
 /// How a text is laid out.
@@ -24,7 +25,7 @@ pub struct Style {
 }
 
 /// Where a stored expression stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
     /// A condition, a default or a generated value of a table.
     Row,
@@ -33,7 +34,7 @@ pub enum Place {
     /// The condition of a trigger, which reads `old` and `new`.
     Trigger,
     /// The default of a function's parameter.
-    Parameter(Type),
+    Parameter(SqlType),
 }
 
 /// Writes the stored query of a view of the dialect `postgresql`, given the names of its columns.
@@ -50,9 +51,9 @@ pub fn view(
 }
 
 /// Returns the types of the columns of such a view.
-pub fn view_types(catalog: &dyn Catalog, stored: &str) -> Option<Vec<Type>> {
+pub fn view_types(catalog: &dyn Catalog, stored: &str) -> Option<Vec<SqlType>> {
     let (_, query) = walk_view(catalog, stored, Style::default())?;
-    Some(query.columns.iter().map(|(_, ty)| ty.or_text()).collect())
+    Some(query.columns.iter().map(|(_, ty)| or_text(ty)).collect())
 }
 
 /// Writes a stored expression over some columns.
@@ -67,7 +68,7 @@ pub fn expression(
     let fields = |prefix: &str| {
         let field = |column: &TableColumn| {
             let text = text![prefix, catalog.quoted(&column.name)];
-            let value = column.ty.map(|ty| Value::new(text, ty, Shape::Column(None)));
+            let value = column.ty.clone().map(|ty| Value::new(text, ty, Shape::Column(None)));
             Field { name: column.name.clone(), column: 0, value }
         };
         columns.iter().map(field).collect()
@@ -85,12 +86,12 @@ pub fn expression(
     }
     let read = |text: &str| read_expression(&format!("({text})")).ok();
     let value = deparser.expr(&read(stored)?)?;
-    let text = match (place, &value.shape) {
+    let text = match (&place, &value.shape) {
         (_, Shape::Row) => return None,
         (Place::Row | Place::Parameter(_), Shape::Constant(text))
             if !value.ty.is(typing::UNKNOWN) =>
         {
-            deparser.constant(text.as_deref(), value.ty)?.text
+            deparser.constant(text.as_deref(), &value.ty)?.text
         }
         (Place::Parameter(ty), _) => deparser.assigned(value, ty)?.text,
         (Place::Row | Place::Trigger, _) | (Place::IndexKey, Shape::Call | Shape::KeywordCall) => {

@@ -2,24 +2,24 @@
 
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use sql::ast::{bare, parts};
-use typing::RECORD;
+use typing::{RECORD, SqlType};
 use values::pg_type as pg;
 
 use crate::deparser::{Deparser, require};
 use crate::layout::{Piece, STEP, Text, text};
 use crate::operators::Quantifier;
 use crate::scope::only;
-use crate::types::{Signature, Type};
+use crate::types::Signature;
 use crate::value::{Shape, Value};
 
-pub(crate) fn array(elements: Vec<Value>, element: Type) -> Value {
-    Value::new(text!["ARRAY[", Text::list(elements), "]"], element.array(), Shape::Closed)
+pub(crate) fn array(elements: Vec<Value>, item: &SqlType) -> Value {
+    Value::new(text!["ARRAY[", Text::list(elements), "]"], item.element().array(), Shape::Closed)
 }
 
 pub(crate) fn row(fields: Vec<Value>) -> Option<Value> {
     // There `t.*` would stand for the columns.
     require(fields.iter().all(|field| field.shape != Shape::WholeRow))?;
-    Some(Value::new(text!["ROW", Text::list(fields).enclosed()], Type::of(RECORD), Shape::Row))
+    Some(Value::new(text!["ROW", Text::list(fields).enclosed()], SqlType::of(RECORD), Shape::Row))
 }
 
 impl Deparser<'_> {
@@ -37,7 +37,7 @@ impl Deparser<'_> {
 
     /// Writes an expression whose place has a type, without a cast to that.
     pub(crate) fn expr_as(&mut self, tree: &Expr, oid: i32) -> Option<Value> {
-        self.expr(tree).and_then(|value| self.assigned(value, Type::of(oid)))
+        self.expr(tree).and_then(|value| self.assigned(value, &SqlType::of(oid)))
     }
 
     /// As [`Self::expr_as`], but empty for a clause that is left out.
@@ -56,7 +56,7 @@ impl Deparser<'_> {
             Expr::TypedString(ast::TypedString { data_type, value, uses_odbc_syntax: _ }) => {
                 // `char 'abc'` has no length, unlike a cast.
                 let ty = self.written_type(data_type).filter(|ty| ty.base != pg::BPCHAR)?;
-                self.cast(self.literal(&value.value)?, ty)
+                self.cast(self.literal(&value.value)?, &ty)
             }
             Expr::Cast {
                 kind: ast::CastKind::Cast | ast::CastKind::DoubleColon,
@@ -64,10 +64,10 @@ impl Deparser<'_> {
                 data_type,
                 array: false,
                 format: None,
-            } => self.written_cast(expr, self.written_type(data_type)?),
+            } => self.written_cast(expr, &self.written_type(data_type)?),
             Expr::Collate { expr, collation } => {
                 let (value, name) = (self.expr_as(expr, pg::TEXT)?, parts(collation).ok()?.pop()?);
-                let (ty, operand) = (value.ty, self.operand(value, &Shape::Open));
+                let (ty, operand) = (value.ty.clone(), self.operand(value, &Shape::Open));
                 Some(self.operation(
                     text![operand, " COLLATE ", self.catalog.quoted(&name)],
                     ty,
@@ -86,7 +86,7 @@ impl Deparser<'_> {
             Expr::Tuple(fields) => row(self.exprs(fields)?),
             Expr::Array(ast::Array { elem, named: _ }) => {
                 let (elements, ty) = self.exprs(elem).and_then(|values| self.unified(values))?;
-                Some(array(elements, ty))
+                Some(array(elements, &ty))
             }
             Expr::Function(call) => self.call(call),
             other => self.dispatch_predicate(other),
@@ -113,7 +113,9 @@ impl Deparser<'_> {
             }
             Expr::Exists { subquery, negated } => {
                 let text = text!["(EXISTS ", self.subquery(subquery)?.0, ")"];
-                Some(self.negated_if(*negated, Value::new(text, Type::of(pg::BOOL), Shape::Test)))
+                Some(
+                    self.negated_if(*negated, Value::new(text, SqlType::of(pg::BOOL), Shape::Test)),
+                )
             }
             Expr::AnyOp { left, compare_op, right, is_some: _ } => {
                 self.quantified(left, &compare_op.to_string(), Quantifier::Any, right)
@@ -160,14 +162,15 @@ impl Deparser<'_> {
             let condition = self.expr(condition)?;
             let wanted = match &operand {
                 Some(operand) => {
-                    Signature::of_operator("=", &[operand.ty, condition.ty])?.arguments[1]
+                    let both = [operand.ty.clone(), condition.ty.clone()];
+                    Signature::of_operator("=", &both)?.arguments.pop()?
                 }
-                None => Type::of(pg::BOOL),
+                None => SqlType::of(pg::BOOL),
             };
             body.push(text![
                 Piece::Line,
                 "WHEN ",
-                self.assigned(condition, wanted)?,
+                self.assigned(condition, &wanted)?,
                 " THEN ",
                 result
             ]);
@@ -178,17 +181,18 @@ impl Deparser<'_> {
     }
 
     /// Writes `ARRAY[…]::type`, whose cast goes to each element.
-    pub(crate) fn array_of(&mut self, trees: &[Expr], ty: Type) -> Option<Value> {
+    pub(crate) fn array_of(&mut self, trees: &[Expr], ty: &SqlType) -> Option<Value> {
         if trees.is_empty() {
-            return Some(Value::new(text!["ARRAY[]::", self.type_name(ty)?], ty, Shape::Closed));
+            let text = text!["ARRAY[]::", self.type_name(ty)?];
+            return Some(Value::new(text, ty.clone(), Shape::Closed));
         }
         let element = |tree: &Expr| {
             if matches!(bare(tree), Expr::Array(_)) {
                 return self.written_cast(tree, ty);
             }
             let value = self.expr(tree)?;
-            let to = Type { is_array: value.ty.is_array, ..ty };
-            self.cast(value, to)
+            let to = if value.ty.is_array() { ty.clone() } else { ty.element() };
+            self.cast(value, &to)
         };
         Some(array(trees.iter().map(element).collect::<Option<_>>()?, ty))
     }
@@ -204,7 +208,7 @@ impl Deparser<'_> {
         } else {
             self.expr(root)?
         };
-        require(value.ty.is_array && !chain.is_empty())?;
+        require(value.ty.is_array() && !chain.is_empty())?;
         let mut text = value.text.enclosed_if(!matches!(value.shape, Shape::Column(_)));
         let mut ty = value.ty.element();
         for access in chain {
@@ -213,7 +217,7 @@ impl Deparser<'_> {
                 ast::Subscript::Index { index } => self.expr_as(index, pg::INT4)?.text,
                 ast::Subscript::Slice { lower_bound, upper_bound, stride } => {
                     require(stride.is_none())?;
-                    ty = value.ty;
+                    ty = value.ty.clone();
                     let [lower, upper] = [lower_bound, upper_bound]
                         .map(|bound| self.optional(bound.as_ref(), pg::INT4));
                     text![lower?, ":", upper?]

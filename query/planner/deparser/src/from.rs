@@ -3,6 +3,7 @@
 use datafusion::sql::sqlparser::ast::{self, TableFactor};
 use sql::ast::parts;
 use sql::parser::fold;
+use typing::SqlType;
 use values::pg_type as pg;
 
 use crate::catalog::{Table, TableColumn};
@@ -11,7 +12,7 @@ use crate::layout::{Piece, Text, Wrap, text};
 use crate::names::{Column, ColumnId, Relation, RelationId};
 use crate::query::Titles;
 use crate::scope::{Entry, Field, Visible};
-use crate::types::Type;
+use crate::types::{is_supported, or_text};
 use crate::value::{Shape, Value};
 
 /// An item of FROM.
@@ -29,14 +30,14 @@ struct FunctionTable {
     name: String,
     text: Text,
     /// A single column may have an empty name, and takes that of the alias then.
-    columns: Vec<(String, Type)>,
+    columns: Vec<(String, SqlType)>,
 }
 
-fn table_columns(columns: &[(String, Type)]) -> Vec<TableColumn> {
-    let column = |(name, ty): &(String, Type)| TableColumn {
+fn table_columns(columns: &[(String, SqlType)]) -> Vec<TableColumn> {
+    let column = |(name, ty): &(String, SqlType)| TableColumn {
         name: name.clone(),
         known_as: Some(name.clone()),
-        ty: Some(ty.or_text()),
+        ty: Some(or_text(ty)),
     };
     columns.iter().map(column).collect()
 }
@@ -175,7 +176,7 @@ impl Deparser<'_> {
         let arrays = self.exprs(arrays)?;
         let (word, title) = if arrays.len() == 1 { ("unnest", "") } else { ("UNNEST", "unnest") };
         let column = |array: &Value| {
-            array.ty.is_array.then(|| (title.to_owned(), array.ty.element().unmodified()))
+            array.ty.is_array().then(|| (title.to_owned(), array.ty.element().unmodified()))
         };
         let columns = arrays.iter().map(column).collect::<Option<_>>()?;
         Some(FunctionTable {
@@ -193,10 +194,10 @@ impl Deparser<'_> {
     ) -> Option<Source> {
         let FunctionTable { name, mut text, mut columns } = function;
         let declared = alias.iter().flat_map(|alias| &alias.columns).flat_map(|one| &one.data_type);
-        let declared: Vec<Type> =
+        let declared: Vec<SqlType> =
             declared.map(|ty| self.written_type(ty)).collect::<Option<_>>()?;
         if !declared.is_empty() {
-            columns = declared.iter().map(|ty| (String::new(), *ty)).collect();
+            columns = declared.iter().map(|ty| (String::new(), ty.clone())).collect();
         } else if let [(title, _)] = columns.as_mut_slice()
             && title.is_empty()
         {
@@ -204,10 +205,10 @@ impl Deparser<'_> {
         } else {
             require(columns.iter().all(|(title, _)| !title.is_empty()))?;
         }
-        require(columns.iter().all(|(_, ty)| ty.is_supported()))?;
+        require(columns.iter().all(|(_, ty)| is_supported(ty)))?;
         if has_ordinality {
             text.push(" WITH ORDINALITY");
-            columns.push(("ordinality".to_owned(), Type::of(pg::INT8)));
+            columns.push(("ordinality".to_owned(), SqlType::of(pg::INT8)));
         }
         let mut source = self.relation(text, &name, table_columns(&columns), alias)?;
         self.names.relations[source.relations[0]].lists_columns = true;
@@ -244,7 +245,7 @@ impl Deparser<'_> {
                 if let Some(ast::TableAliasColumnDef { name, data_type }) = aliases.next() {
                     new.alias = Some(fold(name));
                     if let Some(declared) = data_type {
-                        new.declared_type = Some(self.type_name(self.written_type(declared)?)?);
+                        new.declared_type = Some(self.type_name(&self.written_type(declared)?)?);
                     }
                 }
                 let text = text![Piece::Relation(id), ".", Piece::Column(column)];

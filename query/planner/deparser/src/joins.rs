@@ -11,7 +11,7 @@ use crate::from::Source;
 use crate::layout::{Piece, Text, text};
 use crate::names::ColumnId;
 use crate::scope::{Entry, Field, field, only};
-use crate::types::Type;
+use crate::types::common;
 use crate::value::{Shape, Value};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,7 @@ fn kind_of(operator: &JoinOperator) -> Option<(Kind, &JoinConstraint)> {
 /// Returns a key of USING: the column of a side that always has its value and its type, if any has.
 fn merged(kind: Kind, [left, right]: [&Field; 2]) -> Option<Field> {
     let (first, second) = (left.value.as_ref()?, right.value.as_ref()?);
-    let ty = Type::common(&[first.ty, second.ty])?;
+    let ty = common(&[first.ty.clone(), second.ty.clone()])?;
     let value = match kind {
         Kind::Inner | Kind::Left if first.ty == ty => first.clone(),
         Kind::Inner | Kind::Right if second.ty == ty => second.clone(),
@@ -145,7 +145,7 @@ impl Deparser<'_> {
             TableColumn {
                 name: self.names.column(*id).to_owned(),
                 known_as: field.map(|field| field.name.clone()),
-                ty: field.and_then(|field| Some(field.value.as_ref()?.ty)),
+                ty: field.and_then(|field| Some(field.value.as_ref()?.ty.clone())),
             }
         };
         let columns = join.columns.iter().map(column).collect();

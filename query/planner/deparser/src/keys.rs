@@ -5,13 +5,13 @@ use datafusion::sql::sqlparser::ast::{self, Expr};
 use sql::ast::bare;
 use sql::exclusion::Exclusion;
 use sql::parser::fold;
+use typing::SqlType;
 use values::pg_type as pg;
 
 use crate::deparser::{Deparser, require};
 use crate::layout::{Text, text};
 use crate::literals::spelled;
 use crate::select::Item;
-use crate::types::Type;
 use crate::value::{Shape, Value};
 
 /// Returns the index of the column that a key gives by its name or its place.
@@ -38,11 +38,11 @@ pub(crate) fn direction(key: &ast::OrderByExpr) -> Option<&'static str> {
 
 impl Deparser<'_> {
     fn key(&self, value: Value) -> Option<Text> {
-        let value = self.assigned(value, Type::of(pg::TEXT))?;
+        let value = self.assigned(value, &SqlType::of(pg::TEXT))?;
         Some(match &value.shape {
             // A bare number would be a place.
             Shape::Constant(constant) => {
-                text![spelled(constant.as_deref(), value.ty).0, "::", self.type_name(value.ty)?]
+                text![spelled(constant.as_deref(), &value.ty).0, "::", self.type_name(&value.ty)?]
             }
             Shape::Column(_) | Shape::BareKey(_) | Shape::WholeRow => value.text,
             Shape::Call | Shape::Conversion => value.text.enclosed(),

@@ -8,7 +8,7 @@
 //! | `layout`    | text whose names and line breaks are decided at the end      |
 //! | `names`     | unique names for relations and columns                       |
 //! | `scope`     | the columns that each level of a query sees                  |
-//! | `types`     | types, and their part in the choice of a signature           |
+//! | `types`     | the choice of signatures and common types                    |
 //! | `value`     | a written expression, and where it needs parentheses         |
 //! | `literals`  | constants in their canonical text                            |
 //! | `casts`     | written and implicit casts                                   |
@@ -47,4 +47,4 @@ mod with;
 
 pub use catalog::{Catalog, Function, Table, TableColumn};
 pub use deparser::{Place, Style, expression, view, view_types};
-pub use types::Type;
+pub use types::is_supported;

@@ -11,11 +11,10 @@ use values::{pg_type as pg, quoting};
 
 use crate::deparser::{Deparser, require};
 use crate::layout::text;
-use crate::types::{JSONPATH, Type};
 use crate::value::{Shape, Value};
 
 /// Writes a constant without a cast, and tells whether that shows its type.
-pub(crate) fn spelled(value: Option<&str>, ty: Type) -> (String, bool) {
+pub(crate) fn spelled(value: Option<&str>, ty: &SqlType) -> (String, bool) {
     let Some(value) = value else { return ("NULL".to_owned(), ty.is(UNKNOWN)) };
     let is_unsigned = value.starts_with(|c: char| c.is_ascii_digit());
     match value {
@@ -32,14 +31,14 @@ impl Deparser<'_> {
         match value {
             ast::Value::Number(digits, false) => self.number(digits),
             ast::Value::Boolean(truth) => {
-                self.constant(Some(&truth.to_string()), Type::of(pg::BOOL))
+                self.constant(Some(&truth.to_string()), &SqlType::of(pg::BOOL))
             }
-            ast::Value::Null => self.constant(None, Type::of(UNKNOWN)),
+            ast::Value::Null => self.constant(None, &SqlType::of(UNKNOWN)),
             ast::Value::SingleQuotedString(text)
             | ast::Value::EscapedStringLiteral(text)
             | ast::Value::UnicodeStringLiteral(text)
             | ast::Value::DollarQuotedString(ast::DollarQuotedString { value: text, tag: _ }) => {
-                self.constant(Some(text), Type::of(UNKNOWN))
+                self.constant(Some(text), &SqlType::of(UNKNOWN))
             }
             _ => None,
         }
@@ -51,7 +50,7 @@ impl Deparser<'_> {
             Ok(Err(_)) => pg::INT8,
             Err(_) => pg::NUMERIC,
         };
-        self.constant(Some(digits), Type::of(oid))
+        self.constant(Some(digits), &SqlType::of(oid))
     }
 
     pub(crate) fn interval(&self, interval: &ast::Interval) -> Option<Value> {
@@ -65,17 +64,17 @@ impl Deparser<'_> {
         else {
             return None;
         };
-        let (value, ty) = (sql::ast::literal_text(value)?, Type::of(pg::INTERVAL));
-        let Some(field) = leading_field else { return self.constant(Some(value), ty) };
+        let (value, ty) = (sql::ast::literal_text(value)?, SqlType::of(pg::INTERVAL));
+        let Some(field) = leading_field else { return self.constant(Some(value), &ty) };
         let (count, unit) = (value.parse::<i32>().ok()?, field.to_string().to_lowercase());
-        let whole = self.constant(Some(&format!("{count} {unit}")), ty)?;
+        let whole = self.constant(Some(&format!("{count} {unit}")), &ty)?;
         Some(Value::new(text![whole, " ", unit], ty, Shape::Closed))
     }
 
     /// Reads a string, or NULL, as a type without a modifier.
-    pub(crate) fn constant(&self, value: Option<&str>, ty: Type) -> Option<Value> {
+    pub(crate) fn constant(&self, value: Option<&str>, ty: &SqlType) -> Option<Value> {
         let value = match value {
-            Some(value) if ty.is_array => {
+            Some(value) if ty.is_array() => {
                 Some(self.canonical_array(value, ty).unwrap_or_else(|| value.to_owned()))
             }
             Some(value) => Some(self.canonical(value, ty.base)?),
@@ -85,7 +84,7 @@ impl Deparser<'_> {
             (plain, true) => text![plain],
             (plain, false) => text![plain, "::", self.type_name(ty)?],
         };
-        Some(Value::new(text, ty, Shape::Constant(value)))
+        Some(Value::new(text, ty.clone(), Shape::Constant(value)))
     }
 
     fn canonical(&self, value: &str, oid: i32) -> Option<String> {
@@ -98,7 +97,7 @@ impl Deparser<'_> {
             pg::INT2 | pg::INT4 | pg::INT8 => value.trim().parse::<i64>().ok()?.to_string(),
             pg::NUMERIC => Numeric::parse(value).ok()?.to_string(),
             pg::REGCLASS | pg::REGTYPE => self.catalog.object_name(oid, value)?,
-            JSONPATH => values::json_path::parse(value).ok()?.to_string(),
+            pg::JSONPATH => values::json_path::parse(value).ok()?.to_string(),
             pg::UUID => values::declared::uuid(value).ok()?,
             pg::JSONB => values::json::canonical(value).ok()?,
             pg::FLOAT4
@@ -132,7 +131,7 @@ impl Deparser<'_> {
         (*read(&printed)? == *column).then_some(printed)
     }
 
-    fn canonical_array(&self, value: &str, ty: Type) -> Option<String> {
+    fn canonical_array(&self, value: &str, ty: &SqlType) -> Option<String> {
         let element = |element: Option<String>| {
             let Some(element) = element else { return Some("NULL".to_owned()) };
             let text = self.canonical(&element, ty.base)?;

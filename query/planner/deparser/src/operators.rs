@@ -2,13 +2,13 @@
 
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr, UnaryOperator};
 use sql::ast::bare;
-use typing::UNKNOWN;
+use typing::{SqlType, UNKNOWN};
 use values::pg_type as pg;
 
 use crate::deparser::{Deparser, require};
 use crate::expr::{array, row};
 use crate::layout::{Text, text};
-use crate::types::{Signature, Type};
+use crate::types::Signature;
 use crate::value::{Shape, Value, types_of};
 
 const COMPARISONS: [&str; 6] = ["=", "<>", "<", "<=", ">", ">="];
@@ -76,8 +76,8 @@ impl Deparser<'_> {
             _ => {}
         }
         let (symbol, value) = (op.to_string(), self.expr(tree)?);
-        let signature = Signature::of_operator(&symbol, &[value.ty])?;
-        let operand = self.operand(self.coerced(value, signature.arguments[0])?, &Shape::Test);
+        let signature = Signature::of_operator(&symbol, std::slice::from_ref(&value.ty))?;
+        let operand = self.operand(self.coerced(value, &signature.arguments[0])?, &Shape::Test);
         Some(self.operation(text![symbol, " ", operand], signature.returns, Shape::Test))
     }
 
@@ -136,11 +136,11 @@ impl Deparser<'_> {
         &self,
         symbol: &str,
         operands: [Value; 2],
-    ) -> Option<([Value; 2], Type)> {
+    ) -> Option<([Value; 2], SqlType)> {
         let Signature { arguments, returns } =
             Signature::of_operator(symbol, &types_of(&operands))?;
         let [left, right] = operands;
-        Some(([self.coerced(left, arguments[0])?, self.coerced(right, arguments[1])?], returns))
+        Some(([self.coerced(left, &arguments[0])?, self.coerced(right, &arguments[1])?], returns))
     }
 
     fn operator(&self, symbol: &str, operands: [Value; 2]) -> Option<Value> {
@@ -170,7 +170,7 @@ impl Deparser<'_> {
             pairs.map(|pair| self.operands(symbol, pair).map(|([left, right], _)| (left, right)));
         let (left, right): (Vec<Value>, Vec<Value>) = pairs.collect::<Option<_>>()?;
         let text = text![row(left)?, " ", symbol, " ", row(right)?].enclosed();
-        Some(Value::new(text, Type::of(pg::BOOL), Shape::Open))
+        Some(Value::new(text, SqlType::of(pg::BOOL), Shape::Open))
     }
 
     pub(crate) fn distinct(
@@ -231,8 +231,8 @@ impl Deparser<'_> {
             let fixed = items.extract_if(.., |(_, is_fixed)| *is_fixed).map(|(item, _)| item);
             let (mut all, ty) =
                 self.unified(std::iter::once(value.clone()).chain(fixed).collect())?;
-            require(!ty.is_array)?;
-            let elements = array(all.split_off(1), ty.unmodified());
+            require(!ty.is_array())?;
+            let elements = array(all.split_off(1), &ty.unmodified());
             terms.push(self.compare_with_array(value.clone(), symbol, quantifier, elements)?);
         }
         require(value.text.may_repeat(items.len()) && items.len() <= NESTED_TERMS_MAX)?;
@@ -277,7 +277,7 @@ impl Deparser<'_> {
         }
         // Without its cast, a subquery that gives an array would be taken for the rows to compare.
         if matches!(operand, Expr::Subquery(_)) && elements.shape == Shape::Test {
-            let name = self.type_name(elements.ty)?;
+            let name = self.type_name(&elements.ty)?;
             elements.text = text![self.operand(elements.clone(), &Shape::Open), "::", name];
             elements.shape = Shape::Closed;
         }
@@ -291,12 +291,14 @@ impl Deparser<'_> {
         quantifier: Quantifier,
         elements: Value,
     ) -> Option<Value> {
-        require(elements.ty.is_array || elements.ty.is(UNKNOWN))?;
-        let wanted = Signature::of_operator(symbol, &[value.ty, elements.ty.element()])?.arguments;
+        require(elements.ty.is_array() || elements.ty.is(UNKNOWN))?;
+        let wanted =
+            Signature::of_operator(symbol, &[value.ty.clone(), elements.ty.element()])?.arguments;
+        let array = wanted[1].element().array();
         // Patterns are read only from an array that is written out, without a cast.
-        require(COMPARISONS.contains(&symbol) || elements.ty == wanted[1].array())?;
-        let value = self.operand(self.coerced(value, wanted[0])?, &Shape::Open);
-        let elements = self.operand(self.coerced(elements, wanted[1].array())?, &Shape::Open);
+        require(COMPARISONS.contains(&symbol) || elements.ty == array)?;
+        let value = self.operand(self.coerced(value, &wanted[0])?, &Shape::Open);
+        let elements = self.operand(self.coerced(elements, &array)?, &Shape::Open);
         Some(
             self.predicate(
                 text![value, quantifier.after(symbol), elements.enclosed()],
@@ -315,9 +317,9 @@ impl Deparser<'_> {
         let values = self.exprs(fields(left).unwrap_or_else(|| vec![left]))?;
         let ((query, types), is_row) = (self.subquery(query)?, values.len() > 1);
         require(values.len() == types.len())?;
-        let typed = |(value, ty): (Value, Type)| {
-            let wanted = Signature::of_operator(symbol, &[value.ty, ty])?.arguments[0];
-            let value = self.coerced(value, wanted)?;
+        let typed = |(value, ty): (Value, SqlType)| {
+            let wanted = Signature::of_operator(symbol, &[value.ty.clone(), ty])?.arguments;
+            let value = self.coerced(value, &wanted[0])?;
             // PostgreSQL leaves these parentheses out, although `NOT a IN (…)` means something else.
             let is_condition = value.ty.is(pg::BOOL) && !is_row;
             Some(if is_condition { self.operand(value, &Shape::Test) } else { value.text })
@@ -326,7 +328,7 @@ impl Deparser<'_> {
         let is_in = (symbol, quantifier) == ("=", Quantifier::Any);
         let words = if is_in { " IN ".to_owned() } else { quantifier.after(symbol) };
         let text = text![Text::list(values).enclosed_if(is_row), words, query].enclosed();
-        Some(Value::new(text, Type::of(pg::BOOL), Shape::Test))
+        Some(Value::new(text, SqlType::of(pg::BOOL), Shape::Test))
     }
 
     /// PostgreSQL shows ESCAPE and SIMILAR TO as calls of functions that are missing here.

@@ -1,18 +1,19 @@
 //! Whole queries: set operations, VALUES, and the clauses that end a query.
 
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
+use typing::SqlType;
 use values::pg_type as pg;
 
 use crate::deparser::{Deparser, require};
 use crate::keys::{direction, named_column};
 use crate::layout::{Piece, STEP, Text, text};
 use crate::select::Select;
-use crate::types::Type;
+use crate::types::{common, or_text};
 use crate::value::{Shape, Value};
 
 /// A query that is walked, but not yet written.
 pub(crate) struct Query {
-    pub(crate) columns: Vec<(String, Type)>,
+    pub(crate) columns: Vec<(String, SqlType)>,
     with: Text,
     body: Body,
     /// LIMIT and its like, and the ORDER BY of a set operation.
@@ -45,7 +46,7 @@ impl<'a> Titles<'a> {
 }
 
 impl Query {
-    fn new(body: Body, columns: Vec<(String, Type)>) -> Self {
+    fn new(body: Body, columns: Vec<(String, SqlType)>) -> Self {
         Self { columns, with: Text::default(), body, end: Text::default(), has_clauses: false }
     }
 
@@ -105,9 +106,9 @@ impl Deparser<'_> {
     }
 
     /// Writes a query within an expression, and returns the types of its columns.
-    pub(crate) fn subquery(&mut self, query: &ast::Query) -> Option<(Text, Vec<Type>)> {
+    pub(crate) fn subquery(&mut self, query: &ast::Query) -> Option<(Text, Vec<SqlType>)> {
         let query = self.query(query)?;
-        let types = query.columns.iter().map(|(_, ty)| ty.or_text()).collect();
+        let types = query.columns.iter().map(|(_, ty)| or_text(ty)).collect();
         Some((self.query_text(query, Titles { given: &[], are_read: false })?.enclosed(), types))
     }
 
@@ -121,8 +122,11 @@ impl Deparser<'_> {
         let mut query = match body {
             SetExpr::Select(select) => {
                 let select = self.select(select, order)?;
-                let columns =
-                    select.items.iter().map(|(name, value)| (name.clone(), value.ty)).collect();
+                let columns = select
+                    .items
+                    .iter()
+                    .map(|(name, value)| (name.clone(), value.ty.clone()))
+                    .collect();
                 return Some(Query::new(Body::Select(select), columns));
             }
             SetExpr::Query(inner) => self.query_of(inner, is_recursive)?,
@@ -162,13 +166,13 @@ impl Deparser<'_> {
         require(left.len() == right.len())?;
         let pairs = left.iter().zip(right);
         let columns = pairs.map(|((name, left), (_, right))| {
-            Some((name.clone(), Type::common(&[*left, *right])?))
+            Some((name.clone(), common(&[left.clone(), right.clone()])?))
         });
-        let columns: Vec<(String, Type)> = columns.collect::<Option<_>>()?;
+        let columns: Vec<(String, SqlType)> = columns.collect::<Option<_>>()?;
         for term in &mut terms {
             let Body::Select(select) = &mut term.body else { continue };
             for ((_, value), (_, ty)) in select.items.iter_mut().zip(&columns) {
-                *value = self.assigned(value.clone(), *ty)?;
+                *value = self.assigned(value.clone(), ty)?;
             }
         }
         Some(Query::new(Body::SetOperation(words, Box::new(terms)), columns))
@@ -182,14 +186,14 @@ impl Deparser<'_> {
         require(rows.iter().all(|row| row.len() == width))?;
         require(rows.iter().flatten().all(|value| value.shape != Shape::WholeRow))?;
         let column = |at: usize| {
-            let types: Vec<Type> = rows.iter().map(|row| row[at].ty).collect();
-            Some((format!("column{}", at + 1), Type::common(&types)?))
+            let types: Vec<SqlType> = rows.iter().map(|row| row[at].ty.clone()).collect();
+            Some((format!("column{}", at + 1), common(&types)?))
         };
-        let columns: Vec<(String, Type)> = (0..width).map(column).collect::<Option<_>>()?;
+        let columns: Vec<(String, SqlType)> = (0..width).map(column).collect::<Option<_>>()?;
         let mut written = Vec::new();
         for row in rows {
             let row =
-                row.into_iter().zip(&columns).map(|(value, (_, ty))| self.assigned(value, *ty));
+                row.into_iter().zip(&columns).map(|(value, (_, ty))| self.assigned(value, ty));
             written.push(Text::joined(",", row.collect::<Option<Vec<_>>>()?).enclosed());
         }
         Some(Query::new(Body::Values(text!["VALUES ", Text::list(written)]), columns))
@@ -241,7 +245,7 @@ impl Deparser<'_> {
             }
             // Only a select list can give other names.
             Body::Values(rows) => {
-                let item = |(name, ty): (String, Type)| {
+                let item = |(name, ty): (String, SqlType)| {
                     let text = text!["\"*VALUES*\".", name.as_str()];
                     (name, Value::new(text, ty, Shape::Column(None)))
                 };

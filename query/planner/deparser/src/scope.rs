@@ -2,11 +2,11 @@
 
 use datafusion::sql::sqlparser::ast;
 use sql::parser::fold;
+use typing::SqlType;
 
 use crate::deparser::{Deparser, require};
 use crate::layout::Text;
 use crate::names::{ColumnId, Level, LevelId};
-use crate::types::Type;
 use crate::value::{Shape, Value};
 
 #[derive(Default)]
@@ -14,7 +14,7 @@ pub(crate) struct Scope {
     pub(crate) level: LevelId,
     pub(crate) visible: Visible,
     /// The queries of WITH, and their columns.
-    pub(crate) queries: Vec<(String, Vec<(String, Type)>)>,
+    pub(crate) queries: Vec<(String, Vec<(String, SqlType)>)>,
     /// The name of the recursive query that is being walked, and the names given to its columns.
     pub(crate) recursion: Option<(String, Vec<String>)>,
     /// The names of WINDOW as SQL, and their definitions.

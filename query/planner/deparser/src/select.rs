@@ -4,12 +4,12 @@ use datafusion::sql::sqlparser::ast::{self, SelectItem};
 use sql::ast::parts;
 use sql::column_names::{UNKNOWN, column_name, postgresql_name};
 use sql::parser::fold;
+use typing::SqlType;
 use values::pg_type as pg;
 
 use crate::deparser::{Deparser, require};
 use crate::layout::{Piece, Text, Wrap, text};
 use crate::query::Titles;
-use crate::types::Type;
 use crate::value::{Shape, Value};
 
 /// A column of the select list, and its name.
@@ -116,7 +116,7 @@ impl Deparser<'_> {
                 _ if name == UNKNOWN && !titles.are_read => Text::default(),
                 _ => text![" AS ", self.catalog.quoted(&name)],
             };
-            items.push(text![self.assigned(value, Type::of(pg::TEXT))?, title]);
+            items.push(text![self.assigned(value, &SqlType::of(pg::TEXT))?, title]);
         }
         let list = Text::wrapping(items, Wrap::IfLongOrBelow).after(" ");
         Some(text![" SELECT", select.distinct, list, select.clauses])

@@ -1,102 +1,61 @@
-//! Types as the catalog has them, and their translation to the OIDs by which `typing` chooses.
+//! The choice of signatures and common types. `typing` knows all enums by one OID.
 
-use datafusion::arrow::datatypes::DataType;
 use typing::{ENUM, Resolved, SqlType, UNKNOWN, Unresolved, common_type};
 use values::pg_type as pg;
 
-pub(crate) const JSONPATH: i32 = 4_072;
-const NO_MODIFIER: i32 = -1;
-
-/// The type of a column or an expression.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Type {
-    /// Its OID; of an array, that of its elements.
-    pub base: i32,
-    pub is_array: bool,
-    pub is_enum: bool,
-    /// Its length or digits, as `atttypmod` has them.
-    pub modifier: i32,
+/// Returns whether a cast to a type can be read back.
+pub fn is_supported(ty: &SqlType) -> bool {
+    ty.base == pg::JSONPATH || !ty.element().form.is_null()
 }
 
-impl Type {
-    /// Returns one of PostgreSQL's own types.
-    pub fn of(oid: i32) -> Self {
-        let base = SqlType::of_oid(oid, "").map_or(oid, |ty| ty.base);
-        Self { base, is_array: base != oid, is_enum: false, modifier: NO_MODIFIER }
-    }
+/// Returns the type of a value whose place gives it none.
+pub(crate) fn or_text(ty: &SqlType) -> SqlType {
+    if ty.is_unknown() { SqlType::of(pg::TEXT) } else { ty.clone() }
+}
 
-    pub(crate) fn is(self, oid: i32) -> bool {
-        self.base == oid && !self.is_array
+/// Returns the type that all of some become. It keeps a modifier that all have.
+pub(crate) fn common(types: &[SqlType]) -> Option<SqlType> {
+    let first = types.first()?;
+    if types.iter().all(|ty| ty == first) {
+        return Some(or_text(first));
     }
+    let oids: Vec<i32> = types.iter().map(oid_of).collect();
+    Some(among(common_type(&oids).ok()?, types))
+}
 
-    /// Returns whether a cast to it can be read back.
-    pub fn is_supported(self) -> bool {
-        self.is_enum || self.base == JSONPATH || SqlType::of_oid(self.base, "").is_some()
-    }
+fn oid_of(ty: &SqlType) -> i32 {
+    if ty.labels.is_some() { SqlType::new(ENUM, ty.form.clone()).oid() } else { ty.oid() }
+}
 
-    pub(crate) fn unmodified(self) -> Self {
-        Self { modifier: NO_MODIFIER, ..self }
-    }
-
-    pub(crate) fn array(self) -> Self {
-        Self { is_array: true, ..self }
-    }
-
-    pub(crate) fn element(self) -> Self {
-        Self { is_array: false, ..self }
-    }
-
-    /// Returns the type of a value whose place gives it none.
-    pub(crate) fn or_text(self) -> Self {
-        if self.is(UNKNOWN) { Self::of(pg::TEXT) } else { self }
-    }
-
-    /// Returns the type that all of some become. It keeps a modifier that all have.
-    pub(crate) fn common(types: &[Self]) -> Option<Self> {
-        let first = *types.first()?;
-        if types.iter().all(|ty| *ty == first) {
-            return Some(first.or_text());
-        }
-        let oids: Vec<i32> = types.iter().map(|ty| ty.oid()).collect();
-        Some(Self::among(common_type(&oids).ok()?, types))
-    }
-
-    /// Returns its OID; all enums have [`ENUM`].
-    pub fn oid(self) -> i32 {
-        let base = if self.is_enum { ENUM } else { self.base };
-        if self.is_array { SqlType::new(base, DataType::Null).array().oid() } else { base }
-    }
-
-    /// Undoes [`Self::oid`] by the types from which that OID was derived.
-    fn among(oid: i32, given: &[Self]) -> Self {
-        let special = given.iter().filter(|ty| ty.is_enum || ty.base == typing::RECORD);
-        let found = special.flat_map(|ty| [ty.element(), ty.array()]).find(|ty| ty.oid() == oid);
-        found.unwrap_or_else(|| Self::of(oid))
-    }
+/// Undoes [`oid_of`] by the types from which that OID was derived.
+fn among(oid: i32, given: &[SqlType]) -> SqlType {
+    let special = given.iter().filter(|ty| ty.labels.is_some() || ty.base == typing::RECORD);
+    let mut candidates = special.flat_map(|ty| [ty.element(), ty.element().array()]);
+    candidates.find(|ty| oid_of(ty) == oid).unwrap_or_else(|| SqlType::of(oid))
 }
 
 /// The types that an operator or a function takes and returns.
 pub(crate) struct Signature {
-    pub(crate) arguments: Vec<Type>,
-    pub(crate) returns: Type,
+    pub(crate) arguments: Vec<SqlType>,
+    pub(crate) returns: SqlType,
 }
 
 impl Signature {
-    pub(crate) fn of_operator(symbol: &str, actual: &[Type]) -> Option<Self> {
+    pub(crate) fn of_operator(symbol: &str, actual: &[SqlType]) -> Option<Self> {
         Self::chosen(actual, |oids| typing::resolve_operator(symbol, oids))
     }
 
-    pub(crate) fn of_function(name: &str, actual: &[Type]) -> Option<Self> {
+    pub(crate) fn of_function(name: &str, actual: &[SqlType]) -> Option<Self> {
         Self::chosen(actual, |oids| typing::resolve_function(name, oids))
     }
 
     fn chosen(
-        actual: &[Type],
+        actual: &[SqlType],
         choose: impl Fn(&[i32]) -> Result<Resolved, Unresolved>,
     ) -> Option<Self> {
-        let oids: Vec<i32> = actual.iter().map(|ty| ty.oid()).collect();
+        let oids: Vec<i32> = actual.iter().map(oid_of).collect();
         let Resolved { arguments, returns } = choose(&oids).ok()?;
-        let arguments = arguments.into_iter().map(|oid| Type::among(oid, actual)).collect();
-        (returns != UNKNOWN).then(|| Self { arguments, returns: Type::among(returns, actual) })
+        let arguments = arguments.into_iter().map(|oid| among(oid, actual)).collect();
+        (returns != UNKNOWN).then(|| Self { arguments, returns: among(returns, actual) })
     }
 }

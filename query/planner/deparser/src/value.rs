@@ -2,15 +2,16 @@
 //!
 //! In the plain style each operation has its own. In the pretty style its parent decides by its shape.
 
+use typing::SqlType;
+
 use crate::deparser::Deparser;
 use crate::layout::Text;
 use crate::names::ColumnId;
-use crate::types::Type;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Value {
     pub(crate) text: Text,
-    pub(crate) ty: Type,
+    pub(crate) ty: SqlType,
     pub(crate) shape: Shape,
 }
 
@@ -68,10 +69,10 @@ impl Shape {
 
 impl Value {
     pub(crate) fn whole_row(relation: impl Into<Text>) -> Self {
-        Self::new(relation.into().then(".*"), Type::of(typing::RECORD), Shape::WholeRow)
+        Self::new(relation.into().then(".*"), SqlType::of(typing::RECORD), Shape::WholeRow)
     }
 
-    pub(crate) fn new(text: Text, ty: Type, shape: Shape) -> Self {
+    pub(crate) fn new(text: Text, ty: SqlType, shape: Shape) -> Self {
         Self { text, ty, shape }
     }
 }
@@ -82,8 +83,8 @@ impl From<Value> for Text {
     }
 }
 
-pub(crate) fn types_of(values: &[Value]) -> Vec<Type> {
-    values.iter().map(|value| value.ty).collect()
+pub(crate) fn types_of(values: &[Value]) -> Vec<SqlType> {
+    values.iter().map(|value| value.ty.clone()).collect()
 }
 
 impl Deparser<'_> {
@@ -91,11 +92,11 @@ impl Deparser<'_> {
         value.text.enclosed_if(self.style.is_pretty && value.shape.is_enclosed_in(parent))
     }
 
-    pub(crate) fn operation(&self, text: Text, ty: Type, shape: Shape) -> Value {
+    pub(crate) fn operation(&self, text: Text, ty: SqlType, shape: Shape) -> Value {
         Value::new(text.enclosed_if(!self.style.is_pretty), ty, shape)
     }
 
     pub(crate) fn predicate(&self, text: Text, shape: Shape) -> Value {
-        self.operation(text, Type::of(values::pg_type::BOOL), shape)
+        self.operation(text, SqlType::of(values::pg_type::BOOL), shape)
     }
 }

@@ -4,17 +4,17 @@ use datafusion::sql::sqlparser::ast;
 use sql::parser::fold;
 use sql::parser::traversals::{BREADTH, CYCLE, DEPTH};
 use sql::traversal::Traversal;
-use typing::RECORD;
+use typing::{RECORD, SqlType};
 
 use crate::deparser::{Deparser, require};
 use crate::layout::{Piece, STEP, Text, text};
 use crate::query::Titles;
-use crate::types::Type;
+use crate::types::or_text;
 
 /// Returns the columns of a query under the names that WITH gives them.
-fn renamed(columns: &[(String, Type)], names: &[String]) -> Vec<(String, Type)> {
+fn renamed(columns: &[(String, SqlType)], names: &[String]) -> Vec<(String, SqlType)> {
     let columns = columns.iter().enumerate();
-    columns.map(|(at, (own, ty))| (names.get(at).unwrap_or(own).clone(), ty.or_text())).collect()
+    columns.map(|(at, (own, ty))| (names.get(at).unwrap_or(own).clone(), or_text(ty))).collect()
 }
 
 fn names_of(alias: &ast::TableAlias) -> Option<(String, Vec<String>)> {
@@ -39,7 +39,7 @@ impl Deparser<'_> {
     }
 
     /// Lets the recursive query that is being walked read itself.
-    pub(crate) fn declare_recursion(&mut self, columns: &[(String, Type)]) -> Option<()> {
+    pub(crate) fn declare_recursion(&mut self, columns: &[(String, SqlType)]) -> Option<()> {
         let scope = self.scopes.iter_mut().rfind(|scope| scope.recursion.is_some())?;
         let (name, names) = scope.recursion.take()?;
         scope.queries.push((name, renamed(columns, &names)));
@@ -70,8 +70,12 @@ impl Deparser<'_> {
     }
 
     /// Writes SEARCH or CYCLE, and adds its columns.
-    fn traversal(&mut self, clause: &ast::Cte, columns: &mut Vec<(String, Type)>) -> Option<Text> {
-        let ((kind, names), record) = (names_of(&clause.alias)?, Type::of(RECORD));
+    fn traversal(
+        &mut self,
+        clause: &ast::Cte,
+        columns: &mut Vec<(String, SqlType)>,
+    ) -> Option<Text> {
+        let ((kind, names), record) = (names_of(&clause.alias)?, SqlType::of(RECORD));
         match (kind.as_str(), names.as_slice(), &*clause.query.body) {
             (DEPTH | BREADTH, [keys @ .., place], _) => {
                 let (order, ty) =

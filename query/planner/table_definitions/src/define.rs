@@ -44,7 +44,7 @@ use model::{ColumnId, DatabaseId, TableId, TableSchema};
 use sql::statement::ordinary::{ColumnAction, Ddl, ObjectKind, TableAction};
 use values::error::{Error, Result};
 
-pub use conversions::{columns_of_query, keeps_fields, temporary_type};
+pub use conversions::{column_of_query, keeps_fields, temporary_type};
 use draft::Draft;
 pub use expressions::Probe;
 use expressions::names_column;

@@ -2,8 +2,8 @@
 
 use values::pg_type::TEXT;
 
+use crate::UNKNOWN;
 use crate::signatures::SIGNATURES;
-use crate::types::UNKNOWN;
 
 /// Returns the type that all of some types become, or the first two that do not match.
 pub fn common_type(types: &[i32]) -> Result<i32, [i32; 2]> {

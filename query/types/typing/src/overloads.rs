@@ -1,8 +1,10 @@
 //! Which operator or function a call means: sections 10.2 and 10.3 of PostgreSQL's manual.
 
+use values::export::{array_of, element_of};
+
 use crate::common::common_type;
 use crate::signatures::{SIGNATURES, STRINGS, Signature};
-use crate::types::{ANY, ENUM, UNKNOWN};
+use crate::{ANY, ENUM, UNKNOWN};
 
 const ANYARRAY: i32 = 2277;
 const ANYELEMENT: i32 = 2283;
@@ -162,16 +164,16 @@ impl Candidate {
             match declared {
                 _ if actual == UNKNOWN => {}
                 ANY => {}
-                ANYNONARRAY | ANYCOMPATIBLENONARRAY if all.element(actual).is_some() => {
+                ANYNONARRAY | ANYCOMPATIBLENONARRAY if element_of(actual).is_some() => {
                     return None;
                 }
                 ANYELEMENT | ANYNONARRAY | ANYENUM => same.push(actual),
                 ANYCOMPATIBLE | ANYCOMPATIBLENONARRAY => compatible.push(actual),
                 ANYARRAY => {
-                    same.push(all.element(actual)?);
+                    same.push(element_of(actual)?);
                     array = Some(actual);
                 }
-                ANYCOMPATIBLEARRAY => compatible.push(all.element(actual)?),
+                ANYCOMPATIBLEARRAY => compatible.push(element_of(actual)?),
                 _ if all.is_implicit(actual, declared) => {}
                 _ => return None,
             }
@@ -186,9 +188,9 @@ impl Candidate {
             if compatible.is_empty() { UNKNOWN } else { common_type(&compatible).ok()? };
         let actual_type = |declared: i32| match declared {
             ANYELEMENT | ANYNONARRAY | ANYENUM => element,
-            ANYARRAY => array.or_else(|| all.array(element)).unwrap_or(UNKNOWN),
+            ANYARRAY => array.or_else(|| array_of(element)).unwrap_or(UNKNOWN),
             ANYCOMPATIBLE | ANYCOMPATIBLENONARRAY => compatible,
-            ANYCOMPATIBLEARRAY => all.array(compatible).unwrap_or(UNKNOWN),
+            ANYCOMPATIBLEARRAY => array_of(compatible).unwrap_or(UNKNOWN),
             other => other,
         };
         let arguments = self.declared.iter().copied().map(actual_type).collect();

@@ -1,107 +1,127 @@
-//! The Arrow types that the columns of ordinary tables and hypertables are held in.
+//! Converts the types that the catalog stores for columns to and from [`SqlType`].
 
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable};
+use model::ordinary::{ColumnType, EnumType, OrdinaryColumn, OrdinaryTable};
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 
 use crate::enums;
 use crate::error::{Error, Result};
-use crate::moment::wide_form;
+use crate::moment::{is_wide, wide_form};
 use crate::numeric::arrays::free_form;
-use crate::pg_type::{self, pg_metadata};
+use crate::pg_type as pg;
+use crate::sql_type::{Detail, ENUM, SqlType, TypeModifier};
 
 /// The digits of a `numeric` without a precision: in all, and behind the point.
 pub const NUMERIC_DIGITS: (u8, i8) = (38, 10);
+
+/// The greatest declared length of a text, as in PostgreSQL.
+pub const LENGTH_MAX: u32 = 10_485_760;
+
+/// The stored type of each OID without a modifier.
+static PLAIN: [(i32, ColumnType); 18] = [
+    (pg::BOOL, ColumnType::Bool),
+    (pg::INT2, ColumnType::I16),
+    (pg::INT4, ColumnType::I32),
+    (pg::INT8, ColumnType::I64),
+    (pg::FLOAT4, ColumnType::F32),
+    (pg::FLOAT8, ColumnType::F64),
+    (pg::TEXT, ColumnType::Text),
+    (pg::VARCHAR, ColumnType::Varchar(None)),
+    (pg::NUMERIC, ColumnType::Numeric(None)),
+    (pg::BYTEA, ColumnType::Bytes),
+    (pg::DATE, ColumnType::Date),
+    (pg::TIME, ColumnType::Time),
+    (pg::TIMESTAMP, ColumnType::Timestamp),
+    (pg::TIMESTAMPTZ, ColumnType::TimestampTz),
+    (pg::INTERVAL, ColumnType::Interval),
+    (pg::UUID, ColumnType::Uuid),
+    (pg::JSON, ColumnType::Json),
+    (pg::JSONB, ColumnType::Jsonb),
+];
 
 /// Returns the columns of `SELECT *`. All may be NULL to Arrow.
 pub fn schema(table: &OrdinaryTable) -> SchemaRef {
     Arc::new(Schema::new(table.columns.iter().map(field).collect::<Vec<_>>()))
 }
 
-/// Returns the field of a column. It tells PostgreSQL's type where that is held as a text.
+/// Returns the field of a column.
 pub fn field(column: &OrdinaryColumn) -> Field {
-    match &column.column_type {
-        ColumnType::Varchar(_) if column.is_lenient => named_field(&column.name, &ColumnType::Text),
-        own => named_field(&column.name, own),
-    }
+    SqlType::of_definition(column).column_field(&column.name)
 }
 
-pub(crate) fn named_field(name: &str, column_type: &ColumnType) -> Field {
-    let field = Field::new(name, arrow_type(column_type), true);
-    if let Some(own) = column_type.enum_type() {
-        return field.with_metadata(enums::metadata(enums::definition(own)));
+impl SqlType {
+    /// Returns the type of a column.
+    pub fn of_definition(column: &OrdinaryColumn) -> Self {
+        let ty = match &column.column_type {
+            ColumnType::Varchar(_) if column.is_lenient => Self::of(pg::TEXT),
+            own => Self::of_stored(own),
+        };
+        let digits = column.second_digits.map(|digits| TypeModifier::SecondDigits(digits.into()));
+        Self { modifier: digits.unwrap_or(ty.modifier), ..ty }
     }
-    let oid = match column_type {
-        ColumnType::Varchar(_) => pg_type::VARCHAR,
-        // Its values get their blanks by this length when they are sent.
-        ColumnType::Char(width) => {
-            let field =
-                pg_type::with_width(field.with_metadata(pg_metadata(pg_type::BPCHAR)), *width);
-            return pg_type::with_modifier(&field, modifier(column_type).unwrap_or(-1));
+
+    /// Returns a stored type. The digits of a second are stored beside it.
+    pub fn of_stored(stored: &ColumnType) -> Self {
+        let length = |length: &u32| TypeModifier::Length(length.cast_signed());
+        let (modifier, detail) = match (stored, stored.digits()) {
+            (ColumnType::Array(element), _) => return Self::of_stored(element).array(),
+            (ColumnType::Enum(own), _) => return Self::of_enum(&enums::definition(own)),
+            (ColumnType::Native(form), _) => return Self::of_form(form.clone()),
+            (ColumnType::Varchar(Some(most)), _) => (length(most), Detail::None),
+            (ColumnType::Char(width), _) => (length(width), Detail::Width(*width)),
+            (_, Some((precision, scale))) => (TypeModifier::Digits(precision, scale), Detail::None),
+            _ => (TypeModifier::None, Detail::None),
+        };
+        Self { modifier, detail, ..Self::new(base(stored), arrow_type(stored)) }
+    }
+
+    /// Undoes [`Self::of_stored`] in a database with some enums. Another enum, and a type that only
+    /// expressions have, becomes `text`. No column holds records or arrays of arrays.
+    pub fn stored(&self, enums: &[EnumType]) -> Option<ColumnType> {
+        if let Some(item) = self.item() {
+            let element = item.stored(enums).filter(|_| !item.is_array());
+            return element.map(Box::new).map(ColumnType::Array);
         }
-        ColumnType::Uuid => pg_type::UUID,
-        ColumnType::Json => pg_type::JSON,
-        ColumnType::Jsonb => pg_type::JSONB,
-        ColumnType::Array(element) => {
-            let element = named_field(name, element);
-            let field = pg_type::width(&element).into_iter().fold(field, pg_type::with_width);
-            return pg_type::with_element(field, pg_type::type_oid(&element));
-        }
-        _ => return field,
-    };
-    field.with_metadata(pg_metadata(oid))
+        let is_own = |one: &&EnumType| self.labels.as_deref() == Some(&enums::definition(one));
+        Some(match (self.base, self.modifier, self.detail) {
+            (_, TypeModifier::Digits(precision, scale), _) => {
+                numeric(precision.try_into().ok()?, scale.into()).ok()?
+            }
+            _ if self.is_free() => ColumnType::FreeNumeric(None),
+            _ if self.form.is_nested() => return None,
+            (.., Detail::Width(width)) => ColumnType::Char(width),
+            (pg::BPCHAR, TypeModifier::Length(width), _) => ColumnType::Char(width.unsigned_abs()),
+            (_, TypeModifier::Length(most), _) => ColumnType::Varchar(Some(most.unsigned_abs())),
+            (pg::TIMESTAMP, ..) if is_wide(&self.form) => ColumnType::WideTimestamp,
+            (pg::TIMESTAMPTZ, ..) if is_wide(&self.form) => ColumnType::WideTimestampTz,
+            (ENUM, ..) => {
+                let own = enums.iter().find(is_own).cloned();
+                own.map(Box::new).map_or(ColumnType::Text, ColumnType::Enum)
+            }
+            (oid, ..) => {
+                PLAIN.iter().find(|one| one.0 == oid).map_or(ColumnType::Text, |one| one.1.clone())
+            }
+        })
+    }
 }
 
 /// Returns the Arrow type of a column's values.
 pub fn arrow_type(column_type: &ColumnType) -> DataType {
-    pg_type::arrow_type(match column_type {
-        ColumnType::Bool => pg_type::BOOL,
-        ColumnType::I16 => pg_type::INT2,
-        ColumnType::I32 => pg_type::INT4,
-        ColumnType::I64 => pg_type::INT8,
-        ColumnType::F32 => pg_type::FLOAT4,
-        ColumnType::F64 => pg_type::FLOAT8,
-        ColumnType::Bytes => pg_type::BYTEA,
-        ColumnType::Date => pg_type::DATE,
-        ColumnType::Time => pg_type::TIME,
-        ColumnType::Timestamp => pg_type::TIMESTAMP,
-        ColumnType::TimestampTz => pg_type::TIMESTAMPTZ,
+    match column_type {
         ColumnType::WideTimestamp | ColumnType::WideTimestampTz => {
-            return wide_form(&arrow_type(&column_type.narrow()));
+            wide_form(&arrow_type(&column_type.narrow()))
         }
-        ColumnType::Interval => pg_type::INTERVAL,
-        ColumnType::Text
-        | ColumnType::Varchar(_)
-        | ColumnType::Char(_)
-        | ColumnType::Uuid
-        | ColumnType::Enum(_)
-        | ColumnType::Json
-        | ColumnType::Jsonb => pg_type::TEXT,
-        ColumnType::FreeNumeric(_) => return free_form(),
-        ColumnType::Native(form) => return form.clone(),
+        ColumnType::FreeNumeric(_) => free_form(),
+        ColumnType::Native(form) => form.clone(),
         ColumnType::Numeric(digits) => {
             let (precision, scale) = digits.unwrap_or(NUMERIC_DIGITS);
-            return DataType::Decimal128(precision, scale);
+            DataType::Decimal128(precision, scale)
         }
-        ColumnType::Array(element) => return DataType::new_list(arrow_type(element), true),
-    })
-}
-
-/// Returns the length or the digits of a type as PostgreSQL's type modifier, if it has them.
-pub fn modifier(column_type: &ColumnType) -> Option<i32> {
-    /// What modifiers are counted from.
-    const HEADER: i32 = 4;
-    match column_type {
-        ColumnType::Varchar(Some(length)) | ColumnType::Char(length) => {
-            i32::try_from(*length).ok()?.checked_add(HEADER)
-        }
-
-        ColumnType::Array(element) => modifier(element),
-        other => {
-            other.digits().map(|(precision, scale)| (precision << 16) + (scale & 0x7ff) + HEADER)
-        }
+        ColumnType::Array(element) => DataType::new_list(arrow_type(element), true),
+        other => pg::arrow_type(base(other)),
     }
 }
 
@@ -121,4 +141,16 @@ pub fn numeric(precision: u64, scale: i64) -> Result<ColumnType> {
         _ => format!("NUMERIC precision {precision} must be between 1 and 1000"),
     };
     Err(Error::new(INVALID_PARAMETER_VALUE, fault))
+}
+
+fn base(stored: &ColumnType) -> i32 {
+    match stored {
+        ColumnType::Char(_) => pg::BPCHAR,
+        ColumnType::FreeNumeric(_) => pg::NUMERIC,
+        ColumnType::WideTimestamp | ColumnType::WideTimestampTz => base(&stored.narrow()),
+        _ => {
+            let plain = PLAIN.iter().find(|one| discriminant(&one.1) == discriminant(stored));
+            plain.map_or(pg::TEXT, |one| one.0)
+        }
+    }
 }

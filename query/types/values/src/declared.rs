@@ -5,20 +5,31 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use model::{Column, DeclaredType, TableSchema};
 
-use crate::column_types::named_field;
+use crate::column_types;
 use crate::error::Result;
 use crate::pg_type::{UUID, pg_metadata};
+use crate::sql_type::SqlType;
 
 /// Returns the columns of `SELECT *`.
 pub fn schema(table: &TableSchema) -> SchemaRef {
-    Arc::new(Schema::new(table.columns.iter().map(field).collect::<Vec<_>>()))
+    // Only the definition of a hypertable has the digits of a second.
+    let defined = |at: usize| table.hypertable()?.definition.columns.get(at);
+    let fields = table.columns.iter().enumerate().map(|(at, column)| match defined(at) {
+        Some(own) if own.second_digits.is_some() && own.name == column.name => {
+            column_types::field(own).with_nullable(column.arrow().is_nullable())
+        }
+        _ => field(column),
+    });
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
 /// Returns the field that queries give for a column.
 pub fn field(column: &Column) -> Field {
     let stored = column.arrow();
     if let Some(exact) = &column.exact_type {
-        return named_field(&column.name, exact).with_nullable(stored.is_nullable());
+        return SqlType::of_stored(exact)
+            .column_field(&column.name)
+            .with_nullable(stored.is_nullable());
     }
     match column.declared {
         None => stored,

@@ -4,8 +4,10 @@
 //! |----------------------------------------------------|--------------------------------------------------|
 //! | `error`                                            | errors with a SQLSTATE, for every crate above    |
 //! | `token`                                            | whether the running statement has to stop        |
+//! | `sql_type`                                         | the one description of a type                    |
+//! | `export`                                           | the rows of PostgreSQL 15's own catalog          |
 //! | `types`, `pg_type`, `named`, `parameter`           | Arrow's types under PostgreSQL's names and OIDs  |
-//! | `column_types`, `declared`                         | the Arrow types of the columns of tables         |
+//! | `column_types`, `declared`                         | the types that tables store for columns          |
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
 //! | `numeric`                                          | numerics with any number of digits               |
 //! | `patterns`                                         | times and numbers by the patterns of `to_char`   |
@@ -28,6 +30,7 @@ pub mod date_time;
 pub mod declared;
 pub mod enums;
 pub mod error;
+pub mod export;
 pub mod floats;
 pub mod geometry;
 pub mod infinity;
@@ -45,6 +48,7 @@ pub mod pg_type;
 pub mod quoting;
 pub mod regex;
 mod session_option;
+pub mod sql_type;
 pub mod strict;
 pub mod text;
 pub mod tid;

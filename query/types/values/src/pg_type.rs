@@ -9,22 +9,19 @@ use datafusion::arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use datafusion::common::utils::base_type;
 use model::schema::TIME_ZONE;
 
-use crate::named::{is_named, reads_otherwise};
+use crate::export::{array_of, element_of, type_row};
+use crate::named::{is_named, is_reg, reads_otherwise};
 use crate::numeric::arrays::is_free;
+use crate::sql_type::TypeModifier;
 
 /// The key of a field's metadata that holds the OID of its type.
 pub const PG_TYPE: &str = "pg.type";
-
-/// The key that holds the OID of the elements of an array. Only the dialect `postgresql` heeds it.
-const ELEMENT: &str = "pg.element";
 
 /// The key that holds the OID of the table that a column comes from, and its number there.
 const ORIGIN: &str = "pg.origin";
 
 /// The key that holds the length or the digits of a result's column, as `atttypmod` has them.
 const MODIFIER: &str = "pg.modifier";
-/// The key that holds `n` of `char(n)`, also for an array of them.
-const WIDTH: &str = "pg.width";
 
 macro_rules! oids {
     ($($name:ident = $oid:literal),+ $(,)?) => {
@@ -38,35 +35,12 @@ oids! {
     TIME = 1083, TIMESTAMP = 1114, TIMESTAMPTZ = 1184, INTERVAL = 1186, NUMERIC = 1700, REGPROCEDURE = 2202, REGOPER = 2203,
     REGOPERATOR = 2204, REGCLASS = 2205, REGTYPE = 2206, REGCONFIG = 3734, REGDICTIONARY = 3769, REGNAMESPACE = 4089,
     REGROLE = 4096, TID = 27, UUID = 2950, JSON = 114, JSONB = 3802, REGCOLLATION = 4191, XID8 = 5069, BPCHAR = 1042,
+    TIMETZ = 1266, BIT = 1560, VARBIT = 1562, PG_LSN = 3220, JSONPATH = 4072,
     BOOL_ARRAY = 1000, BYTEA_ARRAY = 1001, CHAR_ARRAY = 1002, NAME_ARRAY = 1003, INT2_ARRAY = 1005, INT4_ARRAY = 1007,
     REGPROC_ARRAY = 1008, TEXT_ARRAY = 1009, VARCHAR_ARRAY = 1015, INT8_ARRAY = 1016, FLOAT4_ARRAY = 1021,
     FLOAT8_ARRAY = 1022, OID_ARRAY = 1028, ACLITEM_ARRAY = 1034, TIMESTAMP_ARRAY = 1115, DATE_ARRAY = 1182,
     TIMESTAMPTZ_ARRAY = 1185, INTERVAL_ARRAY = 1187, NUMERIC_ARRAY = 1231, REGCLASS_ARRAY = 2210, REGTYPE_ARRAY = 2211,
 }
-
-/// The types of elements that the form of an array does not tell, and the types of their arrays.
-const ARRAYS: [(i32, i32); 20] = [
-    (BPCHAR, 1014),
-    (JSON, 199),
-    (JSONB, 3807),
-    (NAME, NAME_ARRAY),
-    (OID, OID_ARRAY),
-    (REGCLASS, REGCLASS_ARRAY),
-    (REGCOLLATION, 4192),
-    (REGCONFIG, 3735),
-    (REGDICTIONARY, 3770),
-    (REGNAMESPACE, 4090),
-    (REGOPER, 2208),
-    (REGOPERATOR, 2209),
-    (REGPROC, REGPROC_ARRAY),
-    (REGPROCEDURE, 2207),
-    (REGROLE, 4097),
-    (REGTYPE, REGTYPE_ARRAY),
-    (TID, 1010),
-    (TIME, 1183),
-    (UUID, 2951),
-    (VARCHAR, VARCHAR_ARRAY),
-];
 
 /// A type of arrays whose form does not tell the type of their elements.
 #[derive(Clone, Copy, Debug)]
@@ -80,30 +54,45 @@ pub struct ArrayOids {
 impl ArrayOids {
     /// Finds a built-in one by the type of its elements.
     pub fn of_element(element: i32) -> Option<Self> {
-        ARRAYS.iter().find(|pair| pair.0 == element).map(|pair| Self { element, array: pair.1 })
+        let is_untold = is_reg(element)
+            || matches!(element, BPCHAR | JSON | JSONB | NAME | OID | TID | TIME | UUID | VARCHAR);
+        Some(Self { element, array: array_of(element).filter(|_| is_untold)? })
     }
 
     /// Finds a built-in one by its own OID.
     pub fn of_array(array: i32) -> Option<Self> {
-        ARRAYS.iter().find(|pair| pair.1 == array).map(|pair| Self { element: pair.0, array })
+        Self::of_element(element_of(array)?).filter(|found| found.array == array)
     }
 }
 
-/// Notes the type of the elements of an array, unless its form tells it.
-pub fn with_element(mut field: Field, element: i32) -> Field {
-    if ArrayOids::of_element(element).is_some() {
-        field.metadata_mut().insert(ELEMENT.to_owned(), element.to_string());
-    }
-    field
+/// Returns the name of a type in SQL and in messages, if `pg_type` has another.
+pub fn standard_name(oid: i32) -> Option<&'static str> {
+    Some(match oid {
+        BOOL => "boolean",
+        CHAR => "\"char\"",
+        INT2 => "smallint",
+        INT4 => "integer",
+        INT8 => "bigint",
+        FLOAT4 => "real",
+        FLOAT8 => "double precision",
+        BPCHAR => "character",
+        VARCHAR => "character varying",
+        TIME => "time without time zone",
+        TIMETZ => "time with time zone",
+        TIMESTAMP => "timestamp without time zone",
+        TIMESTAMPTZ => "timestamp with time zone",
+        BIT => "bit",
+        VARBIT => "bit varying",
+        _ => return None,
+    })
 }
 
-/// Returns what [`with_element`] has noted.
-pub fn element(field: &Field) -> Option<i32> {
-    let noted = field.metadata().get(ELEMENT)?.parse().ok()?;
-    is_array_of(field.data_type(), noted).then_some(noted)
+/// Returns the name of one of PostgreSQL's own types in messages.
+pub fn name(oid: i32) -> &'static str {
+    standard_name(oid).or_else(|| Some(type_row(oid)?.name)).unwrap_or("unknown")
 }
 
-fn is_array_of(form: &DataType, element: i32) -> bool {
+pub(crate) fn is_array_of(form: &DataType, element: i32) -> bool {
     matches!(form, DataType::List(_)) && base_type(form) == arrow_type(element)
 }
 
@@ -150,9 +139,10 @@ pub fn origin(field: &Field) -> Option<(i32, i16)> {
 }
 
 /// Notes the type modifier of a column of a result.
-pub fn with_modifier(field: &Field, modifier: i32) -> Field {
-    let mut field = field.clone();
-    field.metadata_mut().insert(MODIFIER.to_owned(), modifier.to_string());
+pub fn with_modifier(mut field: Field, modifier: TypeModifier) -> Field {
+    if modifier != TypeModifier::None {
+        field.metadata_mut().insert(MODIFIER.to_owned(), modifier.number().to_string());
+    }
     field
 }
 
@@ -161,18 +151,7 @@ pub fn modifier(field: &Field) -> Option<i32> {
     field.metadata().get(MODIFIER)?.parse().ok()
 }
 
-/// Notes `n` of a column of `char(n)`, or of their arrays.
-pub fn with_width(mut field: Field, width: u32) -> Field {
-    field.metadata_mut().insert(WIDTH.to_owned(), width.to_string());
-    field
-}
-
-/// Returns what [`with_width`] has noted.
-pub fn width(field: &Field) -> Option<u32> {
-    field.metadata().get(WIDTH)?.parse().ok()
-}
-
-fn oid_of(data_type: &DataType) -> i32 {
+pub(crate) fn oid_of(data_type: &DataType) -> i32 {
     match data_type {
         DataType::Boolean => BOOL,
         DataType::Int8 | DataType::Int16 | DataType::UInt8 => INT2,
@@ -193,30 +172,13 @@ fn oid_of(data_type: &DataType) -> i32 {
         DataType::List(item) if matches!(item.data_type(), DataType::List(_)) => {
             oid_of(item.data_type())
         }
-        DataType::List(item) | DataType::LargeList(item) => array_of(type_oid(item)),
+        DataType::List(item) | DataType::LargeList(item) => match type_oid(item) {
+            // Released versions send these as texts.
+            TIME | VARCHAR | BPCHAR | UUID | JSON | JSONB | TID | XID => TEXT_ARRAY,
+            element if reads_otherwise(element) => TEXT_ARRAY,
+            element => array_of(element).unwrap_or(TEXT_ARRAY),
+        },
         _ => TEXT,
-    }
-}
-
-/// Returns the OID of the array of a type.
-fn array_of(element: i32) -> i32 {
-    match element {
-        BOOL => BOOL_ARRAY,
-        BYTEA => BYTEA_ARRAY,
-        CHAR => CHAR_ARRAY,
-        NAME => NAME_ARRAY,
-        INT2 => INT2_ARRAY,
-        INT4 => INT4_ARRAY,
-        INT8 => INT8_ARRAY,
-        OID => OID_ARRAY,
-        FLOAT4 => FLOAT4_ARRAY,
-        FLOAT8 => FLOAT8_ARRAY,
-        TIMESTAMP => TIMESTAMP_ARRAY,
-        TIMESTAMPTZ => TIMESTAMPTZ_ARRAY,
-        DATE => DATE_ARRAY,
-        INTERVAL => INTERVAL_ARRAY,
-        NUMERIC => NUMERIC_ARRAY,
-        _ => TEXT_ARRAY,
     }
 }
 

@@ -6,6 +6,7 @@ use model::{Shape, ValueType};
 
 use crate::error::{Error, Result};
 use crate::numeric::arrays::is_free;
+use crate::pg_type;
 
 /// The longest name of a type that Arrow parses. It recurses for each level, without a limit.
 pub const ARROW_NAME_BYTES_MAX: usize = 8 << 10;
@@ -83,21 +84,9 @@ fn shape(arguments: &[String]) -> Result<Shape> {
 /// Returns the name PostgreSQL's clients know a type by.
 pub fn pg_name(data_type: &DataType) -> &'static str {
     match data_type {
-        DataType::Boolean => "boolean",
-        DataType::Int8 | DataType::Int16 | DataType::UInt8 => "smallint",
-        DataType::Int32 | DataType::UInt16 => "integer",
-        DataType::Int64 | DataType::UInt32 => "bigint",
-        DataType::UInt64 | DataType::Decimal128(..) => "numeric",
-        form if is_free(form) => "numeric",
-        DataType::Float16 | DataType::Float32 => "real",
-        DataType::Float64 => "double precision",
-        DataType::Timestamp(_, Some(_)) => "timestamp with time zone",
-        DataType::Timestamp(_, None) => "timestamp without time zone",
-        DataType::Date32 | DataType::Date64 => "date",
-        DataType::Time32(_) | DataType::Time64(_) => "time without time zone",
-        DataType::Interval(_) | DataType::Duration(_) => "interval",
-        DataType::Binary => "bytea",
-        _ => "text",
+        DataType::List(_) | DataType::LargeList(_) | DataType::Dictionary(..) => "text",
+        DataType::LargeBinary | DataType::BinaryView => "text",
+        other => pg_type::name(pg_type::oid_of(other)),
     }
 }
 

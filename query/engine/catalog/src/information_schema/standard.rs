@@ -1,6 +1,7 @@
 //! The views of information_schema that the SQL standard defines, with PostgreSQL's columns. They tell of relations that
 //! who asks may read, and of nothing else.
 
+use typing::TypeModifier;
 use values::pg_type as pg;
 
 use crate::INFORMATION_SCHEMA;
@@ -190,20 +191,24 @@ impl Source<'_> {
             pg::INT2 | pg::INT4 | pg::INT8 => (integer_bits(column.type_oid), Some(2), Some(0)),
             pg::FLOAT4 => (Some(24), Some(2), None),
             pg::FLOAT8 => (Some(53), Some(2), None),
-            pg::NUMERIC => {
-                (column.digits.map(|one| one.0), Some(10), column.digits.map(|one| one.1))
-            }
+            pg::NUMERIC => match column.modifier {
+                TypeModifier::Digits(precision, scale) => (Some(precision), Some(10), Some(scale)),
+                _ => (None, Some(10), None),
+            },
             _ => (None, None, None),
         };
         let is_time =
             matches!(column.type_oid, pg::TIME | pg::TIMESTAMP | pg::TIMESTAMPTZ | pg::INTERVAL);
-        let time = if column.type_oid == pg::DATE {
-            Some(0)
-        } else {
-            is_time.then_some(column.second_digits.unwrap_or(6))
+        let time = match column.modifier {
+            _ if column.type_oid == pg::DATE => Some(0),
+            TypeModifier::SecondDigits(digits) => is_time.then_some(digits),
+            _ => is_time.then_some(6),
         };
-        let is_text = matches!(column.type_oid, pg::TEXT | pg::VARCHAR | types::BPCHAR);
-        let length = column.length.filter(|_| is_text);
+        let is_text = matches!(column.type_oid, pg::TEXT | pg::VARCHAR | pg::BPCHAR);
+        let length = match column.modifier {
+            TypeModifier::Length(length) if is_text => Some(length),
+            _ => None,
+        };
         let bytes = length.map(|length| length.saturating_mul(4)).or(is_text.then_some(1 << 30));
         [
             ("column_name", (&column.name).into()),

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::Field;
 use meta::Catalog;
 use model::ordinary::{
     self as defined, ColumnDefault, ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable,
@@ -13,11 +13,10 @@ use model::{ColumnId, TableId, TableSchema};
 use table_definitions::written::dump::column_kind;
 use table_definitions::written::dump::hypertable_options;
 use table_definitions::written::{Writer, columns_in, generation, referred_columns};
-use values::column_types::NUMERIC_DIGITS;
+use typing::{SqlType, TypeModifier};
 use values::pg_type as pg;
 
 use crate::pg_catalog::enums::column_oid;
-use crate::pg_catalog::exported::exported;
 use crate::pg_catalog::names::is_plain;
 use crate::pg_catalog::objects::{
     Attribute, Relation, RelationKind, place, relation_oid, schema_oid,
@@ -25,7 +24,6 @@ use crate::pg_catalog::objects::{
 use crate::pg_catalog::parts::{
     Constraint, ConstraintKind, Index, Key, Numbering, Parts, Reference, Text, constraint_oid,
 };
-use crate::pg_catalog::types::BPCHAR;
 use runtime::access::Object;
 
 /// Returns the ordinary tables, the hypertables and the sequences of a database.
@@ -71,46 +69,11 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
     catalog.relations(database.id).filter_map(relation).collect()
 }
 
+/// Returns the OID of a type outside of its database, where enums are texts.
 pub(super) fn type_oid(column_type: &ColumnType) -> i32 {
-    match column_type {
-        ColumnType::Bool => pg::BOOL,
-        ColumnType::I16 => pg::INT2,
-        ColumnType::I32 => pg::INT4,
-        ColumnType::I64 => pg::INT8,
-        ColumnType::F32 => pg::FLOAT4,
-        ColumnType::F64 => pg::FLOAT8,
-        ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => pg::NUMERIC,
-        ColumnType::Text | ColumnType::Enum(_) => pg::TEXT,
-        ColumnType::Varchar(_) => pg::VARCHAR,
-        ColumnType::Char(_) => BPCHAR,
-        ColumnType::Bytes => pg::BYTEA,
-        ColumnType::Date => pg::DATE,
-        ColumnType::Time => pg::TIME,
-        ColumnType::Timestamp | ColumnType::WideTimestamp => pg::TIMESTAMP,
-        ColumnType::TimestampTz | ColumnType::WideTimestampTz => pg::TIMESTAMPTZ,
-        ColumnType::Interval => pg::INTERVAL,
-        ColumnType::Uuid => pg::UUID,
-        ColumnType::Json => pg::JSON,
-        ColumnType::Jsonb => pg::JSONB,
-        ColumnType::Native(form) => pg::type_oid(&Field::new("", form.clone(), true)),
-        ColumnType::Array(element) => {
-            let element = type_oid(element);
-            let mut types = exported().into_iter().flat_map(|exported| exported.types());
-            let array = types
-                .find(|row| row.is_array && row.element == element && row.name.starts_with('_'));
-            array.map_or(pg::TEXT_ARRAY, |row| row.oid)
-        }
-    }
-}
-
-/// Returns the type under which a column is listed. That of a lenient one is the form of its values.
-fn listed_type(column: &OrdinaryColumn) -> ColumnType {
-    match &column.column_type {
-        ColumnType::Varchar(_) if column.is_lenient => ColumnType::Text,
-        ColumnType::Numeric(None) if column.is_lenient => ColumnType::Numeric(Some(NUMERIC_DIGITS)),
-        ColumnType::Native(DataType::UInt64) => ColumnType::Numeric(Some((20, 0))),
-        own => own.clone(),
-    }
+    let ty = SqlType::of_stored(column_type);
+    let is_plain = ty.labels.is_some() || matches!(column_type, ColumnType::Native(_));
+    if is_plain { pg::type_oid(&Field::new("", ty.form, true)) } else { ty.oid() }
 }
 
 fn attribute(
@@ -118,28 +81,20 @@ fn attribute(
     table: &OrdinaryTable,
     column: &OrdinaryColumn,
 ) -> Attribute {
-    let listed = listed_type(column);
-    let element = match &listed {
-        ColumnType::Array(element) => element.as_ref(),
-        other => other,
-    };
+    let (ty, stored) = (SqlType::of_definition(column), &column.column_type);
     let default = column.default.as_ref();
     let is_borrowed_enum =
-        listed.enum_type().is_some() && database.id == model::DatabaseId::TEMPORARY;
+        stored.enum_type().is_some() && database.id == model::DatabaseId::TEMPORARY;
     let writer = Writer { table, is_plain, is_pretty: false };
     Attribute {
         name: column.name.clone(),
-        type_oid: column_oid(database.id, &listed)
+        type_oid: column_oid(database.id, stored)
             .filter(|_| database.id != model::DatabaseId::TEMPORARY)
-            .unwrap_or_else(|| type_oid(&listed)),
-        digits: element.digits(),
-        length: match element {
-            ColumnType::Varchar(Some(length)) | ColumnType::Char(length) => {
-                i32::try_from(*length).ok()
-            }
-            _ => None,
+            .unwrap_or_else(|| if ty.is(pg::TEXT) { pg::TEXT } else { type_oid(stored) }),
+        modifier: match ty.modifier {
+            TypeModifier::None if column.is_lenient => TypeModifier::of_form(&ty.form),
+            own => own,
         },
-        second_digits: column.second_digits.map(i32::from),
         not_null: column.not_null,
         is_generated: column.generated().is_some(),
         reads: places(

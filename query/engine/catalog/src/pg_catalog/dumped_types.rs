@@ -19,7 +19,6 @@ use table_definitions::written::series::noted_definition;
 
 use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::objects::{Objects, RelationKind};
-use crate::pg_catalog::relations::modifier;
 
 /// The columns of a tenant that have comments.
 #[derive(Debug, Default)]
@@ -63,7 +62,7 @@ impl DumpedTypes {
                 let is_last = at + 1 == relation.columns.len();
                 let after = is_last.then(|| note_of(table)).flatten().unwrap_or_default();
                 if form.is_some() || !after.is_empty() {
-                    let (before, modifier) = (form.map_or("", mark), modifier(column));
+                    let (before, modifier) = (form.map_or("", mark), column.modifier.number());
                     made.add((relation.oid, at), DumpedType { before, modifier, after });
                 }
             }

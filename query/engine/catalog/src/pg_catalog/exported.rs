@@ -90,7 +90,7 @@ struct Functions {
 
 impl Exported {
     fn read() -> Result<Self> {
-        let text = typing::export::text();
+        let text = values::export::text();
         let mut sections: HashMap<String, Range<usize>> = HashMap::new();
         let (mut at, mut section) = (0, None);
         for line in text.split_inclusive('\n') {

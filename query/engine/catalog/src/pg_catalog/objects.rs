@@ -18,6 +18,7 @@ use sql::dialect_marks;
 use sql::parser::parse_one;
 use sql::relations::each_table;
 use sql::statement::Statement;
+use typing::{SqlType, TypeModifier};
 use values::pg_type::type_oid;
 use values::quoting;
 
@@ -114,12 +115,7 @@ pub struct Attribute {
     pub type_oid: i32,
     /// Whether its values behave as those of that type, and are not just sent as such.
     pub(crate) has_exact_type: bool,
-    /// The precision and scale of a numeric.
-    pub digits: Option<(i32, i32)>,
-    /// The most characters of a `varchar` or `char`.
-    pub length: Option<i32>,
-    /// The `p` of `timestamp(p)` and `time(p)`.
-    pub second_digits: Option<i32>,
+    pub modifier: TypeModifier,
     pub not_null: bool,
     /// The expression that fills the column where a new row leaves it out.
     pub default: Option<String>,
@@ -296,14 +292,6 @@ fn key_name(table: &str, given: Option<&str>, taken: &mut HashSet<String>) -> St
     names.find(|name| taken.insert(name.clone())).unwrap_or_default()
 }
 
-fn digits(data_type: &DataType) -> Option<(i32, i32)> {
-    match data_type {
-        DataType::UInt64 => Some((20, 0)),
-        DataType::Decimal128(precision, scale) => Some(((*precision).into(), (*scale).into())),
-        _ => None,
-    }
-}
-
 fn of_table(
     database: &Arc<meta::Database>,
     table: &Arc<model::TableSchema>,
@@ -326,10 +314,10 @@ fn of_table(
                 .exact_type
                 .as_ref()
                 .map_or_else(|| type_oid(&field), definitions::type_oid),
-            digits: column
-                .exact_type
-                .as_ref()
-                .map_or_else(|| digits(field.data_type()), |exact| exact.digits()),
+            modifier: match &column.exact_type {
+                Some(exact) => SqlType::of_stored(exact).modifier,
+                None => TypeModifier::of_form(field.data_type()),
+            },
             not_null: column.not_null || column.kind == ColumnKind::Time,
             default: column.default.clone(),
             has_exact_type: *field.data_type() != DataType::UInt64
@@ -417,7 +405,7 @@ fn columns_of(schema: &Schema) -> Vec<Attribute> {
     let column = |field: &Arc<datafusion::arrow::datatypes::Field>| Attribute {
         name: field.name().clone(),
         type_oid: type_oid(field),
-        digits: digits(field.data_type()),
+        modifier: TypeModifier::of_form(field.data_type()),
         own: ("FIELD", "DEFAULT".to_owned()),
         ..Attribute::default()
     };

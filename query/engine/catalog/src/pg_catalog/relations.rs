@@ -2,6 +2,7 @@
 
 use model::time::exact_span;
 use std::collections::HashMap;
+use typing::BPCHAR;
 
 use values::error::Result;
 use values::pg_type::{OID, TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY};
@@ -12,7 +13,6 @@ use crate::pg_catalog::objects::{Attribute, OWNER_OID, Objects, Relation, Relati
 use crate::pg_catalog::parts::{Numbering, Reference};
 use crate::pg_catalog::rows::{Cell, Rows};
 use crate::pg_catalog::texts::Texts;
-use crate::pg_catalog::types::{BPCHAR, HEADER};
 use crate::pg_catalog::{acl, constraints, enums, sequences};
 use meta::Catalog;
 use runtime::access::has_lost_owner;
@@ -209,7 +209,7 @@ fn attributes(
             ("attnum", (at + 1).into()),
             ("attndims", i32::from(is_own && is_array).into()),
             ("attcacheoff", (-1_i32).into()),
-            ("atttypmod", noted.unwrap_or_else(|| modifier(column)).into()),
+            ("atttypmod", noted.unwrap_or(column.modifier.number()).into()),
             ("attbyval", part(1)),
             ("attalign", part(2)),
             ("attstorage", part(3)),
@@ -234,13 +234,6 @@ fn attributes(
             add(index.oid, at, one.column(key.place).unwrap_or(&computed));
         }
     }
-}
-
-/// Returns the length or the digits of a column as one number; -1 without them.
-pub(super) fn modifier(column: &Attribute) -> i32 {
-    let digits = column.digits.map(|(precision, scale)| (precision << 16) + (scale & 0x7ff));
-    let counted = digits.or(column.length).map(|number| number.saturating_add(HEADER));
-    counted.or(column.second_digits).unwrap_or(-1)
 }
 
 /// Returns the OID of a column's default. Tables share these only if their ids are half a million apart.

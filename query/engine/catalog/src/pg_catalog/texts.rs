@@ -11,7 +11,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 
 use datafusion::sql::sqlparser::ast::Expr;
-use deparser::{Place, Style, Type};
+use deparser::{Place, Style};
 use model::Dialect;
 use model::TableId;
 use model::routine::{Argument, Trigger};
@@ -20,6 +20,7 @@ use sql::dump_notes::Note;
 use sql::object_names::{Name, each_name};
 use sql::written::{exact_text, read_expression};
 use table_definitions::written::{NOT_VALID, Writer};
+use typing::SqlType;
 use values::time_zone::Zone;
 
 use crate::pg_catalog::listings::full_name;
@@ -43,7 +44,7 @@ pub(crate) struct Texts<'a> {
     style: Style,
     zone: Zone,
     /// The types of the columns of the views that were met, by OID.
-    view_types: RefCell<HashMap<i32, Option<Vec<Type>>>>,
+    view_types: RefCell<HashMap<i32, Option<Vec<SqlType>>>>,
 }
 
 impl CatalogNames {

@@ -2,38 +2,12 @@
 
 use std::borrow::Cow;
 
+use typing::TypeModifier;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 use values::types::short_name;
 
 use crate::pg_catalog::exported::{Exported, FunctionRow, PG_CATALOG_OID, TypeRow};
-
-/// Types that are not written by the names that `pg_type` has for them.
-const WRITTEN: [(i32, &str); 15] = [
-    (pg::BOOL, "boolean"),
-    (pg::CHAR, "\"char\""),
-    (pg::INT8, "bigint"),
-    (pg::INT2, "smallint"),
-    (pg::INT4, "integer"),
-    (pg::FLOAT4, "real"),
-    (pg::FLOAT8, "double precision"),
-    (BPCHAR, "character"),
-    (pg::VARCHAR, "character varying"),
-    (TIME, "time without time zone"),
-    (pg::TIMESTAMP, "timestamp without time zone"),
-    (pg::TIMESTAMPTZ, "timestamp with time zone"),
-    (TIMETZ, "time with time zone"),
-    (BIT, "bit"),
-    (VARBIT, "bit varying"),
-];
-
-pub(crate) const BPCHAR: i32 = 1_042;
-const TIME: i32 = 1_083;
-const TIMETZ: i32 = 1_266;
-const BIT: i32 = 1_560;
-const VARBIT: i32 = 1_562;
-/// What a modifier of a length begins to count from.
-pub(super) const HEADER: i32 = 4;
 
 /// Writes a type of PostgreSQL's own with its modifier; `None` where it is none of them. Without a modifier there is a
 /// difference between -1 and NULL, as `format_type` has it.
@@ -42,33 +16,19 @@ pub fn written(exported: &Exported, oid: i32, modifier: Option<i32>) -> Option<S
     if found.is_array {
         return Some(format!("{}[]", written(exported, found.element, modifier)?));
     }
-    let given = modifier.filter(|modifier| *modifier >= 0);
-    if modifier == Some(-1) && oid == BPCHAR {
+    if modifier == Some(-1) && oid == pg::BPCHAR {
         return Some("bpchar".to_owned());
     }
-    let name = WRITTEN.iter().find(|(known, _)| *known == oid).map(|(_, name)| *name);
-    let name = name.map_or_else(|| qualified(exported, found), Cow::Borrowed);
-    let Some(given) = given else { return Some(name.into_owned()) };
-    Some(match oid {
-        BPCHAR | pg::VARCHAR => format!("{name}({})", given - HEADER),
-        BIT | VARBIT => format!("{name}({given})"),
-        pg::NUMERIC => {
-            let (precision, scale) = numeric_digits(given);
-            format!("{name}({precision},{scale})")
-        }
-        // The precision follows the first word.
-        TIME | TIMETZ | pg::TIMESTAMP | pg::TIMESTAMPTZ => {
-            let (first, rest) = name.split_once(' ').unwrap_or((&name, ""));
-            format!("{first}({given}) {rest}")
-        }
-        _ => name.into_owned(),
+    let name = pg::standard_name(oid).map_or_else(|| qualified(exported, found), Cow::Borrowed);
+    let given = modifier.unwrap_or(-1);
+    Some(match TypeModifier::of_number(oid, given) {
+        TypeModifier::Length(length) => format!("{name}({length})"),
+        TypeModifier::Digits(precision, scale) => format!("{name}({precision},{scale})"),
+        // They follow the first word.
+        TypeModifier::SecondDigits(digits) => name.replacen(' ', &format!("({digits}) "), 1),
+        _ if given >= 0 && matches!(oid, pg::BIT | pg::VARBIT) => format!("{name}({given})"),
+        TypeModifier::None => name.into_owned(),
     })
-}
-
-/// Returns the precision and the scale in the modifier of a `numeric`.
-pub(super) fn numeric_digits(modifier: i32) -> (i32, i32) {
-    let digits = modifier - HEADER;
-    ((digits >> 16) & 0xffff, ((digits & 0x7ff) ^ 0x400) - 0x400)
 }
 
 fn qualified<'a>(exported: &Exported, found: &'a TypeRow) -> Cow<'a, str> {

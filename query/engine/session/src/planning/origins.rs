@@ -8,6 +8,7 @@ use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
 use values::enums;
 use values::pg_type::{self, type_oid, with_modifier, with_origin};
+use values::sql_type::{SqlType, TypeModifier};
 
 use crate::state::Session;
 use catalog::pg_catalog::objects::relation_oid;
@@ -26,12 +27,9 @@ impl Session {
         if let Some(element) = self.labels_oid(column) {
             return Some(pg_type::ArrayOids { element, array: element + ARRAY_OFFSET });
         }
-        let noted =
-            pg_type::element(column).filter(|_| self.dialect() == model::Dialect::Postgresql);
-        noted.map_or_else(
-            || pg_type::ArrayOids::of_array(type_oid(column)),
-            pg_type::ArrayOids::of_element,
-        )
+        let exact = SqlType::of_field(column).array_oids();
+        let exact = exact.filter(|_| self.dialect() == model::Dialect::Postgresql);
+        exact.or_else(|| pg_type::ArrayOids::of_array(type_oid(column)))
     }
 
     fn labels_oid(&self, column: &Field) -> Option<i32> {
@@ -50,51 +48,38 @@ impl Session {
 pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {
     let fields =
         schema.fields().iter().enumerate().map(|(at, field)| match origin(session, plan, at) {
-            Some((origin, None)) => Arc::new(with_origin(field, origin)),
-            Some((origin, Some(modifier))) => {
-                Arc::new(with_modifier(&with_origin(field, origin), modifier))
+            Some((origin, modifier)) => {
+                Arc::new(with_modifier(with_origin(field, origin), modifier))
             }
             None => Arc::clone(field),
         });
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
-/// Notes the type modifiers alone, which the rows of a result carry.
+/// Notes the type modifiers alone, which the rows of a result carry. The dialect `cnosdb` tells no others.
 pub(super) fn with_modifiers(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {
     let fields =
         schema.fields().iter().enumerate().map(|(at, field)| match origin(session, plan, at) {
-            Some((_, Some(modifier))) => Arc::new(with_modifier(field, modifier)),
-            _ => Arc::clone(field),
+            None | Some((_, TypeModifier::None)) => Arc::clone(field),
+            Some((_, modifier)) => Arc::new(with_modifier(Field::clone(field), modifier)),
         });
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
 /// Returns the table and the place of a column, and its type modifier. Returns none for the inner side of an outer join:
 /// drivers would take its columns for NOT NULL.
-fn origin(session: &Session, plan: &LogicalPlan, at: usize) -> Option<((i32, i16), Option<i32>)> {
+fn origin(session: &Session, plan: &LogicalPlan, at: usize) -> Option<((i32, i16), TypeModifier)> {
     match plan {
         LogicalPlan::TableScan(scan) => {
             let (catalog, parts) = (session.catalog(), scan.table_name.to_vec());
             let (database, table) = session.locate(&parts).ok()?;
             let table = catalog.relation(session.user_database(&database).ok()?.id, table)?;
-            let name = scan.projected_schema.fields().get(at)?.name();
-            let (place, modifier) = match table.definition() {
-                Some(table) => {
-                    let (place, column) = table.column(name)?;
-                    let digits = column.second_digits.map(i32::from);
-                    (place, values::column_types::modifier(&column.column_type).or(digits))
-                }
-                None => {
-                    let place = table.columns.iter().position(|column| column.name == *name)?;
-                    (
-                        place,
-                        table.columns[place]
-                            .exact_type
-                            .as_ref()
-                            .and_then(values::column_types::modifier),
-                    )
-                }
+            let field = scan.projected_schema.fields().get(at)?;
+            let place = match table.definition() {
+                Some(table) => table.column(field.name())?.0,
+                None => table.columns.iter().position(|column| column.name == *field.name())?,
             };
+            let modifier = SqlType::of_column(field, model::Dialect::Postgresql).modifier;
             Some(((relation_oid(table.id), i16::try_from(place + 1).ok()?), modifier))
         }
         LogicalPlan::Projection(node) => {

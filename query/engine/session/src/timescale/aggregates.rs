@@ -21,7 +21,7 @@ use sql::fragment::Fragment;
 use sql::relations::tables_of;
 use sql::view_sources::definition;
 use sql::windowed::{Window, window_of};
-use table_definitions::define::columns_of_query;
+use table_definitions::define::column_of_query;
 use values::error::{Error, Result};
 
 use crate::planning;
@@ -238,7 +238,10 @@ impl Aggregate {
         session.check(Need::Define(Object::database(self.database.id)))?;
         let all = select_all(&[self.database.name.clone(), self.view.name.clone()]);
         let all = all.ok_or_else(|| Error::internal("a view has a name"))?;
-        let columns = columns_of_query(&planning::query(session, &all, &[]).await?.schema())?;
+        let fields = planning::query(session, &all, &[]).await?.schema().fields().clone();
+        let columns =
+            fields.iter().map(|field| column_of_query(field, model::Dialect::Cnosdb, &[]));
+        let columns = columns.collect::<Result<Vec<_>>>()?;
         let id = |at: usize| ColumnId(at as u32 + 1);
         let columns = columns.into_iter().enumerate().map(|(at, column)| OrdinaryColumn {
             id: id(at),

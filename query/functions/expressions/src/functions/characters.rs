@@ -7,8 +7,8 @@ use datafusion::arrow::datatypes::{DataType, Field};
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use unicode_normalization::UnicodeNormalization;
 use values::error::{Error, Result};
-use values::pg_type::{self as pg, BPCHAR};
 use values::quoting::truncated;
+use values::sql_type::{BPCHAR, Detail, SqlType};
 
 use crate::functions::by_row::{Definition, Make, Row, Takes};
 use crate::functions::size_limits::check;
@@ -55,8 +55,8 @@ pub fn without_blanks(rows: RecordBatch) -> Result<RecordBatch> {
 }
 
 fn has_blanks(field: &Field) -> bool {
-    pg::element(field).unwrap_or_else(|| pg::type_oid(field)) == BPCHAR
-        && pg::width(field).is_none()
+    let ty = SqlType::of_field(field);
+    ty.base == BPCHAR && ty.detail == Detail::None
 }
 
 fn trimmed(values: &ArrayRef) -> ArrayRef {

@@ -78,7 +78,7 @@ const EXPRESSIONS: [(&str, usize, &str); 22] = [
     ("make_timestamptz", 7, "timezone((CASE WHEN $7 ~ '^[-+]' THEN translate($7, '+-', '-+') ELSE $7 END)::text, make_timestamp($1, $2, $3, $4, $5, $6))"),
     ("to_timestamp", 2, "__wall_by_pattern($1, $2)::timestamptz"),
     ("trim_array", 2, "array_slice($1, 1, own.cardinality($1)::bigint - $2)"),
-    ("pg_current_wal_lsn", 0, "(SELECT lsn FROM pg_catalog.pg_current_wal_lsn)"),
+    ("pg_current_wal_lsn", 0, "(SELECT lsn::pg_lsn FROM pg_catalog.pg_current_wal_lsn)"),
     ("aclexplode", 1, "named_struct('grantor', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 1)::integer,
         'grantee', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 2)::integer,
         'privilege_type', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 3), 'is_grantable', false)"),

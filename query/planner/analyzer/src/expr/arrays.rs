@@ -277,6 +277,7 @@ impl Analyzer<'_> {
             (slice.ty.base, slice.ty.labels) = (item.base, item.labels);
         }
         (slice.ty.fields, slice.ty.detail) = (item.fields, item.detail);
+        slice.ty.modifier = item.modifier;
         Ok(slice)
     }
 

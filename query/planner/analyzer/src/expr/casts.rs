@@ -7,7 +7,7 @@ use datafusion::logical_expr::{Expr, cast, try_cast};
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate::UNDEFINED_OBJECT;
 use sql::ast::parts;
-use typing::{Reach, SqlType};
+use typing::{Reach, SqlType, TypeModifier};
 use values::error::{Error, Result};
 use values::infinity::bound;
 use values::pg_type as pg;
@@ -147,6 +147,9 @@ impl Analyzer<'_> {
             false => self.cast_to_scalar(value, target)?,
         };
         cast.ty.reach = reach(&cast.ty);
+        // The dialect `cnosdb` does not apply every modifier.
+        cast.ty.modifier =
+            if self.is_postgresql() { target.declared() } else { TypeModifier::None };
         if matches!(cast.origin, Origin::Quoted(_) | Origin::Count) {
             cast.origin = Origin::Computed;
         }

@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast;
 use expressions::rules::levels::{LEVELS_MAX, levels};
 use expressions::walk::Walk;
 use model::sqlstate::{CANNOT_COERCE, DATATYPE_MISMATCH};
-use typing::{Detail, Reach, SqlType, common_type};
+use typing::{Detail, Reach, SqlType, TypeModifier, common_type};
 use values::error::{Error, Result};
 use values::moment::{is_wide, wide_form};
 use values::named::is_reg;
@@ -125,6 +125,13 @@ fn common_detail(values: &[Typed]) -> Detail {
     let counts = |one: &&Typed| !one.ty.form.is_null() || one.is_parameter();
     let details = values.iter().filter(counts).map(|one| one.ty.detail);
     details.reduce(|all, next| if all == next { all } else { Detail::None }).unwrap_or(Detail::None)
+}
+
+/// Returns the modifier of some values, if all have the same type.
+fn common_modifier(values: &[Typed]) -> TypeModifier {
+    let mut types = values.iter().map(|one| (one.ty.base, one.ty.modifier));
+    let first = types.next().filter(|first| types.all(|next| next == *first));
+    first.map_or(TypeModifier::None, |(_, modifier)| modifier)
 }
 
 /// Returns a constant decimal in another form, if that holds it.
@@ -278,40 +285,14 @@ impl Analyzer<'_> {
             common = self.common_of(&known(&values).iter().collect::<Vec<_>>(), choice)?;
         }
         let reach = choice.reach(&common, &values);
+        let are_positions =
+            !types.is_empty() && types.iter().all(|ty| ty.detail == Detail::LogPosition);
         if values.iter().any(|value| value.is_quoted()) {
-            let (has_released, text) = (
-                matches!(choice, Choice::Case | Choice::SetOperation("UNION"))
-                    || common.form == DataType::Utf8,
-                self.usual(pg::TEXT),
-            );
-            for value in values.iter_mut().filter(|value| value.is_quoted()) {
-                *value = match self.convert(value.clone(), &common) {
-                    // Released versions give it the digits of the others, which must not round it.
-                    Ok(read)
-                        if !self.is_postgresql()
-                            && matches!(choice, Choice::List("GREATEST" | "LEAST")) =>
-                    {
-                        exactly_as(&read, &common).unwrap_or(read)
-                    }
-                    Ok(read) => read,
-                    Err(error) if self.is_postgresql() => return Err(error),
-                    Err(_)
-                        if has_released
-                            && common.labels.is_none()
-                            && (common.form.is_numeric() || common.form.is_string()) =>
-                    {
-                        self.convert(value.clone(), &text)?
-                    }
-                    // Released versions take a fraction beside an integer.
-                    Err(error) if common.form.is_integer() => {
-                        self.convert(value.clone(), &self.usual(pg::NUMERIC)).map_err(|_| error)?
-                    }
-                    Err(error) => return Err(error),
-                };
-            }
+            self.read_quoted(&mut values, &common, choice)?;
             common = self.common_of(&known(&values).iter().collect::<Vec<_>>(), choice)?;
         }
-        (common.reach, common.detail) = (reach, common_detail(&values));
+        (common.reach, common.modifier) = (reach, common_modifier(&values));
+        common.detail = if are_positions { Detail::LogPosition } else { common_detail(&values) };
         let converted = values.into_iter().map(|value| {
             let has_char = value.ty.base == pg::BPCHAR && self.is_postgresql();
             match value.ty.form == common.form && !value.ty.is_unknown() && !has_char {
@@ -320,6 +301,46 @@ impl Analyzer<'_> {
             }
         });
         Ok((converted.collect::<Result<_>>()?, common))
+    }
+
+    /// Reads the quoted literals among some values as the common type of the others.
+    fn read_quoted(
+        &mut self,
+        values: &mut [Typed],
+        common: &SqlType,
+        choice: Choice<'_>,
+    ) -> Result<()> {
+        let (has_released, text) = (
+            matches!(choice, Choice::Case | Choice::SetOperation("UNION"))
+                || common.form == DataType::Utf8,
+            self.usual(pg::TEXT),
+        );
+        for value in values.iter_mut().filter(|value| value.is_quoted()) {
+            *value = match self.convert(value.clone(), common) {
+                // Released versions give it the digits of the others, which must not round it.
+                Ok(read)
+                    if !self.is_postgresql()
+                        && matches!(choice, Choice::List("GREATEST" | "LEAST")) =>
+                {
+                    exactly_as(&read, common).unwrap_or(read)
+                }
+                Ok(read) => read,
+                Err(error) if self.is_postgresql() => return Err(error),
+                Err(_)
+                    if has_released
+                        && common.labels.is_none()
+                        && (common.form.is_numeric() || common.form.is_string()) =>
+                {
+                    self.convert(value.clone(), &text)?
+                }
+                // Released versions take a fraction beside an integer.
+                Err(error) if common.form.is_integer() => {
+                    self.convert(value.clone(), &self.usual(pg::NUMERIC)).map_err(|_| error)?
+                }
+                Err(error) => return Err(error),
+            };
+        }
+        Ok(())
     }
 
     /// Gives a value a type in exactly its form.

@@ -23,8 +23,8 @@ use crate::errors::{Located, no_operator};
 use crate::typed::{Origin, Typed};
 
 /// What a `pg_lsn` is sorted by.
-const LOG_POSITION_KEY: &str =
-    "upper(lpad(split_part($1, '/', 1), 8, '0') || lpad(split_part($1, '/', 2), 8, '0'))::text";
+const LOG_POSITION_KEY: &str = "upper(lpad(split_part($1::text, '/', 1), 8, '0') \
+    || lpad(split_part($1::text, '/', 2), 8, '0'))::text";
 
 /// Returns the comparison that a symbol is.
 pub(super) fn comparison(symbol: &str) -> Option<Operator> {

@@ -73,7 +73,7 @@ impl Analyzer<'_> {
             _ if self.has_blanks(from) && to.base != BPCHAR => self.trimmed(value)?,
             _ => value,
         };
-        let value = self.convert_form(value, &to.clone().with_detail(detail))?;
+        let value = self.convert_form(value, &to.unmodified().with_detail(detail))?;
         if becomes_name { self.as_name(value) } else { Ok(value) }
     }
 

@@ -6,8 +6,8 @@ use model::ordinary::ColumnType;
 use model::sqlstate::UNDEFINED_OBJECT;
 use sql::ast::{element_type, parts};
 use sql::statement::ordinary::{WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ};
-use typing::{BPCHAR, SqlType};
-use values::column_types;
+use typing::{BPCHAR, SqlType, TypeModifier};
+use values::column_types::{self, LENGTH_MAX};
 use values::error::{Error, Result};
 use values::moment::wide_form;
 use values::pg_type as pg;
@@ -43,6 +43,23 @@ pub(super) enum Modifier {
     LogPosition,
     /// None, but the type is `inet` or `cidr`, which as a text would be compared wrongly.
     Address,
+}
+
+impl Target {
+    /// Returns the modifier of the cast's result, if a column could have it.
+    pub(super) fn declared(&self) -> TypeModifier {
+        match self.modifier {
+            Modifier::Length(most) if (1..=LENGTH_MAX.into()).contains(&most) => {
+                TypeModifier::Length(most as i32)
+            }
+            Modifier::Digits => TypeModifier::of_form(&self.ty.element().form),
+            Modifier::FreeDigits(precision, scale) => {
+                TypeModifier::Digits(precision.into(), scale.into())
+            }
+            Modifier::Precision(digits @ ..=6) => TypeModifier::SecondDigits(digits as i32),
+            _ => TypeModifier::None,
+        }
+    }
 }
 
 fn length(length: Option<&ast::CharacterLength>, otherwise: Modifier) -> Modifier {

@@ -155,8 +155,9 @@ impl Analyzer<'_> {
                 _ => own.rows_of_function(&called, arguments, (alias, is_numbered)),
             }
         };
-        let ((rows, _), _) =
+        let ((mut rows, _), _) =
             self.within(before, |own| own.within(Level::empty(Clause::Function), analyze))?;
+        rows.columns.iter_mut().for_each(|column| column.ty = column.ty.unmodified());
         let entry = Entry {
             path: vec![path.last().filter(|_| called.contains('.')).cloned().unwrap_or(called)],
             is_scalar: rows.columns.len() == 1 && !is_numbered,

@@ -82,6 +82,19 @@ fn is_distinct(quantifier: ast::SetQuantifier) -> bool {
     !matches!(quantifier, ast::SetQuantifier::All | ast::SetQuantifier::AllByName)
 }
 
+/// Drops the modifiers of a recursive query unless its step keeps all, because a step may swap columns.
+fn with_modifiers_of(mut first: Rows, step: &Rows) -> Rows {
+    if first
+        .columns
+        .iter()
+        .zip(&step.columns)
+        .any(|(one, next)| one.ty.modifier != next.ty.modifier)
+    {
+        first.columns.iter_mut().for_each(|column| column.ty = column.ty.unmodified());
+    }
+    first
+}
+
 impl Analyzer<'_> {
     pub(super) fn with(&mut self, with: &ast::With) -> Result<()> {
         let ast::With { with_token: _, recursive, cte_tables } = with;
@@ -226,6 +239,7 @@ impl Analyzer<'_> {
             }
             1 => {
                 self.check_step(query, outer_readers)?;
+                let working = with_modifiers_of(working, &next);
                 let next = self.next_step(&name, next, &working)?;
                 self.recursion(table, Rows { plan: start, ..working }, next, *set_quantifier)?
             }

@@ -1,29 +1,36 @@
 //! Which types can be assigned to or compared with which, and the column types that hold the result of a query.
 
-use datafusion::arrow::datatypes::{DataType, Field, Schema, TimeUnit};
+use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::sql::sqlparser::ast;
-use model::ordinary::ColumnType;
+use model::Dialect;
+use model::ordinary::{ColumnType, EnumType};
 use sql::statement::ordinary::FREE_NUMERIC;
 use sql::statement::ordinary::NewColumn;
-use values::error::{Error, Result};
-use values::numeric::arrays::is_free;
-use values::pg_type::{self, type_oid};
-
 use values::column_types::arrow_type;
+use values::error::{Error, Result};
+use values::pg_type::type_oid;
+use values::sql_type::{SqlType, TypeModifier};
 
-/// Returns the columns of CREATE TABLE AS.
+/// Returns the column that CREATE TABLE AS makes in a database with some enums.
 ///
 /// # Errors
 /// 0A000 for a type that no column can have.
-pub fn columns_of_query(schema: &Schema) -> Result<Vec<NewColumn>> {
-    let column = |field: &Field| Ok(NewColumn::new(field.name().clone(), type_of(field)?));
-    schema.fields().iter().map(|field| column(field)).collect()
+pub fn column_of_query(field: &Field, dialect: Dialect, enums: &[EnumType]) -> Result<NewColumn> {
+    let mut column = NewColumn::new(field.name().clone(), type_of(field)?);
+    let ty = SqlType::of_field(field);
+    if dialect == Dialect::Postgresql && !ty.element().is_object() {
+        column.column_type = ty.stored(enums).unwrap_or(column.column_type);
+        if let TypeModifier::SecondDigits(digits) = ty.modifier {
+            column.second_digits = digits.try_into().ok();
+        }
+    }
+    Ok(column)
 }
 
 /// Returns the type in which a temporary table holds a column of a query. Under `cnosdb` it is the
 /// very form of the values.
-pub fn temporary_type(field: &Field, dialect: model::Dialect) -> ColumnType {
-    let (form, is_postgresql) = (field.data_type(), dialect == model::Dialect::Postgresql);
+pub fn temporary_type(field: &Field, dialect: Dialect) -> ColumnType {
+    let (form, is_postgresql) = (field.data_type(), dialect == Dialect::Postgresql);
     match (type_of(field), form) {
         (_, DataType::Null) => ColumnType::Text,
         (_, DataType::Int32) => ColumnType::I32,
@@ -36,52 +43,27 @@ pub fn temporary_type(field: &Field, dialect: model::Dialect) -> ColumnType {
     }
 }
 
+/// Returns the type of a column for what the dialect `cnosdb` tells of a field: the digits are those
+/// of its form, and arrays and enums hold plain texts.
 pub(super) fn type_of(field: &Field) -> Result<ColumnType> {
-    let unsupported = || {
-        let what = format!("column \"{}\" of type {}", field.name(), field.data_type());
-        Err(Error::unsupported(what).hint("cast it to text"))
+    let form = field.data_type();
+    let stored = if let DataType::List(item) | DataType::LargeList(item) = form {
+        let element = Some(type_of(item)?).filter(|one| !matches!(one, ColumnType::Array(_)));
+        element.map(Box::new).map(ColumnType::Array)
+    } else {
+        let is_usual = *form == arrow_type(&ColumnType::Numeric(None));
+        let modifier = if is_usual { TypeModifier::None } else { TypeModifier::of_form(form) };
+        let told = SqlType { base: type_oid(field), modifier, ..SqlType::of_field(field) };
+        told.stored(&[]).filter(|_| !told.is_array())
     };
-    Ok(match (field.data_type(), type_oid(field)) {
-        (DataType::List(item) | DataType::LargeList(item), _) => match type_of(item)? {
-            ColumnType::Array(_) => return unsupported(),
-            element => ColumnType::Array(Box::new(element)),
-        },
-        (form, _) if is_free(form) => ColumnType::FreeNumeric(None),
-        (other, _) if other.is_nested() => return unsupported(),
-        (digits, _) if *digits == arrow_type(&ColumnType::Numeric(None)) => {
-            ColumnType::Numeric(None)
-        }
-        (DataType::Decimal128(precision, scale), _) => {
-            ColumnType::Numeric(Some((*precision, *scale)))
-        }
-        (DataType::UInt64, _) => ColumnType::Numeric(Some((20, 0))),
-        (_, pg_type::BOOL) => ColumnType::Bool,
-        (_, pg_type::INT2) => ColumnType::I16,
-        (_, pg_type::INT4) => ColumnType::I32,
-        (_, pg_type::INT8) => ColumnType::I64,
-        (_, pg_type::FLOAT4) => ColumnType::F32,
-        (_, pg_type::FLOAT8) => ColumnType::F64,
-        (_, pg_type::BYTEA) => ColumnType::Bytes,
-        (_, pg_type::DATE) => ColumnType::Date,
-        (_, pg_type::TIME) => ColumnType::Time,
-        (_, pg_type::TIMESTAMP) => ColumnType::Timestamp,
-        (_, pg_type::TIMESTAMPTZ) => ColumnType::TimestampTz,
-        (_, pg_type::INTERVAL) => ColumnType::Interval,
-        (_, pg_type::UUID) => ColumnType::Uuid,
-        (_, pg_type::JSON) => ColumnType::Json,
-        (_, pg_type::JSONB) => ColumnType::Jsonb,
-        (_, pg_type::BPCHAR) => pg_type::width(field).map_or(ColumnType::Text, ColumnType::Char),
-        (_, pg_type::VARCHAR) => ColumnType::Varchar(None),
-        _ => ColumnType::Text,
+    stored.as_ref().map(ColumnType::narrow).ok_or_else(|| {
+        let what = format!("column \"{}\" of type {form}", field.name());
+        Error::unsupported(what).hint("cast it to text")
     })
 }
 
-fn is_integer(of: &ColumnType) -> bool {
-    matches!(of, ColumnType::I16 | ColumnType::I32 | ColumnType::I64)
-}
-
 fn is_number(of: &ColumnType) -> bool {
-    is_integer(of)
+    of.is_integer()
         || matches!(
             of,
             ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_) | ColumnType::FreeNumeric(_)
@@ -142,7 +124,7 @@ pub(super) fn have_same_keys(one: &ColumnType, other: &ColumnType) -> bool {
         (ColumnType::Numeric(_), ColumnType::Numeric(_)) => arrow_type(one) == arrow_type(other),
         _ => {
             one.narrow() == other.narrow()
-                || (is_integer(one) && is_integer(other))
+                || (one.is_integer() && other.is_integer())
                 || (is_text(one) && is_text(other))
         }
     }

@@ -10,9 +10,10 @@ use model::TableId;
 use model::time::{EPOCH_2000_NS, MICROSECOND_NS};
 use runtime::database::slots::Lsn;
 use values::error::Result;
+use values::pg_type;
+use values::sql_type::SqlType;
 use values::text::{TypedColumn, typed_column};
 use values::time_zone::Zone;
-use values::{column_types, pg_type};
 
 use super::keys::with_storable_keys;
 use crate::change::{RowOperation, Rows, Table};
@@ -215,19 +216,10 @@ impl Encoder {
                 .definition()
                 .and_then(|it| column_oid(table.schema.database, &it.columns[at].column_type));
             self.out.put_i32(own.unwrap_or_else(|| pg_type::type_oid(&column.field())));
-            let digits = table
-                .schema
-                .definition()
-                .and_then(|it| it.columns[at].second_digits)
-                .map(i32::from);
-            self.out.put_i32(
-                column
-                    .exact_type
-                    .as_ref()
-                    .and_then(column_types::modifier)
-                    .or(digits)
-                    .unwrap_or(-1),
-            );
+            let defined =
+                table.schema.definition().map(|it| SqlType::of_definition(&it.columns[at]));
+            let ty = defined.or_else(|| column.exact_type.as_ref().map(SqlType::of_stored));
+            self.out.put_i32(ty.map_or(-1, |ty| ty.modifier.number()));
         }
         self.close(start);
     }

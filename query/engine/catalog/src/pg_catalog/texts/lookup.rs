@@ -4,13 +4,14 @@ use std::collections::HashSet;
 use std::sync::LazyLock;
 
 use datafusion::sql::sqlparser::ast::DataType;
-use deparser::{Catalog, Function, Table, TableColumn, Type};
+use deparser::{Catalog, Function, Table, TableColumn};
 use meta::{Renamed, View};
 use model::Dialect;
 use model::routine::Argument;
 use sql::dialect_marks;
 use sql::statement::routines::read_type;
 use sql::view_sources::later_columns::is_hidden;
+use typing::SqlType;
 use values::named::ObjectNames;
 use values::pg_type::{REGCLASS, REGTYPE};
 use values::quoting;
@@ -21,7 +22,6 @@ use crate::PG_CATALOG;
 use crate::pg_catalog::exported::{FunctionRow, exported};
 use crate::pg_catalog::names::quoted;
 use crate::pg_catalog::objects::{Attribute, Relation};
-use crate::pg_catalog::relations::modifier;
 use crate::pg_catalog::{enums, routines, types};
 
 /// How many views below one another are walked for the types of their columns.
@@ -44,21 +44,22 @@ pub(super) struct Lookup<'a> {
 
 pub(super) fn table_columns(table: &Relation) -> Vec<TableColumn> {
     let typed = |one: &Attribute| {
-        let ty = Type { modifier: modifier(one), ..type_of(one.type_oid) };
+        let ty = SqlType { modifier: one.modifier, ..type_of(one.type_oid) };
         column(&one.name, one.has_exact_type.then_some(ty))
     };
     table.columns.iter().map(typed).collect()
 }
 
-fn column(name: &str, ty: Option<Type>) -> TableColumn {
+fn column(name: &str, ty: Option<SqlType>) -> TableColumn {
     TableColumn { name: name.to_owned(), known_as: Some(name.to_owned()), ty }
 }
 
-fn type_of(oid: i32) -> Type {
+fn type_of(oid: i32) -> SqlType {
     if enums::is_array(oid) {
-        return Type { is_array: true, ..type_of(oid - enums::ARRAY_OFFSET) };
+        return type_of(oid - enums::ARRAY_OFFSET).array();
     }
-    Type { is_enum: enums::is_array(oid.saturating_add(enums::ARRAY_OFFSET)), ..Type::of(oid) }
+    let is_enum = enums::is_array(oid.saturating_add(enums::ARRAY_OFFSET));
+    if is_enum { SqlType { base: oid, ..SqlType::of_enum("") } } else { SqlType::of(oid) }
 }
 
 /// Returns the name by which a view knows a column, if it knows it.
@@ -75,7 +76,7 @@ fn built_in(row: &FunctionRow) -> Function {
         let places = (0..all.len())
             .filter(|at| modes.contains(&row.modes.get(*at).map_or("i", String::as_str)));
         places
-            .map(|at| (row.names.get(at).cloned().unwrap_or_default(), Type::of(all[at])))
+            .map(|at| (row.names.get(at).cloned().unwrap_or_default(), SqlType::of(all[at])))
             .collect()
     };
     Function {
@@ -83,7 +84,7 @@ fn built_in(row: &FunctionRow) -> Function {
         is_built_in: true,
         inputs: of_modes(["i", "b", "v"]),
         outputs: of_modes(["o", "b", "t"]),
-        returns: Type::of(row.returns),
+        returns: SqlType::of(row.returns),
     }
 }
 
@@ -103,7 +104,7 @@ impl<'a> Lookup<'a> {
             let found = exported.relation(oid)?;
             let columns = exported.table(found.schema, &found.name)?.columns.iter();
             return Some(
-                columns.map(|one| column(&one.name, Some(Type::of(one.type_oid)))).collect(),
+                columns.map(|one| column(&one.name, Some(SqlType::of(one.type_oid)))).collect(),
             );
         };
         let Some(view) = &relation.view else { return Some(table_columns(relation)) };
@@ -111,7 +112,7 @@ impl<'a> Lookup<'a> {
         Some(view.columns.iter().zip(types).map(|((name, _), ty)| column(name, Some(ty))).collect())
     }
 
-    pub(super) fn view_types(&self, oid: i32, view: &View) -> Option<Vec<Type>> {
+    pub(super) fn view_types(&self, oid: i32, view: &View) -> Option<Vec<SqlType>> {
         if let Some(known) = self.texts.view_types.borrow().get(&oid) {
             return known.clone();
         }
@@ -193,18 +194,17 @@ impl Catalog for Lookup<'_> {
         all.collect::<Option<_>>().unwrap_or_default()
     }
 
-    fn type_named(&self, text: &str) -> Option<Type> {
+    fn type_named(&self, text: &str) -> Option<SqlType> {
         let find = |text: &str| self.texts.names.oid(REGTYPE, text).ok().flatten();
         let in_schema = || find(&format!("{}.{text}", quoted(self.schema?)));
         types::find(exported().ok()?, text).or_else(in_schema).or_else(|| find(text)).map(type_of)
     }
 
-    fn type_name(&self, oid: i32, modifier: i32) -> Option<String> {
+    fn type_name(&self, ty: &SqlType) -> Option<String> {
         // The parser would take an enum such as `string` for a type of its own.
         let is_custom = |name: &str| matches!(read_type(name), Ok(DataType::Custom(..)));
-        let name = self.texts.names.type_name(oid, Some(modifier))?;
-        let ty = type_of(oid);
-        (!ty.is_enum || ty.is_array || is_custom(&name)).then_some(name)
+        let name = self.texts.names.type_name(ty.base, Some(ty.modifier.number()))?;
+        (ty.labels.is_none() || is_custom(&name)).then_some(name)
     }
 
     fn object_name(&self, type_oid: i32, text: &str) -> Option<String> {

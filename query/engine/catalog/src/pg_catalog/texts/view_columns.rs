@@ -2,14 +2,13 @@
 //!
 //! A view stores only their Arrow forms, which do not tell `text` from `jsonb`, `uuid` or an enum.
 
-use deparser::Type;
+use typing::SqlType;
 use values::pg_type as pg;
 
 use super::Texts;
 use super::lookup::Lookup;
 use crate::pg_catalog::enums::ARRAY_OFFSET;
 use crate::pg_catalog::objects::{Attribute, Relation};
-use crate::pg_catalog::types::{HEADER, numeric_digits};
 
 impl Texts<'_> {
     /// Returns the columns of a relation. A view's are typed once for each version of the catalog.
@@ -27,19 +26,17 @@ impl Texts<'_> {
     }
 }
 
-fn typed(column: &Attribute, ty: Type) -> Attribute {
-    let type_oid =
-        if ty.is_enum { ty.base + ARRAY_OFFSET * i32::from(ty.is_array) } else { ty.oid() };
+fn typed(column: &Attribute, ty: SqlType) -> Attribute {
+    let type_oid = if ty.labels.is_some() {
+        ty.base + ARRAY_OFFSET * i32::from(ty.is_array())
+    } else {
+        ty.oid()
+    };
     // Any other form tells its type.
-    if !ty.is_supported() || ![pg::TEXT, pg::TEXT_ARRAY, type_oid].contains(&column.type_oid) {
+    if !deparser::is_supported(&ty)
+        || ![pg::TEXT, pg::TEXT_ARRAY, type_oid].contains(&column.type_oid)
+    {
         return column.clone();
     }
-    let modifier = |of: &[i32]| (ty.modifier >= 0 && of.contains(&ty.base)).then_some(ty.modifier);
-    Attribute {
-        type_oid,
-        digits: modifier(&[pg::NUMERIC]).map(numeric_digits),
-        length: modifier(&[pg::VARCHAR, pg::BPCHAR]).map(|length| length - HEADER),
-        second_digits: modifier(&[pg::TIME, pg::TIMESTAMP, pg::TIMESTAMPTZ]),
-        ..column.clone()
-    }
+    Attribute { type_oid, modifier: ty.modifier, ..column.clone() }
 }

@@ -6,13 +6,11 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token};
 use model::ordinary::{ColumnType, EnumType, SECOND_DIGITS_MAX};
+use values::column_types::LENGTH_MAX;
 use values::error::{Error, Result};
 
 use crate::parser::{Parsed, fold, take, word};
 use crate::statement::ordinary::{FREE_NUMERIC, WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ, unknown_type};
-
-/// The greatest declared length of a text, as in PostgreSQL.
-const LENGTH_MAX: u32 = 10_485_760;
 
 /// Reads a type. Also returns whether it is `serial` or one of its kin.
 pub(in crate::parser) fn type_or_serial(p: &mut Parser<'_>) -> Parsed<(ColumnType, bool)> {

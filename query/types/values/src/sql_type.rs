@@ -1,17 +1,24 @@
-//! The type of an expression: PostgreSQL's, which decides what operators and functions mean, and the Arrow form in which
-//! its values are computed.
+//! The type of an expression or a column: PostgreSQL's, which decides what operators and functions
+//! mean, and the Arrow form in which its values are computed.
+//!
+//! `fields` converts it to and from an Arrow field, and `column_types` to and from what a table stores.
+
+mod fields;
+mod modifier;
+mod reach;
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
-use model::Dialect;
-use values::enums;
-use values::named::is_reg;
-use values::numeric::arrays::is_free;
-use values::pg_type::{self as pg, arrow_type, pg_metadata, type_oid};
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use model::schema::TIME_ZONE;
 
-use crate::released::Reach;
-use crate::signatures::SIGNATURES;
+use crate::enums;
+use crate::export::{array_of, element_of};
+use crate::named::is_reg;
+use crate::numeric::arrays::is_free;
+use crate::pg_type::{self as pg, arrow_type};
+pub use modifier::TypeModifier;
+pub use reach::Reach;
 
 /// The type of NULL, of a quoted literal and of a parameter, until their place gives them one.
 pub const UNKNOWN: i32 = 705;
@@ -21,7 +28,6 @@ pub const RECORD: i32 = 2249;
 pub const ANY: i32 = 2276;
 /// Stands for every enum type; [`SqlType::labels`] tells which.
 pub const ENUM: i32 = -1;
-pub(crate) const ENUM_ARRAY: i32 = -2;
 
 /// The form of a `numeric` whose digits nothing tells.
 const NUMERIC_FORM: DataType = DataType::Decimal128(38, 10);
@@ -56,10 +62,13 @@ const SUPPORTED: [i32; 23] = [
 /// The type of an expression or a column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SqlType {
-    /// PostgreSQL's type; of an array, that of its elements.
+    /// PostgreSQL's type; of an array, that of its elements. An enum has [`ENUM`], but its own OID
+    /// in the texts of the catalog.
     pub base: i32,
     /// It may be another than the usual one of `base`: in the dialect `cnosdb`, the `integer` 1 has 64 bits.
     pub form: DataType,
+    /// The declared length or digits, which all its values or elements fit.
+    pub modifier: TypeModifier,
     /// The definition of an enum type.
     pub labels: Option<Arc<str>>,
     /// The types of the fields of a record, where they are known beyond their forms.
@@ -87,6 +96,7 @@ impl SqlType {
         Self {
             base,
             form,
+            modifier: TypeModifier::None,
             labels: None,
             fields: None,
             reach: Reach::Nowhere,
@@ -104,33 +114,9 @@ impl SqlType {
             DataType::Decimal32(..) | DataType::Decimal64(..) | DataType::Decimal256(..) => {
                 pg::NUMERIC
             }
-            other => type_oid(&Field::new("", other.clone(), true)),
+            other => pg::oid_of(other),
         };
         Self::new(base, form)
-    }
-
-    /// Returns the type that a field has in both dialects.
-    pub fn of_field(field: &Field) -> Self {
-        let plain = Self::of_form(field.data_type().clone());
-        if field.metadata().is_empty() {
-            return plain;
-        }
-        if let Some(definition) = enums::definition_of(field) {
-            return Self { form: plain.form, ..Self::of_enum(definition) };
-        }
-        let oid = type_oid(field);
-        let base = SIGNATURES.element(oid).filter(|_| !is_vector(oid)).unwrap_or(oid);
-        let is_told = field.metadata().contains_key(pg::PG_TYPE) && base != plain.base;
-        if is_told { Self { base, reach: Reach::Stored, ..plain } } else { plain }
-    }
-
-    /// Returns the type of a table's column. Released versions take an array of UUIDs or documents for one of texts.
-    pub fn of_column(field: &Field, dialect: Dialect) -> Self {
-        let ty = Self::of_field(field);
-        let element = pg::element(field).filter(|_| dialect == Dialect::Postgresql);
-        let base = element.unwrap_or(ty.base);
-        let width = pg::width(field).filter(|_| base == BPCHAR);
-        Self { base, detail: width.map_or(Detail::None, Detail::Width), ..ty }
     }
 
     pub fn of_enum(definition: &str) -> Self {
@@ -139,7 +125,7 @@ impl SqlType {
 
     /// Returns a type in its usual form, with instants in a zone; `None` if it has no values here.
     pub fn of_oid(oid: i32, zone: &str) -> Option<Self> {
-        if let Some(element) = SIGNATURES.element(oid).filter(|_| !is_vector(oid)) {
+        if let Some(element) = element_of(oid).filter(|_| !is_vector(oid)) {
             return Self::of_oid(element, zone).map(Self::array);
         }
         let usual = Self::new(
@@ -153,16 +139,26 @@ impl SqlType {
         (SUPPORTED.contains(&oid) || usual.is_object()).then_some(usual)
     }
 
+    /// Returns any type of the catalog. One without values here has no form.
+    pub fn of(oid: i32) -> Self {
+        Self::of_oid(oid, TIME_ZONE).unwrap_or_else(|| Self::new(oid, DataType::Null))
+    }
+
     /// Returns PostgreSQL's OID, which for an array is that of the array type.
     pub fn oid(&self) -> i32 {
         match self.is_array() && !is_vector(self.base) {
-            true => SIGNATURES.array(self.base).unwrap_or(pg::TEXT_ARRAY),
+            true => array_of(self.base).unwrap_or(pg::TEXT_ARRAY),
             false => self.base,
         }
     }
 
+    /// Returns whether it is a type itself, and no array of it.
+    pub fn is(&self, base: i32) -> bool {
+        self.base == base && !self.is_array()
+    }
+
     pub fn is_unknown(&self) -> bool {
-        self.base == UNKNOWN && !self.is_array()
+        self.is(UNKNOWN)
     }
 
     pub fn is_array(&self) -> bool {
@@ -207,6 +203,12 @@ impl SqlType {
         Self { detail, ..self }
     }
 
+    /// Returns the type without its length or digits.
+    #[must_use]
+    pub fn unmodified(&self) -> Self {
+        Self { modifier: TypeModifier::None, ..self.clone() }
+    }
+
     /// Returns the type of arrays of this one.
     #[must_use]
     pub fn array(self) -> Self {
@@ -222,6 +224,7 @@ impl SqlType {
             other => other,
         };
         Some(Self {
+            modifier: self.modifier,
             labels: self.labels.clone(),
             fields: self.fields.clone(),
             detail: if self.detail == Detail::FromZero { Detail::None } else { self.detail },
@@ -245,7 +248,7 @@ impl SqlType {
             });
             (
                 field.name().clone(),
-                Self { form: plain.form.clone(), ..known.cloned().unwrap_or(plain) },
+                Self { form: plain.form.clone(), ..known.map_or(plain, Self::unmodified) },
             )
         });
         Some(typed.collect())
@@ -260,47 +263,9 @@ impl SqlType {
         Self { reach, ..self }
     }
 
-    /// Returns a field whose metadata has what clients are told beyond the form, and the labels of an enum.
-    pub fn field(&self, name: &str, dialect: Dialect) -> Field {
-        let field = Field::new(name, self.form.clone(), true);
-        if let Some(definition) = self.labels.as_deref() {
-            return field.with_metadata(enums::metadata(definition.to_owned()));
-        }
-        if dialect == Dialect::Cnosdb && self.reach == Reach::Nowhere && self.base != pg::TID {
-            return field;
-        }
-        let oid = self.oid();
-        let is_told = oid != UNKNOWN && oid != type_oid(&field) && pg::is_held_in(oid, &self.form);
-        match is_told {
-            true => field.with_metadata(pg_metadata(oid)),
-            false if self.is_array() && dialect == Dialect::Postgresql => {
-                pg::with_element(field, self.base)
-            }
-            false => field,
-        }
-    }
-
     /// Returns the name that PostgreSQL's messages have for it.
     pub fn name(&self) -> String {
-        let base = match (self.base, &self.labels) {
-            (_, Some(definition)) => enums::name(definition),
-            (pg::VARCHAR, _) => "character varying",
-            (BPCHAR, _) => "character",
-            (pg::CHAR, _) => "\"char\"",
-            (
-                pg::BOOL
-                | pg::INT2
-                | pg::INT4
-                | pg::INT8
-                | pg::FLOAT4
-                | pg::FLOAT8
-                | pg::TIME
-                | pg::TIMESTAMP
-                | pg::TIMESTAMPTZ,
-                _,
-            ) => values::types::pg_name(&arrow_type(self.base)),
-            (other, _) => SIGNATURES.name(other),
-        };
+        let base = self.labels.as_deref().map_or_else(|| pg::name(self.base), enums::name);
         if self.is_array() && !self.is_vector() { format!("{base}[]") } else { base.to_owned() }
     }
 }

@@ -1,0 +1,126 @@
+//! A type as an Arrow field, and back.
+//!
+//! The keys of `pg_type` hold what clients are told, which depends on the dialect. The key here holds
+//! the rest. Invariant: a field of the dialect `postgresql` gives back the base, the form, the
+//! modifier, the labels and the detail of every type that is no record.
+
+use datafusion::arrow::datatypes::Field;
+use model::Dialect;
+
+use super::{Detail, NUMERIC_FORM, Reach, SqlType, TypeModifier, UNKNOWN, innermost, is_vector};
+use crate::enums;
+use crate::export::element_of;
+use crate::pg_type::{self as pg, ArrayOids, pg_metadata, type_oid};
+
+/// The key that holds the base, the modifier and the detail.
+const EXACT: &str = "pg.exact";
+
+impl SqlType {
+    /// Returns the type of a field.
+    pub fn of_field(field: &Field) -> Self {
+        let told = Self::as_told(field);
+        field.metadata().get(EXACT).and_then(|note| told.with_note(note)).unwrap_or(told)
+    }
+
+    /// Returns the type of a table's column, which has the digits of its form.
+    pub fn of_column(field: &Field, dialect: Dialect) -> Self {
+        // Released versions take an array of UUIDs or documents for one of texts.
+        if dialect == Dialect::Cnosdb && field.data_type().is_nested() {
+            return Self::as_told(field);
+        }
+        let mut ty = Self::of_field(field);
+        if ty.modifier == TypeModifier::None {
+            ty.modifier = ty.implied_modifier();
+        }
+        ty
+    }
+
+    /// Returns a field of this type. That of the dialect `cnosdb` has only what its clients are told.
+    pub fn field(&self, name: &str, dialect: Dialect) -> Field {
+        let (mut field, oid) = (Field::new(name, self.form.clone(), true), self.oid());
+        let is_exact = dialect == Dialect::Postgresql;
+        let is_told = is_exact || self.reach != Reach::Nowhere || self.base == pg::TID;
+        if let Some(definition) = self.labels.as_deref() {
+            field.set_metadata(enums::metadata(definition.to_owned()));
+        } else if is_told
+            && ![UNKNOWN, type_oid(&field)].contains(&oid)
+            && pg::is_held_in(oid, &self.form)
+        {
+            field.set_metadata(pg_metadata(oid));
+        }
+        if is_exact { self.noted(field) } else { field }
+    }
+
+    /// Returns the OIDs of an array whose form does not tell the type of its elements.
+    pub fn array_oids(&self) -> Option<ArrayOids> {
+        pg::is_array_of(&self.form, self.base).then(|| ArrayOids::of_element(self.base))?
+    }
+
+    /// Returns the field of a table's column, which [`Self::of_column`] reads in either dialect.
+    pub(crate) fn column_field(mut self, name: &str) -> Field {
+        if self.modifier == self.implied_modifier() {
+            self.modifier = TypeModifier::None;
+        }
+        self.reach = if self.is_array() { Reach::Nowhere } else { Reach::Stored };
+        self.noted(self.field(name, Dialect::Cnosdb))
+    }
+
+    fn implied_modifier(&self) -> TypeModifier {
+        match innermost(&self.form) {
+            form if form.is_decimal() && *form != NUMERIC_FORM => TypeModifier::of_form(form),
+            _ => TypeModifier::None,
+        }
+    }
+
+    fn as_told(field: &Field) -> Self {
+        let plain = Self::of_form(field.data_type().clone());
+        if let Some(definition) = enums::definition_of(field) {
+            return Self { form: plain.form, ..Self::of_enum(definition) };
+        }
+        if !field.metadata().contains_key(pg::PG_TYPE) {
+            return plain;
+        }
+        let oid = type_oid(field);
+        let base = element_of(oid).filter(|_| !is_vector(oid)).unwrap_or(oid);
+        let detail = if base == pg::PG_LSN { Detail::LogPosition } else { Detail::None };
+        if base == plain.base {
+            plain
+        } else {
+            Self { base, reach: Reach::Stored, detail, ..plain }
+        }
+    }
+
+    fn noted(&self, mut field: Field) -> Field {
+        let is_plain = self.modifier == TypeModifier::None && self.array_oids().is_none();
+        let detail = match self.detail {
+            Detail::None if is_plain => return field,
+            Detail::None => String::new(),
+            Detail::Width(width) => width.to_string(),
+            Detail::FromZero => "zero".to_owned(),
+            Detail::LogPosition => "lsn".to_owned(),
+        };
+        let note = format!("{} {} {detail}", self.base, self.modifier.number());
+        field.metadata_mut().insert(EXACT.to_owned(), note);
+        match self.detail {
+            // Its values get their blanks by this length when they are sent.
+            Detail::Width(width) if !self.is_array() => {
+                pg::with_modifier(field, TypeModifier::Length(width.cast_signed()))
+            }
+            _ => field,
+        }
+    }
+
+    fn with_note(&self, note: &str) -> Option<Self> {
+        let mut parts = note.split(' ');
+        let base = parts.next()?.parse().ok()?;
+        let modifier = TypeModifier::of_number(base, parts.next()?.parse().ok()?);
+        let detail = match parts.next()? {
+            "zero" => Detail::FromZero,
+            "lsn" => Detail::LogPosition,
+            width => width.parse().map_or(Detail::None, Detail::Width),
+        };
+        // A cast keeps the metadata of what it casts.
+        let holds = base == self.base || pg::is_array_of(&self.form, base);
+        holds.then(|| Self { base, modifier, detail, ..self.clone() })
+    }
+}
