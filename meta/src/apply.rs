@@ -8,6 +8,7 @@ mod comments;
 mod databases;
 mod enums;
 pub(crate) mod expiry;
+mod integer_times;
 pub(crate) mod jobs;
 mod nodes;
 pub(crate) mod ownership;
@@ -85,6 +86,7 @@ pub(crate) fn apply(catalog: &Catalog, command: Command) -> Result<(Vec<Change>,
     }
     let mut changes = Changes { counters: catalog.counters, list: Vec::new() };
     let reply = dispatch(catalog, command, &mut changes)?;
+    integer_times::check(catalog, &changes.list)?;
     if changes.counters != catalog.counters {
         changes.put(Entity::Counters(changes.counters));
     }

@@ -588,6 +588,11 @@ impl Catalog {
         self.relations(database).filter(|table| table.is_series())
     }
 
+    /// Returns those whose times are instants, which InfluxDB's languages and PromQL can read.
+    pub fn measurements(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<Table>> {
+        self.tables(database).filter(|table| !table.has_integer_time())
+    }
+
     /// Returns the tables of all kinds and the sequences of a database, by name.
     pub fn relations(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<Table>> {
         self.relations_and_copies(database).filter(|table| !table.is_copy())

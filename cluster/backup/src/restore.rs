@@ -230,6 +230,7 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
     let mut indexes = definitions.flat_map(|table| &table.indexes);
     let needs = [
         (Formats::KEY_RULES, indexes.any(|index| index.key_rules.is_some())),
+        (Formats::INTEGER_TIMES, excerpt.tables.iter().any(|one| one.has_integer_time())),
         (Formats::OWNERSHIP, excerpt.schedules.iter().any(|one| one.progress.is_paused)),
         (Formats::SOURCES, kinds.clone().any(|kind| !kind.is_timed())),
         (

@@ -20,7 +20,11 @@ pub const DEFAULT_CHUNK_NS: i64 = 7 * DAY_NS;
 /// The option by which a new row replaces the one with its key.
 pub const UPSERT: &str = "upsert";
 
-/// A hypertable.
+/// The option that names the function whose result is the present of an integer time.
+pub const INTEGER_NOW: &str = "integer_now_func";
+
+/// A hypertable. An integer time is stored as so many nanoseconds, and its chunks and its
+/// retention count in that unit. It needs version 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hypertable {
     /// Its columns, constraints and indexes. It has no rows in their spaces.
@@ -37,7 +41,7 @@ pub struct Hypertable {
     pub chunk_ns: i64,
     /// The interval after which its retention policy drops a chunk.
     pub drop_after: Option<String>,
-    /// Its other options, kept for dumps. Only `orderby` and [`UPSERT`] have an effect.
+    /// Its other options, kept for dumps. Only `orderby`, [`UPSERT`] and [`INTEGER_NOW`] have an effect.
     pub options: BTreeMap<String, String>,
 }
 
@@ -97,6 +101,21 @@ impl Hypertable {
             declared,
             exact_type: Some(column.column_type.clone()),
             default,
+        }
+    }
+
+    /// Returns whether its time is a number, which says nothing of a row's age.
+    pub fn has_integer_time(&self) -> bool {
+        self.column(self.time).is_some_and(|time| time.column_type.is_integer())
+    }
+
+    /// Returns the length of a chunk that TimescaleDB chooses for the type of its time.
+    pub fn default_chunk(&self) -> i64 {
+        match self.column(self.time).map(|time| &time.column_type) {
+            Some(ColumnType::I16) => 10_000,
+            Some(ColumnType::I32) => 100_000,
+            Some(ColumnType::I64) => 1_000_000,
+            _ => DEFAULT_CHUNK_NS,
         }
     }
 

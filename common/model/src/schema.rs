@@ -281,6 +281,11 @@ impl TableSchema {
         time.map_or("time", |column| &column.name)
     }
 
+    /// Returns whether it is a hypertable whose time is a number, and no instant.
+    pub fn has_integer_time(&self) -> bool {
+        self.hypertable().is_some_and(Hypertable::has_integer_time)
+    }
+
     /// Returns its definition if it is an ordinary table.
     pub fn ordinary(&self) -> Option<&OrdinaryTable> {
         match self.relation.as_deref()? {

@@ -89,6 +89,8 @@ impl Formats {
     /// The first version with checks and retention of series tables, and triggers and generated
     /// columns of hypertables.
     pub const TABLE_RULES: u32 = 6;
+    /// The first version in which the time of a hypertable may be an integer.
+    pub const INTEGER_TIMES: u32 = 6;
     /// The first version with jobs.
     pub const JOBS: u32 = 6;
     /// The first version in which all failures between nodes have their reasons.

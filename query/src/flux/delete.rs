@@ -44,7 +44,12 @@ pub fn delete<'a>(
             session.database().meta().refresh().await;
             let (database, catalog) = (buckets::holder(session, bucket).await?, session.catalog());
             let is_chosen = |name: &str| names.iter().all(|term| term.passes(name));
-            let chosen = catalog.tables(database.id).filter(|table| is_chosen(&table.name));
+            for table in names.iter().filter_map(|term| catalog.table(database.id, &term.value)) {
+                if is_chosen(&table.name) {
+                    values::declared::check_instants(table, "InfluxDB's API")?;
+                }
+            }
+            let chosen = catalog.measurements(database.id).filter(|table| is_chosen(&table.name));
             let tables: Vec<_> = chosen.map(|schema| Table::new(&database, schema)).collect();
             if tables.is_empty() {
                 session.check(Need::Write(Object::database(database.id)))?;

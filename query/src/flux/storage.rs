@@ -139,8 +139,10 @@ async fn readable(
     names: Option<&[String]>,
 ) -> Result<Vec<StoredTable>> {
     let database = buckets::holder(session, bucket).await?;
-    let check =
-        |table: &TableSchema| session.check(Need::Read(Object::table(database.id, table.id)));
+    let check = |table: &TableSchema| {
+        session.check(Need::Read(Object::table(database.id, table.id)))?;
+        values::declared::check_instants(table, "Flux")
+    };
     let find = || -> Result<Vec<Arc<TableSchema>>> {
         let catalog = session.catalog();
         let Some(names) = names else {

@@ -83,10 +83,11 @@ pub(super) fn find(
             let schemas: Vec<_> = if is_named {
                 catalog.table(database.id, &source.name).into_iter().collect()
             } else {
-                let all = catalog.tables(database.id);
+                let all = catalog.measurements(database.id);
                 all.filter(|table| sources.is_empty() || source.matches(&table.name)).collect()
             };
             for schema in schemas {
+                values::declared::check_instants(schema, "InfluxQL")?;
                 let tables = found.entry(schema.name.clone()).or_default();
                 if tables.iter().all(|table| table.schema.id != schema.id) {
                     tables.push(Table { is_named, ..Table::new(&database, schema) });

@@ -55,8 +55,8 @@ pub(super) async fn hold(
     let (session, table) = (&run.session, run.source.table.as_deref().unwrap_or_default());
     let target = Target::find(session, &session.database_name(), table).await?;
     let maker = RowMaker { target: &target, options };
-    let time =
-        target.table.is_series().then(|| target.index_of(target.table.time_name())).flatten();
+    let has_instants = target.table.is_series() && !target.table.has_integer_time();
+    let time = has_instants.then(|| target.index_of(target.table.time_name())).flatten();
     let (mut text, mut columns) = (CopyText::default(), Vec::new());
     for message in messages {
         for object in maker.objects(&message.payload)? {

@@ -48,6 +48,11 @@ impl Restore {
     ) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
             job.check_upgraded().await?;
+            if old.has_integer_time()
+                && !job.cluster.enable_formats(meta::Formats::INTEGER_TIMES).await
+            {
+                return Err(Error::NotUpgraded);
+            }
             let buckets = backup.contents.catalog.buckets.iter();
             let buckets = buckets.filter(|one| {
                 one.database == old.database && one.holds_tables() != old.is_series()

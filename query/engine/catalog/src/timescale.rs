@@ -17,7 +17,7 @@ use execution::table::{BoundValues, TskvTable};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{Catalog, Schedule, ScheduleKind};
-use model::hypertable::Hypertable;
+use model::hypertable::{Hypertable, INTEGER_NOW};
 use model::schema::{TIME_ZONE, time_type};
 use model::time::DAY_NS;
 use model::{ColumnKind, TableSchema};
@@ -144,7 +144,7 @@ pub async fn chunks(
 fn chunk(number: i64, length: i64) -> Chunk {
     Chunk {
         start_ns: number.saturating_mul(length),
-        end_ns: (number + 1).saturating_mul(length),
+        end_ns: number.saturating_add(1).saturating_mul(length),
         number,
     }
 }
@@ -202,17 +202,12 @@ impl TimescaleSchema {
                 ]]
             }
             "dimensions" => {
-                let length = interval(hypertable.chunk_ns);
-                vec![vec![
-                    1_i64.into(),
-                    time,
-                    time_type,
-                    "Time".into(),
-                    length,
-                    null(),
-                    null(),
-                    null(),
-                ]]
+                let (length, now) = (hypertable.chunk_ns, hypertable.options.get(INTEGER_NOW));
+                let steps = match table.has_integer_time() {
+                    true => [null(), length.into(), ScalarValue::Utf8(now.cloned()), null()],
+                    false => [interval(length), null(), null(), null()],
+                };
+                vec![[[1_i64.into(), time, time_type, "Time".into()], steps].concat()]
             }
             "chunks" => {
                 let row = |chunk: Chunk| {
@@ -222,12 +217,12 @@ impl TimescaleSchema {
                         time.clone(),
                         time_type.clone(),
                     ];
-                    let range = [timestamp(Some(chunk.start_ns)), timestamp(Some(chunk.end_ns))];
-                    names
-                        .into_iter()
-                        .chain(range)
-                        .chain([null(), null(), true.into(), null()])
-                        .collect()
+                    let Chunk { start_ns: start, end_ns: end, .. } = chunk;
+                    let range = match table.has_integer_time() {
+                        true => [null(), null(), start.into(), end.into()],
+                        false => [timestamp(Some(start)), timestamp(Some(end)), null(), null()],
+                    };
+                    names.into_iter().chain(range).chain([true.into(), null()]).collect()
                 };
                 chunks(&self.0.database, database, table).await?.into_iter().map(row).collect()
             }
@@ -304,6 +299,7 @@ fn job_row(view: &str, table: &TableSchema, drop_after: &str, schedule: &Schedul
             next,
         ];
     }
+    let drop_after = drop_after.parse::<i64>().map_or(drop_after.into(), serde_json::Value::from);
     let config = serde_json::json!({ "drop_after": drop_after, "hypertable_id": table.id.0 });
     let names = [format!("Retention Policy [{id}]").into(), interval(schedule.definition.every_ns)];
     let rest =

@@ -61,9 +61,10 @@ impl Scope {
         let mut all = Vec::new();
         for table in self.candidates(database, matchers) {
             let metrics = metrics_of(table, matchers);
-            if metrics.is_empty() {
+            if metrics.is_empty() || (table.has_integer_time() && !is_named) {
                 continue;
             }
+            values::declared::check_instants(table, "PromQL")?;
             match check(&self.catalog, self.identity, Need::Read(Object::table(database, table.id)))
             {
                 Ok(()) => all.extend(Selected::new(table, metrics, matchers)),

@@ -10,12 +10,13 @@ use datafusion::common::ScalarValue;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{Command, Formats, ScheduleKind, TenantChange};
+use model::hypertable::INTEGER_NOW;
 use model::{TableSchema, sqlstate};
 use runtime::access::{Need, Object};
 use session::state::notice::Notice;
 use session::state::prepared::Prepared;
 use session::timescale::arguments::{Arguments, query_of};
-use session::timescale::chunks::{Selection, schedule_retention};
+use session::timescale::chunks::{Selection, integer_now, schedule_retention};
 use session::timescale::results::{Answer, Row, over_rows};
 use session::write::first_row::has_rows;
 use session::{Session, planning};
@@ -155,11 +156,12 @@ async fn rows_of(session: &Arc<Session>, call: &Call, arguments: &Arguments) -> 
             return Ok(names.into_iter().map(|name| vec![name.into()]).collect());
         }
         Function::SetChunkInterval => {
-            let chunk_ns = Some(chunk_length(arguments.required("chunk_time_interval")?)?);
-            set_options(session, arguments, HypertableOptions { chunk_ns, ..Default::default() })
-                .await?;
+            let chunk_interval = Some(arguments.required("chunk_time_interval")?.to_owned());
+            let options = HypertableOptions { chunk_interval, ..Default::default() };
+            set_options(session, arguments, options).await?;
             "".into()
         }
+        Function::SetIntegerNow => set_integer_now(session, arguments).await.map(|()| "".into())?,
         Function::AddRetention => add_retention(session, arguments).await?.into(),
         Function::RemoveRetention => {
             remove_retention(session, arguments).await.map(|()| "".into())?
@@ -195,8 +197,9 @@ async fn create_hypertable(
     arguments: &Arguments,
 ) -> Result<Row> {
     let (name, time) = (&arguments.name()?, arguments.required("time_column_name")?);
-    let chunk_ns = arguments.text("chunk_time_interval").map(chunk_length).transpose()?;
-    let options = HypertableOptions { time: Some(time.to_owned()), chunk_ns, ..Default::default() };
+    let chunk_interval = arguments.text("chunk_time_interval").map(str::to_owned);
+    let options =
+        HypertableOptions { time: Some(time.to_owned()), chunk_interval, ..Default::default() };
     let ddl = &Ddl::MakeHypertable { name: name.clone(), options };
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {
@@ -257,6 +260,25 @@ fn hypertable(session: &Session, arguments: &Arguments) -> Result<Arc<TableSchem
 
 fn has_retention(table: &TableSchema) -> bool {
     table.hypertable().is_some_and(|table| table.drop_after.is_some())
+}
+
+async fn set_integer_now(session: &Arc<Session>, arguments: &Arguments) -> Result<()> {
+    let table = hypertable(session, arguments)?;
+    let is_set = table.hypertable().is_some_and(|table| table.options.contains_key(INTEGER_NOW));
+    if is_set && !arguments.is_set("replace_if_exists") {
+        let message = format!("hypertable \"{}\" has an integer_now function", table.name);
+        return Err(
+            Error::new(sqlstate::DUPLICATE_OBJECT, message).hint("add replace_if_exists => true")
+        );
+    }
+    let mut name = sql::parser::timescale::table_name(arguments.required(INTEGER_NOW)?)?;
+    if session.routines_named(&name).first().is_some_and(|(of, _)| of.id != table.database) {
+        let error = Error::unsupported("an integer_now function in another schema than its table");
+        return Err(error.hint("create the function beside the table"));
+    }
+    integer_now(session, &name).await?;
+    let others = vec![(INTEGER_NOW.to_owned(), name.pop())];
+    set_options(session, arguments, HypertableOptions { others, ..Default::default() }).await
 }
 
 /// Returns the id of the job, or -1 if the table has a policy already.

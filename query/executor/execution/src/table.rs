@@ -636,7 +636,7 @@ impl ReadTable {
         op: Operator,
         literal: &ScalarValue,
     ) -> Option<PushedFilter> {
-        if let Some(times) = window_bounds::times(compared, self.table.time_name(), op, literal) {
+        if let Some(times) = window_bounds::times(compared, &self.table, op, literal) {
             return Some(PushedFilter {
                 times: Some(times),
                 is_loose: true,
@@ -654,6 +654,9 @@ impl ReadTable {
             (ColumnKind::Time, None) => {
                 let times = Some(range(op, stored_time(shown, literal)?)?);
                 Some(PushedFilter { times, ..PushedFilter::default() })
+            }
+            (ColumnKind::Time, Some(DataType::Int64)) if shown.is_integer() => {
+                self.push_comparison(compared, op, literal)
             }
             (ColumnKind::Tag, None) if op == Operator::Eq => Some(PushedFilter::term(
                 column.id,
@@ -708,6 +711,9 @@ fn stored_time(column: &DataType, literal: &ScalarValue) -> Option<i64> {
             at.filter(|_| own.is_some() == zone.is_some())
         }
         (DataType::Date32, ScalarValue::Date32(days)) => i64::from((*days)?).checked_mul(DAY_NS),
+        _ if column.is_integer() && literal.data_type().is_integer() => {
+            literal.cast_to(&DataType::Int64).ok()?.try_into().ok()
+        }
         _ => None,
     }
 }

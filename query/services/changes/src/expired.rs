@@ -26,7 +26,7 @@ pub(crate) fn expired_times(
 /// Returns the times that a retention policy may have reached before the catalog had a ledger.
 pub(crate) fn unrecorded_times(catalog: &Catalog, table: &Table, now_ns: i64) -> Option<TimeRange> {
     let ledger = &catalog.database_by_id(table.schema.database)?.expired;
-    let end = retained_from(&table.schema, now_ns)?;
+    let end = retained_from(&table.schema, now_ns).filter(|_| !table.schema.has_integer_time())?;
     ledger.dropped(table.schema.id).is_empty().then(|| before(end))
 }
 

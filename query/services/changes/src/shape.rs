@@ -90,6 +90,10 @@ impl TableShape {
         self.columns.iter().find(|column| column.kind == ColumnKind::Time)
     }
 
+    pub(crate) fn has_integer_time(&self) -> bool {
+        self.time().is_some_and(|time| time.column_type().is_integer())
+    }
+
     /// Adds a column of text to the key.
     pub(crate) fn add_tag(&mut self, name: &str) {
         let has_tags = self.kind == TableKind::Hypertable

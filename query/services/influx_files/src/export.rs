@@ -149,6 +149,9 @@ fn sections(session: &Session, of: &LinesOf, has_headers: bool) -> Result<(Strin
         let own = section(database.retention.own_name(), false, &database);
         sections.extend((sections.is_empty() || !own.tables.is_empty()).then_some(own));
     }
+    for table in sections.iter().flat_map(|section| &section.tables) {
+        values::declared::check_instants(table, "line protocol")?;
+    }
     sections.sort_by_key(|section| !section.is_default);
     for Section { database, tables, .. } in &sections {
         for table in tables {

@@ -108,8 +108,10 @@ fn readable(
     source: &Measurement,
 ) -> Result<Vec<Arc<TableSchema>>> {
     let catalog = session.catalog();
-    let check =
-        |table: &TableSchema| session.check(Need::Read(Object::table(database.id, table.id)));
+    let check = |table: &TableSchema| {
+        session.check(Need::Read(Object::table(database.id, table.id)))?;
+        values::declared::check_instants(table, "InfluxQL")
+    };
     if source.pattern.is_none() {
         let table = catalog.table(database.id, &source.name);
         return table.into_iter().map(|table| check(table).map(|()| Arc::clone(table))).collect();

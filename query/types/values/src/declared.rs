@@ -6,7 +6,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use model::{Column, DeclaredType, TableSchema};
 
 use crate::column_types;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::pg_type::{UUID, pg_metadata};
 use crate::sql_type::SqlType;
 
@@ -37,6 +37,18 @@ pub fn field(column: &Column) -> Field {
         Some(DeclaredType::Date) => stored.with_data_type(DataType::Date32),
         Some(DeclaredType::Uuid) => stored.with_metadata(pg_metadata(UUID)),
     }
+}
+
+/// Checks a table for a feature that takes its times for instants.
+///
+/// # Errors
+/// 0A000 if they are integers.
+pub fn check_instants(table: &TableSchema, feature: &str) -> Result<()> {
+    if table.has_integer_time() {
+        let what = format!("{feature} for table \"{}\", whose time is an integer,", table.name);
+        return Err(Error::unsupported(what).hint("use SQL, or a timestamp as the time"));
+    }
+    Ok(())
 }
 
 /// Returns a UUID as PostgreSQL writes it.

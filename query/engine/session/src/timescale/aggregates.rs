@@ -12,7 +12,7 @@ use datafusion::execution::SendableRecordBatchStream;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{AlterTable, Catalog, Command, View};
-use model::hypertable::Hypertable;
+use model::hypertable::{Hypertable, INTEGER_NOW};
 use model::ordinary::{OrdinaryColumn, OrdinaryTable, Relation};
 use model::{ColumnId, ColumnKind, TableSchema};
 use runtime::access::{Need, Object};
@@ -111,7 +111,7 @@ fn name_of(catalog: &Catalog, table: &TableSchema) -> Option<[String; 2]> {
 }
 
 /// Returns the one time of a result, as a time column stores it.
-async fn time_in(rows: SendableRecordBatchStream) -> Result<Option<i64>> {
+pub(super) async fn time_in(rows: SendableRecordBatchStream) -> Result<Option<i64>> {
     let rows: Vec<_> = rows.try_collect().await?;
     let row = rows.iter().find(|rows| rows.num_rows() > 0);
     let row = row.ok_or_else(|| Error::internal("a time was computed"))?;
@@ -119,15 +119,16 @@ async fn time_in(rows: SendableRecordBatchStream) -> Result<Option<i64>> {
         day @ ScalarValue::Date32(_) => {
             day.cast_to(&DataType::Timestamp(TimeUnit::Nanosecond, None))?
         }
+        number if number.data_type().is_integer() => number.cast_to(&DataType::Int64)?,
         time => time,
     };
     match time {
-        ScalarValue::TimestampNanosecond(time, _) => Ok(time),
+        ScalarValue::TimestampNanosecond(time, _) | ScalarValue::Int64(time) => Ok(time),
         _ => Err(Error::internal("a window begins at a time")),
     }
 }
 
-/// Writes a value of a time column so that SQL reads it in any zone, and later ones sort after it.
+/// Writes a value of a time column so that SQL reads it in any zone, and later instants sort after it.
 fn written(time: &ScalarValue) -> Result<String> {
     const FORMAT: &str = "%Y-%m-%d %H:%M:%S%.6f";
     match time {
@@ -135,7 +136,7 @@ fn written(time: &ScalarValue) -> Result<String> {
             let wall = chrono::DateTime::from_timestamp_nanos(*ns).format(FORMAT);
             Ok(format!("{wall}{}", if zone.is_some() { "+00" } else { "" }))
         }
-        day @ ScalarValue::Date32(Some(_)) => Ok(day.to_string()),
+        ScalarValue::Date32(Some(_)) | ScalarValue::Int64(Some(_)) => Ok(time.to_string()),
         _ => Err(Error::internal("a window begins at a time")),
     }
 }
@@ -200,7 +201,7 @@ impl Aggregate {
     pub(super) async fn store_until(&self, session: &Arc<Session>, end: i64) -> Result<()> {
         let history = self.history(session).await?;
         let (from, until) = (stored_until(&history), written(&bound_of(&history, end))?);
-        if from.is_some_and(|from| *from >= *until) {
+        if from.is_some_and(|from| from.parse().map_or(*from >= *until, |from: i64| from >= end)) {
             return Ok(());
         }
         let name = |relation: &str| Fragment::dotted([self.database.name.as_str(), relation]);
@@ -260,6 +261,8 @@ impl Aggregate {
         let mut table = Hypertable::new(table, id(self.window.column));
         table.options.insert(View::STORED_UNTIL.to_owned(), String::new());
         table.chunk_ns = self.table.hypertable().map_or(table.chunk_ns, |own| own.chunk_ns);
+        let now = self.table.hypertable().and_then(|own| own.options.get(INTEGER_NOW));
+        table.options.extend(now.map(|function| (INTEGER_NOW.to_owned(), function.clone())));
         let id = session.reserve_ids(1).await?;
         let (database, name) = (self.database.id, self.view.history_name());
         let relation = Box::new(Relation::Hypertable(table));

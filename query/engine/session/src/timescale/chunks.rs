@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use catalog::timescale::{Chunk, RETENTION, chunks};
-use datafusion::arrow::array::AsArray;
-use datafusion::arrow::datatypes::TimestampNanosecondType;
-use futures::TryStreamExt;
 use meta::{ScheduleDefinition, ScheduleKind};
+use model::hypertable::INTEGER_NOW;
 use model::ordinary::ColumnType;
+use model::routine::Volatility;
 use model::time::{DAY_NS, HOUR_NS};
 use model::{DatabaseId, TableSchema, sqlstate};
 use runtime::access::{Need, Object};
@@ -17,6 +16,7 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
+use crate::timescale::aggregates::time_in;
 use crate::timescale::arguments::Arguments;
 
 /// How often the retention policies of a database are applied.
@@ -52,7 +52,16 @@ impl Selection {
         table: Arc<TableSchema>,
         age: &str,
     ) -> Result<Self> {
-        Ok(Self { is_of_policy: true, ..Self::of(session, table, [Some(age), None]).await? })
+        let function = table.hypertable().and_then(|table| table.options.get(INTEGER_NOW));
+        let bound = match function {
+            Some(function) => {
+                let now =
+                    integer_now(session, &[session.database_name(), function.clone()]).await?;
+                now.saturating_sub(integer_bound(age)?).to_string()
+            }
+            None => age.to_owned(),
+        };
+        Ok(Self { is_of_policy: true, ..Self::of(session, table, [Some(&bound), None]).await? })
     }
 
     /// Returns their table.
@@ -71,9 +80,11 @@ impl Selection {
             time.ok_or_else(|| not_hypertable(&table.name))?.column_type == ColumnType::TimestampTz;
         let mut times = [None, None];
         for (time, bound) in times.iter_mut().zip(bounds) {
-            if let Some(bound) = bound {
-                *time = Some(time_of(session, bound, has_zone).await?);
-            }
+            *time = match bound {
+                Some(bound) if table.has_integer_time() => Some(integer_bound(bound)?),
+                Some(bound) => Some(time_of(session, bound, has_zone).await?),
+                None => None,
+            };
         }
         let database = session.catalog().database_by_id(table.database).cloned();
         let database = database.ok_or_else(|| Error::internal("a table has its database"))?;
@@ -106,9 +117,43 @@ impl Selection {
 
 /// Returns the time before which the retention policy of a hypertable may drop rows.
 pub fn retained_from(table: &TableSchema, now_ns: i64) -> Option<i64> {
+    if table.has_integer_time() {
+        // Only its function knows the present.
+        return table.hypertable()?.drop_after.as_ref().map(|_| i64::MAX);
+    }
     let (months, days, ns) = values::interval::parse(table.hypertable()?.drop_after.as_deref()?)?;
     let days = i64::from(months) * MONTH_DAYS_MIN + i64::from(days);
     Some(now_ns.saturating_sub(days.saturating_mul(DAY_NS).saturating_add(ns)))
+}
+
+/// Calls the function that tells the present of an integer time.
+///
+/// # Errors
+/// 22023 unless it is a user's function without arguments that is not volatile and gives an integer.
+pub async fn integer_now(session: &Arc<Session>, name: &[String]) -> Result<i64> {
+    let invalid = || {
+        let message = format!("invalid integer_now function \"{}\"", name.join("."));
+        Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint(
+            "it must exist, be STABLE, take no arguments, and return an integer that is not NULL",
+        )
+    };
+    let found = session.routines_named(name).into_iter().find(|(_, one)| one.arguments.is_empty());
+    found
+        .filter(|(_, one)| one.volatility != Volatility::Volatile && !one.returns_set)
+        .ok_or_else(invalid)?;
+    let call = Fragment::dotted(name).clause("SELECT {0}()").statement()?;
+    let now = async {
+        let rows = planning::query(session, &call, &[]).await?;
+        if rows.schema().field(0).data_type().is_integer() { time_in(rows).await } else { Ok(None) }
+    };
+    session.serving_calls(Box::pin(now)).await?.ok_or_else(invalid)
+}
+
+fn integer_bound(text: &str) -> Result<i64> {
+    text.trim().parse().map_err(|_| {
+        let message = format!("\"{text}\" is no bound for an integer time");
+        Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint("give an integer")
+    })
 }
 
 /// Returns a time, or the present less an interval, as the time column stores it.
@@ -127,10 +172,7 @@ pub(super) async fn time_of(session: &Arc<Session>, bound: &str, has_zone: bool)
         (false, true) => "SELECT now() - CAST({0} AS interval)",
         (false, false) => "SELECT CAST(now() AS timestamp) - CAST({0} AS interval)",
     });
-    let row = planning::query(session, &time.statement()?, &[]).await?.try_next().await?;
-    let time = row.and_then(|row| {
-        row.column(0).as_primitive_opt::<TimestampNanosecondType>()?.iter().next()?
-    });
+    let time = time_in(planning::query(session, &time.statement()?, &[]).await?).await?;
     time.ok_or_else(|| Error::internal("a bound is a time"))
 }
 

@@ -79,8 +79,8 @@ impl ChunkDrop {
             .map(|chunk| chunk.end_ns)
             .max(end_of_own_rows(session, table).map(next_start));
         let Some(end) = end else { return Ok(None) };
-        let end =
-            chosen.older_than.map_or(end, |time| start_of(time).min(end.max(start_of(now_ns))));
+        let latest = if table.has_integer_time() { end } else { end.max(start_of(now_ns)) };
+        let end = chosen.older_than.map_or(end, |time| start_of(time).min(latest));
         let min = chosen.newer_than.map_or(first, |time| first.max(next_start(time)));
         let times = TimeRange { min, max: end.saturating_sub(1) };
         let names = chunks.iter().map(|chunk| chunk.full_name(table)).collect();
@@ -222,9 +222,13 @@ async fn end_of_windows(
         let error = Error::unsupported("newer_than for a table with a materialized view");
         return Err(error.hint("DELETE removes rows from both"));
     };
-    let has_zone =
-        matches!(time_value(&chosen.table, 0), ScalarValue::TimestampNanosecond(_, Some(_)));
-    let asked = end.min(time_of(session, "0 seconds", has_zone).await?);
+    let asked = match time_value(&chosen.table, 0) {
+        ScalarValue::Int64(_) => end,
+        ScalarValue::TimestampNanosecond(_, Some(_)) => {
+            end.min(time_of(session, "0 seconds", true).await?)
+        }
+        _ => end.min(time_of(session, "0 seconds", false).await?),
+    };
     for aggregate in aggregates {
         let start = Box::pin(aggregate.window_start(session, asked));
         end = end.min(aggregate.computing(session, start).await?);

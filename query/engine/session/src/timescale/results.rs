@@ -47,6 +47,7 @@ fn columns(function: Function) -> &'static [(&'static str, DataType)] {
         Function::ShowChunks
         | Function::DropChunks
         | Function::SetChunkInterval
+        | Function::SetIntegerNow
         | Function::RemoveRetention => &[("", Utf8)],
         Function::AddRetention | Function::AddNeedlessJob => &[("", Int32)],
         Function::RemoveNeedlessJob => &[("", Boolean)],

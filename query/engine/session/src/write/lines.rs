@@ -211,6 +211,7 @@ async fn store(
     if let [rows] = chosen
         && let Some(table) = hypertable(session, database, rows)
     {
+        values::declared::check_instants(&table, "a write with timestamps")?;
         let (rows, mut load) = (batch::by_name(rows, table.time_name())?, session.load(table)?);
         load.add_by_name(&rows, &[])?;
         return Box::pin(super::ordinary::load::store(session, &load)).await.map(drop);

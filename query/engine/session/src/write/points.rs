@@ -250,6 +250,8 @@ pub fn time_value(table: &TableSchema, ns: i64) -> ScalarValue {
     let time = table.columns.iter().find(|column| column.kind == ColumnKind::Time);
     match time.and_then(|time| time.exact_type.as_ref()) {
         Some(ColumnType::Date) => ScalarValue::Date32(i32::try_from(ns.div_euclid(DAY_NS)).ok()),
+        // A bound may lie beyond the range of a narrower type.
+        Some(number) if number.is_integer() => ns.into(),
         Some(ColumnType::Timestamp) => ScalarValue::TimestampNanosecond(Some(ns), None),
         _ => ScalarValue::TimestampNanosecond(Some(ns), Some(TIME_ZONE.into())),
     }

@@ -9,7 +9,7 @@ use cluster::Fill;
 use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use meta::{Command, Formats};
-use model::hypertable::Hypertable;
+use model::hypertable::{Hypertable, INTEGER_NOW};
 use model::ordinary::{ColumnDefault, OrdinaryColumn, Relation};
 use model::{ColumnId, TableSchema};
 use ordinary_tables::write::hypertable::{keys_query, violations_of};
@@ -40,6 +40,9 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     let Step { old, new, rows, commands } = step;
     let Some(mut new) = new else { return session.submit_all(commands).await };
     require_formats(session, Formats::HYPERTABLES, "a hypertable").await?;
+    if new.has_integer_time() {
+        check_integer_time(session, old.as_deref(), &new).await?;
+    }
     let age = |table: &TableSchema| table.hypertable()?.drop_after.clone();
     if age(&new).is_some() && age(&new) != old.as_deref().and_then(age) {
         aggregates_of(session, &new)?;
@@ -172,6 +175,19 @@ async fn replace(
     Box::pin(replacement::replace(session, Rewrite { old, new, using })).await?;
     tell_layout(session, new);
     Ok(())
+}
+
+async fn check_integer_time(
+    session: &Session,
+    old: Option<&TableSchema>,
+    new: &TableSchema,
+) -> Result<()> {
+    let function = |table: &TableSchema| table.hypertable()?.options.get(INTEGER_NOW).cloned();
+    // The schedule of retention calls it with the privileges of its own user.
+    if function(new) != old.and_then(function) {
+        session.check(Need::Govern)?;
+    }
+    require_formats(session, Formats::INTEGER_TIMES, "an integer as the time").await
 }
 
 /// Tells which columns name the series of a hypertable.

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use session::Session;
 use session::state::notice::Notice;
 use session::write::expired::ReadingExpired;
+use values::declared::check_instants;
 use values::error::{Error, Result};
 
 use super::source::Source;
@@ -85,7 +86,7 @@ pub(super) async fn update(
 ) -> Result<u64> {
     let (url, cluster) = (directory.url().to_owned(), session.database().cluster());
     let mut run = directory.begin().await.map_err(lake_error)?;
-    let mark = match table.is_series() {
+    let mark = match table.is_series() && !table.has_integer_time() {
         true => Some(cluster.mark(table.database, table.id).await.map_err(storage_error)?),
         false => None,
     };
@@ -109,6 +110,7 @@ pub(super) async fn update(
     }
     progress.keeps_expired = options.keep_expired.unwrap_or(progress.keeps_expired);
     if progress.keeps_expired {
+        check_instants(table, "keep_expired")?;
         check_kept_ttl(&source.database, 0)?;
     }
     let _expired = progress.keeps_expired.then(|| ReadingExpired::begin(session));
@@ -253,7 +255,8 @@ impl<'a> Update<'a> {
             None => None,
         };
         let now = Some((position, self.source.table.version));
-        if self.progress.ordinary != now {
+        // An integer time has no days, and its rows are not in that replica set.
+        if self.progress.ordinary != now || self.source.table.has_integer_time() {
             // A series table of this name may have left kept days, which the rows of these days do not change.
             if self.progress.keeps_expired {
                 self.replace(&BTreeSet::new(), Vec::new());

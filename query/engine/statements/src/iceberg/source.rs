@@ -144,7 +144,7 @@ impl<'a> Source<'a> {
 
     async fn write(&self, run: &Run, mut rows: SendableRecordBatchStream) -> Result<Vec<DataFile>> {
         let time = self.columns.iter().position(|column| column.name == self.table.time_name());
-        let time = time.filter(|_| self.table.is_series());
+        let time = time.filter(|_| self.table.is_series() && !self.table.has_integer_time());
         let mut writer = DayWriter::new(run, time.and_then(|at| self.columns[at].id));
         while let Some(batch) = rows.try_next().await? {
             let mut columns = batch.columns().to_vec();

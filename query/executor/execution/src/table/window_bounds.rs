@@ -1,10 +1,11 @@
 //! The times that a comparison of a window's start leaves, as in a filter on the time column of a materialized view.
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator};
 use expressions::rules::timestamps::TIMEZONE;
-use model::TimeRange;
 use model::time::DAY_NS;
+use model::{TableSchema, TimeRange};
 
 /// No zone is so far from UTC, and none has moved its clocks by more.
 const ZONE_NS: i64 = 2 * DAY_NS;
@@ -12,12 +13,20 @@ const ZONE_NS: i64 = 2 * DAY_NS;
 /// Returns a range with all times for which `window op literal` may hold; `None` if `window` is no window of the time.
 pub(super) fn times(
     window: &Expr,
-    time: &str,
+    table: &TableSchema,
     op: Operator,
     literal: &ScalarValue,
 ) -> Option<TimeRange> {
-    let ScalarValue::TimestampNanosecond(Some(start), _) = literal else { return None };
-    let (before, after) = distance(window, time).filter(|_| !matches!(window, Expr::Column(_)))?;
+    let (start, (before, after)) = match literal {
+        _ if matches!(window, Expr::Column(_)) => return None,
+        ScalarValue::TimestampNanosecond(Some(start), _) => {
+            (start, distance(window, table.time_name())?)
+        }
+        ScalarValue::Int64(Some(start)) if table.has_integer_time() => {
+            (start, (0, width(window, table.time_name())? - 1))
+        }
+        _ => return None,
+    };
     let (min, max) = (start.saturating_sub(before), start.saturating_add(after));
     match op {
         Operator::Eq => Some(TimeRange { min, max }),
@@ -25,6 +34,19 @@ pub(super) fn times(
         Operator::Lt | Operator::LtEq => Some(TimeRange { min: i64::MIN, max }),
         _ => None,
     }
+}
+
+/// Returns the width of a `time_bucket` of an integer time.
+fn width(window: &Expr, time: &str) -> Option<i64> {
+    let Expr::ScalarFunction(call) = window else { return None };
+    let [Expr::Literal(ScalarValue::Int64(width), _), within, ..] = call.args.as_slice() else {
+        return None;
+    };
+    let column = match within {
+        Expr::Cast(cast) if *cast.field.data_type() == DataType::Int64 => cast.expr.try_as_col()?,
+        other => other.try_as_col()?,
+    };
+    width.filter(|width| *width > 0 && call.name() == "time_bucket" && column.name == time)
 }
 
 /// Returns how far the time of a row can be before and after the value of an expression of it.

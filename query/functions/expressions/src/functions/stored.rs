@@ -84,6 +84,9 @@ pub fn to_stored(values: &ArrayRef, stored: &DataType) -> Result<ArrayRef> {
             let times = values.as_primitive::<TimestampNanosecondType>();
             Arc::new(times.clone().with_timezone(TIME_ZONE))
         }
+        (given, DataType::Timestamp(..)) if given.is_integer() => {
+            from_stored(&checked_cast(values, &DataType::Int64)?, stored)?
+        }
         // At most 18 digits.
         (DataType::Decimal128(..), DataType::Int64) => Arc::new(
             values.as_primitive::<Decimal128Type>().unary::<_, Int64Type>(|scaled| scaled as i64),

@@ -2,17 +2,17 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use model::hypertable::UPSERT;
+use model::hypertable::{INTEGER_NOW, UPSERT};
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use values::error::Error;
 
 use crate::dialect::DIALECT;
 use crate::parser::{Parsed, name, object_name};
 use crate::statement::ordinary::HypertableOptions;
-use crate::statement::timescale::chunk_length;
 
 /// Options that are kept as they are written. Storage compresses all rows, and keeps them in the order of time.
-const KEPT: [&str; 12] = [
+const KEPT: [&str; 13] = [
+    INTEGER_NOW,
     meta::View::STORED_UNTIL,
     "associated_schema",
     "associated_table_prefix",
@@ -64,7 +64,7 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<Option<Hypertabl
             }
             ("partition_column", Some(column)) if verb == Verb::With => options.time = Some(column),
             ("chunk_interval" | "chunk_time_interval", Some(length)) => {
-                options.chunk_ns = Some(chunk_length(&length)?);
+                options.chunk_interval = Some(length);
             }
             ("segmentby" | "segment_by" | "compress_segmentby", columns) => {
                 options.segment_by = Some(columns.as_deref().map(column_list).transpose()?);

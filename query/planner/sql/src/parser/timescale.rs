@@ -14,7 +14,7 @@ use crate::statement::timescale::{Call, CallResult, Function, Timescale};
 const JOB: &str = "if_not_exists schedule_interval initial_start timezone";
 
 /// Each function with the names of its arguments, in their order.
-const FUNCTIONS: [(&str, Function, &[&str]); 18] = [
+const FUNCTIONS: [(&str, Function, &[&str]); 19] = [
     (
         "create_hypertable",
         Function::CreateHypertable,
@@ -33,6 +33,11 @@ const FUNCTIONS: [(&str, Function, &[&str]); 18] = [
         "set_partitioning_interval",
         Function::SetChunkInterval,
         &["relation chunk_time_interval dimension_name"],
+    ),
+    (
+        "set_integer_now_func",
+        Function::SetIntegerNow,
+        &["relation integer_now_func replace_if_exists"],
     ),
     ("show_chunks", Function::ShowChunks, &["relation older_than newer_than"]),
     ("drop_chunks", Function::DropChunks, &["relation older_than newer_than verbose"]),

@@ -282,8 +282,8 @@ pub struct HypertableOptions {
     pub time: Option<String>,
     /// Whether no statement has asked for the new hypertable.
     pub is_implied: bool,
-    /// The length of a chunk.
-    pub chunk_ns: Option<i64>,
+    /// The length of a chunk as it is written. The type of the time decides what a number means.
+    pub chunk_interval: Option<String>,
     /// The columns of `segmentby`, or `Some(None)` to reset it.
     pub segment_by: Option<Option<Vec<String>>>,
     /// The interval of the retention policy, or `Some(None)` to remove it.

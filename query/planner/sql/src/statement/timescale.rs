@@ -55,6 +55,8 @@ pub enum Function {
     CreateByRange,
     /// Sets the length of chunks.
     SetChunkInterval,
+    /// Names the function that tells the present of an integer time.
+    SetIntegerNow,
     /// Lists chunks.
     ShowChunks,
     /// Deletes the rows of chunks.

@@ -1,6 +1,6 @@
 //! Makes hypertables, changes their settings, and checks what their definitions may contain.
 
-use model::hypertable::{Hypertable, UPSERT};
+use model::hypertable::{Hypertable, INTEGER_NOW, UPSERT};
 use model::ordinary::{
     ColumnDefault, ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable, Relation,
 };
@@ -8,6 +8,7 @@ use model::{ColumnId, ColumnKind, DeclaredType, TableId, TableSchema, ValueType,
 use sql::statement::ordinary::{
     Constraint, HypertableOptions, NewColumn, NewTable, ObjectKind, Rule,
 };
+use sql::statement::timescale::chunk_length;
 use values::error::{Error, Result};
 
 use super::draft::{Draft, Table};
@@ -52,10 +53,12 @@ impl Draft<'_> {
         let known = self.get(id)?.hypertable().cloned();
         let known = known.unwrap_or_else(|| Hypertable::new(Default::default(), time));
         let (definition, is_implied) = (table.definition, options.is_implied);
-        self.define(
-            id,
-            Relation::Hypertable(Hypertable { definition, time, is_implied, ..known }),
-        )?;
+        let had_integer_time = known.has_integer_time();
+        let mut hypertable = Hypertable { definition, time, is_implied, ..known };
+        if hypertable.has_integer_time() != had_integer_time {
+            hypertable.chunk_ns = hypertable.default_chunk();
+        }
+        self.define(id, Relation::Hypertable(hypertable))?;
         self.set_options(id, options)
     }
 
@@ -63,14 +66,18 @@ impl Draft<'_> {
         let table = self.table(id)?;
         let mut hypertable =
             self.get(id)?.hypertable().cloned().ok_or_else(|| not_hypertable(&table.name))?;
-        hypertable.chunk_ns = options.chunk_ns.unwrap_or(hypertable.chunk_ns);
+        let is_integer = hypertable.has_integer_time();
+        if let Some(text) = &options.chunk_interval {
+            hypertable.chunk_ns =
+                if is_integer { integer_span(text)? } else { chunk_length(text)? };
+        }
         if let Some(names) = &options.segment_by {
             let id_of = |name: &String| Ok(table.column(name)?.1.id);
             let ids = names.as_ref().map(|names| names.iter().map(id_of).collect::<Result<_>>());
             hypertable.segment_by = ids.transpose()?;
         }
         if let Some(age) = &options.drop_after {
-            age.as_deref().map(check_age).transpose()?;
+            age.as_deref().filter(|_| !is_integer).map(check_age).transpose()?;
             hypertable.drop_after.clone_from(age);
         }
         for (name, value) in &options.others {
@@ -79,8 +86,11 @@ impl Draft<'_> {
                 None => hypertable.options.remove(name),
             };
         }
-        let names =
-            options.others.iter().map(|(name, _)| name.as_str()).filter(|name| *name != UPSERT);
+        let names = options
+            .others
+            .iter()
+            .map(|(name, _)| name.as_str())
+            .filter(|name| ![UPSERT, INTEGER_NOW].contains(name));
         let (orders, names): (Vec<_>, Vec<_>) = names.partition(|name| name.ends_with("orderby"));
         if let Some(name) = orders.first() {
             self.notice(format!(
@@ -120,6 +130,7 @@ impl Draft<'_> {
         segment_by.for_each(|ids| ids.retain(|id| table.definition.position(*id).is_some()));
         // A layout that was kept for the sake of a materialized view stays until keys or segments change.
         let old = self.scope.catalog.table_by_id(id).and_then(|old| old.hypertable());
+        check_integer_time(&table.name, &hypertable, old)?;
         let best = hypertable.best_layout();
         if old.is_none_or(|old| old.best_layout() != best) || !hypertable.allows(&hypertable.layout)
         {
@@ -142,6 +153,31 @@ impl Draft<'_> {
 pub fn not_hypertable(table: &str) -> Error {
     Error::new(sqlstate::WRONG_OBJECT_TYPE, format!("table \"{table}\" is not a hypertable"))
         .hint("convert it with create_hypertable")
+}
+
+/// Reads the length of a chunk, or an age, in the unit of an integer time.
+fn integer_span(text: &str) -> Result<i64> {
+    text.trim().parse().ok().filter(|span| *span > 0).ok_or_else(|| {
+        let message = format!("invalid interval \"{text}\" for an integer time");
+        Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint("give a positive integer")
+    })
+}
+
+/// Checks that the chunks and the retention of a hypertable are in the unit of its time.
+fn check_integer_time(name: &str, new: &Hypertable, old: Option<&Hypertable>) -> Result<()> {
+    let is_integer = new.has_integer_time();
+    if old.is_some_and(|old| old.time == new.time && old.has_integer_time() != is_integer) {
+        let what = format!("changing the time of \"{name}\" to or from an integer");
+        return Err(Error::unsupported(what).hint("copy the rows into a new hypertable"));
+    }
+    let (fault, hint) = match (is_integer, new.options.contains_key(INTEGER_NOW), &new.drop_after) {
+        (true, true, Some(age)) => return integer_span(age).map(drop),
+        (true, false, Some(_)) => ("is not set", "retention needs it: call set_integer_now_func"),
+        (false, true, _) => ("has no use", "only an integer time needs one"),
+        _ => return Ok(()),
+    };
+    let message = format!("the integer_now function of \"{name}\" {fault}");
+    Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint(hint))
 }
 
 fn check_age(text: &str) -> Result<()> {
@@ -225,9 +261,9 @@ fn check_definition(table: &Table, hypertable: &Hypertable) -> Result<()> {
             table.name
         )));
     };
-    if !is_time(time) {
+    if !is_time(time) && !time.column_type.is_integer() {
         let what = format!("the time column \"{}\" of type {}", time.name, time.column_type.sql());
-        return Err(Error::unsupported(what).hint("use timestamptz, timestamp or date"));
+        return Err(Error::unsupported(what).hint("use timestamptz, timestamp, date or an integer"));
     }
     let definition = &hypertable.definition;
     if !definition.triggers.is_empty()

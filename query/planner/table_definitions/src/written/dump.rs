@@ -75,10 +75,14 @@ pub fn statements_of_table(catalog: &Catalog, id: TableId, table: &OrdinaryTable
 
 /// Returns the options of CREATE TABLE that make a hypertable again.
 pub fn hypertable_options(table: &Hypertable) -> Vec<(String, String)> {
+    let length = match table.has_integer_time() {
+        true => table.chunk_ns.to_string(),
+        false => format!("{} microseconds", table.chunk_ns / 1_000),
+    };
     let mut options = vec![
         ("hypertable", "true".to_owned()),
         ("partition_column", table.names(&[table.time]).concat()),
-        ("chunk_interval", format!("{} microseconds", table.chunk_ns / 1_000)),
+        ("chunk_interval", length),
     ];
     options.extend(table.segment_by.as_ref().map(|ids| {
         let names: Vec<String> = table.names(ids).into_iter().map(quoting::name).collect();

@@ -263,7 +263,9 @@ impl<'a> Destination<'a> {
         let Some(time) = self.sent.time().and_then(|time| self.here.column(&time.name)) else {
             return Vec::new();
         };
+        let is_integer = self.sent.has_integer_time();
         let grain_ns = match time.exact_type {
+            _ if is_integer => 1,
             None => 1,
             Some(ColumnType::Date) => DAY_NS,
             Some(_) => MICROSECOND_NS,
@@ -272,6 +274,12 @@ impl<'a> Destination<'a> {
             [("{0} >= {1}", times.min.saturating_add(grain_ns - 1)), ("{0} <= {1}", times.max)];
         let is_set = [times.min > i64::MIN, times.max < i64::MAX];
         let bound = |(template, ns): (&'static str, i64)| {
+            if is_integer {
+                return Fragment::fill(
+                    template,
+                    &[&Fragment::name(&time.name), &Fragment::integer(ns)],
+                );
+            }
             let rounded = timestamp_ns_to_datetime(ns.saturating_sub(ns.rem_euclid(grain_ns)))
                 .unwrap_or_default();
             Fragment::fill(

@@ -26,16 +26,7 @@ pub(super) async fn prepare(
         .iter()
         .filter(|column| here.as_ref().is_none_or(|it| it.column(&column.name).is_none()))
         .collect();
-    let refusal = |message: String| Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
-    if let Some(here) = here.filter(|here| !keeps_rows_apart(here, sent)) {
-        let message = format!(
-            "table \"{}\" has {} here, and {} at the sender",
-            sent.name,
-            key_in_words(&here),
-            key_in_words(sent)
-        );
-        return Err(refusal(message).hint("give it the sender's key, or rename it"));
-    }
+    here.map_or(Ok(()), |here| check_key(&here, sent))?;
     let Some(first) = missing.first() else { return Ok(()) };
     if database.options.strict_write {
         let message =
@@ -85,6 +76,24 @@ pub(super) async fn prepare(
             run(session, Fragment::fill("ALTER TABLE {0} {1}", &[&name, &actions])).await.map(drop)
         }
     }
+}
+
+fn refusal(message: String) -> Error {
+    Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}
+
+fn check_key(here: &TableShape, sent: &TableShape) -> Result<()> {
+    let difference = if !keeps_rows_apart(here, sent) {
+        format!("{} here, and {} at the sender", key_in_words(here), key_in_words(sent))
+    } else if here.time().and(sent.time()).is_some()
+        && here.has_integer_time() != sent.has_integer_time()
+    {
+        "an integer as its time on only one side".to_owned()
+    } else {
+        return Ok(());
+    };
+    let message = format!("table \"{}\" has {difference}", sent.name);
+    Err(refusal(message).hint("give it the sender's key, or rename it"))
 }
 
 /// Returns whether rows replace each other here exactly if they do at the sender.

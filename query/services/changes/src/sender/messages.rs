@@ -126,17 +126,18 @@ impl Messages {
                     None => line.extend(["\"", &escaped(text, &['"', '\\']), "\""]),
                 }
             }
-            if key.starts_with('#')
+            if shape.has_integer_time()
+                || key.starts_with('#')
                 || key.contains('\n')
                 || names.iter().any(|name| name.contains('\n'))
             {
                 let mut message = BytesMut::new();
                 Texts::of(&rows.slice(row, 1))?.put_json(0, &mut message)?;
-                self.reject(
-                    &shape.name,
-                    "line protocol cannot express a name or a tag of the row",
-                    message.freeze(),
-                );
+                let reason = match shape.has_integer_time() {
+                    true => "line protocol cannot express an integer time",
+                    false => "line protocol cannot express a name or a tag of the row",
+                };
+                self.reject(&shape.name, reason, message.freeze());
             } else if line.len() > key.len() {
                 self.push(
                     &shape.name,
