@@ -256,6 +256,11 @@ fn the_catalog_spells_sql_as_postgresql_does() {
     python("catalog_texts.py", &[binary("cnosdb").display().to_string()]);
 }
 
+#[test]
+fn types_pass_queries_and_new_tables_as_in_postgresql() {
+    python("type_routes.py", &[binary("cnosdb").display().to_string()]);
+}
+
 /// Runs a part of `cargo xtask clients`.
 fn matrix(names: &str) {
     let server = binary("cnosdb").display().to_string();

@@ -65,6 +65,11 @@ fn the_functions_of_timescaledb_work_on_hypertables() {
 }
 
 #[test]
+fn an_integer_time_is_never_taken_for_an_instant() {
+    run_script("integer_times.py", &["Local", "Subscription"]);
+}
+
+#[test]
 fn continuous_aggregates_outlive_the_chunks_of_their_hypertable() {
     run_script("hypertables.py", &["Aggregates"]);
 }
