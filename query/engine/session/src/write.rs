@@ -2,8 +2,10 @@
 //!
 //! | module       | holds                                                                        |
 //! |--------------|------------------------------------------------------------------------------|
+//! | `dispatch`   | chooses how an INSERT, UPDATE or DELETE is kept apart from other writers     |
 //! | `insert`     | INSERT: literal rows without the planner, all others through it              |
-//! | `change`     | DELETE, UPDATE, TRUNCATE                                                     |
+//! | `change`     | DELETE, UPDATE and TRUNCATE of series: their locks, and tombstones           |
+//! | `series`     | the rows of the writer to changes of series; unique keys                     |
 //! | `copy`       | rows in PostgreSQL's formats, in and out                                     |
 //! | `import`     | rows of files                                                                |
 //! | `lines`      | rows that front ends decoded themselves; schemas grow as these need          |
@@ -13,18 +15,19 @@
 //! | `fill`       | what the existing rows get for a new column                                  |
 //! | `rewrite`    | rows copied into a new definition, beside writers                            |
 //! | `expired`    | hidden rows: copies take them along, and late rows show them again           |
-//! | `conflict`   | ON CONFLICT, and rows merged with those they update                          |
+//! | `conflict`   | INSERTs that must see the stored rows: their locks                           |
 //! | `grouped`    | small INSERTs that look for their keys, and commit with other sessions       |
-//! | `ordinary`   | all changes of ordinary tables: their transaction, and what they need of it  |
-//! | `hypertable` | rows of hypertables to points; unique keys                                   |
+//! | `ordinary`   | writes that need a transaction, and the session as the writer sees it        |
+//! | `hypertable` | INSERT into a hypertable with a key                                          |
 //! | `commit`     | COMMIT: locks, checks of what was read, and changes to the cluster           |
 //! | `returned`   | RETURNING: expressions over the rows that a statement changed                |
 
 pub mod change;
 pub mod commit;
-pub mod conflict;
+mod conflict;
 pub mod copy;
 pub mod defaults;
+mod dispatch;
 pub mod expired;
 pub mod fill;
 pub mod first_row;
@@ -38,3 +41,6 @@ pub mod ordinary;
 pub mod points;
 pub mod returned;
 pub mod rewrite;
+mod series;
+
+pub use dispatch::{run, table_of};

@@ -126,9 +126,10 @@ async fn merge(
     if lacks_time(&table) {
         Box::pin(decide(session, &name, &table)).await?;
     }
-    let (table, mut statement) = (defined(session, &name)?, Box::new(statement.clone()));
+    let (table, mut statement) = (merge_target(session, query)?.1, Box::new(statement.clone()));
     spell_shared_columns(&mut statement, |name| {
-        table.definition().is_some_and(|own| own.column(name).is_some())
+        table.column(name).is_some()
+            || table.definition().is_some_and(|own| own.column(name).is_some())
     })?;
     ordinary::merge(session, &table, &statement, params).await.map(ChangedRows::counted)
 }
@@ -140,13 +141,6 @@ fn merge_target(session: &Session, query: &ast::Query) -> Result<(Vec<String>, A
         None => session.user_table(&name)?.1,
     };
     Ok((name, table))
-}
-
-fn defined(session: &Session, name: &[String]) -> Result<Arc<TableSchema>> {
-    ordinary::table_named(session, name).ok_or_else(|| {
-        Error::unsupported("MERGE into a series table that is no hypertable")
-            .hint("use INSERT … ON CONFLICT, or create_hypertable")
-    })
 }
 
 /// Finds the parameters and columns of a statement: each part is described over the columns of those before it.
@@ -166,11 +160,11 @@ pub(crate) fn prepare<'a>(
                     Box::pin(prepare_statement(session, statement, &known)).await?
                 }
                 Part::Merge(statement) => {
-                    let (name, table) = merge_target(session, &query)?;
+                    let (_, table) = merge_target(session, &query)?;
                     let step = decision(&table).filter(|_| lacks_time(&table));
                     let _preview = step.map(|step| session.preview(step.commands)).transpose()?;
                     let description =
-                        describe_merge(&*defined(session, &name)?, &statement, &known)?;
+                        describe_merge(&merge_target(session, &query)?.1, &statement, &known)?;
                     describe_rows::complete(session, description).await?
                 }
             };

@@ -1,26 +1,12 @@
-//! Prepares an INSERT, UPDATE or DELETE of an ordinary table: plans the queries that `ordinary_tables::write::describe` asks for.
-
-use std::sync::Arc;
+//! Prepares an INSERT, UPDATE or DELETE: plans the queries that `ordinary_tables::write::describe` asks for.
 
 use datafusion::arrow::datatypes::DataType;
-use model::TableSchema;
-use ordinary_tables::write::{Description, describe};
-use sql::statement::Statement;
+use ordinary_tables::write::Description;
 use values::error::Result;
 
 use crate::prepare;
 use session::Session;
 use session::state::prepared::Prepared;
-
-pub(super) async fn prepare_ordinary(
-    session: &Session,
-    table: &TableSchema,
-    statement: Statement,
-    declared: &[Option<DataType>],
-) -> Result<Prepared> {
-    let prepared = complete(session, describe(table, &statement, declared)?).await?;
-    Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared })
-}
 
 /// Plans the queries of a description.
 pub(super) async fn complete(session: &Session, mut description: Description) -> Result<Prepared> {

@@ -29,7 +29,7 @@ use runtime::database::usage::Counted;
 use session::Session;
 use session::planning;
 use session::state::notice::Notice;
-use session::write::{self, change, insert};
+use session::write;
 
 /// The tag of TRUNCATE.
 const TRUNCATE: &str = "TRUNCATE TABLE";
@@ -209,15 +209,6 @@ pub(crate) async fn run(
     if let Some((name, _)) = undecided::undecided_target(session, statement) {
         return undecided::write_undecided(session, &name, statement, params).await;
     }
-    if write::ordinary::target(session, statement).is_some() {
-        let changed = write::ordinary::change(session, statement, params).await;
-        // The table may have become a hypertable while the statement waited.
-        if !changed.as_ref().is_err_and(|error| error.names_unknown())
-            || write::ordinary::target(session, statement).is_some()
-        {
-            return Ok(output::changed(output::tag_of(statement), changed?));
-        }
-    }
     run_by_kind(session, statement, params).await
 }
 
@@ -231,18 +222,13 @@ async fn run_by_kind(
             session.check(Need::See)?;
             Ok(Output::Rows(planning::answer(session, statement, params).await?))
         }
-        Statement::Insert(insert) => {
-            Ok(output::changed("INSERT", insert::insert(session, insert, params).await?))
-        }
+        Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => Ok(output::changed(
+            output::tag_of(statement),
+            write::run(session, statement, params).await?,
+        )),
         Statement::Copy(copy) => copy::copy(session, copy, params).await,
         Statement::CopyInto(copy) => Box::pin(copy_into::copy_into(session, copy)).await,
         Statement::Definition(definition) => ddl::define(session, definition).await,
-        Statement::Delete(_) => {
-            Ok(output::changed("DELETE", change::change(session, statement, params).await?))
-        }
-        Statement::Update(_) => {
-            Ok(output::changed("UPDATE", change::change(session, statement, params).await?))
-        }
         Statement::Compound(query) => crate::compound::run(session, query, params).await,
         Statement::Truncate(truncate) => {
             Box::pin(truncate_tables(session, truncate)).await.and(Ok(Output::Done(TRUNCATE)))

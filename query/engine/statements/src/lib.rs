@@ -50,7 +50,6 @@ pub mod prepare;
 pub mod prepared;
 pub mod promql;
 pub mod received;
-mod returning;
 pub mod roles;
 pub mod running;
 mod schedules;

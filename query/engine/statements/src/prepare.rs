@@ -8,6 +8,8 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use model::TableSchema;
+use ordinary_tables::write::describe;
 use sql::parameters::{Place, cast_selected, declared_by_place, places, with_types};
 use sql::statement::Statement;
 use sql::statement::backups::Promotion;
@@ -16,8 +18,7 @@ use values::types::NUMERIC;
 
 use crate::backups;
 use crate::ddl::{api_tokens, undecided};
-use crate::describe_rows;
-use crate::returning;
+use crate::describe_rows::complete;
 use crate::supervision::Preparation;
 use crate::transaction;
 use crate::{copy_into, explain, show};
@@ -26,7 +27,7 @@ use session::Session;
 use session::planning::{integers, plan_cache};
 use session::state::prepared::Prepared;
 use session::write::insert::parameter_columns;
-use session::write::{self, change, insert};
+use session::write::{self, insert};
 
 /// Parses a statement and finds out its parameters and columns. `declared` are the types the
 /// client gave, by parameter, and `oids` their OIDs.
@@ -96,10 +97,6 @@ pub(crate) async fn prepare_statement(
         return Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared });
     }
     let _preview = undecided::preview_decision(session, &statement)?;
-    if let Some(table) = write::ordinary::target(session, &statement) {
-        return Box::pin(describe_rows::prepare_ordinary(session, &table, statement, declared))
-            .await;
-    }
     match statement {
         Statement::Query(query) => {
             let places = query_places(&query);
@@ -118,26 +115,15 @@ pub(crate) async fn prepare_statement(
             let statement = Some(Arc::new(Statement::Query(Box::new(query))));
             Ok(Prepared { statement, source: None, parameters, columns: Some(columns), casts })
         }
-        Statement::Insert(insert) => {
-            let parameters = insert_parameters(session, &insert, declared).await?;
-            let statement = Statement::Insert(insert);
-            let (parameters, columns) =
-                returning::with_returned(session, &statement, parameters, declared).await?;
-            let statement = Some(Arc::new(statement));
-            Ok(Prepared { statement, parameters, columns, ..Prepared::default() })
-        }
-        Statement::Delete(_) | Statement::Update(_) => {
-            let mut parameters = Vec::new();
-            if let Some(read) = change::reading(session, &statement)? {
-                let declared = declared_by_place(&query_places(&read), declared);
-                let declared = &session.with_numerics(&read, declared).await;
-                let read = with_types(read, declared);
-                parameters = session.describe(&read, declared).await?.parameters;
-            }
-            let (parameters, columns) =
-                returning::with_returned(session, &statement, parameters, declared).await?;
-            let statement = Some(Arc::new(statement));
-            Ok(Prepared { statement, parameters, columns, ..Prepared::default() })
+        Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
+            let table = write::table_of(session, &statement)?;
+            let prepared = match &statement {
+                Statement::Insert(insert) if table.is_plain_series() => {
+                    Box::pin(prepare_series_insert(session, &table, insert, declared)).await?
+                }
+                _ => Box::pin(complete(session, describe(&table, &statement, declared)?)).await?,
+            };
+            Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared })
         }
         Statement::Compound(query) => crate::compound::prepare(session, query, declared).await,
         Statement::Timescale(statement) => {
@@ -148,6 +134,29 @@ pub(crate) async fn prepare_statement(
             Ok(Prepared { statement: Some(Arc::new(other)), columns, ..Prepared::default() })
         }
     }
+}
+
+/// The rows of a series table go straight to its columns. The writer has the other clauses.
+async fn prepare_series_insert(
+    session: &Session,
+    table: &TableSchema,
+    insert: &ast::Insert,
+    declared: &[Option<DataType>],
+) -> Result<Prepared> {
+    let mut parameters = insert_parameters(session, insert, declared).await?;
+    if insert.on.is_none() && insert.returning.is_none() {
+        return Ok(Prepared { parameters, ..Prepared::default() });
+    }
+    let clauses = Statement::Insert(Box::new(ast::Insert { source: None, ..insert.clone() }));
+    let found = complete(session, describe(table, &clauses, declared)?).await?;
+    parameters.resize(parameters.len().max(found.parameters.len()), DataType::Utf8);
+    for (known, found) in parameters.iter_mut().zip(found.parameters) {
+        // A text is also what a parameter without a place is.
+        if *known == DataType::Utf8 {
+            *known = found;
+        }
+    }
+    Ok(Prepared { parameters, columns: found.columns, ..Prepared::default() })
 }
 
 async fn insert_parameters(

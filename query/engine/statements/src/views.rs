@@ -34,7 +34,6 @@ use crate::prepare;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
-use session::write::{insert, ordinary};
 
 fn exists(name: &str) -> Error {
     Error::new("42P07", format!("relation \"{name}\" already exists"))
@@ -134,10 +133,7 @@ pub(crate) async fn run_insert(session: &Arc<Session>, statement: &Statement) ->
             Output::Affected(_, count) => count,
             _ => return Err(Error::internal("an INSERT tells its count")),
         },
-        Statement::Insert(rows) if ordinary::target(session, statement).is_none() => {
-            insert::insert(session, rows, &[]).await?.count
-        }
-        _ => ordinary::change(session, statement, &[]).await?.count,
+        _ => session::write::run(session, statement, &[]).await?.count,
     };
     Ok(Output::Affected("SELECT", count))
 }

@@ -107,13 +107,29 @@ pub fn index_prefixes(
 /// # Errors
 /// 54000 for values that are too long.
 pub fn key_bytes(values: &[ArrayRef]) -> Result<LargeBinaryArray> {
+    keys_within(values, INDEX_KEY_BYTES_MAX, false)
+}
+
+/// Does [`key_bytes`] for the keys of series, which have no index entries and so no limit.
+///
+/// # Errors
+/// A type that no key can have.
+pub fn series_keys(values: &[ArrayRef], nulls_are_equal: bool) -> Result<LargeBinaryArray> {
+    keys_within(values, usize::MAX, nulls_are_equal)
+}
+
+fn keys_within(
+    values: &[ArrayRef],
+    bytes_max: usize,
+    nulls_are_equal: bool,
+) -> Result<LargeBinaryArray> {
     let values = values.iter().map(widened).collect::<Result<Vec<_>>>()?;
     let count = values.first().map_or(0, |column| column.len());
     let (mut keys, mut bytes) = (LargeBinaryBuilder::with_capacity(count, 0), Vec::new());
     for row in 0..count {
         bytes.clear();
-        let has_null = put_row(&values, row, INDEX_KEY_BYTES_MAX, &mut bytes)?;
-        keys.append_option((!has_null).then_some(&bytes));
+        let has_null = put_row(&values, row, bytes_max, &mut bytes)?;
+        keys.append_option((nulls_are_equal || !has_null).then_some(&bytes));
     }
     Ok(keys.finish())
 }

@@ -429,11 +429,7 @@ impl TableProvider for OrdinaryRows {
 }
 
 /// Returns decoded columns as rows whose times are in the zone of a schema.
-pub(crate) fn in_schema(
-    schema: &SchemaRef,
-    columns: &[ArrayRef],
-    count: usize,
-) -> Result<RecordBatch> {
+pub fn in_schema(schema: &SchemaRef, columns: &[ArrayRef], count: usize) -> Result<RecordBatch> {
     let columns =
         columns.iter().zip(schema.fields()).map(|(column, field)| match field.data_type() {
             own if own == column.data_type() => Ok(Arc::clone(column)),

@@ -1,11 +1,14 @@
-//! Everything that changes rows of ordinary tables.
+//! The writer: the rows that a statement gives a table of any kind, with its defaults, triggers
+//! and constraints. They go into the ordered map, or into a [`SeriesStore`].
 //!
 //! | module       | holds                                                                  |
 //! |--------------|------------------------------------------------------------------------|
+//! | `table`      | the one definition of a table, whatever its kind                       |
 //! | `assign`     | values of any type to the type of a column                             |
 //! | `given`      | what a statement gives a column: literals, parameters, defaults        |
 //! | `compiled`   | the expressions of a definition, ready to be evaluated                 |
 //! | `writer`     | rows and index entries; NOT NULL, CHECK and UNIQUE                     |
+//! | `series`     | the same for rows of series, which have no ids                         |
 //! | `references` | foreign keys and their actions                                         |
 //! | `postponed`  | deferred foreign keys, SET CONSTRAINTS                                 |
 //! | `triggers`   | when row triggers run, and for which rows                              |
@@ -18,7 +21,7 @@
 //! | `returning`  | RETURNING                                                              |
 //! | `describe`   | the parameters and columns of these statements                         |
 //! | `copy`       | COPY FROM; `binary` has its binary values                              |
-//! | `hypertable` | rows of hypertables, and the foreign keys that they have               |
+//! | `hypertable` | the foreign keys of hypertables, and copies into them                  |
 //! | `redefine`   | the rows' side of a change of definition                               |
 //!
 //! Invariant: a statement reads all that its queries give before it writes. After an error the caller undoes its writes.
@@ -41,7 +44,9 @@ mod postponed;
 mod redefine;
 mod references;
 mod returning;
+pub mod series;
 mod statement_triggers;
+mod table;
 mod triggers;
 mod unfinished;
 mod violations;
@@ -63,28 +68,32 @@ use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::Catalog;
-use model::ordinary::OrdinaryTable;
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
-use model::{ColumnId, DatabaseId, TableId, TableSchema};
-use sql::fragment::Fragment;
+use model::{DatabaseId, TableId, TableSchema};
 use sql::statement::Statement;
-use values::error::{Error, Result, nearest};
+use values::error::{Error, Result};
 
 use crate::changes::Changes;
 use crate::temporary::TemporaryRows;
+pub use assign::series::{in_column, series_cast};
 pub use assign::{Clock, texts};
+pub use change::series::Matching;
 pub use change::with_parameter_types;
 pub use compiled::{Compiled, Styles};
+pub use conflict::ConflictAction;
 pub use copy::{CopiedRows, Load, ObjectRows};
 pub use describe::{Description, describe, describe_merge};
+pub use insert::{insert_rows, propose};
 pub use merge::merge;
 pub use postponed::{Postponed, PostponedPosition, check_postponed, set_constraints};
 pub use redefine::redefine;
+use series::SeriesStore;
 pub use statement_triggers::Announced;
+use table::Table;
+pub use table::TableDefinition;
 pub use triggers::Firing;
 pub use unfinished::Unfinished;
-use values::column_types;
 
 /// Rows are converted and written in parts of so many, between which a statement can be cancelled.
 const PART_ROWS: usize = 8_192;
@@ -139,29 +148,12 @@ pub trait Host: Send + Sync {
         styles: Styles,
     ) -> BoxFuture<'_, Result<(SessionState, LogicalPlan)>>;
 
-    /// Stores whole rows of a hypertable, unless one has the key of another. `insert` may say otherwise
-    /// by ON CONFLICT, and has RETURNING.
-    fn append<'a>(
-        &'a self,
-        table: &'a TableSchema,
-        rows: RecordBatch,
-        insert: Option<(&'a ast::Insert, &'a [ScalarValue])>,
-    ) -> BoxFuture<'a, Result<Outcome>>;
-
-    /// Runs an UPDATE or DELETE of a hypertable.
+    /// Runs the UPDATE or DELETE that a foreign key of a hypertable asks for.
     fn change_series<'a>(
         &'a self,
         statement: &'a Statement,
         params: &'a [ScalarValue],
     ) -> BoxFuture<'a, Result<()>>;
-
-    /// Runs one that joins the table with some rows, whose name `statement` is given. Returns its count.
-    fn change_series_by<'a>(
-        &'a self,
-        rows: RecordBatch,
-        statement: &'a (dyn Fn(&Fragment) -> Fragment + Sync),
-        params: &'a [ScalarValue],
-    ) -> BoxFuture<'a, Result<u64>>;
 
     /// Makes a table of rows. Returns its name, and what keeps it.
     ///
@@ -171,6 +163,9 @@ pub trait Host: Send + Sync {
 
     /// Returns whether expressions call a volatile function that may read a table, and have no subquery.
     fn calls_reader_of(&self, table: &TableSchema, expressions: &[&ast::Expr]) -> bool;
+
+    /// Returns whether the functions of some triggers may read or change their table.
+    fn triggers_may_read(&self, table: &TableSchema, functions: &[String]) -> bool;
 
     /// Takes the next numbers of a sequence.
     fn numbers<'a>(
@@ -218,6 +213,7 @@ pub trait Host: Send + Sync {
 /// What one run of a statement writes with.
 pub struct Context<'a> {
     pub host: &'a dyn Host,
+    pub series: &'a dyn SeriesStore,
     pub cluster: &'a Cluster,
     pub catalog: &'a Catalog,
     pub compiled: &'a Compiled,
@@ -236,19 +232,18 @@ pub struct Context<'a> {
 
 /// What a statement did.
 #[derive(Debug)]
-pub struct Outcome {
+pub struct ChangedRows {
     /// How many rows it changed.
     pub count: u64,
     /// What RETURNING makes of them.
     pub returned: Option<RecordBatch>,
 }
 
-/// An ordinary table or a hypertable.
-#[derive(Clone)]
-struct Table<'a> {
-    schema: &'a TableSchema,
-    definition: &'a OrdinaryTable,
-    columns: SchemaRef,
+impl ChangedRows {
+    /// Returns what a statement without RETURNING did.
+    pub fn counted(count: u64) -> Self {
+        Self { count, returned: None }
+    }
 }
 
 /// Runs an INSERT, UPDATE or DELETE of a table.
@@ -257,17 +252,17 @@ struct Table<'a> {
 /// What PostgreSQL reports; a statement can run again after the reasons `StaleRow` and `OutdatedDefinition`.
 pub fn run<'a>(
     ctx: &'a Context<'a>,
-    table: &'a TableSchema,
+    table: &'a TableDefinition<'a>,
     statement: &'a Statement,
     params: &'a [ScalarValue],
-) -> BoxFuture<'a, Result<Outcome>> {
+) -> BoxFuture<'a, Result<ChangedRows>> {
     Box::pin(async move {
-        let table = Table::of(table)?;
+        let table = table.table();
         let outcome = match statement {
             Statement::Insert(insert) => {
                 Box::pin(insert::insert(ctx, &table, insert, params)).await
             }
-            other => Box::pin(change::Change::of(&table, other)?.run(ctx, params)).await,
+            other => Box::pin(change::change(ctx, &table, other, params)).await,
         }?;
         ctx.end_statement().await.map(|()| outcome)
     })
@@ -291,7 +286,7 @@ pub fn target_name(statement: &Statement) -> Option<&ast::ObjectName> {
 }
 
 /// Returns the error of rows that changed between a statement's query and its writes. It can run again.
-fn stale() -> Error {
+pub fn stale() -> Error {
     let error = Error::new("40001", "could not serialize access due to concurrent update");
     error
         .because(model::Reason::StaleRow)
@@ -335,78 +330,6 @@ impl<'a> Context<'a> {
     }
 }
 
-impl<'a> Table<'a> {
-    fn of(schema: &'a TableSchema) -> Result<Self> {
-        let definition = schema.definition().ok_or_else(|| {
-            Error::new("42809", format!("cannot change sequence \"{}\"", schema.name))
-        })?;
-        Ok(Self { schema, definition, columns: column_types::schema(definition) })
-    }
-
-    fn name(&self) -> &'a str {
-        &self.schema.name
-    }
-
-    /// Returns the position of a column.
-    fn column(&self, name: &str) -> Result<usize> {
-        self.definition.column(name).map(|(at, _)| at).ok_or_else(|| {
-            let message =
-                format!("column \"{name}\" of relation \"{}\" does not exist", self.name());
-            let error = Error::new("42703", message);
-            if name == "time" && !self.schema.is_series() {
-                return error.hint(SERIES_HINT);
-            }
-            match nearest(name, self.definition.columns.iter().map(|column| column.name.as_str())) {
-                Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
-                None => error,
-            }
-        })
-    }
-
-    /// Returns the name of a column that is assigned to. A lenient table ignores what qualifies it.
-    fn column_name(&self, written: &ast::ObjectName) -> Result<String> {
-        let mut parts = sql::ast::parts(written)?;
-        Ok(if self.definition.is_lenient() {
-            parts.pop().unwrap_or_default()
-        } else {
-            parts.join(".")
-        })
-    }
-
-    /// Returns the positions of the columns that a list names; of all if it is empty.
-    fn listed(&self, names: &[String]) -> Result<Vec<usize>> {
-        if names.is_empty() {
-            return Ok((0..self.definition.columns.len()).collect());
-        }
-        let mut positions = Vec::with_capacity(names.len());
-        for name in names {
-            let at = self.column(name)?;
-            if positions.contains(&at) {
-                return Err(Error::new(
-                    "42701",
-                    format!("column \"{name}\" specified more than once"),
-                ));
-            }
-            positions.push(at);
-        }
-        Ok(positions)
-    }
-
-    fn position(&self, id: ColumnId) -> Result<usize> {
-        let position = self.definition.position(id);
-        position.ok_or_else(|| Error::internal("a constraint names a dropped column"))
-    }
-
-    /// Returns some columns of rows.
-    fn project(&self, rows: &RecordBatch, columns: &[ColumnId]) -> Result<Vec<ArrayRef>> {
-        columns.iter().map(|id| Ok(Arc::clone(rows.column(self.position(*id)?)))).collect()
-    }
-
-    fn batch(&self, columns: Vec<ArrayRef>, count: usize) -> Result<RecordBatch> {
-        batch_of(Arc::clone(&self.columns), columns, count)
-    }
-}
-
 /// Returns the types that parameters are cast to, as they were when the statement was prepared. A text may stand for any.
 fn parameter_types(params: &[ScalarValue]) -> Vec<Option<DataType>> {
     params
@@ -442,6 +365,9 @@ fn indices(rows: impl IntoIterator<Item = usize>) -> UInt32Array {
 
 fn take_rows(rows: &RecordBatch, which: impl IntoIterator<Item = usize>) -> Result<RecordBatch> {
     let which = indices(which);
+    if which.values().iter().copied().eq(0..rows.num_rows() as u32) {
+        return Ok(rows.clone());
+    }
     if rows.num_columns() == 0 {
         return batch_of(rows.schema(), Vec::new(), which.len());
     }

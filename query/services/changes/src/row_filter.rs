@@ -6,7 +6,7 @@ use datafusion::arrow::array::{AsArray, Int64Array, RecordBatch};
 use datafusion::arrow::datatypes::Int64Type;
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem};
 use session::Session;
-use session::write::returned::NamedRows;
+
 use sql::ast::quoted;
 use values::error::Result;
 
@@ -23,7 +23,7 @@ pub(crate) async fn passing(
     filter: &Expr,
 ) -> Result<Vec<bool>> {
     let numbers = Arc::new(Int64Array::from_iter_values(0..rows.num_rows() as i64));
-    let relation = NamedRows { name: quoted(table), rows: with_column(rows, ROW, numbers)? };
+    let relation = (quoted(table), with_column(rows, ROW, numbers)?);
     let is_true = Expr::IsTrue(Box::new(Expr::Nested(Box::new(filter.clone()))));
     let items = Vec::from([Expr::Identifier(quoted(ROW)), is_true].map(SelectItem::UnnamedExpr));
     let results = Box::pin(session.returned(vec![relation], &items, &[])).await?;

@@ -1,36 +1,30 @@
-//! DELETE, UPDATE and TRUNCATE.
+//! DELETE, UPDATE and TRUNCATE of series, where no trigger fires.
 //!
-//! A delete whose WHERE storage answers by itself becomes one tombstone. Everything else reads the
-//! rows first, by an ordinary query, and names them one by one; rows without a key have no names, and `keyless` writes
-//! all rows of their times anew.
+//! A delete whose WHERE storage answers by itself becomes one tombstone. For everything else the
+//! writer reads the rows, and the changes name them.
 //!
 //! A statement first computes its changes. Outside of a transaction it holds the change locks from before the reading
 //! until they are committed. In a transaction they are held, and COMMIT checks what was read.
 
-pub mod changed;
 mod downsampled;
-mod keyless;
 pub mod published;
-mod whole;
 
 use std::sync::Arc;
 
 use cluster::{ChangeLock, RowChange, ScanRequest, SeriesFilter, UncommittedChange};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
-use execution::coalesce::coalesce_batches;
 use execution::plan_nodes::passes_all_rows;
+use execution::plan_template::scans;
 use execution::scan::TskvScanExec;
 use execution::storage_error::LOCK_LOST;
-use expressions::walk::Walk;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use model::{DatabaseId, Points, TableSchema, TimeRange};
+use ordinary_tables::write::{Matching, TableDefinition};
 use runtime::database::row_changes::points_of;
 use sql::ast::parts;
 use sql::statement::Statement;
@@ -39,14 +33,15 @@ use values::error::{Error, Result};
 use crate::planning;
 use crate::state::Session;
 use crate::state::transaction::checks::{Check, Expected, Matched, Reading, ReadingLeaders};
-use crate::state::transaction::held::{deletes, writes};
-use crate::write::change::changed::{Assignments, Changed};
+use crate::state::transaction::held::deletes;
 use crate::write::change::downsampled::History;
+use crate::write::dispatch::name_of;
 use crate::write::hypertable::has_row_constraints;
-use crate::write::insert::{SELECTED_BYTES_MAX, SELECTED_ROWS_MAX, convert, in_column};
-use crate::write::ordinary::atomically;
+use crate::write::insert::{convert, in_column};
+use crate::write::ordinary::{Writing, atomically};
 use crate::write::points::Target;
 use crate::write::returned::ChangedRows;
+use crate::write::series::Buffer;
 use model::sqlstate;
 use runtime::access::{Need, Object};
 
@@ -60,34 +55,52 @@ pub(super) struct Computed {
     pub(super) matched: Matched,
 }
 
-/// Runs a DELETE, an UPDATE or a TRUNCATE.
+/// An UPDATE or DELETE of a table that the user may write.
+struct Change<'a> {
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+    target: Target,
+    matching: Matching,
+}
+
+/// Runs a TRUNCATE, or a DELETE or UPDATE that fires no triggers.
 pub fn change<'a>(
     session: &'a Arc<Session>,
     statement: &'a Statement,
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<ChangedRows>> {
     Box::pin(async move {
-        if let Statement::Update(update) = statement
-            && session.held().is_none()
-            && let Ok(changed) = session.update_target(update)
-            && (has_row_constraints(&changed.table)
-                || changed.assignments(update).is_ok_and(|all| all.has_time))
-        {
-            // A transaction checks constraints, and locks the times that rows move to.
-            let work = || -> BoxFuture<'a, _> { Box::pin(session.hold_change(statement, params)) };
-            return atomically(session, changed.database.id, work).await;
-        }
-        let mut attempts = 1;
+        let mut number = 1;
         loop {
-            let changed = match statement {
-                Statement::Truncate(truncate) => session.truncate(truncate).await,
-                _ if session.held().is_some() => session.hold_change(statement, params).await,
-                _ => session.change_locked(statement, params, attempts).await,
-            };
-            match changed {
-                Err(error) if session.may_retry(&error, attempts) => attempts += 1,
+            match attempt(session, statement, params, number).await {
+                Err(error) if session.may_retry(&error, number) => number += 1,
                 changed => return changed,
             }
+        }
+    })
+}
+
+/// Tries [`change`] once.
+pub(super) fn attempt<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+    number: usize,
+) -> BoxFuture<'a, Result<ChangedRows>> {
+    Box::pin(async move {
+        let hold = || -> BoxFuture<'a, _> { Box::pin(session.hold_change(statement, params)) };
+        let change = match statement {
+            Statement::Truncate(truncate) => return session.truncate(truncate).await,
+            _ if session.held().is_some() => return hold().await,
+            _ => Change::of(session, statement, params)?,
+        };
+        let is_checked =
+            matches!(statement, Statement::Update(_)) && has_row_constraints(&change.target.table);
+        // A transaction checks constraints, and locks the times that rows move to.
+        match is_checked || change.matching.moves_in_time {
+            true => atomically(session, change.target.database.id, hold).await,
+            false => change.run_locked(number).await,
         }
     })
 }
@@ -122,31 +135,28 @@ pub(super) fn compute_unlocked<'a>(
     first: Option<&'a Check>,
 ) -> BoxFuture<'a, Result<Computed>> {
     Box::pin(async move {
-        let (changed, assignments) = session.writable(statement)?;
-        if let Some(history) = History::of(session, &changed, assignments.is_none(), params).await?
-        {
-            return history.compute(session, (&changed, assignments.as_ref()), params).await;
+        let change = Change::of(session, statement, params)?;
+        let table = &change.target.table;
+        if let Some(history) = History::of(&change).await? {
+            return history.compute(&change).await;
         }
         // A tombstone would also take rows that the other parts of the statement have not seen.
         let names_rows = match first {
             Some(first) => {
                 first.shares_view && !matches!(first.expected, Expected::Matched(Matched::Count(_)))
             }
-            None => session.compound().is_some_and(|whole| whole.rereads(changed.table.id)),
+            None => session.compound().is_some_and(|whole| whole.rereads(table.id)),
         };
-        if assignments.is_none() && !changed.needs_whole_rows() && !names_rows {
-            let rows = changed.rows(&[]);
-            let count = session.count(&rows, params).await?;
-            if count > NAMED_ROWS_MAX {
-                let plan = planning::physical_plan(session, &rows, params.to_vec()).await?;
-                if let Some(tombstone) = tombstone(&plan, &changed)
-                    && !published::names_rows(session, &changed.table, &tombstone, count).await?
-                {
-                    return Ok(Computed::of_tombstone(tombstone, count));
-                }
+        if change.matching.is_plain_delete && !names_rows {
+            let count = change.count().await?;
+            if count > NAMED_ROWS_MAX
+                && let Some(tombstone) = change.tombstone(&change.plan().await?)
+                && !published::names_rows(session, table, &tombstone, count).await?
+            {
+                return Ok(Computed::of_tombstone(tombstone, count));
             }
         }
-        session.compute(&changed, assignments.as_ref(), params).await
+        change.compute().await
     })
 }
 
@@ -157,48 +167,98 @@ impl Computed {
     }
 }
 
-/// Returns the query that stands for the rows a DELETE or UPDATE reads, so that its parameters can
-/// be typed.
-pub fn reading(session: &Session, statement: &Statement) -> Result<Option<DfStatement>> {
-    let read = match statement {
-        Statement::Delete(delete) => session.delete_target(delete)?.rows(&[]),
-        Statement::Update(update) => {
-            let changed = session.update_target(update)?;
-            let assignments = changed.assignments(update)?;
-            let names: Vec<String> = assignments.all.iter().map(|(name, _)| name.clone()).collect();
-            changed.rows_with(&names, &assignments)
-        }
-        _ => return Ok(None),
-    };
-    match read {
-        Statement::Query(query) => Ok(Some(*query)),
-        _ => Ok(None),
+impl<'a> Change<'a> {
+    fn of(
+        session: &'a Arc<Session>,
+        statement: &'a Statement,
+        params: &'a [ScalarValue],
+    ) -> Result<Self> {
+        let (database, table) = session.user_table(&name_of(statement)?)?;
+        let target = Target::whole(database, table);
+        session.check(Need::Write(target.object()))?;
+        let matching = Matching::of(&TableDefinition::of(&target.table)?, statement)?;
+        Ok(Self { session, statement, params, target, matching })
     }
-}
 
-/// Returns the query that stands for RETURNING, so that its columns are known.
-pub fn returned_reading(session: &Session, statement: &Statement) -> Result<Option<Statement>> {
-    let changed = match statement {
-        Statement::Delete(delete) => session.delete_target(delete)?,
-        Statement::Update(update) => session.update_target(update)?,
-        _ => return Ok(None),
-    };
-    Ok(changed.returning.map(|items| changed.query(items.to_vec())))
+    async fn run_locked(&self, attempt: usize) -> Result<ChangedRows> {
+        let (session, table) = (self.session, &*self.target.table);
+        let _leaders = ReadingLeaders::begin(session);
+        let plan = self.plan().await?;
+        let tombstone = self.tombstone(&plan);
+        // What WHERE says of times may depend on the clock: later attempts lock them all.
+        let times = if attempt > 1 { TimeRange::ALL } else { times_read(&plan, table) };
+        let is_cold = scans(&plan).iter().any(|scan| scan.is_cold);
+        drop(plan);
+        // Cold rows are read into the cache first, so that no writer waits behind the lock for the store.
+        if is_cold {
+            let Matching { times, rows, .. } = &self.matching;
+            self.count_of(if tombstone.is_some() { times } else { rows }).await?;
+        }
+        let history = History::of(self).await?;
+        let times = history.as_ref().map_or(times, |history| history.locked_with(times));
+        let lock = session.lock((table.database, table), times).await?;
+        let Computed { changes, rows, .. } = match (history, tombstone) {
+            (Some(history), _) => history.compute(self).await?,
+            (None, Some(all)) => Box::pin(self.delete_matching(all)).await?,
+            (None, None) => self.compute().await?,
+        };
+        if !changes.iter().filter_map(points_of).all(|points| times.covers(&points.time_range())) {
+            return Err(Error::new(LOCK_LOST, "rows of other times have come to match"));
+        }
+        session.commit_statement(changes, lock).await?;
+        Ok(rows)
+    }
+
+    /// Deletes by a tombstone, unless subscribers need the rows, and they are not too many.
+    async fn delete_matching(&self, tombstone: UncommittedChange) -> Result<Computed> {
+        let count = self.count().await?;
+        if published::names_rows(self.session, &self.target.table, &tombstone, count).await? {
+            match self.compute().await {
+                Err(error) if error.sqlstate == sqlstate::PROGRAM_LIMIT_EXCEEDED => {}
+                named => return named,
+            }
+        }
+        Ok(Computed::of_tombstone(tombstone, count))
+    }
+
+    /// Has the writer read the matching rows, and returns the changes that name them.
+    async fn compute(&self) -> Result<Computed> {
+        let (store, writing) =
+            (Buffer::new(self.session, &self.target, None), Writing::of(self.session));
+        let table = TableDefinition::of(&self.target.table)?.without_triggers();
+        let ctx = writing.context_over(&store);
+        Ok(store
+            .finish(ordinary_tables::write::run(&ctx, &table, self.statement, self.params).await?))
+    }
+
+    async fn plan(&self) -> Result<Arc<dyn ExecutionPlan>> {
+        planning::physical_plan(self.session, &self.matching.times, self.params.to_vec()).await
+    }
+
+    async fn count(&self) -> Result<u64> {
+        self.count_of(&self.matching.times).await
+    }
+
+    async fn count_of(&self, query: &Statement) -> Result<u64> {
+        let (mut stream, mut rows) = (planning::query(self.session, query, self.params).await?, 0);
+        while let Some(batch) = stream.next().await {
+            rows += batch?.num_rows() as u64;
+        }
+        Ok(rows)
+    }
+
+    /// Returns the one change that deletes the rows of its plan, if there is one.
+    fn tombstone(&self, plan: &Arc<dyn ExecutionPlan>) -> Option<UncommittedChange> {
+        // A command names the values of tags, and tests none.
+        let request = storage_answers(plan)
+            .filter(|request| request.filter.tests.is_empty() && self.matching.is_plain_delete)?;
+        let (table, filter, times) = (self.target.table.id, request.filter.clone(), request.times);
+        let change = RowChange::DeleteMatching { table, filter, times };
+        Some(UncommittedChange { database: self.target.database.id, change })
+    }
 }
 
 impl Session {
-    /// Returns the table of an UPDATE or DELETE, if the user may write it, and what an UPDATE assigns.
-    fn writable<'a>(&self, statement: &'a Statement) -> Result<(Changed<'a>, Option<Assignments>)> {
-        let (changed, update) = match statement {
-            Statement::Delete(delete) => (self.delete_target(delete)?, None),
-            Statement::Update(update) => (self.update_target(update)?, Some(update)),
-            _ => return Err(Error::internal("a statement that changes no rows")),
-        };
-        self.check(Need::Write(changed.object()))?;
-        let assignments = update.map(|update| changed.assignments(update)).transpose()?;
-        Ok((changed, assignments))
-    }
-
     async fn hold_change(
         self: &Arc<Self>,
         statement: &Statement,
@@ -212,96 +272,6 @@ impl Session {
             reading.finish((statement, params), Expected::Matched(matched), changes, is_strict)?;
         rows.returned.iter().try_for_each(|rows| check.note_rows(rows))?;
         Ok(rows)
-    }
-
-    async fn change_locked(
-        self: &Arc<Self>,
-        statement: &Statement,
-        params: &[ScalarValue],
-        attempt: usize,
-    ) -> Result<ChangedRows> {
-        let _leaders = ReadingLeaders::begin(self);
-        let (changed, assignments) = self.writable(statement)?;
-        let plan = planning::physical_plan(self, &changed.rows(&[]), params.to_vec()).await?;
-        let tombstone = tombstone(&plan, &changed).filter(|_| assignments.is_none());
-        // What WHERE says of times may depend on the clock: later attempts lock them all.
-        let times = if attempt > 1 { TimeRange::ALL } else { times_read(&plan, &changed)? };
-        let is_cold = plan.exists(|node| {
-            Ok(node.downcast_ref::<TskvScanExec>().is_some_and(|scan| scan.is_cold))
-        })?;
-        drop(plan);
-        // Cold rows are read into the cache first, so that no writer waits behind the lock for the store.
-        if is_cold && tombstone.is_some() {
-            self.count(&changed.rows(&[]), params).await?;
-        } else if is_cold {
-            let mut rows = planning::query(self, &changed.rows(&changed.columns()), params).await?;
-            while rows.next().await.transpose()?.is_some() {}
-        }
-        let history = History::of(self, &changed, assignments.is_none(), params).await?;
-        let times = history.as_ref().map_or(times, |history| history.locked_with(times));
-        let lock = self.lock(changed.table(), times).await?;
-        let Computed { changes, rows, .. } = match (history, tombstone) {
-            (Some(history), _) => {
-                history.compute(self, (&changed, assignments.as_ref()), params).await?
-            }
-            (None, Some(all)) => Box::pin(self.delete_matching(&changed, all, params)).await?,
-            (None, None) => self.compute(&changed, assignments.as_ref(), params).await?,
-        };
-        if !changes.iter().filter_map(points_of).all(|points| times.covers(&points.time_range())) {
-            return Err(Error::new(LOCK_LOST, "rows of other times have come to match"));
-        }
-        self.commit_statement(changes, lock).await?;
-        Ok(rows)
-    }
-
-    /// Deletes by a tombstone, unless subscribers need the rows, and they are not too many.
-    async fn delete_matching(
-        self: &Arc<Self>,
-        changed: &Changed<'_>,
-        tombstone: UncommittedChange,
-        params: &[ScalarValue],
-    ) -> Result<Computed> {
-        let count = self.count(&changed.rows(&[]), params).await?;
-        if published::names_rows(self, &changed.table, &tombstone, count).await? {
-            match self.compute(changed, None, params).await {
-                Err(error) if error.sqlstate == sqlstate::PROGRAM_LIMIT_EXCEEDED => {}
-                named => return named,
-            }
-        }
-        Ok(Computed::of_tombstone(tombstone, count))
-    }
-
-    /// Reads the matching rows and names them in changes: updates, or deletes if nothing is assigned.
-    fn compute<'a>(
-        self: &'a Arc<Self>,
-        changed: &'a Changed<'_>,
-        assignments: Option<&'a Assignments>,
-        params: &'a [ScalarValue],
-    ) -> BoxFuture<'a, Result<Computed>> {
-        let reads_more = |all: &Assignments| all.moves() || has_row_constraints(&changed.table);
-        if changed.table.keyless
-            || changed.needs_whole_rows()
-            || assignments.is_some_and(reads_more)
-        {
-            return Box::pin(self.change_whole_rows(changed, assignments, params));
-        }
-        Box::pin(self.change_by_key(changed, assignments, params))
-    }
-
-    async fn change_by_key(
-        self: &Arc<Self>,
-        changed: &Changed<'_>,
-        assignments: Option<&Assignments>,
-        params: &[ScalarValue],
-    ) -> Result<Computed> {
-        let nothing = Assignments::default();
-        let (assigned, mut names) = (assignments.unwrap_or(&nothing), changed.key());
-        names.extend(assigned.all.iter().map(|(name, _)| name.clone()));
-        let read = changed.rows_with(&names, assigned);
-        let (count, points) = self.read(&read, &changed.target(&names)?, params).await?;
-        let changes_of = if assignments.is_some() { writes } else { deletes };
-        let changes = changes_of(changed.database.id, points);
-        Ok(Computed { changes, rows: ChangedRows::counted(count), matched: Matched::Named })
     }
 
     /// Runs a TRUNCATE: all tables are there before the first is emptied.
@@ -345,37 +315,6 @@ impl Session {
         }
         Ok(lock)
     }
-
-    async fn count(self: &Arc<Self>, query: &Statement, params: &[ScalarValue]) -> Result<u64> {
-        let mut stream = planning::query(self, query, params).await?;
-        let mut rows = 0;
-        while let Some(batch) = stream.next().await {
-            rows += batch?.num_rows() as u64;
-        }
-        Ok(rows)
-    }
-
-    /// Reads rows as points of a target, all before the first is changed.
-    async fn read(
-        self: &Arc<Self>,
-        query: &Statement,
-        target: &Target,
-        params: &[ScalarValue],
-    ) -> Result<(u64, Vec<Points>)> {
-        let mut stream = coalesce_batches(planning::query(self, query, params).await?);
-        let (mut rows, mut bytes, mut batches) = (0, 0, Vec::new());
-        while let Some(batch) = stream.next().await {
-            let batch = batch?;
-            rows += batch.num_rows();
-            bytes += batch.get_array_memory_size();
-            if rows > SELECTED_ROWS_MAX || bytes > SELECTED_BYTES_MAX {
-                return Err(too_many("a change"));
-            }
-            let arrays = converted(target, batch.columns())?;
-            batches.extend(target.new_points(&arrays, i64::MIN)?);
-        }
-        Ok((rows as u64, batches))
-    }
 }
 
 pub(crate) fn converted(target: &Target, arrays: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
@@ -389,38 +328,12 @@ pub fn keys(points: &Points) -> impl Iterator<Item = (&[u8], i64)> {
     series.zip(points.times.iter().copied())
 }
 
-fn too_many(what: &str) -> Error {
-    let message = format!("{what} of more than {SELECTED_ROWS_MAX} rows or 1 GiB");
-    Error::new("54000", message).hint("split it by time")
-}
-
 /// Returns the times within which a plan reads a table: all where it says nothing of it.
-fn times_read(plan: &Arc<dyn ExecutionPlan>, changed: &Changed<'_>) -> Result<TimeRange> {
-    let mut read: Option<TimeRange> = None;
-    plan.apply(|node| {
-        let scan = node.downcast_ref::<TskvScanExec>().map(TskvScanExec::request);
-        if let Some(request) = scan.filter(|request| request.table == changed.table.id) {
-            let times = request.times;
-            read = Some(read.map_or(times, |read| TimeRange {
-                min: read.min.min(times.min),
-                max: read.max.max(times.max),
-            }));
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    Ok(read.unwrap_or(TimeRange::ALL))
-}
-
-/// Returns the one change that deletes the rows of a plan, if there is one.
-fn tombstone(plan: &Arc<dyn ExecutionPlan>, changed: &Changed<'_>) -> Option<UncommittedChange> {
-    // A command names the values of tags, and tests none.
-    let request = storage_answers(plan)
-        .filter(|request| request.filter.tests.is_empty() && !changed.needs_whole_rows())?;
-    let (table, filter, times) = (changed.table.id, request.filter.clone(), request.times);
-    Some(UncommittedChange {
-        database: changed.database.id,
-        change: RowChange::DeleteMatching { table, filter, times },
-    })
+fn times_read(plan: &Arc<dyn ExecutionPlan>, table: &TableSchema) -> TimeRange {
+    let scans = scans(plan);
+    let requests = scans.iter().map(TskvScanExec::request);
+    let times = requests.filter(|request| request.table == table.id).map(|request| request.times);
+    times.reduce(|all, times| all.hull(&times)).unwrap_or(TimeRange::ALL)
 }
 
 /// Returns the request of a plan that storage answers by itself: a scan, and nothing that chooses

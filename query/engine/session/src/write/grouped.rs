@@ -7,7 +7,6 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use cluster::Consistency;
-use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
@@ -20,9 +19,10 @@ use sql::visit::visit_expressions;
 use values::error::Result;
 
 use crate::state::Session;
+use crate::state::transaction::held::writes;
 use crate::write::change::{Computed, keys};
 use crate::write::commit::with_hint;
-use crate::write::conflict::resolve_among;
+use crate::write::conflict::Proposal;
 use crate::write::defaults::is_subquery;
 use crate::write::points::{Target, count, size};
 use crate::write::returned::{ChangedRows, ROWS_FEW};
@@ -31,15 +31,15 @@ use crate::write::returned::{ChangedRows, ROWS_FEW};
 const BYTES_MAX: u64 = 64 << 10;
 
 /// Stores and commits the rows of a statement that is a transaction by itself. Returns `None`, and
-/// has stored nothing, if the statement must run alone.
+/// has stored nothing, if the statement must run alone. Rows that are *ready* need only free keys.
 pub(super) fn insert<'a>(
     session: &'a Arc<Session>,
-    (insert, params): (&'a ast::Insert, &'a [ScalarValue]),
-    target: &'a Target,
-    points: &'a [Points],
+    proposal: &'a Proposal<'a>,
+    is_ready: bool,
 ) -> BoxFuture<'a, Result<Option<ChangedRows>>> {
     Box::pin(async move {
-        let [proposed] = points else { return Ok(None) };
+        let Proposal { insert, target, points, .. } = proposal;
+        let [proposed] = points.as_slice() else { return Ok(None) };
         if !may_join(session, insert, target, proposed) {
             return Ok(None);
         }
@@ -48,14 +48,18 @@ pub(super) fn insert<'a>(
         let joined = commit_groups::join(runtime, &target.table, proposed, session.lock_timeout());
         let Some((present, turn)) = joined.await? else { return Ok(None) };
         let needs_free_keys = insert.on.is_none() && target.table.hypertable().is_some();
-        let are_distinct = || keys(proposed).collect::<HashSet<_>>().len() == proposed.rows();
-        if needs_free_keys && !(present.is_empty() && are_distinct()) {
+        let are_free =
+            present.is_empty() && keys(proposed).collect::<HashSet<_>>().len() == proposed.rows();
+        if needs_free_keys && !are_free {
             return Ok(None);
         }
-        let computed = resolve_among(session, (insert, params), target, points, present).await;
-        let Some(Computed { changes, rows, .. }) = computed.ok().filter(|_| has_no_checks(session))
-        else {
-            return Ok(None);
+        let (changes, rows) = if is_ready && are_free {
+            (writes(database, points.clone()), ChangedRows::counted(proposed.rows() as u64))
+        } else {
+            match proposal.resolve(session, Some(&present)).await {
+                Ok(Computed { changes, rows, .. }) if has_no_checks(session) => (changes, rows),
+                _ => return Ok(None),
+            }
         };
         let sizes: Vec<_> = changes.iter().filter_map(points_of).map(size).collect();
         for (_, bytes) in &sizes {

@@ -5,32 +5,24 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use chrono::DateTime;
-use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, TimestampNanosecondArray, new_null_array,
-};
-use datafusion::arrow::compute::{CastOptions, cast_with_options};
-use datafusion::arrow::datatypes::{DataType, Int64Type, TimeUnit, TimestampNanosecondType};
+use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::arrow::util::display::FormatOptions;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use execution::coalesce::coalesce_batches;
-use expressions::functions::stored::to_stored;
-use expressions::rules::checked_arithmetic::round_double;
 use futures::StreamExt;
-use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use intake::cells::Cell;
-use model::ordinary::{ColumnType, OrdinaryColumn};
-use model::schema::TIME_ZONE;
-use model::{Column, ColumnKind, TableSchema};
-use ordinary_tables::write::hypertable::assigned;
+use model::Column;
+use model::ordinary::ColumnType;
+pub(crate) use ordinary_tables::write::in_column;
+use ordinary_tables::write::series::{GATHERED_BYTES_MAX, GATHERED_ROWS_MAX};
+use ordinary_tables::write::{Clock, ConflictAction, series_cast};
 use runtime::database::row_changes::points_bytes;
 use sql::assignments::is_default;
 use sql::ast::{cast_to, quoted};
 use values::declared;
 use values::error::{Error, Result};
-use values::time_zone::parse_zoned_timestamp;
 use values::types::sql_type;
 
 use crate::planning;
@@ -38,22 +30,18 @@ use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::state::transaction::held::LOAD_BYTES_MAX;
 use crate::write::commit::commit;
-use crate::write::conflict::{OnConflict, insert_knowing, on_conflict};
+use crate::write::conflict::{Proposal, action_of};
 use crate::write::defaults;
 use crate::write::defaults::Defaults;
 use crate::write::grouped;
-use crate::write::hypertable::whole_target;
 use crate::write::new_buckets::make_buckets;
-use crate::write::ordinary::table_named;
+use crate::write::ordinary::{check_points, table_named};
 use crate::write::points::{RowsBuilder, Target, WriteContext, store};
-use crate::write::returned::{ChangedRows, NamedRows, by_formulas, rows_of};
+use crate::write::returned::{ChangedRows, by_formulas, rows_of};
+use crate::write::series::whole_target;
 use model::time::DAY_NS;
 use runtime::access::Need;
 
-/// The most rows that a statement gathers before it stores the first.
-pub(crate) const SELECTED_ROWS_MAX: usize = 10_000_000;
-/// The most bytes of them.
-pub(crate) const SELECTED_BYTES_MAX: usize = 1 << 30;
 /// The rows of a large INSERT ... SELECT go into its transaction each time they take so many bytes.
 const PART_BYTES: usize = 4 << 20;
 
@@ -65,41 +53,26 @@ struct NewRows {
     rest: Option<BoxStream<'static, datafusion::error::Result<RecordBatch>>>,
 }
 
-/// Runs an INSERT.
-pub fn insert<'a>(
-    session: &'a Arc<Session>,
-    insert: &'a ast::Insert,
-    params: &'a [ScalarValue],
-) -> BoxFuture<'a, Result<ChangedRows>> {
-    Box::pin(async move {
-        let mut attempts = 1;
-        loop {
-            // Each attempt finds the table as it is now.
-            match insert_once(session, insert, params).await {
-                Err(error) if session.may_retry(&error, attempts) => attempts += 1,
-                done => return done,
-            }
-        }
-    })
-}
-
-async fn insert_once(
+/// Runs an INSERT into a series table.
+pub(super) async fn insert(
     session: &Arc<Session>,
     insert: &ast::Insert,
     params: &[ScalarValue],
 ) -> Result<ChangedRows> {
     let target = writable_target(session, insert).await?;
-    let on = on_conflict(insert.on.as_ref(), &target)?;
+    let action = action_of(insert, &target)?;
+    let is_unchecked = target.table.checks().is_empty();
+    let is_whole = target.table.keyless || target.stored().count() == target.table.columns.len();
+    let is_blind = action == ConflictAction::None && (is_whole || is_unchecked);
     let mut rows = session.new_rows(insert, &target, params).await?;
     if rows.rest.is_some() {
-        if insert.returning.is_none() && matches!(on, OnConflict::Merge) && can_load(session).await
-        {
+        if insert.returning.is_none() && is_blind && can_load(session).await {
             return Box::pin(load(session, target, rows)).await;
         }
-        rows.gather(&target, session.now_ns(), SELECTED_BYTES_MAX).await?;
-        if rows.rest.is_some() || rows.count > SELECTED_ROWS_MAX as u64 {
+        rows.gather(&target, session.now_ns(), GATHERED_BYTES_MAX).await?;
+        if rows.rest.is_some() || rows.count > GATHERED_ROWS_MAX as u64 {
             let message =
-                format!("this INSERT ... SELECT of more than {SELECTED_ROWS_MAX} rows or 1 GiB");
+                format!("this INSERT ... SELECT of more than {GATHERED_ROWS_MAX} rows or 1 GiB");
             return Err(Error::new("54000", message)
                 .hint("split it by time, or leave out RETURNING and ON CONFLICT"));
         }
@@ -110,20 +83,24 @@ async fn insert_once(
         make_buckets(session.database(), &target, &points).await?;
     }
     let returning = insert.returning.as_deref();
-    let are_told = returning.is_none_or(|items| tells_all(&target, items));
-    if count > 0 && !(are_told && matches!(on, OnConflict::Merge)) {
+    let are_told = is_whole || returning.is_none_or(|items| tells_all(&target, items));
+    if count > 0 && !(are_told && is_blind) {
+        let proposal = Proposal { insert, params, target: &target, action, points };
+        let is_ready = is_unchecked && proposal.is_plain();
         if target.intake.holder.is_none()
-            && let Some(rows) = grouped::insert(session, (insert, params), &target, &points).await?
+            && action != ConflictAction::Move
+            && let Some(rows) = grouped::insert(session, &proposal, is_ready).await?
         {
             return Ok(rows);
         }
-        return insert_knowing(session, (insert, params), &target, points).await;
+        return proposal.insert(session).await;
     }
+    check_points(session, &target.table, &points).await?;
     let returned = match returning {
         None => None,
         Some(items) => {
             let (name, rows) = (name_of(insert, &target), rows_of(&target.table, &points)?);
-            Some(session.returned(vec![NamedRows { name, rows }], items, params).await?)
+            Some(session.returned(vec![(name, rows)], items, params).await?)
         }
     };
     // A formula may have taken the error of a stop for a NULL.
@@ -148,6 +125,7 @@ async fn load(
         session.start_holding().await?;
         target.intake.holder = session.holder();
         while !rows.points.is_empty() {
+            check_points(session, &target.table, &rows.points).await?;
             for points in std::mem::take(&mut rows.points) {
                 make_buckets(session.database(), &target, std::slice::from_ref(&points)).await?;
                 store(session.database(), &target, vec![points]).await?;
@@ -211,7 +189,7 @@ fn only_row(source: &ast::Query) -> Option<Vec<&ast::Expr>> {
 }
 
 /// Returns what the statement calls the table.
-pub fn name_of(insert: &ast::Insert, target: &Target) -> ast::Ident {
+fn name_of(insert: &ast::Insert, target: &Target) -> ast::Ident {
     let alias = insert.table_alias.as_ref().map(|alias| alias.alias.clone());
     alias.unwrap_or_else(|| quoted(&target.table.name))
 }
@@ -229,9 +207,7 @@ fn tells_all(target: &Target, items: &[ast::SelectItem]) -> bool {
         }
         _ => false,
     };
-    target.table.keyless
-        || target.stored().count() == target.table.columns.len()
-        || items.iter().all(is_told)
+    items.iter().all(is_told)
 }
 
 /// Returns what the INSERT names, with its defaults, if the user may write there.
@@ -425,7 +401,7 @@ fn with_types(source: &mut ast::Query, target: &Target) {
 }
 
 /// Returns a number for a `numeric` column as a string, because the planner would take it for a double.
-pub(crate) fn with_all_digits(value: &ast::Expr, column: &Column) -> ast::Expr {
+fn with_all_digits(value: &ast::Expr, column: &Column) -> ast::Expr {
     match (&column.exact_type, literal(value, &[])) {
         (
             Some(ColumnType::Numeric(_) | ColumnType::FreeNumeric(_)),
@@ -459,141 +435,10 @@ fn check_width(width: usize, target: &Target) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn in_column(mut error: Error, column: &Column) -> Error {
-    if !error.message.contains("column \"") {
-        error.message = format!("{} (column \"{}\")", error.message, column.name);
-    }
-    error
-}
-
-/// Returns the digits of a second to which a column of a hypertable is rounded.
-pub(super) fn second_digits(table: &TableSchema, column: &Column) -> Option<u8> {
-    table.hypertable()?.column(column.id)?.second_digits
-}
-
 /// Casts an array to the type rows of a column are held in; integers are times in the precision.
 pub fn convert(array: &ArrayRef, column: &Column, target: &Target) -> Result<ArrayRef> {
-    if let Some(column_type) = column.exact_type.clone() {
-        let (id, name) = (column.id, column.name.clone());
-        let typed = OrdinaryColumn {
-            id,
-            name,
-            column_type,
-            not_null: false,
-            default: None,
-            missing: None,
-            is_lenient: false,
-            second_digits: second_digits(&target.table, column),
-        };
-        let values = assigned(array, &typed, &target.intake.zone)?;
-        return Ok(to_stored(&values, column.arrow().data_type())?);
-    }
-    if column.declared.is_none() || *array.data_type() == DataType::Utf8 {
-        return converted_to(array, column, column.arrow().data_type().clone(), target);
-    }
-    let typed = converted_to(array, column, declared::field(column).data_type().clone(), target)?;
-    converted_to(&typed, column, DataType::Utf8, target)
-}
-
-fn converted_to(
-    array: &ArrayRef,
-    column: &Column,
-    wanted: DataType,
-    target: &Target,
-) -> Result<ArrayRef> {
-    if array.data_type() == &wanted {
-        return Ok(Arc::clone(array));
-    }
-    let options = CastOptions { safe: false, format_options: FormatOptions::default() };
-    if column.kind == ColumnKind::Time && array.data_type().is_integer() {
-        let numbers = cast_with_options(array, &DataType::Int64, &options)?;
-        let numbers = numbers.as_primitive::<Int64Type>();
-        let scaled = numbers.try_unary::<_, Int64Type, _>(|number| {
-            number.checked_mul(target.database.options.precision.ns()).ok_or_else(|| {
-                datafusion::arrow::error::ArrowError::ArithmeticOverflow(
-                    "time out of range".to_owned(),
-                )
-            })
-        })?;
-        return Ok(cast_with_options(&scaled, &wanted, &options)?);
-    }
-    if column.kind == ColumnKind::Time && *array.data_type() != DataType::Null {
-        return time_array(array, &target.intake);
-    }
-    if array.data_type() == &DataType::Null {
-        return Ok(new_null_array(&wanted, array.len()));
-    }
-    // As a number, a timestamp counts nanoseconds in either form.
-    if wanted.is_numeric()
-        && target.intake.zone.is_strict()
-        && values::moment::is_wide(array.data_type())
-    {
-        return converted_to(
-            &values::moment::convert(
-                array,
-                &values::moment::narrow_form(array.data_type()),
-                &target.intake.zone,
-            )?,
-            column,
-            wanted,
-            target,
-        );
-    }
-    if values::numeric::arrays::is_free(array.data_type()) {
-        return values::numeric::arrays::cast(array, &wanted);
-    }
-    if wanted.is_integer() && array.data_type().is_floating() {
-        return Ok(cast_with_options(&round_double(array), &wanted, &options)?);
-    }
-    if wanted.is_integer() && matches!(array.data_type(), DataType::Decimal128(..)) {
-        // Rounded first: Arrow cuts the fraction off.
-        let whole = cast_with_options(array, &DataType::Decimal128(38, 0), &options)?;
-        return Ok(cast_with_options(&whole, &wanted, &options)?);
-    }
-    Ok(cast_with_options(array, &wanted, &options)?)
-}
-
-/// Makes instants: what has no zone is meant in the session's.
-fn time_array(array: &ArrayRef, clock: &WriteContext) -> Result<ArrayRef> {
-    let invalid = |text: &str| {
-        let message = format!("invalid input syntax for type timestamp with time zone: \"{text}\"");
-        Error::new("22007", message)
-    };
-    let read = |text: Option<&str>| {
-        let instant = |text| {
-            parse_zoned_timestamp(text, &clock.zone, clock.now_ns).ok_or_else(|| invalid(text))
-        };
-        text.map(instant).transpose()
-    };
-    let times: TimestampNanosecondArray = match array.as_string_opt::<i32>() {
-        Some(texts) => texts.iter().map(read).collect::<Result<_>>()?,
-        None => {
-            let has_zone = matches!(array.data_type(), DataType::Timestamp(_, Some(_)));
-            let form =
-                DataType::Timestamp(TimeUnit::Nanosecond, has_zone.then(|| TIME_ZONE.into()));
-            let options = CastOptions { safe: false, format_options: FormatOptions::default() };
-            let times = cast_with_options(array, &form, &options).map_err(|error| {
-                match array.data_type() {
-                    DataType::Timestamp(..) | DataType::Date32 => {
-                        values::moment::out_of_range(&form)
-                    }
-                    _ => error.into(),
-                }
-            })?;
-            let times = times.as_primitive::<TimestampNanosecondType>();
-            let out_of_range = || Error::new("22008", "timestamp out of range");
-            let of_wall = |wall: i64| {
-                let wall = DateTime::from_timestamp_nanos(wall).naive_utc();
-                clock.zone.instant(&wall).ok_or_else(out_of_range)
-            };
-            if has_zone || clock.zone.is_utc() {
-                times.clone()
-            } else {
-                times.try_unary(of_wall)?
-            }
-        }
-    };
-    Ok(Arc::new(times.with_timezone(TIME_ZONE)))
+    let clock = Clock { zone: target.intake.zone.clone(), now_ns: target.intake.now_ns };
+    series_cast(array, &target.table, column, &clock, target.database.options.precision.ns())
 }
 
 /// A literal of VALUES, or the value of a parameter.

@@ -22,21 +22,22 @@ use datafusion::execution::{SendableRecordBatchStream, SessionState};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
-use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use futures::{FutureExt, TryStreamExt};
 use meta::Catalog;
 use model::ordinary::{ForeignKey, KeySettings};
 use model::routine::Event;
-use model::{Backoff, DatabaseId, Reason, TableId, TableSchema};
+use model::{Backoff, Column, DatabaseId, Points, Reason, TableId, TableSchema};
+use ordinary_tables::changes::Changes;
+use ordinary_tables::write::series::{SeriesStore, check_rows};
 use table_definitions::define::Step;
 
 use ordinary_tables::write::{
-    Clock, Context, Firing, Host, Outcome, Relation, Styles, target_name,
+    Clock, Context, Firing, Host, Relation, Styles, TableDefinition, target_name,
 };
 use sql::ast::{parts, select_from_all, table_as};
 use sql::dialect_marks::split_dialect;
-use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::date_style::{DateOrder, DateStyle};
 use values::error::{Error, Result};
@@ -48,9 +49,10 @@ use crate::state::notice::Notice;
 use crate::state::transaction::checks::ReadingLeaders;
 use crate::state::transaction::compound::Compound;
 use crate::write::commit::commit;
-use crate::write::hypertable::commit_grouped;
+use crate::write::hypertable;
 use crate::write::points::WriteContext;
-use crate::write::returned::{ChangedRows, NamedRows, by_formulas};
+use crate::write::returned::{ChangedRows, by_formulas, rows_of};
+use crate::write::series::InTransaction;
 use model::sqlstate;
 use runtime::access::{Need, Object};
 
@@ -63,8 +65,9 @@ const ATTEMPTS_MAX: u32 = 10;
 const BACKOFF: Backoff = Backoff::new(Duration::from_micros(700), Duration::from_millis(200));
 
 /// A session for one run of a statement.
-struct Writing<'a> {
+pub(super) struct Writing<'a> {
     session: &'a Arc<Session>,
+    series: InTransaction<'a>,
     catalog: Arc<Catalog>,
     /// Whether the statement is a transaction by itself.
     is_alone: bool,
@@ -85,11 +88,26 @@ impl Drop for ImposedSettings<'_> {
     }
 }
 
-/// Returns the ordinary table, or the sequence, that an INSERT, UPDATE or DELETE names; also the
-/// hypertable of an INSERT.
+/// Returns the relation that an INSERT, UPDATE or DELETE names, if that needs a transaction: an
+/// ordinary table, a sequence, or a hypertable that gets new rows or fires triggers.
 pub fn target(session: &Session, statement: &Statement) -> Option<Arc<TableSchema>> {
     let table = table_named(session, &parts(target_name(statement)?).ok()?)?;
-    (!table.is_series() || matches!(statement, Statement::Insert(_))).then_some(table)
+    let is_insert = matches!(statement, Statement::Insert(_));
+    (!table.is_series() || is_insert || may_fire(&table, statement)).then_some(table)
+}
+
+/// Returns whether a table has a trigger for the kind of a statement.
+fn may_fire(table: &TableSchema, statement: &Statement) -> bool {
+    let is_caused = |event: &Event| match (statement, event) {
+        (Statement::Insert(insert), Event::Update) => matches!(&insert.on,
+            Some(ast::OnInsert::OnConflict(on)) if on.action != ast::OnConflictAction::DoNothing),
+        (Statement::Insert(_), Event::Insert)
+        | (Statement::Update(_), Event::Update)
+        | (Statement::Delete(_), Event::Delete) => true,
+        _ => false,
+    };
+    let mut triggers = table.definition().into_iter().flat_map(|table| &table.triggers);
+    triggers.any(|one| one.is_enabled && one.events.iter().any(is_caused))
 }
 
 /// Returns the relation of a dotted name, if its new rows follow PostgreSQL's rules.
@@ -98,15 +116,25 @@ pub fn table_named(session: &Session, name: &[String]) -> Option<Arc<TableSchema
     relation.filter(|relation| !relation.is_series() || relation.hypertable().is_some())
 }
 
-pub(super) async fn check_hypertable_rows(
+/// Checks the CHECK constraints of a series table for points that are written without a read.
+pub async fn check_points(
     session: &Arc<Session>,
     table: &TableSchema,
-    rows: &RecordBatch,
-    assigned: &[&str],
+    points: &[Points],
 ) -> Result<()> {
-    let writing = Writing::of(session);
-    ordinary_tables::write::hypertable::check(&writing.context()?, table, rows, Some(assigned))
-        .await
+    if table.checks().is_empty() {
+        return Ok(());
+    }
+    let (writing, definition) = (Writing::of(session), TableDefinition::of(table)?);
+    let ctx = writing.context_over(&writing.series);
+    for points in points {
+        let is_unknown = |column: &Column| {
+            !table.keyless && points.fields.iter().all(|field| field.id != column.id)
+        };
+        let rows = rows_of(table, std::slice::from_ref(points))?;
+        check_rows(&ctx, &definition, &rows, &is_unknown).boxed().await?;
+    }
+    Ok(())
 }
 
 /// Checks that the keys which a hypertable refers to have parents.
@@ -135,7 +163,7 @@ pub async fn copy_rows(
     ordinary_tables::write::hypertable::copy_rows(&writing.context()?, from, to, selected).await
 }
 
-/// Runs an INSERT, UPDATE or DELETE of an ordinary table.
+/// Runs an INSERT, UPDATE or DELETE of its [`target`].
 pub fn change<'a>(
     session: &'a Arc<Session>,
     statement: &'a Statement,
@@ -155,8 +183,17 @@ pub fn change<'a>(
             let ctx = writing.context()?;
             let cast = lenient::with_casts(&table, statement);
             let statement = cast.as_deref().unwrap_or(statement);
-            let outcome = ordinary_tables::write::run(&ctx, &table, statement, params).await?;
-            Ok(ChangedRows { count: outcome.count, returned: outcome.returned })
+            let mut definition = TableDefinition::of(&table)?;
+            if table.is_series() && !may_fire(&table, statement) {
+                if let Statement::Insert(insert) = statement
+                    && hypertable::reads_stored_key(&table, insert, is_alone)
+                {
+                    return Box::pin(hypertable::insert(session, &ctx, &table, insert, params))
+                        .await;
+                }
+                definition = definition.without_triggers();
+            }
+            ordinary_tables::write::run(&ctx, &definition, statement, params).await
         })
     };
     Box::pin(async move { atomically(session, table()?.database, work).await })
@@ -339,22 +376,33 @@ pub async fn set_constraints(
 }
 
 impl<'a> Writing<'a> {
-    fn of(session: &'a Arc<Session>) -> Self {
-        Self { session, catalog: session.catalog(), is_alone: false }
+    pub(super) fn of(session: &'a Arc<Session>) -> Self {
+        Self {
+            session,
+            series: InTransaction(session),
+            catalog: session.catalog(),
+            is_alone: false,
+        }
     }
 
-    fn context(&self) -> Result<Context<'_>> {
+    /// Returns the context of a write in the open transaction.
+    pub(super) fn context(&self) -> Result<Context<'_>> {
+        if self.session.row_changes().is_none() {
+            let message = "ordinary tables need transactions, which the cluster cannot start now";
+            return Err(Error::new("57P03", message).hint("look at SHOW NODES, and try again"));
+        }
+        Ok(self.context_over(&self.series))
+    }
+
+    /// Returns the context of a write of series. Only their foreign keys need a transaction.
+    pub(super) fn context_over<'c>(&'c self, series: &'c dyn SeriesStore) -> Context<'c> {
         let session = self.session;
-        let changes = session.row_changes().ok_or_else(|| {
-            Error::new(
-                "57P03",
-                "ordinary tables need transactions, which the cluster cannot start now",
-            )
-            .hint("look at SHOW NODES, and try again")
-        })?;
+        let no_changes = || Arc::new(Changes::new(&session.runtime().memory_pool));
+        let changes = session.row_changes().unwrap_or_else(no_changes);
         let postponed = Arc::clone(&session.transaction.lock().postponed);
-        Ok(Context {
+        Context {
             host: self,
+            series,
             cluster: session.database().cluster(),
             catalog: &self.catalog,
             compiled: &session.compiled,
@@ -366,7 +414,7 @@ impl<'a> Writing<'a> {
             clock: Clock { zone: session.zone(), now_ns: session.now_ns() },
             memory: MemoryConsumer::new("changed rows").register(&session.runtime().memory_pool),
             is_alone: self.is_alone,
-        })
+        }
     }
 }
 
@@ -396,8 +444,7 @@ impl Host for Writing<'_> {
         items: &'a [ast::SelectItem],
         params: &'a [ScalarValue],
     ) -> BoxFuture<'a, Result<RecordBatch>> {
-        let relations = relations.into_iter().map(|(name, rows)| NamedRows { name, rows });
-        Box::pin(self.session.returned(relations.collect(), items, params))
+        Box::pin(self.session.returned(relations, items, params))
     }
 
     fn compute(
@@ -459,46 +506,12 @@ impl Host for Writing<'_> {
         })
     }
 
-    fn append<'a>(
-        &'a self,
-        table: &'a TableSchema,
-        rows: RecordBatch,
-        insert: Option<(&'a ast::Insert, &'a [ScalarValue])>,
-    ) -> BoxFuture<'a, Result<Outcome>> {
-        Box::pin(async move {
-            if let Some(insert) = insert.filter(|_| self.is_alone)
-                && let Some(ChangedRows { count, returned }) =
-                    commit_grouped(self.session, table, &rows, insert).await?
-            {
-                return Ok(Outcome { count, returned });
-            }
-            let ChangedRows { count, returned } =
-                super::hypertable::append(self.session, table, rows, insert).await?;
-            self.account(0, 0).await.map(|()| Outcome { count, returned })
-        })
-    }
-
     fn change_series<'a>(
         &'a self,
         statement: &'a Statement,
         params: &'a [ScalarValue],
     ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(
-            async move { super::change::change(self.session, statement, params).await.map(drop) },
-        )
-    }
-
-    fn change_series_by<'a>(
-        &'a self,
-        rows: RecordBatch,
-        statement: &'a (dyn Fn(&Fragment) -> Fragment + Sync),
-        params: &'a [ScalarValue],
-    ) -> BoxFuture<'a, Result<u64>> {
-        Box::pin(async move {
-            let held = self.session.hold_by_position(&rows)?;
-            let statement = statement(&Fragment::dotted(parts(&held.name())?)).statement()?;
-            Ok(super::change::change(self.session, &statement, params).await?.count)
-        })
+        Box::pin(async move { super::run(self.session, statement, params).await.map(drop) })
     }
 
     fn hold(&self, rows: RecordBatch) -> Result<(ast::ObjectName, Box<dyn Send>)> {
@@ -508,6 +521,17 @@ impl Host for Writing<'_> {
 
     fn calls_reader_of(&self, table: &TableSchema, expressions: &[&ast::Expr]) -> bool {
         self.session.calls_reader_of(&table.name, expressions)
+    }
+
+    fn triggers_may_read(&self, table: &TableSchema, functions: &[String]) -> bool {
+        // Also by dynamic SQL, or by the triggers of another table.
+        let schemas = self.catalog.schemas(self.session.identity().tenant);
+        let triggered = schemas
+            .flat_map(|one| self.catalog.relations(one.id))
+            .filter(|one| one.definition().is_some_and(|own| !own.triggers.is_empty()));
+        let mut words =
+            ["execute", &table.name].into_iter().chain(triggered.map(|one| one.name.as_str()));
+        words.any(|word| self.session.may_read(functions, word))
     }
 
     fn numbers<'a>(

@@ -21,6 +21,7 @@ use futures::StreamExt;
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{Column, ColumnId, ColumnKind, Points, TableSchema, series_key};
+pub use ordinary_tables::write::ChangedRows;
 use ordinary_tables::write::Relation;
 use runtime::database::threads::beside_the_network;
 use sql::ast::{ROW_NUMBER, joined, quoted, select_from_all};
@@ -35,34 +36,6 @@ use catalog::held_rows::HeldTable;
 const RETURNED_BYTES_MAX: usize = 256 << 20;
 /// Formulas over so many rows are done sooner than another thread takes over the connections.
 pub(super) const ROWS_FEW: usize = 64;
-
-/// What a statement did.
-pub struct ChangedRows {
-    /// How many rows it changed.
-    pub count: u64,
-    /// What RETURNING makes of them.
-    pub returned: Option<RecordBatch>,
-}
-
-impl ChangedRows {
-    /// Returns what a statement without RETURNING did.
-    pub fn counted(count: u64) -> Self {
-        Self { count, returned: None }
-    }
-}
-
-/// Rows by the name that a statement gives their table.
-pub struct NamedRows {
-    pub name: ast::Ident,
-    pub rows: RecordBatch,
-}
-
-/// What is asked of rows.
-pub(crate) struct Asked<'a> {
-    pub(crate) items: &'a [ast::SelectItem],
-    pub selection: Option<&'a ast::Expr>,
-    pub params: &'a [ScalarValue],
-}
 
 impl Session {
     /// Makes a table of rows whose names may repeat. Its columns are called by their positions.
@@ -86,17 +59,6 @@ impl Session {
         )?)
     }
 
-    /// Evaluates RETURNING.
-    pub async fn returned(
-        self: &Arc<Self>,
-        rows: Vec<NamedRows>,
-        items: &[ast::SelectItem],
-        params: &[ScalarValue],
-    ) -> Result<RecordBatch> {
-        items.iter().try_for_each(|item| self.refuse_aggregates(item, "RETURNING"))?;
-        self.ask(rows, &Asked { items, selection: None, params }).await
-    }
-
     /// Refuses aggregate and window functions outside of subqueries.
     pub(crate) fn refuse_aggregates(&self, node: &impl SyntaxNode, clause: &str) -> Result<()> {
         let aggregates = self.database().template().aggregate_functions();
@@ -107,23 +69,25 @@ impl Session {
     }
 
     /// Evaluates expressions over rows. Those of several relations stand side by side.
-    pub(crate) async fn ask(
+    pub async fn returned(
         self: &Arc<Self>,
-        relations: Vec<NamedRows>,
-        asked: &Asked<'_>,
+        relations: Vec<Relation>,
+        items: &[ast::SelectItem],
+        params: &[ScalarValue],
     ) -> Result<RecordBatch> {
+        items.iter().try_for_each(|item| self.refuse_aggregates(item, "RETURNING"))?;
         let pool = Arc::clone(&self.runtime().memory_pool);
         let is_alone = relations.len() == 1;
-        let items = if is_alone { asked.items.to_vec() } else { spelt(asked.items, &relations)? };
+        let items = if is_alone { items.to_vec() } else { spelt(items, &relations)? };
         let (mut held, mut from) = (Vec::new(), Vec::new());
-        for NamedRows { name, rows } in relations {
+        for (name, rows) in relations {
             let rows = in_zone(self, &rows)?;
             let table = self.hold(if is_alone { rows } else { numbered(&rows)? })?;
             from.push((table.name(), name));
             held.push(table);
         }
-        let query = select_from_all(joined(from, ROW_NUMBER), asked.selection.cloned(), items);
-        let mut stream = planning::padded_query(self, &query, asked.params).await?;
+        let query = select_from_all(joined(from, ROW_NUMBER), None, items);
+        let mut stream = planning::padded_query(self, &query, params).await?;
         let (schema, mut batches) = (stream.schema(), Vec::new());
         let memory = MemoryConsumer::new("RETURNING").register(&pool);
         while let Some(batch) = stream.next().await {
@@ -164,7 +128,7 @@ pub fn by_formulas(
 }
 
 /// Returns rows whose instants are in the session's zone.
-pub(super) fn in_zone(session: &Session, rows: &RecordBatch) -> Result<RecordBatch> {
+fn in_zone(session: &Session, rows: &RecordBatch) -> Result<RecordBatch> {
     let schema = catalog::in_zone(&rows.schema(), &session.zone());
     if Arc::ptr_eq(&schema, rows.schema_ref()) {
         return Ok(rows.clone());
@@ -212,9 +176,9 @@ impl<F: Fn(&str) -> bool> Visitor for OfRows<'_, F> {
 }
 
 /// Writes out the columns that wildcards mean, as each relation has its rows' numbers beside them.
-fn spelt(items: &[ast::SelectItem], relations: &[NamedRows]) -> Result<Vec<ast::SelectItem>> {
-    let columns = |relation: &NamedRows| {
-        let (name, schema) = (relation.name.clone(), relation.rows.schema());
+fn spelt(items: &[ast::SelectItem], relations: &[Relation]) -> Result<Vec<ast::SelectItem>> {
+    let columns = |(name, rows): &Relation| {
+        let schema = rows.schema();
         let column = |field: &Arc<Field>| {
             let column = vec![name.clone(), quoted(field.name())];
             ast::SelectItem::UnnamedExpr(ast::Expr::CompoundIdentifier(column))
@@ -230,7 +194,7 @@ fn spelt(items: &[ast::SelectItem], relations: &[NamedRows]) -> Result<Vec<ast::
                 _,
             ) => {
                 let name = sql::ast::parts(name)?.pop().unwrap_or_default();
-                let named = relations.iter().find(|one| sql::parser::fold(&one.name) == name);
+                let named = relations.iter().find(|(own, _)| sql::parser::fold(own) == name);
                 let missing = || {
                     let message = format!("missing FROM-clause entry for table \"{name}\"");
                     Error::new("42P01", message)

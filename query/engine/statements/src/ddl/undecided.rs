@@ -37,7 +37,6 @@ use session::state::transaction::checks::ReadingLeaders;
 use session::state::transaction::definitions::Preview;
 use session::write::expired::hidden_times;
 use session::write::first_row::has_rows;
-use session::write::insert;
 
 /// Returns the undecided table that a statement writes without `time` or changes by `ctid`, and its name.
 pub(crate) fn undecided_target(
@@ -92,22 +91,11 @@ pub(crate) fn write_undecided<'a>(
                 session.check(Need::Write(Object::table(table.database, table.id)))?;
                 decide(session, name, &table).await?;
             }
-            let changed = match statement {
-                Statement::Copy(asked) => return copy::copy(session, asked, params).await,
-                Statement::Insert(asked) if !is_defined(session, name) => {
-                    insert::insert(session, asked, params).await?
-                }
-                _ if !is_defined(session, name) => {
-                    session::write::change::change(session, statement, params).await?
-                }
-                _ => session::write::ordinary::change(session, statement, params).await?,
-            };
-            let tag = match statement {
-                Statement::Update(_) => "UPDATE",
-                Statement::Delete(_) => "DELETE",
-                _ => "INSERT",
-            };
-            Ok(output::changed(tag, changed))
+            if let Statement::Copy(asked) = statement {
+                return copy::copy(session, asked, params).await;
+            }
+            let changed = session::write::run(session, statement, params).await?;
+            Ok(output::changed(output::tag_of(statement), changed))
         })
     };
     Box::pin(async move {

@@ -2,13 +2,14 @@
 
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::ordinary::{Index, IndexKey, IndexKind};
-use sql::ast::{parts, quoted};
+use sql::ast::quoted;
 use sql::parser::fold;
 use sql::parser::insert::inference;
 use sql::visit::change_expressions;
 use sql::written::read_expression;
 use values::error::{Error, Result};
 
+use crate::write::series::is_key;
 use crate::write::{Host, Table};
 
 /// Returns the indexes of a target. A statement that is only described has no host, and may get none.
@@ -24,7 +25,7 @@ pub(super) fn arbiters<'a>(
         }
         ast::ConflictTarget::OnConstraint(name) => match inference(name)? {
             Some(inferred) => inferred,
-            None => return Ok(vec![constraint(table, &parts(name)?.join("."))?]),
+            None => return Ok(vec![constraint(table, &table.column_name(name)?)?]),
         },
     };
     let (wanted, all) = ((keys.as_slice(), predicate.as_ref()), table.unique_indexes().collect());
@@ -46,7 +47,14 @@ pub(super) fn arbiters<'a>(
     if found.is_empty() {
         let message =
             "there is no unique or exclusion constraint matching the ON CONFLICT specification";
-        return Err(Error::new("42P10", message));
+        let error = Error::new("42P10", message);
+        let key = table.schema.columns.iter().filter(|column| is_key(column));
+        let key: Vec<_> = key.map(|column| column.name.as_str()).collect();
+        return Err(match (table.schema.is_plain_series(), table.schema.keyless) {
+            (true, true) => error.hint("the table has no key"),
+            (true, false) => error.hint(format!("it is ({})", key.join(", "))),
+            (false, _) => error,
+        });
     }
     Ok(found)
 }

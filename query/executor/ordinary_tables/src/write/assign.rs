@@ -3,6 +3,7 @@
 //! Unlike there, a computed text is read like a literal: `uuid`, `json` and untyped parameters are texts to the planner.
 
 pub(super) mod lenient;
+pub(super) mod series;
 
 use std::borrow::Cow;
 use std::sync::Arc;

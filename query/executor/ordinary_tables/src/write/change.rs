@@ -3,6 +3,8 @@
 //!
 //! Invariant: a row is written only if it is still as the query saw it.
 
+pub(super) mod series;
+
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
@@ -23,14 +25,13 @@ use values::error::{Error, Result};
 
 use crate::STORED_SCHEMA;
 use crate::row::{StoredRow, stored_rows};
-use crate::write::assign::assign;
 use crate::write::by_key::KeyCondition;
 use crate::write::given::Given;
 use crate::write::returning::{PlainColumns, numbered_items};
 use crate::write::triggers::changed_meanwhile;
 use crate::write::violations::generated_always;
 use crate::write::writer::{Found, Writer};
-use crate::write::{Context, Outcome, Relation, Table, parameter_types, stale, take_rows};
+use crate::write::{ChangedRows, Context, Relation, Table, parameter_types, stale, take_rows};
 
 /// What the names of the columns begin with that divide the other tables' columns in the query.
 const DIVIDER: &str = "?table?";
@@ -41,6 +42,8 @@ pub(super) struct Assignments(pub(super) Vec<(usize, Expr)>);
 /// An UPDATE or DELETE whose names are resolved.
 pub(super) struct Change<'a> {
     table: &'a Table<'a>,
+    /// The table as the statement writes it.
+    relation: &'a ast::TableWithJoins,
     pub(super) alias: ast::Ident,
     /// The tables of FROM or USING.
     pub(super) others: &'a [ast::TableWithJoins],
@@ -48,6 +51,17 @@ pub(super) struct Change<'a> {
     /// `None` for a DELETE.
     pub(super) assignments: Option<Assignments>,
     pub(super) returning: Option<&'a [SelectItem]>,
+    /// Whether `table` has only the key and the assigned fields of a series table.
+    is_narrow: bool,
+}
+
+/// The assignments of SET, by what gives their values.
+#[derive(Default)]
+struct SetValues<'a> {
+    constants: Vec<(usize, Given<'a>)>,
+    /// The positions of the other columns, and their expressions.
+    targets: Vec<usize>,
+    computed: Vec<&'a Expr>,
 }
 
 /// The rows that a statement changes.
@@ -60,6 +74,18 @@ struct Matches<'a> {
     others: Vec<Relation>,
     /// Present if the rows were locked before they were read.
     writer: Option<Writer<'a>>,
+}
+
+pub(super) async fn change<'a>(
+    ctx: &'a Context<'a>,
+    table: &'a Table<'a>,
+    statement: &'a Statement,
+    params: &[ScalarValue],
+) -> Result<ChangedRows> {
+    let change = Change::of(table, statement)?;
+    let Some(definition) = change.narrow_definition() else { return change.run(ctx, params).await };
+    let table = Table::new(table.schema, &definition);
+    Change { is_narrow: true, ..Change::of(&table, statement)? }.run(ctx, params).await
 }
 
 pub(super) fn deleted_from(delete: &ast::Delete) -> &[ast::TableWithJoins] {
@@ -92,7 +118,7 @@ impl Assignments {
                 let message = format!("column \"{}\" can only be updated to DEFAULT", column.name);
                 return Err(generated_always(column, message));
             }
-            all.push((at, value));
+            all.push((at, table.bound_value(at, value)?));
         }
         Ok(Self(all))
     }
@@ -143,61 +169,77 @@ impl<'a> Change<'a> {
         let (others, selection, assignments, returning) = change;
         let (others, selection, returning) =
             (others.unwrap_or_default(), selection.as_ref(), returning.as_deref());
-        Ok(Self { table, alias, others, selection, assignments, returning })
+        let (relation, is_narrow) = (&target[0], false);
+        Ok(Self { table, relation, alias, others, selection, assignments, returning, is_narrow })
     }
 
-    pub(super) async fn run(self, ctx: &'a Context<'a>, params: &[ScalarValue]) -> Result<Outcome> {
-        let table = self.table;
-        let (mut constants, mut targets, mut computed) = (Vec::new(), Vec::new(), Vec::new());
-        for (at, expression) in
-            self.assignments.as_ref().map_or(&[][..], |assignments| &assignments.0)
-        {
-            match ctx.given(expression, &table.definition.columns[*at], params)? {
+    pub(super) fn assigned(&self) -> &[(usize, Expr)] {
+        self.assignments.as_ref().map_or(&[], |assignments| &assignments.0)
+    }
+
+    async fn run(self, ctx: &'a Context<'a>, params: &[ScalarValue]) -> Result<ChangedRows> {
+        let (table, mut set) = (self.table, SetValues::default());
+        for (at, expression) in self.assigned() {
+            match ctx.given_to(table, *at, expression, params)? {
                 Given::Computed(_) => {
-                    targets.push(*at);
-                    computed.push(expression);
+                    set.targets.push(*at);
+                    set.computed.push(expression);
                 }
-                value => constants.push((*at, value)),
+                value => set.constants.push((*at, value)),
             }
+        }
+        if table.schema.is_series() {
+            return Box::pin(self.run_on_series(ctx, &set, params)).await;
         }
         if let Some(assignments) = &self.assignments
             && self.others.is_empty()
-            && ctx.host.calls_reader_of(table.schema, &computed)
+            && ctx.host.calls_reader_of(table.schema, &set.computed)
         {
             return Box::pin(self.row_by_row(ctx, assignments, params)).await;
         }
-        let Matches { stored, old, values, others, mut writer } =
-            match Box::pin(self.by_formulas(ctx, &computed, params)).await? {
-                Some(matches) => matches,
-                None => Box::pin(self.by_query(ctx, &computed, params)).await?,
-            };
+        let mut matches = match Box::pin(self.by_formulas(ctx, &set.computed, params)).await? {
+            Some(matches) => matches,
+            None => Box::pin(self.by_query(ctx, &set.computed, params)).await?,
+        };
         if table.has_statement_triggers() {
             ctx.announce_change(table, self.assignments.as_ref()).await?;
             // They may have changed the rows.
-            writer = None;
+            matches.writer = None;
         }
-        let (mut columns, count) = (old.rows.columns().to_vec(), stored.len());
-        for (at, values) in targets.iter().zip(&values) {
-            let assigned = assign(values, &table.definition.columns[*at], &ctx.clock.zone);
-            columns[*at] = unless_outdated(ctx, table, assigned).await?;
-        }
-        for (at, value) in &constants {
-            columns[*at] = ctx.filled(value, &table.definition.columns[*at], count).await?;
-        }
-        let new = ctx.generated(table, table.batch(columns, count)?).await?;
-        let kept = self.assignments.is_some().then_some(&new);
-        if count > 0 {
-            let keys = table.row_keys(&old.ids);
+        let new = unless_outdated(ctx, table, self.new_rows(ctx, &set, &matches).await).await?;
+        let Matches { stored, old, writer, .. } = &mut matches;
+        if !stored.is_empty() {
+            let (keys, kept) =
+                (table.row_keys(&old.ids), self.assignments.is_some().then_some(&new));
             if writer.is_none() {
                 ctx.lock(&keys).await?;
-                writer = Some(unchanged(ctx, table, (&keys, &stored)).await?);
+                *writer = Some(unchanged(ctx, table, (&keys, stored)).await?);
             }
             // Only now: the keys of rows that have changed meanwhile are not worth a wait.
             if ctx.lock_references(table, Some(&old.rows), kept).await? {
-                writer = Some(unchanged(ctx, table, (&keys, &stored)).await?);
+                *writer = Some(unchanged(ctx, table, (&keys, stored)).await?);
             }
         }
-        self.write(ctx, Matches { stored, old, values, others, writer }, new, params).await
+        self.write(ctx, matches, new, params).await
+    }
+
+    /// Returns the rows as the statement leaves them; deleted ones as they are.
+    async fn new_rows(
+        &self,
+        ctx: &Context<'_>,
+        set: &SetValues<'_>,
+        matches: &Matches<'_>,
+    ) -> Result<RecordBatch> {
+        let (table, old) = (self.table, &matches.old.rows);
+        let Some(assignments) = &self.assignments else { return Ok(old.clone()) };
+        let (mut columns, count) = (old.columns().to_vec(), old.num_rows());
+        for (at, values) in set.targets.iter().zip(&matches.values) {
+            columns[*at] = ctx.assign(table, *at, values)?;
+        }
+        for (at, value) in &set.constants {
+            columns[*at] = ctx.filled(value, &table.definition.columns[*at], count).await?;
+        }
+        ctx.finished(table, table.batch(columns, count)?, &assignments.0).await
     }
 
     /// Writes each row before it computes the next, so that a volatile function sees the earlier ones.
@@ -206,7 +248,7 @@ impl<'a> Change<'a> {
         ctx: &'a Context<'a>,
         assignments: &Assignments,
         params: &[ScalarValue],
-    ) -> Result<Outcome> {
+    ) -> Result<ChangedRows> {
         let (table, Matches { stored, old, .. }) =
             (self.table, self.by_query(ctx, &[], params).await?);
         ctx.announce_change(table, Some(assignments)).await?;
@@ -234,7 +276,7 @@ impl<'a> Change<'a> {
             written.push(writer.replace_each(table, &one, Some(&new)).await?.1);
         }
         let new = concat_batches(&table.columns, &written)?;
-        let mut outcome = Outcome { count: new.num_rows() as u64, returned: None };
+        let mut outcome = ChangedRows { count: new.num_rows() as u64, returned: None };
         if let Some(items) = self.returning {
             outcome.returned =
                 Some(ctx.returned(table, vec![(self.alias.clone(), new)], items, params).await?);
@@ -248,11 +290,12 @@ impl<'a> Change<'a> {
         matches: Matches<'a>,
         mut new: RecordBatch,
         params: &[ScalarValue],
-    ) -> Result<Outcome> {
+    ) -> Result<ChangedRows> {
         let (table, Matches { mut old, mut others, mut writer, .. }) = (self.table, matches);
+        if let Some((writer, all)) = writer.as_mut().zip(self.assignments.as_ref()) {
+            writer.assigned = all.columns(table);
+        }
         if let Some(writer) = writer.as_mut().filter(|_| !table.definition.triggers.is_empty()) {
-            writer.assigned =
-                self.assignments.as_ref().map(|all| all.columns(table)).unwrap_or_default();
             let (positions, written) = Box::pin(writer.replace_each(
                 table,
                 &old,
@@ -263,10 +306,10 @@ impl<'a> Change<'a> {
                 *rows = take_rows(rows, positions.iter().copied())?;
             }
             // None is left to write.
-            (new, old.ids) = (written, Vec::new());
+            (new, old) = (written, old.take(&[])?);
         }
         let kept = self.assignments.is_some().then_some(&new);
-        let mut outcome = Outcome { count: new.num_rows() as u64, returned: None };
+        let mut outcome = ChangedRows { count: new.num_rows() as u64, returned: None };
         // First, because the subqueries of RETURNING do not see what the statement writes.
         if let Some(items) = self.returning {
             let mut relations = vec![(self.alias.clone(), new.clone())];
@@ -348,6 +391,9 @@ impl<'a> Change<'a> {
 
     /// Returns the query of some new values, each stored row, and all columns of some other tables.
     pub(super) fn reading(&self, computed: &[&Expr], carried: &[ast::Ident]) -> Statement {
+        if self.table.schema.is_series() {
+            return self.series_reading(computed, &self.columns_read(), carried);
+        }
         let mut items = numbered_items(computed.iter().copied());
         items.push(SelectItem::UnnamedExpr(Expr::CompoundIdentifier(vec![
             self.alias.clone(),
@@ -387,7 +433,7 @@ pub(super) async fn unless_outdated<'a, T>(
     table: &Table<'_>,
     result: Result<T>,
 ) -> Result<T> {
-    if result.is_err() {
+    if result.is_err() && !table.schema.is_series() {
         unchanged(ctx, table, (&[], &[])).await?;
     }
     result

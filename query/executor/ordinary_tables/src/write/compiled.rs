@@ -121,7 +121,7 @@ impl Context<'_> {
         }
     }
 
-    async fn compile(
+    pub(super) async fn compile(
         &self,
         table: &Table<'_>,
         text: &str,

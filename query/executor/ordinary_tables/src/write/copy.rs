@@ -122,26 +122,18 @@ impl Load {
                     format!("table \"{}\" was altered or dropped during COPY", self.table.name);
                 return Err(Error::new("40001", message).hint("run it again"));
             };
-            let mut written = 0;
-            if table.schema.is_series() {
-                // Each append looks for its keys and its parents once.
-                for parts in self.parts.chunks(APPENDED_PARTS) {
-                    let mut rows = Vec::with_capacity(parts.len());
-                    for (given, count) in parts {
-                        rows.push(self.kept(ctx, &table, given, *count).await?);
-                    }
-                    written += rows.iter().map(RecordBatch::num_rows).sum::<usize>();
-                    ctx.append(&table, concat_batches(&table.columns, &rows)?, None).await?;
-                }
-                return Ok(written as u64);
-            }
             ctx.announce(&table, Event::Insert, &[]).await?;
-            let mut writer = Writer::open(ctx, self.table.database).await?;
-            for (given, count) in &self.parts {
-                written += writer
-                    .insert_each(&table, self.kept(ctx, &table, given, *count).await?)
-                    .await?
-                    .num_rows();
+            let (mut writer, mut written) = (Writer::of(ctx, &table).await?, 0);
+            // Each write of series looks for its keys and its parents once.
+            for parts in
+                self.parts.chunks(if table.schema.is_series() { APPENDED_PARTS } else { 1 })
+            {
+                let mut rows = Vec::with_capacity(parts.len());
+                for (given, count) in parts {
+                    rows.push(self.kept(ctx, &table, given, *count).await?);
+                }
+                let rows = concat_batches(&table.columns, &rows)?;
+                written += writer.insert_each(&table, rows).await?.num_rows();
             }
             writer.finish().await?;
             ctx.end_statement().await.map(|()| written as u64)

@@ -25,7 +25,7 @@ use crate::write::conflict::EXCLUDED;
 use crate::write::insert::Insert;
 use crate::write::merge::{Action, Merge};
 use crate::write::returning::{PlainColumns, numbered_items};
-use crate::write::{Table, target_name};
+use crate::write::{Table, TableDefinition, target_name};
 use values::column_types::arrow_type;
 
 /// What is known of a statement, and the queries that tell the rest.
@@ -50,6 +50,8 @@ struct Describer<'a> {
     description: Description,
     /// The parameters that stand alone, with the type of their column.
     alone: Vec<(usize, &'a ColumnType)>,
+    /// Whether queries tell all types, as clients of series expect.
+    is_planned: bool,
 }
 
 /// Describes a statement that changes a table. `declared` are the types that the client gave.
@@ -61,7 +63,8 @@ pub fn describe(
     statement: &Statement,
     declared: &[Option<DataType>],
 ) -> Result<Description> {
-    let table = Table::of(table)?;
+    let table = TableDefinition::of(table)?;
+    let table = table.table();
     let name =
         target_name(statement).ok_or_else(|| Error::internal("a change of rows was expected"))?;
     let places = match statement {
@@ -73,7 +76,10 @@ pub fn describe(
     let parameters = declared_by_place(&places, declared);
     let description =
         Description { casts: vec![None; parameters.len()], parameters, ..Description::default() };
-    let mut describer = Describer { table: &table, name, description, alone: Vec::new() };
+    let is_insert = matches!(statement, Statement::Insert(_));
+    let is_planned = table.schema.is_plain_series() || (table.schema.is_series() && !is_insert);
+    let mut describer =
+        Describer { table: &table, name, description, alone: Vec::new(), is_planned };
     match statement {
         Statement::Insert(insert) => describer.insert(insert)?,
         other => describer.change(&Change::of(&table, other)?),
@@ -90,13 +96,19 @@ pub fn describe_merge(
     statement: &ast::Merge,
     declared: &[Option<DataType>],
 ) -> Result<Description> {
-    let table = Table::of(table)?;
+    let table = TableDefinition::of(table)?;
+    let table = table.table();
     let merge = Merge::of(&table, statement)?;
     let parameters = declared_by_place(&places(statement), declared);
     let description =
         Description { casts: vec![None; parameters.len()], parameters, ..Description::default() };
-    let mut describer =
-        Describer { table: &table, name: merge.name, description, alone: Vec::new() };
+    let mut describer = Describer {
+        table: &table,
+        name: merge.name,
+        description,
+        alone: Vec::new(),
+        is_planned: false,
+    };
     describer.description.readings.push(merge.reading(merge.joined()));
     for clause in &merge.clauses {
         let computed = match &clause.action {
@@ -173,13 +185,16 @@ impl<'a> Describer<'a> {
             insert.on_conflict.as_ref().and_then(|on| on.update.as_ref())
         {
             let mut computed = self.note(assignments.iter().map(|(at, value)| (*at, value)));
-            computed.extend(*selection);
             computed.retain(|expression| !mentioned(*expression).is_empty());
+            let selection = selection.filter(|condition| !mentioned(*condition).is_empty());
+            // There a parameter that stands alone is a truth value.
+            let condition = selection.filter(|_| self.is_planned).cloned();
+            computed.extend(selection);
             if !computed.is_empty() {
                 let from = vec![self.relation(&insert.alias), self.relation(&quoted(EXCLUDED))];
                 self.description.readings.push(select_from_all(
                     from,
-                    None,
+                    condition,
                     numbered_items(computed),
                 ));
             }
@@ -189,8 +204,7 @@ impl<'a> Describer<'a> {
     }
 
     fn change(&mut self, change: &Change<'_>) {
-        let assignments = change.assignments.iter().flat_map(|assignments| &assignments.0);
-        let computed = self.note(assignments.map(|(at, value)| (*at, value)));
+        let computed = self.note(change.assigned().iter().map(|(at, value)| (*at, value)));
         self.description.readings.push(change.reading(&computed, &[]));
         self.returning(&change.alias, change.returning, change.others);
     }
@@ -203,7 +217,7 @@ impl<'a> Describer<'a> {
             while let Expr::Nested(inner) = bare {
                 bare = inner;
             }
-            match parameter(bare) {
+            match parameter(bare).filter(|_| !self.is_planned) {
                 Some(at) => {
                     let column = &self.table.definition.columns[column];
                     self.alone.push(match &column.column_type {
@@ -230,7 +244,9 @@ impl<'a> Describer<'a> {
         others: &[ast::TableWithJoins],
     ) {
         let Some(items) = items else { return };
-        match PlainColumns::of(self.table, alias, items, !others.is_empty()) {
+        match PlainColumns::of(self.table, alias, items, !others.is_empty())
+            .filter(|_| !self.is_planned)
+        {
             Some(plain) => self.description.columns = Some(plain.schema),
             None => {
                 let from = [&[self.relation(alias)], others].concat();

@@ -40,6 +40,20 @@ pub(super) enum Given<'a> {
 }
 
 impl Context<'_> {
+    /// Does [`Self::given`] by the rules of a table: a cast needs the type that the analyzer finds.
+    pub(super) fn given_to<'v>(
+        &self,
+        table: &Table<'_>,
+        at: usize,
+        expression: &'v Expr,
+        params: &'v [ScalarValue],
+    ) -> Result<Given<'v>> {
+        match table.cast_column(at) {
+            Some(_) => Ok(Given::Computed(expression)),
+            None => self.given(expression, &table.definition.columns[at], params),
+        }
+    }
+
     /// Finds out what an expression gives a column.
     pub(super) fn given<'v>(
         &self,

@@ -1,4 +1,4 @@
-//! The rows of hypertables: they are made and checked as those of ordinary tables, and the host stores them.
+//! The foreign keys of hypertables, and the rows that a new definition copies or checks.
 //!
 //! Invariant: a foreign key holds although its child lies in other replica sets. A writer depends on
 //! the parent's index entry, and writes a new value into the *mark* of each key that it refers to. A
@@ -21,7 +21,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use model::hypertable::{Hypertable, UPSERT};
-use model::ordinary::{Action, ForeignKey, Index, OrdinaryColumn, SpaceId};
+use model::ordinary::{Action, ForeignKey, OrdinaryColumn, SpaceId};
 use model::{ColumnId, Dialect, TableSchema, sqlstate};
 use sql::dialect_marks::unmarked;
 use sql::fragment::Fragment;
@@ -36,9 +36,9 @@ use crate::write::assign::assign;
 use crate::write::redefine::pause::Pause;
 use crate::write::redefine::{all_rows, next_rows};
 use crate::write::references::taken;
-use crate::write::violations::{self, Shown};
+use crate::write::violations::{self};
 use crate::write::writer::Writer;
-use crate::write::{Context, Outcome, Table};
+use crate::write::{Context, Table, TableDefinition};
 
 /// The space of marks among the keys of a parent. No definition hands it out.
 const MARKS: SpaceId = SpaceId(u32::MAX);
@@ -51,20 +51,6 @@ const KEYS_AT_ONCE: usize = 1_000;
 /// Values that the column does not take.
 pub fn assigned(values: &ArrayRef, column: &OrdinaryColumn, zone: &Zone) -> Result<ArrayRef> {
     assign(values, column, zone)
-}
-
-/// Returns the error for a row whose key another row has.
-pub fn duplicate(
-    table: &TableSchema,
-    index: &Index,
-    key: &[ArrayRef],
-    row: usize,
-    zone: &Zone,
-) -> Error {
-    match Table::of(table) {
-        Ok(table) => violations::duplicate(&table, index, Shown { columns: key, row, zone }),
-        Err(error) => error,
-    }
 }
 
 /// Returns the first row of each key without a NULL.
@@ -84,23 +70,16 @@ pub fn distinct_rows(key: &[ArrayRef]) -> Result<Vec<usize>> {
     })
 }
 
-/// Checks NOT NULL, CHECK and the foreign keys of whole rows that a hypertable is to get.
-///
-/// An UPDATE names its `assigned` columns. The other foreign keys may still wait for their actions.
+/// Checks the foreign keys of new rows.
 ///
 /// # Errors
-/// The first constraint that a row violates.
-pub fn check<'a>(
+/// 23503.
+pub fn check_parents<'a>(
     ctx: &'a Context<'a>,
     table: &'a TableSchema,
     rows: &'a RecordBatch,
-    assigned: Option<&'a [&'a str]>,
 ) -> BoxFuture<'a, Result<()>> {
-    Box::pin(async move {
-        let table = Table::of(table)?;
-        ctx.check_rows(&table, rows).await?;
-        ctx.check_parents(&table, rows, assigned).await
-    })
+    Box::pin(async move { ctx.check_parents(&Table::of(table)?, rows, &|_| true).await })
 }
 
 /// Copies the rows of a table into the hypertable that replaces it. `selected` are those of a series table.
@@ -114,7 +93,8 @@ pub fn copy_rows<'a>(
     selected: Option<BoxStream<'static, Result<RecordBatch>>>,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let to = Table::of(to)?;
+        let to = TableDefinition::of(to)?.without_triggers();
+        let to = to.table();
         if let Some(mut selected) = selected {
             while let Some(rows) = selected.try_next().await? {
                 ctx.append_by_name(&to, &rows).await?;
@@ -257,17 +237,6 @@ pub fn check_keys<'a>(
 }
 
 impl Context<'_> {
-    /// Checks whole rows, and has the host store them. `insert` has ON CONFLICT and RETURNING.
-    pub(super) async fn append(
-        &self,
-        table: &Table<'_>,
-        rows: RecordBatch,
-        insert: Option<(&ast::Insert, &[ScalarValue])>,
-    ) -> Result<Outcome> {
-        check(self, table.schema, &rows, None).await?;
-        self.host.append(table.schema, rows, insert).await
-    }
-
     /// Stores rows whose columns have the table's names. The others get their defaults.
     async fn append_by_name(&self, table: &Table<'_>, rows: &RecordBatch) -> Result<()> {
         let given = table.definition.columns.iter().map(|column| {
@@ -276,20 +245,19 @@ impl Context<'_> {
         });
         let given = given.collect::<Result<Vec<_>>>()?;
         let rows = self.completed(table, given, rows.num_rows()).await?;
-        self.append(table, rows, None).await.map(drop)
+        Writer::of(self, table).await?.insert(table, &rows).await
     }
 
-    async fn check_parents(
+    /// Checks the foreign keys of the columns that are written. Others may still wait for their actions.
+    pub(super) async fn check_parents(
         &self,
         table: &Table<'_>,
         rows: &RecordBatch,
-        assigned: Option<&[&str]>,
+        is_written: &(dyn Fn(usize) -> bool + Sync),
     ) -> Result<()> {
-        let is_written = |column: &&OrdinaryColumn| {
-            assigned.is_none_or(|names| names.contains(&column.name.as_str()))
+        let is_changed = |key: &&ForeignKey| {
+            key.columns.iter().filter_map(|id| table.definition.position(*id)).any(is_written)
         };
-        let written = || table.definition.columns.iter().filter(is_written);
-        let is_changed = |key: &&ForeignKey| written().any(|one| key.columns.contains(&one.id));
         let changed: Vec<_> = table.definition.foreign_keys.iter().filter(is_changed).collect();
         if changed.is_empty() || table.definition.skips_foreign_keys {
             return Ok(());
@@ -307,7 +275,7 @@ impl Context<'_> {
                 None,
             )?;
         }
-        writer.finish().await
+        Box::pin(writer.finish_references()).await
     }
 }
 

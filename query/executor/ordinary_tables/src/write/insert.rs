@@ -7,6 +7,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use model::ordinary::{ColumnDefault, Index, OrdinaryColumn};
 use model::points::array_bytes;
 use model::routine::Event;
@@ -18,13 +19,13 @@ use values::array::parse_array;
 use values::error::{Error, Result};
 
 use crate::write::assign::{assign, lenient};
-use crate::write::conflict::OnConflict;
+use crate::write::conflict::{ConflictAction, OnConflict};
 use crate::write::given::{Given, is_own_type};
 use crate::write::returning::numbered_items;
 use crate::write::triggers::Changed;
 use crate::write::violations::generated_always;
 use crate::write::writer::{Found, Writer};
-use crate::write::{Context, Host, LOCKED_KEYS_MAX, Outcome, Table};
+use crate::write::{ChangedRows, Context, Host, LOCKED_KEYS_MAX, Table, TableDefinition};
 
 /// How many expressions of VALUES one query computes.
 const COMPUTED_AT_ONCE: usize = 200;
@@ -56,7 +57,7 @@ pub(super) async fn insert<'a>(
     table: &'a Table<'a>,
     statement: &'a ast::Insert,
     params: &'a [ScalarValue],
-) -> Result<Outcome> {
+) -> Result<ChangedRows> {
     let insert = Insert::of(table, statement, Some(ctx.host))?;
     if let Some(source) = insert.loaded_query() {
         return Box::pin(insert.load(ctx, source, params)).await;
@@ -69,39 +70,47 @@ pub(super) async fn insert<'a>(
     };
     let contended: Vec<&Index> = table.unique_indexes().filter(|index| !is_drawn(index)).collect();
     let rows = ctx.completed(table, given, count).await?;
-    if table.schema.is_series() {
-        return Box::pin(ctx.append(table, rows, Some((statement, params)))).await;
-    }
-    ctx.announce(table, Event::Insert, &[]).await?;
-    if let Some((all, _)) = insert.on_conflict.as_ref().and_then(|on| on.update.as_ref()) {
-        ctx.announce_change(table, Some(all)).await?;
-    }
-    if !ctx.is_alone || insert.on_conflict.is_some() {
-        ctx.lock_keys(table, &contended, &rows).await?;
-    }
-    ctx.lock_references(table, None, Some(&rows)).await?;
-    let Unwritten { mut writer, replaced, inserted, all } = match &insert.on_conflict {
-        _ if table.definition.triggers.iter().any(|one| !one.is_for_statement) => {
-            Box::pin(insert.triggered(ctx, rows, params)).await?
-        }
-        Some(on_conflict) => Box::pin(on_conflict.run(ctx, &insert.alias, &rows, params)).await?,
-        None => {
-            let writer = Writer::open(ctx, table.schema.database).await?;
-            Unwritten { writer, replaced: None, inserted: rows.clone(), all: rows }
-        }
-    };
-    let mut outcome = Outcome { count: all.num_rows() as u64, returned: None };
-    // First, because the subqueries of RETURNING do not see what the statement writes.
-    if let Some(items) = &statement.returning {
-        outcome.returned =
-            Some(ctx.returned(table, vec![(insert.alias.clone(), all)], items, params).await?);
-    }
-    if let Some((old, new)) = replaced {
-        writer.replace(table, &old, Some(&new)).await?;
-    }
-    writer.insert(table, &inserted).await?;
-    writer.finish().await?;
-    Ok(outcome)
+
+    insert.write(ctx, rows, &contended, params).await
+}
+
+/// Makes and checks the rows of an INSERT, for a caller that locks them before [`insert_rows`].
+///
+/// # Errors
+/// Bad values, and those of NOT NULL and CHECK.
+pub fn propose<'a>(
+    ctx: &'a Context<'a>,
+    table: &'a TableDefinition<'a>,
+    statement: &'a ast::Insert,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<(RecordBatch, ConflictAction)>> {
+    Box::pin(async move {
+        let table = &table.table();
+        let insert = Insert::of(table, statement, Some(ctx.host))?;
+        let (given, count) = insert.source(ctx, params).await?;
+        let rows = ctx.completed(table, given, count).await?;
+        ctx.check_rows(table, &rows).await?;
+        Ok((rows, insert.on_conflict.map_or(ConflictAction::None, |on| on.action())))
+    })
+}
+
+/// Runs an INSERT whose rows are made already.
+///
+/// # Errors
+/// As [`super::run`].
+pub fn insert_rows<'a>(
+    ctx: &'a Context<'a>,
+    table: &'a TableDefinition<'a>,
+    statement: &'a ast::Insert,
+    rows: &'a RecordBatch,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<ChangedRows>> {
+    Box::pin(async move {
+        let table = &table.table();
+        let rows = table.batch(rows.columns().to_vec(), rows.num_rows())?;
+        let keys: Vec<_> = table.unique_indexes().collect();
+        Insert::of(table, statement, Some(ctx.host))?.write(ctx, rows, &keys, params).await
+    })
 }
 
 impl Context<'_> {
@@ -162,7 +171,8 @@ impl<'a> Insert<'a> {
             table.listed(&statement.columns.iter().map(name).collect::<Result<Vec<_>>>()?)?;
         let alias = statement.table_alias.as_ref().map(|alias| alias.alias.clone());
         let alias = alias.unwrap_or_else(|| quoted(table.name()));
-        let is_standard = statement.or.is_none() && !statement.ignore && !statement.overwrite;
+        let is_standard = table.schema.is_plain_series()
+            || (statement.or.is_none() && !statement.ignore && !statement.overwrite);
         let on_conflict = match &statement.on {
             None if is_standard => None,
             Some(ast::OnInsert::OnConflict(on)) if is_standard => {
@@ -173,6 +183,52 @@ impl<'a> Insert<'a> {
         Ok(Self { table, statement, targets, alias, on_conflict })
     }
 
+    /// Writes rows. Other transactions may insert the same keys of the `contended` indexes.
+    async fn write(
+        &self,
+        ctx: &'a Context<'a>,
+        rows: RecordBatch,
+        contended: &[&Index],
+        params: &[ScalarValue],
+    ) -> Result<ChangedRows> {
+        let table = self.table;
+        ctx.announce(table, Event::Insert, &[]).await?;
+        let update = self.on_conflict.as_ref().and_then(|on| on.update.as_ref());
+        if let Some((all, _)) = update {
+            ctx.announce_change(table, Some(all)).await?;
+        }
+        if !table.schema.is_series() {
+            if !ctx.is_alone || self.on_conflict.is_some() {
+                ctx.lock_keys(table, contended, &rows).await?;
+            }
+            ctx.lock_references(table, None, Some(&rows)).await?;
+        } else if update.is_some() && !ctx.series.may_repeat() {
+            ctx.lock_keys(table, contended, &rows).await?;
+        }
+        let Unwritten { mut writer, replaced, inserted, all } = match &self.on_conflict {
+            _ if table.definition.triggers.iter().any(|one| !one.is_for_statement) => {
+                Box::pin(self.triggered(ctx, rows, params)).await?
+            }
+            Some(on_conflict) => Box::pin(on_conflict.run(ctx, &self.alias, &rows, params)).await?,
+            None => {
+                let writer = Writer::of(ctx, table).await?;
+                Unwritten { writer, replaced: None, inserted: rows.clone(), all: rows }
+            }
+        };
+        let mut outcome = ChangedRows { count: all.num_rows() as u64, returned: None };
+        // First, because the subqueries of RETURNING do not see what the statement writes.
+        if let Some(items) = &self.statement.returning {
+            outcome.returned =
+                Some(ctx.returned(table, vec![(self.alias.clone(), all)], items, params).await?);
+        }
+        if let Some((old, new)) = replaced {
+            writer.replace(table, &old, Some(&new)).await?;
+        }
+        writer.insert(table, &inserted).await?;
+        writer.finish().await?;
+        Ok(outcome)
+    }
+
     /// Writes rows through the table's triggers, and leaves only the end of the statement to do.
     async fn triggered(
         &self,
@@ -181,7 +237,7 @@ impl<'a> Insert<'a> {
         params: &[ScalarValue],
     ) -> Result<Unwritten<'a>> {
         let (table, count, inserted) = (self.table, rows.num_rows(), rows.slice(0, 0));
-        let mut writer = Writer::open(ctx, table.schema.database).await?;
+        let mut writer = Writer::of(ctx, table).await?;
         let Some(on_conflict) = &self.on_conflict else {
             let all = writer.insert_each(table, rows).await?;
             return Ok(Unwritten { writer, replaced: None, inserted, all });
@@ -195,7 +251,7 @@ impl<'a> Insert<'a> {
         for row in 0..count {
             let Some(new) = proposed.before(ctx, row).await? else { continue };
             let one = on_conflict.run(ctx, &self.alias, &new, params).await?;
-            writer.access = one.writer.access;
+            (writer.access, writer.arbiters) = (one.writer.access, one.writer.arbiters);
             if let Some((old, new)) = &one.replaced {
                 all.push(writer.replace_each(table, old, Some(new)).await?.1);
             }
@@ -262,7 +318,10 @@ impl<'a> Insert<'a> {
         let ast::Insert { source, returning, .. } = self.statement;
         let is_keyless =
             self.table.schema.is_series() && self.table.unique_indexes().next().is_none();
-        let is_load = is_keyless && returning.is_none() && self.values().is_none();
+        let is_load = is_keyless
+            && self.table.definition.triggers.is_empty()
+            && returning.is_none()
+            && self.values().is_none();
         source.as_deref().filter(|source| is_load && self.unnested(source).is_none())
     }
 
@@ -272,7 +331,7 @@ impl<'a> Insert<'a> {
         ctx: &Context<'_>,
         source: &ast::Query,
         params: &[ScalarValue],
-    ) -> Result<Outcome> {
+    ) -> Result<ChangedRows> {
         let query = of_query(Box::new(source.clone()));
         let mut stream = ctx.host.query(&query, params).await?;
         let (schema, mut count, mut has_more) = (stream.schema(), 0, true);
@@ -288,9 +347,10 @@ impl<'a> Insert<'a> {
             let rows = concat_batches(&schema, &std::mem::take(&mut batches))?;
             let rows =
                 ctx.completed(self.table, self.assigned(ctx, &rows)?, rows.num_rows()).await?;
-            count += ctx.append(self.table, rows, Some((self.statement, params))).await?.count;
+            Writer::of(ctx, self.table).await?.insert(self.table, &rows).await?;
+            count += rows.num_rows() as u64;
         }
-        Ok(Outcome { count, returned: None })
+        Ok(ChangedRows { count, returned: None })
     }
 
     /// Returns the values that the rows of a query give each column of the table.

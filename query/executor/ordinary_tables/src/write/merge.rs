@@ -2,7 +2,6 @@
 //!
 //! Invariant: a condition or a value is computed only for the rows that reach it, and before any is written.
 
-mod hypertable;
 mod narrowing;
 
 use std::collections::HashSet;
@@ -17,6 +16,7 @@ use model::TableSchema;
 use model::routine::Event;
 use sql::assignments::is_default;
 use sql::ast::{STORED, alias_of, quoted, select_from, table_as};
+use sql::dialect_marks::read_marked;
 use sql::parser::merge::{self as parsed, clauses};
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -29,8 +29,8 @@ use crate::write::change::{
 use crate::write::compiled::truth_values;
 use crate::write::insert::takes_values;
 use crate::write::returning::numbered_items;
-use crate::write::writer::Found;
-use crate::write::{Context, Relation, Table, take_rows};
+use crate::write::writer::{Found, Writer};
+use crate::write::{Context, Relation, Table, TableDefinition, take_rows};
 
 /// A MERGE whose names are resolved.
 pub(super) struct Merge<'a> {
@@ -59,7 +59,7 @@ pub(super) enum Action {
 
 /// The rows that one clause updates or deletes.
 struct Replacement<'a> {
-    /// Empty for a hypertable.
+    /// Empty for series.
     stored: Vec<StoredRow>,
     old: RecordBatch,
     new: Option<(RecordBatch, &'a Assignments)>,
@@ -76,16 +76,18 @@ pub fn merge<'a>(
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<u64>> {
     Box::pin(async move {
-        let table = Table::of(table)?;
+        let table = TableDefinition::of(table)?;
+        let table = table.table();
         let merge = Merge::of(&table, statement)?;
         let (mut replaced, inserted) = Box::pin(merge.compute(ctx, params)).await?;
         merge.announce(ctx).await?;
         // Deletes free their keys first.
         replaced.sort_by_key(|one| one.new.is_some());
-        match table.schema.is_series() {
-            true => Box::pin(hypertable::write(ctx, &merge, &replaced, inserted)).await,
-            false => Box::pin(write(ctx, &table, &replaced, inserted)).await,
-        }
+        let writer = match table.schema.is_series() {
+            true => Box::pin(open_series(ctx, &table, &replaced)).await?,
+            false => Box::pin(lock(ctx, &table, &replaced, &inserted)).await?,
+        };
+        Box::pin(write(writer, &table, &replaced, inserted)).await
     })
 }
 
@@ -210,7 +212,8 @@ impl<'a> Merge<'a> {
                 }
                 Action::Insert(all) => {
                     let given = ctx.assigned(table, &all.0, relations, params).await?;
-                    inserted.push(ctx.completed(table, given, rows.len()).await?);
+                    let new = ctx.with_defaults(table, given, rows.len()).await?;
+                    inserted.push(ctx.finished(table, new, &all.0).await?);
                 }
             }
         }
@@ -270,19 +273,39 @@ impl Action {
         }
         for (at, value) in targets.into_iter().zip(values) {
             if !is_default(value) && takes_values(table, at, overriding)? {
-                given.push((at, value.clone()));
+                given.push((at, table.bound_value(at, value.clone())?));
+            }
+        }
+        for at in table.listed(&[])? {
+            if let Some(default) = table.cast_column(at).and_then(|column| column.default.as_ref())
+                && given.iter().all(|(other, _)| *other != at)
+            {
+                given.push((at, read_marked(default)?));
             }
         }
         Ok(Self::Insert(Assignments(given)))
     }
 }
 
-async fn write<'a>(
+/// The store checks that the rows of series are still as the query saw them.
+async fn open_series<'a>(
     ctx: &'a Context<'a>,
     table: &Table<'a>,
     replaced: &[Replacement<'_>],
-    inserted: RecordBatch,
-) -> Result<u64> {
+) -> Result<Writer<'a>> {
+    let old = concat_batches(&table.columns, replaced.iter().map(|one| &one.old))?;
+    if ctx.stored_once(table, &old).await?.len() < old.num_rows() {
+        return Err(affected_twice());
+    }
+    Writer::of(ctx, table).await
+}
+
+async fn lock<'a>(
+    ctx: &'a Context<'a>,
+    table: &Table<'a>,
+    replaced: &[Replacement<'_>],
+    inserted: &RecordBatch,
+) -> Result<Writer<'a>> {
     let stored: Vec<StoredRow> = replaced.iter().flat_map(|one| one.stored.clone()).collect();
     let (ids, mut seen): (Vec<_>, _) = (stored.iter().map(|row| row.id).collect(), HashSet::new());
     if ids.iter().any(|id| !seen.insert(*id) || ctx.is_written(table, *id)) {
@@ -290,13 +313,22 @@ async fn write<'a>(
     }
     let (keys, indexes): (_, Vec<_>) = (table.row_keys(&ids), table.unique_indexes().collect());
     ctx.lock(&keys).await?;
-    ctx.lock_keys(table, &indexes, &inserted).await?;
-    ctx.lock_references(table, None, Some(&inserted)).await?;
+    ctx.lock_keys(table, &indexes, inserted).await?;
+    ctx.lock_references(table, None, Some(inserted)).await?;
     for Replacement { old, new, .. } in replaced {
         let new = new.as_ref().map(|(rows, _)| rows);
         ctx.lock_references(table, Some(old), new).await?;
     }
-    let (mut writer, mut count) = (unchanged(ctx, table, (&keys, &stored)).await?, 0);
+    unchanged(ctx, table, (&keys, &stored)).await
+}
+
+async fn write<'a>(
+    mut writer: Writer<'a>,
+    table: &Table<'a>,
+    replaced: &[Replacement<'_>],
+    inserted: RecordBatch,
+) -> Result<u64> {
+    let mut count = 0;
     for Replacement { stored, old, new } in replaced {
         let old = Found { ids: stored.iter().map(|row| row.id).collect(), rows: old.clone() };
         let (new, assigned) = new.as_ref().map(|(rows, all)| (rows, all.columns(table))).unzip();

@@ -127,7 +127,8 @@ impl<'a> Writer<'a> {
         old: Option<&RecordBatch>,
         new: Option<&RecordBatch>,
     ) -> Result<()> {
-        if table.definition.skips_foreign_keys {
+        // The rows of a hypertable are checked before they are written.
+        if table.definition.skips_foreign_keys || table.schema.is_series() {
             return Ok(());
         }
         if let Some(new) = new {
@@ -250,13 +251,17 @@ impl<'a> Writer<'a> {
         while let Some(orphans) = self.orphans.pop_front() {
             Box::pin(self.act(orphans)).await?;
         }
-        let (ctx, references) = (self.ctx, std::mem::take(&mut self.references));
-        let due = ctx.postponed.defer(ctx.catalog, references);
-        Box::pin(self.check(&due)).await?;
+        self.finish_references().await?;
         for changed in &self.changed {
-            Box::pin(changed.after(ctx)).await?;
+            Box::pin(changed.after(self.ctx)).await?;
         }
         Ok(())
+    }
+
+    pub(super) async fn finish_references(&mut self) -> Result<()> {
+        let (ctx, references) = (self.ctx, std::mem::take(&mut self.references));
+        let due = ctx.postponed.defer(ctx.catalog, references);
+        Box::pin(self.check(&due)).await
     }
 
     /// Refuses keys that rows refer to and no parent has.

@@ -16,7 +16,6 @@ use sql::parser::fold;
 use values::error::{Error, Result};
 use values::pg_type;
 
-use crate::write::assign::assign;
 use crate::write::given::Given;
 use crate::write::{Context, Relation, Table, batch_of, indices, parameter_types};
 
@@ -114,7 +113,7 @@ impl Context<'_> {
             .zip(old.columns())
             .map(|(new, old)| new.unwrap_or_else(|| Arc::clone(old)))
             .collect();
-        self.generated(table, table.batch(columns, old.num_rows())?).await
+        self.finished(table, table.batch(columns, old.num_rows())?, assignments).await
     }
 
     /// Returns the values that each column of a table is assigned, for relations whose rows stand side by side.
@@ -130,11 +129,12 @@ impl Context<'_> {
             (vec![None; columns.len()], Vec::new(), Vec::new());
         for (at, expression) in assignments {
             let column = &columns[*at];
-            match (
-                qualified_column(&relations, expression),
-                self.given(expression, column, params)?,
-            ) {
-                (Some(values), _) => given[*at] = Some(assign(values, column, &self.clock.zone)?),
+            let needs_no_zone = |values: &&ArrayRef| {
+                !table.schema.is_plain_series() || !values.data_type().is_temporal()
+            };
+            let plain = qualified_column(&relations, expression).filter(needs_no_zone);
+            match (plain, self.given_to(table, *at, expression, params)?) {
+                (Some(values), _) => given[*at] = Some(self.assign(table, *at, values)?),
                 (None, Given::Computed(_)) => {
                     targets.push(*at);
                     computed.push(expression);
@@ -145,7 +145,7 @@ impl Context<'_> {
         for (at, values) in
             targets.into_iter().zip(self.evaluate_in_order(relations, &computed, params).await?)
         {
-            given[at] = Some(assign(&values, &columns[at], &self.clock.zone)?);
+            given[at] = Some(self.assign(table, at, &values)?);
         }
         Ok(given)
     }
@@ -162,7 +162,8 @@ impl Context<'_> {
         let is_padded = |at: &usize| {
             self.clock.zone.is_strict() && pg_type::modifier(table.columns.field(*at)).is_some()
         };
-        let plain = PlainColumns::of(table, alias, items, relations.len() > 1);
+        let plain = PlainColumns::of(table, alias, items, relations.len() > 1)
+            .filter(|_| !table.schema.is_series());
         let Some(plain) = plain.filter(|plain| !plain.positions.iter().any(is_padded)) else {
             return self.evaluate(relations, items, params).await;
         };

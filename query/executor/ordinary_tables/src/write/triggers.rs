@@ -1,12 +1,13 @@
 //! Row triggers. The host runs their functions.
 //!
 //! With BEFORE triggers, rows are written one by one, so that each trigger sees the rows before its
-//! own. AFTER triggers run once the foreign keys of the statement are checked.
+//! own. AFTER triggers run once the foreign keys of the statement are checked. A write of series
+//! takes a query, so their rows are written together unless a trigger may read the table.
 
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
 use model::routine::{Event, Trigger};
-use model::{ColumnId, TableSchema, sqlstate};
+use model::{ColumnId, Reason, TableSchema, sqlstate};
 use values::error::{Error, Result};
 
 use crate::write::assign::assign;
@@ -41,27 +42,39 @@ impl Table<'_> {
 }
 
 impl<'a> Changed<'a> {
-    /// Returns the triggers that run for a row.
-    fn firings(&self, row: usize, is_before: bool) -> Vec<Firing<'a>> {
-        let event = match (&self.old, &self.new) {
+    fn event(&self) -> Event {
+        match (&self.old, &self.new) {
             (None, _) => Event::Insert,
             (_, None) => Event::Delete,
             _ => Event::Update,
-        };
-        let applies = |one: &&Trigger| {
+        }
+    }
+
+    fn triggers(&self, is_before: bool) -> impl Iterator<Item = &'a Trigger> {
+        self.table.definition.triggers.iter().filter(move |one| {
             !one.is_for_statement
                 && one.is_before == is_before
-                && one.runs_for(event, &self.assigned)
-        };
+                && one.runs_for(self.event(), &self.assigned)
+        })
+    }
+
+    /// Returns whether each row is written before the BEFORE triggers of the next one run.
+    fn is_row_by_row(&self, ctx: &Context<'_>) -> bool {
+        let functions: Vec<_> = self.triggers(true).map(|one| one.function.clone()).collect();
+        !self.table.schema.is_series() || ctx.host.triggers_may_read(self.table.schema, &functions)
+    }
+
+    /// Returns the triggers that run for a row.
+    fn firings(&self, row: usize, is_before: bool) -> Vec<Firing<'a>> {
         let one = |rows: &Option<RecordBatch>| rows.as_ref().map(|rows| rows.slice(row, 1));
         let firing = |trigger| Firing {
             table: self.table.schema,
             trigger,
-            event,
+            event: self.event(),
             old: one(&self.old),
             new: one(&self.new),
         };
-        self.table.definition.triggers.iter().filter(applies).map(firing).collect()
+        self.triggers(is_before).map(firing).collect()
     }
 
     /// Returns what the BEFORE triggers make of a row; of a deleted one, that row. `None` if one skips it.
@@ -119,12 +132,19 @@ impl<'a> Writer<'a> {
         let (count, mut written) = (rows.num_rows(), Vec::new());
         let changed =
             Changed { table: table.clone(), old: None, new: Some(rows), assigned: Vec::new() };
+        let is_row_by_row = changed.is_row_by_row(self.ctx);
         for row in 0..count {
             let Some(new) = changed.before(self.ctx, row).await? else { continue };
-            self.insert(table, &new).await?;
+            if is_row_by_row {
+                self.insert(table, &new).await?;
+            }
             written.push(new);
         }
-        Ok(concat_batches(&table.columns, &written)?)
+        let written = concat_batches(&table.columns, &written)?;
+        if !is_row_by_row {
+            self.insert(table, &written).await?;
+        }
+        Ok(written)
     }
 
     /// Replaces or deletes rows through their BEFORE triggers. Returns the positions of those that
@@ -137,7 +157,7 @@ impl<'a> Writer<'a> {
     ) -> Result<(Vec<usize>, RecordBatch)> {
         if !table.has_before_triggers() {
             self.replace(table, old, new).await?;
-            return Ok(((0..old.ids.len()).collect(), new.unwrap_or(&old.rows).clone()));
+            return Ok(((0..old.rows.num_rows()).collect(), new.unwrap_or(&old.rows).clone()));
         }
         let (ctx, keys) = (self.ctx, table.row_keys(&old.ids));
         let seen: Vec<_> = keys.iter().map(|key| self.access.written(key)).collect();
@@ -148,17 +168,33 @@ impl<'a> Writer<'a> {
             assigned: self.assigned.clone(),
         };
         let (mut positions, mut written) = (Vec::new(), Vec::new());
-        for (row, seen) in seen.into_iter().enumerate() {
-            let Some(result) = changed.before(ctx, row).await? else { continue };
-            if self.access.written(&keys[row]) != seen {
+        let (is_row_by_row, mut has_trigger_written) = (changed.is_row_by_row(ctx), false);
+        let changes_count =
+            || table.schema.is_series().then(|| ctx.series.changes_count(table.schema));
+        for row in 0..old.rows.num_rows() {
+            let count = is_row_by_row.then(changes_count);
+            let result = changed.before(ctx, row).await?;
+            has_trigger_written |= is_row_by_row.then(changes_count) != count;
+            let Some(result) = result else { continue };
+            if keys.get(row).is_some_and(|key| self.access.written(key) != seen[row]) {
                 return Err(changed_meanwhile("a trigger"));
             }
-            let one = Found { ids: vec![old.ids[row]], rows: old.rows.slice(row, 1) };
-            self.replace(table, &one, new.map(|_| &result)).await?;
+            if is_row_by_row {
+                match self.replace(table, &old.take(&[row])?, new.map(|_| &result)).await {
+                    Err(error) if error.reason == Reason::StaleRow && has_trigger_written => {
+                        return Err(changed_meanwhile("a trigger"));
+                    }
+                    replaced => replaced?,
+                }
+            }
             positions.push(row);
             written.push(result);
         }
-        Ok((positions, concat_batches(&table.columns, &written)?))
+        let written = concat_batches(&table.columns, &written)?;
+        if !is_row_by_row {
+            self.replace(table, &old.take(&positions)?, new.map(|_| &written)).await?;
+        }
+        Ok((positions, written))
     }
 }
 

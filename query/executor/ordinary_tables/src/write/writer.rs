@@ -15,13 +15,13 @@ use model::{ColumnId, DatabaseId, TableId};
 use values::error::Result;
 
 use crate::access::Access;
-use crate::key::{IndexPrefix, computed_key, index_prefixes, row_key};
+use crate::key::{IndexPrefix, computed_key, index_prefixes, row_key, series_keys, space_prefix};
 use crate::row::{RowId, StoredRow, decode_rows, encode_rows};
 use crate::write::compiled::{evaluated, truth_values};
 use crate::write::references::{Orphans, Reference};
 use crate::write::triggers::Changed;
 use crate::write::violations::{self, Shown};
-use crate::write::{Context, PART_ROWS, Table, stale};
+use crate::write::{Context, PART_ROWS, Table, stale, take_rows};
 
 /// Writes for one statement, over one snapshot.
 pub(super) struct Writer<'a> {
@@ -36,6 +36,8 @@ pub(super) struct Writer<'a> {
     pub(super) references: Vec<Reference>,
     /// The columns that the running UPDATE sets.
     pub(super) assigned: Vec<ColumnId>,
+    /// The indexes in which ON CONFLICT has found the keys of the new rows free.
+    pub(super) arbiters: Vec<TableId>,
     /// The rows whose AFTER triggers are still to run.
     pub(super) changed: Vec<Changed<'a>>,
     entered: HashSet<TableId>,
@@ -43,6 +45,7 @@ pub(super) struct Writer<'a> {
 
 /// Rows of a table.
 pub(super) struct Found {
+    /// Empty for series.
     pub(super) ids: Vec<RowId>,
     pub(super) rows: RecordBatch,
 }
@@ -52,6 +55,17 @@ pub(super) struct Keys {
     pub(super) values: Vec<ArrayRef>,
     /// `None` for a row that a partial index leaves out.
     pub(super) prefixes: Vec<Option<IndexPrefix>>,
+}
+
+impl Found {
+    pub(super) fn of_series(rows: RecordBatch) -> Self {
+        Self { ids: Vec::new(), rows }
+    }
+
+    pub(super) fn take(&self, rows: &[usize]) -> Result<Self> {
+        let ids = rows.iter().filter_map(|row| self.ids.get(*row).copied()).collect();
+        Ok(Self { ids, rows: take_rows(&self.rows, rows.iter().copied())? })
+    }
 }
 
 impl Keys {
@@ -99,6 +113,13 @@ impl Context<'_> {
                 }
             });
         }
+        if table.schema.is_series() {
+            let space = space_prefix(table.schema.id, index.space);
+            let prefix =
+                |key: &[u8]| IndexPrefix { bytes: [&space, key].concat().into(), has_null: false };
+            let keys = series_keys(&values, table.schema.is_plain_series())?;
+            return Ok(Keys { values, prefixes: keys.iter().map(|key| key.map(prefix)).collect() });
+        }
         // The values of the rows that it leaves out may be too long for a key.
         if let Some(left_out) = selected.as_ref().map(not).transpose()? {
             for column in &mut values {
@@ -114,10 +135,21 @@ impl Context<'_> {
 
     /// Checks NOT NULL and CHECK. Like PostgreSQL, it reports the first bad row, and tries checks by name.
     pub(super) async fn check_rows(&self, table: &Table<'_>, rows: &RecordBatch) -> Result<()> {
+        self.check_columns(table, rows, &|_| true).await
+    }
+
+    /// Does [`Self::check_rows`], with NOT NULL only for the columns that are written.
+    pub(super) async fn check_columns(
+        &self,
+        table: &Table<'_>,
+        rows: &RecordBatch,
+        is_written: &(dyn Fn(usize) -> bool + Sync),
+    ) -> Result<()> {
         let shown = |row| Shown { columns: rows.columns(), row, zone: &self.clock.zone };
         let columns = table.definition.columns.iter().zip(rows.columns());
-        let nulls = columns.filter(|(column, _)| column.not_null);
-        let nulls = nulls.filter_map(|(column, values)| Some((first_null(values)?, column)));
+        let nulls =
+            columns.enumerate().filter(|(at, (column, _))| column.not_null && is_written(*at));
+        let nulls = nulls.filter_map(|(_, (column, values))| Some((first_null(values)?, column)));
         let first = nulls.min_by_key(|(row, _)| *row);
         let mut first =
             first.map(|(row, column)| (row, violations::null(table, column, shown(row))));
@@ -182,9 +214,17 @@ impl<'a> Writer<'a> {
             depth: 0,
             references,
             assigned,
+            arbiters: Vec::new(),
             changed,
             entered,
         })
+    }
+
+    /// Opens a writer for the rows of a table. Series need no snapshot of the shared map.
+    pub(super) async fn of(ctx: &'a Context<'a>, table: &Table<'_>) -> Result<Self> {
+        let schema = table.schema;
+        Self::open(ctx, if schema.is_series() { DatabaseId::TEMPORARY } else { schema.database })
+            .await
     }
 
     /// Makes the commit depend on the definition of a table. Waits while that is changed in parts.
@@ -222,6 +262,10 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) async fn insert(&mut self, table: &Table<'a>, rows: &RecordBatch) -> Result<()> {
+        if table.schema.is_series() && rows.num_rows() > 0 {
+            Box::pin(self.insert_series(table, rows)).await?;
+            return self.note_written(table, &[], None, Some(rows));
+        }
         for start in (0..rows.num_rows()).step_by(PART_ROWS) {
             let part = rows.slice(start, PART_ROWS.min(rows.num_rows() - start));
             let session = self.ctx.cluster.row_session();
@@ -245,8 +289,12 @@ impl<'a> Writer<'a> {
         old: &Found,
         new: Option<&RecordBatch>,
     ) -> Result<()> {
-        if old.ids.is_empty() {
+        if old.rows.num_rows() == 0 {
             return Ok(());
+        }
+        if table.schema.is_series() {
+            Box::pin(self.replace_series(table, &old.rows, new)).await?;
+            return self.note_written(table, &[], Some(&old.rows), new);
         }
         Box::pin(self.apply(table, &old.ids, Some(&old.rows), new)).await
     }
@@ -290,7 +338,18 @@ impl<'a> Writer<'a> {
                 table.row_keys(ids).into_iter().try_for_each(|key| self.access.delete(key))?;
             }
         }
+        self.note_written(table, ids, old, new)
+    }
+
+    fn note_written(
+        &mut self,
+        table: &Table<'a>,
+        ids: &[RowId],
+        old: Option<&RecordBatch>,
+        new: Option<&RecordBatch>,
+    ) -> Result<()> {
         match &self.ctx.unfinished {
+            _ if table.schema.is_series() && table.definition.triggers.is_empty() => Ok(()),
             Some(unfinished) => unfinished.add(self, table, ids, [old, new]),
             None => self.note_change(table, old, new),
         }

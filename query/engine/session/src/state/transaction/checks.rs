@@ -6,11 +6,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cluster::{ChangeLock, ReadMark, UncommittedChange};
+use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use execution::table::context::{OpenedScan, ScanObserver, TransactionScans};
 use model::{Points, TableId, TableSchema, TimeRange};
+use ordinary_tables::write::ConflictAction;
+use ordinary_tables::write::series::Replacement;
 use parking_lot::Mutex;
 use runtime::database::row_changes::points_bytes;
 use sql::statement::Statement;
@@ -72,7 +75,9 @@ pub(crate) enum Expected {
     /// The rows that an UPDATE or DELETE matched.
     Matched(Matched),
     /// How many of the proposed rows an INSERT stored.
-    Inserted { proposed: Vec<Points>, count: u64 },
+    Inserted { proposed: Vec<Points>, action: ConflictAction, count: u64 },
+    /// The old values of rows that a statement has replaced, which cannot run again itself.
+    Unchanged(Arc<TableSchema>, Replacement),
     /// That no row has the keys which the transaction goes on to write.
     FreeKeys(NewKeys),
     /// Nothing: it fills a new column in whatever rows there are.
@@ -316,13 +321,22 @@ impl Drop for ReadingLeaders<'_> {
     }
 }
 
-/// Keys of a unique index that a transaction writes, and that no other row may have.
+/// The query of the stored rows that may have some keys.
 #[derive(Debug)]
-pub(crate) struct NewKeys {
-    pub(crate) columns: Vec<datafusion::arrow::array::ArrayRef>,
-    /// Reads the stored keys that may be among them.
+pub(crate) struct KeyQuery {
     pub(crate) query: Statement,
     pub(crate) params: Vec<ScalarValue>,
+}
+
+/// Keys that a statement writes, and that no other row may have.
+#[derive(Debug)]
+pub(crate) struct NewKeys {
+    pub(crate) columns: Vec<ArrayRef>,
+    /// The keys that its rows had before.
+    pub(crate) vacated: Vec<ArrayRef>,
+    /// In a series table, a missing tag names a series too.
+    pub(crate) nulls_are_equal: bool,
+    pub(crate) stored: KeyQuery,
 }
 
 impl Expected {
@@ -330,6 +344,10 @@ impl Expected {
         match self {
             Self::Inserted { proposed, .. } => proposed.iter().map(points_bytes).sum(),
             Self::FreeKeys(keys) => keys.columns.iter().map(model::points::array_bytes).sum(),
+            Self::Unchanged(_, rows) => {
+                let columns = rows.new.iter().chain([&rows.old]).flat_map(RecordBatch::columns);
+                columns.map(model::points::array_bytes).sum()
+            }
             Self::Matched(Matched::Times(times)) => size_of_val(times.as_slice()),
             _ => 0,
         }

@@ -109,9 +109,12 @@ impl Compound {
         let _entered = session.enter_compound(Some(Arc::clone(self)));
         let outcome = part.await?;
         let checks = session.transaction.lock().checks.all[checks_count..].to_vec();
-        let reads = checks
-            .iter()
-            .filter(|check| matches!(check.expected, Expected::Rows | Expected::Matched(_)));
+        let reads = checks.iter().filter(|check| {
+            matches!(
+                check.expected,
+                Expected::Rows | Expected::Matched(_) | Expected::Unchanged(..)
+            )
+        });
         if reads.flat_map(|check| check.scans.all()).any(|scan| changed.contains(&scan.table)) {
             let what = "an UPDATE, a DELETE or a locking read of a series table that another part of the statement has changed";
             return Err(Error::unsupported(what).hint("use two statements in a transaction"));

@@ -2,22 +2,16 @@
 //!
 //! A DELETE by times and tag values removes those states too, if it covers whole ones. Any other change is of the rows alone.
 
-use std::sync::Arc;
-
 use cluster::{RowChange, UncommittedChange};
-use datafusion::common::ScalarValue;
 use execution::plan_template::scans;
 use meta::States;
 use model::time::{Span, exact_span};
-use model::{ColumnId, TimeRange};
+use model::{ColumnId, TableSchema, TimeRange};
 use values::error::{Error, Result};
 
-use crate::planning;
-use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::state::transaction::checks::Matched;
-use crate::write::change::changed::{Assignments, Changed};
-use crate::write::change::{Computed, tombstone};
+use crate::write::change::{Change, Computed};
 use crate::write::returned::ChangedRows;
 
 /// The downsampled times that a statement names.
@@ -30,21 +24,16 @@ pub(super) struct History {
 
 impl History {
     /// Returns `None` if the statement names no downsampled times. Refuses a DELETE of a part of a state.
-    pub(super) async fn of(
-        session: &Session,
-        changed: &Changed<'_>,
-        is_delete: bool,
-        params: &[ScalarValue],
-    ) -> Result<Option<Self>> {
-        let (catalog, database) = (session.catalog(), changed.database.id);
+    pub(super) async fn of(change: &Change<'_>) -> Result<Option<Self>> {
+        let (catalog, table) = (change.session.catalog(), &change.target.table);
+        let database = table.database;
         if catalog.retained(database).is_empty() && !catalog.has_thin_buckets(database) {
             return Ok(None);
         }
-        let plan = planning::physical_plan(session, &changed.rows(&[]), params.to_vec()).await?;
-        let mut own =
-            scans(&plan).into_iter().filter(|scan| scan.request().table == changed.table.id);
+        let plan = change.plan().await?;
+        let mut own = scans(&plan).into_iter().filter(|scan| scan.request().table == table.id);
         let Some(times) = own.find_map(|scan| scan.times_with_history()) else { return Ok(None) };
-        let mut delete = tombstone(&plan, changed).filter(|_| is_delete);
+        let mut delete = change.tombstone(&plan);
         if let Some(UncommittedChange {
             change: RowChange::DeleteMatching { filter, times: deleted, .. },
             ..
@@ -54,8 +43,8 @@ impl History {
             for kept in
                 catalog.buckets(database, times).iter().filter_map(|bucket| bucket.thin.as_ref())
             {
-                if !kept.allows_delete(changed.table.id, &tags, times) {
-                    return Err(cuts_states(changed, &States::all_of(kept), &tags));
+                if !kept.allows_delete(table.id, &tags, times) {
+                    return Err(cuts_states(table, &States::all_of(kept), &tags));
                 }
             }
             *deleted = times;
@@ -69,16 +58,12 @@ impl History {
     }
 
     /// Computes the changes, and says what they mean for the downsampled times.
-    pub(super) async fn compute(
-        self,
-        session: &Arc<Session>,
-        (changed, assignments): (&Changed<'_>, Option<&Assignments>),
-        params: &[ScalarValue],
-    ) -> Result<Computed> {
+    pub(super) async fn compute(self, change: &Change<'_>) -> Result<Computed> {
+        let session = change.session;
         let notices = session.notices_count();
         let (computed, effect) = match self.delete {
             Some(delete) => {
-                let count = session.count(&changed.rows(&[]), params).await?;
+                let count = change.count().await?;
                 let (rows, matched) = (ChangedRows::counted(count), Matched::Count(count));
                 (
                     Computed { changes: vec![delete], rows, matched },
@@ -86,21 +71,20 @@ impl History {
                 )
             }
             None => (
-                session.compute(changed, assignments, params).await?,
+                change.compute().await?,
                 "stay as they are: only a DELETE by times and tag values reaches them",
             ),
         };
         // The advice for queries does not apply.
         session.truncate_notices(notices);
-        let table = &changed.table.name;
+        let table = &change.target.table.name;
         session
             .notice(Notice::plain(format!("the downsampled times of table \"{table}\" {effect}")));
         Ok(computed)
     }
 }
 
-fn cuts_states(changed: &Changed<'_>, kept: &[States], tags: &[ColumnId]) -> Error {
-    let table = &changed.table;
+fn cuts_states(table: &TableSchema, kept: &[States], tags: &[ColumnId]) -> Error {
     let kept = || kept.iter().filter(|states| states.are_of(table.id));
     let merged = kept().find_map(|states| match states {
         States::Set(_, set) => {

@@ -26,7 +26,9 @@ use crate::state::transaction::TransactionState;
 use crate::state::transaction::checks::{Check, Expected, Matched, Reading};
 use crate::state::transaction::digest::Digest;
 use crate::write::change::{Computed, compute_unlocked, keys};
-use crate::write::{conflict, insert};
+use crate::write::conflict::Proposal;
+use crate::write::insert;
+use crate::write::series::changes_if_unchanged;
 use catalog::deferred::catalog_conflict;
 
 /// Other writers wait during the check. Beyond so many statements, it gives up before their patience ends.
@@ -193,18 +195,21 @@ impl Session {
             (Expected::Backfill, _) => {
                 Some(compute_unlocked(self, statement, params, None).await?.changes)
             }
-            (Expected::FreeKeys(keys), _) => {
-                (keys.are_free(self).await?.false_count() == 0).then(Vec::new)
+            (Expected::FreeKeys(keys), _) => keys.first_taken(self).await?.is_none().then(Vec::new),
+            (Expected::Unchanged(table, rows), _) => {
+                Some(Box::pin(changes_if_unchanged(self, table, rows)).await?)
             }
             (Expected::Inserted { proposed, .. }, _) if proposed.is_empty() => {
                 (!is_strict).then(Vec::new)
             }
-            (Expected::Inserted { proposed, count }, Statement::Insert(insert)) => {
+            (Expected::Inserted { proposed, action, count }, Statement::Insert(insert)) => {
                 let target = insert::writable_target(self, insert).await?;
                 if proposed.iter().any(|points| points.table != target.table.id) {
                     return Ok(None);
                 }
-                let new = conflict::resolve(self, (insert, params), &target, proposed).await?;
+                let (target, action, points) = (&target, *action, proposed.clone());
+                let new =
+                    Proposal { insert, params, target, action, points }.resolve(self, None).await?;
                 new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
                 (new.rows.count == *count).then_some(new.changes)
             }

@@ -16,6 +16,8 @@ use intake::names::Destination;
 use intake::objects::Objects;
 use intake::report::Report;
 use model::TableSchema;
+use model::hypertable::Hypertable;
+use model::routine::Event;
 use object_store::ObjectMeta;
 use ordinary_tables::write::{CopiedRows, Load, ObjectRows};
 use values::error::Result;
@@ -187,7 +189,13 @@ impl Loader {
 
     /// Moves the rows of a hypertable into the transaction once they are many.
     async fn relieve(&mut self, load: &mut Load) -> Result<()> {
-        if !load.table().is_series() || load.bytes() < PART_BYTES {
+        // Other triggers run once for the whole statement, or at its end.
+        let takes_parts = |table: &Hypertable| {
+            table.definition.triggers.iter().all(|one| {
+                (one.is_before && !one.is_for_statement) || !one.runs_for(Event::Insert, &[])
+            })
+        };
+        if load.bytes() < PART_BYTES || !load.table().hypertable().is_some_and(takes_parts) {
             return Ok(());
         }
         if !self.session.is_in_block() {

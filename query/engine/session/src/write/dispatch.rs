@@ -1,0 +1,60 @@
+//! Chooses how an INSERT, UPDATE or DELETE is kept apart from other writers.
+
+use std::sync::Arc;
+
+use datafusion::common::ScalarValue;
+use futures::future::BoxFuture;
+use model::TableSchema;
+use ordinary_tables::write::{ChangedRows, target_name};
+use sql::ast::parts;
+use sql::statement::Statement;
+use values::error::{Error, Result};
+
+use crate::state::Session;
+use crate::write::{change, insert, ordinary};
+
+/// Runs an INSERT, UPDATE or DELETE of any kind of table.
+pub fn run<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<ChangedRows>> {
+    Box::pin(async move {
+        let mut attempt = 1;
+        // Each attempt finds the table as it is now.
+        loop {
+            if ordinary::target(session, statement).is_some() {
+                match ordinary::change(session, statement, params).await {
+                    // It has become another kind of table while the statement waited.
+                    Err(error)
+                        if error.names_unknown()
+                            && ordinary::target(session, statement).is_none() => {}
+                    done => return done,
+                }
+            }
+            let changed = match statement {
+                Statement::Insert(rows) => insert::insert(session, rows, params).await,
+                _ => change::attempt(session, statement, params, attempt).await,
+            };
+            match changed {
+                Err(error) if session.may_retry(&error, attempt) => attempt += 1,
+                done => return done,
+            }
+        }
+    })
+}
+
+/// Returns the table that an INSERT, UPDATE or DELETE names.
+pub fn table_of(session: &Session, statement: &Statement) -> Result<Arc<TableSchema>> {
+    match ordinary::target(session, statement) {
+        Some(table) => Ok(table),
+        None => Ok(session.user_table(&name_of(statement)?)?.1),
+    }
+}
+
+pub(super) fn name_of(statement: &Statement) -> Result<Vec<String>> {
+    parts(
+        target_name(statement)
+            .ok_or_else(|| Error::unsupported("a change of anything but a table"))?,
+    )
+}

@@ -1,0 +1,329 @@
+//! The two stores that turn the writer's rows into changes of series.
+//!
+//! | store           | changes                            | COMMIT, if the table was written since |
+//! |-----------------|------------------------------------|----------------------------------------|
+//! | `Buffer`        | are returned when a statement ends | runs the statement again               |
+//! | `InTransaction` | go into the transaction at once    | needs the same old rows, and free keys |
+//!
+//! A statement with triggers has effects of its own, so it cannot run again.
+
+mod keyless;
+mod keys;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use cluster::UncommittedChange;
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::record_batch::RecordBatch;
+use expressions::functions::stored::to_stored;
+use futures::future::BoxFuture;
+use model::{Column, Points, TableSchema};
+use ordinary_tables::write::series::{EqualRows, Key, Replacement, SeriesStore, is_key};
+use ordinary_tables::write::{ChangedRows, stale};
+use parking_lot::Mutex;
+use values::error::Result;
+use values::floats::with_one_nan;
+
+use crate::state::Session;
+use crate::state::transaction::checks::{Expected, KeyQuery, Matched, NewKeys, Reading};
+use crate::state::transaction::held::{deletes, writes};
+use crate::write::change::Computed;
+use crate::write::expired::{check_visible, reopen_chunks};
+use crate::write::new_buckets::make_buckets;
+use crate::write::points::{Target, WriteContext, admit, store};
+use crate::write::returned::rows_of;
+
+/// A write of more rows is a load, which waits for new buckets.
+const UNWAITED_ROWS_MAX: usize = 100;
+
+/// Keeps the changes of one statement.
+pub(super) struct Buffer<'a> {
+    session: &'a Arc<Session>,
+    /// The columns that new rows have.
+    target: &'a Target,
+    /// The rows with the statement's keys, if they are read already.
+    present: Option<RecordBatch>,
+    computed: Mutex<(Vec<UncommittedChange>, Matched)>,
+}
+
+/// Adds each change to the open transaction, with a check of its own.
+pub(super) struct InTransaction<'a>(pub(super) &'a Arc<Session>);
+
+impl<'a> Buffer<'a> {
+    pub(super) fn new(
+        session: &'a Arc<Session>,
+        target: &'a Target,
+        present: Option<RecordBatch>,
+    ) -> Self {
+        Self { session, target, present, computed: Mutex::new((Vec::new(), Matched::Named)) }
+    }
+
+    pub(super) fn finish(&self, rows: ChangedRows) -> Computed {
+        let (changes, matched) =
+            std::mem::replace(&mut *self.computed.lock(), (Vec::new(), Matched::Named));
+        Computed { changes, rows, matched }
+    }
+}
+
+impl SeriesStore for Buffer<'_> {
+    fn may_repeat(&self) -> bool {
+        true
+    }
+
+    fn changes_count(&self, _: &TableSchema) -> usize {
+        0
+    }
+
+    fn admit(
+        &self,
+        _: &TableSchema,
+        rows: RecordBatch,
+        columns: &[&Column],
+    ) -> Result<RecordBatch> {
+        admitted(self.target, rows, columns)
+    }
+
+    fn find<'a>(
+        &'a self,
+        _: &'a TableSchema,
+        columns: &'a [usize],
+        rows: &'a RecordBatch,
+    ) -> BoxFuture<'a, Result<RecordBatch>> {
+        Box::pin(async move {
+            match &self.present {
+                Some(present) => Ok(present.clone()),
+                None => keys::find(self.session, self.target, columns, rows).await,
+            }
+        })
+    }
+
+    /// The only key of these rows was looked for under the statement's lock or check.
+    fn insert<'a>(
+        &'a self,
+        _: &'a TableSchema,
+        rows: &'a RecordBatch,
+        _: Vec<Key>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let is_stored = |column: &Column| self.target.stored().any(|one| one.id == column.id);
+            let points = points_of(self.target, rows, &is_stored)?;
+            self.computed.lock().0.extend(writes(self.target.database.id, points));
+            Ok(())
+        })
+    }
+
+    fn replace<'a>(&'a self, _: &'a TableSchema, rows: Replacement) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let (changes, matched) = changes_of(self.session, self.target, &rows).await?;
+            let computed = &mut *self.computed.lock();
+            computed.0.extend(changes);
+            computed.1 = matched;
+            Ok(())
+        })
+    }
+}
+
+impl SeriesStore for InTransaction<'_> {
+    fn may_repeat(&self) -> bool {
+        false
+    }
+
+    fn changes_count(&self, table: &TableSchema) -> usize {
+        let changes = self.0.held().map(|held| held.changes()).unwrap_or_default();
+        changes.iter().filter(|change| change.table() == table.id).count()
+    }
+
+    fn admit(
+        &self,
+        table: &TableSchema,
+        rows: RecordBatch,
+        columns: &[&Column],
+    ) -> Result<RecordBatch> {
+        admitted(&whole_target(self.0, table)?, rows, columns)
+    }
+
+    fn find<'a>(
+        &'a self,
+        table: &'a TableSchema,
+        columns: &'a [usize],
+        rows: &'a RecordBatch,
+    ) -> BoxFuture<'a, Result<RecordBatch>> {
+        Box::pin(async move {
+            let target = whole_target(self.0, table)?;
+            reopen_chunks(self.0, &target, rows).await?;
+            // It sees the earlier parts of its statement. The writes that follow have checks.
+            let _reading = Reading::begin(self.0);
+            keys::find(self.0, &target, columns, rows).await
+        })
+    }
+
+    fn insert<'a>(
+        &'a self,
+        table: &'a TableSchema,
+        rows: &'a RecordBatch,
+        keys: Vec<Key>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let (session, target) = (self.0, whole_target(self.0, table)?);
+            // The key of a hidden row is free, if storage then puts the new row in its place.
+            let replaces_hidden = table.hypertable().is_none_or(|own| own.has_only_stored_key());
+            if !replaces_hidden {
+                reopen_chunks(session, &target, rows).await?;
+            }
+            for key in &keys {
+                let (new, reading) =
+                    (NewKeys::of(&target, key, rows, None)?, Reading::begin(session));
+                new.check(session, table, key).await?;
+                let query = new.stored.query.clone();
+                reading.finish((&query, &[]), Expected::FreeKeys(new), Vec::new(), false)?;
+            }
+            if replaces_hidden {
+                reopen_chunks(session, &target, rows).await?;
+            }
+            store(session.database(), &target, new_points(session, &target, rows).await?).await?;
+            tokio::task::yield_now().await;
+            target.intake.running.upgrade().map_or(Ok(()), |running| running.check())
+        })
+    }
+
+    fn replace<'a>(
+        &'a self,
+        table: &'a TableSchema,
+        rows: Replacement,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let (target, reading) = (whole_target(self.0, table)?, Reading::begin(self.0));
+            let changes = changes_if_unchanged(self.0, table, &rows).await?;
+            let query = KeyQuery::of(&target, &stored_key(table), &rows.old, false)?.query;
+            let expected = Expected::Unchanged(target.table, rows);
+            reading.finish((&query, &[]), expected, changes, false).map(drop)
+        })
+    }
+}
+
+/// Returns the target of all columns of a table, which must still have this definition.
+pub(super) fn whole_target(session: &Session, table: &TableSchema) -> Result<Target> {
+    let catalog = session.catalog();
+    let found = catalog.database_by_id(table.database).zip(catalog.table_by_id(table.id));
+    let found = found.filter(|(_, now)| now.version == table.version);
+    let altered =
+        || catalog::deferred::catalog_conflict(format!("table \"{}\" was altered", table.name));
+    let (database, table) = found.ok_or_else(altered)?;
+    let mut target = Target::whole(Arc::clone(database), Arc::clone(table));
+    target.intake = WriteContext::of(session);
+    Ok(target)
+}
+
+/// Returns the positions of the time and the tags.
+pub(super) fn stored_key(table: &TableSchema) -> Vec<usize> {
+    (0..table.columns.len()).filter(|at| is_key(&table.columns[*at])).collect()
+}
+
+/// Returns the points of whole new rows, whose buckets then exist.
+pub(super) async fn new_points(
+    session: &Session,
+    target: &Target,
+    rows: &RecordBatch,
+) -> Result<Vec<Points>> {
+    let points = points_of(target, rows, &|_| true)?;
+    if !session.settings.lock().reads_expired {
+        points.iter().try_for_each(|rows| target.check_alive(&rows.times, session.now_ns()))?;
+    }
+    if rows.num_rows() > UNWAITED_ROWS_MAX {
+        make_buckets(session.database(), target, &points).await?;
+    }
+    Ok(points)
+}
+
+/// Returns the points of the key and some fields of rows, whose columns are in the table's order.
+fn points_of(
+    target: &Target,
+    rows: &RecordBatch,
+    is_chosen: &dyn Fn(&Column) -> bool,
+) -> Result<Vec<Points>> {
+    let mut given = rows.schema_ref().fields().iter().zip(rows.columns()).peekable();
+    let (mut columns, mut arrays) = (Vec::new(), Vec::new());
+    for column in &target.table.columns {
+        let values = given.next_if(|(field, _)| *field.name() == column.name);
+        if let Some((_, values)) = values.filter(|_| is_key(column) || is_chosen(column)) {
+            columns.push(column);
+            arrays.push(with_one_nan(&match column.exact_type {
+                Some(_) => to_stored(values, column.arrow().data_type())?,
+                None => cast(values, column.arrow().data_type())?,
+            }));
+        }
+    }
+    let mut target = Cow::Borrowed(target);
+    if target.columns.len() != columns.len()
+        || !target.stored().map(|one| one.id).eq(columns.iter().map(|one| one.id))
+    {
+        target = Cow::Owned(Target::whole(Arc::clone(&target.database), Arc::clone(&target.table)));
+        target.to_mut().columns = columns.into_iter().cloned().collect();
+    }
+    target.points(&arrays, i64::MIN)
+}
+
+fn admitted(target: &Target, rows: RecordBatch, columns: &[&Column]) -> Result<RecordBatch> {
+    let mut points = points_of(target, &rows, &|column| columns.contains(&column))?;
+    points.iter_mut().try_for_each(|points| admit(&target.table, points))?;
+    let (admitted, (schema, mut values, _)) = (rows_of(&target.table, &points)?, rows.into_parts());
+    for Column { name, .. } in columns {
+        values[schema.index_of(name)?] = Arc::clone(&admitted[name.as_str()]);
+    }
+    Ok(RecordBatch::try_new(schema, values)?)
+}
+
+/// Returns the changes that replace whole rows.
+///
+/// # Errors
+/// 40001, with the reason `StaleRow`, if one of them is no longer as the statement saw it.
+pub(super) async fn changes_if_unchanged(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    rows: &Replacement,
+) -> Result<Vec<UncommittedChange>> {
+    let (target, mut old) = (whole_target(session, table)?, EqualRows::new(&rows.old)?);
+    old.pair(&keys::find(session, &target, &stored_key(table), &rows.old).await?)?;
+    if old.unpaired_max() > 0 {
+        return Err(stale());
+    }
+    Ok(changes_of(session, &target, rows).await?.0)
+}
+
+async fn changes_of(
+    session: &Arc<Session>,
+    target: &Target,
+    rows: &Replacement,
+) -> Result<(Vec<UncommittedChange>, Matched)> {
+    let (Target { database, table, .. }, Replacement { old, assigned, .. }) = (target, rows);
+    let is_assigned = |column: &Column| assigned.contains(&column.name);
+    let has_time = assigned.iter().any(|name| name == table.time_name());
+    let moves = has_time || table.tags().any(is_assigned);
+    let mut new = Vec::new();
+    if let Some(updated) = &rows.new {
+        new = points_of(target, updated, &|field| moves || table.keyless || is_assigned(field))?;
+        for key in &rows.keys {
+            NewKeys::of(target, key, updated, Some(old))?.check(session, table, key).await?;
+        }
+    }
+    if has_time {
+        new.iter().try_for_each(|rows| target.check_alive(&rows.times, session.now_ns()))?;
+        new.iter().try_for_each(|rows| check_visible(database, rows))?;
+    }
+    // Deletes come first: a row may move to where another one was.
+
+    let (mut changes, matched) = match &rows.new {
+        _ if table.keyless => {
+            let in_place = if has_time { Vec::new() } else { std::mem::take(&mut new) };
+            Box::pin(keyless::replace(session, target, old, in_place)).await?
+        }
+        Some(_) if assigned.is_empty() => return Ok((Vec::new(), Matched::Named)),
+        Some(_) if !moves => (Vec::new(), Matched::Named),
+        _ => (deletes(database.id, points_of(target, old, &|_| false)?), Matched::Named),
+    };
+    changes.extend(writes(database.id, new));
+    // Such changes are valid only together.
+    let are_linked = has_time || !rows.keys.is_empty();
+    Ok((changes, if are_linked { Matched::Count(old.num_rows() as u64) } else { matched }))
+}
