@@ -83,8 +83,6 @@ const RUNS: &[&str] = &[
     "clients/released_temporary.py",
     "kubernetes/chart.py",
 ];
-/// What `ROOT` stands for in a variable: tests run in the directories of their crates.
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// Does the runs that contain one of the names, or all. Returns whether all of them passed.
 pub(crate) fn run(names: &[String]) -> bool {
@@ -113,7 +111,9 @@ fn run_one(line: &str) -> bool {
     if name.contains('/') {
         return crate::script(&format!("tests/{name}"), &Vec::from_iter(words));
     }
-    let words: Vec<_> = words.map(|word| word.replace("ROOT", ROOT)).collect();
+    // Tests run in the directories of their crates.
+    let root = std::env::current_dir().unwrap_or_default().display().to_string();
+    let words: Vec<_> = words.map(|word| word.replace("ROOT", &root)).collect();
     let variables: Vec<_> = words.iter().filter_map(|word| word.split_once('=')).collect();
     let test =
         ["test", "--workspace", "--test", "*", name, "--", "--nocapture", "--include-ignored"];

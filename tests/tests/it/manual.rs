@@ -11,8 +11,8 @@ use crate::clients::check;
 /// Directories of `docs` that describe the code. Their SQL is not meant to be run.
 const FOR_CONTRIBUTORS: [&str; 3] = ["decisions", "formats", "internals"];
 
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+fn root() -> PathBuf {
+    Path::new("..").canonicalize().unwrap()
 }
 
 fn docs() -> PathBuf {

@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn every_query_of_the_cases_comes_back() {
-        let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../sqllogictest/cases");
+        let cases = "../../../sqllogictest/cases";
         let mut count = 0;
         for entry in std::fs::read_dir(cases).expect("cases") {
             let text = std::fs::read_to_string(entry.expect("an entry").path()).expect("a file");
