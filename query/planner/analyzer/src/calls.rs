@@ -178,7 +178,7 @@ impl Analyzer<'_> {
         self.level()?.prefers_aliases = prefers_aliases;
         match called.strip_prefix(OWN).and_then(|rest| rest.strip_prefix('.')) {
             Some(own) if self.context.arguments.is_some() => self.implementation(own, arguments),
-            _ if overloads::COUNTING.contains(&called.as_str()) => Ok(Typed {
+            _ if sql::parameters::COUNTING.contains(&called.as_str()) => Ok(Typed {
                 origin: Origin::Count,
                 ..self.overloaded(&called, arguments, &clauses)?
             }),

@@ -99,7 +99,7 @@ const ARGUMENTS: [(&str, usize, usize, &str); 31] = [
 ];
 
 /// Functions that count or find places, in 32 bits.
-const COUNTING: [&str; 13] = [
+pub const COUNTING: [&str; 13] = [
     "array_length",
     "array_lower",
     "array_ndims",

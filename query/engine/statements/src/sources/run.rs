@@ -111,11 +111,6 @@ impl SourceRun {
         Ok(())
     }
 
-    /// Clears the last error.
-    pub async fn note_healthy(&self) {
-        self.note_trouble(None).await;
-    }
-
     /// Sets or clears the last error.
     pub async fn note_trouble(&self, trouble: Option<&Error>) {
         record_error(self.session.database(), self.id, trouble).await;

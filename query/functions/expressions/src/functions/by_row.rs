@@ -2,14 +2,13 @@
 //!
 //! A table says what each is called, takes and makes.
 
-use std::cell::Cell;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Date32Array, Float64Array, Int32Array,
-    Int64Array, ListArray, ListBuilder, StringArray, StringBuilder, StructArray,
-    Time64NanosecondArray, TimestampNanosecondArray,
+    Int64Array, ListArray, ListBuilder, StringBuilder, StructArray, Time64NanosecondArray,
+    TimestampNanosecondArray,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::cast;
@@ -20,7 +19,7 @@ use datafusion::logical_expr::{
 };
 
 use crate::functions::repeated::of_distinct;
-use crate::functions::size_limits::{check, check_batch, too_large};
+use crate::functions::size_limits::{append_text, check, too_large};
 use crate::functions::{as_number, no_such_call, scalar_if};
 use values::array::parse_array;
 use values::error::{self, Error};
@@ -292,13 +291,14 @@ impl ByRow {
             let is_null = is_strict && (0..arrays.len()).any(|at| row.is_null(at));
             (!is_null).then_some(row)
         });
-        let bytes = MadeBytes::default();
         Ok(match self.definition.make {
             Make::Document(make) | Make::Text(make) => {
-                Arc::new(each::<_, StringArray>(rows, |row| {
-                    let text = make(row)?;
-                    bytes.add(&text).map(|()| text)
-                })?)
+                let mut texts = StringBuilder::with_capacity(rows.len(), 0);
+                for row in rows {
+                    token::check()?;
+                    append(&mut texts, row.map_or(Ok(None), |row| make(&row))?.as_deref())?;
+                }
+                Arc::new(texts.finish())
             }
             Make::Bool(make) => Arc::new(each::<_, BooleanArray>(rows, make)?),
             Make::Integer(make) => Arc::new(each::<_, Int32Array>(rows, make)?),
@@ -313,8 +313,10 @@ impl ByRow {
                 for row in rows {
                     token::check()?;
                     let texts = row.map(|row| make(&row)).transpose()?;
-                    bytes.add(texts.iter().flatten().flatten())?;
-                    lists.append_option(texts);
+                    for text in texts.iter().flatten() {
+                        append(lists.values(), text.as_deref())?;
+                    }
+                    lists.append(texts.is_some());
                 }
                 Arc::new(lists.finish())
             }
@@ -350,19 +352,9 @@ fn pairs(rows: impl Iterator<Item = error::Result<Option<Pairs>>>) -> Result<Arr
     Ok(Arc::new(ListArray::try_new(item, offsets, Arc::new(items), nulls)?))
 }
 
-/// The bytes of the texts that were made of one batch.
-#[derive(Default)]
-struct MadeBytes(Cell<usize>);
-
-impl MadeBytes {
-    fn add<'a>(&self, texts: impl IntoIterator<Item = &'a String>) -> error::Result<()> {
-        for text in texts {
-            if text.len() > TEXT_BYTES_MAX {
-                return Err(too_large());
-            }
-            self.0.set(self.0.get() + text.len());
-            check_batch(self.0.get(), text.len())?;
-        }
-        Ok(())
+fn append(texts: &mut StringBuilder, text: Option<&str>) -> Result<()> {
+    if text.is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
+        return Err(too_large().into());
     }
+    append_text(texts, text)
 }

@@ -13,7 +13,8 @@ use datafusion::logical_expr::{
 use values::long_texts::{TextUse, reads_decimals};
 
 /// Functions that cast their first argument.
-const CASTS: [&str; 4] = ["arrow_cast", "arrow_try_cast", "cast_to_type", "try_cast_to_type"];
+pub(crate) const CASTS: [&str; 4] =
+    ["arrow_cast", "arrow_try_cast", "cast_to_type", "try_cast_to_type"];
 
 pub(crate) fn function(usage: TextUse) -> ScalarUDF {
     Checked(usage, Signature::any(1, Volatility::Immutable)).into()

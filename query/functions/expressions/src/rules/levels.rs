@@ -10,16 +10,14 @@ use datafusion::logical_expr::Expr;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::physical_plan::expressions::{CaseExpr, CastExpr};
 
+use crate::functions::long_texts::CASTS;
 use crate::walk::Walk;
 
 /// The most levels that are planned as they are written.
 pub const LEVELS_MAX: usize = 7;
-/// The functions that the simplifier may replace by a cast, a CASE, an operator or an argument.
-const REPLACED: [&str; 15] = [
+/// The functions that the simplifier may replace by a cast, a CASE, an operator or an argument, beside `CASTS`.
+const REPLACED: [&str; 11] = [
     "array_has",
-    "arrow_cast",
-    "arrow_try_cast",
-    "cast_to_type",
     "coalesce",
     "concat",
     "concat_ws",
@@ -30,12 +28,11 @@ const REPLACED: [&str; 15] = [
     "power",
     "regexp_like",
     "starts_with",
-    "try_cast_to_type",
 ];
 
 /// Returns whether an expression is a call that may be none in the physical plan.
 pub fn is_replaced_call(expr: &Expr) -> bool {
-    matches!(expr, Expr::ScalarFunction(call) if REPLACED.contains(&call.name()))
+    matches!(expr, Expr::ScalarFunction(call) if REPLACED.contains(&call.name()) || CASTS.contains(&call.name()))
 }
 
 /// Returns the levels of casts, of CASE, and of the calls that may become one.

@@ -6,6 +6,7 @@
 
 use datafusion::arrow::datatypes::DataType;
 use model::sqlstate::{AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION};
+use sql::parameters::COUNTING;
 use typing::{ANY, Reach, Resolved, SqlType, Unresolved, has_function, resolve_function};
 use values::error::{Error, Result, nearest};
 use values::named::reads_otherwise;
@@ -25,23 +26,6 @@ const REMEDIES: [(&str, &str); 5] = [
     ("create_hypertable", "leave it out: a table with a column \"time\" is a series table"),
     ("drop_chunks", "use DELETE, or ALTER DATABASE ... SET TTL"),
     ("set_chunk_time_interval", "use ALTER DATABASE ... SET VNODE_DURATION"),
-];
-
-/// Functions that count or find places: their `integer` stays one beside literals.
-pub(super) const COUNTING: [&str; 13] = [
-    "array_length",
-    "array_lower",
-    "array_ndims",
-    "array_upper",
-    "ascii",
-    "bit_length",
-    "cardinality",
-    "char_length",
-    "character_length",
-    "length",
-    "num_nulls",
-    "octet_length",
-    "strpos",
 ];
 
 /// Which arguments get the types of PostgreSQL's signature.
