@@ -1,7 +1,7 @@
 //! Subqueries that run once for each distinct combination of the outer values that they read.
 //!
 //! DataFusion turns a correlated subquery into a join where it can. It refuses the others, and plans some of them
-//! wrongly. The analyzer rule [`lower::LowerSubqueries`] replaces those by [`Apply`] nodes.
+//! wrongly. The analyzer rule [`lower::lower_subqueries`] replaces those by [`Apply`] nodes.
 //!
 //! | module | holds |
 //! |---|---|

@@ -17,7 +17,6 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     BinaryExpr, Expr, Extension, Join, LogicalPlan, Operator, UserDefinedLogicalNodeCore,
 };
-use datafusion::optimizer::AnalyzerRule;
 use expressions::functions::asof_match::MATCH_FUNCTION;
 use expressions::walk::WalkPlan;
 use values::error::Error;
@@ -106,21 +105,12 @@ impl UserDefinedLogicalNodeCore for AsOfJoin {
 }
 
 /// Puts the node in the place of joins whose condition calls the marker.
-#[derive(Debug)]
-pub struct AsOfJoins;
-
-impl AnalyzerRule for AsOfJoins {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let mut rewrite = |plan| match plan {
-            LogicalPlan::Join(join) if has_marker(&join) => join_of(&join).map(Transformed::yes),
-            other => Ok(Transformed::no(other)),
-        };
-        plan.rewrite_up_with_subqueries(&mut rewrite).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "as_of_joins"
-    }
+pub fn plan_asof_joins(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    let mut rewrite = |plan| match plan {
+        LogicalPlan::Join(join) if has_marker(&join) => join_of(&join).map(Transformed::yes),
+        other => Ok(Transformed::no(other)),
+    };
+    plan.rewrite_up_with_subqueries(&mut rewrite).data()
 }
 
 fn marked(expr: &Expr) -> Option<&Expr> {

@@ -20,7 +20,6 @@ use datafusion::logical_expr::{
     Distinct, DistinctOn, Expr, Extension, LogicalPlan, LogicalPlanBuilder, SortExpr,
     TableProviderFilterPushDown, UserDefinedLogicalNodeCore,
 };
-use datafusion::optimizer::AnalyzerRule;
 use expressions::walk::WalkPlan;
 use model::schema::ColumnKind;
 
@@ -73,21 +72,12 @@ impl UserDefinedLogicalNodeCore for FirstRows {
 }
 
 /// Puts the node where the newest rows of series are asked for.
-#[derive(Debug)]
-pub struct NewestRows;
-
-impl AnalyzerRule for NewestRows {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let mut rewrite = |plan| match plan {
-            LogicalPlan::Distinct(Distinct::On(distinct)) => newest(distinct),
-            other => Ok(Transformed::no(other)),
-        };
-        plan.rewrite_up_with_subqueries(&mut rewrite).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "newest_rows"
-    }
+pub fn plan_newest_rows(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    let mut rewrite = |plan| match plan {
+        LogicalPlan::Distinct(Distinct::On(distinct)) => newest(distinct),
+        other => Ok(Transformed::no(other)),
+    };
+    plan.rewrite_up_with_subqueries(&mut rewrite).data()
 }
 
 /// Puts the node in the place of a DISTINCT ON that asks for the newest rows of series.

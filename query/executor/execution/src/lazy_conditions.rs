@@ -16,8 +16,7 @@ use datafusion::logical_expr::utils::{split_binary, split_binary_owned};
 use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, binary_expr, lit,
 };
-use datafusion::optimizer::optimizer::ApplyOrder;
-use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use datafusion::optimizer::OptimizerConfig;
 use expressions::rules::walk::columns_read;
 use expressions::walk::{Walk, WalkPlan};
 
@@ -76,33 +75,19 @@ const DOUBLINGS_MAX: usize = 4;
 
 /// Puts the safe terms of a filter first. DataFusion's next rule computes for all rows what the first term shares with
 /// another, and an earlier one has moved casts and divisions there, as cheap.
-#[derive(Debug)]
-pub struct SafeTermsFirst;
-
-impl OptimizerRule for SafeTermsFirst {
-    fn name(&self) -> &'static str {
-        "safe_terms_first"
+pub fn put_safe_terms_first(
+    mut plan: LogicalPlan,
+    _: &dyn OptimizerConfig,
+) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Filter(filter) = &mut plan else { return Ok(Transformed::no(plan)) };
+    let schema = filter.input.schema();
+    let mut terms = split_binary(&filter.predicate, Operator::And);
+    if terms.is_sorted_by_key(|term| risk(term, schema)) || varies(&filter.predicate) {
+        return Ok(Transformed::no(plan));
     }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        Some(ApplyOrder::TopDown)
-    }
-
-    fn rewrite(
-        &self,
-        mut plan: LogicalPlan,
-        _: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        let LogicalPlan::Filter(filter) = &mut plan else { return Ok(Transformed::no(plan)) };
-        let schema = filter.input.schema();
-        let mut terms = split_binary(&filter.predicate, Operator::And);
-        if terms.is_sorted_by_key(|term| risk(term, schema)) || varies(&filter.predicate) {
-            return Ok(Transformed::no(plan));
-        }
-        terms.sort_by_cached_key(|term| risk(term, schema));
-        filter.predicate = joined(terms.into_iter().cloned(), Operator::And);
-        Ok(Transformed::yes(plan))
-    }
+    terms.sort_by_cached_key(|term| risk(term, schema));
+    filter.predicate = joined(terms.into_iter().cloned(), Operator::And);
+    Ok(Transformed::yes(plan))
 }
 
 /// Rewrites the conditions of an optimized plan. Returns `None` if none needs it.

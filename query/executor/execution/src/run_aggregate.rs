@@ -32,7 +32,6 @@ use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{OrderingRequirements, PhysicalExpr};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::metrics::{
     BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, RecordOutput,
@@ -56,40 +55,26 @@ use crate::scan::TskvScanExec;
 const GROUPS_TOGETHER: usize = 4_096;
 
 /// Aggregates stretch by stretch where groups lie together.
-#[derive(Debug)]
-pub struct RunAggregation;
-
-impl PhysicalOptimizerRule for RunAggregation {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        _: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        // What may be sent to other nodes is made of DataFusion's nodes alone.
-        let elsewhere = plan.exists(|node| {
-            let scan = node.downcast_ref::<TskvScanExec>();
-            Ok(scan.is_some_and(|scan| scan.rows_elsewhere() > 0))
-        })?;
-        if elsewhere {
-            return Ok(plan);
+pub fn aggregate_runs(
+    plan: Arc<dyn ExecutionPlan>,
+    _: &ConfigOptions,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    // What may be sent to other nodes is made of DataFusion's nodes alone.
+    let elsewhere = plan.exists(|node| {
+        let scan = node.downcast_ref::<TskvScanExec>();
+        Ok(scan.is_some_and(|scan| scan.rows_elsewhere() > 0))
+    })?;
+    if elsewhere {
+        return Ok(plan);
+    }
+    let plan = rewrite_unhashed(plan, &finals::of_states)?;
+    plan.transform_up(|node| {
+        match StretchAggregateExec::of(&node).or_else(|| finals::of_sorted(&node)) {
+            Some(stretches) => Ok(Transformed::yes(Arc::new(stretches) as _)),
+            None => Ok(Transformed::no(node)),
         }
-        let plan = rewrite_unhashed(plan, &finals::of_states)?;
-        plan.transform_up(|node| {
-            match StretchAggregateExec::of(&node).or_else(|| finals::of_sorted(&node)) {
-                Some(stretches) => Ok(Transformed::yes(Arc::new(stretches) as _)),
-                None => Ok(Transformed::no(node)),
-            }
-        })
-        .data()
-    }
-
-    fn name(&self) -> &'static str {
-        "stretches"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+    })
+    .data()
 }
 
 /// One half of an aggregation of groups that lie together.

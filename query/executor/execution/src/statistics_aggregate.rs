@@ -19,7 +19,6 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -40,25 +39,11 @@ use crate::window_states::with_columns;
 type Expression = Arc<dyn PhysicalExpr>;
 
 /// Has row groups left out of scans whose statistics tell enough.
-#[derive(Debug)]
-pub struct StatisticsAggregation;
-
-impl PhysicalOptimizerRule for StatisticsAggregation {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        _: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        left_out(plan)
-    }
-
-    fn name(&self) -> &'static str {
-        "known_groups"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn use_statistics(
+    plan: Arc<dyn ExecutionPlan>,
+    _: &ConfigOptions,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    left_out(plan)
 }
 
 /// Returns a plan that leaves out row groups whose statistics tell enough.

@@ -14,7 +14,6 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::config::ConfigOptions;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -44,37 +43,23 @@ const GROWTH: u64 = 8;
 const FETCH_MAX: usize = 10_000;
 
 /// Puts `WideningExec` above the first rows of an order by time.
-#[derive(Debug)]
-pub struct Widening;
-
-impl PhysicalOptimizerRule for Widening {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        _: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let rewrite = |node: Arc<dyn ExecutionPlan>| {
-            let is_worth =
-                |first: FirstByTime<'_>| !first.scan.is_small() && first.scan.rows_elsewhere() == 0;
-            Ok(match FirstByTime::of(&node).is_some_and(is_worth) {
-                true => Transformed::new(
-                    Arc::new(WideningExec { input: node }) as _,
-                    true,
-                    TreeNodeRecursion::Jump,
-                ),
-                false => Transformed::no(node),
-            })
-        };
-        plan.transform_down(rewrite).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "widening"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn widen_scans(
+    plan: Arc<dyn ExecutionPlan>,
+    _: &ConfigOptions,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let rewrite = |node: Arc<dyn ExecutionPlan>| {
+        let is_worth =
+            |first: FirstByTime<'_>| !first.scan.is_small() && first.scan.rows_elsewhere() == 0;
+        Ok(match FirstByTime::of(&node).is_some_and(is_worth) {
+            true => Transformed::new(
+                Arc::new(WideningExec { input: node }) as _,
+                true,
+                TreeNodeRecursion::Jump,
+            ),
+            false => Transformed::no(node),
+        })
+    };
+    plan.transform_down(rewrite).data()
 }
 
 /// The first rows of an order that begins with the time of one scan, or with a window of it.

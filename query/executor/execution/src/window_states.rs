@@ -27,7 +27,6 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::filter::FilterExec;
@@ -49,29 +48,15 @@ type Expression = Arc<dyn PhysicalExpr>;
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Has aggregations read window states.
-#[derive(Debug)]
-pub struct WindowStates;
-
-impl PhysicalOptimizerRule for WindowStates {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        _: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        plan.transform_up(|node| match Rollup::of(&node) {
-            Some(rollup) => rollup.plan(&node).map(Transformed::yes),
-            None => Ok(Transformed::no(node)),
-        })
-        .data()
-    }
-
-    fn name(&self) -> &'static str {
-        "window_states"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn use_states(
+    plan: Arc<dyn ExecutionPlan>,
+    _: &ConfigOptions,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    plan.transform_up(|node| match Rollup::of(&node) {
+        Some(rollup) => rollup.plan(&node).map(Transformed::yes),
+        None => Ok(Transformed::no(node)),
+    })
+    .data()
 }
 
 /// Returns the window set that answers a plan's only aggregation by windows of time, with its table.

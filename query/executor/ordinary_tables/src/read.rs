@@ -60,7 +60,7 @@ use crate::write::LOCKED_KEYS_MAX;
 pub use build_keys::with_build_keys;
 pub use claimed::Selection;
 pub use column_cache::ColumnCache;
-pub use first_rows::FirstRowsByIndex;
+pub use first_rows::read_first_rows_by_index;
 pub use scan::RowScanExec;
 
 /// The schema in which each table is found by its id, with the column [`STORED`] behind its own.

@@ -14,6 +14,6 @@ mod casts;
 mod scalars;
 mod units;
 
-pub use casts::ReplaceWideCasts;
+pub use casts::replace_wide_casts;
 pub use scalars::{Kernel, cast_operand, scalars};
 pub use units::Unit;

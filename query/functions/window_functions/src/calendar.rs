@@ -20,7 +20,7 @@ use datafusion::physical_plan::InputOrderMode;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use values::error::Error;
 
-pub use self::filters::FiltersAsArguments;
+pub use self::filters::move_filters;
 use crate::boundaries::Boundary;
 use crate::frames::FrameBounds;
 use crate::kernel::{Kernel, aggregate_function, window_function};

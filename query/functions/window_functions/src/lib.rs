@@ -32,12 +32,11 @@ use std::sync::Arc;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::config::ConfigOptions;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use expressions::walk::Walk;
 
 pub use by_row::{ByRow, Computes};
-pub use calendar::FiltersAsArguments;
+pub use calendar::move_filters;
 pub use exec::SortedWindowExec;
 pub use frames::WIDE_INTEGER;
 pub use rank_filter::{RankFilterExec, with_rank_filters};
@@ -45,25 +44,10 @@ pub use rank_filter::{RankFilterExec, with_rank_filters};
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Puts the operators of this crate into a plan.
-#[derive(Debug)]
-pub struct UseWindowKernels;
-
-impl PhysicalOptimizerRule for UseWindowKernels {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let replace = |node: Plan| match SortedWindowExec::of(&node) {
-            Some(own) => Ok(Transformed::yes(Arc::new(own) as Plan)),
-            None => {
-                Ok(calendar::one_by_one(&node)?.map_or(Transformed::no(node), Transformed::yes))
-            }
-        };
-        with_rank_filters(plan.transform_up(replace).data()?)
-    }
-
-    fn name(&self) -> &'static str {
-        "window_kernels"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn use_kernels(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+    let replace = |node: Plan| match SortedWindowExec::of(&node) {
+        Some(own) => Ok(Transformed::yes(Arc::new(own) as Plan)),
+        None => Ok(calendar::one_by_one(&node)?.map_or(Transformed::no(node), Transformed::yes)),
+    };
+    with_rank_filters(plan.transform_up(replace).data()?)
 }

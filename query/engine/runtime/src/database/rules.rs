@@ -8,12 +8,14 @@
 //! `UnionsToFilter`, `ExtractLeafExpressions`, `PushDownLeafProjections`, `TopKAggregation`, `WindowTopN` and
 //! `HashJoinBuffering`.
 
+mod functions;
 mod listed;
 
 use std::sync::Arc;
 
 use datafusion::config::OptimizerOptions;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
+use datafusion::optimizer::optimizer::ApplyOrder::{BottomUp, TopDown};
 use datafusion::optimizer::{self as logical, AnalyzerRule, OptimizerRule};
 use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
 use datafusion::physical_optimizer::output_requirements::OutputRequirements;
@@ -27,30 +29,31 @@ use execution::window_states::history::KeepAggregates;
 use expressions::rules;
 use expressions::rules::guarded::{PushFiltersDown, SingleDistinct};
 
+use self::functions::{Logical, Physical, once};
 use self::listed::{faster, needed, unoptimized};
 
 /// Returns the rules that choose kernels and operators for the plan of the analyzer. Each runs once, and changes no type.
 pub(super) fn analyzer_rules() -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
     vec![
         // First, so that the others see the comparisons that it makes.
-        Arc::new(execution::apply::counted::CountedSubqueries),
-        Arc::new(rules::ordered_inputs::OrderedInputs),
+        once("counted_subqueries", execution::apply::counted::count_subqueries),
+        once("ordered_inputs", rules::ordered_inputs::order_inputs),
         Arc::new(ResolveGroupingFunction::new()),
-        Arc::new(rules::random_once::RandomOnce),
+        once("random_once", rules::random_once::compute_once),
         // Before the next one, which would compute those casts in nanoseconds.
-        Arc::new(expressions::wide_times::ReplaceWideCasts),
-        Arc::new(rules::timestamps::TimestampLiterals),
-        Arc::new(rules::correlated_keys::CorrelatedKeys),
-        Arc::new(rules::null_lists::NullLists),
-        Arc::new(rules::array_orders::ArrayOrders),
-        Arc::new(rules::checked_arithmetic::CheckedArithmetic),
-        Arc::new(rules::text_casts::TextCasts),
-        Arc::new(expressions::functions::time_window::SlidingWindows),
-        Arc::new(window_functions::FiltersAsArguments),
-        Arc::new(execution::first_rows::NewestRows),
-        Arc::new(execution::asof_join::AsOfJoins),
+        once("wide_casts", expressions::wide_times::replace_wide_casts),
+        once("instants", rules::timestamps::read_literals),
+        once("correlated_keys", rules::correlated_keys::rewrite_keys),
+        once("null_lists", rules::null_lists::rewrite_lists),
+        once("array_orders", rules::array_orders::order_by_keys),
+        once("exact_numbers", rules::checked_arithmetic::check_arithmetic),
+        once("text_casts", rules::text_casts::replace_text_casts),
+        once("sliding_windows", expressions::functions::time_window::expand_sliding_windows),
+        once("filters_as_arguments", window_functions::move_filters),
+        once("newest_rows", execution::first_rows::plan_newest_rows),
+        once("as_of_joins", execution::asof_join::plan_asof_joins),
         // Last: right after it, DataFusion refuses the subqueries that it cannot plan.
-        Arc::new(execution::apply::lower::LowerSubqueries),
+        once("lower_subqueries", execution::apply::lower::lower_subqueries),
     ]
 }
 
@@ -60,7 +63,7 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         needed(logical::rewrite_set_comparison::RewriteSetComparison::new()),
         faster(logical::optimize_unions::OptimizeUnions::new()),
         faster(rules::simplify::Simplify::default()),
-        unoptimized(rules::simplify::ExpandCalls),
+        unoptimized(Logical("expand_calls", None, rules::simplify::expand_calls)),
         needed(logical::replace_distinct_aggregate::ReplaceDistinctWithAggregate::new()),
         faster(logical::eliminate_join::EliminateJoin::new()),
         needed(logical::decorrelate_predicate_subquery::DecorrelatePredicateSubquery::new()),
@@ -68,8 +71,12 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         needed(rules::lateral_joins::LateralJoins::default()),
         // The join of NOT IN must have a key.
         needed(logical::extract_equijoin_predicate::ExtractEquijoinPredicate::new()),
-        needed(rules::null_safe_joins::NullSafeConditions),
-        needed(rules::empty_sorts::LimitEmptySorts),
+        needed(Logical(
+            "null_safe_conditions",
+            Some(BottomUp),
+            rules::null_safe_joins::keys_to_conditions,
+        )),
+        needed(Logical("limit_empty_sorts", Some(TopDown), rules::empty_sorts::limit_empty_sorts)),
         faster(logical::eliminate_filter::EliminateFilter::new()),
         faster(logical::eliminate_cross_join::EliminateCrossJoin::new()),
         faster(logical::eliminate_limit::EliminateLimit::new()),
@@ -79,17 +86,29 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         faster(OnTheirOwnSide(Arc::new(PushFiltersDown::default()))),
         faster(SingleDistinct::default()),
         faster(logical::eliminate_group_by_constant::EliminateGroupByConstant::new()),
-        faster(execution::lazy_conditions::SafeTermsFirst),
+        faster(Logical(
+            "safe_terms_first",
+            Some(TopDown),
+            execution::lazy_conditions::put_safe_terms_first,
+        )),
         faster(logical::common_subexpr_eliminate::CommonSubexprEliminate::new()),
         faster(KeepAggregates(Arc::new(logical::optimize_projections::OptimizeProjections::new()))),
-        faster(rules::nested_firsts::NestedFirsts),
-        faster(rules::null_safe_joins::NullSafeKeys),
+        faster(Logical("nested_firsts", Some(BottomUp), rules::nested_firsts::replace_firsts)),
+        faster(Logical(
+            "null_safe_keys",
+            Some(BottomUp),
+            rules::null_safe_joins::conditions_to_keys,
+        )),
         // After simplification, which makes IN lists of comparisons joined by OR.
-        needed(rules::float_matches::FloatMatches),
+        needed(Logical("float_matches", Some(BottomUp), rules::float_matches::match_zeros)),
         // After the rules that unwrap casts.
-        needed(rules::opaque_casts::OpaqueCasts),
+        needed(Logical("lossy_casts", Some(BottomUp), rules::opaque_casts::hide_casts)),
         // After filters and limits have been pushed down.
-        faster(ordinary_tables::read::FirstRowsByIndex),
+        faster(Logical(
+            "first_rows_by_index",
+            Some(TopDown),
+            ordinary_tables::read::read_first_rows_by_index,
+        )),
     ]
 }
 
@@ -106,11 +125,11 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
     let window_limits = physical::limit_pushdown_past_window::LimitPushPastWindows::new();
     vec![
         // First, while an aggregate still stands directly above its scan. Only it reads downsampled times.
-        needed(execution::window_states::WindowStates),
+        needed(Physical("window_states", execution::window_states::use_states)),
         needed(OutputRequirements::new_add_mode()),
         faster(Only::new(statistics, guarded::has_plain_totals)),
-        needed(own::requirements::KeepSortsBelowCalls),
-        faster(own::slot_estimates::SlotEstimates),
+        needed(Physical("sorts_below_calls", own::requirements::keep_sorts_below_calls)),
+        faster(Physical("slot_estimates", own::slot_estimates::estimate_filters)),
         faster(own::join_order::JoinOrder(ordinary_tables::read::RowScanExec::is_unique)),
         needed(physical::join_selection::JoinSelection::new()),
         // After the sides of joins are chosen, and before the rules that rely on orders.
@@ -118,12 +137,12 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         unoptimized(FalseOrders::All),
         faster(physical::limited_distinct_aggregation::LimitedDistinctAggregation::new()),
         faster(Only::new(FilterPushdown::new(), guarded::can_filter_files)),
-        needed(own::sorts_and_exchanges::PlaceSortsAndExchanges),
+        needed(Physical("EnsureRequirements", own::sorts_and_exchanges::place)),
         faster(physical::combine_partial_final_agg::CombinePartialFinalAggregate::new()),
         needed(physical::update_aggr_exprs::OptimizeAggregateOrder::new()),
         faster(projections()),
         needed(OutputRequirements::new_remove_mode()),
-        faster(own::top_groups::TopGroups),
+        faster(Physical("top_groups", own::top_groups::limit_groups)),
         faster(Only::new(window_limits, guarded::has_lone_windows)),
         faster(physical::limit_pushdown::LimitPushdown::new()),
         faster(physical::topk_repartition::TopKRepartition::new()),
@@ -133,24 +152,24 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         faster(Only::new(FilterPushdown::new_post_optimization(), guarded::can_filter_files)),
         needed(own::requirements::RestoreRequirements::default()),
         // The rest matches the final sorts, limits and partial aggregates.
-        needed(own::generated_order::GeneratedOrder),
-        faster(own::last_rows::LastRows),
-        faster(own::far_pages::FarPages),
-        // Before `RunAggregation`, which replaces the partial aggregate that it looks for.
-        faster(execution::statistics_aggregate::StatisticsAggregation),
-        // After `StatisticsAggregation`, which adds partitions.
-        faster(own::series_partitions::KeepSeriesPartitions),
+        needed(Physical("generated_order", own::generated_order::keep_order)),
+        faster(Physical("last_rows", own::last_rows::read_last_rows)),
+        faster(Physical("far_pages", own::far_pages::spill_large_offset)),
+        // Before `aggregate_runs`, which replaces the partial aggregate that it looks for.
+        faster(Physical("known_groups", execution::statistics_aggregate::use_statistics)),
+        // After `use_statistics`, which adds partitions.
+        faster(Physical("series_partitions", own::series_partitions::keep_partitions)),
         // After that, because a repartition hides the order of a scan.
-        faster(own::first_tag_order::FirstTagOrder),
-        faster(execution::run_aggregate::RunAggregation),
+        faster(Physical("first_tag_order", own::first_tag_order::use_tag_order)),
+        faster(Physical("stretches", execution::run_aggregate::aggregate_runs)),
         // After the rules that look for DataFusion's windows. Only it has frames by a zone's calendar.
-        needed(window_functions::UseWindowKernels),
-        needed(own::retained_batches::RetainedBatches),
-        faster(own::early_rows::EarlyRows),
-        needed(own::limited_locks::StopLocksAtLimit),
-        faster(execution::widening::Widening),
+        needed(Physical("window_kernels", window_functions::use_kernels)),
+        needed(Physical("held_rows", own::retained_batches::tell_scans)),
+        faster(Physical("early_rows", own::early_rows::pass_rows_early)),
+        needed(Physical("stop_locks_at_limit", own::limited_locks::stop_at_limit)),
+        faster(Physical("widening", execution::widening::widen_scans)),
         // After all rules that change partitions.
-        needed(own::keyed_recursion::DeduplicateRecursionByKey),
+        needed(Physical("deduplicate_recursion_by_key", own::keyed_recursion::deduplicate)),
     ]
 }
 

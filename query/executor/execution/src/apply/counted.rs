@@ -14,7 +14,6 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     Expr, Filter, LogicalPlan, LogicalPlanBuilder, Subquery, ident, lit, when,
 };
-use datafusion::optimizer::AnalyzerRule;
 use expressions::functions::maybe_null::gives_one_row;
 use expressions::rules::walk::{for_each_expression, rewrite_expressions};
 use expressions::walk::{Walk, WalkPlan};
@@ -27,17 +26,8 @@ use crate::apply::lower::holds_subquery;
 const AMONG: &str = "__among";
 
 /// Writes EXISTS and IN as counts.
-#[derive(Debug)]
-pub struct CountedSubqueries;
-
-impl AnalyzerRule for CountedSubqueries {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.rewrite_up_with_subqueries(&mut rewrite).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "counted_subqueries"
-    }
+pub fn count_subqueries(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(&mut rewrite).data()
 }
 
 /// Writes the EXISTS and IN of one node as counts.

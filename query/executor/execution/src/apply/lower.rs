@@ -17,7 +17,6 @@ use datafusion::logical_expr::{
     Expr, Extension, LogicalPlan, LogicalPlanBuilder, Operator, Projection, binary_expr, ident,
     lit, not, when,
 };
-use datafusion::optimizer::AnalyzerRule;
 use expressions::functions::array_of::ARRAY_OF;
 use expressions::walk::{Walk, WalkPlan};
 use values::error::Error;
@@ -32,20 +31,10 @@ use crate::apply::{Apply, Output, lateral, newest};
 const COLUMN: &str = "__apply_";
 
 /// Replaces what DataFusion cannot turn into a join.
-#[derive(Debug)]
-pub struct LowerSubqueries;
-
-impl AnalyzerRule for LowerSubqueries {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let plan = plan.transform_down_with_subqueries(lateral::unwrapped).data()?;
-        let shared = SharedQueries::of(&plan)?;
-        plan.rewrite_up_with_subqueries(&mut |plan| shared.share(plan)?.transform_data(lower))
-            .data()
-    }
-
-    fn name(&self) -> &'static str {
-        "lower_subqueries"
-    }
+pub fn lower_subqueries(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    let plan = plan.transform_down_with_subqueries(lateral::unwrapped).data()?;
+    let shared = SharedQueries::of(&plan)?;
+    plan.rewrite_up_with_subqueries(&mut |plan| shared.share(plan)?.transform_data(lower)).data()
 }
 
 /// Lowers the subqueries of one node; those within them were lowered before.

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::config::ConfigOptions;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
@@ -18,25 +17,11 @@ use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 const ROWS_WANTED_MAX: usize = 1_024;
 
 /// Keeps the filters on the probe side of such a join from gathering rows.
-#[derive(Debug)]
-pub struct EarlyRows;
-
-impl PhysicalOptimizerRule for EarlyRows {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        _: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        hastened(plan, false)
-    }
-
-    fn name(&self) -> &'static str {
-        "early_rows"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn pass_rows_early(
+    plan: Arc<dyn ExecutionPlan>,
+    _: &ConfigOptions,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    hastened(plan, false)
 }
 
 fn hastened(mut plan: Arc<dyn ExecutionPlan>, is_awaited: bool) -> Result<Arc<dyn ExecutionPlan>> {

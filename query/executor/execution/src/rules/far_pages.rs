@@ -8,7 +8,6 @@ use std::sync::Arc;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::config::ConfigOptions;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -18,31 +17,16 @@ use expressions::walk::Walk;
 const HELD_MAX: usize = 100_000;
 
 /// Sorts all rows where many of the first are asked for.
-#[derive(Debug)]
-pub struct FarPages;
-
-impl PhysicalOptimizerRule for FarPages {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        _: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let rewrite = |node: Arc<dyn ExecutionPlan>| {
-            let sort = node.downcast_ref::<SortExec>();
-            let far =
-                sort.and_then(|sort| Some((sort, sort.fetch().filter(|rows| *rows > HELD_MAX)?)));
-            let Some((sort, rows)) = far else { return Ok(Transformed::no(node)) };
-            let all = Arc::new(sort.with_fetch(None));
-            Ok(Transformed::yes(Arc::new(LocalLimitExec::new(all, rows)) as _))
-        };
-        plan.transform_up(rewrite).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "far_pages"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn spill_large_offset(
+    plan: Arc<dyn ExecutionPlan>,
+    _: &ConfigOptions,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let rewrite = |node: Arc<dyn ExecutionPlan>| {
+        let sort = node.downcast_ref::<SortExec>();
+        let far = sort.and_then(|sort| Some((sort, sort.fetch().filter(|rows| *rows > HELD_MAX)?)));
+        let Some((sort, rows)) = far else { return Ok(Transformed::no(node)) };
+        let all = Arc::new(sort.with_fetch(None));
+        Ok(Transformed::yes(Arc::new(LocalLimitExec::new(all, rows)) as _))
+    };
+    plan.transform_up(rewrite).data()
 }

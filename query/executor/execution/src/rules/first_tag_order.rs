@@ -7,7 +7,6 @@ use std::sync::Arc;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::config::ConfigOptions;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
@@ -17,37 +16,23 @@ use crate::plan_nodes::recomputed;
 use crate::scan::TskvScanExec;
 
 /// Removes sorts by the first tag and the time, where rows come in that order.
-#[derive(Debug)]
-pub struct FirstTagOrder;
-
-impl PhysicalOptimizerRule for FirstTagOrder {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        _: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let rewrite = |node: Arc<dyn ExecutionPlan>| {
-            let sort = node.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none());
-            if let Some(sort) = sort
-                && let Some(input) = by_first_tag(sort.input())
-                && input.output_partitioning().partition_count()
-                    == node.output_partitioning().partition_count()
-                && input.equivalence_properties().ordering_satisfy(sort.expr().clone())?
-            {
-                return Ok(Transformed::yes(input));
-            }
-            Ok(Transformed::no(node))
-        };
-        plan.transform_up(rewrite).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "first_tag_order"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn use_tag_order(
+    plan: Arc<dyn ExecutionPlan>,
+    _: &ConfigOptions,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let rewrite = |node: Arc<dyn ExecutionPlan>| {
+        let sort = node.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none());
+        if let Some(sort) = sort
+            && let Some(input) = by_first_tag(sort.input())
+            && input.output_partitioning().partition_count()
+                == node.output_partitioning().partition_count()
+            && input.equivalence_properties().ordering_satisfy(sort.expr().clone())?
+        {
+            return Ok(Transformed::yes(input));
+        }
+        Ok(Transformed::no(node))
+    };
+    plan.transform_up(rewrite).data()
 }
 
 /// Returns a scan, or a filter of one, that declares the shorter order.

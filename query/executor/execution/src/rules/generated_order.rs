@@ -7,7 +7,6 @@ use std::sync::Arc;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::config::ConfigOptions;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -27,25 +26,12 @@ use expressions::walk::Walk;
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Leaves such rows in one partition.
-#[derive(Debug)]
-pub struct GeneratedOrder;
-
-impl PhysicalOptimizerRule for GeneratedOrder {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let below = |node: Plan| match sees_order(&node) {
-            true => node.map_children(undivided),
-            false => Ok(Transformed::no(node)),
-        };
-        plan.transform_up(below)?.transform_data(undivided).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "generated_order"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn keep_order(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+    let below = |node: Plan| match sees_order(&node) {
+        true => node.map_children(undivided),
+        false => Ok(Transformed::no(node)),
+    };
+    plan.transform_up(below)?.transform_data(undivided).data()
 }
 
 fn sees_order(plan: &Plan) -> bool {

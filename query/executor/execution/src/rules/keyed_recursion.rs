@@ -14,7 +14,6 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::config::ConfigOptions;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
@@ -34,45 +33,30 @@ type Plan = Arc<dyn ExecutionPlan>;
 const ENTRY_BYTES: usize = 48;
 
 /// Makes it a UNION ALL whose terms drop the rows with a key that either has given.
-#[derive(Debug)]
-pub struct DeduplicateRecursionByKey;
-
-impl PhysicalOptimizerRule for DeduplicateRecursionByKey {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let rewrite = |node: Plan| {
-            let Some(query) =
-                node.downcast_ref::<RecursiveQueryExec>().filter(|query| is_keyed(query))
-            else {
-                return Ok(Transformed::no(node));
-            };
-            let seen = Arc::default();
-            let start = NewRowsExec {
-                input: Arc::clone(query.static_term()),
-                seen: Arc::clone(&seen),
-                is_start: true,
-            };
-            let step =
-                NewRowsExec { input: Arc::clone(query.recursive_term()), seen, is_start: false };
-            let (name, is_distinct) = (query.name().to_owned(), false);
-            let all = RecursiveQueryExec::try_new(
-                name,
-                node.schema(),
-                Arc::new(start),
-                Arc::new(step),
-                is_distinct,
-            )?;
-            Ok(Transformed::yes(Arc::new(all) as Plan))
+pub fn deduplicate(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+    let rewrite = |node: Plan| {
+        let Some(query) = node.downcast_ref::<RecursiveQueryExec>().filter(|query| is_keyed(query))
+        else {
+            return Ok(Transformed::no(node));
         };
-        plan.transform_up(rewrite).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "deduplicate_recursion_by_key"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+        let seen = Arc::default();
+        let start = NewRowsExec {
+            input: Arc::clone(query.static_term()),
+            seen: Arc::clone(&seen),
+            is_start: true,
+        };
+        let step = NewRowsExec { input: Arc::clone(query.recursive_term()), seen, is_start: false };
+        let (name, is_distinct) = (query.name().to_owned(), false);
+        let all = RecursiveQueryExec::try_new(
+            name,
+            node.schema(),
+            Arc::new(start),
+            Arc::new(step),
+            is_distinct,
+        )?;
+        Ok(Transformed::yes(Arc::new(all) as Plan))
+    };
+    plan.transform_up(rewrite).data()
 }
 
 fn is_keyed(query: &RecursiveQueryExec) -> bool {

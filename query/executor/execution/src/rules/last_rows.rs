@@ -15,7 +15,6 @@ use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -28,36 +27,22 @@ use crate::scan::TskvScanExec;
 use crate::table::declared::only_casts;
 
 /// Reads only the newest rows where the plan shows that no other can matter.
-#[derive(Debug)]
-pub struct LastRows;
-
-impl PhysicalOptimizerRule for LastRows {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        _: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        plan.transform_down(|plan| {
-            if !scan_below(&plan).is_some_and(|scan| needs_only_last_rows(&plan, scan)) {
-                return Ok(Transformed::no(plan));
+pub fn read_last_rows(
+    plan: Arc<dyn ExecutionPlan>,
+    _: &ConfigOptions,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    plan.transform_down(|plan| {
+        if !scan_below(&plan).is_some_and(|scan| needs_only_last_rows(&plan, scan)) {
+            return Ok(Transformed::no(plan));
+        }
+        match with_last_rows(plan.children()[0], &plan) {
+            Some(input) => {
+                Ok(Transformed::yes(Arc::clone(&plan).replace_children(vec![input], recomputed())?))
             }
-            match with_last_rows(plan.children()[0], &plan) {
-                Some(input) => Ok(Transformed::yes(
-                    Arc::clone(&plan).replace_children(vec![input], recomputed())?,
-                )),
-                None => Ok(Transformed::no(plan)),
-            }
-        })
-        .data()
-    }
-
-    fn name(&self) -> &'static str {
-        "last_rows"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+            None => Ok(Transformed::no(plan)),
+        }
+    })
+    .data()
 }
 
 /// Returns the plan with its scan reading the newest rows only, where nothing between the two chooses

@@ -15,7 +15,6 @@ use datafusion::datasource::memory::MemorySourceConfig;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::async_scalar_function::AsyncFuncExpr;
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, ScalarFunctionExpr};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::filter::FilterExec;
@@ -34,21 +33,8 @@ use crate::plan_nodes::only;
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Keeps a filter with a limit from locking rows that it does not return.
-#[derive(Debug)]
-pub struct StopLocksAtLimit;
-
-impl PhysicalOptimizerRule for StopLocksAtLimit {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        plan.transform_up(fused).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "stop_locks_at_limit"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn stop_at_limit(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+    plan.transform_up(fused).data()
 }
 
 fn fused(filter: Plan) -> Result<Transformed<Plan>> {

@@ -25,30 +25,16 @@ use crate::plan_nodes::recomputed;
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Keeps a sort below `nextval`, users' functions and `unnest`, whose nodes do not tell that they keep an order.
-#[derive(Debug)]
-pub struct KeepSortsBelowCalls;
-
-impl PhysicalOptimizerRule for KeepSortsBelowCalls {
-    fn optimize(&self, plan: Plan, options: &ConfigOptions) -> Result<Plan> {
-        let require = |input| {
-            OutputRequirements::new_add_mode().optimize(input, options).map(Transformed::yes)
-        };
-        let keep = |node: Plan| match (node.is::<AsyncFuncExec>() || node.is::<UnnestExec>())
-            && reads_a_sort(&node)
-        {
-            true => node.map_children(require),
-            false => Ok(Transformed::no(node)),
-        };
-        plan.transform_up(keep).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "sorts_below_calls"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn keep_sorts_below_calls(plan: Plan, options: &ConfigOptions) -> Result<Plan> {
+    let require =
+        |input| OutputRequirements::new_add_mode().optimize(input, options).map(Transformed::yes);
+    let keep = |node: Plan| match (node.is::<AsyncFuncExec>() || node.is::<UnnestExec>())
+        && reads_a_sort(&node)
+    {
+        true => node.map_children(require),
+        false => Ok(Transformed::no(node)),
+    };
+    plan.transform_up(keep).data()
 }
 
 fn reads_a_sort(plan: &Plan) -> bool {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::config::ConfigOptions;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::{
     CrossJoinExec, HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec,
@@ -23,25 +22,11 @@ use crate::scan::TskvScanExec;
 const GATHERS: &str = "array_agg";
 
 /// Tells scans whether their rows are held on to.
-#[derive(Debug)]
-pub struct RetainedBatches;
-
-impl PhysicalOptimizerRule for RetainedBatches {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        _: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        told(plan, false)
-    }
-
-    fn name(&self) -> &'static str {
-        "held_rows"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn tell_scans(
+    plan: Arc<dyn ExecutionPlan>,
+    _: &ConfigOptions,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    told(plan, false)
 }
 
 fn told(plan: Arc<dyn ExecutionPlan>, is_held: bool) -> Result<Arc<dyn ExecutionPlan>> {

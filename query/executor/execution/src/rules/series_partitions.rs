@@ -10,7 +10,6 @@ use std::sync::Arc;
 use datafusion::common::Result;
 use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::Partitioning;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::filter::FilterExec;
@@ -27,21 +26,8 @@ use crate::scan::TskvScanExec;
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Removes hash repartitions by the tags of a scan whose partitions share no series.
-#[derive(Debug)]
-pub struct KeepSeriesPartitions;
-
-impl PhysicalOptimizerRule for KeepSeriesPartitions {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        rewrite_unhashed(plan, &|node| Ok(needless_input(node).map(Arc::clone)))
-    }
-
-    fn name(&self) -> &'static str {
-        "series_partitions"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn keep_partitions(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+    rewrite_unhashed(plan, &|node| Ok(needless_input(node).map(Arc::clone)))
 }
 
 /// Returns whether a node moves rows between partitions.

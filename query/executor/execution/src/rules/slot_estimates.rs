@@ -11,7 +11,6 @@ use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::BinaryExpr;
 use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use expressions::walk::Walk;
@@ -20,34 +19,20 @@ use crate::plan_nodes::{index_of, statistics};
 use crate::plan_template::is_slot;
 
 /// Gives such filters the selectivity of one of the column's values.
-#[derive(Debug)]
-pub struct SlotEstimates;
-
-impl PhysicalOptimizerRule for SlotEstimates {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        _: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let estimate = |node: Arc<dyn ExecutionPlan>| {
-            if let Some(filter) = node.downcast_ref::<FilterExec>()
-                && let Some(percent) = percent_passing(filter)
-            {
-                let filter = filter.clone().with_default_selectivity(percent)?;
-                return Ok(Transformed::yes(Arc::new(filter) as _));
-            }
-            Ok(Transformed::no(node))
-        };
-        plan.transform_up(estimate).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "slot_estimates"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub fn estimate_filters(
+    plan: Arc<dyn ExecutionPlan>,
+    _: &ConfigOptions,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let estimate = |node: Arc<dyn ExecutionPlan>| {
+        if let Some(filter) = node.downcast_ref::<FilterExec>()
+            && let Some(percent) = percent_passing(filter)
+        {
+            let filter = filter.clone().with_default_selectivity(percent)?;
+            return Ok(Transformed::yes(Arc::new(filter) as _));
+        }
+        Ok(Transformed::no(node))
+    };
+    plan.transform_up(estimate).data()
 }
 
 fn percent_passing(filter: &FilterExec) -> Option<u8> {

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::config::ConfigOptions;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::ensure_requirements::enforce_distribution::{
     adjust_input_keys_ordering, ensure_distribution,
 };
@@ -30,33 +29,20 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Adds the sorts and exchanges that a plan needs, and removes the others.
-#[derive(Debug)]
-pub struct PlaceSortsAndExchanges;
-
-impl PhysicalOptimizerRule for PlaceSortsAndExchanges {
-    fn optimize(&self, plan: Plan, options: &ConfigOptions) -> Result<Plan> {
-        let keyed = PlanContext::new_default(plan).transform_down(adjust_input_keys_ordering)?;
-        let mut plan = step(keyed.data.plan, &|node| ensure_distribution(node, options))?;
-        plan = step(plan, &ensure_sorting)?;
-        if options.optimizer.repartition_sorts {
-            plan = step(plan, &parallelize_sorts)?;
-        }
-        plan = step(plan, &|node| merge_instead_of_sorting(node, options))?;
-        if may_misplace_limit(&plan, Limit::None) {
-            return Ok(plan);
-        }
-        let mut root = PlanContext::new_default(plan);
-        sort_pushdown::assign_initial_requirements(&mut root);
-        Ok(sort_pushdown::pushdown_sorts(root)?.plan)
+pub fn place(plan: Plan, options: &ConfigOptions) -> Result<Plan> {
+    let keyed = PlanContext::new_default(plan).transform_down(adjust_input_keys_ordering)?;
+    let mut plan = step(keyed.data.plan, &|node| ensure_distribution(node, options))?;
+    plan = step(plan, &ensure_sorting)?;
+    if options.optimizer.repartition_sorts {
+        plan = step(plan, &parallelize_sorts)?;
     }
-
-    fn name(&self) -> &'static str {
-        "EnsureRequirements"
+    plan = step(plan, &|node| merge_instead_of_sorting(node, options))?;
+    if may_misplace_limit(&plan, Limit::None) {
+        return Ok(plan);
     }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+    let mut root = PlanContext::new_default(plan);
+    sort_pushdown::assign_initial_requirements(&mut root);
+    Ok(sort_pushdown::pushdown_sorts(root)?.plan)
 }
 
 /// A node with a mark, which each step uses in its own way.

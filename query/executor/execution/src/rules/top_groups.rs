@@ -10,7 +10,6 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{
     AggregateExec, AggregateInputMode, LimitOptions, topk_types_supported,
@@ -23,10 +22,6 @@ use crate::plan_nodes::{passes_all_rows, recomputed};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Gives such aggregations their limit.
-#[derive(Debug)]
-pub struct TopGroups;
-
 /// The rows that a sort by one column keeps.
 #[derive(Clone, Copy)]
 struct Top {
@@ -35,22 +30,13 @@ struct Top {
     count: usize,
 }
 
-impl PhysicalOptimizerRule for TopGroups {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        plan.transform_down(|node| match Top::of(&node) {
-            Some(top) => node.map_children(|input| top.limit(input)),
-            None => Ok(Transformed::no(node)),
-        })
-        .data()
-    }
-
-    fn name(&self) -> &'static str {
-        "top_groups"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+/// Gives such aggregations their limit.
+pub fn limit_groups(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+    plan.transform_down(|node| match Top::of(&node) {
+        Some(top) => node.map_children(|input| top.limit(input)),
+        None => Ok(Transformed::no(node)),
+    })
+    .data()
 }
 
 impl Top {

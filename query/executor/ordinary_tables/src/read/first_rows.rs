@@ -12,8 +12,7 @@ use datafusion::common::{Column, Result as PlanResult};
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, SortExpr, TableScan};
-use datafusion::optimizer::optimizer::ApplyOrder;
-use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use datafusion::optimizer::OptimizerConfig;
 use datafusion::physical_expr::PhysicalExpr;
 use expressions::walk::Walk as _;
 use model::ColumnId;
@@ -31,10 +30,6 @@ use values::column_types::arrow_type;
 
 /// The first read takes at least this many entries.
 const STEP_MIN: usize = 8;
-
-/// The optimizer rule that tells scans which rows come first.
-#[derive(Debug)]
-pub struct FirstRowsByIndex;
 
 /// The rows that a query wants of a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,30 +63,20 @@ pub(super) struct Walk<'a> {
     count: usize,
 }
 
-impl OptimizerRule for FirstRowsByIndex {
-    fn name(&self) -> &'static str {
-        "first_rows_by_index"
-    }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        Some(ApplyOrder::TopDown)
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        _: &dyn OptimizerConfig,
-    ) -> PlanResult<Transformed<LogicalPlan>> {
-        let wanted = match &plan {
-            LogicalPlan::Sort(sort) => sort.fetch.map(|count| (sort.expr.clone(), count)),
-            LogicalPlan::Aggregate(aggregate) => extreme(aggregate).map(|key| (vec![key], 1)),
-            _ => None,
-        };
-        let Some((keys, count)) = wanted.filter(|(_, count)| (1..=ROWS_MAX).contains(count)) else {
-            return Ok(Transformed::no(plan));
-        };
-        plan.map_children(|input| tell_scan(input, &keys, count))
-    }
+/// Tells scans which rows come first.
+pub fn read_first_rows_by_index(
+    plan: LogicalPlan,
+    _: &dyn OptimizerConfig,
+) -> PlanResult<Transformed<LogicalPlan>> {
+    let wanted = match &plan {
+        LogicalPlan::Sort(sort) => sort.fetch.map(|count| (sort.expr.clone(), count)),
+        LogicalPlan::Aggregate(aggregate) => extreme(aggregate).map(|key| (vec![key], 1)),
+        _ => None,
+    };
+    let Some((keys, count)) = wanted.filter(|(_, count)| (1..=ROWS_MAX).contains(count)) else {
+        return Ok(Transformed::no(plan));
+    };
+    plan.map_children(|input| tell_scan(input, &keys, count))
 }
 
 /// Returns the order whose first row decides an aggregation that is one `min` or `max`.

@@ -2,7 +2,7 @@
 //!
 //! A window is `{start, end}`, its end not in it; without a slide each instant is in one window, which
 //! begins at a multiple of the width from the origin (1970-01-01 in UTC). With a slide an instant is
-//! in several: the rule `SlidingWindows` makes a row of each. Widths of months are calendar months.
+//! in several: `expand_sliding_windows` makes a row of each. Widths of months are calendar months.
 
 use std::sync::Arc;
 
@@ -24,7 +24,6 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, LogicalPlan, LogicalPlanBuilder, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility,
 };
-use datafusion::optimizer::AnalyzerRule;
 use model::schema::TIME_ZONE;
 
 use crate::functions::{as_time, no_such_call, scalar_if, session_time_type, time_type};
@@ -422,17 +421,8 @@ impl Windows {
 }
 
 /// Makes a row of each window an instant is in, where windows overlap.
-#[derive(Debug)]
-pub struct SlidingWindows;
-
-impl AnalyzerRule for SlidingWindows {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.rewrite_up_with_subqueries(&mut expand).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "sliding_windows"
-    }
+pub fn expand_sliding_windows(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(&mut expand).data()
 }
 
 fn is_sliding(expr: &Expr) -> bool {

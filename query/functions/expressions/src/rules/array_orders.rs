@@ -16,46 +16,36 @@ use datafusion::logical_expr::{
     Between, BinaryExpr, Case, Distinct, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder,
     SortExpr,
 };
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::functions::array_search::order_key;
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use crate::walk::{Walk, WalkPlan};
 
 /// Replaces arrays by keys wherever Arrow would order them otherwise.
-#[derive(Debug)]
-pub struct ArrayOrders;
-
-impl AnalyzerRule for ArrayOrders {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
-            if !has_order(&plan)? {
-                return Ok(Transformed::no(plan));
-            }
-            let schema = columns_read(&plan)?;
-            let mut plan = rewrite_expressions(plan, |expr| rewrite(expr, &schema))?;
-            plan.transformed |= match &mut plan.data {
-                LogicalPlan::Sort(sort) => sort_by_keys(&mut sort.expr, &schema),
-                LogicalPlan::Distinct(Distinct::On(on)) => {
-                    let keys = on.sort_expr.as_deref_mut().unwrap_or_default();
-                    // The order must begin with these expressions.
-                    for expr in &mut on.on_expr {
-                        if keys.iter().any(|key| key.expr == *expr && needs_key(key, &schema)) {
-                            to_key(expr);
-                        }
+pub fn order_by_keys(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
+        if !has_order(&plan)? {
+            return Ok(Transformed::no(plan));
+        }
+        let schema = columns_read(&plan)?;
+        let mut plan = rewrite_expressions(plan, |expr| rewrite(expr, &schema))?;
+        plan.transformed |= match &mut plan.data {
+            LogicalPlan::Sort(sort) => sort_by_keys(&mut sort.expr, &schema),
+            LogicalPlan::Distinct(Distinct::On(on)) => {
+                let keys = on.sort_expr.as_deref_mut().unwrap_or_default();
+                // The order must begin with these expressions.
+                for expr in &mut on.on_expr {
+                    if keys.iter().any(|key| key.expr == *expr && needs_key(key, &schema)) {
+                        to_key(expr);
                     }
-                    sort_by_keys(keys, &schema)
                 }
-                _ => false,
-            };
-            Ok(plan)
-        });
-        rewritten.data()
-    }
-
-    fn name(&self) -> &'static str {
-        "array_orders"
-    }
+                sort_by_keys(keys, &schema)
+            }
+            _ => false,
+        };
+        Ok(plan)
+    });
+    rewritten.data()
 }
 
 /// Returns whether a node sorts, or compares by order.

@@ -29,7 +29,6 @@ use datafusion::logical_expr::{
     BinaryExpr, ColumnarValue, Distinct, Expr, ExprSchemable, LogicalPlan, Operator,
     ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::functions::size_limits::{Sizes, check};
 use crate::functions::{checked_domain, long_texts};
@@ -41,17 +40,8 @@ use values::long_texts::TextUse;
 use values::types::pg_name;
 
 /// Puts checked functions in the places of what would wrap or cut.
-#[derive(Debug)]
-pub struct CheckedArithmetic;
-
-impl AnalyzerRule for CheckedArithmetic {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.rewrite_up_with_subqueries(&mut rewrite_plan).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "exact_numbers"
-    }
+pub fn check_arithmetic(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(&mut rewrite_plan).data()
 }
 
 fn rewrite_plan(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {

@@ -11,7 +11,6 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     BinaryExpr, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Operator, ident,
 };
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::walk::{Walk, WalkPlan};
 
@@ -19,17 +18,8 @@ use crate::walk::{Walk, WalkPlan};
 const NAME: &str = "__correlated_";
 
 /// Puts columns in the places of what is compared with outer rows.
-#[derive(Debug)]
-pub struct CorrelatedKeys;
-
-impl AnalyzerRule for CorrelatedKeys {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.rewrite_up_with_subqueries(&mut rewrite).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "correlated_keys"
-    }
+pub fn rewrite_keys(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    plan.rewrite_up_with_subqueries(&mut rewrite).data()
 }
 
 fn rewrite(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {

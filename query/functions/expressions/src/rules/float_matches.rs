@@ -6,43 +6,25 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{Case, InList, ScalarFunction};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
-use datafusion::optimizer::optimizer::ApplyOrder;
-use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use datafusion::optimizer::OptimizerConfig;
 
 use crate::rules::checked_arithmetic::{is_unsigned_zero, unsigned_zero};
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use crate::walk::Walk;
 
 /// Matches floats without the sign of a zero.
-#[derive(Debug)]
-pub struct FloatMatches;
-
-impl OptimizerRule for FloatMatches {
-    fn name(&self) -> &'static str {
-        "float_matches"
+pub fn match_zeros(plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+    // Most nodes need not find their types.
+    let mut has_match = false;
+    plan.apply_expressions(|expr| {
+        has_match |= expr.exists(|part| Ok(matched(part).is_some()))?;
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    if !has_match {
+        return Ok(Transformed::no(plan));
     }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        Some(ApplyOrder::BottomUp)
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        _: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        // Most nodes need not find their types.
-        let mut has_match = false;
-        plan.apply_expressions(|expr| {
-            has_match |= expr.exists(|part| Ok(matched(part).is_some()))?;
-            Ok(TreeNodeRecursion::Continue)
-        })?;
-        if !has_match {
-            return Ok(Transformed::no(plan));
-        }
-        let schema = columns_read(&plan)?;
-        rewrite_expressions(plan, |expr| Ok(unsigned(expr, &schema)))
-    }
+    let schema = columns_read(&plan)?;
+    rewrite_expressions(plan, |expr| Ok(unsigned(expr, &schema)))
 }
 
 /// Applies the rule to an expression that is in no plan.

@@ -15,45 +15,30 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::functions_aggregate::first_last::{FirstValue, first_value_udaf};
 use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{EmitTo, Expr, ExprSchemable, GroupsAccumulator, LogicalPlan};
-use datafusion::optimizer::optimizer::ApplyOrder;
-use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use datafusion::optimizer::OptimizerConfig;
 
 use crate::functions::replaced::{Parts, replaced};
 use crate::walk::{Walk, WalkPlan};
 
 /// Replaces the functions of such calls.
-#[derive(Debug)]
-pub struct NestedFirsts;
-
-impl OptimizerRule for NestedFirsts {
-    fn name(&self) -> &'static str {
-        "nested_firsts"
-    }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        Some(ApplyOrder::BottomUp)
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        _: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        let LogicalPlan::Aggregate(node) = &plan else { return Ok(Transformed::no(plan)) };
-        let schema = Arc::clone(node.input.schema());
-        let replace = |mut expr: Expr| {
-            if let Expr::AggregateFunction(call) = &mut expr
-                && call.func.inner().is::<FirstValue>()
-                && call.params.order_by.is_empty()
-                && call.params.args[0].get_type(&schema)?.is_nested()
-            {
-                call.func = replaced(Arc::clone(&call.func), InColumns);
-                return Ok(Transformed::yes(expr));
-            }
-            Ok(Transformed::no(expr))
-        };
-        plan.map_own_expressions(&mut |expr| expr.transform_up(replace))
-    }
+pub fn replace_firsts(
+    plan: LogicalPlan,
+    _: &dyn OptimizerConfig,
+) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Aggregate(node) = &plan else { return Ok(Transformed::no(plan)) };
+    let schema = Arc::clone(node.input.schema());
+    let replace = |mut expr: Expr| {
+        if let Expr::AggregateFunction(call) = &mut expr
+            && call.func.inner().is::<FirstValue>()
+            && call.params.order_by.is_empty()
+            && call.params.args[0].get_type(&schema)?.is_nested()
+        {
+            call.func = replaced(Arc::clone(&call.func), InColumns);
+            return Ok(Transformed::yes(expr));
+        }
+        Ok(Transformed::no(expr))
+    };
+    plan.map_own_expressions(&mut |expr| expr.transform_up(replace))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]

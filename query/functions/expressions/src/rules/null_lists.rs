@@ -12,7 +12,6 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature, Volatility, lit,
 };
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::rules::walk::{for_each_expression, rewrite_expressions};
 use crate::walk::WalkPlan;
@@ -21,22 +20,13 @@ use crate::walk::WalkPlan;
 const COMPARISONS_MAX: usize = 64;
 
 /// Rewrites such lists.
-#[derive(Debug)]
-pub struct NullLists;
-
-impl AnalyzerRule for NullLists {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let mut any = false;
-        for_each_expression(&plan, |expr| any |= matches!(expr, Expr::InList(_)))?;
-        if !any {
-            return Ok(plan);
-        }
-        plan.rewrite_up_with_subqueries(&mut rewrite_plan).data()
+pub fn rewrite_lists(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    let mut any = false;
+    for_each_expression(&plan, |expr| any |= matches!(expr, Expr::InList(_)))?;
+    if !any {
+        return Ok(plan);
     }
-
-    fn name(&self) -> &'static str {
-        "null_lists"
-    }
+    plan.rewrite_up_with_subqueries(&mut rewrite_plan).data()
 }
 
 fn rewrite_plan(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {

@@ -8,70 +8,41 @@ use datafusion::common::{JoinType, NullEquality, Result};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator, binary_expr};
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
-use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
 /// Makes conditions of such keys, before joins are reordered and filters are pushed into them.
-#[derive(Debug)]
-pub struct NullSafeConditions;
-
-impl OptimizerRule for NullSafeConditions {
-    fn name(&self) -> &'static str {
-        "null_safe_conditions"
-    }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        Some(ApplyOrder::BottomUp)
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        _: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        use JoinType::{Full, Inner, Left, Right};
-        match plan {
-            LogicalPlan::Join(mut join)
-                if join.null_equality == NullEquality::NullEqualsNull
-                    && matches!(join.join_type, Inner | Left | Right | Full) =>
-            {
-                let same = |(left, right)| binary_expr(left, Operator::IsNotDistinctFrom, right);
-                join.filter = conjunction(join.on.drain(..).map(same).chain(join.filter.take()));
-                join.null_equality = NullEquality::NullEqualsNothing;
-                Ok(Transformed::yes(LogicalPlan::Join(join)))
-            }
-            other => Ok(Transformed::no(other)),
+pub fn keys_to_conditions(
+    plan: LogicalPlan,
+    _: &dyn OptimizerConfig,
+) -> Result<Transformed<LogicalPlan>> {
+    use JoinType::{Full, Inner, Left, Right};
+    match plan {
+        LogicalPlan::Join(mut join)
+            if join.null_equality == NullEquality::NullEqualsNull
+                && matches!(join.join_type, Inner | Left | Right | Full) =>
+        {
+            let same = |(left, right)| binary_expr(left, Operator::IsNotDistinctFrom, right);
+            join.filter = conjunction(join.on.drain(..).map(same).chain(join.filter.take()));
+            join.null_equality = NullEquality::NullEqualsNothing;
+            Ok(Transformed::yes(LogicalPlan::Join(join)))
         }
+        other => Ok(Transformed::no(other)),
     }
 }
 
 /// Makes keys of such conditions again, where a join has no others.
-#[derive(Debug)]
-pub struct NullSafeKeys;
-
-impl OptimizerRule for NullSafeKeys {
-    fn name(&self) -> &'static str {
-        "null_safe_keys"
-    }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        Some(ApplyOrder::BottomUp)
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        config: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        let is_null_safe = |part: &Expr| matches!(part, Expr::BinaryExpr(both) if both.op == Operator::IsNotDistinctFrom);
-        match &plan {
-            LogicalPlan::Join(join)
-                if join.null_equality == NullEquality::NullEqualsNothing
-                    && join.filter.iter().flat_map(split_conjunction).any(is_null_safe) =>
-            {
-                ExtractEquijoinPredicate::new().rewrite(plan, config)
-            }
-            _ => Ok(Transformed::no(plan)),
+pub fn conditions_to_keys(
+    plan: LogicalPlan,
+    config: &dyn OptimizerConfig,
+) -> Result<Transformed<LogicalPlan>> {
+    let is_null_safe = |part: &Expr| matches!(part, Expr::BinaryExpr(both) if both.op == Operator::IsNotDistinctFrom);
+    match &plan {
+        LogicalPlan::Join(join)
+            if join.null_equality == NullEquality::NullEqualsNothing
+                && join.filter.iter().flat_map(split_conjunction).any(is_null_safe) =>
+        {
+            ExtractEquijoinPredicate::new().rewrite(plan, config)
         }
+        _ => Ok(Transformed::no(plan)),
     }
 }

@@ -12,38 +12,20 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs,
     ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use datafusion::optimizer::optimizer::ApplyOrder;
-use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use datafusion::optimizer::OptimizerConfig;
 
 use crate::rules::timestamps::is_utc;
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use crate::walk::Walk;
 
 /// Puts a function in the place of such casts.
-#[derive(Debug)]
-pub struct OpaqueCasts;
-
-impl OptimizerRule for OpaqueCasts {
-    fn name(&self) -> &'static str {
-        "lossy_casts"
+pub fn hide_casts(plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+    // The terms of filters are hidden whole, after the optimizer.
+    if matches!(plan, LogicalPlan::Filter(_)) || !has_cast_of_times(&plan)? {
+        return Ok(Transformed::no(plan));
     }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        Some(ApplyOrder::BottomUp)
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        _: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        // The terms of filters are hidden whole, after the optimizer.
-        if matches!(plan, LogicalPlan::Filter(_)) || !has_cast_of_times(&plan)? {
-            return Ok(Transformed::no(plan));
-        }
-        let schema = columns_read(&plan)?;
-        rewrite_expressions(plan, |expr| hide(expr, &schema))
-    }
+    let schema = columns_read(&plan)?;
+    rewrite_expressions(plan, |expr| hide(expr, &schema))
 }
 
 fn has_cast_of_times(plan: &LogicalPlan) -> Result<bool> {

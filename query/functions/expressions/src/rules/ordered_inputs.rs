@@ -17,7 +17,6 @@ use datafusion::logical_expr::{
     Aggregate, Distinct, DistinctOn, Expr, Filter, Limit, LogicalPlan, Projection, SkipType,
     SortExpr, SubqueryAlias, Window, WindowFrameUnits, ident,
 };
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::rules::effects;
 use crate::walk::{Walk, WalkPlan};
@@ -37,24 +36,15 @@ const BY_PLACE: [&str; 9] = [
 ];
 
 /// Gives aggregates the order of their input.
-#[derive(Debug)]
-pub struct OrderedInputs;
-
-impl AnalyzerRule for OrderedInputs {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let mut rewrite = |plan: LogicalPlan| {
-            order_aggregates(plan)?
-                .transform_data(order_distinct)?
-                .transform_data(order_windows)?
-                .transform_data(unsort_inputs)?
-                .transform_data(effects::after_sort)
-        };
-        plan.rewrite_up_with_subqueries(&mut rewrite).data()
-    }
-
-    fn name(&self) -> &'static str {
-        "ordered_inputs"
-    }
+pub fn order_inputs(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    let mut rewrite = |plan: LogicalPlan| {
+        order_aggregates(plan)?
+            .transform_data(order_distinct)?
+            .transform_data(order_windows)?
+            .transform_data(unsort_inputs)?
+            .transform_data(effects::after_sort)
+    };
+    plan.rewrite_up_with_subqueries(&mut rewrite).data()
 }
 
 /// Removes the sorts of subqueries below a node that does not keep the order of its input.

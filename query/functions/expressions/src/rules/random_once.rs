@@ -10,7 +10,6 @@ use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan, LogicalPlanBuilder};
-use datafusion::optimizer::AnalyzerRule;
 
 use crate::rules::effects;
 use crate::walk::WalkPlan;
@@ -21,35 +20,24 @@ pub const ONCE_PREFIX: &str = "?once?";
 const CHOSEN: &str = "__chosen";
 
 /// Computes what is random below the nodes that use it.
-#[derive(Debug)]
-pub struct RandomOnce;
-
-impl AnalyzerRule for RandomOnce {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewrite = |plan: LogicalPlan| match plan {
-            plan if effects::are_nested_in(&plan) => {
-                effects::computed_first(plan).map(Transformed::yes)
-            }
-            LogicalPlan::SubqueryAlias(node) => effects::kept(node),
-            LogicalPlan::Aggregate(node) if node.group_expr.iter().any(is_random_key) => {
-                computed_first(node).map(Transformed::yes)
-            }
-            LogicalPlan::Filter(node)
-                if node.predicate.is_volatile() && !reads_one_table(&node.input) =>
-            {
-                chosen_once(node).map(Transformed::yes)
-            }
-            other => Ok(Transformed::no(other)),
-        };
-        plan.rewrite_up_with_subqueries(&mut |plan| {
-            effects::numbered(plan)?.transform_data(rewrite)
-        })
+pub fn compute_once(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    let rewrite = |plan: LogicalPlan| match plan {
+        plan if effects::are_nested_in(&plan) => {
+            effects::computed_first(plan).map(Transformed::yes)
+        }
+        LogicalPlan::SubqueryAlias(node) => effects::kept(node),
+        LogicalPlan::Aggregate(node) if node.group_expr.iter().any(is_random_key) => {
+            computed_first(node).map(Transformed::yes)
+        }
+        LogicalPlan::Filter(node)
+            if node.predicate.is_volatile() && !reads_one_table(&node.input) =>
+        {
+            chosen_once(node).map(Transformed::yes)
+        }
+        other => Ok(Transformed::no(other)),
+    };
+    plan.rewrite_up_with_subqueries(&mut |plan| effects::numbered(plan)?.transform_data(rewrite))
         .data()
-    }
-
-    fn name(&self) -> &'static str {
-        "random_once"
-    }
 }
 
 fn is_random_key(key: &Expr) -> bool {

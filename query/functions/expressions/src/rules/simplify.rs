@@ -26,10 +26,6 @@ use crate::walk::{Walk, WalkPlan};
 #[derive(Debug, Default)]
 pub struct Simplify(SimplifyExpressions);
 
-/// Does only what a plan needs to run: computes constants, and replaces the calls that have no kernel, such as `now()`.
-#[derive(Debug)]
-pub struct ExpandCalls;
-
 /// Simplifies one expression.
 ///
 /// # Errors
@@ -70,25 +66,19 @@ impl OptimizerRule for Simplify {
     }
 }
 
-impl OptimizerRule for ExpandCalls {
-    fn name(&self) -> &'static str {
-        "expand_calls"
-    }
-
-    fn rewrite(
-        &self,
-        plan: LogicalPlan,
-        config: &dyn OptimizerConfig,
-    ) -> Result<Transformed<LogicalPlan>> {
-        plan.rewrite_up_with_subqueries(&mut |node| {
-            let context = SimplifyContext::builder()
-                .with_schema(Arc::new(columns_read(&node)?))
-                .with_config_options(config.options())
-                .with_query_execution_start_time(config.query_execution_start_time())
-                .build();
-            rewrite_expressions(node, |expr| expand(expr, &context))
-        })
-    }
+/// Does only what a plan needs to run: computes constants, and replaces the calls that have no kernel, such as `now()`.
+pub fn expand_calls(
+    plan: LogicalPlan,
+    config: &dyn OptimizerConfig,
+) -> Result<Transformed<LogicalPlan>> {
+    plan.rewrite_up_with_subqueries(&mut |node| {
+        let context = SimplifyContext::builder()
+            .with_schema(Arc::new(columns_read(&node)?))
+            .with_config_options(config.options())
+            .with_query_execution_start_time(config.query_execution_start_time())
+            .build();
+        rewrite_expressions(node, |expr| expand(expr, &context))
+    })
 }
 
 fn expand(expr: Expr, context: &SimplifyContext) -> Result<Transformed<Expr>> {

@@ -17,7 +17,6 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
     Signature, Volatility, cast,
 };
-use datafusion::optimizer::AnalyzerRule;
 use values::numeric::arrays::is_free;
 
 use crate::functions::long_texts::guard_texts;
@@ -32,45 +31,36 @@ use values::text::typed_column;
 use values::time_zone::Zone;
 
 /// Puts PostgreSQL's text in the places of casts to text.
-#[derive(Debug)]
-pub struct TextCasts;
-
-impl AnalyzerRule for TextCasts {
-    fn analyze(&self, plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
-        let zone = Zone::of_query(options);
-        let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
-            let schema = columns_read(&plan)?;
-            let with_kernel = |expr| -> Result<Transformed<Expr>> {
-                let Expr::Cast(Cast { expr: inner, field }) = expr else {
-                    return Ok(with_elements_as_texts(expr, &schema, &zone));
-                };
-                let from = inner.get_type(&schema).unwrap_or(DataType::Null);
-                if from == DataType::Utf8 && matches!(field.data_type(), DataType::List(_)) {
-                    let func = Arc::new(ScalarUDF::from(ArrayOf::new()));
-                    let args = vec![*inner];
-                    let expr = Box::new(Expr::ScalarFunction(ScalarFunction { func, args }));
-                    return Ok(Transformed::yes(Expr::Cast(Cast { expr, field })));
-                }
-                if from == DataType::Utf8
-                    && let Some(read) = text_input::as_type(&inner, field.data_type(), &zone)?
-                {
-                    return Ok(Transformed::yes(read));
-                }
-                if *field.data_type() != DataType::Utf8 || !differs(&from) {
-                    return Ok(Transformed::no(Expr::Cast(Cast { expr: inner, field })));
-                }
-                Ok(Transformed::yes(text_of(*inner, &zone, 0)))
+pub fn replace_text_casts(plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
+    let zone = Zone::of_query(options);
+    let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
+        let schema = columns_read(&plan)?;
+        let with_kernel = |expr| -> Result<Transformed<Expr>> {
+            let Expr::Cast(Cast { expr: inner, field }) = expr else {
+                return Ok(with_elements_as_texts(expr, &schema, &zone));
             };
-            rewrite_expressions(plan, |expr| {
-                with_kernel(expr)?.transform_data(|expr| Ok(guard_texts(expr, &schema)))
-            })
-        });
-        rewritten.data()
-    }
-
-    fn name(&self) -> &'static str {
-        "text_casts"
-    }
+            let from = inner.get_type(&schema).unwrap_or(DataType::Null);
+            if from == DataType::Utf8 && matches!(field.data_type(), DataType::List(_)) {
+                let func = Arc::new(ScalarUDF::from(ArrayOf::new()));
+                let args = vec![*inner];
+                let expr = Box::new(Expr::ScalarFunction(ScalarFunction { func, args }));
+                return Ok(Transformed::yes(Expr::Cast(Cast { expr, field })));
+            }
+            if from == DataType::Utf8
+                && let Some(read) = text_input::as_type(&inner, field.data_type(), &zone)?
+            {
+                return Ok(Transformed::yes(read));
+            }
+            if *field.data_type() != DataType::Utf8 || !differs(&from) {
+                return Ok(Transformed::no(Expr::Cast(Cast { expr: inner, field })));
+            }
+            Ok(Transformed::yes(text_of(*inner, &zone, 0)))
+        };
+        rewrite_expressions(plan, |expr| {
+            with_kernel(expr)?.transform_data(|expr| Ok(guard_texts(expr, &schema)))
+        })
+    });
+    rewritten.data()
 }
 
 /// Gives `array_to_string` the texts of its elements.

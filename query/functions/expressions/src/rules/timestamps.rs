@@ -22,7 +22,6 @@ use datafusion::logical_expr::{
     BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ScalarFunctionArgs,
     ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use datafusion::optimizer::AnalyzerRule;
 use model::schema::TIME_ZONE;
 
 use crate::functions::CHOOSING;
@@ -45,40 +44,31 @@ pub fn is_utc(zone: &str) -> bool {
 }
 
 /// Reads texts that are cast to instants.
-#[derive(Debug)]
-pub struct TimestampLiterals;
-
-impl AnalyzerRule for TimestampLiterals {
-    fn analyze(&self, plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
-        let zone = Zone::of_query(options);
-        let now_ns = chrono::Utc::now().timestamp_nanos_opt().unwrap_or_default();
-        let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
-            let schema = columns_read(&plan)?;
-            let is_filter = matches!(plan, LogicalPlan::Filter(_));
-            // First of all: the rewrites below hide the casts.
-            let plan = rewrite_expressions(plan, |mut expr| {
-                let is_read = compared_with_infinity(&mut expr);
-                Ok(Transformed::new_transformed(expr, is_read))
-            })?;
-            plan.transform_data(|plan| {
-                rewrite_expressions(plan, |expr| {
-                    if let Some(cast) = of_seconds(&expr, &schema) {
-                        return Ok(Transformed::yes(cast));
-                    }
-                    let read = read(expr, &zone, now_ns, is_filter)?;
-                    if read.transformed || zone.is_utc() {
-                        return Ok(read);
-                    }
-                    by_the_clock(read.data, &zone, &schema)
-                })
+pub fn read_literals(plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
+    let zone = Zone::of_query(options);
+    let now_ns = chrono::Utc::now().timestamp_nanos_opt().unwrap_or_default();
+    let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
+        let schema = columns_read(&plan)?;
+        let is_filter = matches!(plan, LogicalPlan::Filter(_));
+        // First of all: the rewrites below hide the casts.
+        let plan = rewrite_expressions(plan, |mut expr| {
+            let is_read = compared_with_infinity(&mut expr);
+            Ok(Transformed::new_transformed(expr, is_read))
+        })?;
+        plan.transform_data(|plan| {
+            rewrite_expressions(plan, |expr| {
+                if let Some(cast) = of_seconds(&expr, &schema) {
+                    return Ok(Transformed::yes(cast));
+                }
+                let read = read(expr, &zone, now_ns, is_filter)?;
+                if read.transformed || zone.is_utc() {
+                    return Ok(read);
+                }
+                by_the_clock(read.data, &zone, &schema)
             })
-        });
-        rewritten.data()
-    }
-
-    fn name(&self) -> &'static str {
-        "instants"
-    }
+        })
+    });
+    rewritten.data()
 }
 
 /// Makes a cast of a double to a timestamp read seconds, as that of an integer does. A number that is too large for

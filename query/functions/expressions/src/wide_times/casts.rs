@@ -9,45 +9,35 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::utils::base_type;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
-use datafusion::optimizer::AnalyzerRule;
 use values::moment::{is_wide, is_zoned};
 use values::time_zone::Zone;
 
 use crate::wide_times::Kernel;
 
 /// Puts [`Kernel::Cast`] in the place of such casts.
-#[derive(Debug)]
-pub struct ReplaceWideCasts;
-
-impl AnalyzerRule for ReplaceWideCasts {
-    fn analyze(&self, plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
-            if !casts_to_time(&plan)? {
-                return Ok(Transformed::no(plan));
+pub fn replace_wide_casts(plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
+    let rewritten = plan.rewrite_up_with_subqueries(&mut |plan| {
+        if !casts_to_time(&plan)? {
+            return Ok(Transformed::no(plan));
+        }
+        let schema = columns_read(&plan)?;
+        rewrite_expressions(plan, |expr| match expr {
+            Expr::Cast(cast)
+                if cast
+                    .expr
+                    .get_type(&schema)
+                    .is_ok_and(|from| needs_kernel(&from, cast.field.data_type())) =>
+            {
+                Ok(Transformed::yes(Kernel::Cast.call(
+                    vec![*cast.expr],
+                    cast.field.data_type(),
+                    &Zone::of_query(options),
+                )?))
             }
-            let schema = columns_read(&plan)?;
-            rewrite_expressions(plan, |expr| match expr {
-                Expr::Cast(cast)
-                    if cast
-                        .expr
-                        .get_type(&schema)
-                        .is_ok_and(|from| needs_kernel(&from, cast.field.data_type())) =>
-                {
-                    Ok(Transformed::yes(Kernel::Cast.call(
-                        vec![*cast.expr],
-                        cast.field.data_type(),
-                        &Zone::of_query(options),
-                    )?))
-                }
-                other => Ok(Transformed::no(other)),
-            })
-        });
-        rewritten.data()
-    }
-
-    fn name(&self) -> &'static str {
-        "wide_casts"
-    }
+            other => Ok(Transformed::no(other)),
+        })
+    });
+    rewritten.data()
 }
 
 fn casts_to_time(plan: &LogicalPlan) -> Result<bool> {

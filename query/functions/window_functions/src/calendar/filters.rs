@@ -16,38 +16,27 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Expr, ExprSchemable, LogicalPlan, Signature,
     Volatility, WindowFrameBound, WindowFunctionDefinition,
 };
-use datafusion::optimizer::AnalyzerRule;
 use expressions::rules::walk::for_each_expression;
 use expressions::walk::{Walk, WalkPlan};
 
 /// Moves the filters of such calls into their arguments.
-#[derive(Debug)]
-pub struct FiltersAsArguments;
-
-impl AnalyzerRule for FiltersAsArguments {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let mut is_needed = false;
-        for_each_expression(&plan, |expr| is_needed |= hides_filter(expr))?;
-        if !is_needed {
-            return Ok(plan);
-        }
-        let mut rewrite = |node: LogicalPlan| {
-            let LogicalPlan::Window(window) = &node else { return Ok(Transformed::no(node)) };
-            let (names, input) = (NamePreserver::new(&node), Arc::clone(window.input.schema()));
-            node.map_own_expressions(&mut |expr| {
-                let (name, (_, result)) = (names.save(&expr), expr.to_field(&input)?);
-                let moved = expr.transform_down(|expr| {
-                    Ok(moved(expr, result.data_type(), result.is_nullable()))
-                })?;
-                Ok(moved.update_data(|expr| name.restore(expr)))
-            })
-        };
-        plan.rewrite_up_with_subqueries(&mut rewrite).data()
+pub fn move_filters(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+    let mut is_needed = false;
+    for_each_expression(&plan, |expr| is_needed |= hides_filter(expr))?;
+    if !is_needed {
+        return Ok(plan);
     }
-
-    fn name(&self) -> &'static str {
-        "filters_as_arguments"
-    }
+    let mut rewrite = |node: LogicalPlan| {
+        let LogicalPlan::Window(window) = &node else { return Ok(Transformed::no(node)) };
+        let (names, input) = (NamePreserver::new(&node), Arc::clone(window.input.schema()));
+        node.map_own_expressions(&mut |expr| {
+            let (name, (_, result)) = (names.save(&expr), expr.to_field(&input)?);
+            let moved = expr
+                .transform_down(|expr| Ok(moved(expr, result.data_type(), result.is_nullable())))?;
+            Ok(moved.update_data(|expr| name.restore(expr)))
+        })
+    };
+    plan.rewrite_up_with_subqueries(&mut rewrite).data()
 }
 
 fn hides_filter(expr: &Expr) -> bool {
