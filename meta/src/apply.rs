@@ -10,6 +10,7 @@ mod enums;
 pub(crate) mod expiry;
 mod integer_times;
 pub(crate) mod jobs;
+pub(crate) mod moves;
 mod nodes;
 pub(crate) mod ownership;
 mod policies;
@@ -24,6 +25,7 @@ mod temporary;
 mod tenants;
 mod transactions;
 mod users;
+pub(crate) mod uses;
 mod views;
 
 use std::collections::BTreeMap;
@@ -37,7 +39,7 @@ use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
 pub use buckets::pause_before_bucket;
 use buckets::{begin_end, create_bucket, create_table_set, end_bucket, reset_replica_set};
-pub use databases::SHARDS_MAX;
+pub use databases::{SHARDS_MAX, SYSTEM_DATABASES};
 use databases::{define_database, new_database, options_within};
 use model::time::MINUTE_NS;
 pub use nodes::cluster_number;
@@ -85,8 +87,13 @@ pub(crate) fn apply(catalog: &Catalog, command: Command) -> Result<(Vec<Change>,
         return apply_all(catalog, commands);
     }
     let mut changes = Changes { counters: catalog.counters, list: Vec::new() };
+    // A standby gets the records of its primary, and a rewrite keeps the meaning.
+    let keeps_records = matches!(command, Command::Role(_) | Command::Uses(_));
     let reply = dispatch(catalog, command, &mut changes)?;
     integer_times::check(catalog, &changes.list)?;
+    if !keeps_records {
+        uses::unbind(catalog, &mut changes);
+    }
     if changes.counters != catalog.counters {
         changes.put(Entity::Counters(changes.counters));
     }
@@ -142,6 +149,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::Bootstrap { verifier } => bootstrap(catalog, verifier, changes)?,
         Command::Cold(command) => cold::apply(catalog, command, changes)?,
         Command::Job(command) => jobs::apply(catalog, command, changes)?,
+        Command::Uses(command) => uses::apply(catalog, command, changes)?,
         Command::NewSession => return Ok(new_session(changes)),
         Command::CreateTenant { .. }
         | Command::AlterTenant { .. }

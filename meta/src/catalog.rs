@@ -16,6 +16,7 @@ mod retention;
 mod rows;
 mod schedules;
 mod ttl_grace;
+pub(crate) mod uses;
 mod views;
 
 use std::collections::BTreeMap;
@@ -443,6 +444,7 @@ pub struct Catalog {
     policies: BTreeMap<PolicyId, Arc<PlacementPolicy>>,
     schedules: OrdMap<ScheduleId, Arc<Schedule>>,
     jobs: OrdMap<TableId, Arc<Job>>,
+    pub(crate) uses: uses::UseIndex,
     bases: OrdMap<BaseId, Arc<Base>>,
     set_bases: OrdSet<(ReplicaSetId, BaseId)>,
     database_names: OrdMap<(TenantId, String), DatabaseId>,
@@ -701,100 +703,5 @@ impl Catalog {
     /// Returns the placement policy of a database, where it has one.
     pub fn policy_of(&self, database: DatabaseId) -> Option<&Arc<PlacementPolicy>> {
         self.policies.get(&self.database_by_id(database)?.options.placement?)
-    }
-
-    /// Makes a change, in memory only.
-    pub(crate) fn absorb(&mut self, change: &Change) {
-        match change {
-            Change::Put(entity) => self.put((**entity).clone()),
-            Change::Delete(key) => self.delete(*key),
-        }
-    }
-
-    pub(crate) fn put(&mut self, entity: Entity) {
-        self.delete(entity.key());
-        match entity {
-            Entity::Counters(counters) => self.counters = counters,
-            Entity::Log(state) => self.log = Arc::new(state),
-            Entity::Commits(_) | Entity::Journal(_) | Entity::Receipt(_) => {}
-            Entity::Tenant(tenant) => {
-                self.tenants.insert(tenant.id, Arc::new(tenant));
-            }
-            Entity::User(user) => {
-                for token in &user.tokens {
-                    self.token_users.insert(token.hash.clone(), user.id);
-                }
-                self.users.insert(user.id, Arc::new(user));
-            }
-            Entity::Database(database) => {
-                if database.id != DatabaseId::TEMPORARY {
-                    self.database_names
-                        .insert((database.tenant, database.name.clone()), database.id);
-                }
-                self.databases.insert(database.id, Arc::new(database));
-            }
-            Entity::Table(table) => {
-                self.table_names.insert((table.database, table.name.clone()), table.id);
-                for name in table.index_names() {
-                    self.index_names.insert((table.database, name.to_owned()), table.id);
-                }
-                self.tables.insert(table.id, Arc::new(table));
-            }
-            Entity::Job(job) => drop(self.jobs.insert(job.id, Arc::new(job))),
-            Entity::Base(base) => self.put_base(base),
-            Entity::Bucket(bucket) => self.put_bucket(bucket),
-            Entity::Node(node) => {
-                self.nodes.insert(node.id, Arc::new(node));
-            }
-            Entity::View(view) => {
-                self.views.insert(view.id, Arc::new(view));
-            }
-            Entity::Policy(policy) => {
-                self.policies.insert(policy.id, Arc::new(policy));
-            }
-            Entity::Schedule(one) => drop(self.schedules.insert(one.id, Arc::new(one))),
-        }
-    }
-
-    fn delete(&mut self, key: Key) {
-        match key {
-            Key::Counters | Key::Commits(_) | Key::Log | Key::Journal(_) | Key::Receipt(_) => {}
-            Key::Tenant(id) => drop(self.tenants.remove(&id)),
-            Key::User(id) => {
-                if let Some(old) = self.users.remove(&id) {
-                    self.unindex_tokens(&old);
-                }
-            }
-            Key::Database(id) => {
-                if let Some(old) = self.databases.remove(&id) {
-                    let name = (old.tenant, old.name.clone());
-                    if self.database_names.get(&name) == Some(&id) {
-                        self.database_names.remove(&name);
-                    }
-                }
-            }
-            Key::Table(id) => {
-                if let Some(old) = self.tables.remove(&id) {
-                    // Changes made together come in order of id: another table may have taken the name already.
-                    let name = (old.database, old.name.clone());
-                    if self.table_names.get(&name) == Some(&id) {
-                        self.table_names.remove(&name);
-                    }
-                    for index in old.index_names() {
-                        let name = (old.database, index.to_owned());
-                        if self.index_names.get(&name) == Some(&id) {
-                            self.index_names.remove(&name);
-                        }
-                    }
-                }
-            }
-            Key::Job(id) => drop(self.jobs.remove(&id)),
-            Key::Base(id) => self.delete_base(id),
-            Key::Bucket(id) => self.delete_bucket(id),
-            Key::Node(id) => drop(self.nodes.remove(&id)),
-            Key::View(id) => drop(self.views.remove(&id)),
-            Key::Policy(id) => drop(self.policies.remove(&id)),
-            Key::Schedule(id) => drop(self.schedules.remove(&id)),
-        }
     }
 }

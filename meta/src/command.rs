@@ -395,6 +395,8 @@ pub enum Command {
     Ownership(crate::OwnershipCommand),
     /// Begins, advances or ends a job. Needs [`Formats::JOBS`].
     Job(crate::JobCommand),
+    /// Records or checks what definitions use. Needs [`Formats::USES`].
+    Uses(crate::UsesCommand),
     /// Changes the ledger of expiry. Needs [`Formats::EXPIRY`].
     Expiry(crate::ExpiryCommand),
     /// Makes a placement policy.
@@ -495,8 +497,8 @@ impl Command {
     /// Returns whether it makes room on disks.
     pub(crate) fn frees_space(&self) -> bool {
         // The transaction may be a DELETE, and its replica sets wait for the outcome.
-        if let Self::Commit(commit) = self {
-            return commit.catalog.iter().all(Self::frees_space);
+        if let Self::Commit(Commit { catalog: all, .. }) | Self::All(all) = self {
+            return all.iter().all(Self::frees_space);
         }
         matches!(
             self,
@@ -512,6 +514,7 @@ impl Command {
                 | Self::EnableFormats(_)
                 | Self::Settle(_)
                 | Self::ExpectTable { .. }
+                | Self::Uses(crate::UsesCommand::Expect(..))
                 | Self::ExpectBuckets { .. }
                 | Self::DropBucket { .. }
                 | Self::ExpireBucket { .. }
@@ -578,6 +581,8 @@ pub struct GrantChange {
 /// A change of a database's options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DatabaseChange {
+    /// Another name, also for its retention policies. Needs [`Formats::USES`].
+    Name(String),
     /// Another life time of rows.
     Ttl(model::time::Span),
     /// A longer TTL that protects buckets for a while.

@@ -262,7 +262,7 @@ impl Excerpt {
     }
 }
 
-fn ids_named_by(relation: &mut Relation) -> Vec<&mut TableId> {
+pub(crate) fn ids_named_by(relation: &mut Relation) -> Vec<&mut TableId> {
     let table = match relation {
         Relation::Table(table) | Relation::Undecided(table) => table,
         Relation::Hypertable(table) => &mut table.definition,

@@ -56,13 +56,17 @@ mod votes;
 
 pub use apply::expiry::ExpiryCommand;
 pub use apply::jobs::JobCommand;
+pub use apply::moves::moved_table;
 pub use apply::ownership::OwnershipCommand;
 pub use apply::standby::RoleCommand;
+pub use apply::uses::UsesCommand;
 pub use apply::{
     FIRST_DATABASE, FIRST_TENANT, FIRST_USER, SHARDS_MAX, cluster_number, pause_before_bucket,
 };
-pub use apply::{TEMPORARY_SCHEMA, TemporaryObjects};
+pub use apply::{SYSTEM_DATABASES, TEMPORARY_SCHEMA, TemporaryObjects};
 pub use backup::{dump, restore};
+pub use catalog::uses::texts::{StoredText, TextForm};
+pub use catalog::uses::{Dependent, Part, Used, Uses};
 pub use catalog::{ApiToken, Base, BaseContents, BaseState, ColdOptions, LoginMethod};
 pub use catalog::{
     Bucket, Catalog, CustomRole, Database, DatabaseOptions, Grant, GrantObject, Level, Node,

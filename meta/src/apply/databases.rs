@@ -12,6 +12,7 @@ use crate::command::{Command, DatabaseChange};
 use crate::error::{Error, Result};
 use crate::limits::ObjectLimits;
 
+use super::moves::rename_database;
 use super::policies::policy_of;
 use super::roles::forget_objects;
 use super::schedules::drop_schedules;
@@ -23,7 +24,7 @@ use super::{Changes, FIRST_DATABASE, MINUTE_NS, check_free, check_limit, check_n
 pub const SHARDS_MAX: u32 = 1_024;
 
 /// Names of schemas that are ours.
-const SYSTEM_DATABASES: [&str; 5] =
+pub const SYSTEM_DATABASES: [&str; 5] =
     ["information_schema", "pg_catalog", "pg_temp", "usage_schema", "cluster_schema"];
 
 /// Makes, changes and drops databases; other commands change nothing.
@@ -223,6 +224,7 @@ fn alter_database(
     let mut database = database_of(catalog, id)?.clone();
     let options = &mut database.options;
     match change {
+        DatabaseChange::Name(name) => return rename_database(catalog, id, name, changes),
         DatabaseChange::Ttl(ttl) => options.ttl = *ttl,
         DatabaseChange::TtlGrace(grace) => database.ttl_grace = Some(*grace),
         DatabaseChange::Shards(shards) => (options.shards, options.auto_shards) = (*shards, false),

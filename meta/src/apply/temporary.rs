@@ -139,6 +139,7 @@ impl Command {
             | Self::AlterTable { table, .. }
             | Self::DropTable { table }
             | Self::DropView { view: table } => table.is_temporary(),
+            Self::Uses(crate::UsesCommand::Rewrite { dependent, .. }) => dependent.is_temporary(),
             _ => false,
         }
     }

@@ -2,6 +2,7 @@
 
 use model::{DatabaseId, ErrorKind, TableId};
 
+use crate::catalog::uses::Dependent;
 use crate::catalog::{Catalog, Entity, GrantObject, Key, Materialized, View};
 use crate::command::{AlterTable, Formats, ViewChange};
 use crate::error::{Error, Result};
@@ -9,8 +10,9 @@ use crate::error::{Error, Result};
 use super::comments::has_subject;
 use super::databases::{check_age, database_of};
 use super::roles::forget_object;
-use super::tables::{alter_table, drop_table, table_of};
+use super::tables::{alter_table, check_free, drop_table, table_of};
 use super::tenants::tenant_of;
+use super::uses::UsesCommand;
 use super::{Changes, check_name};
 
 /// The most views of a database.
@@ -53,6 +55,10 @@ pub(super) fn create_view(
             TableId(changes.counters.table)
         }
     };
+    // The same text may name other objects than it did.
+    if catalog.uses(Dependent::Relation(id)).is_some() {
+        changes.delete(Key::Uses(Dependent::Relation(id)));
+    }
     let mut comments = old.map(|old| old.comments.clone()).unwrap_or_default();
     comments.retain(|(subject, _)| has_subject(&columns, subject));
     changes.put(Entity::View(View {
@@ -93,6 +99,14 @@ pub(super) fn alter_view(
             if let Some(history) = history {
                 alter_table(catalog, history, AlterTable::Rename(view.history_name()), changes)?;
             }
+        }
+        ViewChange::Database(to) => {
+            check_free(catalog, database_of(catalog, to)?.id, name)?;
+            view.database = to;
+        }
+        ViewChange::Bind(uses, stamp) => {
+            let bind = UsesCommand::Bind(Dependent::Relation(view.id), uses, stamp);
+            return super::uses::apply(catalog, bind, changes);
         }
         ViewChange::Owner(owner) => view.owner = Some(owner),
         ViewChange::Follow(new) => {

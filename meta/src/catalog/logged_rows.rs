@@ -103,6 +103,7 @@ impl Catalog {
             .chain(self.tables.keys().copied().map(Key::Table))
             .chain(self.buckets.keys().copied().map(Key::Bucket))
             .chain(self.views.keys().copied().map(Key::View))
+            .chain(self.uses.records.keys().copied().map(Key::Uses))
             .chain(self.policies.keys().copied().map(Key::Policy))
             .chain(self.schedules.keys().copied().map(Key::Schedule).filter(|key| key.is_logged()))
     }
@@ -120,6 +121,7 @@ impl Catalog {
             Key::Table(id) => owned(self.tables.get(&id)).map(Entity::Table),
             Key::Bucket(id) => owned(self.buckets.get(&id)).map(Entity::Bucket),
             Key::View(id) => owned(self.views.get(&id)).map(Entity::View),
+            Key::Uses(of) => owned(self.uses(of)).map(|uses| Entity::Uses(of, uses)),
             Key::Policy(id) => owned(self.policies.get(&id)).map(Entity::Policy),
             Key::Schedule(id) => owned(self.schedules.get(&id)).map(Entity::Schedule),
             Key::Node(_)
@@ -139,6 +141,7 @@ impl Catalog {
             Key::Table(id) => Some(self.tables.get(&id)?.database),
             Key::Bucket(id) => Some(self.buckets.get(&id)?.database),
             Key::View(id) => Some(self.views.get(&id)?.database),
+            Key::Uses(dependent) => Some(self.home_of(dependent)?.id),
             Key::Schedule(id) => self.schedules.get(&id)?.definition.database,
             _ => None,
         }

@@ -1,13 +1,16 @@
 //! The stored rows of the catalog, their keys, and changes to them.
 
+use std::sync::Arc;
+
 use model::{
     BaseId, BucketId, DatabaseId, NodeId, PolicyId, ScheduleId, TableId, TenantId, UserId,
 };
 use serde::{Deserialize, Serialize};
 
+use super::uses::{Dependent, Uses};
 use super::{
-    Base, Bucket, Counters, Database, Job, LogState, Node, PlacementPolicy, Schedule, Table,
-    Tenant, User, View,
+    Base, Bucket, Catalog, Counters, Database, Job, LogState, Node, PlacementPolicy, Schedule,
+    Table, Tenant, User, View,
 };
 use crate::commits::SessionCommits;
 use crate::journal::{JournalKey, JournalRow};
@@ -30,6 +33,7 @@ pub(crate) enum Entity {
     Base(Base),
     Log(LogState),
     Job(Job),
+    Uses(Dependent, Uses),
     /// Stored with the catalog, but not part of `Catalog`.
     Commits(SessionCommits),
     /// The same.
@@ -57,6 +61,7 @@ pub(crate) enum Key {
     Journal(JournalKey),
     Job(TableId),
     Receipt(u64),
+    Uses(Dependent),
 }
 
 /// A change of the catalog.
@@ -92,6 +97,7 @@ impl Entity {
             Self::Base(base) => Key::Base(base.id),
             Self::Log(_) => Key::Log,
             Self::Job(job) => Key::Job(job.id),
+            Self::Uses(dependent, _) => Key::Uses(*dependent),
             Self::Journal(row) => Key::Journal(row.key()),
             Self::Commits(commits) => Key::Commits(commits.session),
             Self::Receipt(receipt) => Key::Receipt(receipt.number),
@@ -119,6 +125,9 @@ impl Key {
             Self::Log => (12, 0),
             Self::Journal(key) => return key.bytes(),
             Self::Job(id) => (14, id.0),
+            Self::Uses(Dependent::Relation(id)) => (16, id.0),
+            Self::Uses(Dependent::Functions(id)) => (17, id.0),
+            Self::Uses(Dependent::Schedule(id)) => (18, id.0),
             Self::Receipt(number) => return [&[Receipt::KIND][..], &number.to_be_bytes()].concat(),
         };
         let mut bytes = vec![kind];
@@ -143,7 +152,109 @@ impl Key {
             10 => Self::Schedule(ScheduleId(id)),
             11 => Self::Base(BaseId(id)),
             14 => Self::Job(TableId(id)),
+            16 => Self::Uses(Dependent::Relation(TableId(id))),
+            17 => Self::Uses(Dependent::Functions(DatabaseId(id))),
+            18 => Self::Uses(Dependent::Schedule(ScheduleId(id))),
             _ => return None,
         })
+    }
+}
+
+impl Catalog {
+    /// Makes a change, in memory only.
+    pub(crate) fn absorb(&mut self, change: &Change) {
+        match change {
+            Change::Put(entity) => self.put((**entity).clone()),
+            Change::Delete(key) => self.delete(*key),
+        }
+    }
+
+    pub(crate) fn put(&mut self, entity: Entity) {
+        self.delete(entity.key());
+        match entity {
+            Entity::Counters(counters) => self.counters = counters,
+            Entity::Log(state) => self.log = Arc::new(state),
+            Entity::Commits(_) | Entity::Journal(_) | Entity::Receipt(_) => {}
+            Entity::Tenant(tenant) => {
+                self.tenants.insert(tenant.id, Arc::new(tenant));
+            }
+            Entity::User(user) => {
+                for token in &user.tokens {
+                    self.token_users.insert(token.hash.clone(), user.id);
+                }
+                self.users.insert(user.id, Arc::new(user));
+            }
+            Entity::Database(database) => {
+                if database.id != DatabaseId::TEMPORARY {
+                    self.database_names
+                        .insert((database.tenant, database.name.clone()), database.id);
+                }
+                self.databases.insert(database.id, Arc::new(database));
+            }
+            Entity::Table(table) => {
+                self.table_names.insert((table.database, table.name.clone()), table.id);
+                for name in table.index_names() {
+                    self.index_names.insert((table.database, name.to_owned()), table.id);
+                }
+                self.tables.insert(table.id, Arc::new(table));
+            }
+            Entity::Job(job) => drop(self.jobs.insert(job.id, Arc::new(job))),
+            Entity::Uses(dependent, uses) => self.uses.put(dependent, uses),
+            Entity::Base(base) => self.put_base(base),
+            Entity::Bucket(bucket) => self.put_bucket(bucket),
+            Entity::Node(node) => {
+                self.nodes.insert(node.id, Arc::new(node));
+            }
+            Entity::View(view) => {
+                self.views.insert(view.id, Arc::new(view));
+            }
+            Entity::Policy(policy) => {
+                self.policies.insert(policy.id, Arc::new(policy));
+            }
+            Entity::Schedule(one) => drop(self.schedules.insert(one.id, Arc::new(one))),
+        }
+    }
+
+    pub(super) fn delete(&mut self, key: Key) {
+        match key {
+            Key::Counters | Key::Commits(_) | Key::Log | Key::Journal(_) | Key::Receipt(_) => {}
+            Key::Tenant(id) => drop(self.tenants.remove(&id)),
+            Key::User(id) => {
+                if let Some(old) = self.users.remove(&id) {
+                    self.unindex_tokens(&old);
+                }
+            }
+            Key::Database(id) => {
+                if let Some(old) = self.databases.remove(&id) {
+                    let name = (old.tenant, old.name.clone());
+                    if self.database_names.get(&name) == Some(&id) {
+                        self.database_names.remove(&name);
+                    }
+                }
+            }
+            Key::Table(id) => {
+                if let Some(old) = self.tables.remove(&id) {
+                    // Changes made together come in order of id: another table may have taken the name already.
+                    let name = (old.database, old.name.clone());
+                    if self.table_names.get(&name) == Some(&id) {
+                        self.table_names.remove(&name);
+                    }
+                    for index in old.index_names() {
+                        let name = (old.database, index.to_owned());
+                        if self.index_names.get(&name) == Some(&id) {
+                            self.index_names.remove(&name);
+                        }
+                    }
+                }
+            }
+            Key::Job(id) => drop(self.jobs.remove(&id)),
+            Key::Uses(dependent) => self.uses.delete(dependent),
+            Key::Base(id) => self.delete_base(id),
+            Key::Bucket(id) => self.delete_bucket(id),
+            Key::Node(id) => drop(self.nodes.remove(&id)),
+            Key::View(id) => drop(self.views.remove(&id)),
+            Key::Policy(id) => drop(self.policies.remove(&id)),
+            Key::Schedule(id) => drop(self.schedules.remove(&id)),
+        }
     }
 }

@@ -8,6 +8,8 @@ use model::{DatabaseId, TableId, TableSchema, TenantId, UserId};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Catalog;
+use crate::catalog::uses::Dependent;
+use crate::command::{Command, ViewChange};
 
 /// A query, or files, that read as a table does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +72,11 @@ impl View {
         format!("_history_{}", self.name)
     }
 
+    /// Returns the command that changes it.
+    pub fn altered(&self, change: ViewChange) -> Command {
+        Command::AlterView { database: self.database, name: self.name.clone(), change }
+    }
+
     /// Returns the window set of a materialized view, with its table.
     pub fn window_set(&self) -> Option<&(TableId, WindowSet)> {
         self.materialized.as_ref()?.set.as_ref()
@@ -90,6 +97,11 @@ impl Catalog {
     /// Returns a view or an external table.
     pub fn view_by_id(&self, id: TableId) -> Option<&Arc<View>> {
         self.views.get(&id)
+    }
+
+    /// Returns the view that a dependent is.
+    pub fn view_of(&self, dependent: Dependent) -> Option<&Arc<View>> {
+        if let Dependent::Relation(id) = dependent { self.view_by_id(id) } else { None }
     }
 
     /// Returns the views and external tables of all databases of a tenant.

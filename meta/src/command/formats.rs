@@ -93,6 +93,8 @@ impl Formats {
     pub const INTEGER_TIMES: u32 = 6;
     /// The first version with jobs.
     pub const JOBS: u32 = 6;
+    /// The first version that records what definitions use, and renames databases.
+    pub const USES: u32 = 6;
     /// The first version in which all failures between nodes have their reasons.
     pub const REASONS: u32 = 6;
     /// The last version that corrected the result of a function or a cast. A release that corrects

@@ -1,9 +1,10 @@
 //! The changes of a view that leave its query as it is.
 
-use model::UserId;
+use model::{DatabaseId, UserId};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Renamed;
+use crate::catalog::uses::Uses;
 
 /// A change of a view. All need [`crate::Formats::VIEW_CHANGES`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,4 +15,8 @@ pub enum ViewChange {
     Owner(UserId),
     /// The present names of a relation that it reads.
     Follow(Renamed),
+    /// Another database. Needs [`crate::Formats::USES`].
+    Database(DatabaseId),
+    /// As [`crate::UsesCommand::Bind`]. Needs [`crate::Formats::USES`].
+    Bind(Uses, u64),
 }

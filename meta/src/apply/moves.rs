@@ -1,0 +1,229 @@
+//! Another name for a database, and the ties that keep an object in its database.
+//!
+//! Invariant: nothing stops in silence. What knows an object by its name and cannot follow, such as
+//! a subscriber or a directory in a store, refuses the change.
+
+use model::ordinary::ColumnDefault;
+use model::time::Span;
+use model::{DatabaseId, ErrorKind, TableId, TableSchema};
+use serde_json::Value;
+
+use super::databases::{SYSTEM_DATABASES, database_of};
+use super::{Changes, FIRST_DATABASE, check_free, check_name};
+use crate::catalog::uses::{Dependent, Part, Used};
+use crate::catalog::{Catalog, Database, Entity, Schedule, ScheduleKind, View};
+use crate::error::{Error, Result};
+use crate::excerpt::ids_named_by;
+
+const RECREATE: &str = "drop that first, and create it again afterwards";
+const COPY: &str = "create a table there, and fill it with INSERT … SELECT";
+
+pub(super) fn rename_database(
+    catalog: &Catalog,
+    id: DatabaseId,
+    name: &str,
+    changes: &mut Changes,
+) -> Result<()> {
+    let database = database_of(catalog, id)?;
+    check_name("database", name)?;
+    if SYSTEM_DATABASES.contains(&name) {
+        return Err(Error::exists("database", name));
+    }
+    let refusal = |tie: &str| {
+        let message = format!("cannot rename database {} because {tie}", database.name);
+        Err(Error::refused(ErrorKind::Conflict, message))
+    };
+    if database.name == FIRST_DATABASE || database.is_retention_policy() {
+        return refusal("clients expect that name: move its objects with SET SCHEMA");
+    }
+    for one in catalog.policy_databases(database).map(AsRef::as_ref).chain([database]) {
+        let name = format!("{name}{}", &one.name[database.name.len()..]);
+        check_name("database", &name.replace('/', "_"))?;
+        let taken = catalog.named_database(one.tenant, &name);
+        check_free("database", &name, taken.map(|other| other.drop_at))?;
+        if let Some(tie) = tie_to_name(catalog, one) {
+            return refusal(&tie);
+        }
+        changes.put(Entity::Database(Database { name, ..one.clone() }));
+    }
+    Ok(())
+}
+
+/// Returns a table or a sequence as it is in another database, where some relations have new ids.
+pub fn moved_table(table: &TableSchema, to: DatabaseId, ids: &[(TableId, TableId)]) -> TableSchema {
+    let mut moved = TableSchema { database: to, ..table.clone() };
+    let named = moved.relation.as_deref_mut().map(ids_named_by).unwrap_or_default();
+    for id in named.into_iter().chain([&mut moved.id]) {
+        *id = ids.iter().find(|(old, _)| old == id).map_or(*id, |(_, new)| *new);
+    }
+    moved
+}
+
+impl Catalog {
+    /// Checks that an object can move to another database of its tenant.
+    ///
+    /// # Errors
+    /// `Conflict`, with what holds it and a remedy.
+    pub fn check_move(&self, object: Used, to: &Database) -> Result<()> {
+        let tie = self.database_of(object).and_then(|from| tie_to_database(self, object, from, to));
+        let Some((name, tie)) = self.describe(object).zip(tie) else { return Ok(()) };
+        Err(Error::refused(ErrorKind::Conflict, format!("cannot move {name} because {tie}")))
+    }
+}
+
+fn tie_to_name(catalog: &Catalog, database: &Database) -> Option<String> {
+    use ScheduleKind::{Alert, Backup, ContinuousQuery, Iceberg, Retention, Rule, Source};
+    let mut schedules = catalog.schedules().filter(|one| one.definition.tenant == database.tenant);
+    let of_schedule = schedules.find_map(|schedule| {
+        let one = &schedule.definition;
+        let is_own = one.database == Some(database.id);
+        match one.kind {
+            Alert | Retention | Rule => None,
+            Backup | Iceberg | ScheduleKind::Subscription => is_own.then(|| needed_by(schedule)),
+            // InfluxQL is not parsed here. It names each measurement after its database and a dot.
+            ContinuousQuery => {
+                let prefixes = [format!(" {}.", database.name), format!("{:?}.", database.name)];
+                (is_own || prefixes.iter().any(|prefix| one.text.contains(prefix)))
+                    .then(|| needed_by(schedule))
+            }
+            Source => {
+                let json = serde_json::from_str::<Value>(&one.text).ok()?;
+                (is_own && json["is_enabled"] != false)
+                    .then(|| format!("source {} writes to it: DISABLE that meanwhile", one.name))
+            }
+        }
+    });
+    let job = catalog.jobs().find(|job| job.database == database.id);
+    of_schedule
+        .or(job.map(|job| format!("table {} is being copied: wait for SHOW JOBS", job.table)))
+        .or_else(|| catalog.relations(database.id).find_map(|table| published(catalog, table)))
+}
+
+fn needed_by(Schedule { definition, .. }: &Schedule) -> String {
+    format!("{} {} goes by its name: {RECREATE}", definition.kind.name(), definition.name)
+}
+
+fn published(catalog: &Catalog, table: &TableSchema) -> Option<String> {
+    let tenant = catalog.tenant_by_id(catalog.database_by_id(table.database)?.tenant)?;
+    let (name, _) = tenant.publications.iter().find(|(_, one)| one.has(table))?;
+    Some(format!("publication {name} has table {}: take that out first", table.name))
+}
+
+fn tie_to_database(
+    catalog: &Catalog,
+    object: Used,
+    from: &Database,
+    to: &Database,
+) -> Option<String> {
+    let moved = object.relation();
+    let owner_of = |id| Some(catalog.table_by_id(id)?.sequence()?.owner?.0);
+    if let Some(owner) = moved.and_then(owner_of) {
+        return Some(format!("{} owns it: move that", catalog.describe(Used::Rows(owner))?));
+    }
+    let moves = |used: Used| {
+        used == object || (moved.is_some() && used.relation().and_then(owner_of) == moved)
+    };
+    for table in catalog.relations(from.id) {
+        let is_moved = Some(table.id) == moved;
+        if let Some((part, needed)) = links(from, table).find(|(_, one)| moves(*one) != is_moved) {
+            let (table, needed) = (&table.name, catalog.describe(needed)?);
+            return Some(format!(
+                "{part} of table {table} needs {needed} in the same schema: change or drop that first"
+            ));
+        }
+    }
+    // A signature names its types without a schema.
+    for (part, used) in
+        catalog.uses(Dependent::Functions(from.id)).iter().flat_map(|it| &it.objects)
+    {
+        let Part::Function(number) = *part else { continue };
+        let function = Used::Function(from.id, number);
+        if function == object || *used == object || (moved.is_some() && used.relation() == moved) {
+            let (function, used) = (catalog.describe(function)?, catalog.describe(*used)?);
+            return Some(format!(
+                "{function} needs {used} in the same schema: drop the function first"
+            ));
+        }
+    }
+    if let Some(view) = catalog.view_by_id(moved?) {
+        return view.materialized.as_ref().map(|_| {
+            "its windows are stored with its table: create it again in the other schema".to_owned()
+        });
+    }
+    let table = catalog.table_by_id(moved?).filter(|table| table.sequence().is_none())?;
+    let mut schedules = catalog.schedules().filter(|one| one.definition.database == Some(from.id));
+    (schedules.find(|one| would_lose(catalog, one, table, to)).map(|one| needed_by(one)))
+        .or_else(|| published(catalog, table))
+        .or_else(|| table.is_series().then(|| tie_of_times(catalog, table, from, to))?)
+}
+
+/// Returns the objects that parts of a table find only in its own database.
+fn links(database: &Database, table: &TableSchema) -> impl Iterator<Item = (String, Used)> {
+    let mut all = Vec::new();
+    let Some(table) = table.definition() else { return all.into_iter() };
+    for column in &table.columns {
+        if let Some(own) = column.column_type.enum_type() {
+            all.push((format!("column {}", column.name), Used::Enum(database.id, own.number)));
+        }
+        if let Some(sequence) = column.default.as_ref().and_then(ColumnDefault::sequence) {
+            all.push((format!("the default for column {}", column.name), Used::Rows(sequence)));
+        }
+    }
+    for key in &table.foreign_keys {
+        all.push((format!("constraint {}", key.name), Used::Rows(key.parent)));
+    }
+    for trigger in &table.triggers {
+        for one in database.routines.iter().filter(|one| one.serves(trigger)) {
+            all.push((
+                format!("trigger {}", trigger.name),
+                Used::Function(database.id, one.number),
+            ));
+        }
+    }
+    all.into_iter()
+}
+
+/// Returns whether a schedule of a table's database may miss the table once that has moved.
+fn would_lose(catalog: &Catalog, schedule: &Schedule, table: &TableSchema, to: &Database) -> bool {
+    let texts = catalog.texts(Dependent::Schedule(schedule.id));
+    match schedule.definition.kind {
+        ScheduleKind::Retention => false,
+        ScheduleKind::Iceberg => true,
+        ScheduleKind::Backup => !catalog.schedules().any(|other| {
+            (other.definition.kind, other.definition.database)
+                == (ScheduleKind::Backup, Some(to.id))
+        }),
+        ScheduleKind::Source | ScheduleKind::Subscription => {
+            texts.iter().all(|one| one.text == table.name)
+        }
+        // SQL follows. The other languages may choose their tables by a pattern.
+        ScheduleKind::Alert | ScheduleKind::Rule | ScheduleKind::ContinuousQuery => {
+            texts.is_empty() && table.is_series()
+        }
+    }
+}
+
+fn tie_of_times(
+    catalog: &Catalog,
+    table: &TableSchema,
+    from: &Database,
+    to: &Database,
+) -> Option<String> {
+    let is_tied = |view: &View| {
+        let uses = catalog.uses(Dependent::Relation(view.id));
+        catalog.history_of(view).is_some_and(|history| history.id == table.id)
+            || view.window_set().is_some_and(|(of, _)| *of == table.id)
+            || (view.materialized.is_some()
+                && uses.is_none_or(|uses| uses.has_any(&[Used::Rows(table.id)])))
+    };
+    if let Some(view) = catalog.views(from.id).find(|view| is_tied(view)) {
+        return Some(format!("materialized view {} stores its windows: {COPY}", view.name));
+    }
+    let ttl_ns = |of: &Database| if let Span::Ns(ns) = of.options.ttl { ns } else { i64::MAX };
+    if ttl_ns(to) < ttl_ns(from) {
+        return Some(format!("{} has a shorter TTL, by which rows would expire: {COPY}", to.name));
+    }
+    let downsamples =
+        |one: &&Database| catalog.has_thin_buckets(one.id) || !one.options.downsample.is_off();
+    [from, to].into_iter().find(downsamples).map(|one| format!("{} downsamples: {COPY}", one.name))
+}
