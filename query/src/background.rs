@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meta::{Catalog, DataDirectory};
+use meta::{Catalog, DataDirectory, Formats};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Supervisor, Task};
 use statements::backups::{log_tasks, ownership};
 use statements::outdated_indexes::RebuildTask;
+use statements::unbound::BindTask;
 use tokio::sync::Notify;
 
 /// How long a node that starts keeps clients waiting for the rebuild of outdated indexes.
@@ -25,6 +26,9 @@ pub async fn start_background_tasks(
     let node = Arc::clone(&runtime);
     let due = move |catalog: &Catalog| {
         let mut all = vec![Arc::clone(&rebuild)];
+        if catalog.uses_formats(Formats::USES) && !catalog.is_read_only() {
+            all.push(Arc::new(BindTask));
+        }
         all.extend(ownership::due(&node, catalog, &directory));
         // A copy of a data directory does no work of the original before the catalog knows of it.
         if catalog.data_directory(node.cluster().node()).is_some_and(|known| *known != directory) {

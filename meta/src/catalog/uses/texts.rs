@@ -102,6 +102,7 @@ impl Excerpt {
 fn has_texts(table: &TableSchema) -> bool {
     let defined = table.definition().or(table.declared());
     table.columns.iter().any(|column| column.default.is_some())
+        || !table.checks().is_empty()
         || defined.is_some_and(|one| one.expressions().next().is_some() || !one.triggers.is_empty())
 }
 
@@ -125,6 +126,9 @@ fn of_table(table: &mut TableSchema, visit: Visit<'_>) {
             of_definition(defined, visit);
         }
         Some(Relation::Sequence(_)) | None => {}
+    }
+    for check in &mut table.rules.checks {
+        visit(Part::Check(check.name.clone()), TextForm::Expression, &mut check.condition);
     }
     for column in &mut table.columns {
         if let Some(text) = &mut column.default {

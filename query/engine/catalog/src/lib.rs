@@ -18,6 +18,7 @@ pub mod settings;
 mod system_schemas;
 pub mod temporary;
 pub mod timescale;
+pub mod uses;
 pub mod views;
 
 use std::sync::Arc;

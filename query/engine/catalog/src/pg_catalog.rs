@@ -10,7 +10,8 @@
 //! | `dumped_types` | the types of columns with the comments that `pg_dump` gets            |
 //! | `acl`       | roles and their grants, as access control lists                          |
 //! | `rows`      | rows of system tables, and how they become columns                       |
-//! | `relations` | the tenant's rows of `pg_class`, `pg_attribute`, `pg_depend` …           |
+//! | `relations` | the tenant's rows of `pg_class`, `pg_attribute` …                        |
+//! | `dependencies` | those of `pg_depend`                                                |
 //! | `constraints` | the tenant's rows of `pg_index` and `pg_constraint`                    |
 //! | `sequences` | the rows of `pg_sequence` and `pg_sequences`                             |
 //! | `listings`  | the tenant's rows of `pg_tables`, `pg_views`, `pg_indexes` …             |
@@ -30,6 +31,7 @@ mod cache;
 mod comments;
 mod constraints;
 mod definitions;
+mod dependencies;
 mod dumped_types;
 pub mod enums;
 pub mod exported;

@@ -7,15 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use execution::storage_error::storage_error;
-use meta::{Catalog, Command, TEMPORARY_SCHEMA, TemporaryObjects};
+use meta::{Catalog, Command, TemporaryObjects};
 use model::ordinary::IndexKind;
 use model::{DatabaseId, TableId, TableSchema, TenantId};
 use ordinary_tables::sequences::Sequences;
 use ordinary_tables::temporary::TemporaryRows;
 use parking_lot::Mutex;
-use sql::relations::tables_of;
 use sql::statement::OnCommit;
 use values::error::{Error, Result};
+
+use crate::uses::read_by;
 
 /// The most temporary tables and views of a session, and the most sequences.
 const RELATIONS_MAX: usize = 1_000;
@@ -138,7 +139,7 @@ impl Temporary {
     pub fn commit(&self, catalog: impl FnOnce() -> Arc<Catalog>) -> Result<()> {
         let Definitions { objects, on_commit } = self.state.lock().definitions.clone();
         let Some(objects) = objects.filter(|_| !on_commit.is_empty()) else { return Ok(()) };
-        let (mut commands, mut names) = (Vec::new(), Vec::new());
+        let (mut commands, mut dropped) = (Vec::new(), Vec::new());
         for one in objects.relations() {
             let owner = one
                 .sequence()
@@ -150,7 +151,7 @@ impl Temporary {
             );
             if own == Some(&OnCommit::Drop) {
                 commands.push(Command::DropTable { table: one.id });
-                names.push(one.name.clone());
+                dropped.push(one.id);
             } else if keys
                 .filter_map(|key| on_commit.get(&key.parent))
                 .any(|parent| Some(parent) != own)
@@ -161,15 +162,15 @@ impl Temporary {
                 )));
             }
         }
-        let mut views = objects.views().to_vec();
-        while let Some(name) = names.pop().map(|name| vec![TEMPORARY_SCHEMA.to_owned(), name]) {
-            for view in views.extract_if(.., |view| tables_of(&view.definition).contains(&name)) {
+        let (catalog, mut views) = (catalog(), objects.views().to_vec());
+        while let Some(id) = dropped.pop() {
+            for view in views.extract_if(.., |view| read_by(&catalog, view.id).contains(&id)) {
                 commands.push(Command::DropView { view: view.id });
-                names.push(view.name.clone());
+                dropped.push(view.id);
             }
         }
         self.rows.retain(|id, _| !on_commit.contains_key(&id));
-        self.apply(&catalog(), commands)
+        self.apply(&catalog, commands)
     }
 
     /// Forgets what only a savepoint could have brought back.

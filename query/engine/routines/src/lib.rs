@@ -23,5 +23,6 @@ mod parser;
 mod program;
 mod variables;
 
+pub use conditions::DUPLICATE_FUNCTION;
 pub use frame::{Executed, Executor};
 pub use invoke::{invoke, run_block};

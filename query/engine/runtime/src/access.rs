@@ -318,6 +318,8 @@ mod tests {
             Definition::Materialized(view) => view.tag(),
             Definition::CreateTable { .. } | Definition::CreateTableLike { .. } => "create table",
             Definition::AlterTable { .. } | Definition::Owner { .. } => "alter table",
+            Definition::RenameDatabase { tag, .. } => tag,
+            Definition::SetSchema(moved) => moved.tag(),
             Definition::Enum { action, .. } => action.tag(),
             Definition::Comment { .. } => "comment",
             Definition::DropTable { .. } => "drop table",

@@ -483,20 +483,10 @@ impl Session {
         let (state, query) =
             opened.as_ref().map_or((state, query), |opened| (&opened.state, &opened.query));
         let relations = Relations::new(self, state.catalog_list().as_ref());
-        // Each round finds one more table, and their number has a limit.
-        loop {
-            let error = match analyzer::analyze(query, (state, &relations), dialect, parameters) {
-                Ok(mut analyzed) => {
-                    if let Some(warning) = analyzed.warning.take() {
-                        self.warn_once(warning);
-                    }
-                    return Ok(analyzed);
-                }
-                Err(error) => error,
-            };
-            if !relations.add_ctid(&error) && !relations.wait().await? {
-                return Err(error);
-            }
+        let mut analyzed = relations.analyze(state, query, dialect, parameters).await?;
+        if let Some(warning) = analyzed.warning.take() {
+            self.warn_once(warning);
         }
+        Ok(analyzed)
     }
 }

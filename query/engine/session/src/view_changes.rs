@@ -2,9 +2,14 @@
 
 use std::sync::Arc;
 
-use meta::{AlterTable, Catalog, Command, Formats, GrantObject, Renamed, View, ViewChange};
-use model::{DatabaseId, TableSchema};
+use catalog::uses::{self, names::renamed};
+use meta::{
+    AlterTable, Catalog, Command, Dependent, Formats, GrantObject, Part, Renamed, TextForm, Used,
+    View, ViewChange,
+};
+use model::{DatabaseId, Dialect, TableId, TableSchema};
 use runtime::access::Need;
+use sql::dialect_marks::unmarked;
 use sql::view_sources::later_columns::{has_inner_wildcard, hidden_name, is_hidden};
 use sql::view_sources::{mentions, prefers_names, reading};
 use values::error::{Error, Result};
@@ -68,6 +73,48 @@ impl Consequences {
         Ok(())
     }
 
+    /// Lets a `regclass` and the type of a function follow a relation. Schedules and the dialect
+    /// `cnosdb` go by its name, except for a sequence that the dialect `postgresql` renames.
+    fn rename_in(
+        &mut self,
+        session: &Session,
+        dependent: Dependent,
+        id: TableId,
+        to: &str,
+    ) -> Result<()> {
+        let (catalog, used) = (session.catalog(), Used::Relation(id));
+        let is_forced = session.dialect() == Dialect::Postgresql
+            && catalog.table_by_id(id).is_some_and(|one| one.sequence().is_some());
+        let is_schedule = matches!(dependent, Dependent::Schedule(_));
+        let rename = |kind, path: &[String]| {
+            let is_meant = uses::resolve(&catalog, dependent, kind, path) == [used];
+            is_meant.then(|| [&path[..path.len() - 1], &[to.to_owned()]].concat())
+        };
+        let rewrite = uses::rewrite(&catalog, dependent, &|one| {
+            let dialect =
+                if one.form == TextForm::Type { session.dialect() } else { unmarked(&one.text).0 };
+            if !is_schedule && (is_forced || dialect == Dialect::Postgresql) {
+                return renamed(&one.form, &one.text, &rename);
+            }
+            Ok(one.text.clone())
+        })?;
+        let name = catalog.describe_part(dependent, &Part::Whole).unwrap_or_default();
+        match rewrite {
+            Some(rewrite) if catalog.uses_formats(Formats::USES) => self.commands.push(rewrite),
+            Some(_) if is_forced => {
+                let what =
+                    format!("renaming a sequence of {name} while some nodes run an older version");
+                return Err(Error::unsupported(what).hint("upgrade all nodes"));
+            }
+            _ if is_schedule || uses::of(&catalog, dependent).has_any(&[used]) => {
+                self.warnings
+                    .push(format!("{name} keeps the old name, and does not follow to \"{to}\""));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     fn add(&mut self, view: &View, mut note: Renamed, changes: &[SourceChange<'_>]) {
         let before = note.clone();
         for change in changes {
@@ -99,15 +146,12 @@ impl Consequences {
                     }
                 }
                 SourceChange::DropColumn(column) => {
-                    if take_name(view, &mut note, column).is_some_and(|old| mentions(view, &old)) {
-                        let view = &view.name;
-                        self.warnings.push(format!("view \"{view}\" names the column \"{column}\", and fails if it reads it"));
-                    }
+                    take_name(view, &mut note, column);
                 }
             }
         }
         if note != before {
-            self.commands.push(alter(view, ViewChange::Follow(note)));
+            self.commands.push(view.altered(ViewChange::Follow(note)));
         }
     }
 }
@@ -123,34 +167,29 @@ fn take_name(view: &View, note: &mut Renamed, column: &str) -> Option<String> {
     note.columns.iter().all(|(old, _)| old != column).then(|| column.to_owned())
 }
 
-/// Returns the command that changes a view.
-pub fn alter(view: &View, change: ViewChange) -> Command {
-    Command::AlterView { database: view.database, name: view.name.clone(), change }
-}
-
 impl Session {
     /// Returns whether all nodes read the changes of views.
     pub async fn can_change_views(&self) -> bool {
         self.database().cluster().enable_formats(Formats::VIEW_CHANGES).await
     }
 
-    /// Finds what changes of a relation mean to the views that read it. Call it before they are made.
-    pub fn consequences(
-        &self,
-        (database, name): (DatabaseId, &str),
-        changes: &[SourceChange<'_>],
-    ) -> Consequences {
+    /// Finds what changes of a relation mean to the definitions that use it. Call it before they are made.
+    pub fn consequences(&self, id: TableId, changes: &[SourceChange<'_>]) -> Result<Consequences> {
         let (catalog, mut all) = (self.catalog(), Consequences::default());
-        let Some(database) = catalog.database_by_id(database).filter(|_| !changes.is_empty())
-        else {
-            return all;
+        let found = catalog.database_of(Used::Rows(id)).zip(catalog.relation_name(id));
+        let Some((database, (_, name))) = found.filter(|_| !changes.is_empty()) else {
+            return Ok(all);
         };
-        for view in self.own_views(&catalog) {
+        for dependent in uses::dependents(&catalog, database.tenant, &Used::whole(id)) {
+            if let Some(SourceChange::Rename(to)) = changes.first() {
+                all.rename_in(self, dependent, id, to)?;
+            }
+            let Some(view) = catalog.view_of(dependent) else { continue };
             for note in reading(&catalog, view, (&database.name, name)) {
                 all.add(view, note, changes);
             }
         }
-        all
+        Ok(all)
     }
 
     /// Returns the command that makes the user the owner of a view that is being defined.
@@ -178,7 +217,7 @@ impl Session {
             let error = Error::new("55000", "a grant on a view needs all nodes upgraded");
             return Err(error.hint("look at SHOW NODES, or grant its tables"));
         }
-        Ok(Some(alter(view, ViewChange::Owner(self.identity().user))))
+        Ok(Some(view.altered(ViewChange::Owner(self.identity().user))))
     }
 
     /// Returns a warning for each view that loses its history, and each that goes back to a name that commands give.

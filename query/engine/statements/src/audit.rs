@@ -143,6 +143,12 @@ fn of_data(definition: &Definition) -> String {
             format!("ALTER TABLE {} {}", dotted(table), changes.join(", "))
         }
         Definition::Ordinary(ddl) => ddl.to_string(),
+        Definition::RenameDatabase { name: of, to, tag } => {
+            format!("{tag} {} RENAME TO {}", name(of), name(to))
+        }
+        Definition::SetSchema(it) => {
+            format!("{} {} SET SCHEMA {}", it.tag(), dotted(&it.name), name(&it.schema))
+        }
         Definition::Enum { names, action } => format!("{} {}", action.tag(), listed(names)),
         Definition::Comment {
             on: CommentedOn::Database(of) | CommentedOn::Extension(of), ..

@@ -6,6 +6,7 @@ pub(crate) mod databases;
 pub(crate) mod dependents;
 pub(crate) mod enums;
 pub(crate) mod hypertable;
+mod names;
 pub(crate) mod ordinary;
 mod primary_key;
 pub(crate) mod replacement;
@@ -106,6 +107,10 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
             Box::pin(undecided::alter_any_table(session, (name, *if_exists), actions, ordinary))
                 .await
         }
+        Def::RenameDatabase { name, to, tag } => {
+            names::rename_database(session, name, to).await.map(|()| Output::Done(tag))
+        }
+        Def::SetSchema(statement) => names::set_schema(session, statement).await,
         Def::Enum { names, action } => enums::define(session, names, action).await,
         Def::Comment { on, text } => comments::comment(session, on, text.clone()).await,
         Def::Owner { object, user } => set_owner(session, object, user.as_deref()),

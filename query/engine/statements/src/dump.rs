@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::str::FromStr;
 
 use datafusion::arrow::datatypes::DataType;
-use meta::{Catalog, Database, GrantObject, PlacementPolicy, Tenant, User, View};
+use meta::{Catalog, Database, Dependent, GrantObject, PlacementPolicy, Tenant, Used, User, View};
 use model::time::{Span, exact_span};
 use model::{Dialect, TableSchema, UserId};
 use session::owners::OWNER_SETTING;
@@ -19,6 +19,8 @@ use values::quoting;
 use crate::ddl::{api_tokens, comments, enums};
 use crate::external::sql_type_of;
 use catalog::external::{ExternalParts, external_parts};
+use catalog::pg_catalog::routines::functions;
+use catalog::uses::{self, in_order};
 use runtime::access::{Need, Object, has_lost_owner};
 use session::Session;
 use session::planning::files::CLAUSES;
@@ -143,27 +145,7 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         let inherits = custom.inherits.name();
         lines.push(format!("CREATE ROLE IF NOT EXISTS {} INHERIT {inherits}", quoting::name(role)));
     }
-    for database in catalog.databases(tenant.id) {
-        database_lines(catalog, database, lines);
-        lines.extend(enums::statements(database));
-        lines.extend(catalog::pg_catalog::routines::functions(database).map(|one| one.statement()));
-        // The first table with a retention policy creates the schedule of all.
-        let kind = meta::ScheduleKind::Retention;
-        let retention =
-            catalog.schedule(tenant.id, Some(database.id), kind, catalog::timescale::RETENTION);
-        let owner = retention.map(|schedule| schedule.definition.owner);
-        lines.extend(owned_by(catalog, owner, statements(catalog, database.id, numbers)));
-    }
-    // Behind all they may read: in the order they were made.
-    let mut views: Vec<&View> = catalog
-        .databases(tenant.id)
-        .flat_map(|database| catalog.views(database.id))
-        .map(AsRef::as_ref)
-        .collect();
-    views.sort_by_key(|view| view.id);
-    for view in views {
-        lines.extend(owned_by(catalog, view.owner, Vec::from_iter(view_line(catalog, view))));
-    }
+    object_lines(catalog, tenant, numbers, lines);
     lines.extend(
         tenant
             .extensions
@@ -178,6 +160,41 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     // They begin to run at once, so their owners need their privileges first.
     for (owner, line) in schedule_lines(catalog, tenant) {
         lines.extend(owned_by(catalog, Some(owner), vec![line]));
+    }
+}
+
+/// Adds the databases and their objects, each after those that it uses.
+fn object_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &mut Vec<String>) {
+    let databases = || catalog.databases(tenant.id);
+    let used =
+        |id| uses::of(catalog, Dependent::Relation(id)).objects.clone().into_iter().map(|it| it.1);
+    for database in databases() {
+        database_lines(catalog, database, lines);
+        lines.extend(enums::statements(database));
+    }
+    lines.extend(databases().flat_map(|one| functions(one)).map(|one| one.statement()));
+    let needs = |id| {
+        let relations = catalog.relations(id).flat_map(|one| used(one.id));
+        relations.filter_map(|one| Some(catalog.relation_name(one.relation()?)?.0)).collect()
+    };
+    let is_dumped = |id: &_| catalog.database_by_id(*id).is_some_and(|one| one.drop_at.is_none());
+    for id in
+        in_order(databases().map(|one| one.id).collect(), &needs).into_iter().filter(is_dumped)
+    {
+        // The first table with a retention policy creates the schedule of all.
+        let kind = meta::ScheduleKind::Retention;
+        let retention = catalog.schedule(tenant.id, Some(id), kind, catalog::timescale::RETENTION);
+        let owner = retention.map(|schedule| schedule.definition.owner);
+        lines.extend(owned_by(catalog, owner, statements(catalog, id, numbers)));
+    }
+    let mut views: Vec<_> =
+        databases().flat_map(|it| catalog.views(it.id)).map(|it| it.id).collect();
+    views.sort_unstable();
+    let views = in_order(views, &|id| used(id).filter_map(Used::relation).collect());
+    for view in
+        views.iter().filter_map(|id| catalog.view_by_id(*id)).filter(|it| is_dumped(&it.database))
+    {
+        lines.extend(owned_by(catalog, view.owner, Vec::from_iter(view_line(catalog, view))));
     }
 }
 

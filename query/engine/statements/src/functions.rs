@@ -16,15 +16,15 @@ use model::sqlstate;
 use routines::{Executed, define};
 use runtime::access::Need;
 use session::Session;
-use session::planning::uses::Used;
+use session::planning::uses::keep_overloads;
 use session::write::copy::CopyOut;
 use sql::statement::Statement;
-use sql::statement::ordinary::{Ddl, TableAction};
-use sql::statement::routines::{RoutineStatement, Signature, TriggerAction};
+use sql::statement::routines::{RoutineStatement, Signature};
 use values::error::{Error, Result};
 
-use crate::ddl::ordinary::{apply_ddl, in_transaction};
-use crate::ddl::{dependents, skip};
+use crate::ddl::dependents::{DropMode, drop_objects};
+use crate::ddl::ordinary::in_transaction;
+use crate::ddl::skip;
 use crate::execute::run_refreshed;
 use crate::nodes::require_formats;
 use crate::output::Output;
@@ -202,7 +202,12 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
         RoutineStatement::Do(body) => return routines::run_block(session, run_nested, body).await,
         RoutineStatement::Owner(function) => return define::find(session, function).map(drop),
         RoutineStatement::Create { name, routine, may_replace } => {
-            define::create(session, name, routine, *may_replace).await?
+            let command = define::create(session, name, routine, *may_replace).await?;
+            if matches!(command, Command::DefineRoutine { old: None, .. }) {
+                let database = session.schema(&session.split_table(name)?.0)?;
+                Box::pin(keep_overloads(session, &database, &routine.name)).await?;
+            }
+            command
         }
         RoutineStatement::Drop { functions, if_exists, cascade } => {
             for function in functions {
@@ -255,36 +260,8 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
 }
 
 async fn drop_function(session: &Arc<Session>, function: &Signature, cascade: bool) -> Result<()> {
-    let ((database, routine), catalog) = (define::find(session, function)?, session.catalog());
-    dependents::drop_dependents(session, Used::Function(database.id, &routine), cascade).await?;
-    let mut triggers = Vec::new();
-    for table in catalog.relations(database.id) {
-        let calling = table
-            .definition()
-            .into_iter()
-            .flat_map(|one| &one.triggers)
-            .filter(|one| routine.serves(one));
-        triggers.extend(calling.map(|one| (table.name.clone(), one.name.clone())));
-    }
-    for (table, name) in triggers {
-        if !cascade {
-            let message = format!(
-                "cannot drop function {}() because trigger {name} on table {table} depends on it",
-                routine.name
-            );
-            return Err(
-                Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message).hint("add CASCADE")
-            );
-        }
-        let action = TableAction::Trigger(TriggerAction::Drop { name, if_exists: false });
-        apply_ddl(session, &Ddl::AlterTable { name: vec![database.name.clone(), table], action })
-            .await?;
-    }
-    session
-        .submit_all(vec![Command::DefineRoutine {
-            database: database.id,
-            old: Some(Box::new(routine)),
-            new: None,
-        }])
-        .await
+    let (database, routine) = define::find(session, function)?;
+    let (database, old) = (database.id, Some(Box::new(routine)));
+    let drop = Command::DefineRoutine { database, old, new: None };
+    drop_objects(session, vec![drop], DropMode::of(cascade)).await
 }

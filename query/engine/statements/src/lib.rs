@@ -9,6 +9,7 @@
 //! | `parameters`, `columns` | what front ends need to bind values and to describe tables     |
 //! | `ingest`, `event_tables` | tables for Arrow batches, and for log records and spans       |
 //! | `outdated_indexes` | the rebuild of the indexes of an earlier version                    |
+//! | `unbound`     | the task that records what older and restored definitions use            |
 //! | `received`    | rows of another server as statements; APPLY REJECTS                      |
 //! | `secrets`     | the text of a statement without keys                                     |
 //! | the others    | one kind of statement each                                               |
@@ -61,5 +62,6 @@ pub mod supervision;
 mod temporary;
 mod timescale;
 pub mod transaction;
+pub mod unbound;
 pub mod upload;
 mod views;

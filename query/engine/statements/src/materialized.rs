@@ -19,10 +19,11 @@ use sql::statement::definition::{MaterializedView, ViewOptions};
 use table_definitions::define::undecided::lacks_time;
 use values::error::{Error, Result};
 
+use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::restore::{NotedOwner, is_restoring};
-use crate::ddl::{dependents, skip};
+use crate::ddl::skip;
 use crate::output::Output;
-use crate::views::view_commands;
+use crate::views::{submit_view, view_commands};
 
 const KIND: &str = "materialized view";
 /// What a query must be like for window states to answer it.
@@ -30,7 +31,7 @@ const FITTING: &str = "group one series table of the same database by a window o
     and take count, sum, avg, min, max, first, last, approx_percentile_cont or approx_distinct of fields";
 
 /// Runs a statement about materialized views.
-pub(super) async fn define(session: &Session, statement: &MaterializedView) -> Result<Output> {
+pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView) -> Result<Output> {
     let tag = statement.tag();
     match statement {
         MaterializedView::Create {
@@ -59,7 +60,7 @@ pub(super) async fn define(session: &Session, statement: &MaterializedView) -> R
                 check_reads_series(session, query)?;
             }
             commands.push(materialize(session, (database, own), *options, query).await?);
-            session.submit_all(commands).await?;
+            submit_view(session, commands).await?;
             if let Some(view) = session.catalog().view(database, own) {
                 session::timescale::aggregates::warn_of_stopped_retention(session, view);
             }
@@ -79,8 +80,7 @@ pub(super) async fn define(session: &Session, statement: &MaterializedView) -> R
             for view in &found {
                 warnings.extend(loss_of_windows(session, view, None, &found).await);
             }
-            let drops = dependents::with_readers(session, drops.collect(), *cascade)?;
-            session.submit_all(drops).await?;
+            drop_objects(session, drops.collect(), DropMode::of(*cascade)).await?;
             warnings.into_iter().for_each(|warning| session.notice(warning));
         }
         MaterializedView::Refresh { name, .. } => refresh(session, name)?,

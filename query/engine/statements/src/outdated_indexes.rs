@@ -135,7 +135,10 @@ async fn rebuild_all(runtime: &Arc<QueryRuntime>, failures: &mut Failures) -> Ve
 }
 
 /// Opens a session of an administrator, with the default zone and styles.
-fn session_for(runtime: &Arc<QueryRuntime>, database: DatabaseId) -> Result<Arc<Session>> {
+pub(crate) fn session_for(
+    runtime: &Arc<QueryRuntime>,
+    database: DatabaseId,
+) -> Result<Arc<Session>> {
     let catalog = runtime.catalog();
     let open = || {
         let database = catalog.database_by_id(database)?;

@@ -26,13 +26,15 @@ use values::error::{Error, Result};
 use values::pg_type::{UUID, type_oid};
 use values::quoting;
 
+use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::ordinary::apply_ddl;
 use crate::ddl::ordinary::in_transaction;
-use crate::ddl::{dependents, skip, undecided};
+use crate::ddl::{skip, undecided};
 use crate::output::Output;
 use crate::prepare;
 use runtime::access::{Need, Object};
 use session::Session;
+use session::planning::uses::record;
 use session::state::notice::Notice;
 
 fn exists(name: &str) -> Error {
@@ -184,8 +186,20 @@ pub(crate) async fn create_view(
     if session.dialect() == model::Dialect::Postgresql && early_views::selects_all(&query.body) {
         Box::pin(decide_tables(session, query)).await?;
     }
-    session.submit_all(view_commands(session, (name, columns), replace, query).await?).await?;
+    submit_view(session, view_commands(session, (name, columns), replace, query).await?).await?;
     Ok(Output::Done("CREATE VIEW"))
+}
+
+/// Submits the commands that create a view, with the record of what it uses.
+pub(super) async fn submit_view(session: &Session, mut commands: Vec<Command>) -> Result<()> {
+    if let Some(create @ Command::CreateView { database, name, .. }) = commands.first()
+        && !create.is_temporary()
+        && let Ok(after) = session.catalog().with(&Command::All(commands.clone())).map(Box::new)
+        && let Some(view) = after.view(*database, name)
+    {
+        commands.extend(record(session, &after, meta::Dependent::Relation(view.id)).await);
+    }
+    session.submit_all(commands).await
 }
 
 /// Makes the empty undecided tables of a query ordinary. Otherwise `*` would include their `time`,
@@ -306,7 +320,7 @@ pub(crate) async fn columns_of_statement(session: &Session, query: Statement) ->
 }
 
 pub(crate) async fn drop_views(
-    session: &Session,
+    session: &Arc<Session>,
     names: &[Vec<String>],
     (if_exists, cascade): (bool, bool),
 ) -> Result<Output> {
@@ -340,7 +354,7 @@ pub(crate) async fn drop_views(
             }
         }
     }
-    session.submit_all(dependents::with_readers(session, commands, cascade)?).await?;
+    drop_objects(session, commands, DropMode::of(cascade)).await?;
     Ok(Output::Done("DROP VIEW"))
 }
 

@@ -8,6 +8,7 @@
 //! | `access`    | a snapshot under a transaction's own writes                         |
 //! | `temporary` | the map of a session's temporary tables                             |
 //! | `sequences` | the numbers of sequences                                            |
+//! | `relocation` | the keys of a table, for its successor in another database         |
 //! | `read`      | tables and sequences as DataFusion sees them; the choice of an index |
 //! | `write`     | INSERT, UPDATE, DELETE, COPY; constraints; rewrites                 |
 //!
@@ -17,6 +18,7 @@ pub mod access;
 pub mod changes;
 pub mod key;
 pub mod read;
+pub mod relocation;
 pub mod row;
 pub mod sequences;
 pub mod temporary;

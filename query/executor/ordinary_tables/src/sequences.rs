@@ -113,9 +113,13 @@ impl Sequences {
             let first = (definition(sequence)?.start, false);
             return Ok(self.temporary.lock().get(&sequence.id).copied().unwrap_or(first));
         }
-        let block = self.block(sequence.id).lock_owned().await;
-        let (state, _) = load(cluster, sequence).await?;
-        Ok(if block.left > 0 && state == (block.end, true) { (block.given, true) } else { state })
+        self.block(sequence.id).lock_owned().await.state(cluster, sequence).await
+    }
+
+    /// Returns the same, and gives up this node's block, so that the next number changes the store.
+    pub(crate) async fn give_up(&self, cluster: &Cluster, sequence: &TableSchema) -> Result<State> {
+        let mut block = self.block(sequence.id).lock_owned().await;
+        std::mem::take(&mut *block).state(cluster, sequence).await
     }
 
     /// Forgets all temporary sequences but some.
@@ -141,6 +145,13 @@ impl Sequences {
             blocks.retain(|_, block| Arc::strong_count(block) > 1);
         }
         Arc::clone(blocks.entry(sequence).or_default())
+    }
+}
+
+impl Block {
+    async fn state(&self, cluster: &Cluster, sequence: &TableSchema) -> Result<State> {
+        let (state, _) = load(cluster, sequence).await?;
+        Ok(if self.left > 0 && state == (self.end, true) { (self.given, true) } else { state })
     }
 }
 
@@ -225,6 +236,8 @@ async fn load(cluster: &Cluster, sequence: &TableSchema) -> Result<(State, Condi
         Some((number, [is_called])) => {
             Ok(((i64::from_be_bytes(*number), *is_called == 1), condition))
         }
+        // It has moved to another database.
+        None if value.is_empty() => Err(crate::access::outdated(sequence)),
         _ => Err(Error::new(
             "XX001",
             format!("the number of sequence \"{}\" cannot be read", sequence.name),

@@ -15,10 +15,10 @@ use typing::{Dialect, SqlType};
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Mention, Resolved};
 use crate::parameters::Found;
 use crate::query::with::NamedQuery;
-use crate::scope::Level;
+use crate::scope::{Level, Named};
 use crate::typed::Typed;
 
 /// The most nodes that a plan may have beyond those of the statement's own text: from views, from
@@ -111,7 +111,6 @@ pub(crate) struct Analyzer<'a> {
     /// The items of FROM that need a mark. The first analysis finds them, and a second one adds it.
     pub(crate) marked: HashSet<String>,
     pub(crate) readings: Vec<crate::Reading>,
-    pub(crate) routines: Vec<model::routine::Routine>,
     pub(crate) warning: Option<String>,
     names: UniqueNames,
     depths: [usize; 4],
@@ -199,7 +198,6 @@ impl<'a> Analyzer<'a> {
             keyed_types: HashMap::new(),
             marked: HashSet::new(),
             readings: Vec::new(),
-            routines: Vec::new(),
             warning: None,
             names: UniqueNames::default(),
             depths: [0; 4],
@@ -216,6 +214,18 @@ impl<'a> Analyzer<'a> {
     /// Returns whether the present place is in the statement, and not in a view or a template.
     pub(crate) fn is_in_own_text(&self) -> bool {
         self.context.arguments.is_none() && self.depths[Nested::Views as usize] == 0
+    }
+
+    pub(crate) fn report(&self, resolved: &Resolved<'_>) {
+        if self.is_in_own_text() {
+            self.catalog.report(resolved);
+        }
+    }
+
+    /// Reports a column, and returns it.
+    pub(crate) fn mention<'n>(&self, named: &'n Named, mention: Mention) -> &'n Named {
+        self.report(&Resolved::Column { column: &named.column, name: &named.name, mention });
+        named
     }
 
     /// Returns a name that no other relation or generated column of the statement has. An outer reference therefore

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
-use datafusion::common::TableReference;
+use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast;
 use model::UserId;
@@ -36,8 +36,37 @@ pub trait Catalog {
         Dialect::Cnosdb
     }
 
+    /// Learns what a name in the statement's own text means.
+    fn report(&self, _resolved: &Resolved<'_>) {}
+
     /// Returns a table of timestamps, whose rows are made as they are read.
     fn time_steps(&self, steps: TimeSteps) -> Arc<dyn TableProvider>;
+}
+
+/// What a name means.
+pub enum Resolved<'a> {
+    /// A table, whose columns have this qualifier in the plan.
+    Table { path: &'a [String], qualifier: &'a str },
+    /// A column of the plan, with its name in the query.
+    Column { column: &'a Column, name: &'a str, mention: Mention },
+    /// A call of a user's function, with the implicit cast of each argument.
+    Call {
+        routine: &'a model::routine::Routine,
+        name: &'a ast::ObjectName,
+        arguments: &'a [ast::FunctionArg],
+        casts: &'a [Option<ast::DataType>],
+    },
+}
+
+/// How a query mentions a column.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Mention {
+    Name,
+    Wildcard,
+    /// By its place, in a list of aliases.
+    Alias,
+    /// Outside of an aggregate, because a key that is grouped by determines it.
+    Determined,
 }
 
 /// A user's function.

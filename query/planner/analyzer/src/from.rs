@@ -20,7 +20,7 @@ use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 
 use crate::analyzer::{Analyzer, Context, Nested, OrderRule};
-use crate::catalog::{Relation, View};
+use crate::catalog::{Mention, Relation, Resolved, View};
 use crate::errors::{Located, refuse};
 use crate::expr::rows::idents;
 use crate::query::{Rows, extended, project};
@@ -292,6 +292,10 @@ impl Analyzer<'_> {
             .columns
             .pop_if(|last| last.name == sql::ast::CTID)
             .map(|own| Named { name: "ctid".to_owned(), ..own });
+        self.report(&Resolved::Table { path: &entry.path, qualifier: &qualifier });
+        for named in entry.columns.iter().take(alias.map_or(0, |alias| alias.columns.len())) {
+            self.mention(named, Mention::Alias);
+        }
         entry.key = entry
             .columns
             .iter()

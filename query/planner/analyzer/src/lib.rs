@@ -31,7 +31,7 @@ mod scope;
 mod templates;
 mod typed;
 
-pub use catalog::{Callable, Catalog, Relation, TimeSteps, View};
+pub use catalog::{Callable, Catalog, Mention, Relation, Resolved, TimeSteps, View};
 pub use output::{Analyzed, Reading, analyze, answer_form, literal_value};
 pub use parameters::{Parameter, Parameters, SlotCheck};
 pub use typing::Dialect;

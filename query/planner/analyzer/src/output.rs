@@ -39,8 +39,6 @@ pub struct Analyzed {
     pub is_specific: bool,
     /// Kept only in the dialect `postgresql`.
     pub readings: Vec<Reading>,
-    /// The users' functions that it calls.
-    pub routines: Vec<model::routine::Routine>,
     /// What is probably a mistake in it, but was accepted by a released version.
     pub warning: Option<String>,
 }
@@ -86,7 +84,6 @@ pub fn analyze(
         parameters: analyzer.parameters.types,
         is_specific: analyzer.is_specific,
         readings: analyzer.readings,
-        routines: analyzer.routines,
         warning: analyzer.warning,
     })
 }

@@ -1,4 +1,5 @@
-//! The names in a query that depend on the search path, apart from those of its tables.
+//! The names in a query that depend on the search path, apart from those of its tables,
+//! and the casts that tie a call to one overload.
 
 use std::ops::ControlFlow;
 
@@ -24,6 +25,71 @@ pub enum Name<'a> {
 /// The first that `visit` gives.
 pub fn each_name(node: &mut impl SyntaxNode, visit: &dyn Fn(Name<'_>) -> Result<()>) -> Result<()> {
     crate::visit::visit_mut(node, &mut Names(visit)).break_value().map_or(Ok(()), Err)
+}
+
+/// A call, and the type to which each argument is cast implicitly, if it is.
+pub struct CallCasts {
+    pub name: ast::ObjectName,
+    pub arguments: Vec<ast::FunctionArg>,
+    pub types: Vec<Option<DataType>>,
+}
+
+/// Writes those casts out.
+///
+/// # Errors
+/// 0A000 if calls that are written alike need different ones.
+pub fn cast_arguments(query: &mut ast::Query, calls: &[CallCasts]) -> Result<()> {
+    crate::visit::visit_mut(query, &mut Casts(calls)).break_value().map_or(Ok(()), Err)
+}
+
+struct Casts<'a>(&'a [CallCasts]);
+
+impl Casts<'_> {
+    fn cast(&self, name: &ast::ObjectName, list: &mut [ast::FunctionArg]) -> ControlFlow<Error> {
+        use ast::FunctionArg::{ExprNamed, Named, Unnamed};
+        let mut alike = self.0.iter().filter(|one| one.name == *name && one.arguments == list);
+        let Some(call) = alike.next() else { return ControlFlow::Continue(()) };
+        if alike.any(|other| other.types != call.types) {
+            let what = format!(
+                "another overload of {name}, which a view calls alike with different types,"
+            );
+            return ControlFlow::Break(Error::unsupported(what).hint("cast the arguments there"));
+        }
+        for (Named { arg, .. } | ExprNamed { arg, .. } | Unnamed(arg), to) in
+            list.iter_mut().zip(&call.types)
+        {
+            let (ast::FunctionArgExpr::Expr(value), Some(to)) = (arg, to) else { continue };
+            let value = match value {
+                Expr::BinaryOp { op: ast::BinaryOperator::Assignment, right, .. } => right.as_mut(),
+                other => other,
+            };
+            *value = crate::ast::cast_to(value.clone(), to.clone());
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+impl ast::VisitorMut for Casts<'_> {
+    type Break = Error;
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Error> {
+        match factor {
+            TableFactor::Table { name, args: Some(list), .. } => self.cast(name, &mut list.args),
+            TableFactor::Function { name, args, .. } => self.cast(name, args),
+            _ => ControlFlow::Continue(()),
+        }
+    }
+
+    fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Error> {
+        match expression {
+            Expr::Function(ast::Function {
+                name,
+                args: ast::FunctionArguments::List(list),
+                ..
+            }) => self.cast(name, &mut list.args),
+            _ => ControlFlow::Continue(()),
+        }
+    }
 }
 
 struct Names<'a>(&'a dyn Fn(Name<'_>) -> Result<()>);
@@ -66,7 +132,8 @@ impl ast::VisitorMut for Names<'_> {
     fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Error> {
         match expression {
             Expr::Cast { expr, data_type: DataType::Regclass, .. } => self.relation(expr),
-            Expr::Cast { data_type, .. } => self.data_type(data_type),
+            Expr::Cast { data_type, .. }
+            | Expr::TypedString(ast::TypedString { data_type, .. }) => self.data_type(data_type),
             Expr::Function(call) => {
                 if crate::ast::call(call)
                     .is_some_and(|(name, _)| OF_SEQUENCES.contains(&name.as_str()))

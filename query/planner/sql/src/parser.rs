@@ -28,6 +28,7 @@ mod roles;
 mod routines;
 mod schedules;
 mod series;
+mod set_schema;
 mod settings;
 mod sources;
 mod spellings;
@@ -247,6 +248,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
     let p = &mut parser.parser;
     let (first, second) = (word(p, 0), word(p, 1));
     match (first.as_str(), second.as_str()) {
+        ("ALTER", _) if set_schema::is_next(p) => set_schema::statement(p),
         ("DO" | "CREATE" | "ALTER" | "DROP", _) if routines::is_next(p) => routines::statement(p),
         _ if feeds::is_next(p, &first, &second) => feeds::statement(p),
         _ if materialized::is_next(p, &first, &second) => materialized::statement(p),

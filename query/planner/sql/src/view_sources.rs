@@ -68,7 +68,7 @@ pub fn prefers_names(view: &View) -> bool {
 }
 
 /// Returns the note of a relation that a view names, unless it reads what has that name now.
-fn followed<'a>(
+pub fn followed<'a>(
     catalog: &Catalog,
     view: &'a View,
     (database, name): (&str, &str),

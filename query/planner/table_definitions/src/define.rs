@@ -46,6 +46,7 @@ use values::error::{Error, Result};
 
 pub use conversions::{column_of_query, keeps_fields, temporary_type};
 use draft::Draft;
+pub use draft::has_dependents;
 pub use expressions::Probe;
 use expressions::names_column;
 pub use hypertables::not_hypertable;

@@ -1,8 +1,9 @@
 //! The views of information_schema that tell what generated columns, views and triggers read.
 
 use super::standard::Source;
-use crate::pg_catalog::objects::RelationKind;
+use crate::pg_catalog::objects::{RelationKind, relation_oid};
 use crate::pg_catalog::rows::Rows;
+use crate::uses::read_by;
 
 impl Source<'_> {
     pub(super) fn column_column_usage(&self, rows: &mut Rows<'_>) {
@@ -21,9 +22,8 @@ impl Source<'_> {
 
     pub(super) fn view_table_usage(&self, rows: &mut Rows<'_>) {
         for view in self.readable_with_sequences().filter(|one| one.kind == RelationKind::View) {
-            for path in &view.reads {
-                let [.., schema, name] = path.as_slice() else { continue };
-                let Some(table) = self.objects.relation(schema, name) else { continue };
+            let read = view.view.iter().flat_map(|own| read_by(&self.system.catalog(), own.id));
+            for table in read.filter_map(|id| self.objects.by_oid(relation_oid(id))) {
                 let names = [
                     ("view_catalog", (&self.system.name).into()),
                     ("view_schema", (&view.schema_name).into()),

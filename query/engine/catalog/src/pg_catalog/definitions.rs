@@ -62,7 +62,6 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
             key_name: String::new(),
             definition: None,
             view: None,
-            reads: Vec::new(),
             parts,
         })
     };

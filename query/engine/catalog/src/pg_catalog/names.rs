@@ -37,7 +37,7 @@ pub fn quoted(name: &str) -> String {
 }
 
 /// Splits a dotted name, and folds what stands in no quotes.
-fn parts(text: &str) -> Result<Vec<String>> {
+pub(crate) fn parts(text: &str) -> Result<Vec<String>> {
     let invalid = || Error::new("42602", "invalid name syntax");
     let mut parts = Vec::new();
     let mut rest = text.trim();

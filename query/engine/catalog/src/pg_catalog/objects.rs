@@ -8,16 +8,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
 use datafusion::arrow::datatypes::{DataType, Schema};
-use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast;
-use meta::Catalog;
+use meta::{Catalog, TextForm};
 use model::time::Span;
 use model::{ColumnKind, DatabaseId, TableId, TenantId, UserId};
 use sql::column_names::names;
 use sql::dialect_marks;
-use sql::parser::parse_one;
-use sql::relations::each_table;
-use sql::statement::Statement;
 use typing::{SqlType, TypeModifier};
 use values::pg_type::type_oid;
 use values::quoting;
@@ -28,6 +23,7 @@ use crate::pg_catalog::enums::{Enum, enums};
 use crate::pg_catalog::parts::Parts;
 use crate::pg_catalog::routines;
 use crate::pg_catalog::{acl, definitions};
+use crate::uses::names::query_of;
 use crate::views::view_schema;
 use runtime::access::{Identity, Object};
 
@@ -99,8 +95,6 @@ pub struct Relation {
     pub definition: Option<String>,
     /// The view as it is stored.
     pub(crate) view: Option<Arc<meta::View>>,
-    /// The dotted names of the relations that a view reads.
-    pub reads: Vec<Vec<String>>,
     pub parts: Parts,
 }
 
@@ -341,14 +335,13 @@ fn of_table(
         },
         definition: None,
         view: None,
-        reads: Vec::new(),
         parts: Parts::default(),
     }
 }
 
 fn of_view(catalog: &Catalog, database: &Arc<meta::Database>, view: &Arc<meta::View>) -> Relation {
     let columns = columns_of(&view_schema(view));
-    let (definition, reads) = (!view.external).then(|| view_query(catalog, view)).unzip();
+    let definition = (!view.external).then(|| view_query(catalog, view));
     let kind = match &view.materialized {
         Some(materialized) => RelationKind::MaterializedView(materialized.ttl),
         None if view.external => RelationKind::External,
@@ -366,39 +359,24 @@ fn of_view(catalog: &Catalog, database: &Arc<meta::Database>, view: &Arc<meta::V
         key_name: String::new(),
         view: (!view.external).then(|| Arc::clone(view)),
         definition,
-        reads: reads.unwrap_or_default(),
         parts: Parts::default(),
     }
 }
 
-/// Returns a query with the columns of a view, and the relations that it reads.
-fn view_query(catalog: &Catalog, view: &meta::View) -> (String, Vec<Vec<String>>) {
+/// Returns a query with the columns of a view.
+fn view_query(catalog: &Catalog, view: &meta::View) -> String {
     let definition = sql::view_sources::definition(catalog, view);
-    let (mut text, mut reads) = (definition.to_string(), Vec::new());
     let (dialect, own_text) = dialect_marks::unmarked(&definition);
-    let Ok(Some(Statement::Query(mut query))) = parse_one(&text) else { return (text, reads) };
-    let DfStatement::Statement(statement) = query.as_mut() else { return (text, reads) };
-    let own = if let ast::Statement::Query(query) = statement.as_ref() {
-        names(&query.body)
-    } else {
-        None
-    };
+    let own = query_of(&TextForm::Query, &definition).ok().and_then(|query| names(&query.body));
     let is_named = own.is_none_or(|own| own.iter().eq(view.columns.iter().map(|(name, _)| name)));
     if !is_named || own_text.starts_with("VALUES") || own_text.starts_with('(') {
         let columns: Vec<String> =
             view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
         let (columns, name) = (columns.join(", "), quoting::name(&view.name));
         let named = format!("SELECT {columns} FROM ({own_text}) AS {name} ({columns})");
-        text = dialect_marks::marked(&named, dialect);
+        return dialect_marks::marked(&named, dialect);
     }
-    let walked = each_table(statement, |name, _| {
-        reads.push(name.to_vec());
-        Ok(())
-    });
-    debug_assert!(walked.is_ok(), "the view was checked when it was made");
-    reads.sort_unstable();
-    reads.dedup();
-    (text, reads)
+    definition.into_owned()
 }
 
 fn columns_of(schema: &Schema) -> Vec<Attribute> {

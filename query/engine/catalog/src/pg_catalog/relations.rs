@@ -9,8 +9,7 @@ use values::pg_type::{OID, TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY};
 
 use crate::pg_catalog::dumped_types::DumpedTypes;
 use crate::pg_catalog::exported::{Exported, exported};
-use crate::pg_catalog::objects::{Attribute, OWNER_OID, Objects, Relation, RelationKind, place};
-use crate::pg_catalog::parts::{Numbering, Reference};
+use crate::pg_catalog::objects::{Attribute, OWNER_OID, Objects, Relation, RelationKind};
 use crate::pg_catalog::rows::{Cell, Rows};
 use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::{acl, constraints, enums, sequences};
@@ -32,10 +31,8 @@ const ORDINARY_OPTION: &str = "fillfactor=100";
 
 /// The system tables that `pg_depend` and `pg_description` refer to.
 pub(crate) const PG_CLASS: i32 = 1_259;
-const PG_ATTRDEF: i32 = 2_604;
 pub(super) const PG_CONSTRAINT: i32 = 2_606;
 pub(super) const PG_NAMESPACE: i32 = 2_615;
-const PG_REWRITE: i32 = 2_618;
 
 /// Adds the rows of one of these tables. Returns whether it is one of them.
 pub(super) fn add(
@@ -84,7 +81,7 @@ pub(super) fn add(
             objects.relations.iter().for_each(|one| constraints::constraints(rows, one))
         }
         "pg_rewrite" => objects.relations.iter().for_each(|one| rule(rows, one)),
-        "pg_depend" => objects.relations.iter().for_each(|one| dependencies(rows, one, objects)),
+        "pg_depend" => super::dependencies::add(rows, &texts.names.system.catalog(), objects),
         "pg_description" => {
             for ((oid, column, table), text) in &objects.descriptions {
                 rows.add([
@@ -237,7 +234,7 @@ fn attributes(
 }
 
 /// Returns the OID of a column's default. Tables share these only if their ids are half a million apart.
-fn default_oid(one: &Relation, at: usize) -> i32 {
+pub(super) fn default_oid(one: &Relation, at: usize) -> i32 {
     const COLUMNS: usize = 1 << 11;
     const OIDS: usize = 1 << 30;
     let number = (one.oid.unsigned_abs() as usize / 4 * COLUMNS + at) % OIDS;
@@ -303,59 +300,4 @@ fn rule(rows: &mut Rows<'_>, one: &Relation) {
         ("ev_qual", "<>".into()),
         ("ev_action", definition.into()),
     ]);
-}
-
-/// Adds what a relation needs; pg_dump orders its statements by this.
-fn dependencies(rows: &mut Rows<'_>, one: &Relation, objects: &Objects) {
-    let mut add = |from: (i32, i32), to: (i32, i32, i16), kind: &str| {
-        rows.add([
-            ("classid", from.0.into()),
-            ("objid", from.1.into()),
-            ("refclassid", to.0.into()),
-            ("refobjid", to.1.into()),
-            ("refobjsubid", to.2.into()),
-            ("deptype", kind.into()),
-        ]);
-    };
-    add((PG_CLASS, one.oid), (PG_NAMESPACE, one.schema, 0), "n");
-    for constraint in &one.parts.constraints {
-        let own = (PG_CONSTRAINT, constraint.oid);
-        constraint.places.iter().for_each(|place| add(own, (PG_CLASS, one.oid, *place), "a"));
-        if let Some(Reference { parent, places, .. }) = constraint.reference() {
-            add(own, (PG_CLASS, constraint.index, 0), "n");
-            places.iter().for_each(|place| add(own, (PG_CLASS, *parent, *place), "n"));
-        }
-    }
-    for index in &one.parts.indexes {
-        let own = (PG_CLASS, index.oid);
-        let mut keys = one.parts.constraints.iter().filter(|key| key.reference().is_none());
-        match keys.find(|key| key.index == index.oid) {
-            Some(key) => add(own, (PG_CONSTRAINT, key.oid, 0), "i"),
-            None => index.keys.iter().for_each(|key| add(own, (PG_CLASS, one.oid, key.place), "a")),
-        }
-    }
-    for (at, column) in one.columns.iter().enumerate() {
-        let Some(sequence) = column.serial() else { continue };
-        add((PG_ATTRDEF, default_oid(one, at)), (PG_CLASS, one.oid, place(at)), "a");
-        add((PG_ATTRDEF, default_oid(one, at)), (PG_CLASS, sequence, 0), "n");
-    }
-    if let Some(Numbering { owner: Some((table, place)), is_identity, .. }) = &one.parts.sequence {
-        add((PG_CLASS, one.oid), (PG_CLASS, *table, *place), if *is_identity { "i" } else { "a" });
-    }
-    if one.definition.is_some() {
-        add((PG_REWRITE, one.view_rule()), (PG_CLASS, one.oid, 0), "i");
-    }
-    for name in &one.reads {
-        if let [.., schema, name] = name.as_slice()
-            && let Some(read) = objects.oid_of(schema, name)
-        {
-            add((PG_REWRITE, one.view_rule()), (PG_CLASS, read, 0), "n");
-            // Window states need the tags, which a restored table has only once it has its key.
-            let is_materialized = matches!(one.kind, RelationKind::MaterializedView(_));
-            let keyed = objects.by_oid(read).filter(|read| is_materialized && !read.key.is_empty());
-            if let Some(table) = keyed {
-                add((PG_REWRITE, one.view_rule()), (PG_CONSTRAINT, table.key_constraint(), 0), "n");
-            }
-        }
-    }
 }

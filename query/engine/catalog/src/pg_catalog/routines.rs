@@ -37,7 +37,7 @@ fn oid_of(number: i64) -> i32 {
     i32::try_from(FIRST + number % FIRST).unwrap_or(i32::MAX)
 }
 
-fn function_oid(database: &meta::Database, routine: &Routine) -> i32 {
+pub(super) fn function_oid(database: &meta::Database, routine: &Routine) -> i32 {
     oid_of((i64::from(database.id.0) << 10) + i64::from(routine.number))
 }
 

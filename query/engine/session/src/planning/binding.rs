@@ -109,7 +109,7 @@ fn bind_relation(session: &Session, text: &mut String) {
 }
 
 /// Returns the schema and the name of the relation that a `regclass` literal means.
-pub(super) fn relation_of(session: &Session, text: &str) -> Option<(String, String)> {
+fn relation_of(session: &Session, text: &str) -> Option<(String, String)> {
     let objects = session.names();
     objects.relation_name(objects.oid(REGCLASS, text).ok()??)
 }

@@ -4,10 +4,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use analyzer::{Callable, Catalog, Relation, TimeSteps};
+use analyzer::{Analyzed, Callable, Catalog, Dialect, Parameters, Relation, Resolved, TimeSteps};
 use catalog::routines::Callee;
 use datafusion::catalog::{CatalogProviderList, SchemaProvider, TableProvider};
 use datafusion::common::TableReference;
+use datafusion::execution::SessionState;
+use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -21,6 +23,7 @@ use sql::parser::{PG_CATALOG, fold};
 use values::error::{Error, Result, nearest};
 
 use crate::planning::files::FILES;
+use crate::planning::uses::Report;
 use crate::planning::views;
 use crate::state::Session;
 
@@ -42,6 +45,8 @@ pub(super) struct Relations<'a> {
     histories: Mutex<Vec<[String; 3]>>,
     /// Whether ordinary tables show `ctid`.
     has_ctid: AtomicBool,
+    /// Present while a stored definition is bound. That reads no rows, and needs no privileges.
+    pub(super) report: Option<Mutex<Report>>,
 }
 
 /// Returns whose rights a view reads with below one that has a lender's: no more than its own owner's too.
@@ -74,6 +79,26 @@ impl<'a> Relations<'a> {
             pending: Mutex::default(),
             histories: Mutex::default(),
             has_ctid: AtomicBool::new(false),
+            report: None,
+        }
+    }
+
+    pub(super) async fn analyze(
+        &self,
+        state: &SessionState,
+        query: &Statement,
+        dialect: Dialect,
+        parameters: Parameters<'_>,
+    ) -> Result<Analyzed> {
+        // Each round finds one more table, and their number has a limit.
+        loop {
+            let error = match analyzer::analyze(query, (state, self), dialect, parameters) {
+                Ok(analyzed) => return Ok(analyzed),
+                Err(error) => error,
+            };
+            if !self.add_ctid(&error) && !self.wait().await? {
+                return Err(error);
+            }
         }
     }
 
@@ -164,7 +189,8 @@ impl<'a> Relations<'a> {
             return Ok(Relation::View(views::analyzed(&catalog, &view, path.into(), reader)?));
         }
         let administrator = || session.catalog().user(meta::FIRST_USER).map(|user| user.id);
-        let reader = if self.histories.lock().contains(&path) { administrator() } else { reader };
+        let is_open = self.report.is_some() || self.histories.lock().contains(&path);
+        let reader = if is_open { administrator() } else { reader };
         let mut rows = self.rows(written, (path.clone(), reader))?;
         if self.has_ctid.load(Ordering::Relaxed)
             && let Some(ordinary) = rows.downcast_ref::<OrdinaryRows>()
@@ -197,11 +223,15 @@ impl Catalog for Relations<'_> {
         }
     }
 
+    fn report(&self, resolved: &Resolved<'_>) {
+        self.report.iter().for_each(|report| report.lock().add(resolved));
+    }
+
     fn has_long_name(&self, name: &str) -> bool {
         self.session.long_names().contains(name)
     }
 
-    fn session_dialect(&self) -> model::Dialect {
+    fn session_dialect(&self) -> Dialect {
         self.session.settings.lock().dialect().unwrap_or_default()
     }
 

@@ -1,149 +1,170 @@
-//! Finds the views and defaults that use a function, an enum or a sequence. They are stored as
-//! text, and the catalog does not record what they name.
+//! Binds a stored definition: adds the columns, keys and overloads that the analyzer resolves to
+//! the objects that its names mean. The result does not depend on the session's privileges.
 
-use std::cell::Cell;
-use std::fmt;
-use std::sync::Arc;
+use std::collections::{HashMap, HashSet};
 
-use analyzer::{Dialect, Parameters};
+use analyzer::{Mention, Parameters, Resolved};
+use catalog::uses::{self, Binding, names};
+use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
-use meta::View;
-use model::DatabaseId;
-use model::ordinary::ColumnDefault;
+use meta::{
+    Catalog, Command, Database, Dependent, Formats, Part, StoredText, TextForm, Used, UsesCommand,
+    ViewChange,
+};
+use model::Dialect;
 use model::routine::Routine;
-use sql::ast::{of_query, parts, select_values};
-use sql::dialect_marks;
-use sql::dialect_marks::read_marked;
-use sql::locking::tree;
-use sql::object_names::{Name, each_name};
-use sql::statement::Statement;
+use parking_lot::Mutex;
+use runtime::database::threads::leave_connection_thread;
+use sql::dialect_marks::unmarked;
+use sql::object_names::{CallCasts, cast_arguments};
+use sql::view_sources::later_columns::{is_hidden, passes_by_name};
 use values::error::Result;
 
-use super::binding::relation_of;
+use super::relations::Relations;
 use super::views::query_of;
 use crate::state::Session;
 
-/// An object that expressions name, with its database.
-#[derive(Clone, Copy)]
-pub enum Used<'a> {
-    Function(DatabaseId, &'a Routine),
-    Enum(DatabaseId, &'a str),
-    Sequence(DatabaseId, &'a str),
+/// What the analyzer has resolved in one text.
+#[derive(Default)]
+pub(super) struct Report {
+    /// The names of tables, by their qualifiers in the plan.
+    tables: HashMap<String, Vec<String>>,
+    /// Columns, after the names of their tables.
+    columns: HashSet<(Vec<String>, String, Mention)>,
+    /// The columns of any relation that are mentioned by name.
+    names: HashSet<String>,
+    calls: Vec<(Routine, CallCasts)>,
 }
 
-impl Used<'_> {
-    /// Returns the views whose own queries use it.
-    pub async fn views(self, session: &Session) -> Result<Vec<Arc<View>>> {
-        let (catalog, mut found) = (session.catalog(), Vec::new());
-        let views: Vec<_> = catalog.views_of_tenant(session.identity().tenant).collect();
-        for view in views {
-            if self.may_be_in(&view.definition)
-                && let Ok(query) = query_of(&catalog, view)
-                && self.is_in(session, query, dialect_marks::unmarked(&view.definition).0).await?
-            {
-                found.push(Arc::clone(view));
+impl Report {
+    pub(super) fn add(&mut self, resolved: &Resolved<'_>) {
+        match *resolved {
+            Resolved::Table { path, qualifier } => {
+                self.tables.insert(qualifier.to_owned(), path.to_vec());
             }
-        }
-        Ok(found)
-    }
-
-    /// Returns the columns whose defaults use it, each after the dotted name of its table.
-    pub async fn defaults(self, session: &Session) -> Result<Vec<(Vec<String>, String)>> {
-        let mut found = Vec::new();
-        for (table, column, text) in self.likely_defaults(session) {
-            if let Some(query) = tree(&select_values(&[read_marked(&text)?]))
-                && self.is_in(session, Box::new(query.clone()), Dialect::Cnosdb).await?
-            {
-                found.push((table, column));
-            }
-        }
-        Ok(found)
-    }
-
-    fn likely_defaults(self, session: &Session) -> Vec<(Vec<String>, String, String)> {
-        let (catalog, mut found) = (session.catalog(), Vec::new());
-        let temporary = catalog.database_by_id(DatabaseId::TEMPORARY);
-        for database in catalog.databases(session.identity().tenant).chain(temporary) {
-            for table in catalog.relations(database.id) {
-                for column in table.definition().into_iter().flat_map(|own| &own.columns) {
-                    if let Some(ColumnDefault::Expression(text)) = &column.default
-                        && self.may_be_in(text)
-                    {
-                        let table = vec![database.name.clone(), table.name.clone()];
-                        found.push((table, column.name.clone(), text.clone()));
-                    }
+            Resolved::Column { column, name, mention } => {
+                self.names.extend((mention == Mention::Name).then(|| name.to_owned()));
+                let table = column.relation.as_ref().and_then(|of| self.tables.get(of.table()));
+                if let Some(table) = table.filter(|_| !is_hidden(name)) {
+                    // A renamed column is still the view's.
+                    self.names.extend((name != column.name).then(|| column.name.clone()));
+                    self.columns.insert((table.clone(), column.name.clone(), mention));
                 }
             }
-        }
-        found
-    }
-
-    /// Spares parsing most texts. Quotes in the name may be doubled there.
-    fn may_be_in(self, text: &str) -> bool {
-        let name = match self {
-            Self::Function(_, routine) => &routine.name,
-            Self::Enum(_, name) | Self::Sequence(_, name) => name,
-        };
-        let text = text.to_lowercase();
-        name.to_lowercase().split(['"', '\'', '\\']).all(|part| text.contains(part))
-    }
-
-    async fn is_in(
-        self,
-        session: &Session,
-        mut query: Box<ast::Query>,
-        dialect: Dialect,
-    ) -> Result<bool> {
-        if !self.is_named_in(session, &mut query)? {
-            return Ok(false);
-        }
-        let (Self::Function(_, routine), Statement::Query(query)) = (self, of_query(query)) else {
-            return Ok(true);
-        };
-        // Types choose among overloads. A query that this user may not read counts for all of them.
-        let state = session.state()?;
-        let analyzed =
-            Box::pin(session.analyze(&state, &query, dialect, Parameters::Values(&[]))).await;
-        Ok(analyzed.map_or(true, |analyzed| analyzed.routines.contains(routine)))
-    }
-
-    fn is_named_in(self, session: &Session, query: &mut ast::Query) -> Result<bool> {
-        let is_named = Cell::new(false);
-        each_name(query, &|name| {
-            is_named.set(is_named.get() || self.is_meant_by(session, name)?);
-            Ok(())
-        })?;
-        Ok(is_named.get())
-    }
-
-    fn is_meant_by(self, session: &Session, name: Name<'_>) -> Result<bool> {
-        Ok(match (self, name) {
-            (Self::Function(database, routine), Name::Function(name)) => {
-                let found = session.routines_named(&parts(name)?);
-                found.iter().any(|(own, one)| own.id == database && one == routine)
+            Resolved::Call { routine, name, arguments, casts } => {
+                let (name, arguments) = (name.clone(), arguments.to_vec());
+                self.calls
+                    .push((routine.clone(), CallCasts { name, arguments, types: casts.to_vec() }));
             }
-            (Self::Enum(database, own), Name::Type(name)) => {
-                let name = parts(name)?;
-                name.last().is_some_and(|last| last == own)
-                    && session.database_of_enum(&name).is_some_and(|one| one.id == database)
-            }
-            (Self::Sequence(database, own), Name::Relation(text)) => relation_of(session, text)
-                .is_some_and(|(schema, name)| {
-                    name == own && session.schema(&schema).is_ok_and(|one| one.id == database)
-                }),
-            _ => false,
-        })
+        }
     }
 }
 
-impl fmt::Display for Used<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Function(_, one) => {
-                write!(f, "function {}({})", one.name, one.input_types().join(", "))
+/// Finds what a definition of `catalog` uses now. The session must see these objects.
+pub async fn bind(session: &Session, catalog: &Catalog, dependent: Dependent) -> Binding {
+    let (mut binding, view) = (uses::by_names(catalog, dependent), catalog.view_of(dependent));
+    for text in catalog.texts(dependent) {
+        let objects = &mut binding.uses.objects;
+        let has_calls = |(part, object): &(Part, Used)| {
+            *part == text.part && matches!(object, Used::Function(..))
+        };
+        let is_default = matches!(text.part, Part::Default(_)) && objects.iter().any(has_calls);
+        if text.form != TextForm::Query && !is_default {
+            continue;
+        }
+        let Ok((mut query, mut report)) = analyze(session, catalog, dependent, &text).await else {
+            binding.is_complete = false;
+            continue;
+        };
+        let is_called = |one: &Routine| report.calls.iter().any(|(called, _)| called == one);
+        objects.retain(|(part, object)| match *object {
+            Used::Function(of, number) if *part == text.part => {
+                catalog.function(of, number).is_some_and(is_called)
             }
-            Self::Enum(_, name) => write!(f, "type {name}"),
-            Self::Sequence(_, name) => write!(f, "sequence {name}"),
+            _ => true,
+        });
+        report.names.extend(view.iter().flat_map(|one| &one.columns).map(|one| one.0.clone()));
+        let is_by_name = passes_by_name(&mut query);
+        for (table, column, mention) in &report.columns {
+            let used = session.relation_named(table).and_then(|table| match mention {
+                Mention::Determined => table.ordinary()?.primary_key().map(|_| Used::Key(table.id)),
+                Mention::Wildcard if is_by_name && !report.names.contains(column) => None,
+                // These aliases stand for the view's notes, and are written again for each query.
+                Mention::Alias if view.is_some_and(|view| !view.renamed.is_empty()) => None,
+                _ => Used::column(&table, column),
+            });
+            objects.extend(used.map(|used| (text.part.clone(), used)));
         }
     }
+    binding
+}
+
+/// Returns the command that records what an unbound definition of `catalog` uses, if it can have a record.
+pub async fn record(session: &Session, catalog: &Catalog, dependent: Dependent) -> Option<Command> {
+    let is_due = catalog.uses_formats(Formats::USES)
+        && !dependent.is_temporary()
+        && catalog.uses(dependent).is_none()
+        && !catalog.texts(dependent).is_empty();
+    let Binding { uses, is_complete } =
+        is_due.then(|| Box::pin(bind(session, catalog, dependent)))?.await;
+    let stamp = is_complete.then(|| catalog.stamp(dependent, &uses))?;
+    Some(match catalog.view_of(dependent) {
+        // A new view has no id before its command is applied.
+        Some(view) => view.altered(ViewChange::Bind(uses, stamp)),
+        None => Command::Uses(UsesCommand::Bind(dependent, uses, stamp)),
+    })
+}
+
+/// Submits that command for a definition that the session has just stored.
+pub async fn submit_record(session: &Session, dependent: Dependent) -> Result<()> {
+    session.submit_all(Vec::from_iter(record(session, &session.catalog(), dependent).await)).await
+}
+
+/// Writes out the implicit casts in the stored calls of a function's overloads, so that one more
+/// takes over none of them, here or where a dump is restored. The dialect `cnosdb` chooses each time.
+pub async fn keep_overloads(session: &Session, database: &Database, name: &str) -> Result<()> {
+    let (catalog, named) =
+        (session.catalog(), database.routines.iter().filter(|it| it.name == name));
+    let overloads: Vec<_> = named.map(|one| Used::Function(database.id, one.number)).collect();
+    if overloads.is_empty() || !catalog.uses_formats(Formats::USES) {
+        return Ok(());
+    }
+    for dependent in uses::dependents(&catalog, database.tenant, &overloads) {
+        let mut calls = HashMap::new();
+        for text in catalog.texts(dependent) {
+            if unmarked(&text.text).0 == Dialect::Postgresql
+                && let Ok((_, report)) = analyze(session, &catalog, dependent, &text).await
+            {
+                let own = report.calls.into_iter().filter(|(routine, _)| routine.name == name);
+                calls.insert(text.text, own.map(|(_, call)| call).collect::<Vec<_>>());
+            }
+        }
+        let rewrite = uses::rewrite(&catalog, dependent, &|one| match calls.get(&one.text) {
+            Some(calls) => {
+                names::edited(&one.form, &one.text, &|query| cast_arguments(query, calls))
+            }
+            None => Ok(one.text.clone()),
+        })?;
+        session.submit_all(Vec::from_iter(rewrite)).await?;
+    }
+    Ok(())
+}
+
+async fn analyze(
+    session: &Session,
+    catalog: &Catalog,
+    dependent: Dependent,
+    text: &StoredText,
+) -> Result<(Box<ast::Query>, Report)> {
+    let query = match catalog.view_of(dependent) {
+        Some(view) => query_of(catalog, view)?,
+        None => Box::new(names::query_of(&text.form, &text.text)?),
+    };
+    let statement = Statement::Statement(Box::new(ast::Statement::Query(query.clone())));
+    let state = Box::new(session.state()?);
+    let mut relations = Relations::new(session, state.catalog_list().as_ref());
+    relations.report = Some(Mutex::default());
+    leave_connection_thread().await;
+    relations.analyze(&state, &statement, unmarked(&text.text).0, Parameters::Values(&[])).await?;
+    Ok((query, relations.report.unwrap_or_default().into_inner()))
 }

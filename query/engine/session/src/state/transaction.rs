@@ -203,7 +203,7 @@ impl Session {
     }
 
     /// Returns what the transaction has written to ordinary tables, and read of them.
-    pub(crate) fn row_changes(&self) -> Option<Arc<Changes>> {
+    pub fn row_changes(&self) -> Option<Arc<Changes>> {
         self.transaction.lock().rows.clone()
     }
 

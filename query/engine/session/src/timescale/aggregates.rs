@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use catalog::uses::{in_order, read_by};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
@@ -81,26 +82,20 @@ pub fn warn_of_stopped_retention(session: &Session, view: &Arc<View>) {
 /// Returns whether a view reads a table, by itself or through other views. Of a materialized one only the history counts.
 fn reads(session: &Session, view: &View, table: &TableSchema) -> bool {
     let catalog = session.catalog();
-    let (mut waiting, mut seen) = (tables_of(&definition(&catalog, view)), Vec::new());
-    while let Some(name) = waiting.pop() {
-        let inner = session.view_named(&name).filter(|inner| !seen.contains(&inner.id));
-        let history = inner.as_ref().and_then(|inner| catalog.history_of(inner).cloned());
-        if session.relation_named(&name).or(history).is_some_and(|found| found.id == table.id) {
-            return true;
-        }
-        if let Some(inner) = inner.filter(|inner| inner.materialized.is_none()) {
-            seen.push(inner.id);
-            waiting.extend(tables_of(&definition(&catalog, &inner)));
-        }
-    }
-    false
+    let below =
+        |id| match catalog.view_by_id(id).filter(|it| it.materialized.is_some() && id != view.id) {
+            Some(inner) => Vec::from_iter(catalog.history_of(inner).map(|history| history.id)),
+            None => read_by(&catalog, id),
+        };
+    in_order(vec![view.id], &below).contains(&table.id)
 }
 
 /// Creates the history of a materialized view, if its windows can be stored and it has none.
 pub(super) async fn create_history(session: &Arc<Session>, view: &Arc<View>) -> Result<()> {
-    let names = tables_of(&definition(&session.catalog(), view));
-    let mut tables = names.iter().filter_map(|name| session.relation_named(name));
-    match tables.find_map(|table| Aggregate::of(session, view, &table)) {
+    let catalog = session.catalog();
+    let of = |id| Aggregate::of(session, view, catalog.table_by_id(id)?);
+    let found = read_by(&catalog, view.id).into_iter().find_map(of);
+    match found {
         Some(aggregate) => aggregate.history(session).await.map(drop),
         None => Ok(()),
     }

@@ -2,22 +2,14 @@
 
 use backup::{Backup, Choice, Job, List, NewTable, Recovery, Restore, Scope, Store, Target};
 use catalog::descriptions::time_text;
-use datafusion::sql::sqlparser::ast;
+use catalog::uses::names::{in_database, renamed};
 use execution::storage_error::storage_error;
-use meta::{Formats, View};
-use model::ordinary::{ColumnDefault, Relation};
+use meta::Formats;
 use model::sqlstate;
 use runtime::access::Need;
 use session::Session;
-use session::planning::views;
 use session::state::notice::Notice;
-use sql::ast::quoted;
-use sql::dialect_marks;
-use sql::object_names::{Name, each_name};
-use sql::relations::each_source;
 use sql::statement::backups::{BackupStatement, RestoreTarget, Restored, Schedules};
-use sql::visit::SyntaxNode;
-use sql::written::written;
 use values::error::{Error, Result};
 use values::time_zone::parse_zoned_timestamp;
 
@@ -125,12 +117,15 @@ impl Source<'_> {
         let backup = self.find(&format!("database \"{old}\""), Some(old), &holds).await?;
         let database = backup.database(&tenant, old).ok_or_else(lost)?;
         let mut excerpt = backup.database_as(database, new);
-        for view in excerpt.views.iter_mut().filter(|view| !view.external && old != new) {
-            read_copy(view, (old, new))?;
+        // The copy uses its own objects wherever the original did.
+        let (rename, mut failure) = (|_, path: &[String]| in_database(path, old, new), None);
+        if old != new {
+            excerpt.each_text(&mut |_, form, text| match renamed(&form, text, &rename) {
+                Ok(own) => *text = own,
+                Err(error) => failure = Some(error),
+            });
         }
-        for table in excerpt.tables.iter_mut().filter(|_| old != new) {
-            call_copy(table, (old, new))?;
-        }
+        failure.map_or(Ok(()), Err)?;
         let into = Some(self.session.identity().tenant);
         let staged = Restore::stage(&self.job, &backup, excerpt, into).await;
         Ok((backup, staged.map_err(|error| with_remedy(backup_error(error)))?))
@@ -276,63 +271,4 @@ fn with_remedy(error: Error) -> Error {
         }
         _ => error,
     }
-}
-
-/// Makes a view read the restored database wherever it read the original.
-fn read_copy(view: &mut View, (old, new): (&str, &str)) -> Result<()> {
-    let mut query = views::parsed(view, &view.definition)?;
-    let renamed = |database: &str| {
-        let policy =
-            database.strip_prefix(old).filter(|rest| rest.is_empty() || rest.starts_with('/'));
-        policy.map(|policy| format!("{new}{policy}"))
-    };
-    each_source(query.as_mut(), |found, factor| {
-        if let ([database, table], ast::TableFactor::Table { name, .. }) = (found, factor)
-            && let Some(database) = renamed(database)
-        {
-            *name = ast::ObjectName::from(vec![quoted(&database), quoted(table)]);
-        }
-        Ok(())
-    })?;
-    rename_schema(&mut query, (old, new))?;
-    for note in &mut view.renamed {
-        note.database = renamed(&note.database).unwrap_or_else(|| note.database.clone());
-    }
-    view.definition =
-        dialect_marks::marked(&written(&query)?, dialect_marks::unmarked(&view.definition).0);
-    Ok(())
-}
-
-/// Lets the defaults of a restored table call the functions of the copy.
-fn call_copy(table: &mut model::TableSchema, names: (&str, &str)) -> Result<()> {
-    let definition = table.relation.as_deref_mut().and_then(Relation::definition_mut);
-    for column in definition.into_iter().flat_map(|table| &mut table.columns) {
-        if let Some(ColumnDefault::Expression(text)) = &mut column.default {
-            let mut default = dialect_marks::read_marked(text)?;
-            rename_schema(&mut default, names)?;
-            *text = dialect_marks::written_marked(&default)?;
-        }
-    }
-    Ok(())
-}
-
-fn rename_schema(node: &mut impl SyntaxNode, (old, new): (&str, &str)) -> Result<()> {
-    let [old_prefix, new_prefix] =
-        [old, new].map(|name| catalog::pg_catalog::names::quoted(name) + ".");
-    each_name(node, &|name| {
-        match name {
-            Name::Function(name) | Name::Type(name) => {
-                if let [database, own] = sql::ast::parts(name)?.as_slice()
-                    && database == old
-                {
-                    *name = vec![quoted(new), quoted(own)].into();
-                }
-            }
-            Name::Relation(text) if text.starts_with(&old_prefix) => {
-                text.replace_range(..old_prefix.len(), &new_prefix)
-            }
-            Name::Relation(_) => {}
-        }
-        Ok(())
-    })
 }

@@ -2,6 +2,8 @@
 
 pub(crate) mod ttl;
 
+use std::sync::Arc;
+
 use meta::{
     Catalog, Command, DatabaseChange, DatabaseOptions, Downsample, Formats, Precision, Retention,
 };
@@ -12,6 +14,7 @@ use values::error::{Error, Result};
 
 use crate::backups::log::wait_for_archives;
 use crate::cold;
+use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::not_dropped;
 use crate::ddl::restore;
 use crate::ddl::skip;
@@ -33,7 +36,10 @@ const THIN_BUCKETS_MANY: i64 = 4 * THIN_BUCKETS;
 /// `COLD_AFTER` makes buckets no shorter than this, because cold ones stay for years.
 const COLD_BUCKET_NS_MIN: i64 = 7 * DAY_NS;
 
-pub(super) async fn define_database(session: &Session, definition: &Definition) -> Result<Output> {
+pub(super) async fn define_database(
+    session: &Arc<Session>,
+    definition: &Definition,
+) -> Result<Output> {
     let catalog = session.catalog();
     let tenant = session.identity().tenant;
     match definition {
@@ -94,7 +100,7 @@ pub(super) async fn define_database(session: &Session, definition: &Definition) 
 }
 
 async fn drop_database(
-    session: &Session,
+    session: &Arc<Session>,
     database: model::DatabaseId,
     spelling: DropSpelling,
     after_ns: Option<i64>,
@@ -104,12 +110,12 @@ async fn drop_database(
         return submit(session, Command::HideDatabase { database, drop_at }, "DROP DATABASE").await;
     }
     wait_for_archives(session, |one| one.id == database).await;
-    let mut commands = match spelling {
-        DropSpelling::Cascade => super::dependents::of_database(session, database)?,
-        _ => Vec::new(),
-    };
-    commands.push(Command::DropDatabase { database });
-    session.submit_all(commands).await.map(|()| Output::Done("DROP DATABASE"))
+    let is_strict =
+        spelling == DropSpelling::Cascade && session.dialect() == model::Dialect::Postgresql;
+    let mode = if is_strict { DropMode::Cascade } else { DropMode::Warn };
+    drop_objects(session, vec![Command::DropDatabase { database }], mode)
+        .await
+        .map(|()| Output::Done("DROP DATABASE"))
 }
 
 async fn alter_database(

@@ -1,203 +1,270 @@
-//! The views and defaults that a DROP would break. In the dialect `postgresql` they prevent it, or go
-//! too after CASCADE. The dialect `cnosdb` leaves them, because programs swap tables under views.
+//! What a DROP does to the definitions that use its objects: it is refused, it drops them too after
+//! CASCADE, or it warns. The dialect `cnosdb` mostly warns, because programs swap tables under views.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meta::{Catalog, Command, View};
-use model::sqlstate::{DEPENDENT_OBJECTS_STILL_EXIST, INSUFFICIENT_PRIVILEGE};
-use model::{DatabaseId, Dialect, TableSchema};
+use catalog::uses;
+use futures::future::BoxFuture;
+use meta::{Catalog, Command, Dependent, Formats, Part, Used, UsesCommand};
+use model::routine::TRIGGER;
+use model::{DatabaseId, Dialect, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
-use session::planning::uses::Used;
-use session::planning::views::columns_read;
+use session::planning::uses::bind;
 use session::state::notice::Notice;
-use sql::statement::ordinary::{ColumnAction, Ddl, TableAction};
-use sql::view_sources::later_columns::is_hidden;
-use sql::view_sources::{mentions, reading};
-use values::error::{Error, Result};
+use session::write::ordinary::atomically;
+use sql::statement::ordinary::{ColumnAction, Ddl, ObjectKind, TableAction};
+use sql::statement::routines::TriggerAction;
+use sql::view_sources::prefers_names;
+use table_definitions::define::has_dependents;
+use values::error::Result;
 
 use crate::ddl::ordinary::apply_ddl;
 use crate::ddl::restore::is_restoring;
 
-/// Returns drops of tables and views, after those of all views that read them.
-pub(crate) fn with_readers(
-    session: &Session,
-    mut drops: Vec<Command>,
-    cascade: bool,
-) -> Result<Vec<Command>> {
-    if session.dialect() != Dialect::Postgresql {
-        return Ok(drops);
-    }
-    let (catalog, mut waiting) = (session.catalog(), drops.clone());
-    while let Some(command) = waiting.pop() {
-        let dropped = match command {
-            Command::DropView { view } => {
-                catalog.view_by_id(view).map(|one| ("view", one.database, &one.name))
-            }
-            Command::DropTable { table } => {
-                catalog.table_by_id(table).map(|one| ("table", one.database, &one.name))
-            }
+/// What a statement asks for the dependents of its objects.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum DropMode {
+    Restrict,
+    Cascade,
+    /// They stay, as after DROP DATABASE.
+    Warn,
+}
+
+impl DropMode {
+    /// Returns that of a statement, if it drops anything.
+    pub(crate) fn of_statement(ddl: &Ddl) -> Option<Self> {
+        use TableAction::{DropColumn, DropConstraint};
+        match ddl {
+            Ddl::Drop { cascade, .. }
+            | Ddl::AlterTable {
+                action: DropColumn { cascade, .. } | DropConstraint { cascade, .. },
+                ..
+            } => Some(Self::of(*cascade)),
             _ => None,
-        };
-        let Some((kind, database, name)) = dropped else { continue };
-        for view in readers(&catalog, database, name) {
-            if !drops.contains(&Command::DropView { view: view.id }) {
-                let command = drop_dependent(session, &view, &format!("{kind} {name}"), cascade)?;
-                drops.insert(0, command.clone());
-                waiting.push(command);
-            }
         }
     }
-    Ok(drops)
+
+    pub(crate) fn of(cascade: bool) -> Self {
+        if cascade { Self::Cascade } else { Self::Restrict }
+    }
 }
 
-/// Returns the drops of the views and published tables that need a column, which `change` removes.
-pub(super) async fn of_column(
-    session: &Session,
-    (table, column): (&TableSchema, &str),
-    change: Vec<Command>,
-    cascade: bool,
-) -> Result<Vec<Command>> {
-    let (mut drops, dropped) = (Vec::new(), format!("column {column} of table {}", table.name));
-    for (name, command) in feeds::publications::using_column(session, table.id, column) {
-        let dependent = format!("publication of table {} in publication {name}", table.name);
-        cascade_to(session, &dependent, &dropped, cascade)?;
-        drops.push(command);
-    }
-    if session.dialect() != Dialect::Postgresql {
-        return Ok(drops);
-    }
-    for view in readers(&session.catalog(), table.database, &table.name) {
-        if is_later(&view, table, column) {
-            continue;
-        }
-        let is_needed = match Box::pin(columns_read(session, &view)).await {
-            // Without the column, a name of the view may come to mean another.
-            Ok(before) => {
-                let _preview = session.preview(change.clone())?;
-                Box::pin(columns_read(session, &view)).await.ok() != Some(before)
-            }
-            // Any other error means that the view is broken already.
-            Err(error) => error.sqlstate == INSUFFICIENT_PRIVILEGE && mentions(&view, column),
-        };
-        if is_needed {
-            drops.push(drop_dependent(session, &view, &dropped, cascade)?);
-        }
-    }
-    with_readers(session, drops, cascade)
+/// What goes before the objects of a DROP.
+#[derive(Default)]
+pub(crate) struct Cascade {
+    /// The drops of parts of tables.
+    statements: Vec<Ddl>,
+    commands: Vec<Command>,
+    notices: Vec<Notice>,
 }
 
-/// Returns the drops of the views that use a function, an enum or a sequence.
-pub(crate) async fn of_object(
-    session: &Session,
-    used: Used<'_>,
-    cascade: bool,
-) -> Result<Vec<Command>> {
-    let mut drops = Vec::new();
-    if session.dialect() == Dialect::Postgresql {
-        for view in used.views(session).await? {
-            drops.push(drop_dependent(session, &view, &used.to_string(), cascade)?);
-        }
-    }
-    with_readers(session, drops, cascade)
-}
-
-/// Drops the views and the defaults that use an object, in the open transaction.
-pub(crate) async fn drop_dependents(
+/// Submits commands that drop objects, together with their cascade.
+pub(crate) async fn drop_objects(
     session: &Arc<Session>,
-    used: Used<'_>,
-    cascade: bool,
+    drops: Vec<Command>,
+    mode: DropMode,
 ) -> Result<()> {
-    if session.dialect() != Dialect::Postgresql {
-        return Ok(());
-    }
-    session.submit_all(of_object(session, used, cascade).await?).await?;
-    for (name, column) in used.defaults(session).await? {
-        let dependent = format!("default value for column {column} of table {}", name.join("."));
-        cascade_to(session, &dependent, &used.to_string(), cascade)?;
-        let action = TableAction::AlterColumn(column, ColumnAction::Default(None));
-        apply_ddl(session, &Ddl::AlterTable { name, action }).await?;
-    }
-    Ok(())
+    let mut cascade = Cascade::of(session, &drops, mode).await?;
+    cascade.commands.extend(drops);
+    let Some(first) = cascade.statements.first() else { return cascade.apply(session).await };
+    let database = session.schema(&session.locate(first.first_name())?.0)?.id;
+    atomically(session, database, || cascade.apply(session)).await
 }
 
-/// Drops the views and the defaults that name a sequence which a statement drops.
-///
-/// # Errors
-/// 2BP01 without CASCADE; 0A000 if the statement renames such a sequence.
-pub(super) async fn of_sequences(session: &Arc<Session>, ddl: &Ddl) -> Result<()> {
-    let names = match ddl {
-        // `pg_dump --clean` does not know of these uses, so it may drop the sequence first.
-        _ if session.dialect() != Dialect::Postgresql || is_restoring(session) => return Ok(()),
-        Ddl::Drop { names, .. } => names.as_slice(),
-        Ddl::RenameSequence { name, .. }
-        | Ddl::AlterTable { name, action: TableAction::Rename(_) } => std::slice::from_ref(name),
-        _ => return Ok(()),
-    };
-    for name in names {
-        let found = session.relation_named(name).filter(|one| one.sequence().is_some());
-        let Some(sequence) = found else { continue };
-        session.check(Need::Define(Object::table(sequence.database, sequence.id)))?;
-        let used = Used::Sequence(sequence.database, &sequence.name);
-        if let Ddl::Drop { cascade, .. } = ddl {
-            drop_dependents(session, used, *cascade).await?;
-        } else if !(used.views(session).await?.is_empty()
-            && used.defaults(session).await?.is_empty())
+impl Cascade {
+    /// Finds what depends on the objects that some commands remove, and what depends on that.
+    pub(crate) async fn of(session: &Session, drops: &[Command], mode: DropMode) -> Result<Self> {
+        let (catalog, mut cascade) = (session.catalog(), Self::default());
+        let mut dropped: Vec<_> = drops.iter().flat_map(|one| catalog.dropped_by(one)).collect();
+        cascade.add_publications(session, &dropped, mode)?;
+        let (mut known, mut seen, mut done_count) = (BTreeSet::new(), BTreeSet::new(), 0);
+        let mut left = Vec::new();
+        while done_count < dropped.len() {
+            let (objects, is_direct) = (dropped[done_count..].to_vec(), done_count == 0);
+            done_count = dropped.len();
+            for dependent in uses::dependents(&catalog, session.identity().tenant, &objects) {
+                known.insert(dependent);
+                let uses = match catalog.uses(dependent) {
+                    Some(record) => Arc::clone(record),
+                    None => Arc::new(Box::pin(bind(session, &catalog, dependent)).await.uses),
+                };
+                for (part, object) in uses.objects.iter().filter(|it| objects.contains(&it.1)) {
+                    let link = Link { dependent, part: part.clone(), object: *object };
+                    if !link.holds(session, mode, is_direct) {
+                        left.push(link);
+                    } else if !link.goes_with(&catalog, &dropped)
+                        && seen.insert((dependent, part.clone()))
+                    {
+                        let (part, object) = link.names(&catalog);
+                        cascade.announce(&part, &object, mode)?;
+                        dropped.extend(cascade.add(session, link)?);
+                    }
+                }
+            }
+        }
+        for link in left.iter().filter(|link| !link.goes_with(&catalog, &dropped)) {
+            let (part, object) = link.names(&catalog);
+            let text = format!("{part} depends on {object}, and fails until that exists again");
+            cascade.notices.push(Notice::warning(sqlstate::WARNING, text));
+        }
+        dropped.retain(|one| {
+            catalog.database_of(*one).is_some_and(|it| it.id != DatabaseId::TEMPORARY)
+        });
+        if session.dialect() == Dialect::Postgresql
+            && catalog.uses_formats(Formats::USES)
+            && !dropped.is_empty()
         {
-            let what = format!("renaming {used}, which a view or a computed default names,");
-            return Err(Error::unsupported(what).hint("drop that first, and create it afterwards"));
+            cascade.commands.push(Command::Uses(UsesCommand::Expect(dropped, known)));
+        }
+        Ok(cascade)
+    }
+
+    /// Drops it all. Parts of tables need an open transaction.
+    pub(crate) fn apply<'a>(&'a self, session: &'a Arc<Session>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let (views, others) = self.commands.iter().cloned().partition(|one| {
+                !self.statements.is_empty() && matches!(one, Command::DropView { .. })
+            });
+            // Otherwise the drop of a generated column would find these again.
+            session.submit_all(views).await?;
+            for statement in &self.statements {
+                apply_ddl(session, statement).await?;
+            }
+            session.submit_all(others).await?;
+            self.notices.iter().for_each(|notice| session.notice(notice.clone()));
+            Ok(())
+        })
+    }
+
+    fn add_publications(
+        &mut self,
+        session: &Session,
+        dropped: &[Used],
+        mode: DropMode,
+    ) -> Result<()> {
+        let catalog = session.catalog();
+        for object in dropped {
+            let Used::Column(table, column) = *object else { continue };
+            let column = catalog.column_name(table, column).unwrap_or_default();
+            for (name, command) in feeds::publications::using_column(session, table, column) {
+                let [table, column] =
+                    [Used::Rows(table), *object].map(|it| catalog.describe(it).unwrap_or_default());
+                self.announce(
+                    &format!("publication of {table} in publication {name}"),
+                    &column,
+                    mode,
+                )?;
+                self.commands.push(command);
+            }
+        }
+        Ok(())
+    }
+
+    fn announce(&mut self, dependent: &str, dropped: &str, mode: DropMode) -> Result<()> {
+        if mode != DropMode::Cascade {
+            return Err(has_dependents(dropped, dependent));
+        }
+        self.notices.push(Notice::plain(format!("drop cascades to {dependent}")));
+        Ok(())
+    }
+
+    /// Adds the drop of a dependent. Returns the objects that go with it.
+    fn add(&mut self, session: &Session, link: Link) -> Result<Vec<Used>> {
+        let catalog = session.catalog();
+        let command = match (link.dependent, link.part) {
+            (Dependent::Relation(view), Part::Whole) => Command::DropView { view },
+            (Dependent::Functions(database), Part::Function(number)) => {
+                session.check(Need::Define(Object::database(database)))?;
+                let old = catalog.function(database, number).cloned().map(Box::new);
+                Command::DefineRoutine { database, old, new: None }
+            }
+            (dependent, part) => {
+                // A generated column goes last, because it takes its checks and indexes along.
+                let at = if matches!(part, Part::Generated(_)) { self.statements.len() } else { 0 };
+                self.statements.splice(at..at, drop_of_part(&catalog, dependent, part));
+                return Ok(Vec::new());
+            }
+        };
+        let dropped = catalog.dropped_by(&command);
+        self.commands.insert(0, command);
+        Ok(dropped)
+    }
+}
+
+/// One use of a dropped object.
+struct Link {
+    dependent: Dependent,
+    part: Part,
+    object: Used,
+}
+
+impl Link {
+    fn names(&self, catalog: &Catalog) -> (String, String) {
+        let part = catalog.describe_part(self.dependent, &self.part);
+        (part.unwrap_or_default(), catalog.describe(self.object).unwrap_or_default())
+    }
+
+    /// Returns whether the dependent is among the dropped objects itself.
+    fn goes_with(&self, catalog: &Catalog, dropped: &[Used]) -> bool {
+        match (self.dependent, &self.part) {
+            (Dependent::Relation(id), _) if dropped.contains(&Used::Rows(id)) => true,
+            (Dependent::Relation(id), Part::Default(name)) => {
+                let column = catalog.table_by_id(id).and_then(|table| Used::column(table, name));
+                column.is_some_and(|column| dropped.contains(&column))
+            }
+            (Dependent::Functions(of), Part::Function(number)) => {
+                dropped.contains(&Used::Function(of, *number))
+            }
+            _ => false,
         }
     }
-    Ok(())
-}
 
-/// Returns the drops of the views of other databases that read one which is dropped.
-pub(super) fn of_database(session: &Session, database: DatabaseId) -> Result<Vec<Command>> {
-    let catalog = session.catalog();
-    let tables = catalog.relations(database).map(|one| Command::DropTable { table: one.id });
-    let views = catalog.views(database).map(|one| Command::DropView { view: one.id });
-    let own: Vec<_> = tables.chain(views).collect();
-    let own_count = own.len();
-    let mut all = with_readers(session, own, true)?;
-    all.truncate(all.len() - own_count);
-    Ok(all)
-}
-
-/// Returns whether a column was added after a view, and is hidden from it.
-fn is_later(view: &View, table: &TableSchema, column: &str) -> bool {
-    let notes = view.renamed.iter().filter(|note| note.new == table.name);
-    notes.flat_map(|note| &note.columns).any(|(old, new)| new == column && is_hidden(old))
-}
-
-fn readers(catalog: &Catalog, database: DatabaseId, name: &str) -> Vec<Arc<View>> {
-    let Some(database) = catalog.database_by_id(database) else { return Vec::new() };
-    // The test of the text spares parsing most views.
-    let may_read = |view: &&Arc<View>| {
-        !view.external
-            && view
-                .definition
-                .to_lowercase()
-                .contains(&database.name.to_lowercase().replace('"', "\"\""))
-    };
-    let views = catalog.views_of_tenant(database.tenant).filter(may_read);
-    views
-        .filter(|view| !reading(catalog, view, (&database.name, name)).is_empty())
-        .cloned()
-        .collect()
-}
-
-fn drop_dependent(session: &Session, view: &View, dropped: &str, cascade: bool) -> Result<Command> {
-    cascade_to(session, &format!("view {}", view.name), dropped, cascade)?;
-    Ok(Command::DropView { view: view.id })
-}
-
-fn cascade_to(session: &Session, dependent: &str, dropped: &str, cascade: bool) -> Result<()> {
-    if !cascade {
-        let message = format!("cannot drop {dropped} because other objects depend on it");
-        return Err(Error::new(DEPENDENT_OBJECTS_STILL_EXIST, message)
-            .detail(format!("{dependent} depends on {dropped}"))
-            .hint("use DROP … CASCADE to drop the dependent objects too"));
+    /// Returns whether the dependent prevents the drop or goes with it. Otherwise it stays, broken.
+    fn holds(&self, session: &Session, mode: DropMode, is_direct: bool) -> bool {
+        let catalog = session.catalog();
+        let table = self.object.relation().and_then(|id| catalog.table_by_id(id));
+        let is_sequence = table.is_some_and(|table| table.sequence().is_some());
+        let by_name = catalog.view_of(self.dependent).filter(|view| prefers_names(view));
+        let is_strict = session.dialect() == Dialect::Postgresql;
+        match (self.object, table) {
+            _ if mode == DropMode::Warn || matches!(self.dependent, Dependent::Schedule(_)) => {
+                false
+            }
+            // A view that waits for a table under the old name does not hold the renamed one.
+            (Used::Rows(_), Some(table)) if table.definition().is_some() => {
+                let mut notes = by_name.iter().flat_map(|view| &view.renamed);
+                !notes.any(|note| note.new == table.name && note.old != note.new)
+            }
+            (Used::Rows(_), _) => {
+                is_strict || !is_direct || (is_sequence && mode == DropMode::Cascade)
+            }
+            (Used::Function(of, number), _)
+                if catalog.function(of, number).is_some_and(|one| one.returns == TRIGGER) =>
+            {
+                true
+            }
+            (Used::Key(_) | Used::Relation(_), _) if by_name.is_some() && !is_sequence => false,
+            // Dumps of earlier versions do not know of these uses, so `--clean` drops in any order.
+            _ => is_strict && !is_restoring(session),
+        }
     }
-    session.notice(Notice::plain(format!("drop cascades to {dependent}")));
-    Ok(())
+}
+
+fn drop_of_part(catalog: &Catalog, dependent: Dependent, part: Part) -> Option<Ddl> {
+    let Dependent::Relation(table) = dependent else { return None };
+    let (database, if_exists, cascade) = (catalog.home_of(dependent)?.name.clone(), false, true);
+    let action = match part {
+        Part::Default(column) => TableAction::AlterColumn(column, ColumnAction::Default(None)),
+        Part::Generated(name) => TableAction::DropColumn { name, if_exists, cascade },
+        Part::Check(name) => TableAction::DropConstraint { name, if_exists, cascade },
+        Part::Trigger(name) => TableAction::Trigger(TriggerAction::Drop { name, if_exists }),
+        Part::Index(name) => {
+            let names = vec![vec![database, name]];
+            return Some(Ddl::Drop { kind: ObjectKind::Index, names, if_exists, cascade });
+        }
+        Part::Whole | Part::Function(_) => return None,
+    };
+    Some(Ddl::AlterTable { name: vec![database, catalog.table_by_id(table)?.name.clone()], action })
 }

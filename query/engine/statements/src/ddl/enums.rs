@@ -1,56 +1,53 @@
 //! CREATE TYPE, ALTER TYPE and DROP TYPE, and the statements that create the types of a database again.
 
-use std::ops::ControlFlow;
+use std::sync::Arc;
 
-use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast::{self, Expr};
-use meta::{Command, Database, Formats};
-use sql::statement::Statement;
+use futures::future::BoxFuture;
+use meta::{Command, Database, Formats, Used};
 use sql::statement::definition::EnumAction;
-use sql::statement::routines::read_type;
-use sql::visit::SyntaxNode;
-use sql::written::read_expression;
+use table_definitions::define::has_dependents;
 use values::error::{Error, Result};
 use values::quoting::{self, dotted};
 
+use crate::ddl::dependents::{DropMode, drop_objects};
+use crate::ddl::names::Followers;
 use crate::ddl::ordinary::has_ordinary_tables;
-use crate::ddl::{dependents, skip};
+use crate::ddl::skip;
 use crate::nodes::require_formats;
 use crate::output::Output;
+use catalog::deferred::catalog_conflict;
 use catalog::pg_catalog::exported::exported;
 use catalog::pg_catalog::types;
 use runtime::access::{Need, Object};
 use session::Session;
-use session::planning::uses::Used;
+use session::write::ordinary::atomically;
 
 pub(super) async fn define(
-    session: &Session,
+    session: &Arc<Session>,
     names: &[Vec<String>],
     action: &EnumAction,
 ) -> Result<Output> {
     let mut commands = Vec::new();
     for name in names {
         let command = command(session, name, action)?;
-        if let (
-            Some(Command::DefineEnum { database, name, .. }),
-            EnumAction::Drop { cascade, .. },
-        ) = (&command, action)
-        {
-            let mut drops =
-                dependents::of_object(session, Used::Enum(*database, name), *cascade).await?;
-            drops.retain(|drop| !commands.contains(drop));
-            commands.append(&mut drops);
-        }
         commands.extend(command.filter(|command| !commands.contains(command)));
     }
     if !has_ordinary_tables(session).await? {
         let what = "a type while some nodes run an older version";
         return Err(Error::unsupported(what).hint("upgrade all nodes"));
     }
-    if matches!(action, EnumAction::Rename(_)) {
-        require_formats(session, Formats::HYPERTABLES, "the renaming of a type").await?;
+    match (action, commands.first()) {
+        (EnumAction::Drop { cascade, .. }, _) => {
+            drop_objects(session, commands, DropMode::of(*cascade)).await?
+        }
+        (_, Some(Command::RenameEnum(database, from, to))) => {
+            require_formats(session, Formats::HYPERTABLES, "the renaming of a type").await?;
+            let work = || -> BoxFuture<'_, _> { Box::pin(rename(session, *database, from, to)) };
+            atomically(session, *database, work).await?;
+        }
+        _ => session.submit_all(commands).await?,
     }
-    session.submit_all(commands).await.map(|()| Output::Done(action.tag()))
+    Ok(Output::Done(action.tag()))
 }
 
 fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Option<Command>> {
@@ -89,7 +86,9 @@ fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Op
             return skipped("type", name, "does not exist");
         }
         (_, None) => return Err(Error::new("42704", format!("type \"{name}\" does not exist"))),
-        (EnumAction::Rename(to), _) => return rename(session, &database, name, to).map(Some),
+        (EnumAction::Rename(to), _) => {
+            return Ok(Some(Command::RenameEnum(database.id, name.to_owned(), to.clone())));
+        }
         (EnumAction::Owner, _) => return Ok(None),
         (EnumAction::Drop { .. }, _) => check_unused(session, &database, name).map(|()| None)?,
         (EnumAction::Add { label, if_not_exists: true, .. }, Some(old)) if old.contains(label) => {
@@ -110,70 +109,21 @@ fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Op
     Ok(Some(Command::DefineEnum { database: database.id, name: name.to_owned(), old, new }))
 }
 
-/// Views, signatures and expressions are stored as text, so one that names the type would break.
-fn rename(session: &Session, database: &Database, from: &str, to: &str) -> Result<Command> {
+async fn rename(session: &Session, id: model::DatabaseId, from: &str, to: &str) -> Result<()> {
     let catalog = session.catalog();
+    let database =
+        catalog.database_by_id(id).ok_or_else(|| catalog_conflict("its database was dropped"))?;
     if types::find(exported()?, to).is_some()
         || database.enums.iter().any(|one| one.name == to)
         || catalog.relation(database.id, to).is_some()
     {
         return Err(Error::new("42710", format!("type \"{to}\" already exists")));
     }
-    let tables =
-        catalog.relations(database.id).chain(catalog.relations(model::DatabaseId::TEMPORARY));
-    let tables = tables.filter_map(|table| {
-        let mut defined = table.definition()?.clone();
-        defined.rename_enum(from, to);
-        let is_named = defined
-            .expressions()
-            .flat_map(|text| read_expression(text))
-            .any(|tree| casts_to(&tree, from));
-        is_named.then_some(&table.name)
-    });
-    let views = catalog.views_of_tenant(database.tenant);
-    let views = views.filter(|view| query_casts_to(&view.definition, from)).map(|view| &view.name);
-    let functions = database.routines.iter().filter_map(|one| {
-        let mut types = one.arguments.iter().map(|it| &it.type_name).chain([&one.returns]);
-        types
-            .any(|name| read_type(name).is_ok_and(|read| is_type(&read, from)))
-            .then_some(&one.name)
-    });
-    if let Some(other) = tables.chain(views).chain(functions).next() {
-        let message = format!("cannot rename type {from} because {other} depends on its name");
-        return Err(Error::new("2BP01", message)
-            .hint("drop the view, function, check or index, and create it afterwards"));
-    }
-    Ok(Command::RenameEnum(database.id, from.to_owned(), to.to_owned()))
-}
-
-fn query_casts_to(query: &str, name: &str) -> bool {
-    let Ok(Some(Statement::Query(query))) = sql::parser::parse_one(query) else { return false };
-    matches!(&*query, DfStatement::Statement(tree) if casts_to(tree, name))
-}
-
-fn casts_to(tree: &impl SyntaxNode, name: &str) -> bool {
-    let walked = sql::visit::visit_expressions(tree, |part| match part {
-        Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. })
-            if is_type(data_type, name) =>
-        {
-            ControlFlow::Break(())
-        }
-        _ => ControlFlow::Continue(()),
-    });
-    walked.is_break()
-}
-
-/// Returns whether a type, or that of its elements, has a name in any database.
-fn is_type(written: &ast::DataType, name: &str) -> bool {
-    match written {
-        ast::DataType::Array(element) => {
-            sql::ast::element_type(element).is_some_and(|element| is_type(element, name))
-        }
-        ast::DataType::Custom(own, _) => {
-            sql::ast::parts(own).is_ok_and(|parts| parts.last().is_some_and(|last| last == name))
-        }
-        _ => false,
-    }
+    let own =
+        database.enums.iter().find(|one| one.name == from).map(|it| Used::Enum(id, it.number));
+    let followers = Followers::of(session, Vec::from_iter(own)).await?;
+    session.submit_all(vec![Command::RenameEnum(id, from.to_owned(), to.to_owned())]).await?;
+    followers.follow(session, &database.name, Some(to)).await
 }
 
 fn check_unused(session: &Session, database: &Database, name: &str) -> Result<()> {
@@ -185,12 +135,8 @@ fn check_unused(session: &Session, database: &Database, name: &str) -> Result<()
     let temporary = temporary.into_iter().flat_map(|own| catalog.relations(own.id));
     for table in catalog.relations(database.id).chain(temporary) {
         if let Some(column) = table.definition().and_then(|table| table.column_of_enum(name)) {
-            let message = format!("cannot drop type {name} because other objects depend on it");
-            return Err(Error::new("2BP01", message)
-                .detail(format!(
-                    "column {} of table {} depends on type {name}",
-                    column.name, table.name
-                ))
+            let column = format!("column {} of table {}", column.name, table.name);
+            return Err(has_dependents(&format!("type {name}"), &column)
                 .hint("drop the column first, or change its type"));
         }
     }

@@ -19,8 +19,9 @@ use sql::statement::routines::TriggerAction;
 use table_definitions::define::{Plan, Scope, Step, UNRESERVED, plan, undecided};
 use values::error::{Error, Result};
 
+use crate::ddl::dependents::{Cascade, DropMode};
+use crate::ddl::tables;
 use crate::ddl::undecided::{decide, imply_hypertable};
-use crate::ddl::{dependents, tables};
 use crate::output::Output;
 use crate::views;
 use catalog::deferred::catalog_conflict;
@@ -79,7 +80,6 @@ pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result
             {
                 return Ok(());
             }
-            dependents::of_sequences(session, ddl).await?;
             apply_ddl(session, ddl).await?;
             suggest_hypertable(session, ddl);
             Ok(())
@@ -259,23 +259,25 @@ pub(crate) fn apply_ddl_needing<'a>(
         if let Some(bound) = Box::pin(bound_ddl(session, ddl, &planned)).await? {
             planned = plan_ddl(session, &catalog, &bound, need, first)?;
         }
-        if let Ddl::AlterTable { name, action } = ddl
-            && let TableAction::DropColumn { name: column, cascade, .. } = action
-            && let Some(table) = session.relation_named(name)
-        {
-            let drops =
-                dependents::of_column(session, (&table, column), planned.commands(), *cascade)
-                    .await?;
-            session.submit_all(drops).await?;
+        if let Some(mode) = DropMode::of_statement(ddl) {
+            Cascade::of(session, &planned.commands(), mode).await?.apply(session).await?;
+            planned = plan_ddl(session, &session.catalog(), ddl, need, first)?;
         }
+        let changed: Vec<_> = planned.steps.iter().flat_map(|it| &it.new).map(|it| it.id).collect();
         let triggered = truncated_with_triggers(ddl, &planned);
         fire_for_truncate(session, &triggered, true).await?;
         for step in planned.steps {
-            let for_views = step.old.as_deref().zip(step.new.as_ref()).map(|(old, new)| {
-                session.consequences((old.database, &old.name), &SourceChange::between(old, new))
-            });
+            let for_views = step
+                .old
+                .as_deref()
+                .zip(step.new.as_ref())
+                .map(|(old, new)| session.consequences(old.id, &SourceChange::between(old, new)))
+                .transpose()?;
             apply_step(session, step, &planned.restarts).await?;
             for_views.unwrap_or_default().submit(session, Vec::new()).await?;
+        }
+        for id in changed {
+            planning::uses::submit_record(session, meta::Dependent::Relation(id)).await?;
         }
         planned.notices.into_iter().for_each(|text| session.notice(Notice::plain(text)));
         fire_for_truncate(session, &triggered, false).await

@@ -88,7 +88,7 @@ pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Res
     let is_left =
         |(subject, _): &&(_, String)| new.commentable().iter().any(|(own, _)| own == subject);
     commands
-        .extend(comments::commands((old.database, &new.name), old.comments.iter().filter(is_left)));
+        .extend(comments::commands((new.database, &new.name), old.comments.iter().filter(is_left)));
     session.submit_all(commands).await
 }
 

@@ -15,7 +15,7 @@ use table_definitions::define::{like_ordinary, undecided};
 use values::error::{Error, Result};
 
 use crate::ddl::comments;
-use crate::ddl::dependents;
+use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::ordinary::has_ordinary_tables;
 use crate::ddl::ordinary::{apply_ddl, in_transaction};
 use crate::ddl::primary_key;
@@ -31,7 +31,7 @@ use session::Session;
 use session::planning;
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
-use session::view_changes::{self, SourceChange};
+use session::view_changes::SourceChange;
 use session::write::change;
 use session::write::defaults::check_default;
 use session::write::fill::fill;
@@ -152,7 +152,7 @@ pub(super) async fn create_table_like(
 
 /// Drops series tables and external ones.
 pub(super) async fn drop_tables(
-    session: &Session,
+    session: &Arc<Session>,
     names: &[Vec<String>],
     (if_exists, cascade): (bool, bool),
 ) -> Result<Output> {
@@ -195,7 +195,7 @@ pub(super) async fn drop_tables(
     let twice = |at: &usize| !commands[..*at].contains(&commands[*at]);
     let commands: Vec<Command> =
         (0..commands.len()).filter(twice).map(|at| commands[at].clone()).collect();
-    session.submit_all(dependents::with_readers(session, commands, cascade)?).await?;
+    drop_objects(session, commands, DropMode::of(cascade)).await?;
     Ok(Output::Done("DROP TABLE"))
 }
 
@@ -242,7 +242,9 @@ pub(super) async fn alter_table(
             if !first.is_empty() {
                 require_transactions(session, "ALTER TABLE with a default or NOT NULL")?;
             }
-            session.submit_all(views.clone()).await?;
+            for cascade in &views {
+                cascade.apply(session).await?;
+            }
             submit_changes(session, &table, first.clone()).await?;
             fit_rows(session, (&database, &table), &first).await?;
             submit_changes(session, &table, rest.clone()).await.map(|()| Output::Done(ALTER))
@@ -287,7 +289,7 @@ async fn dropped_views(
     session: &Session,
     table: &TableSchema,
     actions: &[AlterTableAction],
-) -> Result<Vec<Command>> {
+) -> Result<Vec<super::dependents::Cascade>> {
     let mut all = Vec::new();
     for action in actions {
         if let AlterTableAction::DropColumn { name, cascade, .. } = action
@@ -295,10 +297,9 @@ async fn dropped_views(
         {
             let change =
                 Command::AlterTable { table: table.id, change: AlterTable::Drop(name.clone()) };
-            let drops =
-                dependents::of_column(session, (table, name), vec![change], *cascade).await?;
-            all.retain(|one| !drops.contains(one));
-            all.extend(drops);
+            all.push(
+                super::dependents::Cascade::of(session, &[change], DropMode::of(*cascade)).await?,
+            );
         }
     }
     Ok(all)
@@ -339,7 +340,7 @@ async fn submit_changes(
     };
     let warnings: Vec<_> = changes.iter().filter_map(loss).collect();
     let for_views: Vec<_> = changes.iter().filter_map(SourceChange::of).collect();
-    let consequences = session.consequences((table.database, &table.name), &for_views);
+    let consequences = session.consequences(table.id, &for_views)?;
     let commands =
         changes.into_iter().map(|change| Command::AlterTable { table: table.id, change });
     consequences.submit(session, commands.collect()).await?;
@@ -446,10 +447,9 @@ pub(crate) fn stored_view(session: &Session, name: &[String]) -> Result<Option<A
 
 async fn rename_view(session: &Session, view: &View, to: &str) -> Result<Output> {
     session.check(Need::Define(Object::database(view.database)))?;
-    let consequences =
-        session.consequences((view.database, &view.name), &[SourceChange::Rename(to)]);
+    let consequences = session.consequences(view.id, &[SourceChange::Rename(to)])?;
     if session.catalog().uses_formats(Formats::VIEW_CHANGES) {
-        let renamed = view_changes::alter(view, ViewChange::Name(to.to_owned()));
+        let renamed = view.altered(ViewChange::Name(to.to_owned()));
         return consequences.submit(session, vec![renamed]).await.map(|()| Output::Done(ALTER));
     }
     let made = Command::CreateView {

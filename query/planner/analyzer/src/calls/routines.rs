@@ -14,7 +14,7 @@ use values::pg_type as pg;
 
 use super::name_and_value;
 use crate::analyzer::{Analyzer, Nested};
-use crate::catalog::Callable;
+use crate::catalog::{Callable, Resolved};
 use crate::errors::refuse;
 use crate::query::{Rows, project};
 use crate::typed::Typed;
@@ -161,9 +161,13 @@ impl Analyzer<'_> {
             _ => fitting.swap_remove(0).1,
         };
         refuse(&[(chosen.routine.returns == TRIGGER, "a call of a trigger function")])?;
-        if !self.routines.contains(&chosen.routine) {
-            self.routines.push(chosen.routine.clone());
-        }
+        let casts = self.implicit_casts(&chosen, &given)?;
+        self.report(&Resolved::Call {
+            routine: &chosen.routine,
+            name,
+            arguments: list,
+            casts: &casts,
+        });
         // Equal calls share one result.
         let mut arguments = vec![lit(if chosen.routine.volatility == Volatility::Volatile {
             self.unique_name("?call")
@@ -181,6 +185,24 @@ impl Analyzer<'_> {
         }
         let call = chosen.function.call(arguments);
         Ok(Some((chosen, call)))
+    }
+
+    /// Returns the type to which each argument is cast, unless it has that type.
+    fn implicit_casts(
+        &mut self,
+        chosen: &Callable,
+        given: &[Given],
+    ) -> Result<Vec<Option<ast::DataType>>> {
+        let mut casts = Vec::new();
+        for (at, (name, value)) in given.iter().enumerate() {
+            let mut inputs = chosen.routine.inputs().enumerate();
+            let input =
+                inputs.find(|(own, it)| name.as_ref().map_or(*own == at, |name| *name == it.name));
+            let to = read_type(input.map_or("text", |(_, input)| &input.type_name))?;
+            let is_exact = self.cast(Typed::null(), &to)?.ty.oid() == value.ty.oid();
+            casts.push((!is_exact).then_some(to));
+        }
+        Ok(casts)
     }
 
     /// Returns how far the arguments are from a function's inputs; `None` if it does not take them.

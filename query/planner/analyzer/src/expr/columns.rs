@@ -10,6 +10,7 @@ use sql::parser::fold;
 use values::error::{Error, Result, nearest};
 
 use crate::analyzer::Analyzer;
+use crate::catalog::Mention;
 use crate::errors::AMBIGUOUS_ALIAS;
 use crate::scope::{Entry, Level, Named, means};
 use crate::typed::Typed;
@@ -146,7 +147,7 @@ impl Analyzer<'_> {
             }
             let hidden = level.scope.entries.iter().flat_map(|entry| &entry.ctid);
             if let Some(named) = called(level.scope.columns.iter().chain(hidden), name)? {
-                return Ok(Some(self.reference(named, up)));
+                return Ok(Some(self.reference(self.mention(named, Mention::Name), up)));
             }
             if let Some(alias) = own_alias().filter(|_| !self.is_postgresql()) {
                 return Ok(Some(alias));
@@ -162,7 +163,7 @@ impl Analyzer<'_> {
             if let Some(named) =
                 called(entries().flat_map(|entry| entry.columns.iter().chain(&entry.ctid)), name)?
             {
-                return Ok(Some(self.reference(named, up)));
+                return Ok(Some(self.reference(self.mention(named, Mention::Name), up)));
             }
         }
         Ok(None)

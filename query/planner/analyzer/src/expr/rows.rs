@@ -14,6 +14,7 @@ use values::pg_type::TEXT;
 
 use super::{balanced, bare, negated_if};
 use crate::analyzer::{Analyzer, Nested};
+use crate::catalog::Mention;
 use crate::errors::Located;
 use crate::scope::Entry;
 use crate::typed::Typed;
@@ -66,6 +67,7 @@ impl Analyzer<'_> {
 
     fn values_of(&self, entry: &Entry, up: usize) -> Vec<(String, Typed)> {
         let columns = entry.columns.iter().filter(|named| !HIDDEN.contains(&named.name.as_str()));
+        let columns = columns.map(|named| self.mention(named, Mention::Wildcard));
         columns.map(|named| (named.name.clone(), self.reference(named, up))).collect()
     }
 

@@ -14,6 +14,7 @@ use values::error::{Error, Result};
 
 use super::Source;
 use crate::analyzer::{Analyzer, Repeats};
+use crate::catalog::Mention;
 use crate::errors::{DUPLICATE_ALIAS, Located};
 use crate::expr::subqueries::subquery;
 use crate::expr::{Choice, balanced};
@@ -335,6 +336,8 @@ impl Analyzer<'_> {
     ) -> Result<(LogicalPlan, Vec<Named>)> {
         let (mut columns, mut computed) = (Vec::new(), Vec::new());
         for [left, right] in pairs {
+            self.mention(&left, Mention::Name);
+            self.mention(&right, Mention::Name);
             let is_common = left.ty.oid() == right.ty.oid() || !self.is_postgresql();
             let value = match kind {
                 JoinType::Full => self.function("coalesce", vec![left.value(), right.value()])?,

@@ -22,6 +22,7 @@ use super::order::{named_item, written_item};
 use super::select::Block;
 use super::{equal_rows, extended, set_returning};
 use crate::analyzer::{Analyzer, UniqueNames};
+use crate::catalog::{Mention, Resolved};
 use crate::errors::{INVALID_RECURSION, Located};
 use crate::expr::bare;
 use crate::scope::{Clause, Scope, means, outer_columns, subquery_of};
@@ -519,8 +520,16 @@ impl Analyzer<'_> {
             let column = grouping.column_for(&key);
             grouping.keys.push((key, column));
         }
+        let written_count = grouping.keys.len();
         block.exprs().into_iter().try_for_each(|expr| grouping.replace(expr))?;
         let Grouping { keys, mut aggregates, .. } = grouping;
+        for (_, column) in &keys[written_count..] {
+            self.report(&Resolved::Column {
+                column,
+                name: &column.name,
+                mention: Mention::Determined,
+            });
+        }
         input = self.with_computed_keys(input, aggregates.iter_mut().map(|(call, _)| call))?;
         let mut aggregates: Vec<Expr> = aggregates.iter().map(under_its_name).collect();
         aggregates.extend(of_subqueries.into_iter().map(|(name, call)| call.alias(name)));

@@ -14,6 +14,7 @@ use super::order::{SortKey, Sorting};
 use super::released_names::Numbered;
 use super::select::Block;
 use crate::analyzer::Analyzer;
+use crate::catalog::Mention;
 use crate::errors::{Located, refuse};
 use crate::typed::Typed;
 
@@ -151,12 +152,14 @@ impl Analyzer<'_> {
         Ok(block)
     }
 
-    fn all_columns(&mut self) -> Result<Vec<(String, Typed)>> {
-        let scope = &self.level()?.scope;
-        if scope.entries.is_empty() {
+    fn all_columns(&self) -> Result<Vec<(String, Typed)>> {
+        let Some(level) = self.context.levels.last().filter(|it| !it.scope.entries.is_empty())
+        else {
             return Err(Error::syntax("SELECT * with no tables specified is not valid"));
-        }
-        Ok(scope.columns.iter().map(|named| (named.name.clone(), named.value())).collect())
+        };
+        let columns =
+            level.scope.columns.iter().map(|named| self.mention(named, Mention::Wildcard));
+        Ok(columns.map(|named| (named.name.clone(), named.value())).collect())
     }
 
     /// Adds an item to a list, or returns the columns that it stands for.

@@ -476,6 +476,10 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
             if take_all(p, &["OWNER", "TO"]) {
                 return owner(p, GrantedOn::Database(name));
             }
+            if take_all(p, &["RENAME", "TO"]) {
+                let tag = if what == "SCHEMA" { "ALTER SCHEMA" } else { "ALTER DATABASE" };
+                return definition(Definition::RenameDatabase { name, to: self::name(p)?, tag });
+            }
             expect(p, "SET")?;
             let option = database_option(p)?;
             definition(Definition::AlterDatabase { name, option })

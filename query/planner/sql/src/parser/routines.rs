@@ -165,7 +165,7 @@ fn argument(p: &mut Parser<'_>) -> Parsed<Argument> {
     Ok(Argument { name, mode, type_name: type_name(&written)?, default })
 }
 
-fn signature(p: &mut Parser<'_>) -> Parsed<Signature> {
+pub(super) fn signature(p: &mut Parser<'_>) -> Parsed<Signature> {
     let name = object_name(p)?;
     let arguments = (p.peek_token_ref().token == Token::LParen)
         .then(|| in_parentheses(p, argument))

@@ -145,6 +145,12 @@ pub enum Definition {
         /// The same for an ordinary table.
         ordinary: Result<Vec<TableAction>>,
     },
+    RenameDatabase {
+        name: String,
+        to: String,
+        tag: &'static str,
+    },
+    SetSchema(SetSchema),
     /// CREATE, ALTER or DROP TYPE.
     Enum {
         names: Vec<Vec<String>>,
@@ -165,6 +171,38 @@ pub enum Definition {
         if_exists: bool,
         cascade: bool,
     },
+}
+
+/// ALTER … SET SCHEMA.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetSchema {
+    pub kind: Moved,
+    pub name: Vec<String>,
+    pub if_exists: bool,
+    pub schema: String,
+}
+
+/// The kind of object that it names; for a function, with the types of its inputs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Moved {
+    Table,
+    View,
+    Sequence,
+    Type,
+    Function(Option<Vec<String>>),
+}
+
+impl SetSchema {
+    /// Returns the command tag.
+    pub fn tag(&self) -> &'static str {
+        match self.kind {
+            Moved::Table => "ALTER TABLE",
+            Moved::View => "ALTER VIEW",
+            Moved::Sequence => "ALTER SEQUENCE",
+            Moved::Type => "ALTER TYPE",
+            Moved::Function(_) => "ALTER FUNCTION",
+        }
+    }
 }
 
 /// What is done with an enum.

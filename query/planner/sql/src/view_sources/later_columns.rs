@@ -47,6 +47,20 @@ pub fn has_inner_wildcard(view: &View) -> bool {
     count > usize::from(is_outer)
 }
 
+/// Returns whether the only `*` of a view just passes columns on, to a list that picks them by name.
+pub fn passes_by_name(query: &mut ast::Query) -> bool {
+    let passes = |select: &ast::Select| has_wildcard(select) && select.distinct.is_none();
+    let is_plain = query.body.as_select().is_some_and(|outer| {
+        passes(outer) || outer.from.iter().any(|from| {
+            matches!(&from.relation, ast::TableFactor::Derived { subquery, alias: Some(alias), .. }
+                if alias.columns.is_empty() && subquery.body.as_select().is_some_and(passes))
+        })
+    });
+    let mut count = 0_usize;
+    each_wildcard(query, &mut |_| count += 1);
+    is_plain && count == 1
+}
+
 /// Puts a query of the other columns in the place of each table whose hidden ones `*` would show.
 pub(super) fn keep_out_of_wildcards(query: &mut ast::Query) {
     each_wildcard(query, &mut |select| {
@@ -85,7 +99,7 @@ fn has_wildcard(select: &ast::Select) -> bool {
 }
 
 /// Calls a function with each SELECT that has a `*`.
-fn each_wildcard(query: &mut ast::Query, call: &mut dyn FnMut(&mut ast::Select)) {
+pub fn each_wildcard(query: &mut ast::Query, call: &mut dyn FnMut(&mut ast::Select)) {
     struct Selects<'a>(&'a mut dyn FnMut(&mut ast::Select));
 
     impl ast::VisitorMut for Selects<'_> {

@@ -320,7 +320,7 @@ fn wrong_kind(name: &str, wanted: ObjectKind) -> Error {
 }
 
 /// Returns the error of a DROP without CASCADE.
-pub(super) fn has_dependents(dropped: &str, dependent: &str) -> Error {
+pub fn has_dependents(dropped: &str, dependent: &str) -> Error {
     Error::new("2BP01", format!("cannot drop {dropped} because other objects depend on it"))
         .detail(format!("{dependent} depends on {dropped}"))
         .hint("use DROP … CASCADE to drop the dependent objects too")

@@ -1,16 +1,14 @@
-//! CREATE TABLE, TRUNCATE, and DROP with what depends on the dropped objects.
+//! CREATE TABLE, TRUNCATE, and DROP with the foreign keys and sequences of the dropped tables.
 
 use std::collections::BTreeSet;
 
-use meta::{Command, View};
+use model::TableId;
 use model::ordinary::{OrdinaryTable, Relation};
-use model::{DatabaseId, TableId};
-use sql::relations::tables_of;
 use sql::statement::ordinary::{NewTable, ObjectKind};
 use values::error::{Error, Result};
 
-use super::draft::{Draft, has_dependents};
-use super::{RowsChange, Step};
+use super::RowsChange;
+use super::draft::Draft;
 
 /// Returns a table without columns, before its first epoch.
 pub(super) fn empty_table() -> OrdinaryTable {
@@ -52,11 +50,6 @@ impl Draft<'_> {
                 found.iter().try_for_each(|(id, name)| self.drop_index(*id, name, cascade))
             }
             ObjectKind::Sequence => {
-                if cascade {
-                    let named = found.iter().flat_map(|(id, _)| self.get(*id));
-                    let named = named.map(|one| (one.database, one.name.clone())).collect();
-                    self.drop_dependent_views(named, cascade)?;
-                }
                 found.iter().try_for_each(|(id, _)| self.drop_sequence(*id, cascade))
             }
         }
@@ -73,44 +66,7 @@ impl Draft<'_> {
                 self.drop_sequence(sequence, cascade)?;
             }
         }
-        let names = tables.into_iter().map(|table| (table.database, table.name));
-        self.drop_dependent_views(names.collect(), cascade)
-    }
-
-    /// Drops the views that read some relations, and those that read these views.
-    fn drop_dependent_views(
-        &mut self,
-        mut dropped: Vec<(DatabaseId, String)>,
-        cascade: bool,
-    ) -> Result<()> {
-        let catalog = self.scope.catalog;
-        let first = dropped.first().and_then(|(database, _)| catalog.database_by_id(*database));
-        let databases = first.into_iter().flat_map(|first| catalog.schemas(first.tenant));
-        let views = databases.flat_map(|one| catalog.views(one.id)).filter(|view| !view.external);
-        let mut views: Vec<_> = views.map(|view| (view, self.relations_read(view))).collect();
-        let mut commands = Vec::new();
-        while let Some(relation) = dropped.pop() {
-            for (view, _) in views.extract_if(.., |(_, read)| read.contains(&relation)) {
-                let dependent = format!("view {}", view.name);
-                if !cascade {
-                    return Err(has_dependents(&format!("table {}", relation.1), &dependent));
-                }
-                self.notice(format!("drop cascades to {dependent}"));
-                commands.push(Command::DropView { view: view.id });
-                dropped.push((view.database, view.name.clone()));
-            }
-        }
-        self.plan.steps.push(Step { commands, ..Step::default() });
         Ok(())
-    }
-
-    fn relations_read(&self, view: &View) -> Vec<(DatabaseId, String)> {
-        // A view that waits for a table under the old name does not hold the renamed one.
-        let definition = match sql::view_sources::prefers_names(view) {
-            true => view.definition.as_str().into(),
-            false => sql::view_sources::definition(self.scope.catalog, view),
-        };
-        tables_of(&definition).iter().flat_map(|name| (self.scope.resolve)(name)).collect()
     }
 
     pub(super) fn truncate(

@@ -1,18 +1,16 @@
 //! Rows that expire because of a statement, by a shorter TTL or by a restore: the warning, and the day of grace.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::descriptions::time_text;
+use catalog::uses::read_through;
 use meta::{Bucket, Catalog, Command, Database, DatabaseChange, Excerpt, Formats, States, View};
 use model::time::DAY_NS;
 use model::time::SECOND_NS;
 use model::time::{Span, exact_span};
 use model::{DatabaseId, TimeRange};
 use session::Session;
-use session::planning::views::query_of;
 use session::state::notice::Notice;
-use sql::relations::each_source;
 use values::error::Result;
 use values::quoting;
 
@@ -190,22 +188,8 @@ fn warn_of_views(session: &Session, catalog: &Catalog, database: &Database, ttl:
     }
 }
 
-/// Returns whether a view reads a series table of its database, directly or through other views there.
+/// Returns whether a view reads a series table of its database, directly or through other views.
 fn reads_series(catalog: &Catalog, database: &Database, view: &Arc<View>) -> bool {
-    let (mut unread, mut seen, mut found) = (vec![view], BTreeSet::new(), false);
-    while let Some(view) = unread.pop() {
-        // An external table has no query.
-        let Ok(mut query) = query_of(catalog, view) else { continue };
-        let walked = each_source(query.as_mut(), |name, _| {
-            if let [.., of, name] = name
-                && *of == database.name
-            {
-                found |= catalog.table(database.id, name).is_some();
-                unread.extend(catalog.view(database.id, name).filter(|view| seen.insert(view.id)));
-            }
-            Ok(())
-        });
-        debug_assert!(walked.is_ok(), "nothing in it fails");
-    }
-    found
+    let is_own = |table: &Arc<meta::Table>| table.is_series() && table.database == database.id;
+    read_through(catalog, view.id).into_iter().filter_map(|id| catalog.table_by_id(id)).any(is_own)
 }

@@ -1,0 +1,242 @@
+//! SET SCHEMA, and other names for databases and enums. The texts that name the object follow it.
+//!
+//! Invariant: they do so in the same transaction, which fails if one would mean something else afterwards.
+
+mod tables;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use catalog::deferred::catalog_conflict;
+use catalog::uses::names::{NameKind, in_database, renamed};
+use catalog::uses::{self, Binding};
+use execution::storage_error::storage_error;
+use futures::future::BoxFuture;
+use meta::{
+    Catalog, Command, Database, DatabaseChange, Dependent, Formats, Used, UsesCommand, ViewChange,
+};
+use model::{DatabaseId, sqlstate};
+use runtime::access::{Need, Object};
+use session::Session;
+use session::planning::uses::{bind, keep_overloads, submit_record};
+use session::write::ordinary::atomically;
+use sql::statement::definition::{Moved, SetSchema};
+use sql::statement::routines::Signature;
+use values::error::{Error, Result};
+
+use crate::ddl::skip;
+use crate::nodes::require_formats;
+use crate::output::Output;
+
+/// Runs ALTER DATABASE or ALTER SCHEMA … RENAME TO.
+pub(super) async fn rename_database(session: &Session, old: &str, new: &str) -> Result<()> {
+    session.check(Need::Govern)?;
+    require_formats(session, Formats::USES, "the renaming of a database").await?;
+    let (catalog, database) = (session.catalog(), session.user_database(old)?);
+    let objects = catalog.objects_in(&database);
+    let known = uses::dependents(&catalog, database.tenant, &objects);
+    let change = DatabaseChange::Name(new.to_owned());
+    let mut commands = vec![
+        Command::AlterDatabase { database: database.id, change },
+        Command::Uses(UsesCommand::Expect(objects, known)),
+    ];
+    // All of them: a view may wait for a table of the database, or call its `promql()`.
+    for dependent in catalog.definitions(database.tenant) {
+        commands.extend(uses::rewrite(&catalog, dependent, &|one| {
+            renamed(&one.form, &one.text, &|_, path| in_database(path, old, new))
+        })?);
+    }
+    session.submit_all(commands).await
+}
+
+/// Runs ALTER … SET SCHEMA.
+pub(super) async fn set_schema(session: &Arc<Session>, statement: &SetSchema) -> Result<Output> {
+    let work = || -> BoxFuture<'_, _> {
+        Box::pin(async move {
+            let object = match find(session, statement) {
+                Err(error) if statement.if_exists && error.names_unknown() => {
+                    let name = statement.name.join(".");
+                    return Ok(skip(session, "relation", &name, "does not exist", statement.tag()));
+                }
+                found => found?,
+            };
+            move_object(session, object, &*session.schema(&statement.schema)?).await?;
+            Ok(Output::Done(statement.tag()))
+        })
+    };
+    require_formats(session, Formats::USES, "SET SCHEMA").await?;
+    let database = session.schema(&session.locate(&statement.name)?.0).map(|one| one.id);
+    atomically(session, database.unwrap_or_default(), work).await
+}
+
+/// The definitions that name some objects, before these get other names.
+pub(super) struct Followers {
+    before: Arc<Catalog>,
+    objects: Vec<Used>,
+    bindings: BTreeMap<Dependent, Binding>,
+}
+
+impl Followers {
+    /// Finds them, in the open transaction. A relation is among its own, because it may have bare names.
+    pub(super) async fn of(session: &Session, objects: Vec<Used>) -> Result<Self> {
+        let (before, mut bindings) = (session.catalog(), BTreeMap::new());
+        let mut all = uses::dependents(&before, session.identity().tenant, &objects);
+        all.extend(objects.iter().filter_map(|one| one.relation()).map(Dependent::Relation));
+        for dependent in all.iter().copied() {
+            bindings.insert(dependent, Box::pin(bind(session, &before, dependent)).await);
+        }
+        if before.uses_formats(Formats::USES) {
+            session
+                .submit_all(vec![Command::Uses(UsesCommand::Expect(objects.clone(), all))])
+                .await?;
+        }
+        Ok(Self { before, objects, bindings })
+    }
+
+    /// Rewrites them once the objects are in `schema`, with a new `name` if one is given.
+    pub(super) async fn follow(
+        self,
+        session: &Session,
+        schema: &str,
+        name: Option<&str>,
+    ) -> Result<()> {
+        let (catalog, mut commands) = (session.catalog(), Vec::new());
+        let tenant = catalog.tenant_by_id(session.identity().tenant);
+        let successor = |old| match (old, tenant) {
+            (Dependent::Relation(id), Some(tenant)) => Dependent::Relation(tenant.successor(id)),
+            _ => old,
+        };
+        for old in self.bindings.keys().copied() {
+            let is_moved =
+                matches!(old, Dependent::Relation(id) if self.objects.contains(&Used::Rows(id)));
+            let rename = |kind: NameKind, path: &[String]| {
+                let (meant, own) = (uses::resolve(&self.before, old, kind, path), path.last()?);
+                if !meant.iter().any(|object| self.objects.contains(object)) {
+                    let home = self.before.database_of(*meant.first()?)?;
+                    return is_moved.then(|| vec![home.name.clone(), own.clone()]);
+                }
+                Some(match (name, path) {
+                    (Some(name), [_]) => vec![name.to_owned()],
+                    _ => vec![schema.to_owned(), name.unwrap_or(own).to_owned()],
+                })
+            };
+            let change = |one: &meta::StoredText| renamed(&one.form, &one.text, &rename);
+            commands.extend(uses::rewrite(&catalog, successor(old), &change)?);
+        }
+        if !commands.iter().all(Command::is_temporary) {
+            require_formats(session, Formats::USES, "the renaming of an object in use").await?;
+        }
+        session.submit_all(commands).await?;
+        let catalog = session.catalog();
+        for (old, before) in &self.bindings {
+            let now = Box::pin(bind(session, &catalog, successor(*old))).await;
+            // The default of an enum's column loses its cast instead.
+            let has_lost = name.is_none() && now.uses.objects.len() < before.uses.objects.len();
+            if has_lost || (before.is_complete && !now.is_complete) {
+                let name = self.before.describe_part(*old, &meta::Part::Whole).unwrap_or_default();
+                let message = format!("{name} cannot follow, because its names would mean others");
+                return Err(Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .hint("drop it first, and create it again afterwards"));
+            }
+            submit_record(session, successor(*old)).await?;
+        }
+        Ok(())
+    }
+}
+
+fn find(session: &Session, SetSchema { kind, name, .. }: &SetSchema) -> Result<Used> {
+    let missing =
+        |code, what| Error::new(code, format!("{what} \"{}\" does not exist", name.join(".")));
+    if let Moved::Function(inputs) = kind {
+        let signature = Signature { name: name.clone(), inputs: inputs.clone() };
+        let (database, function) = routines::define::find(session, &signature)?;
+        return Ok(Used::Function(database.id, function.number));
+    }
+    if *kind == Moved::Type {
+        let found = session.database_of_enum(name).and_then(|database| {
+            let own = database.enums.iter().find(|one| Some(&one.name) == name.last())?;
+            Some(Used::Enum(database.id, own.number))
+        });
+        return found.ok_or_else(|| missing(sqlstate::UNDEFINED_OBJECT, "type"));
+    }
+    match (session.relation_named(name), super::tables::stored_view(session, name)?, kind) {
+        (Some(table), _, Moved::Table) => Ok(Used::Rows(table.id)),
+        (Some(one), _, Moved::Sequence) if one.sequence().is_some() => Ok(Used::Rows(one.id)),
+        (_, Some(view), Moved::Table | Moved::View) => Ok(Used::Rows(view.id)),
+        (None, None, _) => Err(missing(sqlstate::UNDEFINED_TABLE, "relation")),
+        _ => {
+            let message = format!("\"{}\" is a relation of another kind", name.join("."));
+            Err(Error::new(sqlstate::WRONG_OBJECT_TYPE, message).hint("use ALTER TABLE"))
+        }
+    }
+}
+
+async fn move_object(session: &Arc<Session>, object: Used, to: &Database) -> Result<()> {
+    let (catalog, gone) = (session.catalog(), || catalog_conflict("the object was dropped"));
+    let from = catalog.database_of(object).ok_or_else(gone)?;
+    if [from.id, to.id].contains(&DatabaseId::TEMPORARY) {
+        return Err(Error::unsupported("a move into or out of pg_temp").hint("create it there"));
+    }
+    [from.id, to.id]
+        .into_iter()
+        .try_for_each(|id| session.check(Need::Define(Object::database(id))))?;
+    if from.id == to.id {
+        return Ok(());
+    }
+    submit_record(session, Dependent::Functions(from.id)).await?;
+    session.catalog().check_move(object, to).map_err(storage_error)?;
+    let taken = |code| {
+        let name = catalog.describe(object).unwrap_or_default();
+        Err(Error::new(code, format!("{name} already exists in schema \"{}\"", to.name)))
+    };
+    let (objects, commands) = match object {
+        Used::Enum(_, number) => {
+            let own = catalog.enum_type(from.id, number).ok_or_else(gone)?;
+            if to.enums.iter().any(|other| other.name == own.name) {
+                return taken(sqlstate::DUPLICATE_OBJECT);
+            }
+            let labels = Some(own.labels.clone());
+            let define = |database, old, new| Command::DefineEnum {
+                database,
+                name: own.name.clone(),
+                old,
+                new,
+            };
+            (vec![object], vec![define(from.id, labels.clone(), None), define(to.id, None, labels)])
+        }
+        Used::Function(_, number) => {
+            let own = catalog.function(from.id, number).ok_or_else(gone)?;
+            if to
+                .routines
+                .iter()
+                .any(|it| it.name == own.name && it.input_types() == own.input_types())
+            {
+                return taken(routines::DUPLICATE_FUNCTION);
+            }
+            for database in [from.as_ref(), to] {
+                Box::pin(keep_overloads(session, database, &own.name)).await?;
+            }
+            let own = Some(Box::new(own.clone()));
+            let define = |database, old, new| Command::DefineRoutine { database, old, new };
+            (vec![object], vec![define(from.id, own.clone(), None), define(to.id, None, own)])
+        }
+        _ => {
+            let id = object.relation().ok_or_else(gone)?;
+            if session.has_relation(&to.name, catalog.relation_name(id).ok_or_else(gone)?.1) {
+                return taken(sqlstate::DUPLICATE_TABLE);
+            }
+            let Some(view) = catalog.view_by_id(id) else {
+                return Box::pin(tables::move_table(
+                    session,
+                    catalog.table_by_id(id).ok_or_else(gone)?,
+                    to,
+                ))
+                .await;
+            };
+            (Used::whole(id).to_vec(), vec![view.altered(ViewChange::Database(to.id))])
+        }
+    };
+    let followers = Followers::of(session, objects).await?;
+    session.submit_all(commands).await?;
+    followers.follow(session, &to.name, None).await
+}

@@ -1,0 +1,73 @@
+//! Moves a table or a sequence to another database. Each database stores its own rows, so a copy
+//! with a new id replaces it. Invariant: COMMIT fails if others have written what was copied.
+
+use std::sync::Arc;
+
+use catalog::deferred::catalog_conflict;
+use meta::{Command, Database, Used, moved_table};
+use model::TableSchema;
+use ordinary_tables::relocation::relocate;
+use session::Session;
+use session::timescale::chunks::schedule_retention;
+use session::write::ordinary::check_deferred;
+use session::write::rewrite::Rewrite;
+use values::error::{Error, Result};
+
+use super::Followers;
+use crate::ddl::{comments, replacement};
+
+/// Moves it with the sequences that it owns, in the open transaction.
+pub(super) async fn move_table(
+    session: &Arc<Session>,
+    old: &TableSchema,
+    to: &Database,
+) -> Result<()> {
+    let catalog = session.catalog();
+    let is_owned = |one: &&Arc<TableSchema>| {
+        one.sequence().and_then(|it| it.owner).is_some_and(|(owner, _)| owner == old.id)
+    };
+    let mut moved: Vec<_> =
+        catalog.relations(old.database).filter(is_owned).map(|it| it.id).collect();
+    moved.push(old.id);
+    let followers =
+        Followers::of(session, moved.iter().flat_map(|id| Used::whole(*id)).collect()).await?;
+    let mut ids = Vec::new();
+    for id in &moved {
+        ids.push((*id, session.reserve_ids(1).await?));
+    }
+    session.start_holding().await?;
+    // COMMIT would not find the table that these checks are for.
+    Box::pin(check_deferred(session)).await?;
+    if old.is_series() {
+        ids.pop();
+        let new = moved_table(old, to.id, &ids);
+        Box::pin(replacement::replace(session, Rewrite { old, new: &new, using: &[] })).await?;
+        if new.drop_after().is_some() {
+            schedule_retention(session, to.id, None).await?;
+        }
+    }
+    for (id, _) in &ids {
+        let old = session.catalog().table_by_id(*id).cloned();
+        let old = old.ok_or_else(|| catalog_conflict("the table was dropped"))?;
+        replace(session, &old, &moved_table(&old, to.id, &ids)).await?;
+    }
+    followers.follow(session, &to.name, None).await
+}
+
+/// Replaces an ordinary table or a sequence.
+async fn replace(session: &Session, old: &TableSchema, new: &TableSchema) -> Result<()> {
+    let TableSchema { id, database, name, relation, .. } = new.clone();
+    let (relation, changes) = relation
+        .zip(session.row_changes())
+        .ok_or_else(|| Error::internal("a transaction is open"))?;
+    let mut commands = vec![
+        Command::ExpectTable { table: old.id, version: old.version },
+        Command::CreateRelation { id, database, name, relation },
+        Command::CopyGrants { from: old.id, to: id },
+        Command::DropTable { table: old.id },
+    ];
+    commands.extend(comments::commands((database, &new.name), &old.comments));
+    session.submit_all(commands).await?;
+    let runtime = session.database();
+    Box::pin(relocate(runtime.cluster(), runtime.sequences(), changes, old, new)).await
+}
