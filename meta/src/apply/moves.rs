@@ -80,12 +80,7 @@ fn tie_to_name(catalog: &Catalog, database: &Database) -> Option<String> {
         match one.kind {
             Alert | Retention | Rule => None,
             Backup | Iceberg | ScheduleKind::Subscription => is_own.then(|| needed_by(schedule)),
-            // InfluxQL is not parsed here. It names each measurement after its database and a dot.
-            ContinuousQuery => {
-                let prefixes = [format!(" {}.", database.name), format!("{:?}.", database.name)];
-                (is_own || prefixes.iter().any(|prefix| one.text.contains(prefix)))
-                    .then(|| needed_by(schedule))
-            }
+            ContinuousQuery => concerns(schedule, database).then(|| needed_by(schedule)),
             Source => {
                 let json = serde_json::from_str::<Value>(&one.text).ok()?;
                 (is_own && json["is_enabled"] != false)
@@ -97,6 +92,16 @@ fn tie_to_name(catalog: &Catalog, database: &Database) -> Option<String> {
     of_schedule
         .or(job.map(|job| format!("table {} is being copied: wait for SHOW JOBS", job.table)))
         .or_else(|| catalog.relations(database.id).find_map(|table| published(catalog, table)))
+}
+
+/// Returns whether a schedule belongs to a database, or is a continuous query that may name it.
+fn concerns(Schedule { definition: one, .. }: &Schedule, database: &Database) -> bool {
+    // InfluxQL is not parsed here. It names each measurement after its database and a dot.
+    let name = database.name.split('/').next().unwrap_or_default();
+    let prefixes = [format!(" {name}."), format!("{name:?}.")];
+    one.database == Some(database.id)
+        || ((one.kind, one.tenant) == (ScheduleKind::ContinuousQuery, database.tenant)
+            && prefixes.iter().any(|prefix| one.text.contains(prefix)))
 }
 
 fn needed_by(Schedule { definition, .. }: &Schedule) -> String {
@@ -151,7 +156,10 @@ fn tie_to_database(
         });
     }
     let table = catalog.table_by_id(moved?).filter(|table| table.sequence().is_none())?;
-    let mut schedules = catalog.schedules().filter(|one| one.definition.database == Some(from.id));
+    // A backup of a database has its retention policies too.
+    let parent = catalog.parent_database(from).map_or(from, AsRef::as_ref);
+    let mut schedules =
+        catalog.schedules().filter(|one| concerns(one, from) || concerns(one, parent));
     (schedules.find(|one| would_lose(catalog, one, table, to)).map(|one| needed_by(one)))
         .or_else(|| published(catalog, table))
         .or_else(|| table.is_series().then(|| tie_of_times(catalog, table, from, to))?)
