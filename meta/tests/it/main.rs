@@ -17,6 +17,7 @@ mod mirror;
 mod receipts;
 mod schedules;
 mod tokens;
+mod uses;
 
 use meta::{Command, MetaMachine, MetaNode, MetaStore, Reply};
 use model::NodeId;

@@ -47,7 +47,6 @@ DROP FUNCTION IF EXISTS used.seven
 DROP TYPE used.shade
 DROP SEQUENCE used."it's"
 DROP SEQUENCE used.invoices
-ALTER SEQUENCE used.invoices RENAME TO receipts -- refused
 BEGIN; DROP FUNCTION used.seven, used.twice CASCADE; DROP TYPE used.shade CASCADE; ROLLBACK
 INSERT INTO used.bills (id) TABLE above RETURNING *
 CREATE TYPE shade AS ENUM ('blue'); CREATE SEQUENCE invoices; CREATE FUNCTION seven() RETURNS int RETURN 7

@@ -100,6 +100,11 @@ fn search_paths_cursors_drops_and_writes_to_views_have_postgresqls_effect() {
 }
 
 #[test]
+fn what_uses_an_object_follows_its_new_name_or_refuses_it() {
+    run_script("uses.py", &[]);
+}
+
+#[test]
 fn the_expressions_of_tables_keep_their_dialect() {
     run_script("stored_expressions.py", &[]);
 }

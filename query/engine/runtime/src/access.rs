@@ -319,7 +319,7 @@ mod tests {
             Definition::CreateTable { .. } | Definition::CreateTableLike { .. } => "create table",
             Definition::AlterTable { .. } | Definition::Owner { .. } => "alter table",
             Definition::RenameDatabase { tag, .. } => tag,
-            Definition::SetSchema(moved) => moved.tag(),
+            Definition::SetSchema(_) => "set schema",
             Definition::Enum { action, .. } => action.tag(),
             Definition::Comment { .. } => "comment",
             Definition::DropTable { .. } => "drop table",
@@ -328,7 +328,7 @@ mod tests {
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 92;
+    const KINDS: usize = 94;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {
