@@ -51,12 +51,6 @@ impl Restore<'_> {
             );
         }
         let mut items = self.dump.tables[table].clone();
-        for item in items.extract_if(.., |item| options.is_some() && is_generated(item)) {
-            self.warn(
-                &format!("left out of {table}: {item}"),
-                "hypertables have no generated columns",
-            );
-        }
         let kind = options.map_or_else(|| "USING heap".to_owned(), |all| format!("WITH ({all})"));
         let create =
             |items: &[String]| format!("CREATE TABLE {table} ({}) {kind}", items.join(", "));

@@ -229,6 +229,7 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
     let definitions = excerpt.tables.iter().filter_map(|table| table.definition());
     let mut indexes = definitions.flat_map(|table| &table.indexes);
     let needs = [
+        (Formats::TABLE_RULES, excerpt.tables.iter().any(table::has_newer_rules)),
         (Formats::KEY_RULES, indexes.any(|index| index.key_rules.is_some())),
         (Formats::INTEGER_TIMES, excerpt.tables.iter().any(|one| one.has_integer_time())),
         (Formats::OWNERSHIP, excerpt.schedules.iter().any(|one| one.progress.is_paused)),

@@ -36,8 +36,6 @@ const MEMORY_FACTOR: usize = 4;
 /// The most that a reject keeps of its message, and of its error.
 const REJECTED_BYTES_MAX: usize = 256 << 10;
 const REASON_BYTES_MAX: usize = 500;
-/// The class of the errors that a trigger raises.
-const RAISED: &str = "P0";
 
 struct Writer<'a> {
     run: &'a SourceRun,
@@ -167,7 +165,7 @@ impl Writer<'_> {
             sqlstate::PROGRAM_LIMIT_EXCEEDED
             | sqlstate::STATEMENT_TOO_COMPLEX
             | sqlstate::FEATURE_NOT_SUPPORTED => true,
-            code => error.is_of_rows() || code.starts_with(RAISED),
+            _ => error.is_of_rows(),
         }
     }
 

@@ -53,6 +53,10 @@ impl Restore {
             {
                 return Err(Error::NotUpgraded);
             }
+            if has_newer_rules(old) && !job.cluster.enable_formats(meta::Formats::TABLE_RULES).await
+            {
+                return Err(Error::NotUpgraded);
+            }
             let buckets = backup.contents.catalog.buckets.iter();
             let buckets = buckets.filter(|one| {
                 one.database == old.database && one.holds_tables() != old.is_series()
@@ -85,6 +89,14 @@ impl Restore {
             }
         })
     }
+}
+
+/// Returns whether a table needs `Formats::TABLE_RULES`.
+pub(super) fn has_newer_rules(table: &Table) -> bool {
+    let Some(defined) = table.hypertable().map(|table| &table.definition) else {
+        return !table.rules.is_empty();
+    };
+    !defined.triggers.is_empty() || defined.columns.iter().any(|one| one.generated().is_some())
 }
 
 fn create(old: &Table, database: DatabaseId, name: String) -> Command {

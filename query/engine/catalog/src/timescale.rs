@@ -17,7 +17,7 @@ use execution::table::{BoundValues, TskvTable};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{Catalog, Schedule, ScheduleKind};
-use model::hypertable::{Hypertable, INTEGER_NOW};
+use model::hypertable::INTEGER_NOW;
 use model::schema::{TIME_ZONE, time_type};
 use model::time::DAY_NS;
 use model::{ColumnKind, TableSchema};
@@ -84,11 +84,10 @@ pub struct Chunk {
 #[derive(Debug)]
 pub(crate) struct TimescaleSchema(pub(crate) SessionCatalogs);
 
-/// A hypertable that the user may read.
+/// A table that the user may read.
 struct Listed<'a> {
     database: &'a Arc<meta::Database>,
     table: &'a Arc<TableSchema>,
-    hypertable: &'a Hypertable,
 }
 
 type Row = Vec<ScalarValue>;
@@ -114,9 +113,7 @@ pub async fn chunks(
     database: &Arc<meta::Database>,
     table: &Arc<TableSchema>,
 ) -> values::error::Result<Vec<Chunk>> {
-    let Some(length) = table.hypertable().map(|table| table.chunk_ns) else {
-        return Ok(Vec::new());
-    };
+    let length = table.chunk_ns();
     let time = Vec::from_iter(table.columns.iter().position(|one| one.kind == ColumnKind::Time));
     let (state, cluster) = (runtime.template(), Arc::clone(runtime.cluster()));
     let both = (Arc::clone(database), Arc::clone(table));
@@ -169,14 +166,16 @@ impl SchemaProvider for TimescaleSchema {
 }
 
 impl TimescaleSchema {
-    fn listed<'a>(&self, catalog: &'a Catalog) -> Vec<Listed<'a>> {
+    fn listed<'a>(&self, view: &str, catalog: &'a Catalog) -> Vec<Listed<'a>> {
         let mut all = Vec::new();
         for database in catalog.databases(self.0.identity.tenant) {
             for table in catalog.tables(database.id) {
                 let need = Need::Read(Object::table(database.id, table.id));
-                let hypertable =
-                    table.hypertable().filter(|_| check(catalog, self.0.identity, need).is_ok());
-                all.extend(hypertable.map(|hypertable| Listed { database, table, hypertable }));
+                // Plain series tables have retention policies too.
+                let is_listed = table.hypertable().is_some() || view.starts_with("job");
+                if is_listed && check(catalog, self.0.identity, need).is_ok() {
+                    all.push(Listed { database, table });
+                }
             }
         }
         all
@@ -184,8 +183,8 @@ impl TimescaleSchema {
 
     /// Returns the rows of a view for one table, without its schema and its name.
     async fn rows(&self, view: &str, catalog: &Catalog, one: &Listed<'_>) -> Result<Vec<Row>> {
-        let Listed { database, table, hypertable } = one;
-        let time = hypertable.column(hypertable.time).map(|time| time.column_type.sql());
+        let Listed { database, table } = one;
+        let time = table.column(table.time_name()).map(model::Column::sql);
         let (time, time_type) = (ScalarValue::from(table.time_name()), ScalarValue::Utf8(time));
         let (null, owner) = (|| ScalarValue::Null, || ScalarValue::from("root"));
         Ok(match view {
@@ -202,7 +201,8 @@ impl TimescaleSchema {
                 ]]
             }
             "dimensions" => {
-                let (length, now) = (hypertable.chunk_ns, hypertable.options.get(INTEGER_NOW));
+                let length = table.chunk_ns();
+                let now = table.hypertable().and_then(|own| own.options.get(INTEGER_NOW));
                 let steps = match table.has_integer_time() {
                     true => [null(), length.into(), ScalarValue::Utf8(now.cloned()), null()],
                     false => [interval(length), null(), null(), null()],
@@ -243,7 +243,7 @@ impl TimescaleSchema {
                     ScheduleKind::Retention,
                     RETENTION,
                 );
-                let both = hypertable.drop_after.as_deref().zip(schedule);
+                let both = table.drop_after().zip(schedule);
                 Vec::from_iter(both.map(|(age, schedule)| job_row(view, table, age, schedule)))
             }
         })
@@ -258,7 +258,7 @@ impl TimescaleSchema {
                 return Ok(None);
             };
             let (catalog, mut rows) = (self.0.system.catalog(), Vec::new());
-            for one in self.listed(&catalog) {
+            for one in self.listed(name, &catalog) {
                 let head = [one.database.name.as_str().into(), one.table.name.as_str().into()];
                 let own = self.rows(name, &catalog, &one).await?;
                 rows.extend(own.into_iter().map(|row| head.iter().cloned().chain(row).collect()));

@@ -27,19 +27,21 @@ pub enum SourceChange<'a> {
 }
 
 impl<'a> SourceChange<'a> {
-    /// Returns what a change of a series table means to views.
-    pub fn of(change: &'a AlterTable) -> Option<Self> {
-        match change {
-            AlterTable::Rename(name) => Some(Self::Rename(name)),
-            AlterTable::RenameColumn { from, to } => Some(Self::RenameColumn(from, to)),
-            AlterTable::Drop(column) => Some(Self::DropColumn(column)),
-            _ => None,
-        }
-    }
-
-    /// Returns the changes between two versions of an ordinary table or a hypertable.
+    /// Returns the changes between two versions of a table.
     pub fn between(old: &'a TableSchema, new: &'a TableSchema) -> Vec<Self> {
         let mut changes = Vec::from_iter((old.name != new.name).then_some(Self::Rename(&new.name)));
+        if old.is_plain_series() && new.is_plain_series() {
+            // One column changes at a time. Views see those that are added, as by line protocol.
+            let mut after = new.columns.iter();
+            changes.extend(old.columns.iter().find_map(|old| {
+                match after.next().filter(|new| new.id == old.id) {
+                    Some(new) => {
+                        (new.name != old.name).then_some(Self::RenameColumn(&old.name, &new.name))
+                    }
+                    None => Some(Self::DropColumn(&old.name)),
+                }
+            }));
+        }
         let Some((old, new)) = old.definition().zip(new.definition()) else { return changes };
         for column in old.columns.iter().filter(|column| new.column(&column.name).is_none()) {
             changes.push(match new.position(column.id) {

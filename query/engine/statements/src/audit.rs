@@ -4,8 +4,8 @@ use migration::Endpoint;
 use sql::statement::backups::Promotion;
 use sql::statement::definition::CommentedOn;
 use sql::statement::definition::{
-    AlertQuery, AlterDatabaseOption, AlterTableAction, Definition, GrantStatement, GrantedOn,
-    MaterializedView, NewAlert, TenantAction, UserAction, UserOptions,
+    AlertQuery, AlterDatabaseOption, Definition, GrantStatement, GrantedOn, MaterializedView,
+    NewAlert, TenantAction, UserAction, UserOptions,
 };
 use sql::statement::{CopyIntoWhat, NodeStatement, Statement};
 use values::error::Result;
@@ -110,8 +110,8 @@ fn of_data(definition: &Definition) -> String {
         }
         Definition::DropDatabase { name: of, .. } => format!("DROP DATABASE {}", name(of)),
         Definition::RecoverDatabase { name: of, .. } => format!("RECOVER DATABASE {}", name(of)),
-        Definition::CreateTable { name: table, .. }
-        | Definition::CreateTableLike { name: table, .. } => {
+        Definition::CreateTable(create) => format!("CREATE TABLE {}", dotted(&create.table.name)),
+        Definition::CreateTableLike { name: table, .. } => {
             format!("CREATE TABLE {}", dotted(table))
         }
         Definition::CreateExternal(new) => {
@@ -135,11 +135,8 @@ fn of_data(definition: &Definition) -> String {
         Definition::Materialized(view) => of_materialized(view),
         Definition::DropView { names, .. } => format!("DROP VIEW {}", listed(names)),
         Definition::DropTable { names, .. } => format!("DROP TABLE {}", listed(names)),
-        Definition::AlterTable { name: table, actions, ordinary, .. } => {
-            let changes: Vec<String> = match actions {
-                Ok(actions) => actions.iter().map(of_column).collect(),
-                Err(_) => ordinary.iter().flatten().map(ToString::to_string).collect(),
-            };
+        Definition::AlterTable { name: table, actions, .. } => {
+            let changes: Vec<String> = actions.iter().map(ToString::to_string).collect();
             format!("ALTER TABLE {} {}", dotted(table), changes.join(", "))
         }
         Definition::Ordinary(ddl) => ddl.to_string(),
@@ -171,31 +168,6 @@ fn of_data(definition: &Definition) -> String {
             )
         }
         _ => "a definition".to_owned(),
-    }
-}
-
-fn of_column(action: &AlterTableAction) -> String {
-    let name = quoting::name;
-    match action {
-        AlterTableAction::Add { column, .. } => format!("ADD {}", name(&column.name)),
-        AlterTableAction::DropColumn { name: column, .. } => format!("DROP {}", name(column)),
-        AlterTableAction::RenameColumn(from, to) => {
-            format!("RENAME COLUMN {} TO {}", name(from), name(to))
-        }
-        AlterTableAction::PrimaryKey { columns, .. } => {
-            format!("ADD PRIMARY KEY ({})", columns.join(", "))
-        }
-        AlterTableAction::DropConstraint { name: key, .. } => {
-            format!("DROP CONSTRAINT {}", name(key))
-        }
-        AlterTableAction::Rename(to) => format!("RENAME TO {}", name(to)),
-        AlterTableAction::Codec(column, _) => format!("ALTER {} SET CODEC", name(column)),
-        AlterTableAction::NotNull(column, true) => format!("ALTER {} SET NOT NULL", name(column)),
-        AlterTableAction::NotNull(column, false) => format!("ALTER {} DROP NOT NULL", name(column)),
-        AlterTableAction::Default(column, Some(default)) => {
-            format!("ALTER {} SET DEFAULT {default}", name(column))
-        }
-        AlterTableAction::Default(column, None) => format!("ALTER {} DROP DEFAULT", name(column)),
     }
 }
 

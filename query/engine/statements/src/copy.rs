@@ -92,7 +92,7 @@ pub(crate) async fn copy(
         check_unfiltered(copy)?;
     }
     let undecided = is_undecided.then(|| (Vec::new(), first_row::redirect(session, copy, &target)));
-    let mut rows = SeriesCopy::new(Arc::clone(session.database()), target, decoder);
+    let mut rows = SeriesCopy::new(Arc::clone(session), target, decoder);
     rows.undecided = undecided;
     rows.tell(Remarks::new(session));
     rows.count_in(session.begin_copy(("COPY FROM", "PIPE"), 0));
@@ -119,7 +119,7 @@ fn query_of(session: &Session, source: &ast::CopySource) -> Statement {
     // COPY FROM takes no generated columns.
     let table = sql::ast::parts(table_name).ok().and_then(|name| session.relation_named(&name));
     if let Some(table) =
-        table.as_ref().and_then(|table| table.ordinary()).filter(|_| items.is_empty())
+        table.as_ref().and_then(|table| table.definition()).filter(|_| items.is_empty())
     {
         let stored = table.columns.iter().filter(|column| column.generated().is_none());
         items.extend(stored.map(|column| item(&sql::ast::quoted(&column.name))));

@@ -5,13 +5,12 @@ pub(crate) mod comments;
 pub(crate) mod databases;
 pub(crate) mod dependents;
 pub(crate) mod enums;
-pub(crate) mod hypertable;
 mod names;
 pub(crate) mod ordinary;
-mod primary_key;
 pub(crate) mod replacement;
 pub(crate) mod restore;
 pub mod retention;
+mod series;
 pub(crate) mod tables;
 mod tenants;
 pub(crate) mod undecided;
@@ -98,14 +97,13 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
         | Def::AlterDatabase { .. }
         | Def::DropDatabase { .. }
         | Def::RecoverDatabase { .. } => databases::define_database(session, definition).await,
-        Def::CreateTable { .. } => create_table(session, definition).await,
+        Def::CreateTable(create) => Box::pin(tables::create_table(session, create)).await,
         Def::Ordinary(ddl) => define_ordinary(session, ddl).await,
         Def::CreateTableLike { name, if_not_exists, like } => {
-            tables::create_table_like(session, (name, *if_not_exists), like).await
+            Box::pin(tables::create_table_like(session, (name, *if_not_exists), like)).await
         }
-        Def::AlterTable { name, if_exists, actions, ordinary } => {
-            Box::pin(undecided::alter_any_table(session, (name, *if_exists), actions, ordinary))
-                .await
+        Def::AlterTable { name, if_exists, actions } => {
+            Box::pin(tables::alter_table(session, name, *if_exists, actions)).await
         }
         Def::RenameDatabase { name, to, tag } => {
             names::rename_database(session, name, to).await.map(|()| Output::Done(tag))
@@ -120,32 +118,6 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
                 false => tables::drop_tables(session, names, (*if_exists, *cascade)).await,
             }
         }
-    }
-}
-
-async fn create_table(session: &Arc<Session>, definition: &Definition) -> Result<Output> {
-    match definition {
-        Definition::CreateTable { undecided: Some(table), is_auto: false, .. }
-            if restore::is_dumped_heap(session, table) =>
-        {
-            define_ordinary(session, &sql::statement::ordinary::Ddl::CreateTable(table.clone()))
-                .await
-        }
-        Definition::CreateTable {
-            name,
-            if_not_exists,
-            columns,
-            keyless,
-            undecided,
-            key_name,
-            ..
-        } => {
-            columns.iter().for_each(|column| tables::note_widening(session, column));
-            let columns = columns.iter().map(tables::new_column).collect();
-            let (key, undecided) = ((*keyless, key_name.clone()), undecided.as_ref());
-            tables::create_table(session, (name, *if_not_exists), columns, key, undecided).await
-        }
-        _ => Err(Error::internal("a table was expected")),
     }
 }
 

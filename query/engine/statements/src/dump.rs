@@ -67,11 +67,10 @@ pub(crate) fn create_table_lines(session: &Session, name: &[String]) -> Result<V
             session.check(Need::Read(Object::database(database.id)))?;
         }
         lines.extend(view_line(&catalog, view));
-    } else if let Some((id, table)) = relation.and_then(|one| Some((one.id, one.definition()?))) {
-        lines = statements_of_table(&catalog, id, table);
+    } else if let Some(table) = relation.filter(|one| one.ordinary().is_some()) {
+        lines = statements_of_table(&catalog, table);
     } else {
-        let table = session.user_table(name)?.1;
-        lines.push(table_line(&quoting::name(&database.name), &table, &series::definition(&table)));
+        lines = statements_of_table(&catalog, &session.user_table(name)?.1);
     }
     Ok(lines.into_iter().map(|line| vec![line]).collect())
 }

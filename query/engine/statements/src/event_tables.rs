@@ -10,6 +10,7 @@ use model::{TableSchema, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
 use sql::fragment::Fragment;
+use sql::statement::ordinary::Ddl;
 use sql::statement::{Definition, Statement};
 use values::error::{Error, Result};
 
@@ -72,13 +73,16 @@ impl EventTable {
         let index =
             Fragment::fill("CREATE INDEX ON {0} ({1})", &[&name, &Fragment::name(self.indexed)]);
         for sql in [table, index] {
-            if let Statement::Definition(definition) = sql.statement()?
-                && let Definition::Ordinary(ddl) = definition.as_ref()
-            {
-                apply_ddl_needing(session, ddl, Need::Write).await?;
-            } else {
-                return Err(Error::internal("a generated definition is of another kind"));
-            }
+            let other = || Error::internal("a generated definition is of another kind");
+            let Statement::Definition(definition) = sql.statement()? else { return Err(other()) };
+            let ddl = match *definition {
+                Definition::CreateTable(new) => {
+                    Ddl::CreateHypertable(new.table, new.hypertable.ok_or_else(other)?)
+                }
+                Definition::Ordinary(ddl) => ddl,
+                _ => return Err(other()),
+            };
+            apply_ddl_needing(session, &ddl, Need::Write).await?;
         }
         Ok(())
     }

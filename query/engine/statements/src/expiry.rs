@@ -100,8 +100,12 @@ pub(crate) fn tell_of_downsampling(session: &Session, table: &TableSchema) {
     let (catalog, name) = (session.catalog(), &table.name);
     let Some(database) = catalog.database_by_id(table.database) else { return };
     if !outliving_states(&catalog, table).is_empty() {
+        let late = match table.is_plain_series() {
+            true => "rows of such times are refused",
+            false => "to load such times again, DELETE them first",
+        };
         session.notice(Notice::plain(format!(
-            "the dropped chunks of \"{name}\" keep their downsampled windows, and their disk space until the TTL: to load such times again, DELETE them first"
+            "the dropped chunks of \"{name}\" keep their downsampled windows, and their disk space until the TTL: {late}"
         )));
     } else if database.options.ttl == Span::Infinite && !database.options.downsample.is_off() {
         let message =
@@ -144,7 +148,7 @@ async fn apply_policy(
     database: &meta::Database,
     table: &Arc<TableSchema>,
 ) -> Result<()> {
-    let Some(age) = table.hypertable().and_then(|table| table.drop_after.as_deref()) else {
+    let Some(age) = table.drop_after() else {
         return Ok(());
     };
     let (log, now_ns) =

@@ -126,11 +126,7 @@ pub async fn attempt(
     let refusal = work.await.err();
     if let Some(error) = &refusal {
         let others = [sqlstate::CARDINALITY_VIOLATION, sqlstate::FEATURE_NOT_SUPPORTED];
-        // P0 is the class of what a trigger raises.
-        if !(error.is_of_rows()
-            || others.contains(&error.sqlstate)
-            || error.sqlstate.starts_with("P0"))
-        {
+        if !(error.is_of_rows() || others.contains(&error.sqlstate)) {
             return Err(error.clone());
         }
         session.roll_back_to(savepoint).await?;

@@ -14,7 +14,7 @@ use sql::ast::select_all;
 use sql::fragment::Fragment;
 use sql::statement::ordinary::{Constraint, Ddl, NewColumn, NewDefault, NewTable, Rule};
 use sql::statement::{NewTemporary, TableLike, TemporaryContents};
-use table_definitions::define::{column_of_query, like_ordinary, temporary_type};
+use table_definitions::define::{column_of_query, like_checks, like_ordinary, temporary_type};
 use values::error::{Error, Result};
 
 use crate::ddl::ordinary::{apply_ddl, in_transaction};
@@ -38,9 +38,8 @@ async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
         TemporaryContents::Loose(.., error) if session.dialect() == Dialect::Postgresql => {
             return Err(Error::clone(error));
         }
-        TemporaryContents::Columns(table, written)
-        | TemporaryContents::Loose(table, written, _) => {
-            let mut table = with_types(session, table.clone(), written).await?;
+        TemporaryContents::Columns(table) | TemporaryContents::Loose(table, _) => {
+            let mut table = with_types(session, table.clone()).await?;
             if session.dialect() == Dialect::Cnosdb {
                 released_keys::settle(session, &mut table);
             }
@@ -106,18 +105,16 @@ fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
 }
 
 /// Gives a column the type of a cast if ordinary tables lack its type, or the dialect `cnosdb` has another.
-async fn with_types(
-    session: &Session,
-    mut table: NewTable,
-    written: &[ast::DataType],
-) -> Result<NewTable> {
+async fn with_types(session: &Session, mut table: NewTable) -> Result<NewTable> {
     let is_released = session.dialect() == Dialect::Cnosdb;
-    for (column, written) in table.columns.iter_mut().zip(written) {
+    for column in &mut table.columns {
+        let Some(own) = column.written.take() else { continue };
+        let (written, is_lacking) = (&own.sql, own.refusal.is_some());
         let is_cast = match (&column.column_type, written) {
-            (ColumnType::Native(_), ast::DataType::Interval { .. }) => {
+            (_, ast::DataType::Interval { .. }) if is_lacking => {
                 return Err(sql::statement::ordinary::unknown_type(written));
             }
-            (ColumnType::Native(_), _) => true,
+            _ if is_lacking => true,
             (named, _) if named.enum_type().is_some() => true,
             (
                 ColumnType::Char(length),
@@ -173,6 +170,7 @@ async fn like(session: &Session, name: &[String], like: &TableLike) -> Result<Ve
         new.not_null = old.not_null;
         new.default = old.default.clone().filter(|_| like.defaults).map(NewDefault::Expression);
     }
+    table.constraints = like_checks(other.checks(), like)?;
     if like.key && other.is_series() && !other.keyless {
         let key = [other.time_name()].into_iter().chain(other.tags().map(|tag| tag.name.as_str()));
         table

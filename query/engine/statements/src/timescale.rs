@@ -247,23 +247,19 @@ async fn set_options(
 ) -> Result<()> {
     let name = arguments.name()?;
     let ddl = &Ddl::AlterTable { name: name.clone(), action: TableAction::Options(options) };
-    hypertable(session, arguments)?;
+    series_table(session, arguments)?;
     in_transaction(session, &name, || apply_ddl(session, ddl)).await
 }
 
-/// Returns the hypertable of a call, if the user may change it.
-fn hypertable(session: &Session, arguments: &Arguments) -> Result<Arc<TableSchema>> {
+/// Returns the series table or the hypertable of a call, if the user may change it.
+fn series_table(session: &Session, arguments: &Arguments) -> Result<Arc<TableSchema>> {
     let table = arguments.table(session)?;
     session.check(Need::Define(Object::table(table.database, table.id)))?;
-    if table.hypertable().is_some() { Ok(table) } else { Err(not_hypertable(&table.name)) }
-}
-
-fn has_retention(table: &TableSchema) -> bool {
-    table.hypertable().is_some_and(|table| table.drop_after.is_some())
+    if table.is_series() { Ok(table) } else { Err(not_hypertable(&table.name)) }
 }
 
 async fn set_integer_now(session: &Arc<Session>, arguments: &Arguments) -> Result<()> {
-    let table = hypertable(session, arguments)?;
+    let table = series_table(session, arguments)?;
     let is_set = table.hypertable().is_some_and(|table| table.options.contains_key(INTEGER_NOW));
     if is_set && !arguments.is_set("replace_if_exists") {
         let message = format!("hypertable \"{}\" has an integer_now function", table.name);
@@ -283,11 +279,11 @@ async fn set_integer_now(session: &Arc<Session>, arguments: &Arguments) -> Resul
 
 /// Returns the id of the job, or -1 if the table has a policy already.
 async fn add_retention(session: &Arc<Session>, arguments: &Arguments) -> Result<i32> {
-    let table = hypertable(session, arguments)?;
+    let table = series_table(session, arguments)?;
     // A restored database has its policies, but not their schedule.
     let (tenant, database) = (session.identity().tenant, Some(table.database));
     let kind = ScheduleKind::Retention;
-    if has_retention(&table)
+    if table.drop_after().is_some()
         && session.catalog().schedule(tenant, database, kind, RETENTION).is_some()
     {
         let message = format!("retention policy already exists for hypertable \"{}\"", table.name);
@@ -315,8 +311,8 @@ async fn add_retention(session: &Arc<Session>, arguments: &Arguments) -> Result<
 }
 
 async fn remove_retention(session: &Arc<Session>, arguments: &Arguments) -> Result<()> {
-    let table = hypertable(session, arguments)?;
-    if has_retention(&table) {
+    let table = series_table(session, arguments)?;
+    if table.drop_after().is_some() {
         return set_options(
             session,
             arguments,
@@ -335,7 +331,7 @@ async fn remove_retention(session: &Arc<Session>, arguments: &Arguments) -> Resu
 /// Accepts a call that has nothing to do, for a hypertable or a view.
 fn needless(session: &Session, call: &Call, arguments: &Arguments) -> Result<()> {
     if session.view_named(&arguments.name()?).is_none() {
-        hypertable(session, arguments)?;
+        series_table(session, arguments)?;
     }
     session.notice(Notice::plain(format!(
         "{} changes nothing: CnosDB compresses all rows, and finds them by time and series",

@@ -130,6 +130,7 @@ fn column_names(list: &[TokenWithSpan]) -> Vec<String> {
     for one in list.iter().filter(|one| !matches!(one.token, Token::Whitespace(_))) {
         match &one.token {
             Token::LParen => depth += 1,
+            Token::RParen if depth == 1 => break,
             Token::RParen => (depth, in_tags) = (depth - 1, false),
             Token::Word(word) if is_first => match (word.quote_style, word.value.as_str()) {
                 (None, "TAGS") => in_tags = true,

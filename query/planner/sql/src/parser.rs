@@ -32,7 +32,6 @@ mod set_schema;
 mod settings;
 mod sources;
 mod spellings;
-mod table_kind;
 mod tables;
 mod temporary;
 mod tenants;
@@ -186,6 +185,19 @@ fn take(parser: &mut Parser<'_>, wanted: &str) -> bool {
         parser.advance_token();
     }
     found
+}
+
+/// Reads, and goes back to where it began if that fails.
+fn attempt<T>(p: &mut Parser<'_>, read: impl FnOnce(&mut Parser<'_>) -> Parsed<T>) -> Parsed<T> {
+    let start = p.index();
+    read(p).inspect_err(|_| {
+        while p.index() > start {
+            p.prev_token();
+        }
+        while p.index() < start {
+            p.next_token_no_skip();
+        }
+    })
 }
 
 /// Passes over a token that may be left out.
@@ -504,7 +516,7 @@ fn describe(p: &mut Parser<'_>) -> Parsed<Statement> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::statement::{AlterDatabaseOption, Definition, NewColumnKind};
+    use crate::statement::{AlterDatabaseOption, Definition};
 
     fn one(text: &str) -> Statement {
         parse_one(text).unwrap().unwrap()
@@ -523,15 +535,6 @@ mod tests {
             assert_eq!(options.len(), 5, "{text}");
             assert_eq!(options[1], AlterDatabaseOption::Shard(4));
         }
-    }
-
-    #[test]
-    fn a_primary_key_makes_tags() {
-        let text = "CREATE TABLE t (time timestamptz, a text, b int, PRIMARY KEY (time, a))";
-        let Statement::Definition(definition) = one(text) else { panic!() };
-        let Definition::CreateTable { columns, .. } = *definition else { panic!() };
-        assert_eq!(columns[0].kind, NewColumnKind::Tag);
-        assert_eq!(columns[1].kind, NewColumnKind::Field(model::ValueType::I64, true));
     }
 
     #[test]

@@ -13,9 +13,8 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 
 pub use definition::{
-    AlterDatabaseOption, AlterTableAction, ColumnDefinition, Definition, GrantStatement, GrantedOn,
-    Membership, NewColumnKind, NewExternal, TableLike, TenantAction, TenantOptions, UserAction,
-    UserOptions,
+    AlterDatabaseOption, Definition, GrantStatement, GrantedOn, Membership, NewExternal, TableLike,
+    TenantAction, TenantOptions, UserAction, UserOptions,
 };
 
 /// What is done with a savepoint, by its name.
@@ -270,11 +269,10 @@ pub enum OnCommit {
 /// What a table of the session is made of.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TemporaryContents {
-    /// Columns and constraints, and the type of each column as it is written. A type that ordinary
-    /// tables lack is `Native`, and still to be resolved.
-    Columns(ordinary::NewTable, Vec<ast::DataType>),
+    /// Columns and constraints.
+    Columns(ordinary::NewTable),
     /// The same in a form that only the dialect `cnosdb` takes, with the error of the other one.
-    Loose(ordinary::NewTable, Vec<ast::DataType>, Box<values::error::Error>),
+    Loose(ordinary::NewTable, Box<values::error::Error>),
     /// The rows of a query.
     Query(TableAs),
     /// The columns of another table.

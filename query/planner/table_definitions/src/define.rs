@@ -5,6 +5,9 @@
 //! | `draft`       | the catalog with a statement's changes so far               |
 //! | `tables`      | CREATE TABLE, DROP TABLE, TRUNCATE                          |
 //! | `hypertables` | hypertables, their settings and their layout                |
+//! | `storage`     | which kind of table CREATE TABLE makes                      |
+//! | `series`      | ALTER TABLE of plain series tables                          |
+//! | `series_columns` | their types and tags                                     |
 //! | `like`        | CREATE TABLE with LIKE                                      |
 //! | `columns`     | columns and their defaults                                  |
 //! | `constraints` | keys, checks, foreign keys and indexes                      |
@@ -29,6 +32,9 @@ mod key_rules;
 mod like;
 mod names;
 mod sequences;
+mod series;
+mod series_columns;
+pub mod storage;
 mod tables;
 mod times;
 mod triggers;
@@ -50,7 +56,8 @@ pub use draft::has_dependents;
 pub use expressions::Probe;
 use expressions::names_column;
 pub use hypertables::not_hypertable;
-pub use like::like_ordinary;
+pub use like::{like_checks, like_ordinary, like_series};
+pub use series::{Additions, bare_additions, key_name};
 
 /// Where ids begin while they are only counted.
 pub const UNRESERVED: TableId = TableId(0xF000_0000);
@@ -67,6 +74,10 @@ pub struct Scope<'a> {
     pub dialect: model::Dialect,
     /// The settings of the session, which a new index keeps.
     pub settings: &'a model::ordinary::KeySettings,
+    /// Whether the session restores a dump.
+    pub is_restoring: bool,
+    /// Gives a refusal of the catalog its SQLSTATE.
+    pub refusal: fn(meta::Error) -> Error,
     pub resolve: &'a Resolve<'a>,
     pub resolve_function: &'a Resolve<'a>,
     /// Gives the users' functions of a default their schemas.
@@ -83,6 +94,8 @@ pub struct Plan {
     /// Queries that show whether new expressions are valid. They need the catalog as it is after all steps.
     pub probes: Vec<Probe>,
     pub steps: Vec<Step>,
+    /// Commands that show the probes a series table as its copy will be.
+    only_previewed: Vec<Command>,
     /// New sequences that do not begin at their start, each with its first number.
     pub restarts: Vec<(TableId, i64)>,
     pub notices: Vec<String>,
@@ -107,9 +120,10 @@ pub enum RowsChange {
 }
 
 impl Plan {
-    /// Returns the commands of all steps.
+    /// Returns the commands for a preview of the catalog after all steps.
     pub fn commands(&self) -> Vec<Command> {
-        self.steps.iter().flat_map(|step| step.commands.iter().cloned()).collect()
+        let of_steps = self.steps.iter().flat_map(|step| &step.commands);
+        of_steps.chain(&self.only_previewed).cloned().collect()
     }
 }
 
@@ -190,7 +204,15 @@ fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> 
     {
         return draft.rename(sequence, to);
     }
-    let id = draft.allowed_table(name)?;
+    let table = draft.find(ObjectKind::Table, name)?.clone();
+    (draft.scope.allow)(table.database, Some(table.id))?;
+    match table.is_plain_series() {
+        true => draft.alter_series(&table, action),
+        false => alter_definition(draft, table.id, action),
+    }
+}
+
+fn alter_definition(draft: &mut Draft<'_>, id: TableId, action: &TableAction) -> Result<()> {
     match action {
         TableAction::AddColumn { column, if_not_exists: true, .. }
             if draft.table(id)?.definition.column(&column.name).is_some() =>
@@ -229,7 +251,11 @@ fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> 
 ///
 /// # Errors
 /// 0A000 if USING would read a column that an earlier action has converted.
-pub fn alterations(name: &[String], actions: &[TableAction]) -> Result<Vec<Ddl>> {
+pub fn alterations(
+    table: &TableSchema,
+    name: &[String],
+    actions: &[TableAction],
+) -> Result<Vec<Ddl>> {
     use sql::statement::ordinary::ColumnAction::{Default, DropIdentity, NotNull, Type};
     let mut converted: Vec<&String> = Vec::new();
     for action in actions {
@@ -243,8 +269,12 @@ pub fn alterations(name: &[String], actions: &[TableAction]) -> Result<Vec<Ddl>>
         }
         converted.push(column);
     }
-    let mut actions = actions.to_vec();
+    let is_as_written = table.is_plain_series()
+        && converted.is_empty()
+        && !actions.iter().any(|action| matches!(action, TableAction::AddConstraint(_)));
+    let (written, mut actions) = (actions, actions.to_vec());
     actions.sort_by_key(|action| match action {
+        _ if is_as_written => rank_in_series(table, written, action),
         TableAction::DropColumn { .. }
         | TableAction::DropConstraint { .. }
         | TableAction::AlterColumn(_, Default(None) | NotNull(false) | DropIdentity { .. }) => 0,
@@ -256,4 +286,29 @@ pub fn alterations(name: &[String], actions: &[TableAction]) -> Result<Vec<Ddl>>
         _ => 5,
     });
     Ok(actions.into_iter().map(|action| Ddl::AlterTable { name: name.to_vec(), action }).collect())
+}
+
+/// Returns whether an action adds a column that asks nothing of the rows.
+fn adds_bare_column(action: &TableAction) -> bool {
+    matches!(action, TableAction::AddColumn { column, constraints, .. }
+        if column.default.is_none() && !column.not_null && constraints.is_empty())
+}
+
+/// Orders the actions on the columns of a series table: as written, after those that need its rows.
+fn rank_in_series(table: &TableSchema, all: &[TableAction], action: &TableAction) -> u8 {
+    match action {
+        TableAction::DropColumn { name, if_exists, .. } => {
+            let adds_it = |other: &TableAction| matches!(other, TableAction::AddColumn { column, .. } if column.name == *name);
+            let is_first = table.column(name).map_or(*if_exists, |_| all.iter().any(adds_it));
+            if is_first { 0 } else { 2 }
+        }
+        TableAction::AddColumn { or_tag: None, .. } if !adds_bare_column(action) => 1,
+        TableAction::AlterColumn(name, ColumnAction::NotNull(true))
+            if table.column(name).is_some() =>
+        {
+            1
+        }
+        TableAction::Rename(_) => 3,
+        _ => 2,
+    }
 }

@@ -1,4 +1,4 @@
-//! The definitions of ordinary tables, hypertables and sequences.
+//! The definitions of tables of every kind, and of sequences.
 //!
 //! | module    | holds                                       |
 //! |-----------|---------------------------------------------|

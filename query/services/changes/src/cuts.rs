@@ -328,7 +328,5 @@ fn gets_all_removals(cluster: &Cluster, table: &Table) -> bool {
         && catalog.database_by_id(table.schema.database).is_some_and(|it| {
             it.options.ttl == Span::Infinite && it.expired.removed(table.schema.id).is_empty()
         })
-        && catalog
-            .table_by_id(table.schema.id)
-            .is_some_and(|now| now.hypertable().is_none_or(|it| it.drop_after.is_none()))
+        && catalog.table_by_id(table.schema.id).is_some_and(|now| now.drop_after().is_none())
 }

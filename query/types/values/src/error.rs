@@ -87,7 +87,8 @@ impl Error {
     /// where who writes may not, or where there is no table for any of them.
     pub fn is_of_rows(&self) -> bool {
         let is_of_rows = self.sqlstate.starts_with("22") || self.sqlstate.starts_with("42");
-        let breaks_constraint = self.sqlstate.starts_with("23");
+        // P0 is the class of what a trigger raises.
+        let breaks_constraint = self.sqlstate.starts_with("23") || self.sqlstate.starts_with("P0");
         self.reason == Reason::TooManySeries
             || breaks_constraint
             || (is_of_rows

@@ -2,83 +2,18 @@
 
 use datafusion::arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use datafusion::sql::sqlparser::ast;
-use model::{Shape, ValueType};
 
-use crate::error::{Error, Result};
+use crate::error::Error;
 use crate::numeric::arrays::is_free;
 use crate::pg_type;
 
 /// The longest name of a type that Arrow parses. It recurses for each level, without a limit.
 pub const ARROW_NAME_BYTES_MAX: usize = 8 << 10;
 
-/// What a column definition's type says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ColumnType {
-    /// The time of the row.
-    Time,
-    /// A value; true where it is held in a wider type than was asked for.
-    Value(ValueType, bool),
-    /// A text that is such a shape.
-    Shape(Shape),
-}
-
-/// Reads the type of a column definition.
-pub fn column_type(data_type: &ast::DataType) -> Result<ColumnType> {
-    use ast::DataType as Sql;
-    let value = |value_type| Ok(ColumnType::Value(value_type, false));
-    let widened = |value_type| Ok(ColumnType::Value(value_type, true));
-    match data_type {
-        Sql::BigInt(_) | Sql::Int8(_) => value(ValueType::I64),
-        Sql::BigIntUnsigned(_) => value(ValueType::U64),
-        // How pg_catalog, and so a dump, writes BIGINT UNSIGNED.
-        Sql::Numeric(ast::ExactNumberInfo::PrecisionAndScale(20, 0)) => widened(ValueType::U64),
-        Sql::SmallInt(_) | Sql::Int2(_) | Sql::Int(_) | Sql::Integer(_) | Sql::Int4(_) => {
-            widened(ValueType::I64)
-        }
-        Sql::Double(_) | Sql::DoublePrecision | Sql::Float8 | Sql::Float(_) => {
-            value(ValueType::F64)
-        }
-        Sql::Real | Sql::Float4 => widened(ValueType::F64),
-        Sql::Boolean | Sql::Bool => value(ValueType::Bool),
-        Sql::String(_) | Sql::Text | Sql::Varchar(None) | Sql::CharacterVarying(None) => {
-            value(ValueType::Str)
-        }
-        Sql::Varchar(_) | Sql::CharacterVarying(_) | Sql::Char(_) | Sql::Character(_) => {
-            widened(ValueType::Str)
-        }
-        Sql::Timestamp(..) => Ok(ColumnType::Time),
-        Sql::Custom(name, arguments) if name.to_string().eq_ignore_ascii_case("geometry") => {
-            shape(arguments).map(ColumnType::Shape)
-        }
-        other => {
-            let hint =
-                "use BIGINT, BIGINT UNSIGNED, DOUBLE, BOOLEAN, STRING, DATE, UUID or GEOMETRY";
-            Err(Error::unsupported(format!("type {other}")).hint(hint))
-        }
-    }
-}
-
 /// Returns the error for a key column whose type tags cannot have.
 pub fn no_tag_type(name: &str) -> Error {
     let message = format!("key column \"{name}\" must be a text, a whole number, a date or a UUID");
     Error::new("42804", message).hint(format!("declare {name} as TEXT, BIGINT, DATE or UUID"))
-}
-
-/// Reads the shape and the reference system of `GEOMETRY(shape, 0)`: shapes lie in a plane.
-fn shape(arguments: &[String]) -> Result<Shape> {
-    let (name, system) = match arguments {
-        [name] => (name, "0"),
-        [name, system] => (name, system.as_str()),
-        _ => return Err(Error::syntax("GEOMETRY needs its shape: GEOMETRY(POINT, 0)")),
-    };
-    if system != "0" {
-        let message = format!("spatial reference system {system}");
-        return Err(Error::unsupported(message).hint("shapes lie in a plane: system 0"));
-    }
-    Shape::named(name).ok_or_else(|| {
-        let known = Shape::ALL.map(Shape::name).join(", ");
-        Error::new("22023", format!("no shape \"{name}\"")).hint(format!("there are {known}"))
-    })
 }
 
 /// Returns the name PostgreSQL's clients know a type by.

@@ -127,6 +127,17 @@ fn places(table: &OrdinaryTable, ids: impl IntoIterator<Item = ColumnId>) -> Vec
     ids.into_iter().filter_map(|id| table.position(id)).map(place).collect()
 }
 
+pub(super) fn checks(table: &OrdinaryTable) -> impl Iterator<Item = Constraint> {
+    table.checks.iter().map(move |check| Constraint {
+        oid: constraint_oid(check.id),
+        name: check.name.clone(),
+        kind: ConstraintKind::Check(text(table, |writer| writer.expression(&check.condition))),
+        places: places(table, columns_in(table, &check.condition)),
+        index: 0,
+        text: text(table, |writer| writer.check(check)),
+    })
+}
+
 fn parts(catalog: &Catalog, table: &OrdinaryTable) -> Parts {
     let shown = || table.indexes.iter().filter(|index| index.kind != IndexKind::Hidden);
     let writer = Writer { table, is_plain, is_pretty: false };
@@ -140,14 +151,6 @@ fn parts(catalog: &Catalog, table: &OrdinaryTable) -> Parts {
             index: relation_oid(index.id),
             text: Text::same(writer.key_constraint(index)?),
         })
-    });
-    let checks = table.checks.iter().map(|check| Constraint {
-        oid: constraint_oid(check.id),
-        name: check.name.clone(),
-        kind: ConstraintKind::Check(text(table, |writer| writer.expression(&check.condition))),
-        places: places(table, columns_in(table, &check.condition)),
-        index: 0,
-        text: text(table, |writer| writer.check(check)),
     });
     let foreign_keys = table.foreign_keys.iter().filter_map(|key| {
         let parent = catalog.table_by_id(key.parent)?.definition()?;
@@ -169,7 +172,7 @@ fn parts(catalog: &Catalog, table: &OrdinaryTable) -> Parts {
     });
     Parts {
         indexes: shown().map(|one| index(table, one)).collect(),
-        constraints: keys.chain(checks).chain(foreign_keys).collect(),
+        constraints: keys.chain(checks(table)).chain(foreign_keys).collect(),
         is_ordinary: true,
         ..Parts::default()
     }

@@ -234,7 +234,9 @@ impl Objects {
         }
         for (at, one) in made.relations.iter_mut().enumerate() {
             if !one.key.is_empty() {
+                let checks = std::mem::take(&mut one.parts.constraints);
                 one.parts = Parts::of_key(one);
+                one.parts.constraints.extend(checks);
             }
             made.places.insert(one.oid, at);
             let oids = made.oids.entry(one.schema_name.clone()).or_default();
@@ -320,6 +322,8 @@ fn of_table(
             ..Attribute::default()
         }
     });
+    let checked = table.checks().first().and_then(|_| table.as_defined()).unwrap_or_default();
+    let constraints = definitions::checks(&checked).collect();
     Relation {
         oid: relation_oid(table.id),
         schema: schema_oid(database.id),
@@ -335,7 +339,7 @@ fn of_table(
         },
         definition: None,
         view: None,
-        parts: Parts::default(),
+        parts: Parts { constraints, ..Parts::default() },
     }
 }
 

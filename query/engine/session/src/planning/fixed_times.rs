@@ -45,7 +45,7 @@ pub async fn fix_times_of_table(
 ) -> Result<()> {
     let catalog = session.catalog();
     let (Some(database), Some(definition)) =
-        (catalog.database_by_id(table.database), table.definition())
+        (catalog.database_by_id(table.database), table.as_defined())
     else {
         return Ok(());
     };

@@ -69,10 +69,10 @@ fn add_names<'a>(table: &'a TableSchema, names: &mut Vec<&'a String>) {
     names.extend(
         table.columns.iter().map(|one| &one.name).chain([&table.name]).chain(&table.key_name),
     );
+    names.extend(table.checks().iter().map(|one| &one.name));
     let Some(table) = table.definition() else { return };
     names.extend(table.columns.iter().map(|one| &one.name));
     names.extend(table.indexes.iter().map(|one| &one.name));
-    names.extend(table.checks.iter().map(|one| &one.name));
     names.extend(table.foreign_keys.iter().map(|one| &one.name));
     names.extend(table.triggers.iter().map(|one| &one.name));
 }

@@ -1,4 +1,4 @@
-//! Materialized views that outlive the chunks of their hypertable.
+//! Materialized views that outlive the chunks of their table.
 //!
 //! Before chunks are dropped, the windows that lose rows go into the view's *history*, a hypertable of its own. The view
 //! is that table, then its query for later windows. Invariant: a row is dropped only in the transaction that stores its
@@ -65,8 +65,7 @@ pub fn warn_of_stopped_retention(session: &Session, view: &Arc<View>) {
     let catalog = session.catalog();
     let databases = catalog.databases(session.identity().tenant);
     for table in databases.flat_map(|database| catalog.tables(database.id)) {
-        let has_policy = table.hypertable().is_some_and(|table| table.drop_after.is_some());
-        if has_policy
+        if table.drop_after().is_some()
             && reads(session, view, table)
             && Aggregate::of(session, view, table).is_none()
         {
@@ -139,9 +138,7 @@ fn written(time: &ScalarValue) -> Result<String> {
 impl Aggregate {
     fn of(session: &Session, view: &Arc<View>, table: &TableSchema) -> Option<Self> {
         let catalog = session.catalog();
-        table
-            .hypertable()
-            .filter(|_| view.materialized.as_ref().is_some_and(|one| one.ttl.is_none()))?;
+        view.materialized.as_ref().filter(|one| one.ttl.is_none())?;
         let time = table.columns.iter().position(|column| column.kind == ColumnKind::Time)?;
         let (query, name) = (query_of(&catalog, view).ok()?, name_of(&catalog, table)?);
         let window = window_of(&query, &name, (time, table.time_name()))?;
@@ -255,7 +252,7 @@ impl Aggregate {
         table.rows = table.new_space();
         let mut table = Hypertable::new(table, id(self.window.column));
         table.options.insert(View::STORED_UNTIL.to_owned(), String::new());
-        table.chunk_ns = self.table.hypertable().map_or(table.chunk_ns, |own| own.chunk_ns);
+        table.chunk_ns = self.table.chunk_ns();
         let now = self.table.hypertable().and_then(|own| own.options.get(INTEGER_NOW));
         table.options.extend(now.map(|function| (INTEGER_NOW.to_owned(), function.clone())));
         let id = session.reserve_ids(1).await?;

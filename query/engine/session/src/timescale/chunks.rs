@@ -75,9 +75,9 @@ impl Selection {
         bounds: [Option<&str>; 2],
     ) -> Result<Self> {
         session.check(Need::Read(Object::table(table.database, table.id)))?;
-        let time = table.hypertable().and_then(|one| one.column(one.time));
-        let has_zone =
-            time.ok_or_else(|| not_hypertable(&table.name))?.column_type == ColumnType::TimestampTz;
+        let time = table.columns.iter().find(|one| one.kind == model::ColumnKind::Time);
+        let time = time.ok_or_else(|| not_hypertable(&table.name))?.as_defined();
+        let has_zone = time.column_type == ColumnType::TimestampTz;
         let mut times = [None, None];
         for (time, bound) in times.iter_mut().zip(bounds) {
             *time = match bound {
@@ -119,9 +119,9 @@ impl Selection {
 pub fn retained_from(table: &TableSchema, now_ns: i64) -> Option<i64> {
     if table.has_integer_time() {
         // Only its function knows the present.
-        return table.hypertable()?.drop_after.as_ref().map(|_| i64::MAX);
+        return table.drop_after().map(|_| i64::MAX);
     }
-    let (months, days, ns) = values::interval::parse(table.hypertable()?.drop_after.as_deref()?)?;
+    let (months, days, ns) = values::interval::parse(table.drop_after()?)?;
     let days = i64::from(months) * MONTH_DAYS_MIN + i64::from(days);
     Some(now_ns.saturating_sub(days.saturating_mul(DAY_NS).saturating_add(ns)))
 }

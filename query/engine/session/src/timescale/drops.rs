@@ -70,7 +70,7 @@ impl ChunkDrop {
         let first =
             if kept.is_empty() { chosen.database.visible_from(table.id, now_ns) } else { i64::MIN };
         let chunks = chosen.chunks(session).await?;
-        let length = table.hypertable().map_or(1, |table| table.chunk_ns);
+        let length = table.chunk_ns();
         let start_of = |time: i64| window_of(time, length).min;
         let next_start = |time: i64| start_of(time.saturating_add(length - 1));
         // Readers spare expired times from deletes, so these reach no further than they must.

@@ -19,11 +19,12 @@ use tokio::task::JoinHandle;
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
+use crate::state::Session;
 use crate::state::notice::Remarks;
 use crate::write::new_buckets::make_buckets;
+use crate::write::ordinary::check_points;
 use crate::write::ordinary::load::OrdinaryCopy;
 use crate::write::points::{RowsBuilder, Target, store};
-use runtime::database::QueryRuntime;
 use runtime::database::running::{CopyProgress, Running};
 
 /// Rows are stored each time they take so many bytes.
@@ -79,7 +80,7 @@ pub type Redirect =
 pub struct SeriesCopy {
     /// Set while the first bytes are held back, which decide the kind of the table.
     pub undecided: Option<(Vec<u8>, Redirect)>,
-    database: Arc<QueryRuntime>,
+    session: Arc<Session>,
     decoder: Decoder,
     /// `None` for a file, whose statement reports on all its files.
     remarks: Option<Remarks>,
@@ -204,13 +205,13 @@ fn as_piece<'a, T: 'a>(
 
 impl SeriesCopy {
     /// Begins rows of a target.
-    pub fn new(database: Arc<QueryRuntime>, target: Target, mut decoder: Decoder) -> Self {
+    pub fn new(session: Arc<Session>, target: Target, mut decoder: Decoder) -> Self {
         // Without a key no row is lost, and local times mean what they do in PostgreSQL.
         if !target.table.keyless {
             decoder.watch_clock(local_clock(&target));
         }
         Self {
-            database,
+            session,
             decoder,
             undecided: None,
             remarks: None,
@@ -297,17 +298,21 @@ impl SeriesCopy {
         if self.builder.rows() == 0 {
             return Ok(());
         }
-        let (database, target) = (Arc::clone(&self.database), self.builder.target().clone());
-        let points = match self.builder.finish(self.database.now_ns()) {
-            Ok(points) => points,
-            Err(error) => return Err(self.refused(error).await),
-        };
-        points.iter().for_each(|points| self.replaced.lock().add(points));
-        // Here and not in the task, which nobody could stop.
-        if let Err(error) = make_buckets(&database, &target, &points).await {
+        let points = self.builder.finish(self.session.database().now_ns());
+        points.iter().flatten().for_each(|points| self.replaced.lock().add(points));
+        if let Err(error) = async { self.begin_storing(points?).await }.await {
             return Err(self.refused(error).await);
         }
         self.lines_under_way = self.decoder.lines();
+        Ok(())
+    }
+
+    async fn begin_storing(&mut self, points: Vec<model::Points>) -> Result<()> {
+        let (database, target) =
+            (Arc::clone(self.session.database()), self.builder.target().clone());
+        // Here and not in the task, which nobody could stop.
+        check_points(&self.session, &target.table, &points).await?;
+        make_buckets(&database, &target, &points).await?;
         self.storing = Some(tokio::spawn(async move { store(&database, &target, points).await }));
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Reads and writes at times that have expired.
 //!
 //! Rows past the TTL, and dropped chunks that wait to be downsampled, are stored but hidden. Copies
-//! of a table take them along. Invariant: a row that is written after a drop is visible.
+//! of a table take them along. Invariant: a row that is written after a drop is visible, or refused.
 
 use cluster::{RowChange, UncommittedChange};
 use datafusion::arrow::array::AsArray;
@@ -57,6 +57,21 @@ pub(super) fn check_visible(database: &meta::Database, rows: &Points) -> Result<
         let message = "a row cannot move into dropped chunks that wait to be downsampled";
         return Err(Error::new(sqlstate::DATETIME_FIELD_OVERFLOW, message)
             .hint("insert it anew, and delete the old one"));
+    }
+    Ok(())
+}
+
+/// Refuses new rows in the hidden chunks of a plain series table. They have no transaction that
+/// could show these chunks again.
+pub(super) fn refuse_hidden(target: &Target, rows: &Points) -> Result<()> {
+    let end = target.database.expired.hidden_before(rows.table);
+    if end.is_some_and(|end| target.table.is_plain_series() && rows.time_range().min < end) {
+        let message = format!(
+            "a row is late for the dropped chunks of \"{}\", which wait to be downsampled",
+            target.table.name
+        );
+        return Err(Error::new(sqlstate::DATETIME_FIELD_OVERFLOW, message)
+            .hint("a hypertable takes such rows"));
     }
     Ok(())
 }

@@ -3,8 +3,6 @@
 //! Invariant: a fill is committed with its column, under the change locks of the database. So nobody has written that
 //! column before, and writers that do not know it are sent back (`cluster::write::schema_check`).
 
-use std::sync::Arc;
-
 use cluster::{Fill, RowChange, UncommittedChange};
 use meta::Formats;
 use model::points::PointsColumn;
@@ -32,19 +30,10 @@ pub async fn fill_of(session: &Session, table: &TableSchema, column: &Column) ->
     session.database().cluster().enable_formats(Formats::HYPERTABLES).await.then_some(fill)
 }
 
-/// Gives a column that the session has just added its default in all rows. Returns whether it did.
-pub async fn fill(session: &Arc<Session>, table: &TableSchema, column: &str) -> Result<bool> {
-    let catalog = session.catalog();
-    let added = catalog.table_by_id(table.id).and_then(|new| Some((new, new.column(column)?)));
-    let (table, column) = added.ok_or_else(|| Error::internal("the column was added"))?;
-    let Some(fill) = fill_of(session, table, column).await else { return Ok(false) };
-    hold(session, table, fill)
-}
-
-/// Adds a fill to the open transaction. Returns whether there is one.
-pub fn hold(session: &Session, table: &TableSchema, fill: Fill) -> Result<bool> {
-    let Some(holder) = session.holder() else { return Ok(false) };
+/// Adds a fill to the open transaction.
+pub fn hold(session: &Session, table: &TableSchema, fill: Fill) -> Result<()> {
+    let holder = session.holder().ok_or_else(|| Error::internal("no transaction is open"))?;
     let change = RowChange::Fill { table: table.id, fill };
     let change = UncommittedChange { database: table.database, change };
-    holder.add(vec![change], &session.database().catalog(), session.consistency()).map(|_| true)
+    holder.add(vec![change], &session.database().catalog(), session.consistency()).map(drop)
 }

@@ -143,7 +143,7 @@ impl Import {
         if self.preview.is_some() {
             return self.check_csv(bytes, decoder, RowsBuilder::new(target), report).await;
         }
-        let mut rows = SeriesCopy::new(Arc::clone(self.session.database()), target, decoder);
+        let mut rows = SeriesCopy::new(Arc::clone(&self.session), target, decoder);
         rows.count_in(Arc::clone(&self.progress));
         rows.replaced = Arc::clone(&self.replaced);
         rows.push(&[]).await?;
@@ -166,6 +166,7 @@ impl Import {
 
     async fn store_points(&self, target: &Target, points: Vec<Points>) -> Result<()> {
         points.iter().for_each(|points| self.replaced.lock().add(points));
+        super::ordinary::check_points(&self.session, &target.table, &points).await?;
         if let Some(first) = &self.preview {
             return first.lock().take(target, &points);
         }

@@ -17,7 +17,7 @@ use values::error::{Error, Result};
 use crate::state::Session;
 use crate::state::transaction::held::writes;
 use crate::write::defaults::Defaults;
-use crate::write::points::{Target, admit, consistency_of, count, oldest_kept, size, too_old};
+use crate::write::points::{Target, consistency_of, count, oldest_kept, size, too_old};
 pub use batch::sent_name;
 pub use load::Load;
 use model::sqlstate;
@@ -222,9 +222,9 @@ async fn store(
         consistency_of(&table, session.consistency())?;
         let defaults = Defaults::of(session, database, &table).await?;
         let target = Target::whole(Arc::clone(database), table);
-        let mut points = batch::points(&target, rows, &defaults)?;
-        admit(&target.table, &mut points)?;
-        all.extend(points.split(POINTS_ROWS_MAX));
+        let points = target.admitted(vec![batch::points(&target, rows, &defaults)?])?;
+        super::ordinary::check_points(session, &target.table, &points).await?;
+        all.extend(points.into_iter().flat_map(|points| points.split(POINTS_ROWS_MAX)));
     }
     if definer.is_some() {
         let holder = session.holder().ok_or_else(|| Error::internal("no transaction is open"))?;

@@ -188,7 +188,8 @@ impl Target {
         self.points(arrays, now_ns).and_then(|points| self.admitted(points))
     }
 
-    fn admitted(&self, mut points: Vec<Points>) -> Result<Vec<Points>> {
+    pub(super) fn admitted(&self, mut points: Vec<Points>) -> Result<Vec<Points>> {
+        points.iter().try_for_each(|points| super::expired::refuse_hidden(self, points))?;
         points.iter_mut().try_for_each(|points| admit(&self.table, points))?;
         Ok(points)
     }

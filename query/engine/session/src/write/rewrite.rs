@@ -6,7 +6,7 @@
 //! Invariant: no row is lost. That commit fails if the table was written after the last round began.
 
 mod cold;
-mod keyed;
+mod series;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +27,7 @@ use ordinary_tables::write::hypertable::while_copied;
 use ordinary_tables::write::hypertable::written_times::WrittenTimes;
 use sql::fragment::Fragment;
 use sql::statement::Statement;
+use table_definitions::define::undecided;
 use tokio::time::Instant;
 use values::error::{Error, Result};
 
@@ -47,7 +48,7 @@ const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// So many ranges of times share their commits.
 const RANGES_AT_ONCE: usize = 16;
 
-/// A table, and the hypertable or the series table with a key that it is to become.
+/// A table, and the hypertable or the series table that it is to become.
 #[derive(Clone, Copy, Debug)]
 pub struct Rewrite<'a> {
     pub old: &'a TableSchema,
@@ -71,10 +72,8 @@ struct CopySize {
 impl Rewrite<'_> {
     /// Returns the query of what the rows of a series table, with this name, give the columns of its new definition.
     pub fn selection(&self, from: &Fragment) -> Result<Statement> {
-        let columns: Vec<(ColumnId, &str)> = match self.new.definition() {
-            Some(table) => table.columns.iter().map(|one| (one.id, one.name.as_str())).collect(),
-            None => self.new.columns.iter().map(|one| (one.id, one.name.as_str())).collect(),
-        };
+        let defined = self.new.as_defined().unwrap_or_default();
+        let columns = defined.columns.iter().map(|one| (one.id, one.name.as_str()));
         let item = |(column, name): (ColumnId, &str)| {
             let computed = self.using.iter().find(|(id, _)| *id == column);
             let alias = sql::ast::quoted(name);
@@ -84,7 +83,7 @@ impl Rewrite<'_> {
         };
         let mut query = from.clause("SELECT 1 FROM {0}").query()?;
         if let ast::SetExpr::Select(select) = query.body.as_mut() {
-            select.projection = columns.into_iter().filter_map(item).collect();
+            select.projection = columns.filter_map(item).collect();
         }
         Ok(sql::ast::of_query(query))
     }
@@ -101,18 +100,14 @@ impl Rewrite<'_> {
         Command::CreateRelation { id, database, name, relation }
     }
 
-    /// Returns the command that completes the definition of the new table, once that has its rows and its name.
-    pub fn complete(&self, id: TableId) -> Option<Command> {
-        Some(match self.new.relation.as_deref()? {
-            Relation::Undecided(declared) => {
-                let (database, name) = (self.new.database, self.new.name.clone());
-                Command::MarkUndecided { database, name, table: Box::new(declared.clone()) }
-            }
-            defined => Command::AlterTable {
-                table: id,
-                change: AlterTable::Define(Box::new(defined.clone())),
-            },
-        })
+    /// Returns the commands that complete the new table, once that has its rows and its name.
+    pub fn complete(&self, id: TableId) -> Vec<Command> {
+        let change = match self.new.is_plain_series() {
+            true => Some(self.new.rules.clone()).filter(|it| !it.is_empty()).map(AlterTable::Rules),
+            false => self.new.relation.clone().map(AlterTable::Define),
+        };
+        let altered = change.map(|change| Command::AlterTable { table: id, change });
+        altered.into_iter().chain(undecided::marking(self.new)).collect()
     }
 
     /// Adds rows of [`Self::selection`] to the copy, in the open transaction. Returns their number.
@@ -127,7 +122,7 @@ impl Rewrite<'_> {
             count += batch.num_rows();
             match copy.hypertable() {
                 Some(_) => copy_rows(session, self.old, copy, Some(single(batch))).await?,
-                None => keyed::store(session, copy, &batch).await?,
+                None => self.store_points(session, copy, &batch).await?,
             }
         }
         Ok(count)

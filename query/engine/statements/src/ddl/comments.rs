@@ -54,7 +54,7 @@ pub(crate) async fn copy(
             Commented::Itself => return None,
             Commented::Column(_) => subject.clone(),
             Commented::Constraint(name) => {
-                let mut checks = new.definition()?.checks.iter();
+                let mut checks = new.checks().iter();
                 checks.any(|check| check.name == *name).then(|| subject.clone())?
             }
             Commented::Index(name) => Commented::Index(copy_of_index(old, &new, name)?),

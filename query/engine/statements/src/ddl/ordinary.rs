@@ -1,4 +1,4 @@
-//! DDL of ordinary tables, indexes and sequences: `table_definitions::define` plans it, and this applies the plan.
+//! DDL of tables, indexes and sequences: `table_definitions::define` plans it, and this applies the plan.
 //!
 //! Invariant: a statement's rows, fences and catalog commands are in one transaction.
 
@@ -21,7 +21,7 @@ use values::error::{Error, Result};
 
 use crate::ddl::dependents::{Cascade, DropMode};
 use crate::ddl::tables;
-use crate::ddl::undecided::{decide, imply_hypertable};
+use crate::ddl::undecided::{decide, imply_hypertable, settle_kind};
 use crate::output::Output;
 use crate::views;
 use catalog::deferred::catalog_conflict;
@@ -34,7 +34,7 @@ use session::view_changes::SourceChange;
 use session::write::change;
 use session::write::ordinary::{atomically, fire_for_truncate, redefine, table_named};
 
-/// Returns whether `table_definitions::define` plans the DDL of a relation: all but plain series tables.
+/// Returns whether a name means a relation, and no plain series table.
 pub(super) fn is_defined(session: &Session, name: &[String]) -> bool {
     table_named(session, name).is_some()
 }
@@ -74,6 +74,9 @@ pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result
             {
                 session.check(Need::Define(Object::table(table.database, table.id)))?;
                 decide(session, name, &table).await?;
+            }
+            if let Ddl::AlterTable { name, action } = ddl {
+                settle_kind(session, name, std::slice::from_ref(action)).await?;
             }
             if let Ddl::CreateIndex(index) = ddl
                 && !takes_index(session, index).await?
@@ -125,9 +128,7 @@ async fn takes_index(session: &Arc<Session>, index: &NewIndex) -> Result<bool> {
         }
     }
     let is_view = session.view_named(&index.table).is_some_and(|view| view.materialized.is_some());
-    let series = session
-        .relation_named(&index.table)
-        .filter(|one| one.is_series() && one.definition().is_none());
+    let series = session.relation_named(&index.table).filter(|one| one.is_plain_series());
     if let Some(table) = &series {
         session.check(Need::Define(Object::table(table.database, table.id)))?;
         if imply_hypertable(session, &index.table, table).await? {
@@ -291,7 +292,7 @@ fn truncated_with_triggers(ddl: &Ddl, planned: &Plan) -> Vec<TableId> {
         .filter(|_| matches!(ddl, Ddl::Truncate { .. }))
         .filter_map(|step| step.old.as_ref());
     tables
-        .filter(|table| table.ordinary().is_some_and(|own| !own.triggers.is_empty()))
+        .filter(|table| table.definition().is_some_and(|own| !own.triggers.is_empty()))
         .map(|table| table.id)
         .collect()
 }
@@ -333,6 +334,8 @@ fn plan_ddl(
             state,
             dialect: session.dialect(),
             settings: &settings,
+            is_restoring: super::restore::is_restoring(session),
+            refusal: storage_error,
             resolve: &resolve,
             resolve_function: &resolve_function,
             bind: &|default| planning::binding::bind_default(session, default),
@@ -404,8 +407,8 @@ pub(super) async fn apply_step(
         )
         .await?;
     }
-    if step.new.as_ref().or(step.old.as_deref()).is_some_and(|table| table.hypertable().is_some()) {
-        return Box::pin(super::hypertable::apply(session, step)).await.map_err(as_conflict);
+    if step.new.as_ref().or(step.old.as_deref()).is_some_and(model::TableSchema::is_series) {
+        return Box::pin(super::series::apply(session, step)).await.map_err(as_conflict);
     }
     redefine(session, &mut step).await?;
     let Step { new, commands, .. } = step;

@@ -171,8 +171,8 @@ async fn copy_at_once(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<Ta
     } else {
         copy_rows(session, old, &copy, None).await?;
     }
-    if copy.relation != new.relation {
-        session.submit_all(Vec::from_iter(rewrite.complete(id))).await?;
+    if copy.relation != new.relation || copy.rules != new.rules {
+        session.submit_all(rewrite.complete(id)).await?;
     }
     Ok(id)
 }

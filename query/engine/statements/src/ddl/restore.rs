@@ -4,10 +4,8 @@
 //! it would in PostgreSQL.
 
 use catalog::settings::SavedSettings;
-use model::{ColumnKind, TableSchema};
 use session::owners::OWNER_SETTING;
 use sql::statement::definition::DropSpelling;
-use sql::statement::ordinary::NewTable;
 use values::error::{Error, Result};
 use values::quoting;
 
@@ -20,19 +18,6 @@ use session::state::notice::Notice;
 /// Returns whether the session restores a dump.
 pub(crate) fn is_restoring(session: &Session) -> bool {
     session.setting("check_function_bodies").is_ok_and(|value| value == "off")
-}
-
-/// Returns whether an undecided table is an ordinary one of a dump, which lists `time` for each series table.
-pub(super) fn is_dumped_heap(session: &Session, table: &NewTable) -> bool {
-    table.name.len() > 1
-        && table.columns.iter().all(|one| one.name != "time")
-        && is_restoring(session)
-}
-
-/// Returns whether a restore adds a key that the note of the table has given it already.
-pub(super) fn repeats_key(session: &Session, table: &TableSchema, key: &[String]) -> bool {
-    let own = table.columns.iter().filter(|one| !matches!(one.kind, ColumnKind::Field(_)));
-    !table.keyless && own.map(|one| &one.name).eq(key) && is_restoring(session)
 }
 
 /// While it lives, what the session creates belongs to the user that a dump names.
@@ -58,27 +43,6 @@ impl Drop for NotedOwner<'_> {
     fn drop(&mut self) {
         self.0.settings.lock().restore(&self.1);
     }
-}
-
-/// Answers DROP CONSTRAINT. A key cannot be dropped, but a restore drops the whole table next.
-pub(super) fn drop_constraint(
-    session: &Session,
-    table: &TableSchema,
-    name: &str,
-    if_exists: bool,
-) -> Result<()> {
-    let constraint = format!("constraint \"{name}\" of relation \"{}\"", table.name);
-    let message = match table.is_key_named(name) {
-        true if is_restoring(session) => format!("{constraint} stays until the table is dropped"),
-        true => {
-            let hint = "a table keeps its key: CREATE TABLE … AS makes a copy without one";
-            return Err(Error::unsupported("DROP CONSTRAINT").hint(hint));
-        }
-        false if if_exists => format!("{constraint} does not exist, skipping"),
-        false => return Err(Error::new("42704", format!("{constraint} does not exist"))),
-    };
-    session.notice(Notice::plain(message));
-    Ok(())
 }
 
 /// Answers the DROP DATABASE of `pg_dump --clean --create`, which means a tenant. Dropping one is left to the operator.

@@ -1,4 +1,4 @@
-//! Makes undecided tables ordinary, and sends ALTER TABLE to the kind of table that it names.
+//! Makes undecided tables ordinary tables or hypertables.
 //!
 //! Invariant: no row is lost. COMMIT fails if the series table has got rows since it was read, and a write that reaches
 //! it afterwards fails (`cluster::replaced`).
@@ -15,9 +15,8 @@ use meta::{AlterTable, Command};
 use model::TableSchema;
 use sql::fragment::Fragment;
 use sql::statement::Statement;
-use sql::statement::definition::AlterTableAction;
 use sql::statement::ordinary::{Ddl, HypertableOptions, TableAction};
-use table_definitions::define::{alterations, fills_or_converts, undecided};
+use table_definitions::define::undecided::{self, NewKind};
 use values::error::{Error, Result};
 
 use super::comments;
@@ -25,8 +24,6 @@ use super::replacement::outlives_rows;
 use crate::ddl::ordinary::apply_ddl;
 use crate::ddl::ordinary::apply_step;
 use crate::ddl::ordinary::in_transaction;
-use crate::ddl::ordinary::is_defined;
-use crate::ddl::tables;
 use crate::output::Output;
 use crate::{copy, output};
 use runtime::access::{Need, Object};
@@ -178,7 +175,7 @@ pub(super) async fn imply_hypertable(
     name: &[String],
     table: &TableSchema,
 ) -> Result<bool> {
-    let is_fit = table.keyless && table.declared().is_some() && !outlives_rows(session, table);
+    let is_fit = table.keyless && table.undecided().is_some() && !outlives_rows(session, table);
     if !is_fit || has_rows(session, name).await? {
         return Ok(false);
     }
@@ -238,64 +235,21 @@ async fn decide_with_rows(
     session.submit_all(swap).await
 }
 
-/// Runs ALTER TABLE, which was read for either kind of table.
-pub(super) async fn alter_any_table(
+/// Gives an undecided table the kind that some actions ask for, in the open transaction.
+pub(super) async fn settle_kind(
     session: &Arc<Session>,
-    (name, if_exists): (&[String], bool),
-    series: &Result<Vec<AlterTableAction>>,
-    actions: &Result<Vec<TableAction>>,
-) -> Result<Output> {
-    let is_declared = |action: &AlterTableAction| matches!(action, AlterTableAction::Add { column, .. } if column.declared.is_some() || column.exact_type.is_some());
-    // A date or a UUID suggests an ordinary table, although series can have one.
-    let series_can = series.as_ref().is_ok_and(|actions| !actions.iter().any(is_declared));
-    let decides = &|table: &TableSchema| {
-        let mut actions = actions.iter().flatten();
-        actions.any(|action| undecided::is_decided_by(table, action, series_can))
-    };
-    let implies = &|table: &TableSchema| {
-        series.is_err()
-            && table.declared().is_some()
-            && actions.iter().flatten().any(undecided::needs_hypertable)
-    };
-    let work = || -> BoxFuture<'_, _> {
-        Box::pin(async move {
-            if let Some(table) =
-                session.relation_named(name).filter(|table| implies(table) && !decides(table))
-            {
-                session.check(Need::Define(Object::table(table.database, table.id)))?;
-                if !imply_hypertable(session, name, &table).await? {
-                    return Ok(false);
-                }
-            }
-            if let Some(table) = session.relation_named(name).filter(|table| decides(table)) {
-                session.check(Need::Define(Object::table(table.database, table.id)))?;
-                if !decide(session, name, &table).await? {
-                    if !undecided::keeps_rows(&table, actions.as_deref().unwrap_or_default()) {
-                        return Ok(false);
-                    }
-                    decide_with_rows(session, name, &table).await?;
-                }
-            }
-            if actions.iter().flatten().any(fills_or_converts) {
-                // Beside older nodes the rows are rewritten instead.
-                session.database().cluster().enable_formats(meta::Formats::HYPERTABLES).await;
-            }
-            for ddl in alterations(name, actions.as_ref().map_err(Error::clone)?)? {
-                apply_ddl(session, &ddl).await?;
-            }
-            Ok(true)
-        })
-    };
-    let table = session.relation_named(name);
-    if let (Some(table), Ok([TableAction::Options(_)])) = (&table, actions.as_deref())
-        && table.hypertable().is_none()
-    {
-        return Err(table_definitions::define::not_hypertable(&table.name));
+    name: &[String],
+    actions: &[TableAction],
+) -> Result<()> {
+    let Some(table) = session.relation_named(name) else { return Ok(()) };
+    let Some(kind) = undecided::kind_after(&table, actions) else { return Ok(()) };
+    session.check(Need::Define(Object::table(table.database, table.id)))?;
+    if kind == NewKind::HypertableIfEmpty {
+        return imply_hypertable(session, name, &table).await.map(drop);
     }
-    if table.is_some_and(|table| is_defined(session, name) || decides(&table) || implies(&table))
-        && in_transaction(session, name, work).await?
-    {
-        return Ok(Output::Done("ALTER TABLE"));
+    let is_decided = !has_rows(session, name).await? && decide(session, name, &table).await?;
+    if !is_decided && kind == NewKind::Ordinary {
+        Box::pin(decide_with_rows(session, name, &table)).await?;
     }
-    tables::alter_table(session, (name, if_exists), series).await
+    Ok(())
 }

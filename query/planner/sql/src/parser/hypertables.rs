@@ -27,6 +27,9 @@ const KEPT: [&str; 13] = [
     "sparse_index",
 ];
 
+/// The options that series tables have too. They need no prefix.
+pub(super) const RETENTION: [&str; 2] = ["chunk_interval", "drop_after"];
+
 /// What the options are read for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {
@@ -39,7 +42,10 @@ pub(super) enum Verb {
 pub(super) fn follow_next_word(p: &Parser<'_>) -> bool {
     let is_prefixed = |name: &str| {
         let prefix = name.split('.').next().unwrap_or_default();
-        ["timescaledb", "tsdb", UPSERT].iter().any(|known| known.eq_ignore_ascii_case(prefix))
+        ["timescaledb", "tsdb", UPSERT]
+            .iter()
+            .chain(&RETENTION)
+            .any(|known| known.eq_ignore_ascii_case(prefix))
     };
     p.peek_nth_token_ref(1).token == Token::LParen
         && matches!(&p.peek_nth_token_ref(2).token, Token::Word(word) if is_prefixed(&word.value))
@@ -54,7 +60,8 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<Option<Hypertabl
         let whole = object_name(p)?.join(".");
         let option = ["timescaledb.", "tsdb."].iter().find_map(|prefix| whole.strip_prefix(prefix));
         let value = if verb == Verb::Reset { None } else { Some(value(p)?) };
-        match (option.unwrap_or(if whole == UPSERT { UPSERT } else { "" }), value) {
+        let is_bare = whole == UPSERT || RETENTION.contains(&whole.as_str());
+        match (option.unwrap_or(if is_bare { whole.as_str() } else { "" }), value) {
             (UPSERT, value) => {
                 let is_set = value.as_deref().map_or(Ok(false), is_true)?;
                 options.others.push((UPSERT.to_owned(), is_set.then(|| "true".to_owned())));

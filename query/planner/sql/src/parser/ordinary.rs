@@ -1,4 +1,5 @@
-//! Reads CREATE TABLE and ALTER TABLE in PostgreSQL's grammar, which is that of ordinary tables.
+//! Reads the columns, constraints and actions of CREATE TABLE and ALTER TABLE, for every kind of
+//! table: PostgreSQL's grammar, with tags, fields and codecs.
 
 pub(super) mod indexes;
 pub(super) mod sequences;
@@ -7,32 +8,24 @@ pub(super) mod types;
 
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::Token;
-use model::ordinary::{Action, ColumnType, Timing};
+use datafusion::sql::sqlparser::tokenizer::{Span, Token};
+use model::Codec;
+use model::ordinary::{Action, Timing};
 use values::error::Error;
 
-use crate::dialect_marks::{named_ahead, named_behind_next, with_dialect};
+use crate::dialect_marks::{named_ahead, named_behind_next, with_dialect, written_marked};
 use crate::parser::definition::{cascade, if_exists, if_not_exists, names};
 use crate::parser::hypertables::{self, Verb};
-use crate::parser::tables::{default_value, null};
-use crate::parser::{Failure, Parsed, expect, name, object_name, take, take_all, word};
+use crate::parser::{
+    Failure, Parsed, attempt, expect, fold, name, object_name, take, take_all, word,
+};
 use crate::statement::ordinary::{
-    ColumnAction, Constraint, NewColumn, NewDefault, Reference, Rule, SequenceOptions, TableAction,
-    TypeChange,
+    ColumnAction, Constraint, NewColumn, NewDefault, NewTable, Reference, Rule, SequenceOptions,
+    Spelling, TableAction, TypeChange,
 };
 
-/// Reads the type of a column. Also returns whether it is `serial`.
-type TypeReader<'a> = &'a mut dyn FnMut(&mut Parser<'_>) -> Parsed<(ColumnType, bool)>;
-
 /// Reads the columns and constraints of CREATE TABLE, and the closing parenthesis.
-pub(super) fn elements(p: &mut Parser<'_>) -> Parsed<(Vec<NewColumn>, Vec<Constraint>)> {
-    elements_typed_by(p, &mut types::type_or_serial)
-}
-
-pub(super) fn elements_typed_by(
-    p: &mut Parser<'_>,
-    read_type: TypeReader<'_>,
-) -> Parsed<(Vec<NewColumn>, Vec<Constraint>)> {
+pub(super) fn elements(p: &mut Parser<'_>, name: Vec<String>) -> Parsed<NewTable> {
     if p.consume_token(&Token::RParen) {
         return Err(refused("a table without columns", "add a column"));
     }
@@ -41,13 +34,23 @@ pub(super) fn elements_typed_by(
         if word(p, 0) == "LIKE" {
             return Err(refused("LIKE beside columns", "add the columns with ALTER TABLE"));
         }
-        match table_constraint(p)? {
-            Some(constraint) => constraints.push(constraint),
-            None => columns.push(column(p, &mut constraints, read_type)?),
+        if is_at_parenthesis(p, 1) && take(p, "TAGS") {
+            p.advance_token();
+            columns.push(tag(p)?);
+            while p.consume_token(&Token::Comma) {
+                columns.push(tag(p)?);
+            }
+            p.expect_token(&Token::RParen)?;
+        } else if let Some(constraint) = table_constraint(p)? {
+            constraints.push(constraint);
+        } else {
+            let spelling =
+                if word(p, 0) == "EXCLUDE" { Spelling::Postgresql } else { Spelling::Neutral };
+            columns.push(column(p, &mut constraints, spelling)?);
         }
         if !p.consume_token(&Token::Comma) {
             p.expect_token(&Token::RParen)?;
-            return Ok((columns, constraints));
+            return Ok(NewTable { name, if_not_exists: false, columns, constraints });
         }
     }
 }
@@ -64,6 +67,10 @@ fn is_at_parenthesis(p: &Parser<'_>, n: usize) -> bool {
     p.peek_nth_token_ref(n).token == Token::LParen
 }
 
+fn ends_action(p: &Parser<'_>, n: usize) -> bool {
+    matches!(p.peek_nth_token_ref(n).token, Token::Comma | Token::SemiColon | Token::EOF)
+}
+
 fn constraint_name(p: &mut Parser<'_>) -> Parsed<Option<String>> {
     if take(p, "CONSTRAINT") { name(p).map(Some) } else { Ok(None) }
 }
@@ -71,12 +78,11 @@ fn constraint_name(p: &mut Parser<'_>) -> Parsed<Option<String>> {
 /// Reads a constraint of a table, if one comes next.
 fn table_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>> {
     let name = constraint_name(p)?;
-    let mut included = Vec::new();
     let rule = if take_all(p, &["PRIMARY", "KEY"]) {
-        Rule::PrimaryKey(listed_key(p, &mut included)?)
-    } else if take(p, "UNIQUE") {
-        Rule::Unique(listed_key(p, &mut included)?)
-    } else if take(p, "CHECK") {
+        return key(p, name, Rule::PrimaryKey, None).map(Some);
+    } else if (is_at_parenthesis(p, 1) || word(p, 1) == "NULLS") && take(p, "UNIQUE") {
+        return key(p, name, Rule::Unique, None).map(Some);
+    } else if is_at_parenthesis(p, 1) && take(p, "CHECK") {
         check(p)?
     } else if take_all(p, &["FOREIGN", "KEY"]) {
         let columns = names(p)?;
@@ -90,33 +96,30 @@ fn table_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>> {
         return Ok(None);
     };
     let is_unvalidated = take_all(p, &["NOT", "VALID"]);
-    if is_unvalidated && rule.key().is_some() {
-        return Err(refused("NOT VALID for a key", "leave it out: existing rows are checked"));
-    }
-    Ok(Some(Constraint { name, rule, included, is_unvalidated }))
+    Ok(Some(Constraint { is_unvalidated, ..Constraint::new(name, rule) }))
 }
 
-/// Reads what follows PRIMARY KEY or UNIQUE of a table.
-fn listed_key(p: &mut Parser<'_>, included: &mut Vec<String>) -> Parsed<Vec<String>> {
+/// Reads what follows PRIMARY KEY or UNIQUE of a column, or else of a table.
+fn key(
+    p: &mut Parser<'_>,
+    name: Option<String>,
+    rule: fn(Vec<String>) -> Rule,
+    column: Option<&str>,
+) -> Parsed<Constraint> {
     indexes::nulls_distinct(p)?;
-    let columns = names(p)?;
-    *included = indexes::included(p)?;
-    key_options(p).map(|()| columns)
-}
-
-/// Reads what follows PRIMARY KEY or UNIQUE of a column.
-fn column_key(p: &mut Parser<'_>, column: &str) -> Parsed<Vec<String>> {
-    indexes::nulls_distinct(p)?;
-    key_options(p).map(|()| vec![column.to_owned()])
-}
-
-fn key_options(p: &mut Parser<'_>) -> Parsed<()> {
+    let columns = column.map_or_else(|| names(p), |column| Ok(vec![column.to_owned()]))?;
+    let end = p.index();
+    let included = indexes::included(p)?;
     indexes::storage_options(p)?;
     if timing(p)? != Timing::NotDeferrable {
         let hint = "leave DEFERRABLE out: keys are checked at the end of each statement";
         return Err(refused("a deferrable PRIMARY KEY or UNIQUE constraint", hint));
     }
-    Ok(())
+    if take_all(p, &["NOT", "VALID"]) {
+        return Err(refused("NOT VALID for a key", "leave it out: existing rows are checked"));
+    }
+    let (is_of_column, has_options) = (column.is_some(), p.index() > end);
+    Ok(Constraint { included, is_of_column, has_options, ..Constraint::new(name, rule(columns)) })
 }
 
 /// Reads an expression that a comment may give a dialect.
@@ -210,12 +213,13 @@ fn timing(p: &mut Parser<'_>) -> Parsed<Timing> {
 fn column(
     p: &mut Parser<'_>,
     constraints: &mut Vec<Constraint>,
-    read_type: TypeReader<'_>,
+    mut spelling: Spelling,
 ) -> Parsed<NewColumn> {
     let column = name(p)?;
     let (type_schema, second_digits) = (types::schema(p), types::second_digits(p));
     let type_dialect = named_ahead(p);
-    let (column_type, is_serial) = read_type(p)?;
+    let (serial, (column_type, written)) = (types::serial(p), types::any_type(p)?);
+    let (is_serial, mut own_codec) = (serial.is_some(), None);
     let mut defaults = Vec::from_iter(is_serial.then_some(Some(NewDefault::Serial)));
     let mut nullable = Vec::from_iter(is_serial.then_some(false));
     loop {
@@ -233,12 +237,16 @@ fn column(
             let (is_always, options) = identity(p)?;
             defaults.push(Some(NewDefault::Identity { is_always, options }));
             nullable.push(false);
-        } else if let Some(rule) = column_rule(p, &column)? {
-            constraints.push(Constraint::new(name, rule));
+        } else if let Some(constraint) = column_constraint(p, name.clone(), &column)? {
+            constraints.push(constraint);
+        } else if take(p, "CODEC") {
+            own_codec = Some(codec(p)?);
         } else if name.is_some() {
             return Err(expected(p, "a constraint"));
         } else if !collation(p)? {
             break;
+        } else if spelling == Spelling::Neutral {
+            spelling = Spelling::Postgresql;
         }
     }
     let twice = |what: &str| Error::syntax(format!("{what} for column \"{column}\""));
@@ -251,7 +259,10 @@ fn column(
     }
     Ok(NewColumn {
         name: column,
-        column_type,
+        column_type: serial.unwrap_or(column_type),
+        written: Some(written),
+        spelling: if own_codec.is_some() { Spelling::Field } else { spelling },
+        codec: own_codec.unwrap_or_default(),
         type_schema,
         type_dialect,
         second_digits,
@@ -260,15 +271,70 @@ fn column(
     })
 }
 
-fn column_rule(p: &mut Parser<'_>, column: &str) -> Parsed<Option<Rule>> {
+/// Reads `name [type]`.
+fn tag(p: &mut Parser<'_>) -> Parsed<NewColumn> {
+    let tag = NewColumn::tag(name(p)?);
+    if word(p, 0).is_empty() {
+        return Ok(tag);
+    }
+    let (column_type, written) = types::any_type(p)?;
+    Ok(NewColumn { column_type, written: Some(written), ..tag })
+}
+
+/// Reads `(name)` or `(name(number))`.
+fn codec(p: &mut Parser<'_>) -> Parsed<Codec> {
+    p.expect_token(&Token::LParen)?;
+    let name = name(p)?;
+    let argument = if p.consume_token(&Token::LParen) {
+        let found = p.next_token();
+        let number = match &found.token {
+            Token::Number(text, _) => text.parse::<f64>().ok(),
+            _ => None,
+        };
+        let number = number.ok_or_else(|| p.expected::<()>("a number", found))?;
+        p.expect_token(&Token::RParen)?;
+        Some(number)
+    } else {
+        None
+    };
+    p.expect_token(&Token::RParen)?;
+    Codec::named(&name, argument).map_err(|message| Error::new("22023", message).into())
+}
+
+/// Takes NULL or NOT NULL, if it comes next. Returns whether the column may be NULL.
+fn null(p: &mut Parser<'_>) -> Option<bool> {
+    if take_all(p, &["NOT", "NULL"]) {
+        return Some(false);
+    }
+    take(p, "NULL").then_some(true)
+}
+
+/// Reads `DEFAULT expression`; `None` where it is NULL.
+fn default_value(p: &mut Parser<'_>) -> Parsed<Option<String>> {
+    let (found, dialect) = (p.peek_token(), named_behind_next(p));
+    // The parser's own way: it leaves NOT NULL behind the expression.
+    match p.parse_optional_column_option()? {
+        Some(ast::ColumnOption::Default(value)) => {
+            let text = written_marked(&with_dialect(value, dialect))?;
+            Ok((!text.eq_ignore_ascii_case("null")).then_some(text))
+        }
+        _ => Err(p.expected::<()>("DEFAULT", found).into()),
+    }
+}
+
+fn column_constraint(
+    p: &mut Parser<'_>,
+    name: Option<String>,
+    column: &str,
+) -> Parsed<Option<Constraint>> {
     Ok(Some(if take_all(p, &["PRIMARY", "KEY"]) {
-        Rule::PrimaryKey(column_key(p, column)?)
+        key(p, name, Rule::PrimaryKey, Some(column))?
     } else if take(p, "UNIQUE") {
-        Rule::Unique(column_key(p, column)?)
+        key(p, name, Rule::Unique, Some(column))?
     } else if take(p, "CHECK") {
-        check(p)?
+        Constraint::new(name, check(p)?)
     } else if take(p, "REFERENCES") {
-        Rule::ForeignKey(reference(p, vec![column.to_owned()])?)
+        Constraint::new(name, Rule::ForeignKey(reference(p, vec![column.to_owned()])?))
     } else {
         return Ok(None);
     }))
@@ -334,6 +400,47 @@ fn adopted_index(p: &mut Parser<'_>) -> Parsed<Option<TableAction>> {
     Ok(Some(TableAction::AdoptIndex { name: own, index: name(p)?, is_primary }))
 }
 
+/// Reads the column after ADD. The words TAG and FIELD are its name if the rest is a definition.
+fn add(p: &mut Parser<'_>) -> Parsed<TableAction> {
+    let spelling = match word(p, 0).as_str() {
+        "TAG" => Spelling::Tag,
+        "FIELD" => Spelling::Field,
+        _ => {
+            take(p, "COLUMN");
+            return add_column(p, Spelling::Neutral, None);
+        }
+    };
+    let or_tag = match p.peek_nth_token(1).token {
+        Token::Word(name) if spelling == Spelling::Tag && ends_action(p, 2) => {
+            Some(fold(&name.into_ident(Span::empty())))
+        }
+        _ => None,
+    };
+    let named_so = attempt(p, |p| match add_column(p, Spelling::Neutral, or_tag)? {
+        TableAction::AddColumn { column, .. }
+            if column.refusal().is_some() || !ends_action(p, 0) =>
+        {
+            Err(expected(p, "a column"))
+        }
+        action => Ok(action),
+    });
+    named_so.or_else(|_| {
+        p.advance_token();
+        add_column(p, spelling, None)
+    })
+}
+
+fn add_column(
+    p: &mut Parser<'_>,
+    spelling: Spelling,
+    or_tag: Option<String>,
+) -> Parsed<TableAction> {
+    let (if_not_exists, mut constraints) = (if_not_exists(p), Vec::new());
+    let column =
+        if spelling == Spelling::Tag { tag(p)? } else { column(p, &mut constraints, spelling)? };
+    Ok(TableAction::AddColumn { column: Box::new(column), or_tag, constraints, if_not_exists })
+}
+
 fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
     if storage::action(p)? {
         return Ok(TableAction::Storage);
@@ -345,16 +452,17 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
         if let Some(constraint) = table_constraint(p)? {
             return Ok(TableAction::AddConstraint(constraint));
         }
-        take(p, "COLUMN");
-        let (if_not_exists, mut constraints) = (if_not_exists(p), Vec::new());
-        let column = column(p, &mut constraints, &mut types::type_or_serial)?;
-        return Ok(TableAction::AddColumn { column, constraints, if_not_exists });
+        return add(p);
     }
     if take_all(p, &["DROP", "CONSTRAINT"]) {
         let (if_exists, name) = (if_exists(p), name(p)?);
         return Ok(TableAction::DropConstraint { name, if_exists, cascade: cascade(p) });
     }
-    if take_all(p, &["DROP", "COLUMN"]) || take(p, "DROP") {
+    if take(p, "DROP") {
+        let is_last = ends_action(p, 1) || ["CASCADE", "RESTRICT"].contains(&word(p, 1).as_str());
+        if !take(p, "COLUMN") && !is_last {
+            take(p, "FIELD");
+        }
         let (if_exists, name) = (if_exists(p), name(p)?);
         return Ok(TableAction::DropColumn { name, if_exists, cascade: cascade(p) });
     }
@@ -403,15 +511,19 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
 fn column_action(p: &mut Parser<'_>) -> Parsed<ColumnAction> {
     if take(p, "TYPE") || take_all(p, &["SET", "DATA", "TYPE"]) {
         let (type_schema, second_digits) = (types::schema(p), types::second_digits(p));
-        let column_type = types::column_type(p)?;
+        let (column_type, written) = types::any_type(p)?;
         collation(p)?;
         let using = if take(p, "USING") { Some(Box::new(p.parse_expr()?)) } else { None };
         return Ok(ColumnAction::Type(TypeChange {
             column_type,
             type_schema,
             second_digits,
+            written,
             using,
         }));
+    }
+    if take_all(p, &["SET", "CODEC"]) {
+        return codec(p).map(ColumnAction::Codec);
     }
     if take_all(p, &["SET", "NOT", "NULL"]) {
         return Ok(ColumnAction::NotNull(true));

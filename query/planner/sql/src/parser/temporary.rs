@@ -1,18 +1,15 @@
 //! Reads CREATE TEMP TABLE, VIEW and SEQUENCE. Their names get the schema `pg_temp`.
 
-use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use meta::TEMPORARY_SCHEMA;
-use model::ordinary::ColumnType;
 use values::error::{Error, Result};
 
 use crate::dialect::DIALECT;
 use crate::parser::definition::{create_view, if_not_exists};
-use crate::parser::ordinary::{elements_typed_by, sequences, types};
-use crate::parser::table_kind::{self, Reading};
-use crate::parser::{Parsed, expect, fold, object_name, tables, take, take_all, word};
+use crate::parser::ordinary::{elements, sequences, types};
+use crate::parser::{Parsed, attempt, expect, fold, object_name, tables, take, take_all, word};
 use crate::statement::ordinary::{Constraint, Ddl, NewColumn, NewTable, Rule, TableKind};
 use crate::statement::{Definition, NewTemporary, OnCommit, Statement, TemporaryContents};
 
@@ -58,7 +55,7 @@ pub(super) fn table(
         true => Some(listed(p, &name)?),
         false => None,
     };
-    if table_kind::using(p)? == Some(TableKind::Series) {
+    if tables::using(p)? == Some(TableKind::Series) {
         return Err(Error::unsupported("a temporary series table").into());
     }
     let on_commit = on_commit(p)?;
@@ -85,43 +82,23 @@ fn listed(p: &mut Parser<'_>, name: &[String]) -> Parsed<TemporaryContents> {
     if word(p, 0) == "LIKE" {
         return tables::like(p).map(TemporaryContents::Like);
     }
-    let usual = Reading::of(p, |p| definition(p, name));
-    let loose = Reading::of(p, |p| Ok(loose_definition(p, name)));
-    match usual.accept(p) {
-        Ok((table, written)) => Ok(TemporaryContents::Columns(table, written)),
+    match attempt(p, |p| elements(p, name.to_vec())) {
+        Ok(table) => Ok(TemporaryContents::Columns(table)),
         Err(failure) => {
-            let Some((table, written)) = loose.accept(p)? else { return Err(failure) };
+            let Some(table) = loose_definition(p, name) else { return Err(failure) };
             let mut error = failure.into_error("");
             error.position = None;
-            Ok(TemporaryContents::Loose(table, written, Box::new(error)))
+            Ok(TemporaryContents::Loose(table, Box::new(error)))
         }
-    }
-}
-
-fn definition(p: &mut Parser<'_>, name: &[String]) -> Parsed<(NewTable, Vec<ast::DataType>)> {
-    let mut written = Vec::new();
-    let (columns, constraints) = elements_typed_by(p, &mut |p| column_type(p, &mut written))?;
-    Ok((NewTable { name: name.to_vec(), if_not_exists: false, columns, constraints }, written))
-}
-
-fn column_type(p: &mut Parser<'_>, written: &mut Vec<ast::DataType>) -> Parsed<(ColumnType, bool)> {
-    let (usual, any) =
-        (Reading::of(p, types::type_or_serial), Reading::of(p, |p| Ok(p.parse_data_type()?)));
-    written.push(any.accept(p)?);
-    match usual.accept(p) {
-        Err(_) if !matches!(written.last(), Some(ast::DataType::Array(_))) => {
-            Ok((ColumnType::Native(DataType::Null), false))
-        }
-        usual => usual,
     }
 }
 
 /// Reads a definition in the grammar of 0.2.0: columns, NOT NULL and keys. It ignores the options of a
 /// key, such as DEFERRABLE or DESC.
-fn loose_definition(p: &mut Parser<'_>, name: &[String]) -> Option<(NewTable, Vec<ast::DataType>)> {
+fn loose_definition(p: &mut Parser<'_>, name: &[String]) -> Option<NewTable> {
     p.prev_token();
     let (listed, keys) = p.parse_columns().ok().filter(|(listed, _)| !listed.is_empty())?;
-    let (mut columns, mut rules, mut written) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut columns, mut rules) = (Vec::new(), Vec::new());
     for column in listed {
         let (name, mut not_null) = (fold(&column.name), false);
         for option in column.options {
@@ -137,8 +114,15 @@ fn loose_definition(p: &mut Parser<'_>, name: &[String]) -> Option<(NewTable, Ve
         }
         let own = &mut Parser::new(&DIALECT).try_with_sql(&column.data_type.to_string()).ok()?;
         let second_digits = types::second_digits(own);
-        let Ok((column_type, false)) = column_type(own, &mut written) else { return None };
-        columns.push(NewColumn { second_digits, not_null, ..NewColumn::new(name, column_type) });
+        let (None, Ok((column_type, written))) = (types::serial(own), types::any_type(own)) else {
+            return None;
+        };
+        columns.push(NewColumn {
+            written: Some(written),
+            second_digits,
+            not_null,
+            ..NewColumn::new(name, column_type)
+        });
     }
     for key in keys {
         rules.push(match key {
@@ -152,7 +136,7 @@ fn loose_definition(p: &mut Parser<'_>, name: &[String]) -> Option<(NewTable, Ve
         });
     }
     let constraints = rules.into_iter().map(|rule| Constraint::new(None, rule)).collect();
-    Some((NewTable { name: name.to_vec(), if_not_exists: false, columns, constraints }, written))
+    Some(NewTable { name: name.to_vec(), if_not_exists: false, columns, constraints })
 }
 
 fn key_names(columns: &[ast::IndexColumn]) -> Option<Vec<String>> {

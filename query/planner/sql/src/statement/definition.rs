@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use datafusion::sql::sqlparser::ast;
-use model::ValueType;
 use model::time::Span;
-use values::error::Result;
 
-use crate::statement::ordinary::{Ddl, NewTable, TableAction};
+use crate::statement::ordinary::{CreateTable, Ddl, TableAction};
 
 /// A statement that changes the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,17 +115,7 @@ pub enum Definition {
         name: String,
         if_exists: bool,
     },
-    CreateTable {
-        name: Vec<String>,
-        if_not_exists: bool,
-        columns: Vec<ColumnDefinition>,
-        keyless: bool,
-        /// The ordinary table that it may still become.
-        undecided: Option<NewTable>,
-        /// Whether `USING auto` leaves its kind to its columns even in a restore.
-        is_auto: bool,
-        key_name: Option<String>,
-    },
+    CreateTable(Box<CreateTable>),
     /// DDL that only ordinary tables, indexes and sequences have.
     Ordinary(Ddl),
     /// CREATE TABLE with the columns of another.
@@ -140,10 +128,7 @@ pub enum Definition {
     AlterTable {
         name: Vec<String>,
         if_exists: bool,
-        /// What it means for a series table, or why that cannot be changed so.
-        actions: Result<Vec<AlterTableAction>>,
-        /// The same for an ordinary table.
-        ordinary: Result<Vec<TableAction>>,
+        actions: Vec<TableAction>,
     },
     RenameDatabase {
         name: String,
@@ -461,21 +446,6 @@ pub enum AlterDatabaseOption {
     WalSync,
 }
 
-/// A column of CREATE TABLE or ALTER TABLE ADD.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ColumnDefinition {
-    pub name: String,
-    pub kind: NewColumnKind,
-    pub not_null: bool,
-    pub codec: model::Codec,
-    pub shape: Option<model::Shape>,
-    pub declared: Option<model::DeclaredType>,
-    /// PostgreSQL's type, if series tables have none of their own for it.
-    pub exact_type: Option<model::ordinary::ColumnType>,
-    /// A SQL expression.
-    pub default: Option<String>,
-}
-
 /// A table whose columns another gets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableLike {
@@ -492,45 +462,6 @@ pub struct TableLike {
     pub generated: bool,
     /// Whether the columns keep their comments.
     pub comments: bool,
-}
-
-/// What a new column is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NewColumnKind {
-    Time,
-    Tag,
-    /// True where the type is held in a wider one.
-    Field(ValueType, bool),
-}
-
-/// A change of a table.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AlterTableAction {
-    Add {
-        column: ColumnDefinition,
-        if_not_exists: bool,
-    },
-    DropColumn {
-        name: String,
-        if_exists: bool,
-        cascade: bool,
-    },
-    /// ADD PRIMARY KEY.
-    PrimaryKey {
-        name: Option<String>,
-        columns: Vec<String>,
-    },
-    DropConstraint {
-        name: String,
-        if_exists: bool,
-    },
-    RenameColumn(String, String),
-    Rename(String),
-    Codec(String, model::Codec),
-    /// Whether a column refuses NULL.
-    NotNull(String, bool),
-    /// The default of a column, a SQL expression.
-    Default(String, Option<String>),
 }
 
 /// An alert to be created.

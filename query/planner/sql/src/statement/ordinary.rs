@@ -1,4 +1,4 @@
-//! DDL of ordinary tables, indexes and sequences, as parsed.
+//! DDL of tables, indexes and sequences, as parsed.
 
 use std::fmt;
 
@@ -81,7 +81,20 @@ pub enum TableKind {
     Series,
 }
 
-/// CREATE TABLE.
+/// CREATE TABLE with columns, before its kind is chosen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CreateTable {
+    pub table: NewTable,
+    pub kind: Option<TableKind>,
+    /// Whether `USING auto` leaves the kind to the columns even in a restore.
+    pub is_auto: bool,
+    /// `WITH (tsdb.hypertable, …)`.
+    pub hypertable: Option<HypertableOptions>,
+    /// `WITH (drop_after = …, chunk_interval = …)`.
+    pub retention: Option<HypertableOptions>,
+}
+
+/// The name, the columns and the constraints of a new table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewTable {
     pub name: Vec<String>,
@@ -103,6 +116,30 @@ pub struct NewColumn {
     pub second_digits: Option<u8>,
     pub not_null: bool,
     pub default: Option<NewDefault>,
+    /// `None` for a tag without a type, and where no statement has written the column.
+    pub written: Option<Box<WrittenType>>,
+    pub spelling: Spelling,
+    pub codec: model::Codec,
+}
+
+/// A type as it is written. Series tables and temporary ones have their own meanings for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WrittenType {
+    pub sql: ast::DataType,
+    /// Why ordinary tables lack it. The `ColumnType` beside it then means nothing.
+    pub refusal: Option<values::error::Error>,
+}
+
+/// What the words of a column say about the kind of its table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spelling {
+    Neutral,
+    /// `TAGS(…)` or `ADD TAG`.
+    Tag,
+    /// `ADD FIELD` or `CODEC(…)`.
+    Field,
+    /// `COLLATE`, or the bare name `exclude`.
+    Postgresql,
 }
 
 /// `ALTER COLUMN … TYPE`.
@@ -112,6 +149,7 @@ pub struct TypeChange {
     /// The schema that is written before the type.
     pub type_schema: Option<String>,
     pub second_digits: Option<u8>,
+    pub written: Box<WrittenType>,
     pub using: Option<Box<ast::Expr>>,
 }
 
@@ -138,6 +176,10 @@ pub struct Constraint {
     pub included: Vec<String>,
     /// NOT VALID, which only ALTER TABLE heeds.
     pub is_unvalidated: bool,
+    /// Whether a key stands in the definition of a column.
+    pub is_of_column: bool,
+    /// Whether a primary key has more than its columns, such as INCLUDE or WITH.
+    pub has_options: bool,
 }
 
 /// What a constraint demands.
@@ -217,7 +259,9 @@ pub enum TableAction {
     /// SET or RESET of TimescaleDB's options.
     Options(HypertableOptions),
     AddColumn {
-        column: NewColumn,
+        column: Box<NewColumn>,
+        /// `ADD tag text` gives a series table a tag of this name instead.
+        or_tag: Option<String>,
         constraints: Vec<Constraint>,
         if_not_exists: bool,
     },
@@ -259,6 +303,7 @@ pub enum ColumnAction {
     /// An SQL expression, or none.
     Default(Option<String>),
     NotNull(bool),
+    Codec(model::Codec),
     DropExpression {
         if_exists: bool,
     },
@@ -358,6 +403,22 @@ impl NewColumn {
             second_digits: None,
             not_null: false,
             default: None,
+            written: None,
+            spelling: Spelling::Neutral,
+            codec: model::Codec::Default,
+        }
+    }
+
+    /// Returns a tag without a type.
+    pub fn tag(name: String) -> Self {
+        Self { spelling: Spelling::Tag, ..Self::new(name, ColumnType::Text) }
+    }
+
+    /// Returns why only a series table could have it.
+    pub fn refusal(&self) -> Option<values::error::Error> {
+        match self.spelling {
+            Spelling::Tag | Spelling::Field => Some(only_of_series(&self.name)),
+            Spelling::Neutral | Spelling::Postgresql => self.written.as_ref()?.refusal.clone(),
         }
     }
 }
@@ -365,7 +426,14 @@ impl NewColumn {
 impl Constraint {
     /// Returns one without options.
     pub fn new(name: Option<String>, rule: Rule) -> Self {
-        Self { name, rule, included: Vec::new(), is_unvalidated: false }
+        Self {
+            name,
+            rule,
+            included: Vec::new(),
+            is_unvalidated: false,
+            is_of_column: false,
+            has_options: false,
+        }
     }
 }
 
@@ -410,7 +478,9 @@ impl fmt::Display for TableAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let quoted = quoting::name;
         match self {
-            Self::AddColumn { column, .. } => write!(f, "ADD {}", quoted(&column.name)),
+            Self::AddColumn { column, or_tag, .. } => {
+                write!(f, "ADD {}", quoted(or_tag.as_ref().unwrap_or(&column.name)))
+            }
             Self::Options(_) => f.write_str("SET (timescaledb.…)"),
             Self::DropColumn { name, .. } => write!(f, "DROP {}", quoted(name)),
             Self::AlterColumn(name, action) => write!(f, "ALTER {} {action}", quoted(name)),
@@ -453,6 +523,10 @@ impl fmt::Display for TableAction {
 impl fmt::Display for ColumnAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Codec(_) => f.write_str("SET CODEC"),
+            Self::Type(change) if change.written.refusal.is_some() => {
+                write!(f, "TYPE {}", change.written.sql)
+            }
             Self::Type(change) => write!(f, "TYPE {}", change.column_type.sql()),
             Self::Default(Some(default)) => write!(f, "SET DEFAULT {default}"),
             Self::Default(None) => f.write_str("DROP DEFAULT"),
@@ -471,6 +545,12 @@ pub fn unknown_type(name: impl fmt::Display) -> values::error::Error {
     let hint = "ordinary tables have boolean, numbers, texts, bytea, date, time, timestamp, interval, uuid, json, \
                 arrays of these, and the enums of their database";
     values::error::Error::unsupported(format!("type {name}")).hint(hint)
+}
+
+/// Returns the error of TAG, FIELD or CODEC in another kind of table.
+pub fn only_of_series(column: &str) -> values::error::Error {
+    let message = format!("column \"{column}\": only series tables have tags, fields and codecs");
+    values::error::Error::syntax(message).hint("write its name and its type alone")
 }
 
 /// Returns the error of a column whose enum is not in the schema of its table.

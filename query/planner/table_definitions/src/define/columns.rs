@@ -2,11 +2,12 @@
 
 use std::mem::discriminant;
 
+use datafusion::sql::sqlparser::ast::Expr;
 use model::ordinary::{ColumnDefault, ColumnType, Index, IndexKey, OrdinaryColumn};
 use model::{ColumnId, DatabaseId, TableId};
 use sql::dialect_marks::{always_marked, read_marked, read_stored, unmarked};
 use sql::statement::ordinary::{
-    ColumnAction, NewColumn, NewDefault, ObjectKind, SequenceOptions, TypeChange,
+    ColumnAction, NewColumn, NewDefault, ObjectKind, SequenceOptions, TypeChange, only_of_series,
 };
 use values::error::{Error, Result};
 
@@ -24,6 +25,7 @@ impl Draft<'_> {
     pub(super) fn add_columns(&mut self, id: TableId, columns: &[NewColumn]) -> Result<()> {
         let mut table = self.table(id)?;
         for new in columns {
+            new.refusal().map_or(Ok(()), Err)?;
             check_new_name(&table, &new.name)?;
             let mut column = bare_column(ColumnId(table.definition.next_column), new);
             column.column_type = self.in_table(id, &new.column_type, new.type_dialect)?;
@@ -163,7 +165,9 @@ impl Draft<'_> {
         };
         let is_in_key = |key: &Index| key.leading_columns().any(|id| id == column.id);
         match (action, identity) {
+            (ColumnAction::Codec(_), _) => return Err(only_of_series(name)),
             (ColumnAction::Type(change), _) => {
+                change.written.refusal.clone().map_or(Ok(()), Err)?;
                 return self.change_type(table, at, change);
             }
             (ColumnAction::Default(_) | ColumnAction::NotNull(false), Some(_)) => {
@@ -227,20 +231,7 @@ impl Draft<'_> {
                 "another type for a column that the generated column \"{other}\" uses"
             )));
         }
-        let using = using
-            .map(|using| {
-                self.expression(
-                    &table,
-                    &super::conversions::keeping_digits(using, to),
-                    Place::Using,
-                )
-            })
-            .transpose()?;
-        if using.is_none() && !is_assignable(&old.column_type, to) {
-            let (name, to) = (&old.name, to.sql());
-            let message = format!("column \"{name}\" cannot be cast automatically to type {to}");
-            return Err(Error::new("42804", message).hint(format!("add USING {name}::{to}")));
-        }
+        let using = self.conversion(&table, &old, to, using)?;
         let mut column = OrdinaryColumn { column_type: to.clone(), ..old.clone() };
         column.second_digits = self.known_to_all(change.second_digits);
         let rounds = column.rounds(&old);
@@ -284,8 +275,25 @@ impl Draft<'_> {
         }
     }
 
+    /// Checks how a column gets another type. Returns the text of USING.
+    pub(super) fn conversion(
+        &mut self,
+        table: &Table,
+        old: &OrdinaryColumn,
+        to: &ColumnType,
+        using: Option<&Expr>,
+    ) -> Result<Option<String>> {
+        if using.is_none() && !is_assignable(&old.column_type, to) {
+            let (name, to) = (&old.name, to.sql());
+            let message = format!("column \"{name}\" cannot be cast automatically to type {to}");
+            return Err(Error::new("42804", message).hint(format!("add USING {name}::{to}")));
+        }
+        let using = using.map(|using| super::conversions::keeping_digits(using, to));
+        using.map(|using| self.expression(table, &using, Place::Using)).transpose()
+    }
+
     /// Checks the expressions that name a column whose type has changed.
-    fn recheck_expressions(&mut self, table: &Table, column: &str) -> Result<()> {
+    pub(super) fn recheck_expressions(&mut self, table: &Table, column: &str) -> Result<()> {
         for (text, place) in expressions_of(&mut table.clone()) {
             if names_column(text, column) {
                 self.expression(table, &read_stored(text)?, place)?;

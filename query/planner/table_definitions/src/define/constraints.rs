@@ -53,8 +53,11 @@ impl Draft<'_> {
     fn constraint_name(&self, table: &Table, columns: &[String], label: &str) -> String {
         let is_index = ["pkey", "key"].contains(&label);
         choose_name(&table.name, columns, label, |name| {
-            let mut tables = self.relations(table.database).filter_map(|one| one.definition());
-            tables.any(|one| has_constraint(one, name))
+            let has_it = |one: &model::TableSchema| match one.definition() {
+                Some(defined) => has_constraint(defined, name),
+                None => one.checks().iter().any(|check| check.name == name),
+            };
+            self.relations(table.database).any(has_it)
                 || (is_index && self.is_taken(table.database, name))
         })
     }
@@ -607,8 +610,7 @@ fn check_actions(table: &Table, reference: &Reference) -> Result<()> {
 
 fn check_one_primary(table: &Table, adds_primary: bool) -> Result<()> {
     if adds_primary && table.definition.primary_key().is_some() {
-        let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
-        return Err(Error::new("42P16", message));
+        return Err(super::series_columns::second_key(&table.name));
     }
     Ok(())
 }

@@ -19,10 +19,12 @@ pub(super) struct Draft<'a> {
     first_id: TableId,
     /// `None`: dropped.
     changed: BTreeMap<TableId, Option<TableSchema>>,
-    rewritten: BTreeMap<TableId, RowsChange>,
+    pub(super) rewritten: BTreeMap<TableId, RowsChange>,
+    /// What changes a column of a plain series table.
+    pub(super) column_change: Option<AlterTable>,
 }
 
-/// A copy of the definition of an ordinary table or a hypertable, to be changed and saved.
+/// A copy of the definition of a table, to be changed and saved.
 #[derive(Clone)]
 pub(super) struct Table {
     pub(super) id: TableId,
@@ -41,7 +43,7 @@ impl Table {
     }
 
     fn of(schema: &TableSchema) -> Option<Self> {
-        let (name, definition) = (schema.name.clone(), schema.definition()?.clone());
+        let (name, definition) = (schema.name.clone(), schema.as_defined()?.into_owned());
         Some(Self { id: schema.id, database: schema.database, name, definition })
     }
 }
@@ -49,7 +51,7 @@ impl Table {
 impl<'a> Draft<'a> {
     pub(super) fn new(scope: &'a Scope<'a>, first_id: TableId) -> Self {
         let (changed, rewritten) = (BTreeMap::new(), BTreeMap::new());
-        Self { scope, plan: Plan::default(), first_id, changed, rewritten }
+        Self { scope, plan: Plan::default(), first_id, changed, rewritten, column_change: None }
     }
 
     pub(super) fn new_id(&mut self) -> TableId {
@@ -158,7 +160,7 @@ impl<'a> Draft<'a> {
         (self.scope.allow)(found.database, Some(found.id))?;
         if found.definition().is_none() {
             let message = format!(
-                "\"{}\" is a series table without constraints, sequences or foreign keys",
+                "\"{}\" is a series table without unique indexes, sequences or foreign keys",
                 found.name
             );
             let hint = "create_hypertable gives it these; CREATE TABLE … USING heap makes an ordinary table";
@@ -194,6 +196,9 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn save(&mut self, mut table: Table) -> Result<()> {
+        if self.get(table.id)?.is_plain_series() {
+            return self.touch(table.id).map(|new| new.rules.checks = table.definition.checks);
+        }
         let database = self.scope.catalog.database_by_id(table.database);
         let enums = database.map_or(&[][..], |database| &database.enums);
         table.definition.resolve_enums(enums).map_err(|name| {
@@ -243,7 +248,7 @@ impl<'a> Draft<'a> {
 
     pub(super) fn finish(mut self) -> Result<Plan> {
         for id in self.changed.keys().copied().collect::<Vec<_>>() {
-            if self.table(id).is_ok() {
+            if self.get(id).is_ok_and(|one| one.definition().is_some()) {
                 self.index_foreign_keys(id)?;
             }
             self.settle_hypertable(id)?;
@@ -294,11 +299,20 @@ impl<'a> Draft<'a> {
         let mut commands = Vec::from_iter(old.as_deref().map(expect));
         match (&old, &mut new) {
             (Some(old), Some(new)) => {
-                commands.extend(new.relation.clone().map(AlterTable::Define).map(alter));
-                new.version += 1;
+                let mut changes = Vec::from_iter(match new.is_plain_series() {
+                    true => self.column_change.clone(),
+                    false => new.relation.clone().map(AlterTable::Define),
+                });
+                if new.is_plain_series() && new.rules != old.rules {
+                    changes.push(AlterTable::Rules(new.rules.clone()));
+                }
                 if new.name != old.name {
-                    commands.push(alter(AlterTable::Rename(new.name.clone())));
-                    new.version += 1;
+                    changes.push(AlterTable::Rename(new.name.clone()));
+                }
+                new.version += changes.len() as u32;
+                commands.extend(changes.into_iter().map(alter));
+                if new.relation != old.relation {
+                    commands.extend(super::undecided::marking(new));
                 }
             }
             (None, Some(new)) => commands.extend(new.relation.clone().map(|relation| {
@@ -308,7 +322,7 @@ impl<'a> Draft<'a> {
             (Some(_), None) => commands.push(Command::DropTable { table: id }),
             (None, None) => {}
         }
-        let is_stored = new.as_ref().map_or(old.is_some(), |new| new.definition().is_some());
+        let is_stored = new.as_ref().map_or(old.is_some(), |new| new.sequence().is_none());
         let rows = self.rewritten.get(&id).cloned().unwrap_or(RowsChange::Keep(Vec::new()));
         Step { old, new, rows: is_stored.then_some(rows), commands }
     }

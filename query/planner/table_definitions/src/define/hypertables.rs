@@ -1,13 +1,9 @@
 //! Makes hypertables, changes their settings, and checks what their definitions may contain.
 
 use model::hypertable::{Hypertable, INTEGER_NOW, UPSERT};
-use model::ordinary::{
-    ColumnDefault, ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable, Relation,
-};
-use model::{ColumnId, ColumnKind, DeclaredType, TableId, TableSchema, ValueType, sqlstate};
-use sql::statement::ordinary::{
-    Constraint, HypertableOptions, NewColumn, NewTable, ObjectKind, Rule,
-};
+use model::ordinary::{ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable, Relation};
+use model::{ColumnId, ColumnKind, TableId, TableSchema, sqlstate};
+use sql::statement::ordinary::{Constraint, HypertableOptions, NewTable, ObjectKind, Rule};
 use sql::statement::timescale::chunk_length;
 use values::error::{Error, Result};
 
@@ -35,8 +31,13 @@ impl Draft<'_> {
         (self.scope.allow)(found.database, None)?;
         if found.definition().is_none() {
             let declared = found.declared().filter(|table| table.column("time").is_some());
-            let declared = declared.cloned().map_or_else(|| definition_of(&found), Ok)?;
-            self.define(found.id, Relation::Table(declared))?;
+            let mut declared = declared.cloned().map_or_else(|| definition_of(&found), Ok)?;
+            declared.checks.clone_from(&found.rules.checks);
+            // `convert` chooses the time.
+            let mut hypertable = Hypertable::new(declared, ColumnId::TIME);
+            hypertable.chunk_ns = found.chunk_ns();
+            hypertable.drop_after.clone_from(&found.rules.drop_after);
+            self.define(found.id, Relation::Hypertable(hypertable))?;
             self.add_constraints(found.id, &Vec::from_iter(key_of(&found)))?;
         }
         self.convert(found.id, options)
@@ -63,6 +64,16 @@ impl Draft<'_> {
     }
 
     pub(super) fn set_options(&mut self, id: TableId, options: &HypertableOptions) -> Result<()> {
+        if self.get(id)?.is_plain_series()
+            && options.segment_by.is_none()
+            && options.others.is_empty()
+        {
+            let rules = &mut self.touch(id)?.rules;
+            let length = options.chunk_interval.as_deref().map(chunk_length).transpose()?;
+            rules.chunk_ns = length.or(rules.chunk_ns);
+            rules.drop_after = options.drop_after.clone().unwrap_or(rules.drop_after.take());
+            return rules.drop_after.as_deref().map_or(Ok(()), check_age);
+        }
         let table = self.table(id)?;
         let mut hypertable =
             self.get(id)?.hypertable().cloned().ok_or_else(|| not_hypertable(&table.name))?;
@@ -201,28 +212,9 @@ fn definition_of(series: &TableSchema) -> Result<OrdinaryTable> {
             let what = format!("the geometry column \"{}\" in a hypertable", column.name);
             return Err(Error::unsupported(what).hint("keep the series table"));
         }
-        let widest = match (column.kind, column.declared) {
-            (ColumnKind::Time, _) => ColumnType::TimestampTz,
-            (_, Some(DeclaredType::Date)) => ColumnType::Date,
-            (_, Some(DeclaredType::Uuid)) => ColumnType::Uuid,
-            (ColumnKind::Field(ValueType::I64), _) | (_, Some(DeclaredType::Integer)) => {
-                ColumnType::I64
-            }
-            (ColumnKind::Field(ValueType::U64), _) => ColumnType::Numeric(Some((20, 0))),
-            (ColumnKind::Field(ValueType::F64), _) => ColumnType::F64,
-            (ColumnKind::Field(ValueType::Bool), _) => ColumnType::Bool,
-            (ColumnKind::Field(ValueType::Str) | ColumnKind::Tag, None) => ColumnType::Text,
-        };
-        let column_type = column.exact_type.clone().unwrap_or(widest);
-        let new = NewColumn {
-            not_null: column.not_null,
-            ..NewColumn::new(column.name.clone(), column_type)
-        };
-        let default = column.default.clone().map(ColumnDefault::Expression);
-        table.columns.push(OrdinaryColumn {
-            default,
-            ..super::columns::bare_column(ColumnId(table.next_column), &new)
-        });
+        table
+            .columns
+            .push(OrdinaryColumn { id: ColumnId(table.next_column), ..column.as_defined() });
         table.next_column += 1;
     }
     Ok(table)
@@ -265,12 +257,9 @@ fn check_definition(table: &Table, hypertable: &Hypertable) -> Result<()> {
         let what = format!("the time column \"{}\" of type {}", time.name, time.column_type.sql());
         return Err(Error::unsupported(what).hint("use timestamptz, timestamp, date or an integer"));
     }
-    let definition = &hypertable.definition;
-    if !definition.triggers.is_empty()
-        || definition.columns.iter().any(|one| one.generated().is_some())
-    {
-        let what = format!("a trigger or a generated column of the hypertable \"{}\"", table.name);
-        return Err(Error::unsupported(what).hint("use a view, or an ordinary table (USING heap)"));
+    if time.generated().is_some() {
+        let message = format!("the time column \"{}\" cannot be generated", time.name);
+        return Err(invalid(message).hint("set it in a BEFORE trigger, or give it a default"));
     }
     if hypertable.definition.columns.len() < 2 {
         return Err(invalid(format!(

@@ -2,17 +2,19 @@
 
 use datafusion::sql::sqlparser::ast::Expr;
 use meta::Catalog;
-use model::ColumnId;
-use model::ordinary::{ColumnDefault, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable};
+use model::ordinary::{Check, ColumnDefault, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable};
+use model::{Column, ColumnId, ColumnKind, TableSchema};
 use sql::ast::quoted;
 use sql::dialect_marks::{always_marked, read_stored};
 use sql::statement::definition::TableLike;
 use sql::statement::ordinary::{
-    Constraint, Ddl, NewColumn, NewDefault, NewIndex, NewTable, Rule, SequenceOptions,
+    Constraint, Ddl, NewColumn, NewDefault, NewIndex, NewTable, Rule, SequenceOptions, TableAction,
 };
 use values::error::Result;
 use values::quoting::dotted;
 
+use super::series_columns::into_field;
+use super::storage::NewSeries;
 use crate::written::next_value;
 
 /// Returns the statements that create a table like another.
@@ -26,22 +28,15 @@ pub fn like_ordinary(
     like: &TableLike,
 ) -> Result<Vec<Ddl>> {
     let column = |column: &OrdinaryColumn| NewColumn {
-        name: column.name.clone(),
-        column_type: column.column_type.clone(),
-        type_schema: None,
-        type_dialect: None,
         second_digits: column.second_digits,
         not_null: column.not_null,
         default: column.default.as_ref().and_then(|own| default(catalog, own, like)),
+        ..NewColumn::new(column.name.clone(), column.column_type.clone())
     };
     let name_of = |id: ColumnId| {
         table.position(id).map(|at| table.columns[at].name.clone()).unwrap_or_default()
     };
-    let (mut constraints, mut indexes) = (Vec::new(), Vec::new());
-    for check in table.checks.iter().filter(|_| like.checks) {
-        let rule = Rule::Check(Box::new(read_stored(&check.condition)?));
-        constraints.push(Constraint::new(Some(check.name.clone()), rule));
-    }
+    let (mut constraints, mut indexes) = (like_checks(&table.checks, like)?, Vec::new());
     for index in table.indexes.iter().filter(|_| like.key) {
         let columns = || index.leading_columns().map(name_of).collect();
         let key = |(key, order): (&IndexKey, _)| match key {
@@ -53,16 +48,10 @@ pub fn like_ordinary(
             IndexKind::Hidden => {}
             IndexKind::PrimaryKey => constraints.push(Constraint {
                 included,
-                is_unvalidated: false,
-                name: None,
-                rule: Rule::PrimaryKey(columns()),
+                ..Constraint::new(None, Rule::PrimaryKey(columns()))
             }),
-            IndexKind::UniqueConstraint => constraints.push(Constraint {
-                included,
-                is_unvalidated: false,
-                name: None,
-                rule: Rule::Unique(columns()),
-            }),
+            IndexKind::UniqueConstraint => constraints
+                .push(Constraint { included, ..Constraint::new(None, Rule::Unique(columns())) }),
             IndexKind::Plain | IndexKind::Unique => indexes.push(Ddl::CreateIndex(NewIndex {
                 settings: index.key_rules.as_ref().map(|rules| rules.settings.clone()),
                 is_concurrent: false,
@@ -80,6 +69,35 @@ pub fn like_ordinary(
     let columns = table.columns.iter().map(column).collect();
     let new = NewTable { name: name.to_vec(), if_not_exists: false, columns, constraints };
     Ok([Ddl::CreateTable(new)].into_iter().chain(indexes).collect())
+}
+
+/// Returns a series table like another.
+///
+/// # Errors
+/// A stored expression that cannot be read.
+pub fn like_series(table: &TableSchema, like: &TableLike) -> Result<NewSeries> {
+    let keyless = table.keyless || !like.key;
+    let is_implied = |first: &Column| first.kind == ColumnKind::Time && first.default.is_none();
+    let skipped = usize::from(!keyless && table.columns.first().is_some_and(is_implied));
+    let columns = table.columns.iter().skip(skipped).cloned().map(|mut column| {
+        column.default.take_if(|_| !like.defaults);
+        if keyless && column.kind == ColumnKind::Tag { into_field(column) } else { column }
+    });
+    let actions =
+        like_checks(table.checks(), like)?.into_iter().map(TableAction::AddConstraint).collect();
+    Ok(NewSeries { columns: columns.collect(), keyless, actions, ..NewSeries::default() })
+}
+
+/// Returns those of a table's checks that another gets.
+///
+/// # Errors
+/// A stored expression that cannot be read.
+pub fn like_checks(checks: &[Check], like: &TableLike) -> Result<Vec<Constraint>> {
+    let copy = |check: &Check| {
+        let rule = Rule::Check(Box::new(read_stored(&check.condition)?));
+        Ok(Constraint::new(Some(check.name.clone()), rule))
+    };
+    checks.iter().filter(|_| like.checks).map(copy).collect()
 }
 
 fn default(catalog: &Catalog, own: &ColumnDefault, like: &TableLike) -> Option<NewDefault> {

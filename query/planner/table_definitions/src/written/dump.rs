@@ -59,17 +59,22 @@ pub fn statements(catalog: &Catalog, database: DatabaseId, numbers: &Numbers) ->
             lines.push(format!("SELECT {set} FROM {name} WHERE NOT is_called"));
         }
     }
-    for (one, table) in tables() {
-        later_parts(catalog, one.id, table, &mut lines);
+    for (one, table) in relations().filter_map(|one| Some((one, one.as_defined()?))) {
+        later_parts(catalog, one.id, &table, &mut lines);
     }
     lines
 }
 
 /// Returns the statements that make one table with its indexes and foreign keys.
-pub fn statements_of_table(catalog: &Catalog, id: TableId, table: &OrdinaryTable) -> Vec<String> {
-    let mut lines = Vec::new();
-    table_statements(catalog, id, table, &mut lines);
-    later_parts(catalog, id, table, &mut lines);
+pub fn statements_of_table(catalog: &Catalog, table: &TableSchema) -> Vec<String> {
+    let (id, mut lines) = (table.id, Vec::new());
+    if let Some(defined) = table.definition() {
+        table_statements(catalog, id, defined, &mut lines);
+    } else {
+        let (name, rest) = (full_name(catalog, id), super::series::definition(table));
+        lines.push(format!("CREATE TABLE IF NOT EXISTS {name} {rest}"));
+    }
+    later_parts(catalog, id, &table.as_defined().unwrap_or_default(), &mut lines);
     lines
 }
 
@@ -196,14 +201,9 @@ fn table_statements(
     };
     let keys =
         table.indexes.iter().filter_map(|one| Some((&one.name, writer.key_constraint(one)?)));
-    let checks = table
-        .checks
-        .iter()
-        .filter(|check| !check.is_unvalidated)
-        .map(|check| (&check.name, writer.check(check)));
-    let constraints =
-        keys.chain(checks).map(|(name, text)| format!("CONSTRAINT {} {text}", writer.name(name)));
-    let parts: Vec<String> = table.columns.iter().map(column).chain(constraints).collect();
+    let keys = keys.map(|(name, text)| format!("CONSTRAINT {} {text}", writer.name(name)));
+    let parts: Vec<String> =
+        table.columns.iter().map(column).chain(keys).chain(valid_checks(table)).collect();
     let hypertable = catalog.table_by_id(id).and_then(|one| one.hypertable());
     let kind = hypertable.map_or_else(|| "USING heap".to_owned(), hypertable_clause);
     lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({}) {kind}", parts.join(", ")));
@@ -216,6 +216,12 @@ fn table_statements(
         let (own, keys) = (writer.name(&index.name), writer.index(index));
         lines.push(format!("CREATE {kind} IF NOT EXISTS {own} ON {name} {keys}"));
     }
+}
+
+/// Returns the checks that stand among the columns of CREATE TABLE.
+pub(super) fn valid_checks(table: &OrdinaryTable) -> impl Iterator<Item = String> {
+    let (writer, valid) = (writer(table), table.checks.iter().filter(|one| !one.is_unvalidated));
+    valid.map(move |one| format!("CONSTRAINT {} {}", writer.name(&one.name), writer.check(one)))
 }
 
 fn later_parts(catalog: &Catalog, id: TableId, table: &OrdinaryTable, lines: &mut Vec<String>) {

@@ -1,10 +1,11 @@
 //! The definitions of series tables that are no hypertables, as dumps and SHOW CREATE TABLE write them.
 
 use model::ordinary::{ColumnType, OrdinaryColumn};
+use model::time::MICROSECOND_NS;
 use model::{Codec, Column, ColumnKind, TableSchema, ValueType};
 use values::quoting;
 
-use super::dump::own_spelling;
+use super::dump::{own_spelling, valid_checks};
 use crate::define::undecided::lacks_time;
 
 /// Returns what follows the name of a series table in CREATE TABLE.
@@ -12,9 +13,13 @@ use crate::define::undecided::lacks_time;
 /// A table whose tags do not all stand before its fields is made as in PostgreSQL, where the order of columns is
 /// that in which they are written; so is one without a key, which has `time` among its columns.
 pub fn definition(table: &TableSchema) -> String {
-    // Otherwise such a field would make a hypertable or an ordinary table.
+    // Otherwise such a field or a check would make a hypertable or an ordinary table.
     let is_exact = table.columns.iter().any(|column| column.exact_type.is_some());
-    format!("({}){}", elements(table), if is_exact { " USING series" } else { "" })
+    if is_exact || !table.rules.is_empty() {
+        with_kind(table)
+    } else {
+        format!("({})", elements(table))
+    }
 }
 
 /// Returns the same for an undecided table, with the types that it has if it becomes an ordinary one.
@@ -38,7 +43,18 @@ pub fn noted_definition(table: &TableSchema) -> Option<String> {
             || column.codec != Codec::Default
             || column.kind == ColumnKind::Field(ValueType::U64)
     };
-    table.columns.iter().any(is_own).then(|| format!("({}) USING series", elements(table)))
+    (table.columns.iter().any(is_own) || !table.rules.is_empty()).then(|| with_kind(table))
+}
+
+fn with_kind(table: &TableSchema) -> String {
+    let length = table
+        .rules
+        .chunk_ns
+        .map(|ns| format!("chunk_interval = '{} microseconds'", ns / MICROSECOND_NS));
+    let age = table.drop_after().map(|age| format!("drop_after = {}", quoting::text(age)));
+    let options = length.into_iter().chain(age).reduce(|all, next| format!("{all}, {next}"));
+    let with = options.map(|options| format!(" WITH ({options})")).unwrap_or_default();
+    format!("({}) USING series{with}", elements(table))
 }
 
 /// Returns the declared columns of an undecided table without `time`, if they would make such a table again.
@@ -92,6 +108,7 @@ fn elements(table: &TableSchema) -> String {
             parts.push(format!("TAGS({})", named.join(", ")));
         }
     }
+    parts.extend(valid_checks(&table.as_defined().unwrap_or_default()));
     parts.join(", ")
 }
 

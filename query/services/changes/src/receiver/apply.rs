@@ -178,11 +178,13 @@ impl<'a> Destination<'a> {
             table.columns.iter().filter(|column| rows.column_by_name(&column.name).is_none());
         table.is_series()
             && !has_row_constraints(table)
+            && table.checks().is_empty()
             && !self.reaches_hidden_chunks(rows)
             && match table.hypertable() {
                 None => omitted.all(|column| column.default.is_none() && !column.not_null),
                 Some(it) => {
                     it.definition.triggers.is_empty()
+                        && it.definition.columns.iter().all(|one| one.generated().is_none())
                         && (it.has_only_stored_key() || it.unique_indexes().next().is_none())
                         && omitted.all(|column| {
                             it.column(column.id)
@@ -226,7 +228,12 @@ impl<'a> Destination<'a> {
         let (names, own) = (names(keys), &self.here.key);
         let is_exact = !self.here.is_keyless
             || (names.len() == own.len() && !is_published(self.session, &self.table));
-        if self.table.is_series() && is_exact && names.iter().all(|name| own.contains(name)) {
+        let has_triggers = self.table.definition().is_some_and(|it| !it.triggers.is_empty());
+        if self.table.is_series()
+            && is_exact
+            && !has_triggers
+            && names.iter().all(|name| own.contains(name))
+        {
             let (target, points) = self.points(keys)?;
             return hold_deletes(self.session, &target, points);
         }

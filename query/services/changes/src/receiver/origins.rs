@@ -22,7 +22,7 @@ use super::{run, tables};
 use crate::body::{Step, TableChanges};
 use crate::change::{RangeDelete, rename_columns, time_range};
 use crate::rejects::{self, Reject};
-use crate::shape::{Origin, TableShape, column_ids, column_names};
+use crate::shape::{Origin, TableKind, TableShape, column_ids, column_names};
 
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS {0} (sender text, table_name text, tags text NOT NULL, \
     kept_until_ns bigint, mapping text NOT NULL, PRIMARY KEY (sender, table_name)) USING heap";
@@ -120,10 +120,14 @@ impl<'a> Origins<'a> {
         }
         tables::prepare(self.session, database, &changes.shape).boxed().await?;
         let find = || Destination::find(self.session, database, &changes.shape);
-        types::follow(&find()?, &old.mapping.sent_types).boxed().await?;
-        let destination = find()?;
         let was = &old.mapping.origin;
         let is_same = was.epoch == origin.epoch && was.ids.iter().any(|id| origin.ids.contains(id));
+        // In a series table only a rewrite changes a type. Otherwise it is another column.
+        let is_rewritten = is_same && was.ids.first() != origin.ids.first();
+        if is_rewritten || changes.shape.kind != TableKind::Series {
+            types::follow(&find()?, &old.mapping.sent_types).boxed().await?;
+        }
+        let destination = find()?;
         let kept_until_ns = match existing {
             Some(_) if is_same => old.kept_until_ns,
             Some(_) => destination.last_time().boxed().await?.max(last_time(earlier, &name)?),

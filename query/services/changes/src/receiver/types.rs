@@ -16,9 +16,9 @@ use crate::shape::{TableKind, TableShape};
 /// The types of a table's fields at the sender, by their names here.
 pub(super) type SentTypes = BTreeMap<String, ColumnType>;
 
-/// Returns those that can change: the fields of a series table keep theirs.
+/// Returns those that can change: of fields, and of the tags of a series table.
 pub(super) fn of(sent: &TableShape) -> SentTypes {
-    let fields = sent.columns.iter().filter(|one| one.is_field() && sent.kind != TableKind::Series);
+    let fields = sent.columns.iter().filter(|one| one.is_field() || sent.kind == TableKind::Series);
     fields.map(|one| (one.name.clone(), one.column_type())).collect()
 }
 

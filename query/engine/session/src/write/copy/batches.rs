@@ -1,7 +1,5 @@
 //! Gives a COPY FROM its rows as Arrow batches instead of bytes, with the casts of a Parquet file.
 
-use std::sync::Arc;
-
 use datafusion::arrow::record_batch::RecordBatch;
 use futures::future::BoxFuture;
 use intake::options::Options;
@@ -11,8 +9,6 @@ use values::error::Result;
 
 use super::{CopyIn, Destination, SeriesCopy, with_kept};
 use crate::write::import::batches::{converted, with_row};
-use crate::write::new_buckets::make_buckets;
-use crate::write::points::store;
 use runtime::database::threads::beside_the_network;
 
 /// A COPY FROM that takes batches.
@@ -58,18 +54,16 @@ impl SeriesCopy {
     async fn push_batch(&mut self, batch: &RecordBatch, times: &mut TimeReader) -> Result<()> {
         let points = beside_the_network(|| self.points_of(batch, times));
         self.settle().await?;
-        let points = points.map_err(|error| match self.stored_lines {
+        let begun = async { self.begin_storing(points?).await }.await;
+        begun.map_err(|error| match self.stored_lines {
             0 => error,
             count => with_kept(error, &format!("the first {count} rows are kept")),
         })?;
-        let (database, target) = (Arc::clone(&self.database), self.builder.target().clone());
-        make_buckets(&database, &target, &points).await?;
         self.rows += batch.num_rows() as u64;
         self.lines_under_way = self.rows;
         if let Some(progress) = &self.progress {
             progress.add_rows(batch.num_rows() as u64);
         }
-        self.storing = Some(tokio::spawn(async move { store(&database, &target, points).await }));
         Ok(())
     }
 
@@ -78,6 +72,6 @@ impl SeriesCopy {
         let target = self.builder.target();
         let arrays = converted(target, batch, times)
             .map_err(|error| with_row(error, target, batch, times, self.rows))?;
-        target.new_points(&arrays, self.database.now_ns())
+        target.new_points(&arrays, self.session.database().now_ns())
     }
 }

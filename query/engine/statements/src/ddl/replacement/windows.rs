@@ -47,7 +47,7 @@ pub(super) async fn keep(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result
     let stored = committed_table(session, old).map(|table| table.id);
     if has_windows(cluster, old.database, stored.unwrap_or(old.id)).await.map_err(storage_error)? {
         return Err(refusal("has downsampled windows that cannot follow").hint(
-            "they follow a field to a wider integer, to a numeric of up to 18 digits or to double precision, if USING changes no value; otherwise add a column",
+            "in a hypertable they follow a field to a wider integer, to a numeric of up to 18 digits or to double precision, if USING changes no value; otherwise add a column",
         ));
     }
     Ok(None)

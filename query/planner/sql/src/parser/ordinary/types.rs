@@ -1,4 +1,4 @@
-//! Reads the types of columns of ordinary tables.
+//! Reads the types of columns.
 
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo,
@@ -10,18 +10,19 @@ use values::column_types::LENGTH_MAX;
 use values::error::{Error, Result};
 
 use crate::parser::{Parsed, fold, take, word};
-use crate::statement::ordinary::{FREE_NUMERIC, WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ, unknown_type};
+use crate::statement::ordinary::{
+    FREE_NUMERIC, WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ, WrittenType, unknown_type,
+};
 
-/// Reads a type. Also returns whether it is `serial` or one of its kin.
-pub(in crate::parser) fn type_or_serial(p: &mut Parser<'_>) -> Parsed<(ColumnType, bool)> {
-    let serial = match word(p, 0).as_str() {
-        "SMALLSERIAL" | "SERIAL2" => ColumnType::I16,
-        "SERIAL" | "SERIAL4" => ColumnType::I32,
-        "BIGSERIAL" | "SERIAL8" => ColumnType::I64,
-        _ => return Ok((column_type(p)?, false)),
-    };
-    p.advance_token();
-    Ok((serial, true))
+/// Returns the type of the `serial` or one of its kin that comes next, without reading it.
+pub(in crate::parser) fn serial(p: &Parser<'_>) -> Option<ColumnType> {
+    match word(p, 0).as_str() {
+        _ if p.peek_nth_token_ref(1).token == Token::LBracket => None,
+        "SMALLSERIAL" | "SERIAL2" => Some(ColumnType::I16),
+        "SERIAL" | "SERIAL4" => Some(ColumnType::I32),
+        "BIGSERIAL" | "SERIAL8" => Some(ColumnType::I64),
+        _ => None,
+    }
 }
 
 /// Returns the `p` of a `timestamp(p)` or `time(p)` that comes next, without reading it.
@@ -49,15 +50,24 @@ pub(super) fn schema(p: &Parser<'_>) -> Option<String> {
 }
 
 pub(super) fn column_type(p: &mut Parser<'_>) -> Parsed<ColumnType> {
-    let written = p.parse_data_type()?;
-    if !take(p, "ARRAY") {
-        return Ok(converted(&written)?);
+    Ok(converted(&p.parse_data_type()?)?)
+}
+
+/// Reads the type of a column of any kind of table.
+pub(in crate::parser) fn any_type(p: &mut Parser<'_>) -> Parsed<(ColumnType, Box<WrittenType>)> {
+    let mut sql = p.parse_data_type()?;
+    if take(p, "ARRAY") {
+        if p.consume_token(&Token::LBracket) {
+            p.parse_literal_uint()?;
+            p.expect_token(&Token::RBracket)?;
+        }
+        sql = DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(sql), None));
     }
-    if p.consume_token(&Token::LBracket) {
-        p.parse_literal_uint()?;
-        p.expect_token(&Token::RBracket)?;
-    }
-    Ok(array_of(&written)?)
+    let (column_type, refusal) = match converted(&sql) {
+        Err(refusal) if !matches!(sql, DataType::Array(_)) => (ColumnType::Text, Some(refusal)),
+        known => (known?, None),
+    };
+    Ok((column_type, Box::new(WrittenType { sql, refusal })))
 }
 
 pub(in crate::parser) fn converted(written: &DataType) -> Result<ColumnType> {

@@ -1,8 +1,9 @@
-//! The rows' side of a change of a hypertable's definition: they are checked, filled in, or copied.
+//! The rows' side of a change of a series table or a hypertable: they are checked, filled in, or copied.
 //!
 //! Invariant: no row is lost. The statement's COMMIT fails if others have changed the rows that it has read;
 //! `session::write::rewrite` keeps that from happening. A write to a replaced table fails (`cluster::table_swap`).
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use cluster::Fill;
@@ -10,8 +11,8 @@ use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use meta::{Command, Formats};
 use model::hypertable::{Hypertable, INTEGER_NOW};
-use model::ordinary::{ColumnDefault, OrdinaryColumn, Relation};
-use model::{ColumnId, TableSchema};
+use model::ordinary::{OrdinaryColumn, Relation};
+use model::{Column, ColumnId, ColumnKind, DatabaseId, TableSchema};
 use ordinary_tables::write::hypertable::{keys_query, violations_of};
 use runtime::access::{Need, Object};
 use session::Session;
@@ -20,6 +21,7 @@ use session::state::transaction::checks::ReadingLeaders;
 use session::timescale::aggregates::aggregates_of;
 use session::timescale::chunks::schedule_retention;
 use session::write::change;
+use session::write::defaults::check_default;
 use session::write::fill::{self, fill_of};
 use session::write::ordinary::check_foreign_key;
 use session::write::rewrite::Rewrite;
@@ -35,16 +37,17 @@ use crate::{expiry, materialized};
 /// The most rows that are updated with the default of a new column.
 const UPDATED_ROWS_MAX: u32 = 500_000;
 
-/// Applies a step that creates, changes or drops a hypertable.
+/// Applies a step that creates, changes or drops a table whose rows are series.
 pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     let Step { old, new, rows, commands } = step;
     let Some(mut new) = new else { return session.submit_all(commands).await };
-    require_formats(session, Formats::HYPERTABLES, "a hypertable").await?;
+    check_definition(session, old.as_deref(), &new).await?;
     if new.has_integer_time() {
         check_integer_time(session, old.as_deref(), &new).await?;
     }
-    let age = |table: &TableSchema| table.hypertable()?.drop_after.clone();
-    if age(&new).is_some() && age(&new) != old.as_deref().and_then(age) {
+    if new.drop_after().is_some()
+        && new.drop_after() != old.as_deref().and_then(TableSchema::drop_after)
+    {
         aggregates_of(session, &new)?;
         schedule_retention(session, new.database, None).await?;
         expiry::tell_of_downsampling(session, &new);
@@ -53,7 +56,7 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
         tell_layout(session, &new);
         return session.submit_all(commands).await;
     };
-    if age(&new) != age(&old) {
+    if new.drop_after() != old.drop_after() {
         expiry::reset_policy(session, &old).await?;
     }
     let using = match rows {
@@ -68,8 +71,7 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     if !(using.is_empty() && keeps_values(&old, &new)) {
         return replace(session, &old, &new, &using).await;
     }
-    // A step adds one column at most.
-    let added = new.columns.get(old.columns.len()).filter(|column| column.default.is_some());
+    let added = filled_column(&old, &new);
     let fill = match added {
         Some(added) => fill_of(session, &new, added).await,
         None => None,
@@ -92,8 +94,81 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     alter_in_place(session, &old, &new, fill, commands).await
 }
 
-/// Returns whether the stored values of a hypertable are those of its new definition too.
+/// Refuses new or changed columns of a series table that have a bad default, or that older nodes
+/// would not read.
+pub(super) async fn check_columns(
+    session: &Session,
+    database: DatabaseId,
+    columns: &[Column],
+) -> Result<()> {
+    if columns.iter().any(|column| column.exact_type.is_some()) {
+        let what = "a field of this type in a series table";
+        require_formats(session, Formats::HYPERTABLES, what).await?;
+    }
+    let needed = columns
+        .iter()
+        .filter_map(|column| match column.kind {
+            _ if column.declared.is_some() => Some(Formats::DECLARED_TYPES),
+            ColumnKind::Field(_) if column.not_null => Some(Formats::CONSTRAINTS),
+            _ => column.default.as_ref().map(|_| Formats::CONSTRAINTS),
+        })
+        .max();
+    if let Some(needed) = needed {
+        session.check_all_read(|reads| reads.catalog >= needed).await?;
+    }
+    let Some(database) = session.catalog().database_by_id(database).cloned() else { return Ok(()) };
+    for column in columns {
+        check_default(session, &database, column).await?;
+    }
+    Ok(())
+}
+
+async fn check_definition(
+    session: &Session,
+    old: Option<&TableSchema>,
+    new: &TableSchema,
+) -> Result<()> {
+    if let Some(table) = new.definition() {
+        if !table.triggers.is_empty() || table.columns.iter().any(|one| one.generated().is_some()) {
+            let what = "a trigger or a generated column of a hypertable";
+            require_formats(session, Formats::TABLE_RULES, what).await?;
+        }
+        return require_formats(session, Formats::HYPERTABLES, "a hypertable").await;
+    }
+    if !new.rules.is_empty() {
+        let what = "a check or a retention policy of a series table";
+        require_formats(session, Formats::TABLE_RULES, what).await?;
+    }
+    let before: HashMap<_, _> =
+        old.iter().flat_map(|old| &old.columns).map(|one| (one.id, one)).collect();
+    let mut changed = new.columns.clone();
+    changed.retain(|new| before.get(&new.id).is_none_or(|old| old.name == new.name && *old != new));
+    check_columns(session, new.database, &changed).await
+}
+
+/// Refuses a change that could be left half done, because the session's changes are not held until a commit.
+fn require_transactions(session: &Session, what: &str) -> Result<()> {
+    if session.held().is_some() {
+        return Ok(());
+    }
+    Err(Error::unsupported(format!("{what} while some nodes run an older version"))
+        .hint("upgrade all nodes"))
+}
+
+/// Returns the column that a step adds, if the rows get values for it. It adds one at most.
+fn filled_column<'a>(old: &TableSchema, new: &'a TableSchema) -> Option<&'a Column> {
+    let at = old.columns.len();
+    new.columns.get(at).filter(|added| {
+        added.default.is_some()
+            || new.definition().is_some_and(|new| new.columns[at].generated().is_some())
+    })
+}
+
+/// Returns whether the stored values of a table are those of its new definition too.
 fn keeps_values(old: &TableSchema, new: &TableSchema) -> bool {
+    if new.is_plain_series() {
+        return old.keyless == new.keyless;
+    }
     let Some((old, new)) = old.hypertable().zip(new.hypertable()) else { return false };
     let keeps = |column: &OrdinaryColumn| {
         let Some(before) = old.column(column.id) else {
@@ -106,7 +181,7 @@ fn keeps_values(old: &TableSchema, new: &TableSchema) -> bool {
 
 /// Returns whether the default of a new column is to update so many rows that a copy, which is kept on disk, serves better.
 async fn updates_many(session: &Arc<Session>, old: &TableSchema) -> Result<bool> {
-    if outlives_rows(session, old) {
+    if old.is_plain_series() || outlives_rows(session, old) {
         return Ok(false);
     }
     let parts = [&name_of(session, old)?, &Fragment::integer(UPDATED_ROWS_MAX)];
@@ -120,40 +195,46 @@ async fn alter_in_place(
     session: &Arc<Session>,
     old: &TableSchema,
     new: &TableSchema,
-    mut fill: Option<Fill>,
+    fill: Option<Fill>,
     mut commands: Vec<Command>,
 ) -> Result<()> {
     define_as(&mut commands, new);
-    let is_dropped =
-        |column: &&model::Column| new.columns.iter().all(|other| other.id != column.id);
-    let losses = old.columns.iter().filter(is_dropped);
-    let losses =
-        losses.filter_map(|column| materialized::loss_of_column(session, old, &column.name));
-    losses.collect::<Vec<_>>().into_iter().for_each(|warning| session.notice(warning));
+    let dropped = old
+        .columns
+        .iter()
+        .enumerate()
+        .find(|(at, old)| new.columns.get(*at).is_none_or(|new| new.id != old.id));
+    let loss =
+        dropped.and_then(|(_, column)| materialized::loss_of_column(session, old, &column.name));
+    let (name, added) = (name_of(session, new)?, filled_column(old, new));
+    // A default is checked as it is written. Rows that others add meanwhile get theirs at COMMIT.
+    let violations = violations_of(
+        &name,
+        (&as_ordinary(old), &as_ordinary(new)),
+        added.map(|one| one.id).as_slice(),
+    )?;
+    if added.is_some() || !violations.is_empty() {
+        require_transactions(session, "ALTER TABLE with a default or NOT NULL")?;
+    }
     session.submit_all(commands).await?;
-    let (name, before) = (name_of(session, new)?, old.definition().cloned().unwrap_or_default());
-    let definition = new.definition().ok_or_else(|| Error::internal("a hypertable is defined"))?;
-    let mut filled = Vec::new();
-    for column in definition.columns.iter().filter(|column| before.position(column.id).is_none()) {
-        if let Some(fill) = fill.take()
-            && fill::hold(session, new, fill)?
-        {
-            filled.push(column.id);
-        } else if let Some(ColumnDefault::Expression(_)) = column.default {
-            let parts = [&name, &Fragment::name(&column.name)];
-            let update = Fragment::fill("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NULL", &parts);
-            change::backfill(session, &update.statement()?).await?;
-        }
+    loss.into_iter().for_each(|warning| session.notice(warning));
+    if let Some(fill) = fill {
+        fill::hold(session, new, fill)?;
+    } else if let Some(column) = added {
+        let parts = [&name, &Fragment::name(&column.name)];
+        let update = Fragment::fill("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NULL", &parts);
+        change::backfill(session, &update.statement()?).await?;
     }
     // As for the writers, whose checks must not depend on who they are.
     let _imposed = session.impose(model::Dialect::Cnosdb);
-    for violation in violations_of(&name, (old, new), &filled)? {
+    for violation in violations {
         let _imposed = session.impose(violation.dialect);
         if count_checked(session, new, &violation.query).await? > 0 {
             return Err(violation.error);
         }
     }
-    for key in definition.foreign_keys.iter().filter(|key| definition.validates(&before, key.id)) {
+    let Some((before, definition)) = old.definition().zip(new.definition()) else { return Ok(()) };
+    for key in definition.foreign_keys.iter().filter(|key| definition.validates(before, key.id)) {
         let _leaders = ReadingLeaders::begin(session);
         let keys = checked_rows(session, new, &keys_query(&name, new, key)?).await?;
         check_foreign_key(session, new, key, keys).await?;
@@ -161,7 +242,12 @@ async fn alter_in_place(
     Ok(())
 }
 
-/// Replaces a table of either kind by a hypertable with its rows.
+fn as_ordinary(table: &TableSchema) -> TableSchema {
+    let relation = table.as_defined().map(|it| Box::new(Relation::Table(it.into_owned())));
+    TableSchema { relation, ..table.clone() }
+}
+
+/// Replaces a table of any kind by a copy with its rows.
 async fn replace(
     session: &Arc<Session>,
     old: &TableSchema,
@@ -169,7 +255,19 @@ async fn replace(
     using: &[(ColumnId, ast::Expr)],
 ) -> Result<()> {
     session.check(Need::Define(Object::database(old.database)))?;
-    if old.definition().is_none() {
+    if new.is_plain_series() {
+        if !using.is_empty() {
+            require_formats(session, Formats::TABLE_RULES, "another type in a series table")
+                .await?;
+        }
+        require_transactions(session, "ADD PRIMARY KEY")?;
+        // Older nodes would take a table with a key for an undecided one.
+        let is_read = session.database().cluster().enable_formats(Formats::HYPERTABLES).await;
+        let new =
+            &TableSchema { relation: new.relation.clone().filter(|_| is_read), ..new.clone() };
+        return Box::pin(replacement::replace(session, Rewrite { old, new, using })).await;
+    }
+    if old.is_plain_series() {
         refuse_nanoseconds(session, old, &name_of(session, old)?, "a hypertable").await?;
     }
     Box::pin(replacement::replace(session, Rewrite { old, new, using })).await?;

@@ -1,6 +1,6 @@
-//! The side of a rewrite whose new table is a series table with a key, as after ADD PRIMARY KEY.
+//! The side of a rewrite whose new table is a plain series table, with a new key or type.
 //!
-//! Such a table merges rows with equal keys without an error. So the rows of each range are counted in the copy.
+//! Its key merges equal rows without an error. So the rows of each range are counted in the copy.
 
 use std::sync::Arc;
 
@@ -17,20 +17,35 @@ use super::{Rewrite, rows_within};
 use crate::planning;
 use crate::state::Session;
 use crate::write::change::converted;
+use crate::write::ordinary::check_points;
 use crate::write::points::{self, Target, WriteContext};
 use catalog::deferred::catalog_conflict;
 
-/// Adds rows with all columns of a copy to the open transaction.
-pub(super) async fn store(session: &Session, copy: &TableSchema, rows: &RecordBatch) -> Result<()> {
-    let dropped = || catalog_conflict("the database was dropped");
-    let database = session.catalog().database_by_id(copy.database).cloned().ok_or_else(dropped)?;
-    let target = Target::new(database, Arc::new(copy.clone()), &[], WriteContext::of(session))?;
-    // No clock: a row that has expired since it was read is no error.
-    let points = target.points(&converted(&target, rows.columns())?, i64::MIN)?;
-    points::store(session.database(), &target, points).await
-}
-
 impl Rewrite<'_> {
+    /// Adds rows with all columns of a copy to the open transaction.
+    pub(super) async fn store_points(
+        &self,
+        session: &Arc<Session>,
+        copy: &TableSchema,
+        rows: &RecordBatch,
+    ) -> Result<()> {
+        let dropped = || catalog_conflict("the database was dropped");
+        let database =
+            session.catalog().database_by_id(copy.database).cloned().ok_or_else(dropped)?;
+        let target = Target::new(database, Arc::new(copy.clone()), &[], WriteContext::of(session))?;
+        // No clock: a row that has expired since it was read is no error.
+        let mut points = target.points(&converted(&target, rows.columns())?, i64::MIN)?;
+        if !self.using.is_empty() {
+            let mut checked = TableSchema { rules: self.new.rules.clone(), ..copy.clone() };
+            checked.rules.checks.retain(|check| !check.is_unvalidated);
+            // A lossy codec must not add to the deviation of stored values.
+            checked.columns.iter_mut().for_each(|column| column.codec = model::Codec::Default);
+            points.iter_mut().try_for_each(|points| points::admit(&checked, points))?;
+            check_points(session, &checked, &points).await?;
+        }
+        points::store(session.database(), &target, points).await
+    }
+
     /// Refuses a copy that has merged some of the rows that were `read` within some times.
     pub async fn check_keys(
         &self,
@@ -39,7 +54,9 @@ impl Rewrite<'_> {
         ranges: &[TimeRange],
         read: usize,
     ) -> Result<()> {
-        if copy.hypertable().is_some() {
+        let converts_tag =
+            self.new.tags().any(|tag| self.using.iter().any(|(id, _)| *id == tag.id));
+        if copy.hypertable().is_some() || (self.old.keyless == copy.keyless && !converts_tag) {
             return Ok(());
         }
         let mut stored = 0;
@@ -51,13 +68,15 @@ impl Rewrite<'_> {
         }
         let key = copy.tags().map(|tag| tag.name.as_str()).chain([copy.time_name()]);
         let grouped = Fragment::names(key).clause("GROUP BY {0} HAVING count(*) > 1");
+        let name = copy.key_name.clone().unwrap_or_else(|| format!("{}_pkey", self.new.name));
+        let message = format!("could not create unique index \"{name}\": a key is duplicated");
+        let duplicate = Error::new(model::sqlstate::UNIQUE_VIOLATION, message);
+        if converts_tag {
+            return Err(duplicate.hint("convert different values of the tag to different ones"));
+        }
         for times in ranges {
             if count(session, self.old, *times, &grouped).await?.is_some() {
-                let name =
-                    copy.key_name.clone().unwrap_or_else(|| format!("{}_pkey", self.new.name));
-                let message =
-                    format!("could not create unique index \"{name}\": a key is duplicated");
-                return Err(Error::new("23505", message).hint(format!("{grouped} finds it")));
+                return Err(duplicate.hint(format!("{grouped} finds it")));
             }
         }
         match session.catalog().database_by_id(copy.database).map(|database| database.options.ttl) {
