@@ -22,6 +22,7 @@ from pods import Pod
 COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, v int, w int"
 KEYED = f"CREATE TABLE t ({COLUMNS}, PRIMARY KEY (time, k))"
 CHUNKS = "WITH (tsdb.hypertable, tsdb.chunk_interval = '1 day')"
+SERIES = "DROP TABLE t; CREATE TABLE t (v BIGINT, w BIGINT, TAGS(k)) WITH (chunk_interval = '1 day')"
 POLICY = "SELECT add_retention_policy('t', INTERVAL '11 days', schedule_interval => INTERVAL '1 second')"
 DROP = "SELECT drop_chunks('t', older_than => INTERVAL '11 days')"
 VIEW = "CREATE MATERIALIZED VIEW daily AS SELECT time_bucket('1 day', time) AS day, count(*) AS n, max(v) FROM t GROUP BY 1"
@@ -84,6 +85,20 @@ class Local(unittest.TestCase):
         self.assertEqual(len(self.days()), 20)
         run(self.db, "SELECT remove_retention_policy('t')", "ALTER DATABASE d SET DOWNSAMPLE 'off'", DROP, fill("late", "19, 19"))
         self.assertEqual(count(self.db), 6)
+
+    def test_the_policy_of_a_series_table_spares_its_view_and_other_tables(self):
+        run(self.db, SERIES, fill(), "CREATE TABLE other AS SELECT * FROM t", VIEW, POLICY)
+        eventually(lambda: count(self.db), 5)
+        self.assertEqual([count(self.db, name) for name in ("daily", "other", "timescaledb_information.jobs")], [20, 20, 1])
+        run(self.db, "SELECT remove_retention_policy('t')", DROP.replace("11", "5"))
+        self.assertEqual((count(self.db), count(self.db, "daily")), (2, 20))
+
+    def test_a_series_table_refuses_rows_for_its_hidden_chunks(self):
+        run(self.db, SERIES, fill(), *DOWNSAMPLE, POLICY)
+        eventually(lambda: count(self.db), 5)
+        for conflict in "", " ON CONFLICT DO NOTHING":
+            self.assertRaises(psycopg.errors.DatetimeFieldOverflow, self.db.execute, fill("late", "15, 15") + conflict)
+        self.assertEqual(len(self.days()), 20)
 
     def test_a_drop_spares_the_downsampled_days_and_its_chunks_can_be_loaded_again(self):
         run(self.db, *DOWNSAMPLE, DROP, fill(days="12, 12"))

@@ -218,7 +218,7 @@ class Writers(PodTest):
         self.db = self.nodes[0].connect()
 
     @contextlib.contextmanager
-    def changing(self, table, time="ts", gets_key=False):
+    def changing(self, table, time="ts", is_keyed_series=False):
         """Inserts, updates and deletes through two nodes. Afterwards the table must have what was acknowledged."""
         rows, failures, stop = {}, [], threading.Event()
 
@@ -234,8 +234,8 @@ class Writers(PodTest):
                     changes.append((f"UPDATE {table} SET n = '2' WHERE id = {old}", old, 2) if turn % 3 == 1 else (f"DELETE FROM {table} WHERE id = {old}", old, None))
                 for statement, key, value in changes:
                     result = outcome(own, statement)
-                    if gets_key and result == "40003" and statement.startswith("INSERT"):
-                        # It met the commit of the key. With the key, repeating it stores no second row.
+                    if is_keyed_series and result in ("40001", "40003") and statement.startswith("INSERT"):
+                        # It met the commit of the change. With the key, repeating it stores no second row.
                         result = outcome(own, statement)
                     if result.endswith(" 1"):
                         rows[key] = value
@@ -276,11 +276,20 @@ class Writers(PodTest):
     def test_a_series_table_gets_a_default_and_a_key_without_a_lost_write(self):
         self.db.execute("CREATE TABLE s (time timestamptz, id bigint, n text)")
         self.db.execute("INSERT INTO s SELECT to_timestamp(g), g % 9 + 1, '1' FROM generate_series(1, 5000) g")
-        with self.changing("s", "time", gets_key=True) as go_on:
+        with self.changing("s", "time", is_keyed_series=True) as go_on:
             for change in "ADD r float8 NOT NULL DEFAULT random()", "ADD PRIMARY KEY (time, id)":
                 self.db.execute(f"ALTER TABLE s {change}")
                 go_on()
         self.assertEqual(self.db.execute("SELECT count(*) FILTER (WHERE id > 0), count(*) - count(r) FROM s").fetchone(), (5000, 0))
+
+    def test_a_series_table_gets_a_check_and_a_type_without_a_lost_write(self):
+        self.db.execute("CREATE TABLE s (n BIGINT, TAGS(id BIGINT))")
+        self.db.execute("INSERT INTO s SELECT to_timestamp(g), g % 9 + 1, 1 FROM generate_series(1, 5000) g")
+        with self.changing("s", "time", is_keyed_series=True) as go_on:
+            for change in "ADD CHECK (n > 0)", "ALTER n TYPE DOUBLE":
+                self.db.execute(f"ALTER TABLE s {change}")
+                go_on()
+        self.assertEqual(self.db.execute("SELECT sum(n) FROM s WHERE id > 0").fetchone(), (5000,))
 
     def test_an_ordinary_table_is_rewritten_without_a_failed_or_lost_write(self):
         self.db.execute("CREATE TABLE t (id int PRIMARY KEY, ts timestamptz, n int)")

@@ -18,6 +18,7 @@ SLOW = " || ".join(f"md5(repeat({{0}}::text, {300 + more}))" for more in range(4
 KINDS = {
     "hyper": ("(time timestamptz, n int) WITH (tsdb.hypertable)", "ALTER n TYPE text", "ALTER n TYPE text USING " + SLOW.format("n")),
     "plain": ("(time timestamptz, n int PRIMARY KEY) USING heap", "ALTER n TYPE text", "ALTER n TYPE text USING " + SLOW.format("n")),
+    "series": ("(n BIGINT, TAGS(k))", "ALTER n TYPE text, ADD CHECK (n <> '')", "ALTER n TYPE text USING " + SLOW.format("n")),
     "keyless": ("(time timestamptz, n bigint, v float8)", "ADD PRIMARY KEY (time, n)", None),
 }
 
@@ -82,6 +83,12 @@ class OneNode(unittest.TestCase):
         self.assertEqual(self.db.execute("SELECT count(r) FROM filled").fetchone(), (LARGE,))
         self.db.execute("DROP TABLE filled")
 
+    def test_a_crash_before_the_commit_leaves_no_check_policy_or_generated_column(self):
+        self.db.execute("BEGIN; ALTER TABLE series ADD CHECK (n > 0), SET (drop_after = '1 day')")
+        self.db.execute("ALTER TABLE hyper ADD twice int GENERATED ALWAYS AS (n * 2) STORED")
+        self.crash()
+        self.assert_undone()
+
     def test_a_default_that_is_null_for_one_row_leaves_no_column_that_is_not_null(self):
         self.db.execute("CREATE TABLE holed (v DOUBLE, TAGS(k))")
         self.db.execute("INSERT INTO holed (time, v) SELECT to_timestamp(g), g FROM generate_series(1, 30000) AS s(g)")
@@ -90,7 +97,7 @@ class OneNode(unittest.TestCase):
         self.db.execute("DROP TABLE holed")
 
     def test_a_job_that_is_killed_while_it_copies_fails_its_statement(self):
-        for name in "hyper", "plain":
+        for name in "hyper", "plain", "series":
             altering = self.threads.submit(outcome, self.node.connect(), f"ALTER TABLE {name} {KINDS[name][2]}")
             eventually(lambda name=name: name in jobs(self.db))
             job, detail = jobs(self.db)[name]

@@ -16,6 +16,7 @@ mod journal;
 mod mirror;
 mod receipts;
 mod schedules;
+mod series_rules;
 mod tokens;
 mod uses;
 

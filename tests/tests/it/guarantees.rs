@@ -166,6 +166,16 @@ fn large_tables_change_beside_writers_and_survive_a_kill() {
 }
 
 #[test]
+fn alter_table_has_the_effect_of_postgresql_on_every_kind_of_table() {
+    run_script("alter_cases.py", &[]);
+}
+
+#[test]
+fn checks_and_triggers_of_series_hold_on_every_way_in() {
+    run_script("table_rules.py", &[]);
+}
+
+#[test]
 fn a_change_of_a_table_that_is_ended_early_leaves_the_old_one() {
     run_script("schema_jobs.py", &[]);
 }
