@@ -208,11 +208,7 @@ async fn alter_in_place(
         dropped.and_then(|(_, column)| materialized::loss_of_column(session, old, &column.name));
     let (name, added) = (name_of(session, new)?, filled_column(old, new));
     // A default is checked as it is written. Rows that others add meanwhile get theirs at COMMIT.
-    let violations = violations_of(
-        &name,
-        (&as_ordinary(old), &as_ordinary(new)),
-        added.map(|one| one.id).as_slice(),
-    )?;
+    let violations = violations_of(&name, (old, new), added.map(|one| one.id).as_slice())?;
     if added.is_some() || !violations.is_empty() {
         require_transactions(session, "ALTER TABLE with a default or NOT NULL")?;
     }
@@ -240,11 +236,6 @@ async fn alter_in_place(
         check_foreign_key(session, new, key, keys).await?;
     }
     Ok(())
-}
-
-fn as_ordinary(table: &TableSchema) -> TableSchema {
-    let relation = table.as_defined().map(|it| Box::new(Relation::Table(it.into_owned())));
-    TableSchema { relation, ..table.clone() }
 }
 
 /// Replaces a table of any kind by a copy with its rows.

@@ -114,6 +114,9 @@ pub(super) fn assign_numbers(
         ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => {
             read(digits, to, zone)
         }
+        _ if is_text(to) && zone.is_strict() => {
+            assign(&read(digits, &ColumnType::FreeNumeric(None), zone)?, column, zone)
+        }
         _ if is_text(to) => read(digits, to, zone),
         _ => {
             let is_whole = digits.iter().flatten().all(|digits| digits.parse::<i64>().is_ok());

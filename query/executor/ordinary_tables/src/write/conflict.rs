@@ -9,7 +9,7 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::ColumnId;
 use model::ordinary::Index;
-use sql::ast::quoted;
+use sql::ast::{cast_to, literal_text, quoted};
 use sql::parser::fold;
 use values::error::{Error, Result};
 
@@ -17,6 +17,7 @@ use crate::row::RowId;
 use crate::write::arbiters::arbiters;
 use crate::write::change::Assignments;
 use crate::write::compiled::truth_values;
+use crate::write::describe::parameter;
 use crate::write::insert::{Insert, Unwritten};
 use crate::write::writer::{Found, Keys, Writer};
 use crate::write::{Context, Host, Relation, Table, TableDefinition, stale, take_rows, true_rows};
@@ -283,6 +284,9 @@ impl<'a> OnConflict<'a> {
     ) -> Result<Vec<usize>> {
         let mut chosen: Vec<usize> = (0..owners.len()).collect();
         if let Some((_, Some(selection))) = &self.update {
+            let is_untyped = parameter(selection).is_some() || literal_text(selection).is_some();
+            let typed = is_untyped.then(|| cast_to(Expr::clone(selection), ast::DataType::Boolean));
+            let selection = typed.as_ref().unwrap_or(selection);
             let values = ctx.evaluate_in_order(relations.to_vec(), &[selection], params).await?;
             chosen = true_rows(&truth_values(&values[0])?);
         }

@@ -48,10 +48,17 @@ impl Context<'_> {
         expression: &'v Expr,
         params: &'v [ScalarValue],
     ) -> Result<Given<'v>> {
-        match table.cast_column(at) {
-            Some(_) => Ok(Given::Computed(expression)),
-            None => self.given(expression, &table.definition.columns[at], params),
+        if table.cast_column(at).is_some() {
+            return Ok(Given::Computed(expression));
         }
+        let column = &table.definition.columns[at];
+        Ok(match self.given(expression, column, params)? {
+            // A text of series gets the number, not the digits as they are written.
+            Given::Number(_) if table.schema.is_series() && is_text(&column.column_type) => {
+                Given::Computed(expression)
+            }
+            given => given,
+        })
     }
 
     /// Finds out what an expression gives a column.

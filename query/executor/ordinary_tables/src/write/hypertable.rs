@@ -165,7 +165,8 @@ pub fn violations_of(
     (old, new): (&TableSchema, &TableSchema),
     filled: &[ColumnId],
 ) -> Result<Vec<Violation>> {
-    let (old, new, mut all) = (Table::of(old)?.definition, Table::of(new)?, Vec::new());
+    let (old, new) = (TableDefinition::of(old)?, TableDefinition::of(new)?);
+    let (old, new, mut all) = (old.table().definition, new.table(), Vec::new());
     for column in
         new.definition.columns.iter().filter(|one| one.not_null && !filled.contains(&one.id))
     {
