@@ -302,6 +302,35 @@ class Edge(subscriptions.Servers):
         expire = "ALTER DATABASE d SET TTL '11d'", "COMPACT DATABASE d", "ALTER DATABASE d SET TTL 'INF'"
         self.wait(lambda: run(self.db, *expire) or count(self.db, "t WHERE k = 'old'"), 0)
 
+    def test_a_drop_waits_for_the_copy_that_its_own_transaction_causes(self):
+        self.subscribe()
+        self.drain()
+        run(self.db, "BEGIN", REWRITE.replace("+ 0", "+ 1"), DROP, "COMMIT")
+        self.drain()
+        self.assertEqual(count(self.cloud, "t WHERE v = 2"), 20)
+
+    def test_the_ttl_waits_for_the_copy_that_an_unread_rename_will_need(self):
+        run(self.db, fill("old", "800, 1600, 800"))
+        self.subscribe()
+        self.drain()
+        with self.relay.offline():
+            run(self.db, fill("first", "1, 1"))
+            self.wait(lambda: bool(self.shown()["last_error"]), True)
+            run(self.db, "ALTER TABLE t RENAME TO u", "ALTER DATABASE d SET TTL '100d'", "COMPACT DATABASE d")
+        self.drain()
+        self.assertEqual(count(self.cloud, "u WHERE k = 'old'"), 2)
+
+    def test_a_drop_waits_for_the_copy_of_a_restored_table(self):
+        self.subscribe()
+        self.drain()
+        run(self.db, "BACKUP DATABASE d TO 'backups'")
+        with self.relay.offline():
+            run(self.db, fill("first", "1, 1"))
+            self.wait(lambda: bool(self.shown()["last_error"]), True)
+            run(self.db, "RESTORE TABLE d.t AS d.u FROM 'backups'", DROP.replace("'t'", "'u'"))
+        self.drain()
+        self.assertEqual(count(self.cloud, "u"), 20)
+
     def test_rows_that_wait_for_the_cloud_outlast_a_drop_and_a_rewrite(self):
         with self.relay.offline():
             self.subscribe()

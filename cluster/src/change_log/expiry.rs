@@ -4,16 +4,21 @@ use meta::{
     Catalog, Command, ExpiringRows, ExpiryCommand, ExpiryHold, Formats, JournalCommand, Reader,
     ReaderKind, ReaderReport,
 };
-use model::{DatabaseId, TableId};
+use model::{DatabaseId, TableId, TableSchema};
 
 use super::{ChangeLog, submit};
 use crate::Cluster;
 use crate::error::Result;
 
 impl ChangeLog {
-    /// Returns why chunks may not be dropped yet. If they may, the readers know of it.
-    pub async fn admit_expiry(&self, rows: ExpiringRows) -> Result<Option<String>> {
-        admit(&self.cluster, rows, self.is_expiry_urgent()).await
+    /// Returns why chunks may not be dropped yet. If they may, the readers know of it. The catalog
+    /// is that of the dropping transaction, with its own changes.
+    pub async fn admit_expiry(
+        &self,
+        catalog: &Catalog,
+        rows: ExpiringRows,
+    ) -> Result<Option<String>> {
+        admit(&self.cluster, catalog, rows, self.is_expiry_urgent()).await
     }
 
     /// Returns whether the disk of this node is so full that expiry waits for nothing.
@@ -35,15 +40,16 @@ impl ChangeLog {
 /// Returns why rows may not expire yet. If they may, the readers know of it.
 pub(crate) async fn admit(
     cluster: &Cluster,
+    catalog: &Catalog,
     rows: ExpiringRows,
     needs_space: bool,
 ) -> Result<Option<String>> {
     // Without the ledger, only the present readers would learn of it.
     cluster.enable_formats(Formats::EXPIRY).await;
-    let (mut reports, catalog) = (cluster.meta.readers().await?.readers, cluster.catalog());
-    reports.retain(|one| one.reader.feeds(&catalog, rows.database));
+    let mut reports = cluster.meta.readers().await?.readers;
+    reports.retain(|one| one.reader.feeds(&cluster.catalog(), rows.database));
     for report in &reports {
-        if !is_behind(report, rows) && !will_copy(cluster, report, rows).await {
+        if !is_behind(report, rows) && !will_copy(cluster, catalog, &report.reader, rows).await {
             continue;
         }
         let reader = &report.reader.name.name;
@@ -88,24 +94,34 @@ fn is_behind(report: &ReaderReport, rows: ExpiringRows) -> bool {
         || (is_late && report.reader.name.kind == ReaderKind::Subscription)
 }
 
-/// A reader copies a table that was rewritten, and a subscription also one with new names or columns.
-/// It learns of that only when it gets there. The TTL spares the buckets with unread records by itself.
-async fn will_copy(cluster: &Cluster, report: &ReaderReport, rows: ExpiringRows) -> bool {
-    let (catalog, reader) = (cluster.catalog(), &report.reader);
-    let tenant = reader.name.tenant.and_then(|id| catalog.tenant_by_id(id));
-    let table = rows.table.and_then(|id| catalog.table_by_id(id));
-    let Some((tenant, table)) = tenant.zip(table) else { return false };
+/// A reader copies a table that was rewritten or restored, and a subscription also one with new names
+/// or columns. It learns of that only when it gets there.
+async fn will_copy(
+    cluster: &Cluster,
+    catalog: &Catalog,
+    reader: &Reader,
+    rows: ExpiringRows,
+) -> bool {
+    let Some(tenant) = reader.name.tenant.and_then(|id| catalog.tenant_by_id(id)) else {
+        return false;
+    };
     let follows_ddl = reader.name.kind == ReaderKind::Subscription;
-    let is_sent = follows_ddl || tenant.publications.values().any(|one| one.has(table));
-    if !is_sent || reader.is_lost() {
+    let is_sent =
+        |table: &TableSchema| follows_ddl || tenant.publications.values().any(|one| one.has(table));
+    let expires = |table: &TableSchema| {
+        table.is_series() && !table.is_copy() && rows.table.is_none_or(|id| id == table.id)
+    };
+    let tables: Vec<_> =
+        catalog.relations(rows.database).filter(|one| expires(one) && is_sent(one)).collect();
+    if tables.is_empty() || reader.is_lost() {
         return false;
     }
     let Some(reached) = Box::pin(reached_catalog(cluster, reader)).await else { return true };
-    match reached.table_by_id(table.id) {
-        None => tenant.predecessors(table.id).next().is_some(),
+    tables.into_iter().any(|table| match reached.table_by_id(table.id) {
+        None => table.placed_as.is_some() || tenant.predecessors(table.id).next().is_some(),
         Some(old) if follows_ddl => old.name != table.name || old.columns != table.columns,
         Some(old) => old.is_copy(),
-    }
+    })
 }
 
 /// Returns the catalog at a reader's position. The first attempt fails if the reader has just moved.

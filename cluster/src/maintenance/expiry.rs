@@ -60,7 +60,7 @@ impl Cluster {
                     tracing::warn!(target: LOG_TARGET, %database, reason, "the disk is filling, so a bucket expires");
                 }
                 if hold.is_none() {
-                    hold = Box::pin(admit(self, rows, needs_space)).await?;
+                    hold = Box::pin(admit(self, &self.catalog(), rows, needs_space)).await?;
                 }
                 if hold.is_some() {
                     continue;

@@ -226,7 +226,8 @@ async fn remove(
     };
     let deadline = Instant::now() + wait;
     while session.catalog().log_epoch() > 0
-        && let Some(reason) = Box::pin(log.admit_expiry(rows)).await.map_err(storage_error)?
+        && let Some(reason) =
+            Box::pin(log.admit_expiry(&session.catalog(), rows)).await.map_err(storage_error)?
     {
         if Instant::now() >= deadline {
             return Ok(Some(reason));
