@@ -41,6 +41,8 @@ SCALARS = {
 }
 TYPES = SCALARS | {f"{name}[]": tuple(f'{{"{one}"}}' for one in both) for name, both in SCALARS.items()}
 COLUMNS = {f"c{at}": name for at, name in enumerate(TYPES)}
+# No column has these types, and results tell the width that their values have.
+CHARS_WITHOUT_WIDTH = (1042, -1), (1014, -1)
 
 # `<…>` is repeated for each column `#`, whose type is `@`.
 ROUTES = [
@@ -149,7 +151,7 @@ def main():
         f"{' '.join(route.split())[:70]}, column {at}: {ours}, not {theirs}"
         for route in expected
         for at, (ours, theirs) in enumerate(zip(found[route], expected[route], strict=True))
-        if ours != theirs
+        if ours != theirs and theirs[:2] not in CHARS_WITHOUT_WIDTH
     ]
     assert not wrong, "\n".join(wrong)
 

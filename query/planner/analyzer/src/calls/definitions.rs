@@ -368,10 +368,17 @@ impl Analyzer<'_> {
         if matches!(name, "greatest" | "least")
             && arguments.iter().any(|argument| argument.ty.is_log_position())
         {
+            // Only a column of the catalog is sent as a `pg_lsn`.
+            let listed = arguments
+                .iter()
+                .map(|one| one.ty.base)
+                .find(|base| *base == values::pg_type::PG_LSN);
             let keyed = arguments.into_iter().map(|argument| self.keyed_position(argument));
             let keyed = keyed.collect::<Result<_>>()?;
             let best = self.implementation(name, keyed)?;
-            return self.position_of_keyed(best);
+            let mut best = self.position_of_keyed(best)?;
+            best.ty.base = listed.unwrap_or(best.ty.base);
+            return Ok(best);
         }
         let first = arguments[0].ty.clone();
         let construct = name.to_uppercase();

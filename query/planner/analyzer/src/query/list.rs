@@ -206,7 +206,8 @@ impl Analyzer<'_> {
                     {
                         return self.unnested_fields(&argument);
                     }
-                    self.function("unnest", vec![argument])?
+                    let ty = argument.ty.unmodified();
+                    self.function("unnest", vec![argument.with_type(ty)])?
                 }
                 _ => self.expr(tree)?,
             };
