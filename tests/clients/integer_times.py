@@ -28,16 +28,19 @@ STATEMENTS = [
     "INSERT INTO {} VALUES (1, 'k1', 0), (2, 'k1', 0) ON CONFLICT (at, k) DO UPDATE SET n = -1 RETURNING at",
     "UPDATE {} SET n = n + 1 WHERE at BETWEEN -20 AND 15 RETURNING at",
     "DELETE FROM {} WHERE at > 995 AND at <= 1002",
+    "UPDATE {} SET at = at + 1 WHERE at = 22 RETURNING at",
     "DELETE FROM {} WHERE n % 50 = 0",
-    "MERGE INTO {} a USING (VALUES (8), (9)) s (x) ON at = x"
-    " WHEN MATCHED THEN UPDATE SET n = 0 WHEN NOT MATCHED THEN INSERT VALUES (x, 'm', 1)",
+    (
+        "MERGE INTO {} a USING (VALUES (8), (9)) s (x) ON at = x"
+        " WHEN MATCHED THEN UPDATE SET n = 0 WHEN NOT MATCHED THEN INSERT VALUES (x, 'm', 1)"
+    ),
     "ALTER TABLE {} ALTER n TYPE bigint USING n * 2",
 ]
 QUERIES = [
     "SELECT * FROM {}",
-    "SELECT min(at), max(at), count(at), sum(at), first(n, at), last(n, at) FROM {}",
+    "SELECT min(at), max(at), count(at), sum(at), first_value(n ORDER BY at) FROM {}",
     "SELECT k, min(at), max(at), count(*) FROM {} GROUP BY k",
-    "SELECT k, last(n, at) FROM {} GROUP BY k",
+    "SELECT k, last_value(n ORDER BY at) FROM {} GROUP BY k",
     "SELECT DISTINCT ON (k) * FROM {} ORDER BY k, at DESC",
     "SELECT at FROM {} ORDER BY at DESC LIMIT 3",
     "SELECT time_bucket(50, at), sum(n) FROM {} GROUP BY 1",
@@ -75,6 +78,7 @@ class Local(unittest.TestCase):
             ends = f"INSERT INTO {{}} VALUES ('{-(2**bits)}', 'e', 1), ({2**bits - 1}, 'e', 1)"
             for statement in *STATEMENTS, "COMPACT DATABASE d", *QUERIES, ends, STATEMENTS[-1], QUERIES[0]:
                 self.assertEqual(self.rows(statement.format("h")), self.rows(statement.format("o")), statement)
+            self.assertEqual(self.rows("SELECT first(n, at), last(n, at) FROM h WHERE k = 'k0'"), [(12, 792)])
             run(self.db, "DROP TABLE h, o")
 
     def test_conditions_on_the_time_reach_the_scan(self):
@@ -193,6 +197,14 @@ class Subscription(subscriptions.Servers):
         run(self.db, *TICKS)
         self.subscribe()
         self.wait_for_error("an integer as its time on only one side")
+
+    def test_a_destination_with_a_ttl_gets_the_rows_once_that_is_lifted(self):
+        run(self.cloud, "ALTER DATABASE d SET TTL '30d'")
+        run(self.db, *TICKS)
+        self.subscribe()
+        self.wait_for_error("tells no age")
+        run(self.cloud, "ALTER DATABASE d SET TTL 'INF'")
+        self.assert_arrives("t", "time, k, n")
 
 
 if __name__ == "__main__":

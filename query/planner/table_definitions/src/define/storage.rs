@@ -136,6 +136,10 @@ fn has_time(table: &NewTable) -> bool {
 /// Returns the kind of a table that is valid as an ordinary one; `None` if it is undecided.
 fn kind_of(table: &NewTable, is_valid_series: bool) -> Option<TableKind> {
     use ColumnType::{Date, Time, Timestamp, TimestampTz};
+    // `create_hypertable` may follow.
+    if table.columns.iter().any(|column| column.name == "time" && column.column_type.is_integer()) {
+        return Some(TableKind::Ordinary);
+    }
     let mut keys = table.constraints.iter().filter_map(|one| one.rule.key()).peekable();
     if keys.peek().is_some() {
         let all_have_time = keys.all(|key| key.iter().any(|column| column == "time"));
