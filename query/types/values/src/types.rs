@@ -77,21 +77,3 @@ pub fn sql_type(data_type: &DataType) -> Option<ast::DataType> {
         _ => return None,
     })
 }
-
-/// Returns the Arrow type of a SQL type that [`sql_type`] may give, by any of its names.
-pub fn arrow_type(sql_type: &ast::DataType) -> Option<DataType> {
-    let written = sql_type.to_string().to_lowercase();
-    Some(match short_name(&written) {
-        "bool" => DataType::Boolean,
-        "int2" => DataType::Int16,
-        "int4" => DataType::Int32,
-        "int8" => DataType::Int64,
-        "float4" => DataType::Float32,
-        "float8" => DataType::Float64,
-        "text" | "varchar" | "uuid" => DataType::Utf8,
-        "date" => DataType::Date32,
-        "timestamp" => DataType::Timestamp(TimeUnit::Nanosecond, None),
-        "timestamptz" => DataType::Timestamp(TimeUnit::Nanosecond, Some("+00:00".into())),
-        _ => return None,
-    })
-}

@@ -523,8 +523,9 @@ fn elements(array: &Expr, column: &OrdinaryColumn) -> Option<Vec<Given<'static>>
             Expr::Nested(inner) => inner,
             Expr::Cast { expr, data_type: ast::DataType::Array(inner), .. } => {
                 let inner = element_type(inner)?;
+                let name = inner.to_string().to_lowercase();
                 let is_integer =
-                    values::types::arrow_type(inner).is_some_and(|inner| inner.is_integer());
+                    matches!(values::types::short_name(&name), "int2" | "int4" | "int8");
                 (is_integer || is_own_type(inner, &column.column_type)).then_some(expr)?
             }
             _ => break,
