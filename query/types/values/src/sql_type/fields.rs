@@ -91,7 +91,8 @@ impl SqlType {
     }
 
     fn noted(&self, mut field: Field) -> Field {
-        let is_plain = self.modifier == TypeModifier::None && self.array_oids().is_none();
+        let is_plain = self.modifier == TypeModifier::None
+            && (!self.is_array() || self.base == Self::as_told(&field).base);
         let detail = match self.detail {
             Detail::None if is_plain => return field,
             Detail::None => String::new(),
