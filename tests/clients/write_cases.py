@@ -53,18 +53,18 @@ def effect(db, rows, statement, is_in_block):
     return answer, collections.Counter([*db.execute("SELECT * FROM t"), *db.execute("DELETE FROM fired RETURNING what")])
 
 
-def differences(own, judge):
+def differences(own, judge, is_long):
     lines = pathlib.Path(__file__).with_suffix(".sql").read_text().splitlines()
-    for kind, (table, storage) in KINDS.items():
+    for number, (kind, (table, storage)) in enumerate(KINDS.items()):
         judge.execute(f"CREATE {table}")
         own.execute(f"CREATE {table} {storage}")
         if "triggers" in kind:
             judge.execute(TRIGGERS)
             own.execute(TRIGGERS)
         rows = ROWS if "KEY" in table else ROWS + REPEATS
-        for statement in (line for line in lines if not line.startswith("--")):
+        for turn, statement in enumerate((line for line in lines if not line.startswith("--")), number):
             wanted = effect(judge, rows, statement, False)
-            for is_in_block in False, True:
+            for is_in_block in (False, True) if is_long else (turn % 2 == 1,):
                 if (got := effect(own, rows, statement, is_in_block)) != wanted:
                     yield f"{kind}: {statement}\n  wanted {wanted[0]} {wanted[1] - got[1]}\n  got {got[0]} {got[1] - wanted[1]}"
         for db in own, judge:
@@ -73,7 +73,7 @@ def differences(own, judge):
 
 def check_equal_rows_get_their_own_random_values(db):
     db.execute(f"CREATE {KEYLESS} USING series; INSERT INTO t VALUES {ROWS}{REPEATS}")
-    db.execute("UPDATE t SET s = gen_random_uuid()::text FROM u")
+    db.execute("UPDATE t SET n = generate_series(7, 8); UPDATE t SET s = gen_random_uuid()::text FROM u")
     assert db.execute("SELECT count(*), count(DISTINCT s) FROM t; DROP TABLE t").fetchone() == (6, 6)
 
 
@@ -143,7 +143,8 @@ def check_concurrent_increments_fire_once(nodes, db):
     sessions = [nodes[at % len(nodes)].connect(options=SESSION) for at in range(4)]
     upsert = "INSERT INTO t VALUES ('2024-01-01', 'b', 1) ON CONFLICT (time, k) DO UPDATE SET n = t.n + 1"
     update = "UPDATE t SET n = n + 1 WHERE k = 'b'"
-    for table, storage, statements in (KEYED, HYPERTABLE, [update, upsert] * 2), (KEYLESS, SEGMENTED, [update] * 4):
+    joined = "UPDATE t SET n = t.n + 1 FROM u WHERE t.k = 'b'"
+    for table, storage, statements in (KEYED, HYPERTABLE, [update, upsert] * 2), (KEYLESS, SEGMENTED, [update, joined] * 2):
         db.execute(f"CREATE {table} {storage}; INSERT INTO t VALUES {ROWS}; {TRIGGERS}")
         with ThreadPoolExecutor(4) as pool:
             list(pool.map(lambda session, statement: [session.execute(statement) for _ in range(5)], sessions, statements))
@@ -164,6 +165,19 @@ def check_commit_of_merge_loses_no_other_write(db, other):
         assert db.execute("SELECT n, s FROM t WHERE n > 2 ORDER BY n; DROP TABLE t").fetchall() == [(4, "usual"), (5, "one")]
 
 
+def check_commit_heeds_what_on_conflict_has_met(db, other):
+    insert = "INSERT INTO t VALUES ('2024-01-01', 'b', 2, 'no parent') ON CONFLICT"
+    for constraint, statements, sqlstate in (
+        ("FOREIGN KEY (s) REFERENCES u INITIALLY DEFERRED", f"BEGIN; {insert} (time, k) DO UPDATE SET n = 1", "23503"),
+        ("UNIQUE (time, n)", f"BEGIN ISOLATION LEVEL SERIALIZABLE; {insert} DO NOTHING; UPDATE u SET n = n", "40001"),
+    ):
+        db.execute(f"CREATE {KEYED[:-1]}, {constraint}) {HYPERTABLE}; INSERT INTO t VALUES ('2024-01-01', 'b', 2, 'a')")
+        db.execute(statements)
+        other.execute("DELETE FROM t")
+        assert refusal(db, "COMMIT") == sqlstate
+        db.execute("DROP TABLE t")
+
+
 def main():
     with Cluster(sys.argv[1]) as cluster, servers.postgres() as url, psycopg.connect(url, autocommit=True) as judge:
         nodes = [cluster.add() for _ in range(int(sys.argv[2]) if sys.argv[2:] else 1)]
@@ -172,9 +186,10 @@ def main():
         for db in own, judge:
             db.prepare_threshold = None
             db.execute(f"{OTHER}; {FUNCTIONS}")
-        found = dict.fromkeys(differences(own, judge))
+        found = dict.fromkeys(differences(own, judge, len(nodes) > 1))
         assert not found, "\n".join(found)
         check_listed_differences(own)
+        check_commit_heeds_what_on_conflict_has_met(own, nodes[0].connect(options=SESSION))
         check_triggers_see_earlier_rows(own, judge)
         check_concurrent_increments_fire_once(nodes, own)
         check_commit_of_merge_loses_no_other_write(own, nodes[0].connect(options=SESSION))

@@ -38,7 +38,7 @@ UPDATE t SET time = time, k = k, n = 7
 UPDATE t SET time = NULL
 UPDATE t SET time = now() WHERE false RETURNING *
 UPDATE t SET n = u.n FROM u WHERE u.k = t.k RETURNING t.time, t.n, u.name
-UPDATE t SET n = t.n + 1 FROM u, u AS v
+UPDATE t SET n = t.n + 10 FROM u, u AS v
 UPDATE t SET k = u.name FROM u WHERE u.k = t.k RETURNING t.k, u.k
 UPDATE t AS m SET time = m.time + u.n * interval '1 minute' FROM u WHERE u.k = m.k AND m.n IS DISTINCT FROM 3
 UPDATE t SET n = later.n FROM t AS later WHERE later.k = t.k AND later.time = t.time + interval '1 day'

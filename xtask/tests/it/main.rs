@@ -65,6 +65,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "table_definitions",
             "execution",
             "intake",
+            "analyzer",
         ],
     ),
     ("alerts", &["model"]),

@@ -140,6 +140,10 @@ impl Session {
         if lock.is_some() || self.transaction_state() == TransactionState::Explicit {
             self.database().meta().refresh().await;
             changes = self.of_live_tables(self.recheck(&held.changes(), &read).await?, held)?;
+            // A statement that has run again may refer to other parents.
+            if lock.is_some() {
+                Box::pin(check_deferred(self)).await?;
+            }
         }
         let catalog = self.deferred().map(|deferred| deferred.commands()).unwrap_or_default();
         let mut made_for = held.tables();

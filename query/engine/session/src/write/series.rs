@@ -152,8 +152,11 @@ impl SeriesStore for InTransaction<'_> {
         Box::pin(async move {
             let target = whole_target(self.0, table)?;
             reopen_chunks(self.0, &target, rows).await?;
-            // It sees the earlier parts of its statement. The writes that follow have checks.
-            let _reading = Reading::begin(self.0);
+            // It sees the earlier parts of its statement. Only the writes that follow have checks.
+            let reading = Reading::begin(self.0);
+            let is_serializable = self.0.settings.lock().is_serializable();
+            let log = Arc::clone(&self.0.transaction.lock().checks.unrepeatable);
+            let _reading = if is_serializable { reading.logging_to(log) } else { reading };
             keys::find(self.0, &target, columns, rows).await
         })
     }

@@ -149,10 +149,7 @@ impl<'a> OnConflict<'a> {
     ) -> Result<Unwritten<'a>> {
         let table = self.table;
         ctx.check_rows(table, proposed).await?;
-        let mut keys = Vec::with_capacity(self.arbiters.len());
-        for index in &self.arbiters {
-            keys.push(ctx.keys(table, index, proposed).await?);
-        }
+        let keys = self.keys(ctx, proposed).await?;
         let count = proposed.num_rows();
         let (mut writer, owners) = match table.schema.is_series() {
             true => (Writer::of(ctx, table).await?, self.series_owners(ctx, proposed).await?),
@@ -200,6 +197,36 @@ impl<'a> OnConflict<'a> {
         order.sort_unstable_by_key(|at| positions[*at]);
         let all = take_rows(&concat_batches(&table.columns, &written)?, order)?;
         Ok(Unwritten { writer, replaced, inserted: new, all })
+    }
+
+    /// Divides rows of series into runs of those with a conflict and those without, so that their
+    /// triggers fire in the order of the rows.
+    pub(super) async fn runs(
+        &self,
+        ctx: &Context<'_>,
+        rows: RecordBatch,
+    ) -> Result<Vec<RecordBatch>> {
+        let mut has_conflict = vec![false; rows.num_rows()];
+        if self.update.is_some() && rows.num_rows() > 1 {
+            let owners = self.series_owners(ctx, &rows).await?.positions;
+            let Sorted { conflicting, .. } =
+                self.sorted(&self.keys(ctx, &rows).await?, &owners, rows.num_rows())?;
+            conflicting.into_iter().for_each(|(row, _)| has_conflict[row] = true);
+        }
+        let mut end = 0;
+        let run = |same: &[bool]| {
+            end += same.len();
+            rows.slice(end - same.len(), same.len())
+        };
+        Ok(has_conflict.chunk_by(|one, next| one == next).map(run).collect())
+    }
+
+    async fn keys(&self, ctx: &Context<'_>, rows: &RecordBatch) -> Result<Vec<Keys>> {
+        let mut keys = Vec::with_capacity(self.arbiters.len());
+        for index in &self.arbiters {
+            keys.push(ctx.keys(self.table, index, rows).await?);
+        }
+        Ok(keys)
     }
 
     async fn series_owners(&self, ctx: &Context<'_>, proposed: &RecordBatch) -> Result<Owners> {

@@ -22,7 +22,6 @@ use crate::write::assign::{assign, lenient};
 use crate::write::conflict::{ConflictAction, OnConflict};
 use crate::write::given::{Given, is_own_type};
 use crate::write::returning::numbered_items;
-use crate::write::triggers::Changed;
 use crate::write::violations::generated_always;
 use crate::write::writer::{Found, Writer};
 use crate::write::{ChangedRows, Context, Host, LOCKED_KEYS_MAX, Table, TableDefinition};
@@ -236,7 +235,7 @@ impl<'a> Insert<'a> {
         rows: RecordBatch,
         params: &[ScalarValue],
     ) -> Result<Unwritten<'a>> {
-        let (table, count, inserted) = (self.table, rows.num_rows(), rows.slice(0, 0));
+        let (table, inserted) = (self.table, rows.slice(0, 0));
         let mut writer = Writer::of(ctx, table).await?;
         let Some(on_conflict) = &self.on_conflict else {
             let all = writer.insert_each(table, rows).await?;
@@ -244,19 +243,17 @@ impl<'a> Insert<'a> {
         };
         writer.assigned =
             on_conflict.update.as_ref().map(|(all, _)| all.columns(table)).unwrap_or_default();
-        let (proposed, mut all) = (
-            Changed { table: table.clone(), old: None, new: Some(rows), assigned: Vec::new() },
-            Vec::new(),
-        );
-        for row in 0..count {
-            let Some(new) = proposed.before(ctx, row).await? else { continue };
-            let one = on_conflict.run(ctx, &self.alias, &new, params).await?;
-            (writer.access, writer.arbiters) = (one.writer.access, one.writer.arbiters);
-            if let Some((old, new)) = &one.replaced {
-                all.push(writer.replace_each(table, old, Some(new)).await?.1);
+        let mut all = Vec::new();
+        for part in table.triggered_parts(ctx, rows) {
+            for new in on_conflict.runs(ctx, table.before_insert(ctx, part).await?).await? {
+                let one = on_conflict.run(ctx, &self.alias, &new, params).await?;
+                (writer.access, writer.arbiters) = (one.writer.access, one.writer.arbiters);
+                if let Some((old, new)) = &one.replaced {
+                    all.push(writer.replace_each(table, old, Some(new)).await?.1);
+                }
+                writer.insert(table, &one.inserted).await?;
+                all.push(one.inserted);
             }
-            writer.insert(table, &one.inserted).await?;
-            all.push(one.inserted);
         }
         Ok(Unwritten {
             writer,

@@ -297,7 +297,9 @@ async fn open_series<'a>(
     if ctx.stored_once(table, &old).await?.len() < old.num_rows() {
         return Err(affected_twice());
     }
-    Writer::of(ctx, table).await
+    let mut writer = Writer::of(ctx, table).await?;
+    writer.moves_as_new = true;
+    Ok(writer)
 }
 
 async fn lock<'a>(
@@ -329,11 +331,16 @@ async fn write<'a>(
     inserted: RecordBatch,
 ) -> Result<u64> {
     let mut count = 0;
-    for Replacement { stored, old, new } in replaced {
-        let old = Found { ids: stored.iter().map(|row| row.id).collect(), rows: old.clone() };
-        let (new, assigned) = new.as_ref().map(|(rows, all)| (rows, all.columns(table))).unzip();
-        writer.assigned = assigned.unwrap_or_default();
-        count += writer.replace_each(table, &old, new).await?.0.len();
+    // Rows of series may swap their keys across clauses. Triggers must see each clause's own columns.
+    let joins = table.schema.is_series() && table.definition.triggers.is_empty();
+    for clauses in replaced.chunk_by(|one, next| joins && one.new.is_some() == next.new.is_some()) {
+        let ids = clauses.iter().flat_map(|one| &one.stored).map(|row| row.id).collect();
+        let rows = concat_batches(&table.columns, clauses.iter().map(|one| &one.old))?;
+        let updates = || clauses.iter().filter_map(|one| one.new.as_ref());
+        let new = concat_batches(&table.columns, updates().map(|(rows, _)| rows))?;
+        writer.assigned = updates().flat_map(|(_, all)| all.columns(table)).collect();
+        let new = clauses[0].new.is_some().then_some(&new);
+        count += writer.replace_each(table, &Found { ids, rows }, new).await?.0.len();
     }
     count += writer.insert_each(table, inserted).await?.num_rows();
     writer.finish().await.map(|()| count as u64)

@@ -11,7 +11,6 @@ use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::sql::sqlparser::ast::Expr;
 use futures::future::BoxFuture;
-use model::hypertable::Hypertable;
 use model::ordinary::Index;
 use model::points::array_bytes;
 use model::{Column, ColumnKind, TableSchema, sqlstate};
@@ -21,7 +20,7 @@ use values::time_zone::Zone;
 use crate::key::space_prefix;
 use crate::write::violations::{self, Shown};
 use crate::write::writer::Writer;
-use crate::write::{Context, LOCKED_KEYS_MAX, Styles, Table, TableDefinition};
+use crate::write::{Context, LOCKED_KEYS_MAX, Styles, Table, TableDefinition, stale, take_rows};
 
 /// The most rows that a statement gathers before it stores the first.
 pub const GATHERED_ROWS_MAX: usize = 10_000_000;
@@ -186,7 +185,7 @@ impl EqualRows {
     /// Starts without pairs.
     pub fn new(rows: &RecordBatch) -> Result<Self> {
         let mut all = Self { converter: converter(rows)?, unpaired: HashMap::new() };
-        for (at, row) in all.converter.convert_columns(rows.columns())?.iter().enumerate() {
+        for (at, row) in all.converter.convert_columns(rows.columns())?.iter().enumerate().rev() {
             all.unpaired.entry(row.data().into()).or_insert_with(|| Vec::with_capacity(1)).push(at);
         }
         Ok(all)
@@ -208,6 +207,11 @@ impl Table<'_> {
     pub(super) fn key(&self, index: &Index) -> Key {
         let columns = index.leading_columns().filter_map(|id| self.definition.position(id));
         Key { index: index.clone(), columns: columns.collect(), was_free: false }
+    }
+
+    /// Returns whether a new row takes the place of the one with its key.
+    fn upserts(&self) -> bool {
+        self.schema.hypertable().is_some_and(|own| own.upserts() && own.has_only_stored_key())
     }
 
     /// Returns whether a column is the time, a tag, or in a unique key.
@@ -250,7 +254,10 @@ impl Context<'_> {
             return Ok((0..matches.num_rows()).collect());
         }
         let stored = self.series.find(table.schema, &table.listed(&[])?, matches).await?;
-        Ok(equal.pair(&stored)?.into_iter().flatten().collect())
+        let once: Vec<_> = equal.pair(&stored)?.into_iter().flatten().collect();
+        // Rows may have changed since the query of the matches.
+        let distinct = EqualRows::new(&take_rows(matches, once.iter().copied())?)?.unpaired.len();
+        if distinct < equal.unpaired.len() { Err(stale()) } else { Ok(once) }
     }
 
     /// Waits for the transactions that change the same rows. Without a key, a row is its own name.
@@ -270,8 +277,7 @@ impl Writer<'_> {
     pub(super) async fn insert_series(&self, table: &Table<'_>, rows: &RecordBatch) -> Result<()> {
         self.ctx.check_rows(table, rows).await?;
         self.ctx.check_parents(table, rows, &|_| true).await?;
-        let replaces = |table: &Hypertable| table.upserts() && table.has_only_stored_key();
-        let is_blind = self.arbiters.is_empty() && table.schema.hypertable().is_some_and(replaces);
+        let is_blind = self.arbiters.is_empty() && table.upserts();
         let key =
             |index: &Index| Key { was_free: self.arbiters.contains(&index.id), ..table.key(index) };
         let keys = table.unique_indexes().filter(|_| !is_blind).map(key).collect();
@@ -290,7 +296,8 @@ impl Writer<'_> {
             ctx.check_columns(table, new, &|at| written.contains(&at)).await?;
             ctx.check_parents(table, new, &|at| written.contains(&at)).await?;
         }
-        let keys = table.unique_indexes().map(|index| table.key(index));
+        let is_blind = self.moves_as_new && table.upserts();
+        let keys = table.unique_indexes().filter(|_| !is_blind).map(|index| table.key(index));
         let rows = Replacement {
             old: old.clone(),
             new: new.cloned(),

@@ -12,7 +12,7 @@ use values::error::{Error, Result};
 
 use crate::write::assign::assign;
 use crate::write::writer::{Found, Writer};
-use crate::write::{Context, Table};
+use crate::write::{Context, PART_ROWS, Table};
 
 /// A trigger, and its row unless it is one for statements.
 pub struct Firing<'a> {
@@ -33,11 +33,46 @@ pub(super) struct Changed<'a> {
 }
 
 impl Table<'_> {
-    pub(super) fn has_before_triggers(&self) -> bool {
+    fn before_triggers(&self) -> impl Iterator<Item = &Trigger> {
         self.definition
             .triggers
             .iter()
-            .any(|one| one.is_before && one.is_enabled && !one.is_for_statement)
+            .filter(|one| one.is_before && one.is_enabled && !one.is_for_statement)
+    }
+
+    pub(super) fn has_before_triggers(&self) -> bool {
+        self.before_triggers().next().is_some()
+    }
+
+    /// Returns whether each row is written before the BEFORE triggers of the next one run.
+    pub(super) fn is_row_by_row(&self, ctx: &Context<'_>) -> bool {
+        let functions = || Vec::from_iter(self.before_triggers().map(|one| one.function.clone()));
+        !self.schema.is_series() || ctx.host.triggers_may_read(self.schema, &functions())
+    }
+
+    /// Returns the parts of new rows whose BEFORE triggers run together, ahead of their writes.
+    pub(super) fn triggered_parts(
+        &self,
+        ctx: &Context<'_>,
+        rows: RecordBatch,
+    ) -> impl Iterator<Item = RecordBatch> + use<> {
+        let (count, size) = (rows.num_rows(), if self.is_row_by_row(ctx) { 1 } else { PART_ROWS });
+        (0..count).step_by(size).map(move |start| rows.slice(start, size.min(count - start)))
+    }
+
+    /// Returns what the BEFORE triggers make of new rows.
+    pub(super) async fn before_insert(
+        &self,
+        ctx: &Context<'_>,
+        rows: RecordBatch,
+    ) -> Result<RecordBatch> {
+        let (count, mut kept) = (rows.num_rows(), Vec::new());
+        let changed =
+            Changed { table: self.clone(), old: None, new: Some(rows), assigned: Vec::new() };
+        for row in 0..count {
+            kept.extend(changed.before(ctx, row).await?);
+        }
+        Ok(concat_batches(&self.columns, &kept)?)
     }
 }
 
@@ -58,12 +93,6 @@ impl<'a> Changed<'a> {
         })
     }
 
-    /// Returns whether each row is written before the BEFORE triggers of the next one run.
-    fn is_row_by_row(&self, ctx: &Context<'_>) -> bool {
-        let functions: Vec<_> = self.triggers(true).map(|one| one.function.clone()).collect();
-        !self.table.schema.is_series() || ctx.host.triggers_may_read(self.table.schema, &functions)
-    }
-
     /// Returns the triggers that run for a row.
     fn firings(&self, row: usize, is_before: bool) -> Vec<Firing<'a>> {
         let one = |rows: &Option<RecordBatch>| rows.as_ref().map(|rows| rows.slice(row, 1));
@@ -78,11 +107,7 @@ impl<'a> Changed<'a> {
     }
 
     /// Returns what the BEFORE triggers make of a row; of a deleted one, that row. `None` if one skips it.
-    pub(super) async fn before(
-        &self,
-        ctx: &Context<'_>,
-        row: usize,
-    ) -> Result<Option<RecordBatch>> {
+    async fn before(&self, ctx: &Context<'_>, row: usize) -> Result<Option<RecordBatch>> {
         let (table, mut new) = (&self.table, self.new.as_ref().map(|rows| rows.slice(row, 1)));
         for firing in self.firings(row, true) {
             let Some(values) = ctx.host.fire(&Firing { new: new.clone(), ..firing }).await? else {
@@ -129,22 +154,13 @@ impl<'a> Writer<'a> {
         if !table.has_before_triggers() {
             return self.insert(table, &rows).await.map(|()| rows);
         }
-        let (count, mut written) = (rows.num_rows(), Vec::new());
-        let changed =
-            Changed { table: table.clone(), old: None, new: Some(rows), assigned: Vec::new() };
-        let is_row_by_row = changed.is_row_by_row(self.ctx);
-        for row in 0..count {
-            let Some(new) = changed.before(self.ctx, row).await? else { continue };
-            if is_row_by_row {
-                self.insert(table, &new).await?;
-            }
+        let mut written = Vec::new();
+        for part in table.triggered_parts(self.ctx, rows) {
+            let new = table.before_insert(self.ctx, part).await?;
+            self.insert(table, &new).await?;
             written.push(new);
         }
-        let written = concat_batches(&table.columns, &written)?;
-        if !is_row_by_row {
-            self.insert(table, &written).await?;
-        }
-        Ok(written)
+        Ok(concat_batches(&table.columns, &written)?)
     }
 
     /// Replaces or deletes rows through their BEFORE triggers. Returns the positions of those that
@@ -168,7 +184,7 @@ impl<'a> Writer<'a> {
             assigned: self.assigned.clone(),
         };
         let (mut positions, mut written) = (Vec::new(), Vec::new());
-        let (is_row_by_row, mut has_trigger_written) = (changed.is_row_by_row(ctx), false);
+        let (is_row_by_row, mut has_trigger_written) = (table.is_row_by_row(ctx), false);
         let changes_count =
             || table.schema.is_series().then(|| ctx.series.changes_count(table.schema));
         for row in 0..old.rows.num_rows() {

@@ -38,6 +38,8 @@ pub(super) struct Writer<'a> {
     pub(super) assigned: Vec<ColumnId>,
     /// The indexes in which ON CONFLICT has found the keys of the new rows free.
     pub(super) arbiters: Vec<TableId>,
+    /// Whether a row of series that gets another key counts as a new one.
+    pub(super) moves_as_new: bool,
     /// The rows whose AFTER triggers are still to run.
     pub(super) changed: Vec<Changed<'a>>,
     entered: HashSet<TableId>,
@@ -215,6 +217,7 @@ impl<'a> Writer<'a> {
             references,
             assigned,
             arbiters: Vec::new(),
+            moves_as_new: false,
             changed,
             entered,
         })

@@ -34,6 +34,12 @@ const ARRAYS: [(&str, &str); 15] = [
     ("string_to_table", "string_to_array"),
 ];
 
+/// Returns whether a call of a function may repeat the row that it stands in.
+pub fn returns_set(name: &str) -> bool {
+    matches!(name, "unnest" | "unnest_outer" | "generate_series" | "generate_subscripts")
+        || ARRAYS.iter().any(|(own, _)| *own == name)
+}
+
 pub(crate) fn has_set(expr: &Expr) -> bool {
     expr.exists(|part| Ok(matches!(part, Expr::Unnest(_)))).unwrap_or(false)
 }

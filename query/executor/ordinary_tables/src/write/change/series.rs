@@ -1,8 +1,10 @@
 //! Finds the rows of series that an UPDATE or DELETE changes, by one query.
 
 use std::collections::HashSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use analyzer::returns_set;
 use datafusion::arrow::array::{BooleanArray, new_null_array};
 use datafusion::arrow::compute::{concat_batches, filter_record_batch};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -12,9 +14,10 @@ use execution::coalesce::coalesce_batches;
 use futures::TryStreamExt;
 use model::ordinary::OrdinaryTable;
 use sql::assignments::is_default;
-use sql::ast::{cast_to, makes_rows, quoted, select_from_all};
+use sql::ast::{cast_to, makes_rows, parts, quoted, select_from_all};
 use sql::dialect_marks::read_marked;
 use sql::statement::Statement;
+use sql::visit::visit_expressions;
 use values::error::{Error, Result};
 use values::types::sql_type;
 
@@ -135,7 +138,8 @@ impl<'a> Change<'a> {
         set: &SetValues<'_>,
         params: &[ScalarValue],
     ) -> Result<ChangedRows> {
-        let (table, is_joined) = (self.table, !self.others.is_empty());
+        let (table, is_joined) =
+            (self.table, !self.others.is_empty() || set.computed.iter().any(|one| has_set(one)));
         let stream = ctx.host.query(&self.reading(&set.computed, &self.carried()), params).await?;
         let (schema, mut stream) = (stream.schema(), coalesce_batches(stream));
         let (mut size, mut seen) = (Gathered::default(), HashSet::new());
@@ -204,4 +208,16 @@ impl<'a> Change<'a> {
         }
         Box::pin(self.write(ctx, matches, new, params)).await
     }
+}
+
+/// Returns whether an expression calls a function that repeats its row, as a join does.
+fn has_set(value: &Expr) -> bool {
+    let is_set = |name: &String| returns_set(name);
+    let found = visit_expressions(value, |part| match part {
+        Expr::Function(call) if parts(&call.name).is_ok_and(|all| all.iter().any(is_set)) => {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
 }
