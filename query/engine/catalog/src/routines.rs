@@ -17,9 +17,9 @@ use futures::channel::{mpsc, oneshot};
 use futures::future::BoxFuture;
 use model::routine::{Routine, VOID};
 use model::{DatabaseId, sqlstate};
-use ordinary_tables::write::Firing;
 use parking_lot::Mutex;
 use values::error::{Error, Result};
+use writer::Firing;
 
 /// How many statements may run within each other.
 const DEPTH_MAX: usize = 64;

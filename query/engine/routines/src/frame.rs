@@ -16,12 +16,12 @@ use model::Dialect;
 use model::points::array_bytes;
 use model::routine::Volatility;
 use model::sqlstate;
-use ordinary_tables::write::texts;
 use session::Session;
 use session::write::returned::by_formulas;
 use sql::ast::{cast_to, select_values};
 use sql::statement::Statement;
 use values::error::{Error, Result};
+use writer::texts;
 
 use crate::program::{ROW_COUNT, Source, Target};
 use crate::variables::{Content, Fields, Value, Variables, fields_of, no_field};

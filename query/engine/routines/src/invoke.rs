@@ -10,12 +10,12 @@ use futures::future::{BoxFuture, poll_fn};
 use model::ordinary::OrdinaryColumn;
 use model::routine::{Language, Routine, VOID, Volatility};
 use model::sqlstate;
-use ordinary_tables::write::Firing;
 use session::Session;
 use sql::statement::Statement;
 use sql::statement::routines::read_type;
 use sql::written::read_expression;
 use values::error::{Error, Result};
+use writer::Firing;
 
 use crate::conditions::NO_RETURN;
 use crate::control::{Flow, no_rows};

@@ -15,7 +15,6 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use model::points::array_bytes;
 use model::{DatabaseId, TableSchema};
-use ordinary_tables::write::{describe_merge, with_parameter_types};
 use runtime::access::{Need, Object};
 use session::state::prepared::Prepared;
 use session::state::transaction::compound::Compound;
@@ -28,6 +27,7 @@ use sql::compound::{Part, Parts, is_change, tag, target, targets};
 use sql::statement::Statement;
 use table_definitions::define::undecided::{decision, lacks_time};
 use values::error::{Error, Result};
+use writer::{describe_merge, with_parameter_types};
 
 use crate::ddl::undecided::decide;
 use crate::output::{self, Output};

@@ -10,9 +10,9 @@ use intake::decoder::{CopyRules, Decoder, Format};
 use intake::encoding::Encoding;
 use intake::options::Options as Reading;
 use model::Column;
-use ordinary_tables::write::CopiedRows;
 use sql::statement::{Copy, CopyOption, Statement};
 use values::error::{Error, Result};
+use writer::CopiedRows;
 
 use crate::output::Output;
 use crate::transaction;

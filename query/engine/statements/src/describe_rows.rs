@@ -1,8 +1,8 @@
-//! Prepares an INSERT, UPDATE or DELETE: plans the queries that `ordinary_tables::write::describe` asks for.
+//! Prepares an INSERT, UPDATE or DELETE: plans the queries that `writer::describe` asks for.
 
 use datafusion::arrow::datatypes::DataType;
-use ordinary_tables::write::Description;
 use values::error::Result;
+use writer::Description;
 
 use crate::prepare;
 use session::Session;

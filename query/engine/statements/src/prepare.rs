@@ -9,12 +9,12 @@ use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::TableSchema;
-use ordinary_tables::write::describe;
 use sql::parameters::{Place, cast_selected, declared_by_place, places, with_types};
 use sql::statement::Statement;
 use sql::statement::backups::Promotion;
 use values::error::Result;
 use values::types::NUMERIC;
+use writer::describe;
 
 use crate::backups;
 use crate::ddl::{api_tokens, undecided};

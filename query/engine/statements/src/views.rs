@@ -292,8 +292,8 @@ pub(crate) fn write_of_table(
     session: &Session,
     statement: &Statement,
 ) -> Result<Option<Statement>> {
-    let name = ordinary_tables::write::target_name(statement)
-        .filter(|_| session.dialect() == model::Dialect::Postgresql);
+    let name =
+        writer::target_name(statement).filter(|_| session.dialect() == model::Dialect::Postgresql);
     let view = name.and_then(|name| session.view_named(&sql::ast::parts(name).ok()?));
     let Some(view) = view.filter(|view| view.materialized.is_none()) else { return Ok(None) };
     let simple = catalog::views::simple(&session.catalog(), &view).ok_or_else(|| {

@@ -17,6 +17,8 @@ use crate::changes::{Changes, Earlier, Written};
 use crate::row::RowId;
 use crate::temporary::TemporaryRows;
 
+/// The most keys that a statement locks. One that changes more rows relies on the conditions of its commit.
+pub const LOCKED_KEYS_MAX: usize = 64;
 /// Entries that are read at once.
 pub(crate) const PAGE_ENTRIES: usize = 8_192;
 
@@ -41,7 +43,7 @@ enum Store {
 
 /// The entries of a range, page by page, with the transaction's writes as they were when it began.
 #[derive(Clone, Debug)]
-pub(crate) struct Cursor {
+pub struct Cursor {
     access: Access,
     /// `None` at the end.
     rest: Option<KeyRange>,
@@ -49,7 +51,7 @@ pub(crate) struct Cursor {
     own: VecDeque<Written>,
 }
 
-pub(crate) fn outdated(table: &TableSchema) -> Error {
+pub fn outdated(table: &TableSchema) -> Error {
     let message = format!("table \"{}\" was altered or dropped meanwhile", table.name);
     Error::new("40001", message)
         .because(model::Reason::OutdatedDefinition)
@@ -58,7 +60,7 @@ pub(crate) fn outdated(table: &TableSchema) -> Error {
 
 // FORMAT: docs/formats/ordinary.md, v2
 /// Returns a fence of the same epoch that pauses writers. No two pauses have the same `token`.
-pub(crate) fn paused_fence(fence: &[u8], token: RowId) -> Bytes {
+pub fn paused_fence(fence: &[u8], token: RowId) -> Bytes {
     let epoch = fence.iter().take(fence_value(0).len());
     epoch.chain(token.bytes()).copied().collect()
 }
@@ -95,7 +97,7 @@ impl Access {
         }
     }
 
-    pub(crate) fn temporary(rows: &Arc<TemporaryRows>, changes: Arc<Changes>) -> Self {
+    pub fn temporary(rows: &Arc<TemporaryRows>, changes: Arc<Changes>) -> Self {
         let (database, store) = (DatabaseId::TEMPORARY, Store::Temporary(Arc::clone(rows)));
         Self { database, store, changes, earlier: None, is_checked: false }
     }
@@ -117,7 +119,7 @@ impl Access {
     }
 
     /// Returns the session's own write of a key.
-    pub(crate) fn written(&self, key: &Bytes) -> Option<Written> {
+    pub fn written(&self, key: &Bytes) -> Option<Written> {
         match &self.store {
             Store::Temporary(rows) => Some((key.clone(), rows.get(key))),
             Store::Committed(_) => self.visible(self.changes.written(self.database, key)?),
@@ -159,7 +161,7 @@ impl Access {
     }
 
     /// Returns whether the writers of this definition are paused. It leaves no condition.
-    pub(crate) async fn is_paused(&self, table: &TableSchema) -> Result<bool> {
+    pub async fn is_paused(&self, table: &TableSchema) -> Result<bool> {
         let fence = self.unchecked().get(&[fence_key(table.id)]).await?.pop().flatten();
         Ok(pauses(fence.as_deref(), table) == Some(true))
     }
@@ -217,7 +219,7 @@ impl Access {
         snapshot.segments(space).await.map_err(storage_error)
     }
 
-    pub(crate) fn cursor(&self, range: &KeyRange) -> Cursor {
+    pub fn cursor(&self, range: &KeyRange) -> Cursor {
         let mut access = self.clone();
         if let Store::Temporary(rows) = &mut access.store {
             *rows = rows.snapshot();
@@ -263,7 +265,7 @@ impl Cursor {
     }
 
     /// Returns the keys that are still to come.
-    pub(crate) fn rest(&self) -> Option<&KeyRange> {
+    pub fn rest(&self) -> Option<&KeyRange> {
         self.rest.as_ref()
     }
 
@@ -283,7 +285,7 @@ impl Cursor {
     }
 
     /// Returns the next entries, perhaps none; `None` at the end.
-    pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<(Bytes, Bytes)>>> {
+    pub async fn next_page(&mut self) -> Result<Option<Vec<(Bytes, Bytes)>>> {
         self.next_entries(PAGE_ENTRIES).await
     }
 

@@ -22,7 +22,7 @@ const ENTRY_BYTES: usize = 112;
 const STEP_BYTES: usize = 64 << 10;
 
 /// A key and its new value; `None` deletes it.
-pub(crate) type Written = (Bytes, Option<Bytes>);
+pub type Written = (Bytes, Option<Bytes>);
 
 /// The writes and conditions of a transaction, in all databases.
 #[derive(Debug)]
@@ -73,12 +73,12 @@ impl Changes {
         Self::within(MemoryConsumer::new("transaction rows").register(pool))
     }
 
-    pub(crate) fn within(memory: MemoryReservation) -> Self {
+    pub fn within(memory: MemoryReservation) -> Self {
         Self(Mutex::new(State { databases: BTreeMap::new(), undo: None, bytes: 0, memory }))
     }
 
     /// Replaces a condition on keys that the transaction has changed by a commit of its own.
-    pub(crate) fn renew(&self, database: DatabaseId, Condition { range, digest }: Condition) {
+    pub fn renew(&self, database: DatabaseId, Condition { range, digest }: Condition) {
         self.0.lock().databases.entry(database).or_default().conditions.insert(range, digest);
     }
 
@@ -123,7 +123,7 @@ impl Changes {
     }
 
     /// Returns about how much memory they take.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.0.lock().bytes
     }
 
@@ -170,7 +170,7 @@ impl Changes {
     ///
     /// # Errors
     /// 40001 if the transaction has seen other entries there.
-    pub(crate) fn depend_on(
+    pub fn depend_on(
         &self,
         database: DatabaseId,
         Condition { range, digest }: Condition,
@@ -200,7 +200,7 @@ impl Changes {
     }
 
     /// Returns the transaction's own write of a key.
-    pub(crate) fn written(&self, database: DatabaseId, key: &Bytes) -> Option<Written> {
+    pub fn written(&self, database: DatabaseId, key: &Bytes) -> Option<Written> {
         let value = self.0.lock().databases.get(&database)?.writes.get(key)?.clone();
         Some((key.clone(), value))
     }

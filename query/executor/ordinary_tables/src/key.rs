@@ -69,7 +69,7 @@ pub(crate) fn is_system(key: &[u8]) -> bool {
 }
 
 /// Returns whether a key belongs to a temporary table or its index.
-pub(crate) fn is_temporary(key: &[u8]) -> bool {
+pub fn is_temporary(key: &[u8]) -> bool {
     key.first_chunk().is_some_and(|id| TableId(u32::from_be_bytes(*id)).is_temporary())
 }
 
@@ -167,7 +167,7 @@ fn put_row(values: &[ArrayRef], row: usize, bytes_max: usize, out: &mut Vec<u8>)
 }
 
 /// Returns what an index holds of the values of an expression. Microseconds stay such, as in version 0.2.0.
-pub(crate) fn computed_key(values: ArrayRef) -> Result<ArrayRef> {
+pub fn computed_key(values: ArrayRef) -> Result<ArrayRef> {
     Ok(match values.data_type() {
         form if is_wide(form) => cast(&values, &DataType::Int64)?,
         DataType::List(item) if is_wide(item.data_type()) => {

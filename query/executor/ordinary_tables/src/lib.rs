@@ -1,4 +1,4 @@
-//! Ordinary tables: rows, indexes and constraints on top of the ordered map that a database's table set keeps.
+//! Ordinary tables: rows and indexes on top of the ordered map that a database's table set keeps.
 //!
 //! | module      | holds                                                               |
 //! |-------------|---------------------------------------------------------------------|
@@ -10,7 +10,6 @@
 //! | `sequences` | the numbers of sequences                                            |
 //! | `relocation` | the keys of a table, for its successor in another database         |
 //! | `read`      | tables and sequences as DataFusion sees them; the choice of an index |
-//! | `write`     | INSERT, UPDATE, DELETE, COPY; constraints; rewrites                 |
 //!
 //! Nothing here knows sessions. Invariant: whatever a write depends on is a condition of its commit.
 
@@ -22,6 +21,5 @@ pub mod relocation;
 pub mod row;
 pub mod sequences;
 pub mod temporary;
-pub mod write;
 
 pub use read::STORED_SCHEMA;

@@ -48,6 +48,7 @@ use parking_lot::Mutex;
 use sql::ast::STORED;
 use values::error::{Error, Result};
 
+use crate::access::LOCKED_KEYS_MAX;
 use crate::access::{Access, Cursor};
 use crate::changes::Changes;
 use crate::key::{row_key, space_prefix};
@@ -55,7 +56,6 @@ use crate::read::first_rows::FirstRows;
 use crate::read::scan::{Request, Rows, with_outer, with_parameters};
 use crate::row::{StoredRow, decode_columns};
 use crate::temporary::TemporaryRows;
-use crate::write::LOCKED_KEYS_MAX;
 
 pub use build_keys::with_build_keys;
 pub use claimed::Selection;

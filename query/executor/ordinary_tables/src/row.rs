@@ -56,7 +56,7 @@ impl RowId {
     }
 
     /// Returns such an id for a temporary table.
-    pub(crate) fn temporary() -> Self {
+    pub fn temporary() -> Self {
         Self::of(0, NEXT_TEMPORARY_ROW.fetch_add(1, Ordering::Relaxed))
     }
 
@@ -103,7 +103,7 @@ pub fn encode_rows(table: &OrdinaryTable, rows: &RecordBatch) -> Result<Vec<Byte
     encode_within(table, rows, ROW_BYTES_MAX)
 }
 
-pub(crate) fn encode_within(
+pub fn encode_within(
     table: &OrdinaryTable,
     rows: &RecordBatch,
     bytes_max: usize,
@@ -143,7 +143,7 @@ pub(crate) fn encode_within(
 }
 
 /// Returns the cell of the first value, unless it is NULL.
-pub(crate) fn cell_of(values: &ArrayRef) -> Result<Option<Vec<u8>>> {
+pub fn cell_of(values: &ArrayRef) -> Result<Option<Vec<u8>>> {
     Ok(cells_of(&with_one_nan(values))?.iter().next().flatten().map(<[u8]>::to_vec))
 }
 

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use values::error::{Error, Result};
 
 /// The most bytes of all entries of a session.
-pub(crate) const BYTES_MAX: usize = 1 << 30;
+pub const BYTES_MAX: usize = 1 << 30;
 /// A block of this size takes no further key.
 const BLOCK_BYTES: usize = 8 << 10;
 /// A page ends with the entry that takes it to this size.

@@ -24,8 +24,8 @@ use cluster::ChangeLock;
 use futures::future::BoxFuture;
 use ordinary_tables::changes::Changes;
 use ordinary_tables::read::{Locker, Protects, RowScans};
-use ordinary_tables::write::{Postponed, PostponedPosition};
 use values::error::{Error, Result};
+use writer::{Postponed, PostponedPosition};
 
 use crate::state::Session;
 use crate::state::notice::Notice;

@@ -24,11 +24,11 @@ use execution::storage_error::LOCK_LOST;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use model::{DatabaseId, Points, TableSchema, TimeRange};
-use ordinary_tables::write::{Matching, TableDefinition};
 use runtime::database::row_changes::points_of;
 use sql::ast::parts;
 use sql::statement::Statement;
 use values::error::{Error, Result};
+use writer::{Matching, TableDefinition};
 
 use crate::planning;
 use crate::state::Session;
@@ -227,8 +227,7 @@ impl<'a> Change<'a> {
             (Buffer::new(self.session, &self.target, None), Writing::of(self.session));
         let table = TableDefinition::of(&self.target.table)?.without_triggers();
         let ctx = writing.context_over(&store);
-        Ok(store
-            .finish(ordinary_tables::write::run(&ctx, &table, self.statement, self.params).await?))
+        Ok(store.finish(writer::run(&ctx, &table, self.statement, self.params).await?))
     }
 
     async fn plan(&self) -> Result<Arc<dyn ExecutionPlan>> {

@@ -15,11 +15,11 @@ use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use model::{Points, TimeRange};
 use ordinary_tables::key::series_keys;
-use ordinary_tables::write::series::{SeriesStore, is_key};
-use ordinary_tables::write::{ChangedRows, ConflictAction, TableDefinition, insert_rows};
 use runtime::database::row_changes::points_of;
 use sql::statement::Statement;
 use values::error::{Error, Result};
+use writer::series::{SeriesStore, is_key};
+use writer::{ChangedRows, ConflictAction, TableDefinition, insert_rows};
 
 use crate::state::Session;
 use crate::state::transaction::checks::{Expected, Reading, ReadingLeaders};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use datafusion::common::ScalarValue;
 use futures::future::BoxFuture;
 use model::TableSchema;
-use ordinary_tables::write::{ChangedRows, target_name};
 use sql::ast::parts;
 use sql::statement::Statement;
 use values::error::{Error, Result};
+use writer::{ChangedRows, target_name};
 
 use crate::state::Session;
 use crate::write::{change, insert, ordinary};

@@ -6,11 +6,9 @@ use std::sync::Arc;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use model::TableSchema;
-use ordinary_tables::write::hypertable::check_parents;
-use ordinary_tables::write::{
-    ChangedRows, ConflictAction, Context, TableDefinition, insert_rows, propose,
-};
 use values::error::Result;
+use writer::hypertable::check_parents;
+use writer::{ChangedRows, ConflictAction, Context, TableDefinition, insert_rows, propose};
 
 use crate::state::Session;
 use crate::write::conflict::Proposal;

@@ -15,15 +15,15 @@ use futures::stream::BoxStream;
 use intake::cells::Cell;
 use model::Column;
 use model::ordinary::ColumnType;
-pub(crate) use ordinary_tables::write::in_column;
-use ordinary_tables::write::series::{GATHERED_BYTES_MAX, GATHERED_ROWS_MAX};
-use ordinary_tables::write::{Clock, ConflictAction, series_cast};
 use runtime::database::row_changes::points_bytes;
 use sql::assignments::is_default;
 use sql::ast::{cast_to, quoted};
 use values::declared;
 use values::error::{Error, Result};
 use values::types::sql_type;
+pub(crate) use writer::in_column;
+use writer::series::{GATHERED_BYTES_MAX, GATHERED_ROWS_MAX};
+use writer::{Clock, ConflictAction, series_cast};
 
 use crate::planning;
 use crate::state::Session;

@@ -1,4 +1,4 @@
-//! Changes of ordinary tables: the transaction that a statement runs in, and the session as `ordinary_tables::write` sees it.
+//! Changes of ordinary tables: the transaction that a statement runs in, and the session as `writer` sees it.
 //!
 //! A statement that finds its rows or its tables changed starts again within its transaction. One that commits by
 //! itself also starts again if its commit fails, at last while all other writers of the database wait.
@@ -30,18 +30,16 @@ use model::ordinary::{ForeignKey, KeySettings};
 use model::routine::Event;
 use model::{Backoff, Column, DatabaseId, Points, Reason, TableId, TableSchema};
 use ordinary_tables::changes::Changes;
-use ordinary_tables::write::series::{SeriesStore, check_rows};
 use table_definitions::define::Step;
+use writer::series::{SeriesStore, check_rows};
 
-use ordinary_tables::write::{
-    Clock, Context, Firing, Host, Relation, Styles, TableDefinition, target_name,
-};
 use sql::ast::{parts, select_from_all, table_as};
 use sql::dialect_marks::split_dialect;
 use sql::statement::Statement;
 use values::date_style::{DateOrder, DateStyle};
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
+use writer::{Clock, Context, Firing, Host, Relation, Styles, TableDefinition, target_name};
 
 use crate::planning;
 use crate::state::Session;
@@ -146,8 +144,7 @@ pub async fn check_foreign_key(
 ) -> Result<()> {
     let writing = Writing::of(session);
     while let Some(keys) = keys.try_next().await? {
-        ordinary_tables::write::hypertable::check_keys(&writing.context()?, table, key, &keys)
-            .await?;
+        writer::hypertable::check_keys(&writing.context()?, table, key, &keys).await?;
     }
     Ok(())
 }
@@ -160,7 +157,7 @@ pub async fn copy_rows(
     selected: Option<BoxStream<'static, Result<RecordBatch>>>,
 ) -> Result<()> {
     let writing = Writing::of(session);
-    ordinary_tables::write::hypertable::copy_rows(&writing.context()?, from, to, selected).await
+    writer::hypertable::copy_rows(&writing.context()?, from, to, selected).await
 }
 
 /// Runs an INSERT, UPDATE or DELETE of its [`target`].
@@ -193,7 +190,7 @@ pub fn change<'a>(
                 }
                 definition = definition.without_triggers();
             }
-            ordinary_tables::write::run(&ctx, &definition, statement, params).await
+            writer::run(&ctx, &definition, statement, params).await
         })
     };
     Box::pin(async move { atomically(session, table()?.database, work).await })
@@ -207,8 +204,7 @@ pub fn merge<'a>(
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<u64>> {
     Box::pin(async move {
-        ordinary_tables::write::merge(&Writing::of(session).context()?, table, statement, params)
-            .await
+        writer::merge(&Writing::of(session).context()?, table, statement, params).await
     })
 }
 
@@ -303,9 +299,7 @@ async fn until_current<'a, T>(
 
 /// The rows' side of a change of definition. It is called inside [`atomically`], before the step's commands are submitted.
 pub fn redefine<'a>(session: &'a Arc<Session>, step: &'a mut Step) -> BoxFuture<'a, Result<()>> {
-    Box::pin(async move {
-        ordinary_tables::write::redefine(&Writing::of(session).context()?, step).await
-    })
+    Box::pin(async move { writer::redefine(&Writing::of(session).context()?, step).await })
 }
 
 /// Runs the BEFORE or the AFTER triggers of TRUNCATE.
@@ -328,7 +322,7 @@ pub(crate) async fn paused_rows(
     session: &Arc<Session>,
     table: &TableSchema,
 ) -> Result<Option<BoxStream<'static, Result<RecordBatch>>>> {
-    ordinary_tables::write::hypertable::paused_rows(&Writing::of(session).context()?, table).await
+    writer::hypertable::paused_rows(&Writing::of(session).context()?, table).await
 }
 
 /// Checks the deferred foreign keys of a transaction that commits.
@@ -337,7 +331,7 @@ pub async fn check_deferred(session: &Arc<Session>) -> Result<()> {
         return Ok(());
     }
     let writing = Writing::of(session);
-    ordinary_tables::write::check_postponed(&writing.context()?).await
+    writer::check_postponed(&writing.context()?).await
 }
 
 /// Runs SET CONSTRAINTS; no names mean all.
@@ -372,7 +366,7 @@ pub async fn set_constraints(
     }
     session.start_row_changes();
     let writing = Writing::of(session);
-    ordinary_tables::write::set_constraints(&writing.context()?, &found, is_deferred).await
+    writer::set_constraints(&writing.context()?, &found, is_deferred).await
 }
 
 impl<'a> Writing<'a> {

@@ -23,13 +23,13 @@ use meta::{AlterTable, Command, Formats, JobPhase, NewColumn};
 use model::hypertable::Hypertable;
 use model::ordinary::{ColumnType, Relation};
 use model::{ColumnId, TableId, TableSchema, TimeRange};
-use ordinary_tables::write::hypertable::while_copied;
-use ordinary_tables::write::hypertable::written_times::WrittenTimes;
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use table_definitions::define::undecided;
 use tokio::time::Instant;
 use values::error::{Error, Result};
+use writer::hypertable::while_copied;
+use writer::hypertable::written_times::WrittenTimes;
 
 use crate::planning;
 use crate::state::Session;

@@ -19,11 +19,11 @@ use datafusion::arrow::record_batch::RecordBatch;
 use expressions::functions::stored::to_stored;
 use futures::future::BoxFuture;
 use model::{Column, Points, TableSchema};
-use ordinary_tables::write::series::{EqualRows, Key, Replacement, SeriesStore, is_key};
-use ordinary_tables::write::{ChangedRows, stale};
 use parking_lot::Mutex;
 use values::error::Result;
 use values::floats::with_one_nan;
+use writer::series::{EqualRows, Key, Replacement, SeriesStore, is_key};
+use writer::{ChangedRows, stale};
 
 use crate::state::Session;
 use crate::state::transaction::checks::{Expected, KeyQuery, Matched, NewKeys, Reading};

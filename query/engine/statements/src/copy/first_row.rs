@@ -5,7 +5,6 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast;
 use intake::rows::Rows;
 use model::{Column, sqlstate};
-use ordinary_tables::write::CopiedRows;
 use session::Session;
 use session::write::copy::{CopyIn, Redirect};
 use session::write::first_row::has_rows;
@@ -13,6 +12,7 @@ use session::write::points::Target;
 use sql::statement::{Copy, Statement};
 use table_definitions::define::undecided::decision;
 use values::error::Result;
+use writer::CopiedRows;
 
 use super::{Options, check_unfiltered};
 use crate::ddl::undecided::write_undecided;

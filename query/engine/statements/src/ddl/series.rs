@@ -13,7 +13,6 @@ use meta::{Command, Formats};
 use model::hypertable::{Hypertable, INTEGER_NOW};
 use model::ordinary::{OrdinaryColumn, Relation};
 use model::{Column, ColumnId, ColumnKind, DatabaseId, TableSchema};
-use ordinary_tables::write::hypertable::{keys_query, violations_of};
 use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
@@ -28,6 +27,7 @@ use session::write::rewrite::Rewrite;
 use sql::fragment::Fragment;
 use table_definitions::define::{RowsChange, Step, define_as, keeps_fields};
 use values::error::{Error, Result};
+use writer::hypertable::{keys_query, violations_of};
 
 use super::replacement::{self, name_of, outlives_rows};
 use super::undecided::{checked_rows, count_checked, refuse_nanoseconds};

@@ -8,13 +8,13 @@ use datafusion::arrow::array::{ArrayRef, StringArray};
 use datafusion::arrow::datatypes::SchemaRef;
 use model::ordinary::OrdinaryColumn;
 use model::{ColumnKind, TableSchema, sqlstate};
-use ordinary_tables::write::hypertable::assigned;
-use ordinary_tables::write::texts;
 use protocols::lines::Precision;
 use session::Session;
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
 use values::time_zone::Zone;
+use writer::hypertable::assigned;
+use writer::texts;
 
 use crate::columns::relation_columns;
 

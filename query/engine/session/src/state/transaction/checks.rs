@@ -12,12 +12,12 @@ use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use execution::table::context::{OpenedScan, ScanObserver, TransactionScans};
 use model::{Points, TableId, TableSchema, TimeRange};
-use ordinary_tables::write::ConflictAction;
-use ordinary_tables::write::series::Replacement;
 use parking_lot::Mutex;
 use runtime::database::row_changes::points_bytes;
 use sql::statement::Statement;
 use values::error::Result;
+use writer::ConflictAction;
+use writer::series::Replacement;
 
 use crate::state::Session;
 use crate::state::transaction::digest::Digest;

@@ -10,10 +10,10 @@ use execution::storage_error::storage_error;
 use model::{TableId, TableSchema};
 use ordinary_tables::read::Moment;
 use ordinary_tables::temporary::TemporaryRows;
-use ordinary_tables::write::Unfinished;
 use sql::compound::has_locks;
 use sql::relations::{RELATIONS_MAX, each_table, tables_of, too_many_relations};
 use values::error::{Error, Result};
+use writer::Unfinished;
 
 use crate::state::Session;
 use crate::state::transaction::checks::Expected;

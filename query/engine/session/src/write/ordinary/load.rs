@@ -19,8 +19,8 @@ use model::TableSchema;
 use model::hypertable::Hypertable;
 use model::routine::Event;
 use object_store::ObjectMeta;
-use ordinary_tables::write::{CopiedRows, Load, ObjectRows};
 use values::error::Result;
+use writer::{CopiedRows, Load, ObjectRows};
 
 use crate::state::Session;
 use crate::state::notice::Remarks;

@@ -13,8 +13,8 @@ use datafusion::arrow::compute::{concat, filter_record_batch};
 use datafusion::arrow::record_batch::RecordBatch;
 use model::points::{PointsColumn, SeriesDictionary};
 use model::{Points, TableId, ValueType};
-use ordinary_tables::write::series::{EqualRows, Gathered};
 use values::error::{Error, Result};
+use writer::series::{EqualRows, Gathered};
 
 use super::keys::for_each_found;
 use super::points_of;

@@ -14,11 +14,11 @@ use futures::{StreamExt, TryStreamExt};
 use model::{ColumnKind, TableSchema};
 use ordinary_tables::key::{series_keys, surely_differ};
 use ordinary_tables::read::in_schema;
-use ordinary_tables::write::hypertable::distinct_rows;
-use ordinary_tables::write::series::{Gathered, Key, is_key};
-use ordinary_tables::write::stale;
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
+use writer::hypertable::distinct_rows;
+use writer::series::{Gathered, Key, is_key};
+use writer::stale;
 
 use crate::planning;
 use crate::state::Session;

@@ -1,0 +1,259 @@
+//! The expressions of a definition (CHECK, DEFAULT, index keys and conditions), ready to be evaluated over rows.
+//!
+//! Planning takes longer than writing a row, so a session keeps those whose meaning does not change between statements.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray};
+use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
+use datafusion::physical_plan::PhysicalExpr;
+use datafusion::sql::sqlparser::ast;
+use execution::lazy_conditions::lazy_value;
+use expressions::rules::float_matches::with_float_matches;
+use expressions::rules::simplify::simplified;
+use expressions::walk::Walk;
+use model::Dialect;
+use model::ordinary::{Index, KeySettings};
+use parking_lot::Mutex;
+use sql::ast::quoted;
+use sql::dialect_marks::{read_marked, unmarked};
+use sql::fragment::Fragment;
+use values::error::{Error, Result};
+use values::interval_style::IntervalStyle;
+
+use crate::{Context, Relation, Table, batch_of, with_zone};
+
+/// The most expressions that a session keeps.
+const KEPT_MAX: usize = 256;
+/// Volatile functions that depend on neither the statement nor the session.
+const RANDOM: [&str; 3] = ["random", "uuid", "gen_random_uuid"];
+
+/// The expressions that a session keeps.
+#[derive(Debug, Default)]
+pub struct Compiled(Mutex<HashMap<Meaning, Option<Arc<dyn PhysicalExpr>>>>);
+
+/// All that decides what an expression computes.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Meaning {
+    text: String,
+    columns: SchemaRef,
+    styles: Styles,
+    /// The zone, the order of dates and the style of intervals of the session.
+    session: (String, &'static str, IntervalStyle),
+}
+
+/// Whose settings an expression follows.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Styles {
+    /// Those of the writer.
+    Session,
+    /// The default `DateStyle` and `IntervalStyle`, so that all writers compute the same values.
+    Default,
+    /// Those of an index, with its zone.
+    Stored(KeySettings),
+}
+
+impl Styles {
+    /// Returns those of a generated column, or of an index that stores none.
+    fn of_dialect(text: &str) -> Self {
+        match unmarked(text).0 {
+            // The values that 0.2.0 has stored were computed so.
+            Dialect::Cnosdb => Self::Session,
+            Dialect::Postgresql => Self::Default,
+        }
+    }
+}
+
+/// An expression, and whether later statements can use it.
+pub(super) struct Planned {
+    pub(super) expression: Arc<dyn PhysicalExpr>,
+    is_reusable: bool,
+}
+
+impl Compiled {
+    fn get(&self, meaning: &Meaning) -> Option<Option<Arc<dyn PhysicalExpr>>> {
+        self.0.lock().get(meaning).cloned()
+    }
+
+    fn keep(&self, meaning: Meaning, expression: Option<Arc<dyn PhysicalExpr>>) {
+        let mut kept = self.0.lock();
+        if kept.len() >= KEPT_MAX {
+            kept.clear();
+        }
+        kept.insert(meaning, expression);
+    }
+}
+
+impl Context<'_> {
+    /// Returns the expression of a generated column, for rows [`Self::in_zone`].
+    pub(super) async fn expression(
+        &self,
+        table: &Table<'_>,
+        text: &str,
+    ) -> Result<Arc<dyn PhysicalExpr>> {
+        self.compile(table, text, Styles::of_dialect(text)).await
+    }
+
+    /// Returns a key or the predicate of an index, and rows as it reads them.
+    pub(super) async fn part_of_index(
+        &self,
+        (table, index): (&Table<'_>, &Index),
+        text: &str,
+        rows: &RecordBatch,
+    ) -> Result<(Arc<dyn PhysicalExpr>, RecordBatch)> {
+        let styles = match (&index.key_rules, Styles::of_dialect(text)) {
+            (None, styles) => styles,
+            (Some(rules), Styles::Session) => Styles::Stored(rules.settings.clone()),
+            (Some(_), _) => Styles::Stored(KeySettings::default()),
+        };
+        let rows = self.in_zone_of(&styles, rows)?;
+        Ok((self.compile(table, text, styles).await?, rows))
+    }
+
+    fn in_zone_of(&self, styles: &Styles, rows: &RecordBatch) -> Result<RecordBatch> {
+        match styles {
+            Styles::Stored(settings) => with_zone(rows, &settings.time_zone),
+            Styles::Session | Styles::Default => self.in_zone(rows),
+        }
+    }
+
+    pub(super) async fn compile(
+        &self,
+        table: &Table<'_>,
+        text: &str,
+        styles: Styles,
+    ) -> Result<Arc<dyn PhysicalExpr>> {
+        let meaning = self.meaning(text, Arc::clone(&table.columns), styles.clone());
+        if let Some(Some(kept)) = self.compiled.get(&meaning) {
+            return Ok(kept);
+        }
+        let planned = self.plan_over(table, read_marked(text)?, styles).await?;
+        if planned.is_reusable {
+            self.compiled.keep(meaning, Some(Arc::clone(&planned.expression)));
+        }
+        Ok(planned.expression)
+    }
+
+    /// Evaluates the condition of a check.
+    pub(super) async fn condition(
+        &self,
+        table: &Table<'_>,
+        text: &str,
+        rows: &RecordBatch,
+    ) -> Result<BooleanArray> {
+        let condition = self.compile(table, text, Styles::Session).await?;
+        truth_values(&evaluated(&condition, &self.in_zone(rows)?)?)
+    }
+
+    /// Plans an expression over the columns of a table.
+    pub(super) async fn plan_over(
+        &self,
+        table: &Table<'_>,
+        expression: ast::Expr,
+        styles: Styles,
+    ) -> Result<Planned> {
+        let relation = (
+            quoted(table.name()),
+            self.in_zone_of(&styles, &RecordBatch::new_empty(Arc::clone(&table.columns)))?,
+        );
+        let planned = self.plan(Some(relation), expression, styles).await?;
+        planned.ok_or_else(|| {
+            Error::unsupported(
+                "a subquery, aggregate or sequence in an expression of a table's definition",
+            )
+        })
+    }
+
+    /// Evaluates an expression without columns for so many rows.
+    pub(super) async fn repeat(&self, text: &str, count: usize) -> Result<ArrayRef> {
+        let nothing = Arc::new(Schema::empty());
+        let meaning = self.meaning(text, Arc::clone(&nothing), Styles::Session);
+        let mut kept = self.compiled.get(&meaning);
+        if kept.is_none() {
+            let planned = self.plan(None, read_marked(text)?, Styles::Session).await?;
+            let reusable =
+                planned.filter(|planned| planned.is_reusable).map(|planned| planned.expression);
+            self.compiled.keep(meaning, reusable.clone());
+            kept = Some(reusable);
+        }
+        if let Some(Some(expression)) = kept {
+            return evaluated(&expression, &batch_of(nothing, Vec::new(), count)?);
+        }
+        let count = Fragment::integer(count as u64);
+        let mut query = count.clause("SELECT 1 FROM generate_series(1, {0})").query()?;
+        if let ast::SetExpr::Select(select) = query.body.as_mut() {
+            select.projection = vec![ast::SelectItem::UnnamedExpr(read_marked(text)?)];
+        }
+        let query = sql::ast::of_query(query);
+        Ok(Arc::clone(self.collect(&query, &[]).await?.column(0)))
+    }
+
+    fn meaning(&self, text: &str, columns: SchemaRef, styles: Styles) -> Meaning {
+        let zone = &self.clock.zone;
+        let session = (zone.name().to_owned(), zone.date_order().name(), zone.interval_style());
+        Meaning { text: text.to_owned(), columns, styles, session }
+    }
+
+    /// Returns `None` if only a query can compute the expression.
+    pub(super) async fn plan(
+        &self,
+        relation: Option<Relation>,
+        expression: ast::Expr,
+        styles: Styles,
+    ) -> Result<Option<Planned>> {
+        let (state, plan) = self.host.plan(relation, expression, styles).await?;
+        let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
+        let LogicalPlan::Projection(projection) = plan else { return Ok(None) };
+        let (LogicalPlan::SubqueryAlias(_) | LogicalPlan::EmptyRelation(_), [expression]) =
+            (projection.input.as_ref(), projection.expr.as_slice())
+        else {
+            return Ok(None);
+        };
+        let needs_query = expression.exists(|part| {
+            Ok(match part {
+                Expr::ScalarFunction(call) => call.func.as_async().is_some(),
+                other => {
+                    matches!(other, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_))
+                }
+            })
+        })?;
+        if needs_query {
+            return Ok(None);
+        }
+        let varies = expression.exists(|part| {
+            Ok(matches!(part, Expr::ScalarFunction(call)
+                if call.func.signature().volatility != Volatility::Immutable && !RANDOM.contains(&call.name())))
+        })?;
+        let schema = projection.input.schema();
+        let simplifying = SimplifyContext::builder()
+            .with_schema(Arc::clone(schema))
+            .with_config_options(Arc::clone(state.config_options()))
+            .with_query_execution_start_time(state.execution_props().query_execution_start_time);
+        let simplified = simplified(expression.clone().unalias(), simplifying.build())?;
+        let guarded = lazy_value(with_float_matches(simplified, schema)?, schema)?;
+        let expression = state.create_physical_expr(guarded, schema)?;
+        Ok(Some(Planned { expression, is_reusable: !varies }))
+    }
+}
+
+pub(super) fn evaluated(
+    expression: &Arc<dyn PhysicalExpr>,
+    rows: &RecordBatch,
+) -> Result<ArrayRef> {
+    Ok(expression.evaluate(rows)?.into_array(rows.num_rows())?)
+}
+
+pub(super) fn truth_values(values: &ArrayRef) -> Result<BooleanArray> {
+    match values.data_type() {
+        DataType::Boolean => Ok(values.as_boolean().clone()),
+        DataType::Null => Ok(BooleanArray::new_null(values.len())),
+        other => {
+            let name = values::types::pg_name(other);
+            Err(Error::new("42804", format!("a condition must be type boolean, not type {name}")))
+        }
+    }
+}

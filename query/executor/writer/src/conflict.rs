@@ -1,0 +1,332 @@
+//! ON CONFLICT: what becomes of the rows whose key is taken.
+
+use std::collections::{HashMap, HashSet};
+
+use bytes::Bytes;
+use datafusion::arrow::compute::concat_batches;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast::{self, Expr};
+use model::ColumnId;
+use model::ordinary::Index;
+use ordinary_tables::row::RowId;
+use sql::ast::{cast_to, literal_text, quoted};
+use sql::parser::fold;
+use values::error::{Error, Result};
+
+use crate::arbiters::arbiters;
+use crate::change::Assignments;
+use crate::compiled::truth_values;
+use crate::describe::parameter;
+use crate::insert::{Insert, Unwritten};
+use crate::rows::{Found, Keys, Writer};
+use crate::{Context, Host, Relation, Table, TableDefinition, stale, take_rows, true_rows};
+
+/// The name of the rows that an INSERT proposes.
+pub(super) const EXCLUDED: &str = "excluded";
+
+/// An ON CONFLICT whose names are resolved.
+pub(super) struct OnConflict<'a> {
+    table: &'a Table<'a>,
+    arbiters: Vec<&'a Index>,
+    /// What DO UPDATE assigns, and its WHERE; `None` for DO NOTHING.
+    pub(super) update: Option<(Assignments, Option<&'a Expr>)>,
+}
+
+/// What an INSERT does with a row whose key is taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConflictAction {
+    /// The same as without ON CONFLICT.
+    None,
+    /// DO NOTHING.
+    Skip,
+    /// DO UPDATE of fields.
+    Update,
+    /// DO UPDATE of the time, a tag or a key.
+    Move,
+}
+
+/// The stored rows that have proposed keys.
+#[derive(Default)]
+struct Owners {
+    /// The position of each key's row, in `ids` or in `series`.
+    positions: HashMap<Bytes, usize>,
+    ids: Vec<RowId>,
+    series: Option<RecordBatch>,
+}
+
+/// The proposed rows, by their position.
+#[derive(Default)]
+struct Sorted {
+    inserted: Vec<usize>,
+    /// Each with the owner of its key.
+    conflicting: Vec<(usize, usize)>,
+}
+
+impl ConflictAction {
+    /// Returns that of an INSERT that writes some `fields` of a series table. Storage gives those
+    /// their new values by itself, so a DO UPDATE of just these is none.
+    ///
+    /// # Errors
+    /// Columns and keys that the table does not have.
+    pub fn of(
+        table: &TableDefinition<'_>,
+        insert: &ast::Insert,
+        fields: &HashSet<ColumnId>,
+    ) -> Result<Self> {
+        let table = table.table();
+        let Some(on) = Insert::of(&table, insert, None)?.on_conflict else { return Ok(Self::None) };
+        let is_written = |(at, value): &(usize, Expr)| {
+            fields.contains(&table.definition.columns[*at].id) && is_excluded(&table, *at, value)
+        };
+        Ok(match &on.update {
+            Some((all, None)) if all.0.len() == fields.len() && all.0.iter().all(is_written) => {
+                Self::None
+            }
+            _ => on.action(),
+        })
+    }
+}
+
+/// Returns whether a column is assigned its proposed value.
+fn is_excluded(table: &Table<'_>, at: usize, value: &Expr) -> bool {
+    matches!(value, Expr::CompoundIdentifier(names) if matches!(names.as_slice(),
+        [of, name] if fold(of) == EXCLUDED && fold(name) == table.definition.columns[at].name))
+}
+
+impl<'a> OnConflict<'a> {
+    pub(super) fn of(
+        table: &'a Table<'a>,
+        on: &'a ast::OnConflict,
+        host: Option<&dyn Host>,
+    ) -> Result<Self> {
+        let mut update = match &on.action {
+            ast::OnConflictAction::DoNothing => None,
+            ast::OnConflictAction::DoUpdate(update) => {
+                Some((Assignments::of(table, &update.assignments)?, update.selection.as_ref()))
+            }
+        };
+        let arbiters: Vec<_> = match &on.conflict_target {
+            None if update.is_some() && !table.schema.is_plain_series() => {
+                let message =
+                    "ON CONFLICT DO UPDATE requires inference specification or constraint name";
+                return Err(Error::syntax(message).hint("For example, ON CONFLICT (column_name)."));
+            }
+            None => table.unique_indexes().collect(),
+            Some(target) => arbiters(table, target, update.is_some(), host)?,
+        };
+        if let Some((all, _)) = &mut update
+            && table.schema.is_series()
+            && table.definition.triggers.is_empty()
+        {
+            // Tools assign the key to itself, which moves no row.
+            let key: Vec<_> = arbiters.iter().flat_map(|key| key.leading_columns()).collect();
+            all.0.retain(|(at, value)| {
+                !(key.contains(&table.definition.columns[*at].id) && is_excluded(table, *at, value))
+            });
+        }
+        Ok(Self { table, arbiters, update })
+    }
+
+    pub(super) fn action(&self) -> ConflictAction {
+        match &self.update {
+            _ if self.arbiters.is_empty() => ConflictAction::None,
+            None => ConflictAction::Skip,
+            Some((all, _)) if all.0.iter().any(|(at, _)| self.table.is_in_key(*at)) => {
+                ConflictAction::Move
+            }
+            Some(_) => ConflictAction::Update,
+        }
+    }
+
+    /// Decides which rows are inserted, and which are updated.
+    pub(super) async fn run(
+        &self,
+        ctx: &'a Context<'a>,
+        alias: &ast::Ident,
+        proposed: &RecordBatch,
+        params: &[ScalarValue],
+    ) -> Result<Unwritten<'a>> {
+        let table = self.table;
+        ctx.check_rows(table, proposed).await?;
+        let keys = self.keys(ctx, proposed).await?;
+        let count = proposed.num_rows();
+        let (mut writer, owners) = match table.schema.is_series() {
+            true => (Writer::of(ctx, table).await?, self.series_owners(ctx, proposed).await?),
+            false => self.owners(ctx, &keys, count).await?,
+        };
+        let Sorted { inserted, conflicting } = self.sorted(&keys, &owners.positions, count)?;
+        let (mut positions, mut written, mut replaced) = (Vec::new(), Vec::new(), None);
+        writer.arbiters = self.arbiters.iter().map(|index| index.id).collect();
+        // For series, faults of the expressions are reported even without a conflict.
+        if let Some((assignments, _)) = &self.update
+            && (!conflicting.is_empty() || ctx.series.may_repeat())
+        {
+            let (rows, met): (Vec<usize>, Vec<usize>) = conflicting.into_iter().unzip();
+            let existing = match owners.series {
+                Some(all) => Found::of_series(all).take(&met)?,
+                None => writer.read(table, met.iter().map(|at| owners.ids[*at]).collect()).await?,
+            };
+            if existing.ids.iter().any(|id| ctx.is_written(table, *id)) {
+                return Err(affected_twice());
+            }
+            let relations = |own: &Found, rows: &[usize]| {
+                let excluded = take_rows(proposed, rows.iter().copied())?;
+                Ok::<_, Error>(vec![
+                    (alias.clone(), own.rows.clone()),
+                    (quoted(EXCLUDED), excluded),
+                ])
+            };
+            let chosen = self.chosen(ctx, &relations(&existing, &rows)?, &met, params).await?;
+            positions.extend(chosen.iter().map(|at| rows[*at]));
+            let old = existing.take(&chosen)?;
+            let new =
+                ctx.updated(table, &assignments.0, relations(&old, &positions)?, params).await?;
+            if self.action() == ConflictAction::Move {
+                // These rows may take the keys that were free.
+                writer.arbiters.clear();
+            }
+            writer.assigned = assignments.columns(table);
+            replaced = Some((old, new.clone()));
+            written.push(new);
+        }
+        let new = take_rows(proposed, inserted.iter().copied())?;
+        positions.extend(inserted);
+        written.push(new.clone());
+        let mut order: Vec<usize> = (0..positions.len()).collect();
+        order.sort_unstable_by_key(|at| positions[*at]);
+        let all = take_rows(&concat_batches(&table.columns, &written)?, order)?;
+        Ok(Unwritten { writer, replaced, inserted: new, all })
+    }
+
+    /// Divides rows of series into runs of those with a conflict and those without, so that their
+    /// triggers fire in the order of the rows.
+    pub(super) async fn runs(
+        &self,
+        ctx: &Context<'_>,
+        rows: RecordBatch,
+    ) -> Result<Vec<RecordBatch>> {
+        let mut has_conflict = vec![false; rows.num_rows()];
+        if self.update.is_some() && rows.num_rows() > 1 {
+            let owners = self.series_owners(ctx, &rows).await?.positions;
+            let Sorted { conflicting, .. } =
+                self.sorted(&self.keys(ctx, &rows).await?, &owners, rows.num_rows())?;
+            conflicting.into_iter().for_each(|(row, _)| has_conflict[row] = true);
+        }
+        let mut end = 0;
+        let run = |same: &[bool]| {
+            end += same.len();
+            rows.slice(end - same.len(), same.len())
+        };
+        Ok(has_conflict.chunk_by(|one, next| one == next).map(run).collect())
+    }
+
+    async fn keys(&self, ctx: &Context<'_>, rows: &RecordBatch) -> Result<Vec<Keys>> {
+        let mut keys = Vec::with_capacity(self.arbiters.len());
+        for index in &self.arbiters {
+            keys.push(ctx.keys(self.table, index, rows).await?);
+        }
+        Ok(keys)
+    }
+
+    async fn series_owners(&self, ctx: &Context<'_>, proposed: &RecordBatch) -> Result<Owners> {
+        let (table, mut owners, mut found, mut count) =
+            (self.table, Owners::default(), Vec::new(), 0);
+        for index in &self.arbiters {
+            let rows = ctx.series.find(table.schema, &table.key(index).columns, proposed).await?;
+            let keys = ctx.keys(table, index, &rows).await?;
+            let owner = |row| Some((keys.unique(row)?.clone(), count + row));
+            owners.positions.extend((0..rows.num_rows()).filter_map(owner));
+            count += rows.num_rows();
+            found.push(rows);
+        }
+        Ok(Owners { series: Some(concat_batches(&table.columns, &found)?), ..owners })
+    }
+
+    /// Finds the rows that have the proposed keys. DO UPDATE locks them, and then takes another snapshot.
+    async fn owners(
+        &self,
+        ctx: &'a Context<'a>,
+        keys: &[Keys],
+        count: usize,
+    ) -> Result<(Writer<'a>, Owners)> {
+        let unique = |keys: &Keys| {
+            (0..count).filter_map(|row| keys.unique(row).cloned()).collect::<Vec<_>>()
+        };
+        let entries: Vec<Bytes> = keys.iter().flat_map(unique).collect();
+        let mut writer = Writer::open(ctx, self.table.schema.database).await?;
+        writer.enter(self.table).await?;
+        let found = writer.access.get(&entries).await?;
+        let (mut owners, mut firsts) = (Owners::default(), HashMap::new());
+        for (entry, id) in entries.iter().zip(&found) {
+            let Some(id) = id else { continue };
+            let id = RowId::from_bytes(id)?;
+            let at = firsts.entry(id).or_insert_with(|| {
+                owners.ids.push(id);
+                owners.ids.len() - 1
+            });
+            owners.positions.insert(entry.clone(), *at);
+        }
+        if self.update.is_some() && !owners.ids.is_empty() {
+            ctx.lock(&self.table.row_keys(&owners.ids)).await?;
+            writer = Writer::open(ctx, self.table.schema.database).await?;
+            writer.enter(self.table).await?;
+            if writer.access.unchecked().get(&entries).await? != found {
+                return Err(stale());
+            }
+        }
+        Ok((writer, owners))
+    }
+
+    fn sorted(
+        &self,
+        keys: &[Keys],
+        owners: &HashMap<Bytes, usize>,
+        count: usize,
+    ) -> Result<Sorted> {
+        let (mut sorted, mut inserted) = (Sorted::default(), HashSet::new());
+        for row in 0..count {
+            let own = || keys.iter().filter_map(|keys| keys.unique(row));
+            let owner = own().find_map(|key| owners.get(key));
+            match (owner, own().any(|key| inserted.contains(&key[..])), &self.update) {
+                (None, false, _) => {
+                    inserted.extend(own().map(|key| &key[..]));
+                    sorted.inserted.push(row);
+                }
+                (_, _, None) => {}
+                (Some(id), ..) => sorted.conflicting.push((row, *id)),
+                (None, true, _) => return Err(affected_twice()),
+            }
+        }
+        Ok(sorted)
+    }
+
+    /// Returns the conflicts that meet the WHERE of DO UPDATE.
+    async fn chosen(
+        &self,
+        ctx: &Context<'_>,
+        relations: &[Relation],
+        owners: &[usize],
+        params: &[ScalarValue],
+    ) -> Result<Vec<usize>> {
+        let mut chosen: Vec<usize> = (0..owners.len()).collect();
+        if let Some((_, Some(selection))) = &self.update {
+            let is_untyped = parameter(selection).is_some() || literal_text(selection).is_some();
+            let typed = is_untyped.then(|| cast_to(Expr::clone(selection), ast::DataType::Boolean));
+            let selection = typed.as_ref().unwrap_or(selection);
+            let values = ctx.evaluate_in_order(relations.to_vec(), &[selection], params).await?;
+            chosen = true_rows(&truth_values(&values[0])?);
+        }
+        let last: HashMap<usize, usize> = owners.iter().copied().zip(0..).collect();
+        if chosen.iter().any(|at| last[&owners[*at]] != *at) {
+            return Err(affected_twice());
+        }
+        Ok(chosen)
+    }
+}
+
+fn affected_twice() -> Error {
+    Error::new("21000", "ON CONFLICT DO UPDATE command cannot affect row a second time").hint(
+        "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
+    )
+}

@@ -1,0 +1,387 @@
+//! COPY FROM and COPY INTO: rows are converted as they arrive, and inserted together at the end, all or none.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::compute::{concat_batches, filter_record_batch};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::sql::sqlparser::ast::Expr;
+use futures::future::BoxFuture;
+use intake::decoder::{BinaryReader, Decoder};
+use intake::input::Input;
+use intake::objects::Objects;
+use intake::report::Report;
+use intake::rows::Rows;
+use model::ordinary::ColumnType;
+use model::points::array_bytes;
+use model::routine::Event;
+use model::{Column, ColumnKind, TableSchema, ValueType};
+use values::error::{Error, Result};
+use values::time_zone::Zone;
+
+use crate::assign::{assign, is_text};
+use crate::binary::text_of;
+use crate::compiled::truth_values;
+use crate::rows::Writer;
+use crate::{Context, PART_ROWS, Table};
+
+/// A part ends when its texts take so many bytes.
+const PART_BYTES: usize = 4 << 20;
+/// So many parts go into a hypertable together.
+const APPENDED_PARTS: usize = 4;
+
+/// Converted rows that are not stored yet.
+pub struct Load {
+    table: Arc<TableSchema>,
+    zone: Zone,
+    /// For each column its values, if it gets any; and the number of rows.
+    parts: Vec<(Vec<Option<ArrayRef>>, usize)>,
+    count: u64,
+    memory: MemoryReservation,
+    /// The condition of the rows to store.
+    pub filter: Option<Expr>,
+}
+
+/// Reads the rows that a client sends.
+pub struct CopiedRows {
+    load: Load,
+    targets: Vec<usize>,
+    decoder: Decoder,
+    /// The rows that are not converted yet, and the line of each.
+    texts: Rows,
+    lines: Vec<u64>,
+}
+
+/// Reads the objects of a JSON file. A key that one leaves out gets its column's default.
+pub struct ObjectRows {
+    load: Load,
+    objects: Objects,
+    /// Each with its position in the table.
+    columns: Vec<(usize, Column)>,
+    /// Consecutive rows that give the same columns and are not converted yet, and the line of each.
+    part: Option<(Vec<bool>, Rows, Vec<u64>)>,
+}
+
+impl Load {
+    /// Starts without rows.
+    pub fn new(table: Arc<TableSchema>, zone: Zone, memory: MemoryReservation) -> Self {
+        Self { table, zone, parts: Vec::new(), count: 0, memory, filter: None }
+    }
+
+    /// Returns how many rows it has.
+    pub fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Returns how many bytes its rows take.
+    pub fn bytes(&self) -> usize {
+        self.memory.size()
+    }
+
+    /// Lets go of the rows that are inserted. They still count.
+    pub fn clear(&mut self) {
+        self.parts.clear();
+        self.memory.free();
+    }
+
+    /// Returns the table.
+    pub fn table(&self) -> &TableSchema {
+        &self.table
+    }
+
+    /// Adds rows whose columns have the table's names. If some are `listed`, the others are skipped.
+    ///
+    /// # Errors
+    /// Names that the table or the rows do not have, and bad values.
+    pub fn add_by_name(&mut self, rows: &RecordBatch, listed: &[String]) -> Result<()> {
+        let schema = rows.schema();
+        let own: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
+        let names = if listed.is_empty() { &own[..] } else { listed };
+        let values = names.iter().map(|name| {
+            let missing = || Error::new("42703", format!("it has no column \"{name}\""));
+            rows.column_by_name(name).cloned().ok_or_else(missing)
+        });
+        let (targets, values) =
+            (Table::of(&self.table)?.listed(names)?, values.collect::<Result<Vec<_>>>()?);
+        self.add(self.converted(&targets, &values)?, rows.num_rows())
+    }
+
+    /// Inserts the rows that it holds, and returns how many were stored.
+    ///
+    /// # Errors
+    /// Violated constraints; 40001 if the table was altered since the load began.
+    pub fn insert<'a>(&'a self, ctx: &'a Context<'a>) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            // A new index or constraint does not matter to rows that are not written yet.
+            let (table, before) =
+                (ctx.table(self.table.id).ok(), Table::of(&self.table)?.definition);
+            let Some(table) = table.filter(|table| table.definition.columns == before.columns)
+            else {
+                let message =
+                    format!("table \"{}\" was altered or dropped during COPY", self.table.name);
+                return Err(Error::new("40001", message).hint("run it again"));
+            };
+            ctx.announce(&table, Event::Insert, &[]).await?;
+            let (mut writer, mut written) = (Writer::of(ctx, &table).await?, 0);
+            // Each write of series looks for its keys and its parents once.
+            for parts in
+                self.parts.chunks(if table.schema.is_series() { APPENDED_PARTS } else { 1 })
+            {
+                let mut rows = Vec::with_capacity(parts.len());
+                for (given, count) in parts {
+                    rows.push(self.kept(ctx, &table, given, *count).await?);
+                }
+                let rows = concat_batches(&table.columns, &rows)?;
+                written += writer.insert_each(&table, rows).await?.num_rows();
+            }
+            writer.finish().await?;
+            ctx.end_statement().await.map(|()| written as u64)
+        })
+    }
+
+    /// Returns the rows of a part that pass WHERE, which sees their defaults.
+    async fn kept(
+        &self,
+        ctx: &Context<'_>,
+        table: &Table<'_>,
+        given: &[Option<ArrayRef>],
+        count: usize,
+    ) -> Result<RecordBatch> {
+        let mut rows = ctx.with_defaults(table, given.to_vec(), count).await?;
+        if let Some(filter) = &self.filter {
+            let columns = &table.definition.columns;
+            let known: Vec<_> =
+                (0..columns.len()).filter(|at| columns[*at].generated().is_none()).collect();
+            let relation = (sql::ast::quoted(table.name()), rows.project(&known)?);
+            let holds = Box::pin(ctx.evaluate_in_order(vec![relation], &[filter], &[])).await?;
+            rows = filter_record_batch(&rows, &truth_values(&holds[0])?)?;
+        }
+        ctx.generated(table, rows).await
+    }
+
+    fn converted(&self, targets: &[usize], values: &[ArrayRef]) -> Result<Vec<Option<ArrayRef>>> {
+        let columns = &Table::of(&self.table)?.definition.columns;
+        let mut given = vec![None; columns.len()];
+        for (at, values) in targets.iter().zip(values) {
+            given[*at] = Some(assign(values, &columns[*at], &self.zone).map_err(|mut error| {
+                error.message = format!("{}, column {}", error.message, columns[*at].name);
+                error
+            })?);
+        }
+        Ok(given)
+    }
+
+    /// Adds rows of texts for some columns. An error names the line of the first bad row.
+    fn add_texts(&mut self, targets: &[usize], mut texts: Rows, lines: &[u64]) -> Result<()> {
+        let texts = texts.finish();
+        let given = self.converted(targets, &texts).map_err(|error| {
+            let first = lines.iter().enumerate().find_map(|(row, line)| {
+                let row: Vec<ArrayRef> = texts.iter().map(|texts| texts.slice(row, 1)).collect();
+                Some(self.on_line(self.converted(targets, &row).err()?, *line))
+            });
+            first.unwrap_or(error)
+        })?;
+        self.add(given, lines.len())
+    }
+
+    fn on_line(&self, mut error: Error, line: u64) -> Error {
+        error.message = format!("{}, COPY {}, line {line}", error.message, self.table.name);
+        error
+    }
+
+    fn add(&mut self, given: Vec<Option<ArrayRef>>, count: usize) -> Result<()> {
+        self.memory.try_grow(given.iter().flatten().map(array_bytes).sum())?;
+        self.parts.push((given, count));
+        self.count += count as u64;
+        Ok(())
+    }
+}
+
+impl CopiedRows {
+    /// Returns the columns that the decoder of a COPY must have: all are texts to it.
+    ///
+    /// # Errors
+    /// Names that the table does not have.
+    pub fn columns(table: &TableSchema, names: &[String]) -> Result<Vec<Column>> {
+        let table = Table::of(table)?;
+        let column = |at: usize| Column {
+            id: table.definition.columns[at].id,
+            name: table.definition.columns[at].name.clone(),
+            kind: ColumnKind::Field(ValueType::Str),
+            not_null: false,
+            codec: Default::default(),
+            shape: None,
+            declared: None,
+            exact_type: None,
+            // Readers ask only whether there is one.
+            default: table.definition.columns[at].default.as_ref().map(|_| String::new()),
+        };
+        let mut listed = table.listed(names)?;
+        let generated: Vec<usize> = listed
+            .extract_if(.., |at| table.definition.columns[*at].generated().is_some())
+            .collect();
+        if let Some(at) = generated.first().filter(|_| !names.is_empty()) {
+            let message =
+                format!("column \"{}\" is a generated column", table.definition.columns[*at].name);
+            return Err(
+                Error::new("42P10", message).detail("Generated columns cannot be used in COPY.")
+            );
+        }
+        Ok(listed.into_iter().map(column).collect())
+    }
+
+    /// Begins a COPY whose decoder has [`Self::columns`].
+    ///
+    /// # Errors
+    /// As that.
+    pub fn new(load: Load, mut decoder: Decoder) -> Result<Self> {
+        let names: Vec<String> =
+            decoder.columns().iter().map(|column| column.name.clone()).collect();
+        let table = Table::of(&load.table)?;
+        let targets = table.listed(&names)?;
+        let reader = |at: &usize| {
+            let column_type = table.definition.columns[*at].column_type.clone();
+            (!is_text(&column_type))
+                .then(|| Box::new(move |bytes: &[u8]| text_of(bytes, &column_type)) as BinaryReader)
+        };
+        decoder.read_binary_with(targets.iter().map(reader).collect());
+        let texts = Rows::new(load.table.id, decoder.columns(), &[]);
+        Ok(Self { load, targets, decoder, texts, lines: Vec::new() })
+    }
+
+    /// Returns the rows that are converted.
+    pub fn load(&mut self) -> &mut Load {
+        &mut self.load
+    }
+
+    /// Returns whether the format is binary, and the number of columns.
+    pub fn shape(&self) -> (bool, usize) {
+        (self.decoder.is_binary(), self.targets.len())
+    }
+
+    /// Returns how many rows were read.
+    pub fn count(&self) -> u64 {
+        self.load.count + self.lines.len() as u64
+    }
+
+    /// Takes the next bytes.
+    ///
+    /// # Errors
+    /// A bad row, with its line and column.
+    pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
+        self.decoder.input().feed(bytes)?;
+        self.drain()
+    }
+
+    /// Ends the bytes. Returns the rows, and how they were read.
+    ///
+    /// # Errors
+    /// As [`Self::push`].
+    pub fn finish(mut self) -> Result<(Load, Report)> {
+        if !self.decoder.input().has_ended() {
+            self.decoder.input().end()?;
+        }
+        self.drain()?;
+        self.convert()?;
+        Ok((self.load, self.decoder.report()))
+    }
+
+    fn drain(&mut self) -> Result<()> {
+        loop {
+            match self.decoder.next_row(&mut self.texts) {
+                Ok(true) => self.texts.end_row(),
+                Ok(false) => return Ok(()),
+                Err(error) => {
+                    // A bad value on an earlier line comes first.
+                    self.convert()?;
+                    return Err(self.load.on_line(error.into(), self.decoder.failed_line()));
+                }
+            }
+            self.lines.push(self.decoder.failed_line());
+            if self.lines.len() == PART_ROWS || self.texts.bytes() >= PART_BYTES {
+                self.convert()?;
+            }
+        }
+    }
+
+    fn convert(&mut self) -> Result<()> {
+        let fresh = Rows::new(self.load.table.id, self.decoder.columns(), &[]);
+        let texts = std::mem::replace(&mut self.texts, fresh);
+        self.load.add_texts(&self.targets, texts, &std::mem::take(&mut self.lines))
+    }
+}
+
+impl ObjectRows {
+    /// Begins a file whose objects are read for these [`CopiedRows::columns`].
+    ///
+    /// # Errors
+    /// As that.
+    pub fn new(load: Load, mut objects: Objects, columns: &[Column]) -> Result<Self> {
+        let table = Table::of(&load.table)?;
+        let positions = columns.iter().map(|column| table.position(column.id));
+        let positions = positions.collect::<Result<Vec<_>>>()?;
+        let is_array =
+            |at: &usize| matches!(table.definition.columns[*at].column_type, ColumnType::Array(_));
+        objects.read_as_texts(positions.iter().map(is_array).collect());
+        let columns = positions.into_iter().zip(columns.iter().cloned()).collect();
+        Ok(Self { load, objects, columns, part: None })
+    }
+
+    /// Returns the rows that are converted.
+    pub fn load(&mut self) -> &mut Load {
+        &mut self.load
+    }
+
+    /// Returns where the bytes go.
+    pub fn input(&mut self) -> &mut Input {
+        self.objects.input()
+    }
+
+    /// Reads the objects that have arrived.
+    ///
+    /// # Errors
+    /// A bad row, with its line and column.
+    pub fn drain(&mut self) -> Result<()> {
+        while self.objects.advance()? {
+            let goes_on = self.part.as_ref().is_some_and(|(written, texts, lines)| {
+                written == self.objects.written()
+                    && lines.len() < PART_ROWS
+                    && texts.bytes() < PART_BYTES
+            });
+            if !goes_on {
+                self.convert()?;
+            }
+            let (_, texts, lines) = self.part.get_or_insert_with(|| {
+                let written = self.objects.written();
+                let columns = chosen(&self.columns, written).map(|(_, column)| column.clone());
+                let texts = Rows::new(self.load.table.id, &columns.collect::<Vec<_>>(), &[]);
+                (written.to_vec(), texts, Vec::new())
+            });
+            if self.objects.push(texts)? {
+                texts.end_row();
+                lines.push(self.objects.line());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the rows, and how they were read.
+    ///
+    /// # Errors
+    /// As [`Self::drain`].
+    pub fn finish(mut self) -> Result<(Load, Report)> {
+        self.convert()?;
+        Ok((self.load, self.objects.report()))
+    }
+
+    fn convert(&mut self) -> Result<()> {
+        let Some((written, texts, lines)) = self.part.take() else { return Ok(()) };
+        let targets: Vec<usize> = chosen(&self.columns, &written).map(|(at, _)| *at).collect();
+        self.load.add_texts(&targets, texts, &lines)
+    }
+}
+
+fn chosen<'a, T>(all: &'a [T], which: &'a [bool]) -> impl Iterator<Item = &'a T> {
+    all.iter().zip(which).filter_map(|(one, is_chosen)| is_chosen.then_some(one))
+}

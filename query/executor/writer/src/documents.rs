@@ -1,0 +1,113 @@
+//! Documents in unique and foreign keys. An index holds their text, so it would tell 1.0 from 1. The dialect
+//! `postgresql` calls these equal, and therefore takes only the shortest spelling of a number there.
+
+use datafusion::arrow::array::{ArrayRef, AsArray};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::sql::sqlparser::ast;
+use model::Dialect;
+use model::ordinary::{ColumnType, Index, IndexKey};
+use sql::dialect_marks::{unmarked, with_dialect};
+use sql::written::read_expression;
+use values::error::{Error, Result};
+use values::json::{has_trailing_zeros, parse};
+
+use crate::compiled::evaluated;
+use crate::{Context, Styles, Table};
+
+impl Context<'_> {
+    /// Refuses the documents in all keys of new rows whose text is not the only one of their value.
+    pub(super) async fn check_documents(
+        &self,
+        table: &Table<'_>,
+        rows: &RecordBatch,
+    ) -> Result<()> {
+        for key in table.definition.foreign_keys.iter().filter(|_| self.clock.zone.is_strict()) {
+            for id in &key.columns {
+                let at = table.position(*id)?;
+                if is_document(&table.definition.columns[at].column_type)
+                    && first_padded(rows.column(at)).is_some()
+                {
+                    return Err(refusal(&key.name));
+                }
+            }
+        }
+        for index in table.unique_indexes() {
+            self.check_unique_documents(table, index, rows).await?;
+        }
+        Ok(())
+    }
+
+    /// Does [`Self::check_documents`] for one unique index.
+    pub(super) async fn check_unique_documents(
+        &self,
+        table: &Table<'_>,
+        index: &Index,
+        rows: &RecordBatch,
+    ) -> Result<()> {
+        let is_marked = |key: &IndexKey| matches!(key, IndexKey::Expression(text) if unmarked(text).0 == Dialect::Postgresql);
+        if !(self.clock.zone.is_strict() || index.keys.iter().any(is_marked)) {
+            return Ok(());
+        }
+        let columns = &table.definition.columns;
+        for (at, key) in index.keys.iter().enumerate() {
+            let may_be_document = match key {
+                IndexKey::Column(id, _) => is_document(&columns[table.position(*id)?].column_type),
+                IndexKey::Expression(text) => {
+                    text.to_ascii_lowercase().contains("jsonb")
+                        || columns.iter().any(|column| is_document(&column.column_type))
+                }
+            };
+            if !may_be_document {
+                continue;
+            }
+            let keys = self.keys(table, index, rows).await?;
+            let Some(row) = first_padded(&keys.values[at]) else { continue };
+            if let IndexKey::Expression(text) = key {
+                // Its form does not tell a document from a text, but `to_jsonb` quotes only the latter.
+                let document =
+                    self.plan_over(table, to_jsonb(text)?, Styles::Default).await?.expression;
+                if first_padded(&evaluated(&document, &self.in_zone(&rows.slice(row, 1))?)?)
+                    .is_none()
+                {
+                    continue;
+                }
+            }
+            return Err(refusal(&index.name));
+        }
+        Ok(())
+    }
+}
+
+fn is_document(column_type: &ColumnType) -> bool {
+    match column_type {
+        ColumnType::Array(element) => is_document(element),
+        other => *other == ColumnType::Jsonb,
+    }
+}
+
+/// Returns the first row that reads as a document with trailing zeros, or is an array with such a one.
+fn first_padded(values: &ArrayRef) -> Option<usize> {
+    if let Some(lists) = values.as_list_opt::<i32>() {
+        return lists.iter().position(|items| items.as_ref().and_then(first_padded).is_some());
+    }
+    let is_padded = |text: &str| {
+        text.contains('.') && parse(text).is_ok_and(|read| has_trailing_zeros(&read.value))
+    };
+    values.as_string_opt::<i32>()?.iter().position(|text| text.is_some_and(is_padded))
+}
+
+fn to_jsonb(stored: &str) -> Result<ast::Expr> {
+    let value = read_expression(stored)?;
+    let mut call = read_expression("to_jsonb()")?;
+    if let ast::Expr::Function(ast::Function { args: ast::FunctionArguments::List(list), .. }) =
+        &mut call
+    {
+        list.args.push(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)));
+    }
+    Ok(with_dialect(call, Some(unmarked(stored).0)))
+}
+
+fn refusal(key: &str) -> Error {
+    Error::unsupported(format!("a jsonb number with trailing zeros in the key \"{key}\""))
+        .hint("write 1.5 for 1.50, and 1 for 1.0")
+}

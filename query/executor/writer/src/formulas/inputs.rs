@@ -1,0 +1,215 @@
+//! Takes the parameters and constants out of an expression, so that statements share its formula.
+//!
+//! A literal is typed by its digits and its neighbours, and arithmetic on literals is exact. So one
+//! is taken only from places where a parameter gives the same value. The others stay in the text.
+
+use std::ops::ControlFlow;
+
+use analyzer::Dialect;
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr, VisitorMut};
+use sql::normalize::{Constant, constant, is_instant};
+use sql::parser::fold;
+use sql::visit::{visit_expressions, visit_mut};
+use values::parameter::placeholder;
+
+use crate::formulas::Scope;
+use crate::formulas::formula::Relations;
+
+/// The most nodes of an expression. It is compiled on the thread of its connection.
+const NODES_MAX: usize = 64;
+
+/// An expression whose `$1`, `$2`, … are its inputs.
+pub(crate) struct Parameterized {
+    pub(crate) tree: Expr,
+    pub(crate) inputs: Vec<ScalarValue>,
+}
+
+struct Extraction<'a> {
+    scope: &'a Scope<'a>,
+    inputs: Vec<ScalarValue>,
+}
+
+impl Parameterized {
+    /// Returns `None` if the expression is large, or has a subquery or a missing parameter.
+    pub(crate) fn of(expression: &Expr, scope: &Scope<'_>) -> Option<Self> {
+        let mut count = 0;
+        let is_small = all_nodes(expression, |node| {
+            count += 1;
+            count <= NODES_MAX
+                && !matches!(
+                    node,
+                    Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. }
+                )
+        });
+        let mut tree = is_small.then(|| expression.clone())?;
+        let mut extraction = Extraction { scope, inputs: Vec::new() };
+        visit_mut(&mut tree, &mut extraction).continue_value()?;
+        extraction.take(&mut tree, |constant| string(constant).or_else(|| number(constant, scope)));
+        Some(Self { tree, inputs: extraction.inputs })
+    }
+
+    /// Returns the value of an expression that is not worth a formula. Arithmetic on literals would
+    /// need a new one in each statement.
+    pub(crate) fn value(&self, scope: &Scope<'_>) -> Option<ScalarValue> {
+        match &self.tree {
+            Expr::Value(_) => self.inputs.first().cloned(),
+            Expr::Function(call) if is_named(call, "now") && sql::ast::call(call)?.1.is_empty() => {
+                Some(ScalarValue::TimestampNanosecond(
+                    Some(scope.now_ns / 1_000 * 1_000),
+                    Some(scope.zone.arrow().into()),
+                ))
+            }
+            tree if self.inputs.is_empty() && self.is_arithmetic() => {
+                analyzer::literal_value(tree, (scope.template, &Relations(&[])), scope.dialect)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether it has only numbers and operators, on which no setting has an effect.
+    pub(crate) fn is_arithmetic(&self) -> bool {
+        all_nodes(&self.tree, |node| match node {
+            Expr::Value(value) => matches!(value.value, ast::Value::Number(..)),
+            other => {
+                matches!(other, Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Nested(_))
+            }
+        })
+    }
+}
+
+impl VisitorMut for Extraction<'_> {
+    type Break = ();
+
+    fn post_visit_expr(&mut self, node: &mut Expr) -> ControlFlow<()> {
+        if let Some(value) = self.timestamp(node) {
+            *node = self.input(value);
+            return ControlFlow::Continue(());
+        }
+        match node {
+            Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => {
+                let param = placeholder(name).and_then(|number| self.scope.params.get(number - 1));
+                // The analyzer writes out the elements of arrays.
+                let Some(param) = param.filter(|param| !param.data_type().is_nested()) else {
+                    return ControlFlow::Break(());
+                };
+                *node = self.input(param.clone());
+            }
+            Expr::BinaryOp { left, op, right } => {
+                self.take_operand(right, op, left);
+                self.take_operand(left, op, right);
+            }
+            Expr::Cast { expr, data_type: ast::DataType::Text, .. } => {
+                self.take(expr, |constant| string(constant).or_else(|| integer(constant)));
+            }
+            Expr::Function(call) if is_named(call, "to_timestamp") => {
+                if let ast::FunctionArguments::List(list) = &mut call.args
+                    && let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(seconds))] =
+                        list.args.as_mut_slice()
+                {
+                    self.take(seconds, integer);
+                }
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+impl Extraction<'_> {
+    fn input(&mut self, value: ScalarValue) -> Expr {
+        self.inputs.push(value);
+        Expr::value(ast::Value::Placeholder(format!("${}", self.inputs.len())))
+    }
+
+    /// Makes an input of a node that is a constant which `read` accepts.
+    fn take(&mut self, node: &mut Expr, read: impl Fn(&Constant) -> Option<ScalarValue>) {
+        if let Expr::Nested(inner) = node {
+            return self.take(inner, read);
+        }
+        if let Some(value) = constant(node).as_ref().and_then(read) {
+            *node = self.input(value);
+        }
+    }
+
+    fn take_operand(&mut self, operand: &mut Expr, op: &BinaryOperator, other: &Expr) {
+        use BinaryOperator::{Minus, Multiply, Plus, StringConcat};
+        let scope = self.scope;
+        match (op, self.type_of(other)) {
+            (Plus | Minus | Multiply, Some(DataType::Float64)) => {
+                self.take(operand, |constant| number(constant, scope))
+            }
+            (Plus | Minus, Some(other)) if other.is_signed_integer() => self.take(operand, integer),
+            (Multiply, _) if matches!(other, Expr::Interval(_)) => self.take(operand, integer),
+            (StringConcat, _) if matches!(constant(other), Some(Constant::Text(_))) => {
+                self.take(operand, integer)
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the type of a column, or of `random()`.
+    fn type_of(&self, node: &Expr) -> Option<DataType> {
+        let name = match node {
+            Expr::Identifier(name) => fold(name),
+            Expr::CompoundIdentifier(names) => fold(names.last()?),
+            Expr::Function(call) if is_named(call, "random") => {
+                return sql::ast::call(call)?.1.is_empty().then_some(DataType::Float64);
+            }
+            _ => return None,
+        };
+        let mut columns =
+            self.scope.relations.iter().filter_map(|(_, rows)| rows.column_by_name(&name));
+        let found = columns.next()?.data_type();
+        columns.all(|other| other.data_type() == found).then(|| found.clone())
+    }
+
+    /// Reads `'…'::timestamptz`, as drivers write their timestamps.
+    fn timestamp(&self, node: &Expr) -> Option<ScalarValue> {
+        let Expr::Cast { expr, data_type, format: None, .. } = node else { return None };
+        let Scope { zone, now_ns, .. } = self.scope;
+        let text = is_instant(data_type).then(|| constant(expr))??;
+        text.value(
+            &DataType::Timestamp(TimeUnit::Nanosecond, Some(zone.arrow().into())),
+            zone,
+            *now_ns,
+        )
+    }
+}
+
+fn all_nodes(tree: &Expr, mut test: impl FnMut(&Expr) -> bool) -> bool {
+    let visit =
+        |node: &Expr| if test(node) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) };
+    visit_expressions(tree, visit).is_continue()
+}
+
+fn is_named(call: &ast::Function, name: &str) -> bool {
+    matches!(call.name.0.as_slice(), [ast::ObjectNamePart::Identifier(own)] if fold(own) == name)
+}
+
+fn string(constant: &Constant) -> Option<ScalarValue> {
+    let Constant::Text(text) = constant else { return None };
+    Some(text.as_str().into())
+}
+
+fn integer(constant: &Constant) -> Option<ScalarValue> {
+    let Constant::Number(digits) = constant else { return None };
+    let number: i64 = digits.parse().ok()?;
+    match i32::try_from(number) {
+        // The dialects give it different types.
+        Ok(i32::MIN) => None,
+        Ok(small) => Some(small.into()),
+        Err(_) => Some(number.into()),
+    }
+}
+
+/// Reads an integer, or a fraction in the dialect that computes it as a double.
+fn number(constant: &Constant, scope: &Scope<'_>) -> Option<ScalarValue> {
+    match constant {
+        Constant::Number(digits) if digits.contains('.') && scope.dialect == Dialect::Cnosdb => {
+            digits.parse::<f64>().ok().filter(|number| number.is_normal()).map(ScalarValue::from)
+        }
+        other => integer(other),
+    }
+}

@@ -1,0 +1,171 @@
+//! One definition for every kind of table.
+//!
+//! Ordinary tables and hypertables store theirs. That of a series table is derived from its
+//! columns: the time and the tags are its primary key.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::sql::sqlparser::ast;
+use model::ordinary::{ColumnType, Index, IndexKey, IndexKind, OrdinaryTable};
+use model::{Column, ColumnId, ColumnKind, TableSchema, ValueType};
+use values::column_types;
+use values::error::{Error, Result, nearest};
+
+use crate::series::is_key;
+use crate::{SERIES_HINT, batch_of};
+
+/// The columns, constraints and triggers of a table.
+pub struct TableDefinition<'a> {
+    schema: &'a TableSchema,
+    definition: Cow<'a, OrdinaryTable>,
+}
+
+/// A definition with the Arrow schema of its rows.
+#[derive(Clone)]
+pub(super) struct Table<'a> {
+    pub(super) schema: &'a TableSchema,
+    pub(super) definition: &'a OrdinaryTable,
+    pub(super) columns: SchemaRef,
+}
+
+impl<'a> TableDefinition<'a> {
+    /// Returns the definition of a table.
+    ///
+    /// # Errors
+    /// 42809 for a sequence.
+    pub fn of(schema: &'a TableSchema) -> Result<Self> {
+        let mut definition = schema.as_defined().ok_or_else(|| is_sequence(schema))?;
+        if schema.is_plain_series() {
+            add_storage(definition.to_mut(), schema);
+        }
+        Ok(Self { schema, definition })
+    }
+
+    /// Returns it for a write that fires no triggers.
+    #[must_use]
+    pub fn without_triggers(mut self) -> Self {
+        if !self.definition.triggers.is_empty() {
+            self.definition.to_mut().triggers.clear();
+        }
+        self
+    }
+
+    pub(super) fn table(&self) -> Table<'_> {
+        Table::new(self.schema, &self.definition)
+    }
+}
+
+fn is_sequence(schema: &TableSchema) -> Error {
+    Error::new("42809", format!("cannot change sequence \"{}\"", schema.name))
+}
+
+/// Adds what only a series table has: its stored key, and integers without a sign.
+fn add_storage(definition: &mut OrdinaryTable, table: &TableSchema) {
+    let keys = table.columns.iter().filter(|column| is_key(column));
+    let key = (!table.keyless).then(|| Index {
+        id: table.id,
+        name: table.key_name.clone().unwrap_or_else(|| format!("{}_pkey", table.name)),
+        space: Default::default(),
+        kind: IndexKind::PrimaryKey,
+        keys: keys.map(|column| IndexKey::Column(column.id, false)).collect(),
+        predicate: None,
+        orders: Vec::new(),
+        included: Vec::new(),
+        key_rules: None,
+    });
+    definition.indexes.extend(key);
+    for (column, stored) in definition.columns.iter_mut().zip(&table.columns) {
+        if stored.kind == ColumnKind::Field(ValueType::U64) {
+            column.column_type = ColumnType::Native(DataType::UInt64);
+        }
+    }
+}
+
+impl<'a> Table<'a> {
+    pub(super) fn new(schema: &'a TableSchema, definition: &'a OrdinaryTable) -> Self {
+        Self { schema, definition, columns: column_types::schema(definition) }
+    }
+
+    /// Returns an ordinary table or a hypertable.
+    pub(super) fn of(schema: &'a TableSchema) -> Result<Self> {
+        Ok(Self::new(schema, schema.definition().ok_or_else(|| is_sequence(schema))?))
+    }
+
+    /// Returns whether it takes some statements that PostgreSQL refuses.
+    pub(super) fn is_lenient(&self) -> bool {
+        self.schema.is_series() || self.definition.is_lenient()
+    }
+
+    /// Returns a column of a series table, if it takes whatever a cast takes.
+    pub(super) fn cast_column(&self, at: usize) -> Option<&'a Column> {
+        let name = self.schema.is_plain_series().then(|| &self.definition.columns[at].name)?;
+        self.schema.column(name).filter(|column| column.exact_type.is_none())
+    }
+
+    pub(super) fn name(&self) -> &'a str {
+        &self.schema.name
+    }
+
+    /// Returns the position of a column.
+    pub(super) fn column(&self, name: &str) -> Result<usize> {
+        self.definition.column(name).map(|(at, _)| at).ok_or_else(|| {
+            let message =
+                format!("column \"{name}\" of relation \"{}\" does not exist", self.name());
+            let error = Error::new("42703", message);
+            if name == "time" && !self.schema.is_series() {
+                return error.hint(SERIES_HINT);
+            }
+            match nearest(name, self.definition.columns.iter().map(|column| column.name.as_str())) {
+                Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
+                None => error,
+            }
+        })
+    }
+
+    /// Returns the name of a column that is assigned to. A lenient table ignores what qualifies it.
+    pub(super) fn column_name(&self, written: &ast::ObjectName) -> Result<String> {
+        let mut parts = sql::ast::parts(written)?;
+        Ok(if self.is_lenient() { parts.pop().unwrap_or_default() } else { parts.join(".") })
+    }
+
+    /// Returns the positions of the columns that a list names; of all if it is empty.
+    pub(super) fn listed(&self, names: &[String]) -> Result<Vec<usize>> {
+        if names.is_empty() {
+            return Ok((0..self.definition.columns.len()).collect());
+        }
+        let mut positions = Vec::with_capacity(names.len());
+        for name in names {
+            let at = self.column(name)?;
+            if positions.contains(&at) {
+                return Err(Error::new(
+                    "42701",
+                    format!("column \"{name}\" specified more than once"),
+                ));
+            }
+            positions.push(at);
+        }
+        Ok(positions)
+    }
+
+    pub(super) fn position(&self, id: ColumnId) -> Result<usize> {
+        let position = self.definition.position(id);
+        position.ok_or_else(|| Error::internal("a constraint names a dropped column"))
+    }
+
+    /// Returns some columns of rows.
+    pub(super) fn project(
+        &self,
+        rows: &RecordBatch,
+        columns: &[ColumnId],
+    ) -> Result<Vec<ArrayRef>> {
+        columns.iter().map(|id| Ok(Arc::clone(rows.column(self.position(*id)?)))).collect()
+    }
+
+    pub(super) fn batch(&self, columns: Vec<ArrayRef>, count: usize) -> Result<RecordBatch> {
+        batch_of(Arc::clone(&self.columns), columns, count)
+    }
+}
