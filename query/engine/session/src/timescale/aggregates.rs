@@ -14,7 +14,7 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{AlterTable, Catalog, Command, View};
 use model::hypertable::{Hypertable, INTEGER_NOW};
-use model::ordinary::{OrdinaryColumn, OrdinaryTable, Relation};
+use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable, Relation};
 use model::{ColumnId, ColumnKind, TableSchema};
 use runtime::access::{Need, Object};
 use sql::ast::{select_all, select_values};
@@ -196,6 +196,9 @@ impl Aggregate {
         if from.is_some_and(|from| from.parse().map_or(*from >= *until, |from: i64| from >= end)) {
             return Ok(());
         }
+        if self.table.is_plain_series() {
+            self.refuse_nanoseconds(session, &history, &until).await?;
+        }
         let name = |relation: &str| Fragment::dotted([self.database.name.as_str(), relation]);
         let window = Fragment::name(history.time_name());
         let parts =
@@ -221,6 +224,36 @@ impl Aggregate {
         // Of two transactions that store the same windows, one must fail.
         let expected = Command::ExpectTable { table, version: history.version };
         session.submit_all(vec![expected, Command::AlterTable { table, change }]).await
+    }
+
+    /// Refuses to store windows whose times the history would round.
+    async fn refuse_nanoseconds(
+        &self,
+        session: &Arc<Session>,
+        history: &TableSchema,
+        until: &str,
+    ) -> Result<()> {
+        const FINER: &str =
+            "SELECT min({1}) FROM {0} WHERE {1} < {2} AND {3} <> date_trunc('microseconds', {3})";
+        let view = Fragment::dotted([&self.database.name, &self.view.name]);
+        let (window, until) = (Fragment::name(history.time_name()), Fragment::text(until));
+        for column in &history.columns {
+            if !matches!(column.exact_type, Some(ColumnType::Timestamp | ColumnType::TimestampTz)) {
+                continue;
+            }
+            let finer =
+                Fragment::fill(FINER, &[&view, &window, &until, &Fragment::name(&column.name)]);
+            if time_in(planning::query(session, &finer.statement()?, &[]).await?).await?.is_some() {
+                let what = format!(
+                    "storing the nanoseconds of \"{}\" in the view \"{}\"",
+                    column.name, self.view.name
+                );
+                return Err(
+                    Error::unsupported(what).hint("apply date_trunc('microseconds', …) to it")
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Returns the history, which is created when it is first needed.
