@@ -102,7 +102,7 @@ async fn finish(
     Points { samples, mut bad, .. }: Points,
 ) -> Result<Response, Failure> {
     let batches = samples.into_batches();
-    let written = call.session.write_batches(&batches).await?;
+    let written = query::write_batches(&call.session, None, &batches).await?;
     let stored = written.kept;
     call.shared.metrics.rows_in("opentsdb", stored);
     let counts = call.parameters.details.is_some() || call.parameters.summary.is_some();

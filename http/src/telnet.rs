@@ -186,7 +186,7 @@ async fn take(session: &Arc<Session>, lines: &[u8]) -> Answer {
     }
     let stored = async {
         session.confirm_catalog().await?;
-        session.write_batches(&samples.into_batches()).await
+        query::write_batches(session, None, &samples.into_batches()).await
     };
     let failed = match stored.await {
         Ok(written) => written.refused.into_iter().next().map(|(_, error)| error),

@@ -64,7 +64,8 @@ async fn write(call: &AuthenticatedRequest, default: Precision) -> Result<Vec<Ro
     }
     let (batches, lines): (Vec<_>, Vec<_>) = batches.into_iter().unzip();
     let database = query::influxql::write_target(&call.session, call.parameters.policy()).await?;
-    let Written { kept, refused } = call.session.write_batches_to(&database, &batches).await?;
+    let Written { kept, refused } =
+        query::write_batches(&call.session, Some(database), &batches).await?;
     call.shared.metrics.rows_in("lines", kept);
     // Whoever may not write at all is told by the status.
     if let Some((_, error)) = refused.first().filter(|(_, error)| kept == 0 && !error.is_of_rows())

@@ -66,6 +66,7 @@ pub use sql::position::located;
 pub use sql::statement::{ChannelAction, FetchCount, Statement};
 pub use statements::alerts;
 pub use statements::backups::ownership::data_directory;
+pub use statements::batches::write_batches;
 pub use statements::columns::{relation_columns, tag_columns};
 pub use statements::event_tables::EventTable;
 pub use statements::execute::execute;

@@ -8,8 +8,18 @@ import psycopg
 import servers
 from clusters import Cluster
 from feed_kit import SESSION
-from write_cases import KINDS, ROWS
 
+COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, n bigint CONSTRAINT small CHECK (n < 100), s text DEFAULT 'usual'"
+KEYED, KEYLESS = f"TABLE t ({COLUMNS}, PRIMARY KEY (time, k))", f"TABLE t ({COLUMNS})"
+KINDS = {
+    "series": (KEYED, "USING series"),
+    "keyless": (KEYLESS, "USING series"),
+    "hypertable": (KEYED, "WITH (tsdb.hypertable)"),
+    "keyless hypertable": (KEYLESS, "WITH (tsdb.hypertable, tsdb.segmentby = 'k')"),
+    "ordinary": (KEYED, "USING heap"),
+    "temporary": (f"TEMPORARY {KEYLESS}", ""),
+}
+ROWS = "('2024-01-01', 'a', 1, 'p'), ('2024-01-01', 'b', 2, 'q'), ('2024-01-02', 'a', 3, NULL), ('2024-06-01', 'c', NULL, 'p')"
 STATE = (
     "SELECT * FROM t",
     "SELECT conname::text, convalidated FROM pg_constraint WHERE conrelid = 't'::regclass",
@@ -22,7 +32,7 @@ def state(db):
 
 
 def create(db, table, storage):
-    db.execute(f"DROP TABLE IF EXISTS t; CREATE {table[:-1]}, CONSTRAINT small CHECK (n < 100)) {storage}; INSERT INTO t VALUES {ROWS}")
+    db.execute(f"DROP TABLE IF EXISTS t; CREATE {table} {storage}; INSERT INTO t VALUES {ROWS}")
     return state(db)
 
 

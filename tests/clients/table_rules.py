@@ -10,9 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import node
 import psycopg
+import requests
 import subscriptions
 from hypertables import outcome
-from pods import main
+from pods import eventually, main
 
 SERIES = "CREATE TABLE s (v DOUBLE CHECK (v > 0), n BIGINT, TAGS(k)) WITH (drop_after = '100 years', chunk_interval = '1 day')"
 # It counts each call, and refuses the number 13.
@@ -20,7 +21,7 @@ TRIGGERED = """
 CREATE TABLE calls (event text) USING heap;
 CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
   IF TG_OP = 'INSERT' THEN IF NEW.n = 13 THEN RAISE EXCEPTION 'unlucky'; END IF; END IF;
-  INSERT INTO calls VALUES (TG_OP); RETURN NULL;
+  INSERT INTO d.calls VALUES (TG_OP); RETURN NULL;
 END $$;
 CREATE TABLE h (time timestamptz, k text, n int, twice int GENERATED ALWAYS AS (n * 2) STORED, PRIMARY KEY (time, k)) USING heap;
 CREATE TRIGGER each_row AFTER INSERT OR UPDATE OR DELETE ON h FOR EACH ROW EXECUTE FUNCTION note();
@@ -82,7 +83,7 @@ class OneNode(unittest.TestCase):
     def test_sessions_add_columns_side_by_side(self):
         self.db.execute("CREATE TABLE s (v DOUBLE, TAGS(k))")
         with ThreadPoolExecutor(8) as pool:
-            results = set(pool.map(lambda at: outcome(self.node.connect(), f"ALTER TABLE d.s ADD a{at} DOUBLE, ADD TAG b{at}"), range(16)))
+            results = set(pool.map(lambda at: outcome(self.enterContext(self.node.connect()), f"ALTER TABLE d.s ADD a{at} DOUBLE, ADD TAG b{at}"), range(16)))
         self.assertEqual(results, {"ALTER TABLE"})
 
     def test_a_check_refuses_rows_on_every_way_in(self):
@@ -91,7 +92,7 @@ class OneNode(unittest.TestCase):
         with self.assertRaises(psycopg.errors.CheckViolation), self.db.cursor().copy("COPY s (time, v) FROM STDIN") as copy:
             copy.write("2024-01-01\t-1\n")
         for kind in "CSV", "JSON", "PARQUET":
-            place, form = f"'{self.node.folder}/{kind}/'", f"FILE_FORMAT = (type = '{kind}')"
+            place, form = f"'{kind}/'", f"FILE_FORMAT = (type = '{kind}')"
             self.db.execute(f"COPY INTO {place} FROM (SELECT time, k, -v AS v FROM s) {form}")
             self.assertEqual(outcome(self.db, f"COPY INTO s FROM {place} {form}"), "23514", kind)
         self.assertEqual(column(self.db, "SELECT v FROM s ORDER BY v"), [1, 2])
@@ -99,7 +100,7 @@ class OneNode(unittest.TestCase):
     def test_a_line_with_some_fields_of_a_check_is_refused(self):
         self.db.execute(f"{SERIES}; ALTER TABLE s ADD CHECK (v < n)")
         self.write(204, "s v=1,n=2i 1\ns other=1 1")
-        self.write(400, "s v=3 1")
+        self.write(422, "s v=3 1")
 
     def test_a_writer_with_an_older_definition_is_sent_back(self):
         self.db.execute(f"{SERIES}; {TRIGGERED}; ALTER TABLE h DISABLE TRIGGER each_row")
@@ -127,6 +128,11 @@ class OneNode(unittest.TestCase):
         self.node.post(204, "/write?db=d", "s,k=01 v=1.5 1")
         self.assertEqual(self.db.execute("SELECT v, u FROM s ORDER BY k").fetchall(), [(1.5, 2**64 - 1), (2, None)])
 
+    def test_chunks_stay_for_a_view_that_would_lose_nanoseconds(self):
+        self.node.post(204, "/write?db=d", "s v=1 1")
+        self.db.execute("CREATE MATERIALIZED VIEW daily AS SELECT time_bucket('1 day', time) AS day, max(time) FROM s GROUP BY 1")
+        self.assertEqual(outcome(self.db, "SELECT drop_chunks('s', INTERVAL '1 year')"), "0A000")
+
     def test_lines_fire_triggers_and_rewrites_and_expiry_do_not(self):
         self.db.execute(TRIGGERED)
         self.write(400, "h,k=a n=2i 2\nh,k=a n=13i 3\nh,k=a n=4i,twice=0i 4")
@@ -136,12 +142,21 @@ class OneNode(unittest.TestCase):
         self.db.execute("SELECT drop_chunks('h', older_than => now()); TRUNCATE h")
         self.assertEqual(column(self.db, "SELECT * FROM calls ORDER BY 1"), ["INSERT", "INSERT", "TRUNCATE"])
 
+    def test_a_request_whose_trigger_never_ends_can_be_killed(self):
+        self.db.execute(TRIGGERED.replace("RAISE EXCEPTION 'unlucky'", "LOOP PERFORM pg_sleep(0.1); END LOOP"))
+        running = "SELECT query_id FROM information_schema.queries WHERE query_text LIKE 'INSERT%'"
+        with ThreadPoolExecutor(1) as pool:
+            answer = pool.submit(requests.post, f"{self.node.http}/write?db=d", b"h,k=a n=13i", timeout=120)
+            eventually(lambda: column(self.db, running))
+            self.db.execute(f"KILL QUERY {column(self.db, running)[0]}")
+            self.assertIn("57014", answer.result().text)
+
     def test_dumps_and_backups_keep_the_rules(self):
         def definitions():
             return [column(self.db, f"SHOW CREATE TABLE d.{name}") for name in "sh"]
 
         self.db.execute(f"{SERIES}; {TRIGGERED}; INSERT INTO s VALUES (now(), 'a', 1, 1); ALTER TABLE s ADD CHECK (n > 1) NOT VALID")
-        before, script = definitions(), ";".join(column(self.db, "SHOW DDL"))
+        before, script = definitions(), ";".join(line for line in column(self.db, "SHOW DDL") if '"d"' in line or "FUNCTION" in line)
         self.assertRegex(str(before[0]), "v. > 0.*100 years.*NOT VALID")
         dumped = subprocess.run(["pg_dump", "--no-owner", "--schema=d", self.node.url], check=True, capture_output=True, text=True).stdout
         self.db.execute("BACKUP DATABASE d TO 'own'")

@@ -97,7 +97,7 @@ pub(super) async fn store(export: &Export<'_>) -> Result<Rejected, Failure> {
         return Ok(rows.rejected);
     }
     definition.ensure(export.session, &batch.table).await?;
-    let written = export.session.write_batches(&[batch]).await?;
+    let written = query::write_batches(export.session, None, &[batch]).await?;
     export.shared.metrics.rows_in("otlp", written.kept);
     check_written(&written)?;
     for (part, error) in &written.refused {

@@ -42,7 +42,7 @@ pub(super) async fn store(export: &Export<'_>) -> Result<Rejected, Failure> {
         Ok::<_, Failure>((request, outcome))
     })?;
     let batches = samples.into_batches();
-    let written = export.session.write_batches(&batches).await?;
+    let written = query::write_batches(export.session, None, &batches).await?;
     export.shared.metrics.rows_in("otlp", written.kept);
     check_written(&written)?;
     if !written.refused.is_empty() {

@@ -68,7 +68,7 @@ impl Described {
         if all.is_empty() {
             return;
         }
-        let failure = match session.write_batches(&[batch(&all, now_ns)]).await {
+        let failure = match query::write_batches(session, None, &[batch(&all, now_ns)]).await {
             Ok(written) => written.refused.into_iter().next().map(|(_, error)| error),
             Err(error) => Some(error),
         };

@@ -50,7 +50,7 @@ pub(crate) async fn write(call: AuthenticatedRequest) -> Result<Response, Failur
     // Large messages take a while: other requests of this thread go elsewhere meanwhile.
     let (samples, refused, descriptions) = tokio::task::block_in_place(|| samples_of(&call))?;
     let batches = samples.into_batches();
-    let written = call.session.write_batches(&batches).await?;
+    let written = query::write_batches(&call.session, None, &batches).await?;
     let is_native = |at: usize| batches[at].fields.iter().any(|(name, _)| name == HISTOGRAM);
     let sent = (0..batches.len()).filter(|at| is_native(*at)).map(|at| batches[at].times.len());
     let lost = written.refused.iter().filter(|(it, _)| is_native(it.batch));

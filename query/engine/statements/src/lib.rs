@@ -10,6 +10,7 @@
 //! | `ingest`, `event_tables` | tables for Arrow batches, and for log records and spans       |
 //! | `outdated_indexes` | the rebuild of the indexes of an earlier version                    |
 //! | `unbound`     | the task that records what older and restored definitions use            |
+//! | `batches`     | rows that a front end has decoded                                        |
 //! | `received`    | rows of another server as statements; APPLY REJECTS                      |
 //! | `secrets`     | the text of a statement without keys                                     |
 //! | the others    | one kind of statement each                                               |
@@ -19,6 +20,7 @@
 pub mod alerts;
 mod audit;
 pub mod backups;
+pub mod batches;
 mod channels;
 mod cold;
 pub mod columns;

@@ -214,7 +214,10 @@ async fn store(
         values::declared::check_instants(&table, "a write with timestamps")?;
         let (rows, mut load) = (batch::by_name(rows, table.time_name())?, session.load(table)?);
         load.add_by_name(&rows, &[])?;
-        return Box::pin(super::ordinary::load::store(session, &load)).await.map(drop);
+        Box::pin(super::ordinary::load::store(session, &load)).await?;
+        // The triggers of later rows can be stopped although these are committed.
+        session.allow_cancel();
+        return Ok(());
     }
     let tables = columns::grown_tables(definer.unwrap_or(session), database, chosen).await?;
     let (mut all, made_for) = (Vec::with_capacity(chosen.len()), Arc::from(tables.as_slice()));
