@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meta::{Catalog, DataDirectory, Formats};
+use meta::{Catalog, DataDirectory};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Supervisor, Task};
 use statements::backups::{log_tasks, ownership};
@@ -26,7 +26,7 @@ pub async fn start_background_tasks(
     let node = Arc::clone(&runtime);
     let due = move |catalog: &Catalog| {
         let mut all = vec![Arc::clone(&rebuild)];
-        if catalog.uses_formats(Formats::USES) && !catalog.is_read_only() {
+        if !catalog.is_read_only() {
             all.push(Arc::new(BindTask));
         }
         all.extend(ownership::due(&node, catalog, &directory));

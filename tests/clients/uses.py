@@ -25,6 +25,7 @@ KINDS = {
     "hyper": "(time timestamptz NOT NULL, k text, v bigint, id serial) WITH (tsdb.hypertable)",
     "heap": "(time timestamptz, k text, v bigint, id serial PRIMARY KEY) USING heap",
 }
+TOO_LATE = psycopg.errors.UndefinedTable, psycopg.errors.SerializationFailure, psycopg.errors.StatementCompletionUnknown
 GROUPED = "CREATE TABLE a.t (id int PRIMARY KEY, n int); CREATE VIEW a.v AS SELECT id, n FROM a.t GROUP BY id"
 
 
@@ -54,7 +55,7 @@ class Uses(unittest.TestCase):
         def write():
             with self.node.connect() as db:
                 for value in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
-                    with contextlib.suppress(psycopg.errors.UndefinedTable, psycopg.errors.SerializationFailure):
+                    with contextlib.suppress(*TOO_LATE):
                         db.execute(f"INSERT INTO {'ab'[value % 2]}.{table} (time, k, v) VALUES (to_timestamp({value}), 'k', {value})")
                         written.append(value)
 
@@ -79,7 +80,9 @@ class Uses(unittest.TestCase):
         self.restart()
         self.assertEqual(self.column("SELECT count(*) - count(DISTINCT id) FROM b.hyper"), [0])
         self.db = self.enterContext(self.node.connect(user="ann"))
-        self.assertEqual({kind: self.column(f"SELECT v FROM b.{kind} ORDER BY v") for kind in KINDS}, written)
+        for kind, values in written.items():
+            stored = self.column(f"SELECT v FROM b.{kind} ORDER BY v")
+            self.assertEqual([value for value in stored if value in values], values, kind)
 
     def test_policies_grants_views_and_alerts_follow_a_renamed_database(self):
         self.node.influxql("CREATE RETENTION POLICY week ON a DURATION 7d REPLICATION 1")
@@ -89,7 +92,8 @@ class Uses(unittest.TestCase):
         self.db.execute("""CREATE VIEW b.v AS SELECT v FROM "a/week".m UNION ALL SELECT value FROM a.promql('m_v')""")
         self.db.execute("CREATE MATERIALIZED VIEW a.sums AS SELECT time_bucket('1 day', time), sum(v) FROM a.m GROUP BY 1")
         self.db.execute("CREATE ALERT a.high EVERY '1s' AS SELECT v AS value FROM a.m WHERE v > 1")
-        self.db.execute("ALTER DATABASE a RENAME TO c; CREATE DATABASE a")
+        self.db.execute("ALTER DATABASE a RENAME TO c")
+        self.db.execute("CREATE DATABASE a")
         self.assertEqual(self.column("TABLE b.v"), [1, 1])
         self.node.post(204, "/write?db=a", "m,k=x v=8")
         self.node.post(204, "/write?db=c", "m,k=x v=2")

@@ -15,7 +15,7 @@ SELECT refclassid::regclass::text, refobjsubid FROM pg_depend d JOIN pg_rewrite 
 ALTER TABLE t DROP CONSTRAINT t_pkey CASCADE
 SELECT viewname FROM pg_views WHERE schemaname = 'u1' ORDER BY 1
 CREATE TABLE air (time timestamptz, site text, v float8, PRIMARY KEY (time, site)); CREATE VIEW one AS SELECT 1 AS n
-CREATE VIEW named AS SELECT 'd'::regclass::text AS a, 'air'::regclass::text AS b, 'one'::regclass::text AS c
+CREATE VIEW named AS SELECT 'd'::regclass::text AS a, 'air'::regclass::text AS b, (regclass 'one')::text AS c
 CREATE FUNCTION rows_of() RETURNS SETOF d LANGUAGE sql AS $$SELECT 7, 'y'$$
 ALTER TABLE d RENAME TO "D.2"; ALTER TABLE air RENAME TO wind; ALTER VIEW one RENAME TO two
 SELECT * FROM named, rows_of()

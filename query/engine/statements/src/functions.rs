@@ -11,12 +11,12 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{Command, Formats, TenantChange};
-use model::routine::Volatility;
+use model::routine::{Routine, Volatility};
 use model::sqlstate;
 use routines::{Executed, define};
 use runtime::access::Need;
 use session::Session;
-use session::planning::uses::keep_overloads;
+use session::planning::uses::{keep_overloads, submit_record};
 use session::write::copy::CopyOut;
 use sql::statement::Statement;
 use sql::statement::routines::{RoutineStatement, Signature};
@@ -202,12 +202,7 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
         RoutineStatement::Do(body) => return routines::run_block(session, run_nested, body).await,
         RoutineStatement::Owner(function) => return define::find(session, function).map(drop),
         RoutineStatement::Create { name, routine, may_replace } => {
-            let command = define::create(session, name, routine, *may_replace).await?;
-            if matches!(command, Command::DefineRoutine { old: None, .. }) {
-                let database = session.schema(&session.split_table(name)?.0)?;
-                Box::pin(keep_overloads(session, &database, &routine.name)).await?;
-            }
-            command
+            return Box::pin(create_function(session, name, routine, *may_replace)).await;
         }
         RoutineStatement::Drop { functions, if_exists, cascade } => {
             for function in functions {
@@ -253,10 +248,26 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
             }
         }
     };
-    if !command.is_temporary() {
-        require_formats(session, Formats::HYPERTABLES, statement.tag()).await?;
-    }
+    require_formats(session, Formats::HYPERTABLES, statement.tag()).await?;
     session.submit_all(vec![command]).await
+}
+
+async fn create_function(
+    session: &Arc<Session>,
+    name: &[String],
+    routine: &Routine,
+    may_replace: bool,
+) -> Result<()> {
+    let command = define::create(session, name, routine, may_replace).await?;
+    let database = session.schema(&session.split_table(name)?.0)?;
+    if !command.is_temporary() {
+        require_formats(session, Formats::HYPERTABLES, "CREATE FUNCTION").await?;
+    }
+    if matches!(command, Command::DefineRoutine { old: None, .. }) {
+        keep_overloads(session, &database, &routine.name).await?;
+    }
+    session.submit_all(vec![command]).await?;
+    submit_record(session, meta::Dependent::Functions(database.id)).await
 }
 
 async fn drop_function(session: &Arc<Session>, function: &Signature, cascade: bool) -> Result<()> {

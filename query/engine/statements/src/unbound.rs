@@ -33,7 +33,9 @@ impl Task for BindTask {
                 catalogs.mark_unchanged();
                 let catalog = attempt.runtime.catalog();
                 let all: Vec<_> = catalog.tenants().flat_map(|it| catalog.unbound(it.id)).collect();
-                for dependent in all {
+                let is_due = !all.is_empty()
+                    && attempt.runtime.cluster().enable_formats(meta::Formats::USES).await;
+                for dependent in if is_due { all } else { Vec::new() } {
                     if let Some(home) = catalog.home_of(dependent)
                         && let Ok(session) = session_for(&attempt.runtime, home.id)
                         && let Some(command) = record(&session, &session.catalog(), dependent).await

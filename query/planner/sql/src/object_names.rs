@@ -107,13 +107,19 @@ impl Names<'_> {
         }
     }
 
-    fn relation(&self, literal: &mut Expr) -> ControlFlow<Error> {
-        if let Expr::Value(value) = literal
-            && let ast::Value::SingleQuotedString(text) = &mut value.value
-        {
-            return self.visit(Name::Relation(text));
+    fn relation(&self, name: &mut Expr) -> ControlFlow<Error> {
+        match name {
+            Expr::Value(value) => self.literal(value),
+            Expr::Nested(inner) => self.relation(inner),
+            _ => ControlFlow::Continue(()),
         }
-        ControlFlow::Continue(())
+    }
+
+    fn literal(&self, name: &mut ast::ValueWithSpan) -> ControlFlow<Error> {
+        let ast::Value::SingleQuotedString(text) = &mut name.value else {
+            return ControlFlow::Continue(());
+        };
+        self.visit(Name::Relation(text))
     }
 }
 
@@ -132,8 +138,10 @@ impl ast::VisitorMut for Names<'_> {
     fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Error> {
         match expression {
             Expr::Cast { expr, data_type: DataType::Regclass, .. } => self.relation(expr),
-            Expr::Cast { data_type, .. }
-            | Expr::TypedString(ast::TypedString { data_type, .. }) => self.data_type(data_type),
+            Expr::TypedString(ast::TypedString {
+                data_type: DataType::Regclass, value, ..
+            }) => self.literal(value),
+            Expr::Cast { data_type, .. } => self.data_type(data_type),
             Expr::Function(call) => {
                 if crate::ast::call(call)
                     .is_some_and(|(name, _)| OF_SEQUENCES.contains(&name.as_str()))

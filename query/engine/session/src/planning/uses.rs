@@ -60,6 +60,11 @@ impl Report {
     }
 }
 
+/// Returns whether all nodes read records of uses. A single server turns them on here.
+pub async fn has_records(session: &Session) -> bool {
+    session.database().cluster().enable_formats(Formats::USES).await
+}
+
 /// Finds what a definition of `catalog` uses now. The session must see these objects.
 pub async fn bind(session: &Session, catalog: &Catalog, dependent: Dependent) -> Binding {
     let (mut binding, view) = (uses::by_names(catalog, dependent), catalog.view_of(dependent));
@@ -101,10 +106,10 @@ pub async fn bind(session: &Session, catalog: &Catalog, dependent: Dependent) ->
 
 /// Returns the command that records what an unbound definition of `catalog` uses, if it can have a record.
 pub async fn record(session: &Session, catalog: &Catalog, dependent: Dependent) -> Option<Command> {
-    let is_due = catalog.uses_formats(Formats::USES)
-        && !dependent.is_temporary()
+    let is_due = !dependent.is_temporary()
         && catalog.uses(dependent).is_none()
-        && !catalog.texts(dependent).is_empty();
+        && !catalog.texts(dependent).is_empty()
+        && has_records(session).await;
     let Binding { uses, is_complete } =
         is_due.then(|| Box::pin(bind(session, catalog, dependent)))?.await;
     let stamp = is_complete.then(|| catalog.stamp(dependent, &uses))?;
@@ -126,7 +131,7 @@ pub async fn keep_overloads(session: &Session, database: &Database, name: &str) 
     let (catalog, named) =
         (session.catalog(), database.routines.iter().filter(|it| it.name == name));
     let overloads: Vec<_> = named.map(|one| Used::Function(database.id, one.number)).collect();
-    if overloads.is_empty() || !catalog.uses_formats(Formats::USES) {
+    if overloads.is_empty() || !has_records(session).await {
         return Ok(());
     }
     for dependent in uses::dependents(&catalog, database.tenant, &overloads) {

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use catalog::uses;
 use futures::future::BoxFuture;
-use meta::{Catalog, Command, Dependent, Formats, Part, Used, UsesCommand};
+use meta::{Catalog, Command, Dependent, Part, Used, UsesCommand};
 use model::routine::TRIGGER;
 use model::{DatabaseId, Dialect, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
-use session::planning::uses::bind;
+use session::planning::uses::{bind, has_records};
 use session::state::notice::Notice;
 use session::write::ordinary::atomically;
 use sql::statement::ordinary::{ColumnAction, Ddl, ObjectKind, TableAction};
@@ -113,8 +113,8 @@ impl Cascade {
             catalog.database_of(*one).is_some_and(|it| it.id != DatabaseId::TEMPORARY)
         });
         if session.dialect() == Dialect::Postgresql
-            && catalog.uses_formats(Formats::USES)
             && !dropped.is_empty()
+            && has_records(session).await
         {
             cascade.commands.push(Command::Uses(UsesCommand::Expect(dropped, known)));
         }

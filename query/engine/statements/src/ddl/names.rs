@@ -18,7 +18,7 @@ use meta::{
 use model::{DatabaseId, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
-use session::planning::uses::{bind, keep_overloads, submit_record};
+use session::planning::uses::{bind, has_records, keep_overloads, submit_record};
 use session::write::ordinary::atomically;
 use sql::statement::definition::{Moved, SetSchema};
 use sql::statement::routines::Signature;
@@ -85,7 +85,7 @@ impl Followers {
         for dependent in all.iter().copied() {
             bindings.insert(dependent, Box::pin(bind(session, &before, dependent)).await);
         }
-        if before.uses_formats(Formats::USES) {
+        if has_records(session).await {
             session
                 .submit_all(vec![Command::Uses(UsesCommand::Expect(objects.clone(), all))])
                 .await?;
