@@ -131,7 +131,7 @@ pub(crate) async fn protect_restored(session: &Session, excerpt: &mut Excerpt) -
         }
         let fate = if session.database().cluster().enable_formats(Formats::EXPIRY).await {
             database.expired.start_grace(table.id, now_ns - now_ns % SECOND_NS + GRACE_NS);
-            "It drops none for one day, unless it is added again or the disk is filling"
+            "It drops none for at least one day, unless it is added again or the disk is filling"
         } else {
             "Its next run drops them, because not all nodes are upgraded"
         };

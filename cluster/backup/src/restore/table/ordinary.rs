@@ -32,7 +32,12 @@ impl Fetching<'_> {
         (old, new): (&Table, &NewTable),
         notices: &mut Vec<String>,
     ) -> Result<Vec<Command>> {
-        let mut excerpt = definitions(self.backup, old, &new.name, notices);
+        let mut excerpt = definitions(
+            self.backup,
+            &self.with_callable_triggers(old, new, notices),
+            &new.name,
+            notices,
+        );
         let ids = reserve(self.job, &mut excerpt, false).await?.unwrap_or_default();
         excerpt.renumber(&ids).map_err(|error| Error::damaged(&self.backup.list.name, error))?;
         let table = excerpt.tables[0].ordinary().cloned().unwrap_or_default();
@@ -65,7 +70,12 @@ impl Fetching<'_> {
         new: &NewTable,
         notices: &mut Vec<String>,
     ) -> Result<(TableId, Command)> {
-        let mut excerpt = definitions(self.backup, old, &new.name, notices);
+        let mut excerpt = definitions(
+            self.backup,
+            &self.with_callable_triggers(old, new, notices),
+            &new.name,
+            notices,
+        );
         // Their numbers lie in another replica set than the rows.
         for sequence in excerpt.tables.drain(1..).collect::<Vec<_>>() {
             let definition =
@@ -89,6 +99,28 @@ impl Fetching<'_> {
         let relation = relation.ok_or_else(|| Error::internal("a hypertable is defined"))?;
         let name = self.job.cluster.copy_name(id);
         Ok((id, Command::CreateRelation { id, database: new.database, name, relation }))
+    }
+
+    /// Returns a table without the triggers whose functions its new database lacks.
+    fn with_callable_triggers(
+        &self,
+        old: &Table,
+        new: &NewTable,
+        notices: &mut Vec<String>,
+    ) -> Table {
+        let (mut table, catalog) = (old.clone(), self.job.meta.catalog());
+        let routines = catalog.database_by_id(new.database).map_or(&[][..], |one| &one.routines);
+        if let Some(defined) = table.relation.as_deref_mut().and_then(Relation::definition_mut) {
+            for lost in
+                defined.triggers.extract_if(.., |one| !routines.iter().any(|it| it.serves(one)))
+            {
+                notices.push(format!(
+                    "trigger \"{}\" is not restored: its function is missing",
+                    lost.name
+                ));
+            }
+        }
+        table
     }
 
     /// Copies those keys of a table that belong to one of `ids`.
