@@ -22,6 +22,7 @@ import scripted_pulsar
 from brokers import connection
 from clusters import until
 from psycopg import errors
+from table_rules import TRIGGERED
 
 PASSWORD = "planted_password"
 MECHANISMS = {"plain": "PLAIN", "scram256": "SCRAM-SHA-256", "scram512": "SCRAM-SHA-512"}
@@ -108,6 +109,11 @@ class OneNode(Sources):
         self.wait(state="running", rejects=5, lag=0)
         metrics = urllib.request.Request(self.nodes[0].http + "/metrics", headers={"Authorization": "Basic cm9vdDo="})
         until(lambda: 'source="s"} 304' in urllib.request.urlopen(metrics).read().decode())
+
+    def test_lines_meet_the_checks_and_triggers_of_their_tables(self):
+        self.db.execute(f"CREATE TABLE m (n BIGINT CHECK (n > 0), TAGS(k)); {TRIGGERED}")
+        self.read("ruled", ["m n=1i 1", "m n=0i 2", "h,k=b n=13i 1", "h,k=b n=2i 1"], "DATABASE d")
+        self.assertEqual((self.numbers("m"), self.numbers("h"), self.rejects("sqlstate")), ([1], [1, 2], [("23514",), ("P0001",)]))
 
     def test_json_meets_the_types_defaults_and_constraints_of_a_table(self):
         self.db.execute(

@@ -135,7 +135,7 @@ class OneNode(unittest.TestCase):
 
     def test_lines_fire_triggers_and_rewrites_and_expiry_do_not(self):
         self.db.execute(TRIGGERED)
-        self.write(400, "h,k=a n=2i 2\nh,k=a n=13i 3\nh,k=a n=4i,twice=0i 4")
+        self.write(400, "h,k=a n=2i,twice=0i 2\nh,k=a n=13i 3")
         self.db.execute("ALTER TABLE h ADD r float8 DEFAULT random(), ADD g int GENERATED ALWAYS AS (n + 1) STORED")
         self.db.execute("ALTER TABLE h ALTER r TYPE text")
         self.assertEqual(self.db.execute("SELECT twice, g FROM h ORDER BY n").fetchall(), [(2, 2), (4, 3)])
@@ -169,6 +169,8 @@ class OneNode(unittest.TestCase):
         self.db.execute("SELECT create_hypertable('s', 'time', migrate_data => true)")
         for name in "restored", "alike", "s":
             self.assertEqual(outcome(self.db, f"INSERT INTO {name} (time, k, v) VALUES (now(), 'a', -1)"), "23514", name)
+        self.db.execute("RESTORE TABLE d.h AS public.untriggered FROM 'own'")
+        self.assertEqual(column(self.db, "INSERT INTO public.untriggered VALUES (now(), 'a', 13) RETURNING twice"), [26])
         self.assertIn("100 years", str(definitions()))
 
 
@@ -192,6 +194,12 @@ class Receiver(subscriptions.Servers):
         self.db.execute("ALTER TABLE s ALTER n TYPE STRING USING n || ' m', ALTER k TYPE STRING; INSERT INTO s VALUES (now(), 'b', 'far')")
         self.drain()
         self.assertEqual(self.numbers("s"), ["1 m", "far"])
+
+    def test_new_values_of_a_tag_warn_of_views_and_subscribers(self):
+        self.db.execute("CREATE TABLE s (n BIGINT, TAGS(k)); CREATE VIEW v AS SELECT k FROM s")
+        self.subscribe("'cloud'")
+        self.db.execute("ALTER TABLE s ALTER k TYPE text USING upper(k)")
+        self.assertRegex(" ".join(self.db.warnings), 'view "v" reads.*subscription "up"')
 
 
 if __name__ == "__main__":

@@ -2,6 +2,7 @@
 
 pub(crate) mod api_tokens;
 pub(crate) mod comments;
+mod conversions;
 pub(crate) mod databases;
 pub(crate) mod dependents;
 pub(crate) mod enums;

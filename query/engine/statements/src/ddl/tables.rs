@@ -226,7 +226,9 @@ pub(super) async fn alter_table(
                 session.database().cluster().enable_formats(Formats::HYPERTABLES).await;
             }
             for ddl in alterations(&table, name, actions)? {
+                let warnings = super::conversions::warnings(session, &ddl);
                 apply_ddl(session, &ddl).await?;
+                warnings.into_iter().for_each(|warning| session.notice(warning));
             }
             Ok(Output::Done(ALTER))
         })
