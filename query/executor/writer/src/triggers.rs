@@ -192,7 +192,7 @@ impl<'a> Writer<'a> {
             let result = changed.before(ctx, row).await?;
             has_trigger_written |= is_row_by_row.then(changes_count) != count;
             let Some(result) = result else { continue };
-            if keys.get(row).is_some_and(|key| self.access.written(key) != seen[row]) {
+            if keys.get(row).map(|key| self.access.written(key)).as_ref() != seen.get(row) {
                 return Err(changed_meanwhile("a trigger"));
             }
             if is_row_by_row {
