@@ -118,11 +118,13 @@ class Uses(unittest.TestCase):
         self.db.execute("CREATE DATABASE brief WITH TTL '1d'; CREATE TYPE a.e AS ENUM ('x'); CREATE TABLE a.p (id serial PRIMARY KEY)")
         self.db.execute("CREATE TABLE a.c (id int PRIMARY KEY REFERENCES a.p, e a.e); CREATE TABLE b.m (v bigint, TAGS(k))")
         self.db.execute("CREATE TABLE m (v bigint, TAGS(k))")
+        self.db.execute("CREATE TABLE brief.n (v bigint, TAGS(k)); CREATE VIEW w AS SELECT value FROM brief.promql('n_v')")
         for name, statement in [
             ("continuous query q", "SCHEMA a RENAME TO c"),
             ("continuous query q", "TABLE a.m SET SCHEMA brief"),
             ("SET SCHEMA", "SCHEMA public RENAME TO c"),
             ("TTL", "TABLE m SET SCHEMA brief"),
+            ("view w", "TABLE brief.n SET SCHEMA b"),
             ("c_id_fkey", "TABLE a.p SET SCHEMA b"),
             ("column e", "TYPE a.e SET SCHEMA b"),
             ("table p", "SEQUENCE a.p_id_seq SET SCHEMA b"),
@@ -140,7 +142,7 @@ class Uses(unittest.TestCase):
         self.assertEqual(self.column("SELECT v FROM w"), [1])
         self.assertEqual(answer(self.db, f"{DIALECT}; DROP TABLE m"), "2BP01")
 
-    def test_of_a_drop_and_a_new_view_the_later_commit_fails(self):
+    def test_of_a_change_and_a_new_use_the_later_commit_fails(self):
         other = self.enterContext(self.node.connect())
         other.execute(DIALECT)
         for first, second in itertools.permutations(["DROP VIEW low", "CREATE VIEW high AS TABLE low"]):
@@ -148,6 +150,21 @@ class Uses(unittest.TestCase):
             self.db.execute(f"BEGIN; {first}")
             other.execute(second)
             self.assertEqual(answer(self.db, "COMMIT"), "40001")
+        self.db.execute(GROUPED)
+        for first, second in [
+            ("CREATE VIEW late AS TABLE a.t", "ALTER SCHEMA a RENAME TO c"),
+            ("ALTER TABLE c.t SET SCHEMA b", "CREATE PUBLICATION p FOR TABLE c.t"),
+        ]:
+            self.db.execute(f"BEGIN; {first}")
+            other.execute(second)
+            self.assertEqual(answer(self.db, "COMMIT"), "40001")
+
+    def test_a_name_that_would_mean_another_object_is_refused(self):
+        self.db.execute("RESET cnosdb.dialect; CREATE TABLE a.m (v bigint, TAGS(k)); CREATE VIEW w AS TABLE a.m")
+        self.db.execute("ALTER TABLE a.m RENAME TO old; CREATE TABLE b.m (v bigint, TAGS(k))")
+        self.db.execute("CREATE TYPE a.e AS ENUM ('x'); CREATE TYPE b.f AS ENUM ('y'); CREATE FUNCTION a.g(x a.e) RETURNS int RETURN 1")
+        for statement in "ALTER TABLE a.old SET SCHEMA b", "ALTER TYPE a.e RENAME TO f":
+            self.assertEqual(answer(self.db, statement), "2BP01")
 
     def test_a_restored_view_is_bound_to_the_copy(self):
         for statement in GROUPED, "BACKUP DATABASE a TO 'kept'", "RESTORE DATABASE a AS c FROM 'kept'", "DROP SCHEMA a CASCADE":

@@ -59,16 +59,12 @@ pub fn moved_table(table: &TableSchema, to: DatabaseId, ids: &[(TableId, TableId
     moved
 }
 
-impl Catalog {
-    /// Checks that an object can move to another database of its tenant.
-    ///
-    /// # Errors
-    /// `Conflict`, with what holds it and a remedy.
-    pub fn check_move(&self, object: Used, to: &Database) -> Result<()> {
-        let tie = self.database_of(object).and_then(|from| tie_to_database(self, object, from, to));
-        let Some((name, tie)) = self.describe(object).zip(tie) else { return Ok(()) };
-        Err(Error::refused(ErrorKind::Conflict, format!("cannot move {name} because {tie}")))
-    }
+pub(super) fn check_move(catalog: &Catalog, object: Used, to: DatabaseId) -> Result<()> {
+    let to = database_of(catalog, to)?;
+    let tie =
+        catalog.database_of(object).and_then(|from| tie_to_database(catalog, object, from, to));
+    let Some((name, tie)) = catalog.describe(object).zip(tie) else { return Ok(()) };
+    Err(Error::refused(ErrorKind::Conflict, format!("cannot move {name} because {tie}")))
 }
 
 fn tie_to_name(catalog: &Catalog, database: &Database) -> Option<String> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 
-use model::ErrorKind;
+use model::{DatabaseId, ErrorKind};
 use serde::{Deserialize, Serialize};
 
 use super::Changes;
@@ -16,11 +16,13 @@ use crate::error::{Error, Result};
 // FORMAT: docs/formats/meta.md, version 6
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UsesCommand {
-    /// Stores a record, unless its [stamp](Catalog::stamp) is another by now. Refused if it needs
-    /// an object that is gone.
+    /// Stores a record, unless its [stamp](Catalog::stamp) is another by now. Then it is refused
+    /// for a relation that does not go by names, and for functions whose objects are gone.
     Bind(Dependent, Uses, u64),
     /// Changes nothing; refused if some objects have dependents other than these.
     Expect(Vec<Used>, BTreeSet<Dependent>),
+    /// Changes nothing; refused if something keeps an object from moving to a database.
+    ExpectMovable(Used, DatabaseId),
     /// Gives a dependent other texts with the same meaning, so that its record stays.
     Rewrite {
         /// Which.
@@ -41,6 +43,8 @@ pub(super) fn apply(catalog: &Catalog, command: UsesCommand, changes: &mut Chang
             }
             if catalog.stamp(dependent, &uses) == stamp {
                 changes.put(Entity::Uses(dependent, uses));
+            } else if !uses.is_by_name && matches!(dependent, Dependent::Relation(_)) {
+                return Err(conflict(catalog, dependent, "or an object that it uses was changed"));
             }
         }
         UsesCommand::Expect(objects, known) => {
@@ -49,6 +53,7 @@ pub(super) fn apply(catalog: &Catalog, command: UsesCommand, changes: &mut Chang
                 return Err(conflict(catalog, *new, "has begun to use the object"));
             }
         }
+        UsesCommand::ExpectMovable(object, to) => super::moves::check_move(catalog, object, to)?,
         UsesCommand::Rewrite { dependent, old, new } => {
             let (mut found, mut new) = (Vec::new(), new.into_iter());
             let row = catalog.with_texts(dependent, &mut |_, _, text| {

@@ -302,7 +302,8 @@ impl Catalog {
     pub fn stamp(&self, dependent: Dependent, uses: &Uses) -> u64 {
         let texts = self.texts(dependent).into_iter().map(|one| one.text);
         let names = uses.objects.iter().flat_map(|(part, object)| {
-            [self.describe_part(dependent, part), self.describe(*object)]
+            let database = self.database_of(*object).map(|one| one.name.clone());
+            [self.describe_part(dependent, part), database, self.describe(*object)]
         });
         hash_bytes(texts.chain(names.flatten()).collect::<Vec<_>>().join("\0").as_bytes())
     }

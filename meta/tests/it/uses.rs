@@ -38,7 +38,7 @@ fn a_record_outlives_renames_and_reaches_a_standby() {
 #[test]
 fn no_record_names_a_dropped_object_or_an_older_text() {
     assert!(after(&[&bind(), DROP]).unwrap().uses(VIEW).is_none());
-    assert!(after(&[REWRITE, &bind()]).unwrap().uses(VIEW).is_none());
+    assert!(after(&[REWRITE, &bind()]).is_err());
     assert!(after(&[DROP, &bind()]).is_err());
 }
 

@@ -9,6 +9,10 @@ SELECT *, f(1) FROM calls, listed
 INSERT INTO d VALUES (1) RETURNING s
 DROP FUNCTION f(bigint)
 DROP FUNCTION f(int)
+CREATE VIEW alike AS SELECT f(id) FROM t UNION ALL SELECT f(id) FROM (SELECT 1::bigint AS id) AS wide
+BEGIN; CREATE FUNCTION f(n bigint, m int DEFAULT 0) RETURNS text RETURN 'new'
+TABLE alike
+ROLLBACK; DROP VIEW alike
 CREATE VIEW grouped AS SELECT id, b FROM t GROUP BY id; CREATE VIEW above AS TABLE grouped
 ALTER TABLE t DROP CONSTRAINT t_pkey
 SELECT refclassid::regclass::text, refobjsubid FROM pg_depend d JOIN pg_rewrite r ON r.oid = objid AND classid = 'pg_rewrite'::regclass WHERE ev_class = 'grouped'::regclass AND refobjid <> ev_class ORDER BY 1, 2
@@ -34,7 +38,7 @@ CREATE INDEX some_rows ON c (id) WHERE 'low'::tone < 'high'; CREATE VIEW of_g AS
 CREATE FUNCTION louder(x tone DEFAULT 'low'::tone) RETURNS tone[] LANGUAGE sql AS 'SELECT ARRAY[x]'
 CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END'
 CREATE TRIGGER quiet BEFORE INSERT ON c FOR EACH ROW WHEN (NEW.s::tone = 'low') EXECUTE FUNCTION pass()
-CREATE VIEW tones AS SELECT 'high'::tone::text AS a, louder()::text AS b, nextval('numbers') AS n
+CREATE VIEW tones AS SELECT 'high'::tone::text AS a, louder()::text AS b, nextval('numbers') AS n, m::text, pg_relation_size('c') >= 0 AS sized FROM json_to_record('{"m": "low"}') AS j (m tone)
 BEGIN; ALTER TYPE tone RENAME TO gone; ROLLBACK
 ALTER TYPE tone RENAME TO pitch; ALTER SEQUENCE numbers RENAME TO tickets; CREATE TYPE tone AS ENUM ('other')
 INSERT INTO c (id, s) VALUES (1, 'low') RETURNING *

@@ -75,6 +75,8 @@ pub(crate) struct Context {
     pub(crate) order_rule: OrderRule,
     /// Whose rights tables are read with, if not those of the session.
     pub(crate) reader: Option<model::UserId>,
+    /// The functions that the view is bound to.
+    pub(crate) routines: Vec<model::routine::Routine>,
 }
 
 pub(crate) struct Analyzer<'a> {

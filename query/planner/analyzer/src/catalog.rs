@@ -105,6 +105,8 @@ pub struct View {
     pub dialect: Dialect,
     /// Whose rights its tables are read with, if not those of the session.
     pub reader: Option<UserId>,
+    /// The functions that it is bound to. Their later overloads are no candidates.
+    pub routines: Vec<model::routine::Routine>,
 }
 
 /// `generate_series` or `range` of timestamps in FROM.

@@ -306,13 +306,15 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes a view in its own dialect.
-    fn view(&mut self, View { path: _, query, columns, dialect, reader }: View) -> Result<Rows> {
+    fn view(&mut self, view: View) -> Result<Rows> {
+        let View { path: _, query, columns, dialect, reader, routines } = view;
         let has_early_wildcards = selects_all(&query.body);
         let context = |order_rule| Context {
             dialect,
             has_early_wildcards,
             order_rule,
             reader,
+            routines: routines.clone(),
             ..Context::default()
         };
         let (relations, swaps) = (self.relations, self.swapped_orders);

@@ -1,6 +1,7 @@
 //! The names in a query that depend on the search path, apart from those of its tables,
 //! and the casts that tie a call to one overload.
 
+use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, ArrayElemTypeDef, DataType, Expr, TableFactor};
@@ -8,8 +9,16 @@ use values::error::{Error, Result};
 
 use crate::visit::SyntaxNode;
 
-/// The functions whose first argument names a sequence.
-const OF_SEQUENCES: [&str; 3] = ["currval", "nextval", "setval"];
+/// The functions whose first argument is a `regclass`.
+const OF_RELATIONS: [&str; 7] = [
+    "currval",
+    "nextval",
+    "setval",
+    "pg_indexes_size",
+    "pg_relation_size",
+    "pg_table_size",
+    "pg_total_relation_size",
+];
 
 /// A name, by what it means.
 pub enum Name<'a> {
@@ -31,33 +40,34 @@ pub fn each_name(node: &mut impl SyntaxNode, visit: &dyn Fn(Name<'_>) -> Result<
 pub struct CallCasts {
     pub name: ast::ObjectName,
     pub arguments: Vec<ast::FunctionArg>,
+    /// The number of the function that it calls.
+    pub overload: u16,
     pub types: Vec<Option<DataType>>,
 }
 
-/// Writes those casts out.
-///
-/// # Errors
-/// 0A000 if calls that are written alike need different ones.
-pub fn cast_arguments(query: &mut ast::Query, calls: &[CallCasts]) -> Result<()> {
-    crate::visit::visit_mut(query, &mut Casts(calls)).break_value().map_or(Ok(()), Err)
+/// Writes those casts out, unless calls of different overloads are written alike.
+pub fn cast_arguments(query: &mut ast::Query, calls: &[CallCasts]) {
+    let ControlFlow::Continue(()) = crate::visit::visit_mut(query, &mut Casts(calls));
 }
 
 struct Casts<'a>(&'a [CallCasts]);
 
 impl Casts<'_> {
-    fn cast(&self, name: &ast::ObjectName, list: &mut [ast::FunctionArg]) -> ControlFlow<Error> {
+    fn cast(
+        &self,
+        name: &ast::ObjectName,
+        list: &mut [ast::FunctionArg],
+    ) -> ControlFlow<Infallible> {
         use ast::FunctionArg::{ExprNamed, Named, Unnamed};
-        let mut alike = self.0.iter().filter(|one| one.name == *name && one.arguments == list);
-        let Some(call) = alike.next() else { return ControlFlow::Continue(()) };
-        if alike.any(|other| other.types != call.types) {
-            let what = format!(
-                "another overload of {name}, which a view calls alike with different types,"
-            );
-            return ControlFlow::Break(Error::unsupported(what).hint("cast the arguments there"));
+        let alike: Vec<_> =
+            self.0.iter().filter(|one| one.name == *name && one.arguments == list).collect();
+        if alike.iter().any(|one| one.overload != alike[0].overload) {
+            return ControlFlow::Continue(());
         }
-        for (Named { arg, .. } | ExprNamed { arg, .. } | Unnamed(arg), to) in
-            list.iter_mut().zip(&call.types)
+        for (at, Named { arg, .. } | ExprNamed { arg, .. } | Unnamed(arg)) in
+            list.iter_mut().enumerate()
         {
+            let to = alike.iter().find_map(|one| one.types[at].as_ref());
             let (ast::FunctionArgExpr::Expr(value), Some(to)) = (arg, to) else { continue };
             let value = match value {
                 Expr::BinaryOp { op: ast::BinaryOperator::Assignment, right, .. } => right.as_mut(),
@@ -70,9 +80,9 @@ impl Casts<'_> {
 }
 
 impl ast::VisitorMut for Casts<'_> {
-    type Break = Error;
+    type Break = Infallible;
 
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Error> {
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Infallible> {
         match factor {
             TableFactor::Table { name, args: Some(list), .. } => self.cast(name, &mut list.args),
             TableFactor::Function { name, args, .. } => self.cast(name, args),
@@ -80,7 +90,7 @@ impl ast::VisitorMut for Casts<'_> {
         }
     }
 
-    fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Error> {
+    fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Infallible> {
         match expression {
             Expr::Function(ast::Function {
                 name,
@@ -128,7 +138,12 @@ impl ast::VisitorMut for Names<'_> {
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Error> {
         match factor {
-            TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } => {
+            TableFactor::Table { name, args: Some(_), alias, .. }
+            | TableFactor::Function { name, alias, .. } => {
+                let columns = alias.iter_mut().flat_map(|alias| &mut alias.columns);
+                columns
+                    .flat_map(|one| &mut one.data_type)
+                    .try_for_each(|one| self.data_type(one))?;
                 self.visit(Name::Function(name))
             }
             _ => ControlFlow::Continue(()),
@@ -144,7 +159,7 @@ impl ast::VisitorMut for Names<'_> {
             Expr::Cast { data_type, .. } => self.data_type(data_type),
             Expr::Function(call) => {
                 if crate::ast::call(call)
-                    .is_some_and(|(name, _)| OF_SEQUENCES.contains(&name.as_str()))
+                    .is_some_and(|(name, _)| OF_RELATIONS.contains(&name.as_str()))
                     && let ast::FunctionArguments::List(list) = &mut call.args
                     && let Some(ast::FunctionArg::Unnamed(first)) = list.args.first_mut()
                     && let ast::FunctionArgExpr::Expr(first) = first

@@ -53,8 +53,10 @@ impl Report {
             }
             Resolved::Call { routine, name, arguments, casts } => {
                 let (name, arguments) = (name.clone(), arguments.to_vec());
-                self.calls
-                    .push((routine.clone(), CallCasts { name, arguments, types: casts.to_vec() }));
+                self.calls.push((
+                    routine.clone(),
+                    CallCasts { name, arguments, overload: routine.number, types: casts.to_vec() },
+                ));
             }
         }
     }
@@ -135,6 +137,7 @@ pub async fn keep_overloads(session: &Session, database: &Database, name: &str) 
         return Ok(());
     }
     for dependent in uses::dependents(&catalog, database.tenant, &overloads) {
+        submit_record(session, dependent).await?;
         let mut calls = HashMap::new();
         for text in catalog.texts(dependent) {
             if unmarked(&text.text).0 == Dialect::Postgresql
@@ -145,9 +148,10 @@ pub async fn keep_overloads(session: &Session, database: &Database, name: &str) 
             }
         }
         let rewrite = uses::rewrite(&catalog, dependent, &|one| match calls.get(&one.text) {
-            Some(calls) => {
-                names::edited(&one.form, &one.text, &|query| cast_arguments(query, calls))
-            }
+            Some(calls) => names::edited(&one.form, &one.text, &|query| {
+                cast_arguments(query, calls);
+                Ok(())
+            }),
             None => Ok(one.text.clone()),
         })?;
         session.submit_all(Vec::from_iter(rewrite)).await?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::uses::{names, read_through};
 use datafusion::sql::sqlparser::ast;
-use meta::{Catalog, TextForm, View};
+use meta::{Catalog, Dependent, TextForm, Used, View};
 use model::UserId;
 use model::sqlstate::INVALID_OBJECT_DEFINITION;
 use sql::early_views;
@@ -42,7 +42,13 @@ pub(super) fn analyzed(
         let name = [database.clone(), history.name.clone()];
         query = after_stored(query, &columns, (&name, history.time_name(), until))?;
     }
-    Ok(analyzer::View { path, query, columns, dialect, reader })
+    let uses = catalog.uses(Dependent::Relation(view.id)).filter(|uses| !uses.is_by_name);
+    let routines =
+        uses.into_iter().flat_map(|uses| &uses.objects).filter_map(|(_, one)| match *one {
+            Used::Function(database, number) => catalog.function(database, number).cloned(),
+            _ => None,
+        });
+    Ok(analyzer::View { path, query, columns, dialect, reader, routines: routines.collect() })
 }
 
 impl Session {

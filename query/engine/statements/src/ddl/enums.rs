@@ -121,6 +121,15 @@ async fn rename(session: &Session, id: model::DatabaseId, from: &str, to: &str) 
     }
     let own =
         database.enums.iter().find(|one| one.name == from).map(|it| Used::Enum(id, it.number));
+    // A signature has no schemas, so its callers would find that other type.
+    let is_taken =
+        catalog.databases(database.tenant).flat_map(|it| &it.enums).any(|it| it.name == to);
+    let users = catalog::uses::dependents(&catalog, database.tenant, own.as_slice());
+    if is_taken && users.iter().any(|it| matches!(it, meta::Dependent::Functions(_))) {
+        let message = format!("a function uses type {from}, and another schema has a type {to}");
+        return Err(Error::new(model::sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .hint("choose another name"));
+    }
     let followers = Followers::of(session, Vec::from_iter(own)).await?;
     session.submit_all(vec![Command::RenameEnum(id, from.to_owned(), to.to_owned())]).await?;
     followers.follow(session, &database.name, Some(to)).await

@@ -4,13 +4,12 @@
 
 mod tables;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use catalog::deferred::catalog_conflict;
 use catalog::uses::names::{NameKind, in_database, renamed};
 use catalog::uses::{self, Binding};
-use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::{
     Catalog, Command, Database, DatabaseChange, Dependent, Formats, Used, UsesCommand, ViewChange,
@@ -132,7 +131,14 @@ impl Followers {
             let now = Box::pin(bind(session, &catalog, successor(*old))).await;
             // The default of an enum's column loses its cast instead.
             let has_lost = name.is_none() && now.uses.objects.len() < before.uses.objects.len();
-            if has_lost || (before.is_complete && !now.is_complete) {
+            let read = |of: &Binding| -> BTreeSet<_> {
+                of.uses
+                    .relations_read()
+                    .into_iter()
+                    .map(|id| successor(Dependent::Relation(id)))
+                    .collect()
+            };
+            if has_lost || read(before) != read(&now) || (before.is_complete && !now.is_complete) {
                 let name = self.before.describe_part(*old, &meta::Part::Whole).unwrap_or_default();
                 let message = format!("{name} cannot follow, because its names would mean others");
                 return Err(Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
@@ -184,7 +190,7 @@ async fn move_object(session: &Arc<Session>, object: Used, to: &Database) -> Res
         return Ok(());
     }
     submit_record(session, Dependent::Functions(from.id)).await?;
-    session.catalog().check_move(object, to).map_err(storage_error)?;
+    session.submit_all(vec![Command::Uses(UsesCommand::ExpectMovable(object, to.id))]).await?;
     let taken = |code| {
         let name = catalog.describe(object).unwrap_or_default();
         Err(Error::new(code, format!("{name} already exists in schema \"{}\"", to.name)))

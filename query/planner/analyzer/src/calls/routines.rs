@@ -128,7 +128,7 @@ impl Analyzer<'_> {
         {
             return Ok(None);
         }
-        let candidates = self.catalog.routines(&path, is_in_from);
+        let candidates = self.candidates(&path, is_in_from);
         if candidates.is_empty() {
             return Ok(None);
         }
@@ -185,6 +185,13 @@ impl Analyzer<'_> {
         }
         let call = chosen.function.call(arguments);
         Ok(Some((chosen, call)))
+    }
+
+    fn candidates(&self, path: &[String], is_in_from: bool) -> Vec<Callable> {
+        let all = self.catalog.routines(path, is_in_from).into_iter();
+        let (bound, others): (Vec<_>, _) =
+            all.partition(|one| self.context.routines.contains(&one.routine));
+        if bound.is_empty() { others } else { bound }
     }
 
     /// Returns the type to which each argument is cast, unless it has that type.

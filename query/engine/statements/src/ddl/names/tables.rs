@@ -1,11 +1,14 @@
 //! Moves a table or a sequence to another database. Each database stores its own rows, so a copy
 //! with a new id replaces it. Invariant: COMMIT fails if others have written what was copied.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use catalog::deferred::catalog_conflict;
-use meta::{Command, Database, Used, moved_table};
+use catalog::uses::names::renamed;
+use meta::{Catalog, Command, Database, Used, moved_table};
 use model::TableSchema;
+use model::sqlstate::OBJECT_IN_USE;
 use ordinary_tables::relocation::relocate;
 use session::Session;
 use session::timescale::chunks::schedule_retention;
@@ -39,6 +42,7 @@ pub(super) async fn move_table(
     // COMMIT would not find the table that these checks are for.
     Box::pin(check_deferred(session)).await?;
     if old.is_series() {
+        refuse_promql(&catalog, old)?;
         ids.pop();
         let new = moved_table(old, to.id, &ids);
         Box::pin(replacement::replace(session, Rewrite { old, new: &new, using: &[] })).await?;
@@ -52,6 +56,28 @@ pub(super) async fn move_table(
         replace(session, &old, &moved_table(&old, to.id, &ids)).await?;
     }
     followers.follow(session, &to.name, None).await
+}
+
+/// Refuses to take a table from a stored call of `promql()`, which may read any of its database.
+fn refuse_promql(catalog: &Catalog, table: &TableSchema) -> Result<()> {
+    let Some(database) = catalog.database_by_id(table.database) else { return Ok(()) };
+    let is_called = Cell::new(false);
+    for dependent in catalog.unbound(database.tenant) {
+        for one in catalog.texts(dependent) {
+            renamed(&one.form, &one.text, &|_, path| {
+                is_called.set(is_called.get() || path == [database.name.as_str(), "promql"]);
+                None
+            })?;
+            if let Some(name) =
+                catalog.describe_part(dependent, &one.part).filter(|_| is_called.get())
+            {
+                let message =
+                    format!("cannot move table {} because {name} calls promql()", table.name);
+                return Err(Error::new(OBJECT_IN_USE, message).hint("drop that first"));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Replaces an ordinary table or a sequence.
