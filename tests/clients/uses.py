@@ -166,6 +166,13 @@ class Uses(unittest.TestCase):
         for statement in "ALTER TABLE a.old SET SCHEMA b", "ALTER TYPE a.e RENAME TO f":
             self.assertEqual(answer(self.db, statement), "2BP01")
 
+    def test_a_hypertable_holds_the_function_that_tells_its_integer_time(self):
+        self.db.execute("CREATE TABLE a.h (k bigint NOT NULL, v int) WITH (tsdb.hypertable, tsdb.partition_column = 'k')")
+        self.db.execute("CREATE FUNCTION a.ticks() RETURNS bigint STABLE RETURN 1; SELECT set_integer_now_func('a.h', 'a.ticks')")
+        statements = "ALTER TABLE a.h SET SCHEMA b", "ALTER FUNCTION a.ticks SET SCHEMA b", "DROP FUNCTION a.ticks CASCADE"
+        self.assertEqual([answer(self.db, one) for one in statements], ["55006", "55006", "2BP01"])
+        self.db.execute("DROP SCHEMA a CASCADE")
+
     def test_a_restored_view_is_bound_to_the_copy(self):
         for statement in GROUPED, "BACKUP DATABASE a TO 'kept'", "RESTORE DATABASE a AS c FROM 'kept'", "DROP SCHEMA a CASCADE":
             self.db.execute(statement)

@@ -3,6 +3,7 @@
 //! Invariant: nothing stops in silence. What knows an object by its name and cannot follow, such as
 //! a subscriber or a directory in a store, refuses the change.
 
+use model::hypertable::INTEGER_NOW;
 use model::ordinary::ColumnDefault;
 use model::time::Span;
 use model::{DatabaseId, ErrorKind, TableId, TableSchema};
@@ -164,6 +165,10 @@ fn tie_to_database(
 /// Returns the objects that parts of a table find only in its own database.
 fn links(database: &Database, table: &TableSchema) -> impl Iterator<Item = (String, Used)> {
     let mut all = Vec::new();
+    let now = table.hypertable().and_then(|own| own.options.get(INTEGER_NOW));
+    for one in database.routines.iter().filter(|one| Some(&one.name) == now) {
+        all.push((format!("option {INTEGER_NOW}"), Used::Function(database.id, one.number)));
+    }
     let Some(table) = table.definition() else { return all.into_iter() };
     for column in &table.columns {
         if let Some(own) = column.column_type.enum_type() {

@@ -45,6 +45,8 @@ pub enum Part {
     Index(String),
     /// A trigger.
     Trigger(String),
+    /// An option of a hypertable. CASCADE does not reset it.
+    Option(String),
     /// The function with a number.
     Function(u16),
 }
@@ -254,6 +256,7 @@ impl Catalog {
             Part::Default(name) => format!("default value for column {name} of {whole}"),
             Part::Generated(name) => format!("column {name} of {whole}"),
             Part::Check(name) => format!("constraint {name} on {whole}"),
+            Part::Option(name) => format!("option {name} of {whole}"),
             Part::Index(name) => format!("index {name}"),
             Part::Trigger(name) => format!("trigger {name} on {whole}"),
         })

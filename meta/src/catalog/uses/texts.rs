@@ -3,6 +3,7 @@
 //! The bodies of functions are not among them: as in PostgreSQL, their names are looked up at each call.
 // FORMAT: docs/formats/meta.md, version 6
 
+use model::hypertable::INTEGER_NOW;
 use model::ordinary::{ColumnDefault, IndexKey, OrdinaryTable, Relation};
 use model::routine::Routine;
 use model::{DatabaseId, TableSchema, TenantId};
@@ -23,7 +24,7 @@ pub enum TextForm {
     Type,
     /// The bare name of a table of the same database.
     Table,
-    /// The bare name of a trigger function of the same database.
+    /// The bare name of a function without inputs of the same database.
     Function,
     /// The database in a view's note on the renamed relation of this name.
     DatabaseOf(String),
@@ -102,6 +103,7 @@ impl Excerpt {
 fn has_texts(table: &TableSchema) -> bool {
     let defined = table.definition().or(table.declared());
     table.columns.iter().any(|column| column.default.is_some())
+        || table.has_integer_time()
         || !table.checks().is_empty()
         || defined.is_some_and(|one| one.expressions().next().is_some() || !one.triggers.is_empty())
 }
@@ -119,6 +121,9 @@ fn of_table(table: &mut TableSchema, visit: Visit<'_>) {
     match table.relation.as_deref_mut() {
         Some(Relation::Hypertable(hypertable)) => {
             of_definition(&mut hypertable.definition, visit);
+            if let Some(function) = hypertable.options.get_mut(INTEGER_NOW) {
+                visit(Part::Option(INTEGER_NOW.to_owned()), TextForm::Function, function);
+            }
             table.columns = hypertable.columns();
             return;
         }

@@ -101,7 +101,7 @@ pub fn resolve(catalog: &Catalog, of: Dependent, kind: NameKind, path: &[String]
         ([.., database, _], _) => catalog.schema(home.tenant, database).and_then(find),
         (_, NameKind::Function) => find(home).filter(|_| exported().is_ok_and(is_own)),
         (_, NameKind::Type) if is_built_in(kind, path) => None,
-        (_, NameKind::Table | NameKind::TriggerFunction) => find(home),
+        (_, NameKind::Table | NameKind::Callback) => find(home),
         _ => find(home).or_else(|| catalog.databases(home.tenant).find_map(find)),
     };
     found.unwrap_or_default()
@@ -132,9 +132,14 @@ fn named(catalog: &Catalog, database: &Database, kind: NameKind, name: &str) -> 
                 database.enums.iter().find(|it| it.name == name && id != DatabaseId::TEMPORARY);
             Vec::from_iter(own.map(|it| Used::Enum(id, it.number)).or(table.map(Used::Relation)))
         }
-        NameKind::Function | NameKind::TriggerFunction => {
+        NameKind::Function | NameKind::Callback => {
             let all = database.routines.iter().filter(|one| {
-                one.name == name && (one.returns == TRIGGER) == (kind == NameKind::TriggerFunction)
+                let is_fit = if kind == NameKind::Callback {
+                    one.inputs().count() == 0
+                } else {
+                    one.returns != TRIGGER
+                };
+                one.name == name && is_fit
             });
             all.map(|one| Used::Function(id, one.number)).collect()
         }

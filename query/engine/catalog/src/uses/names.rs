@@ -24,7 +24,8 @@ pub enum NameKind {
     Regclass,
     Type,
     Function,
-    TriggerFunction,
+    /// A function without inputs, as of a trigger.
+    Callback,
 }
 
 /// Gives the new parts of a name, or `None` if it stays.
@@ -71,7 +72,7 @@ pub fn renamed(form: &TextForm, text: &str, rename: Rename<'_>) -> Result<String
             return edited(form, text, &|query| rename_in(query, rename));
         }
         TextForm::Table => rename(NameKind::Table, &[own]).and(None),
-        TextForm::Function => rename(NameKind::TriggerFunction, &[own]).and(None),
+        TextForm::Function => rename(NameKind::Callback, &[own]).and(None),
         TextForm::DatabaseOf(table) => {
             rename(NameKind::Table, &[own, table.clone()]).and_then(|new| new.into_iter().next())
         }

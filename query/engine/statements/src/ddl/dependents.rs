@@ -99,7 +99,7 @@ impl Cascade {
                     {
                         let (part, object) = link.names(&catalog);
                         cascade.announce(&part, &object, mode)?;
-                        dropped.extend(cascade.add(session, link)?);
+                        dropped.extend(cascade.add(session, &link)?);
                     }
                 }
             }
@@ -171,9 +171,13 @@ impl Cascade {
     }
 
     /// Adds the drop of a dependent. Returns the objects that go with it.
-    fn add(&mut self, session: &Session, link: Link) -> Result<Vec<Used>> {
+    fn add(&mut self, session: &Session, link: &Link) -> Result<Vec<Used>> {
         let catalog = session.catalog();
-        let command = match (link.dependent, link.part) {
+        let command = match (link.dependent, link.part.clone()) {
+            (_, Part::Option(_)) => {
+                let (option, object) = link.names(&catalog);
+                return Err(has_dependents(&object, &option).hint("set another function first"));
+            }
             (Dependent::Relation(view), Part::Whole) => Command::DropView { view },
             (Dependent::Functions(database), Part::Function(number)) => {
                 session.check(Need::Define(Object::database(database)))?;
@@ -232,6 +236,7 @@ impl Link {
             _ if mode == DropMode::Warn || matches!(self.dependent, Dependent::Schedule(_)) => {
                 false
             }
+            _ if matches!(self.part, Part::Option(_)) => true,
             // A view that waits for a table under the old name does not hold the renamed one.
             (Used::Rows(_), Some(table)) if table.definition().is_some() => {
                 let mut notes = by_name.iter().flat_map(|view| &view.renamed);
@@ -264,7 +269,7 @@ fn drop_of_part(catalog: &Catalog, dependent: Dependent, part: Part) -> Option<D
             let names = vec![vec![database, name]];
             return Some(Ddl::Drop { kind: ObjectKind::Index, names, if_exists, cascade });
         }
-        Part::Whole | Part::Function(_) => return None,
+        Part::Whole | Part::Function(_) | Part::Option(_) => return None,
     };
     Some(Ddl::AlterTable { name: vec![database, catalog.table_by_id(table)?.name.clone()], action })
 }

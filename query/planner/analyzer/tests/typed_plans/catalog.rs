@@ -94,7 +94,14 @@ impl Catalog for Tables {
         let path = vec!["cnosdb".to_owned(), "public".to_owned(), name.clone()];
         if let Some((_, dialect, text)) = VIEWS.into_iter().find(|view| view.0 == name) {
             let (query, columns) = (Fragment::sql(text).query()?, vec!["x".to_owned()]);
-            return Ok(Relation::View(View { path, query, columns, dialect, reader, routines: Vec::new() }));
+            return Ok(Relation::View(View {
+                path,
+                query,
+                columns,
+                dialect,
+                reader,
+                routines: Vec::new(),
+            }));
         }
         let missing = || Error::new(sqlstate::UNDEFINED_TABLE, format!("no table {name}"));
         let columns = self.columns.get(name.as_str()).ok_or_else(missing)?;
