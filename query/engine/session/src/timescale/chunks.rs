@@ -55,8 +55,12 @@ impl Selection {
         let function = table.hypertable().and_then(|table| table.options.get(INTEGER_NOW));
         let bound = match function {
             Some(function) => {
+                // Others than the schedule's user may define the function, so it must change nothing.
+                let user = session.catalog().user_by_id(session.identity().user).cloned();
+                let user = user.ok_or_else(|| Error::internal("a session has its user"))?;
+                let reader = session.for_functions_of(&user)?;
                 let now =
-                    integer_now(session, &[session.database_name(), function.clone()]).await?;
+                    integer_now(&reader, &[session.database_name(), function.clone()]).await?;
                 now.saturating_sub(integer_bound(age)?).to_string()
             }
             None => age.to_owned(),
