@@ -4,13 +4,14 @@
     bench/against.py BEFORE AFTER [--runs 9] [--hosts 100] [--hours 12]
 
 BEFORE and AFTER are binaries of cnosdb. The rows and queries are those of tsbs.py; each run loads all rows anew, compacts them, and asks the
-queries of TSBS three times; then it inserts single rows. Prints the server's CPU-seconds of each run and the median of AFTER / BEFORE for each part.
+queries of TSBS three times; then it writes single rows to each kind of table. Prints the server's CPU-seconds of each run and the median of AFTER / BEFORE for each part.
 """
 
 import argparse
 import random
 import statistics
 import tempfile
+from datetime import datetime, timezone
 
 import psycopg
 
@@ -20,7 +21,19 @@ from side_by_side import cpu_seconds
 from tsbs import CPU, batches, questions
 
 ASKED = 3
-SINGLE_ROWS = 2_000
+SINGLE_ROWS = 3_000
+TURN_ROWS = 50
+COLUMNS = "(time timestamptz, host text, value float8, PRIMARY KEY (time, host))"
+INSERT = "INSERT INTO single (time, host, value) VALUES (%s, %s, 1)"
+UPSERT = f"{INSERT} ON CONFLICT (time, host) DO UPDATE SET value = single.value + 1"
+# The table, the statement, and how many keys it meets.
+WRITES = {
+    "single rows": ("USING series", INSERT, SINGLE_ROWS),
+    "single rows of a hypertable": ("WITH (tsdb.hypertable)", INSERT, SINGLE_ROWS),
+    "single rows of an ordinary table": ("USING heap", INSERT, SINGLE_ROWS),
+    "upserts": ("USING series", UPSERT, 100),
+    "upserts of a hypertable": ("WITH (tsdb.hypertable)", UPSERT, 100),
+}
 
 
 def spent(pid, work):
@@ -28,6 +41,22 @@ def spent(pid, work):
     before = cpu_seconds(pid)
     work()
     return cpu_seconds(pid) - before
+
+
+def write_in_turn(servers: dict[int, str], storage: str, statement: str, keys: int) -> list[float]:
+    """Returns the CPU-seconds of each server. Short turns let a busy moment of the machine meet both."""
+    connections = [psycopg.connect(url, autocommit=True) for url in servers.values()]
+    for connection in connections:
+        connection.execute(f"DROP TABLE IF EXISTS single; CREATE TABLE single {COLUMNS} {storage}")
+    began = [cpu_seconds(pid) for pid in servers]
+    for first in range(0, SINGLE_ROWS, TURN_ROWS):
+        for connection in connections:
+            for number in range(first, first + TURN_ROWS):
+                connection.execute(statement, (datetime.fromtimestamp(number % keys, timezone.utc), f"h{number % 10}"))
+    took = [cpu_seconds(pid) - before for pid, before in zip(servers, began)]
+    for connection in connections:
+        connection.close()
+    return took
 
 
 def main():
@@ -51,13 +80,6 @@ def main():
                 if query.function != "all":
                     system.ask(system.text(query))
 
-    def insert(url):
-        with psycopg.connect(url, autocommit=True) as connection:
-            connection.execute("DROP TABLE IF EXISTS single")
-            connection.execute("CREATE TABLE single (value DOUBLE, TAGS(host))")
-            for number in range(SINGLE_ROWS):
-                connection.execute("INSERT INTO single (time, host, value) VALUES (%s, %s, %s)", (number, f"h{number % 10}", number / 8))
-
     with tempfile.TemporaryDirectory() as before, tempfile.TemporaryDirectory() as after:
         servers, systems = [], []
         try:
@@ -66,14 +88,18 @@ def main():
                 servers.append(process)
                 url = f"postgresql://root@127.0.0.1:{port}/cnosdb"
                 systems.append((name, connect(f"cnosdb={url}@{process.pid}", [CPU]), url))
-            ratios = {"loading": [], "queries": [], "single rows": []}
+            ratios = {what: [] for what in ("loading", "queries", *WRITES)}
             for run in range(wanted.runs):
                 took = {}
                 # Who begins changes: what one leaves in the CPU's caches meets each of the two.
-                for name, system, url in systems[:: -1 if run % 2 else 1]:
+                for name, system, _ in systems[:: -1 if run % 2 else 1]:
                     system.create()
-                    parts = (lambda: load(system), lambda: ask(system, run), lambda: insert(url))
+                    parts = (lambda: load(system), lambda: ask(system, run))
                     took[name] = [spent(system.pid, part) for part in parts]
+                for write in WRITES.values():
+                    seconds = write_in_turn({system.pid: url for _, system, url in systems}, *write)
+                    for (name, *_), own in zip(systems, seconds):
+                        took[name].append(own)
                 for at, what in enumerate(ratios):
                     ratios[what].append(took["after"][at] / took["before"][at])
                 cells = [f"{name} {' '.join(f'{one:.2f}' for one in seconds)} CPU-s" for name, seconds in sorted(took.items(), reverse=True)]
