@@ -381,6 +381,18 @@ class Subscriber(publications.Publisher):
 
 @unittest.skipUnless(publications.OLD_BINARY, "needs CNOSDB_OLD_BINARY, of 0.3.0")
 class Upgrade(LogTest):
+    def test_beside_older_nodes_a_series_table_changes_but_gets_no_rules(self):
+        (older,) = self.cluster(binary=publications.OLD_BINARY)
+        newer = Pod(older.cluster, roles="data,query")
+        newer.seeds, newer.binary = [older], os.path.abspath(sys.argv[1])
+        newer.start()
+        db = newer.connect()
+        run(db, f"CREATE TABLE h ({COLUMNS}) {CHUNKS}", f"CREATE TABLE t ({COLUMNS})", fill())
+        run(db, "ALTER TABLE t ADD x int DEFAULT 1, DROP w, RENAME v TO n", "ALTER TABLE t ADD PRIMARY KEY (time, k)")
+        for change in "t SET (drop_after = '1 day')", "t ADD CHECK (n > 0)", "t ALTER n TYPE text", "h ADD g int GENERATED ALWAYS AS (v) STORED":
+            self.assertRaises(psycopg.errors.ObjectNotInPrerequisiteState, db.execute, f"ALTER TABLE {change}")
+        self.assertEqual(count(older.connect(), "t WHERE x = n"), 20)
+
     def test_beside_older_nodes_a_drop_waits_and_a_policy_is_not_sent(self):
         (leader,), (cloud_pod,) = self.cluster(binary=publications.OLD_BINARY), self.cluster()
         # Policies run on the leader of the catalog, and 0.3.0 sends their drops under a TTL as deletes.
