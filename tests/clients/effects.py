@@ -25,7 +25,7 @@ DIALECT = "SET cnosdb.dialect = postgresql"
 def answer(db, statement):
     # A type of the tenant has another OID, and a schema is called a database.
     found = outcome(db, statement, with_types=False)
-    return "CREATE SCHEMA" if found == "CREATE DATABASE" else found
+    return found.replace("DATABASE", "SCHEMA") if found in ("CREATE DATABASE", "DROP DATABASE") else found
 
 
 class BesidePostgres(PodTest):
