@@ -307,7 +307,9 @@ impl Cluster {
         let set = (&*part.bucket, &part.replica_set);
         if consistency == Consistency::Any {
             let checked = part.made_for.first().map(|_| self.checked_version(&self.meta.catalog()));
-            return self.write_or_hand_off(set, command, checked).await;
+            if self.write_or_hand_off(set, &part.batches, command.clone(), checked).await? {
+                return Ok(());
+            }
         }
         let only_durable = consistency == Consistency::One;
         // Each turn has a newer catalog.

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use meta::{Bucket, ReplicaSet};
+use meta::{Bucket, Catalog, ReplicaSet};
 use model::wire::{Decoded, Write};
-use model::{ErrorKind, NodeId, ReplicaSetId};
+use model::{ErrorKind, NodeId, Points, ReplicaSetId, TableId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tskv::disk::{Disk, read_file, replace_file};
@@ -25,6 +25,7 @@ use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::members;
 use crate::rpc::client::{HandedOff, Request, Response, not_answered};
+use crate::write::schema_check::has_successor;
 use crate::write::{Consistency, fits_an_entry};
 
 /// The name of these messages in `log.filter`.
@@ -216,36 +217,54 @@ impl State {
     }
 }
 
+/// Returns whether a job is copying a table, or has done so.
+fn is_being_replaced(catalog: &Catalog, bucket: &Bucket, table: TableId) -> bool {
+    match catalog.table_by_id(table) {
+        Some(table) => {
+            catalog.jobs().any(|job| job.database == table.database && job.table == table.name)
+        }
+        None => has_successor(catalog, bucket.database, table),
+    }
+}
+
 impl Cluster {
-    /// Writes where a majority takes it at once; else keeps the write for later.
+    /// Writes where a majority takes it at once; else keeps the write for later. Returns `false`
+    /// if it needs a majority after all, because a copy of its table would miss it.
     pub(crate) async fn write_or_hand_off(
         &self,
         (bucket, set): (&Bucket, &ReplicaSet),
+        rows: &[Points],
         command: Bytes,
         checked: Option<u64>,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         fits_an_entry(&command)?;
+        let needs_majority =
+            || rows.iter().any(|rows| is_being_replaced(&self.meta.catalog(), bucket, rows.table));
         if !self.hand_off.is_away(set.id) {
             let proposed = Box::pin(async {
                 match self.propose_until((bucket, set), command.clone(), (false, checked)).await? {
-                    Some(index) => Ok(index),
+                    Some(_) => Ok(true),
+                    None if needs_majority() => Ok(false),
                     // Like rows that are delivered later, these are not checked against newer constraints.
-                    None => self.propose((bucket, set), command.clone()).await,
+                    None => self.propose((bucket, set), command.clone()).await.map(|_| true),
                 }
             });
             match tokio::time::timeout(TIMEOUT, proposed).await {
-                Ok(Ok(_)) => return Ok(()),
+                Ok(Ok(is_stored)) => return Ok(is_stored),
                 Ok(Err(error @ Error::Ended { .. })) => return Err(error),
                 Ok(Err(error)) if error.kind() != ErrorKind::Unavailable => return Err(error),
                 Ok(Err(_)) | Err(_) => self.hand_off.note_away(set.id),
             }
+        }
+        if needs_majority() {
+            return Ok(false);
         }
         // A removed node is about to be stopped for good.
         if self.meta.catalog().has_left(self.config.node) {
             let message = "this node was removed, and queues no writes: use another".to_owned();
             return Err(Error::of_kind(ErrorKind::Unavailable, message));
         }
-        self.hand_off.keep_for(set.id, self.clock.now_ns(), command).await
+        self.hand_off.keep_for(set.id, self.clock.now_ns(), command).await.map(|()| true)
     }
 
     /// Delivers what waits for replica sets that have a majority again; gives up what waited too long.
@@ -292,6 +311,13 @@ impl Cluster {
 
     async fn deliver_one(self: &Arc<Self>, set: (&Bucket, &ReplicaSet), number: u64) -> Result<()> {
         let command = self.hand_off.blocking(move |queue| queue.command(number)).await?;
+        let rows = rows_written(&command).map_err(Error::internal)?;
+        if rows.iter().any(|rows| has_successor(&self.meta.catalog(), set.0.database, rows.table)) {
+            return Err(Error::of_kind(
+                ErrorKind::Conflict,
+                "its table was rewritten while this node was away",
+            ));
+        }
         // Under its first id it might be taken for one so old that nobody knows whether it was applied.
         let id = self.vnodes.next_write(set.1.id);
         let command = renumber(&command, id, self.clock.now_ns()).map_err(Error::internal)?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use meta::Catalog;
-use model::{Column, ColumnKind, Points, TableSchema, series_key};
+use model::{Column, ColumnKind, DatabaseId, Points, TableId, TableSchema, series_key};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -44,11 +44,7 @@ fn check(
 ) -> Result<()> {
     for old in made_for {
         // A table with TAGS was replaced by a copy. `table_swap` sees to the other tables.
-        if old.relation.is_none()
-            && !old.keyless
-            && catalog.table_was_dropped(old.id)
-            && has_successor(catalog, old)
-        {
+        if old.relation.is_none() && !old.keyless && has_successor(catalog, old.database, old.id) {
             return Err(Error::Altered {
                 table: old.name.clone(),
                 column: old.time_name().to_owned(),
@@ -63,10 +59,11 @@ fn check(
     Ok(())
 }
 
-fn has_successor(catalog: &Catalog, old: &TableSchema) -> bool {
-    let database = catalog.database_by_id(old.database);
+pub(super) fn has_successor(catalog: &Catalog, database: DatabaseId, table: TableId) -> bool {
+    let database = catalog.database_by_id(database);
     let tenant = database.and_then(|database| catalog.tenant_by_id(database.tenant));
-    tenant.is_some_and(|tenant| tenant.successor(old.id) != old.id)
+    tenant
+        .is_some_and(|tenant| tenant.successor(table) != table && catalog.table_was_dropped(table))
 }
 
 fn may_break(rows: &Points, column: &Column) -> bool {

@@ -226,6 +226,7 @@ impl Rewrite<'_> {
 
     async fn copy_in_rounds(&self, session: &Arc<Session>, copy: &Staged<'_>) -> Result<()> {
         let (cluster, database) = (session.database().cluster(), self.old.database);
+        self.check_delivered(session).await?;
         let mut written =
             WrittenTimes::begin(cluster, database, self.old.id).await.map_err(storage_error)?;
         let (mut table_rows, mut last) = (0, Duration::MAX);
@@ -274,6 +275,23 @@ impl Rewrite<'_> {
         }
         self.tell_slots(session, copy.table).await?;
         session.rely_on(self.old, written.into_mark(), lock);
+        Ok(())
+    }
+
+    /// Refuses a table for which nodes may have queued rows. During its job they queue none.
+    async fn check_delivered(&self, session: &Session) -> Result<()> {
+        if self.old.keyless || self.old.hypertable().is_some_and(|old| !old.upserts()) {
+            return Ok(());
+        }
+        let (queues, catalog) =
+            (session.database().cluster().handed_off().await, session.catalog());
+        let mut sets = queues.iter().filter_map(|queue| catalog.replica_set(queue.replica_set));
+        if sets.any(|(bucket, _)| bucket.database == self.old.database) {
+            let message =
+                format!("writes of consistency \"any\" may still wait for \"{}\"", self.old.name);
+            return Err(Error::new(model::sqlstate::OBJECT_IN_USE, message)
+                .hint("try again once cluster_schema.hand_off is empty"));
+        }
         Ok(())
     }
 
