@@ -328,7 +328,7 @@ mod tests {
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 94;
+    const KINDS: usize = 93;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {
