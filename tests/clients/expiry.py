@@ -331,6 +331,20 @@ class Edge(subscriptions.Servers):
         self.drain()
         self.assertEqual(count(self.cloud, "u"), 20)
 
+    def test_a_drop_waits_for_the_copy_of_a_table_that_the_reader_has_not_seen_yet(self):
+        self.subscribe()
+        self.drain()
+        # With a slot, asking for the position ends a cut.
+        run(self.db, "SELECT pg_create_logical_replication_slot('cuts', 'pgoutput')")
+        self.addCleanup(run, self.db, "SELECT pg_drop_replication_slot('cuts')")
+        with self.relay.offline():
+            run(self.db, fill("first", "1, 1"))
+            self.wait(lambda: bool(self.shown()["last_error"]), True)
+            run(self.db, *(sql.replace(" t (", " u (") for sql in (f"{KEYED} {CHUNKS}", fill())), "SELECT pg_current_wal_lsn()")
+            run(self.db, "ALTER TABLE u RENAME TO w", DROP.replace("'t'", "'w'"))
+        self.drain()
+        self.assertEqual(count(self.cloud, "w"), 20)
+
     def test_rows_that_wait_for_the_cloud_outlast_a_drop_and_a_rewrite(self):
         with self.relay.offline():
             self.subscribe()

@@ -1,8 +1,10 @@
 //! Makes expiry wait for the subscriptions and slots that may not have sent the rows, while the disk has room.
 
+use std::collections::BTreeMap;
+
 use meta::{
-    Catalog, Command, ExpiringRows, ExpiryCommand, ExpiryHold, Formats, JournalCommand, Reader,
-    ReaderKind, ReaderReport,
+    Catalog, CatalogRow, Command, ExpiringRows, ExpiryCommand, ExpiryHold, Formats, JournalCommand,
+    Reader, ReaderKind, ReaderReport,
 };
 use model::{DatabaseId, TableId, TableSchema};
 
@@ -46,10 +48,16 @@ pub(crate) async fn admit(
 ) -> Result<Option<String>> {
     // Without the ledger, only the present readers would learn of it.
     cluster.enable_formats(Formats::EXPIRY).await;
-    let mut reports = cluster.meta.readers().await?.readers;
-    reports.retain(|one| one.reader.feeds(&cluster.catalog(), rows.database));
+    let mut copying = Vec::new();
+    for ReaderReport { reader, .. } in readers_of(cluster, rows.database).await? {
+        if will_copy(cluster, catalog, &reader, rows).await {
+            copying.push(reader.id);
+        }
+    }
+    // Asked afterwards: a reader that has just passed such a change reports its copy by now.
+    let reports = readers_of(cluster, rows.database).await?;
     for report in &reports {
-        if !is_behind(report, rows) && !will_copy(cluster, catalog, &report.reader, rows).await {
+        if !is_behind(report, rows) && !copying.contains(&report.reader.id) {
             continue;
         }
         let reader = &report.reader.name.name;
@@ -87,6 +95,12 @@ pub(crate) async fn note_hold(
     Ok(())
 }
 
+async fn readers_of(cluster: &Cluster, database: DatabaseId) -> Result<Vec<ReaderReport>> {
+    let mut reports = cluster.meta.readers().await?.readers;
+    reports.retain(|one| one.reader.feeds(&cluster.catalog(), database));
+    Ok(reports)
+}
+
 /// Unread records count too: if they overflow, a copy must replace them.
 fn is_behind(report: &ReaderReport, rows: ExpiringRows) -> bool {
     let is_late = report.oldest_unread_ns.is_some_and(|time| time < rows.before_ns);
@@ -111,25 +125,21 @@ async fn will_copy(
     let expires = |table: &TableSchema| {
         table.is_series() && !table.is_copy() && rows.table.is_none_or(|id| id == table.id)
     };
-    let tables: Vec<_> =
-        catalog.relations(rows.database).filter(|one| expires(one) && is_sent(one)).collect();
+    let tables = catalog.relations(rows.database).filter(|one| expires(one) && is_sent(one));
+    let tables: BTreeMap<_, _> = tables.map(|table| (table.id, table)).collect();
     if tables.is_empty() || reader.is_lost() {
         return false;
     }
-    let Some(reached) = Box::pin(reached_catalog(cluster, reader)).await else { return true };
-    tables.into_iter().any(|table| match reached.table_by_id(table.id) {
-        None => table.placed_as.is_some() || tenant.predecessors(table.id).next().is_some(),
-        Some(old) if follows_ddl => old.name != table.name || old.columns != table.columns,
-        Some(old) => old.is_copy(),
+    let Ok(unread) = Box::pin(cluster.meta.unread_tables(reader, rows.database)).await else {
+        return true;
+    };
+    let committed = cluster.catalog();
+    let last = tables.keys().map(|id| (*id, committed.table_by_id(*id).map(AsRef::as_ref)));
+    unread.iter().filter_map(CatalogRow::table).chain(last).any(|(id, old)| {
+        tables.get(&id).is_some_and(|table| match old {
+            None => table.placed_as.is_some() || tenant.predecessors(id).next().is_some(),
+            Some(old) if follows_ddl => old.name != table.name || old.columns != table.columns,
+            Some(old) => old.is_copy(),
+        })
     })
-}
-
-/// Returns the catalog at a reader's position. The first attempt fails if the reader has just moved.
-async fn reached_catalog(cluster: &Cluster, reader: &Reader) -> Option<Catalog> {
-    if let Ok(catalog) = cluster.meta.catalog_at(reader, reader.position).await {
-        return Some(catalog);
-    }
-    let reports = cluster.meta.readers().await.ok()?.readers;
-    let moved = reports.iter().find(|report| report.reader.id == reader.id)?;
-    cluster.meta.catalog_at(reader, moved.reader.position).await.ok()
 }

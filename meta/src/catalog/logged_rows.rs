@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::DatabaseId;
+use model::{DatabaseId, TableId, TableSchema};
 use serde::{Deserialize, Serialize};
 
 use super::{Bucket, Catalog, Change, Database, Entity, Key, LogScope, Schedule};
@@ -41,6 +41,18 @@ impl CatalogRow {
     pub fn bucket_mut(&mut self) -> Option<&mut Bucket> {
         let Change::Put(entity) = &mut self.0 else { return None };
         if let Entity::Bucket(bucket) = &mut **entity { Some(bucket) } else { None }
+    }
+
+    /// Returns the table that it is about, with its definition unless it is absent.
+    pub fn table(&self) -> Option<(TableId, Option<&TableSchema>)> {
+        match &self.0 {
+            Change::Delete(Key::Table(id)) => Some((*id, None)),
+            Change::Delete(_) => None,
+            Change::Put(entity) => match &**entity {
+                Entity::Table(table) => Some((table.id, Some(table))),
+                _ => None,
+            },
+        }
     }
 
     /// Returns the last state of each row among some changes.

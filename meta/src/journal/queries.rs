@@ -79,6 +79,9 @@ pub(crate) enum JournalQuery {
     FormerRows {
         reader: u64,
         after: u64,
+        /// Asks instead for each state of the tables of a database, from the reader's position on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        of_tables: Option<DatabaseId>,
     },
 }
 
@@ -108,7 +111,16 @@ impl Journal {
             JournalQuery::Cuts { reader, after } => {
                 JournalAnswer::Cuts(self.page(*reader, *after)?)
             }
-            JournalQuery::FormerRows { reader, after } => {
+            JournalQuery::FormerRows { reader, of_tables: Some(database), .. } => {
+                let cuts = self.cuts_after(self.live_reader(*reader)?.position);
+                let rows = cuts.flat_map(|cut| &cut.former).chain(self.former.values());
+                let is_wanted = |row: &&CatalogRow| {
+                    let table = row.table().and_then(|(id, _)| catalog.table_by_id(id));
+                    table.is_some_and(|table| table.database == *database && table.is_series())
+                };
+                JournalAnswer::FormerRows(rows.filter(is_wanted).cloned().collect())
+            }
+            JournalQuery::FormerRows { reader, after, of_tables: None } => {
                 self.check_boundary(self.live_reader(*reader)?, *after)?;
                 let in_cuts = self.cuts_after(*after).rev().flat_map(|cut| &cut.former);
                 JournalAnswer::FormerRows(CatalogRow::latest(
@@ -220,8 +232,32 @@ impl MetaClient {
         // Any catalog between the cut and the answer will do.
         self.journal_head(&BTreeMap::new()).await?;
         let catalog = self.catalog();
-        match self.ask_journal(JournalQuery::FormerRows { reader: reader.id, after: cut }).await? {
-            JournalAnswer::FormerRows(rows) => Ok(catalog.with_rows(&rows)),
+        Ok(catalog.with_rows(&self.former_rows(reader, cut, None).await?))
+    }
+
+    /// Returns each earlier state of the series tables of a database that a reader has yet to pass.
+    ///
+    /// # Errors
+    /// A reader that is lost or dropped.
+    pub async fn unread_tables(
+        &self,
+        reader: &Reader,
+        database: DatabaseId,
+    ) -> Result<Vec<CatalogRow>> {
+        self.former_rows(reader, reader.position, Some(database)).await
+    }
+
+    async fn former_rows(
+        &self,
+        reader: &Reader,
+        after: u64,
+        of_tables: Option<DatabaseId>,
+    ) -> Result<Vec<CatalogRow>> {
+        match self
+            .ask_journal(JournalQuery::FormerRows { reader: reader.id, after, of_tables })
+            .await?
+        {
+            JournalAnswer::FormerRows(rows) => Ok(rows),
             _ => Err(unexpected()),
         }
     }
