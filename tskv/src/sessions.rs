@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use model::wire::{Decoded, Reader, Write, malformed};
+use serde::{Deserialize, Serialize};
 
 /// Sequences below the highest that can still be told apart.
 pub const SESSION_WINDOW: u64 = 1_024;
@@ -16,7 +17,7 @@ pub(crate) const SESSIONS_MAX: usize = 1_024;
 const WORDS: usize = (SESSION_WINDOW / 64) as usize;
 
 /// Names one write: who sends it, and its number there, from 1 on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct WriteId {
     /// The sending session, unique for ever.
     pub session: u64,

@@ -37,7 +37,7 @@ use crate::recording::Recorder;
 use crate::rows;
 use crate::scan::{ScanRequest, VnodeScan};
 use crate::schemas::Schemas;
-use crate::sessions::{Seen, Sessions};
+use crate::sessions::{Seen, Sessions, WriteId};
 use crate::snapshot::Sources;
 use crate::summary::{self, Summary, VersionEdit};
 use crate::tombstone::{Deleted, Masks, Tombstone};
@@ -246,6 +246,12 @@ impl Vnode {
     /// Returns how far the log was applied, `None` for a new vnode.
     pub fn progress(&self) -> Option<Progress> {
         self.state.lock().progress.clone()
+    }
+
+    /// Returns whether a write was applied; `None` if it is too old to tell.
+    pub fn has_applied(&self, id: WriteId) -> Option<bool> {
+        let seen = self.state.lock().sessions.seen(id);
+        (seen != Seen::TooLongAgo).then_some(seen == Seen::Before)
     }
 
     /// Returns how far the log is covered by files.

@@ -92,6 +92,8 @@ pub(crate) enum Request {
     },
     /// Confirm that a lock is still held, and that its vnode has led all the time.
     CheckLock { lock: LockId },
+    /// Answer `Proposed` if a vnode that leads has applied a write, and `LockLost` if it has not.
+    FindWrite { vnode: VnodeId, id: tskv::WriteId },
     /// Answer `Busy` if this node is still committing the transaction.
     Committing { transaction: TransactionId },
     /// Delay new commits to some tables, and answer once earlier ones are done.

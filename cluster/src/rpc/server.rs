@@ -502,6 +502,7 @@ impl Cluster {
         payload: Bytes,
     ) -> Result<(Response, Bytes)> {
         let done = |result: Result<()>| result.map(|()| Response::Done);
+        let index_of = |vnode| async move { read_index(&*self.vnode_by_id(vnode).await?).await };
         let response = match request {
             Request::Tables(request) => return self.answer_tables(request, &payload).await,
             Request::Log(request) => return log_host::answer(self, request).await,
@@ -517,6 +518,7 @@ impl Cluster {
                     .await?
             }
             Request::CheckLock { lock } => done(self.check_lock_here(lock).await)?,
+            Request::FindWrite { vnode, id } => self.find_write_here(vnode, id).await?,
             Request::Committing { transaction } => self.commit_state(transaction),
             Request::PauseCommits { pause, tables, lease } => {
                 self.gate.pause(pause, tables, lease).await;
@@ -527,15 +529,11 @@ impl Cluster {
                 Response::Done
             }
             Request::Applied { vnode, index } => done(self.applied_here(vnode, index).await)?,
-            Request::ReadIndex { vnode } => {
-                self.proposed(0, read_index(&*self.vnode_by_id(vnode).await?).await?)
-            }
+            Request::ReadIndex { vnode } => self.proposed(0, index_of(vnode).await?),
             Request::LastTime { vnode } => {
                 Response::LastTime(last_time(&*self.vnode_by_id(vnode).await?).await?)
             }
-            Request::Lead { vnode } => {
-                done(read_index(&*self.vnode_by_id(vnode).await?).await.map(drop))?
-            }
+            Request::Lead { vnode } => done(index_of(vnode).await.map(drop))?,
             Request::Renew { lock } => done(self.held.locks.renew(lock))?,
             Request::Unlock { lock } => {
                 self.held.locks.unlock(lock);

@@ -17,6 +17,7 @@ use model::{DatabaseId, NodeId, ReplicaSetId, TimeRange, VnodeId};
 use parking_lot::Mutex;
 use replication::transport::{CallError, transfer_time};
 use tokio::task::JoinHandle;
+use tskv::WriteId;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -36,7 +37,7 @@ const LEASE: Duration = Duration::from_secs(4);
 const RENEWAL: Duration = Duration::from_secs(1);
 /// How long the node that leads may take to apply a change.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a node may take to say that it keeps a lock, or lets go of it.
+/// How long a node may take to say that it keeps a lock or lets go of it, or that it has a write.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The right to change rows of some replica sets; writers wait until it is dropped.
@@ -218,6 +219,29 @@ impl Cluster {
                 self.note_answer(&response);
                 applied(bucket.id, response)
             }
+        }
+    }
+
+    /// Learns the outcome of a proposal under a lock that got no answer; `None` if it stays unknown.
+    ///
+    /// It is valid only in the term of its lock. So what a later leader lacks will never be applied.
+    pub(crate) async fn find_write(
+        &self,
+        lock: Option<&ChangeLock>,
+        SetChanges { bucket, set, .. }: &SetChanges,
+        id: WriteId,
+    ) -> Option<Result<u64>> {
+        let holder = lock?.sets.get(&set.id).filter(|_| set.vnodes.len() > 1)?.holder.node;
+        let here = |hosted: Arc<HostedVnode>| async move {
+            Ok((self.find_write_here(hosted.replica.vnode.id(), id).await?, Bytes::new()))
+        };
+        let request = |vnode| Request::FindWrite { vnode, id };
+        let asked = self.ask_leader((bucket, set), request, &[], here);
+        let (leader, response, _) = tokio::time::timeout(TIMEOUT, asked).await.ok()?.ok()?;
+        self.note_answer(&response);
+        match response {
+            Response::LockLost => (leader != holder).then_some(Err(Error::LockLost)),
+            response => applied(bucket.id, response).ok().map(Ok),
         }
     }
 }

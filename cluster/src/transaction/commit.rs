@@ -204,7 +204,11 @@ impl Cluster {
         let commands = load(&changes.commands).await?;
         let (id, version) = (self.vnodes.next_write(changes.set.id), self.meta.catalog().version());
         let command = encode_transaction(id, self.clock.now_ns(), version, &commands);
-        match self.propose_under(lock, changes, command).await {
+        let mut outcome = self.propose_under(lock, changes, command).await;
+        if matches!(outcome, Err(Error::Unanswered(_))) {
+            outcome = Box::pin(self.find_write(lock, changes, id)).await.unwrap_or(outcome);
+        }
+        match outcome {
             Ok(index) => Ok(vec![(changes.set.id, index)]),
             Err(Error::Unanswered(first) | Error::Partial { first, .. }) => {
                 Err(Error::CommitUnknown(first))

@@ -8,6 +8,7 @@ use model::{ErrorKind, VnodeId};
 use parking_lot::Mutex;
 use tokio::sync::OwnedRwLockWriteGuard;
 use tokio::time::Instant;
+use tskv::{Outcome, WriteId};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -119,6 +120,20 @@ impl Cluster {
         }
         granted.insert(lock, HeldLock { hosted, term, guard: Arc::new(guard), lease, until });
         Ok(Response::Done)
+    }
+
+    /// Answers whether a write is among all that its replica set has committed so far.
+    pub(crate) async fn find_write_here(&self, vnode: VnodeId, id: WriteId) -> Result<Response> {
+        let hosted = self.vnode_by_id(vnode).await?;
+        hosted.group.read_barrier().await?;
+        let vnode = &hosted.replica.vnode;
+        let has_applied = vnode.has_applied(id);
+        let index = vnode.progress().map_or(0, |progress| progress.applied);
+        Ok(match has_applied {
+            Some(true) => self.proposed(Outcome::AppliedBefore.code(), index),
+            Some(false) => Response::LockLost,
+            None => self.proposed(Outcome::Unknown.code(), index),
+        })
     }
 
     /// Confirms that nobody else has written to a replica set since it was locked.

@@ -1,13 +1,14 @@
-//! A change of the catalog outlasts an election.
+//! A change of the catalog, and a commit under a lock, have a known outcome after an election.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::{Error, ReadOptions, Transaction};
 use meta::{Command, Formats, ObjectLimits, Rates, Reply};
 use tokio::time::sleep;
 
 use super::nodes::{ALL, Nodes};
-use super::simulate;
+use super::{Bank, simulate, value, write};
 use crate::trace::Trace;
 
 #[test]
@@ -34,5 +35,37 @@ fn a_command_succeeds_once_whenever_its_leader_stalls() {
             let (created, ()) = tokio::join!(follower.submit(&create), stall);
             assert_eq!(created, Ok(Reply::Done), "after {stall_after_ms} ms");
         }
+    });
+}
+
+#[test]
+fn a_locked_commit_knows_its_outcome_whenever_its_leader_stalls() {
+    simulate(1, async {
+        let (bank, mut outcomes) = (Bank::open(1).await, Vec::new());
+        for step in 0..24 {
+            sleep(Duration::from_secs(10)).await;
+            // One of the two other nodes may lead the row's replica set, so each is stalled in turn.
+            let (writer, stalled) =
+                (bank.nodes.get(ALL[step % 3]).unwrap().0, ALL[(step + 1 + step / 3 % 2) % 3]);
+            let tag = format!("row{step}");
+            let changes = vec![write(&[(&tag, 0)], 1)];
+            let lock = writer.lock_for_commit(&[], &changes, Duration::from_secs(9)).await.unwrap();
+            let stall = async {
+                sleep(Duration::from_millis(step as u64 / 6 * 2)).await;
+                bank.nodes.wires.hold(stalled, Duration::from_secs(6));
+            };
+            let commit =
+                writer.commit(Transaction { changes, lock: Some(lock), ..Transaction::default() });
+            let (outcome, ()) = tokio::join!(commit, stall);
+            assert!(matches!(outcome, Ok(()) | Err(Error::LockLost)), "{step}: {outcome:?}");
+            outcomes.push((tag, outcome.is_ok()));
+        }
+        sleep(Duration::from_secs(10)).await;
+        let reader = bank.nodes.get(ALL[0]).unwrap().0;
+        let (rows, _) = bank.read(&reader, ReadOptions::default()).await.unwrap();
+        for (tag, has_committed) in &outcomes {
+            assert_eq!(value(&rows, tag), i64::from(*has_committed), "{tag}");
+        }
+        assert!(outcomes.iter().any(|(_, has_committed)| !has_committed), "no leader was stalled");
     });
 }
