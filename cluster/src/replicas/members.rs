@@ -114,6 +114,10 @@ impl Cluster {
     async fn change_members(&self, hosted: &HostedVnode, set: &ReplicaSet) -> Result<()> {
         let group = &hosted.group;
         let status = group.status();
+        // A new group has not agreed on its founders yet.
+        if status.applied.is_none() {
+            return Ok(());
+        }
         let places = &set.vnodes;
         for place in places.iter().filter(|place| !place.state.leaves()) {
             if status.members.iter().all(|one| one.member != place.id.0) {
