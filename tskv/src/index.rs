@@ -137,6 +137,13 @@ impl SeriesIndex {
         self.find_cached(keys).map(|(found, _)| found)
     }
 
+    /// Returns whether the cache has the ids of all keys.
+    pub(crate) fn are_cached(&self, keys: &[Box<[u8]>]) -> bool {
+        let parts = self.parts.read();
+        let is_live = |id| !parts.retired.contains(id);
+        keys.iter().all(|key| self.cache.get(parts.salt.mark(key)).is_some_and(is_live))
+    }
+
     fn find_cached(&self, keys: &[Box<[u8]>]) -> Result<(Vec<Option<u32>>, Vec<cache::Mark>)> {
         let (mut found, marks, segments, retired) = {
             let parts = self.parts.read();

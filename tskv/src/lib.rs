@@ -6,6 +6,7 @@
 //! |--------------|---------------------------------------------------------------------------|
 //! | `command`    | the bytes of a write or delete                                            |
 //! | `vnode`      | one replica: open, apply                                                  |
+//! | `brief`      | entries that are applied without a thread that may block                  |
 //! | `memcache`   | rows not yet in a file                                                    |
 //! | `tombstone`  | recorded deletes                                                          |
 //! | `fill`       | the value of a new field in older rows                                    |
@@ -42,6 +43,7 @@
 //! Read path: `vnode::scan` → `index` → `reader` (`tsm`, `memcache`, `tombstone`, `runs`) → Arrow.
 //! Change a stored byte: also touch docs/formats and the fixtures of tests/released.
 
+mod brief;
 mod changed_times;
 mod checksum;
 mod closed;

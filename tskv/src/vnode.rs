@@ -163,6 +163,10 @@ pub struct VnodeSize {
     pub series: usize,
 }
 
+pub(crate) fn decode_all(commands: &[Bytes]) -> Result<Vec<Command>> {
+    commands.iter().map(|command| Command::decode(command).map_err(Error::Command)).collect()
+}
+
 impl Vnode {
     /// Opens the vnode of a folder, or begins an empty one there.
     ///
@@ -283,16 +287,24 @@ impl Vnode {
     /// Bytes that are no command: the replica must stop, for its log is not what was proposed. Series
     /// that cannot be looked up: it must stop as well.
     pub fn apply(&self, progress: Progress, commands: &[Bytes]) -> Result<Vec<Outcome>> {
-        let decoded = commands.iter().map(|command| Command::decode(command));
-        let decoded =
-            decoded.collect::<std::result::Result<Vec<_>, _>>().map_err(Error::Command)?;
+        let decoded = decode_all(commands)?;
         // Series that are known are looked up before anything changes, and before others wait.
         for points in decoded.iter().flat_map(|command| command.change.batches()) {
             self.series.find(&points.series)?;
         }
-        let mut outcomes = Vec::with_capacity(decoded.len());
         let _applying = self.applying.lock();
-        let mut state = self.state.lock();
+        self.apply_decoded(self.state.lock(), progress, decoded, commands)
+    }
+
+    /// The caller holds `applying`.
+    pub(crate) fn apply_decoded(
+        &self,
+        mut state: MutexGuard<'_, State>,
+        progress: Progress,
+        decoded: Vec<Command>,
+        commands: &[Bytes],
+    ) -> Result<Vec<Outcome>> {
+        let mut outcomes = Vec::with_capacity(decoded.len());
         let held = state.mutable.bytes();
         for command in decoded.into_iter().zip(commands) {
             match self.apply_command(&mut state, progress.applied, command) {

@@ -1,6 +1,7 @@
 //! A replica set's member: the node's log as its Raft log, a vnode as its state machine.
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -120,7 +121,11 @@ impl Machine for VnodeMachine {
         commands: Vec<Bytes>,
     ) -> io::Result<Vec<Bytes>> {
         let progress = Progress { applied: index, raft_state };
-        let outcomes = self.blocking(move |vnode| vnode.apply(progress, &commands)).await;
+        let brief = AssertUnwindSafe(|| self.vnode.apply_if_brief(&progress, &commands));
+        let outcomes = match catch_unwind(brief).map_err(|_| io::Error::other("apply panicked"))? {
+            Some(outcomes) => outcomes.map_err(other),
+            None => self.blocking(move |vnode| vnode.apply(progress, &commands)).await,
+        };
         self.log.evict(index);
         let reply = |outcome: tskv::Outcome| Bytes::copy_from_slice(&[outcome.code()]);
         Ok(outcomes?.into_iter().map(reply).collect())

@@ -146,6 +146,17 @@ impl RowChanges {
 }
 
 impl Batch {
+    /// Returns how many keys it expects or writes; `None` if it expects a range.
+    pub fn keys_count(&self) -> Option<usize> {
+        let are_keys = self.conditions.iter().all(|condition| condition.range.is_one_key());
+        are_keys.then(|| self.conditions.len() + self.writes.len())
+    }
+
+    /// Returns the bytes of its writes in memory.
+    pub fn written_bytes(&self) -> usize {
+        self.writes.bytes()
+    }
+
     /// Reads what [`RowChanges::encode`] wrote.
     ///
     /// # Errors

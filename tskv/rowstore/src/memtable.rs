@@ -43,13 +43,24 @@ impl Memtable {
         self.runs.is_empty()
     }
 
+    /// Returns the size of the run that new writes of so many bytes would be merged into.
+    pub fn bytes_merged_with(&self, mut bytes: usize) -> usize {
+        for older in self.runs.iter().rev().map(|run| run.entries.bytes()) {
+            if !are_merged(older, bytes) {
+                break;
+            }
+            bytes += older;
+        }
+        bytes
+    }
+
     /// Returns the same writes with neighbouring runs of similar size merged, so that there are only logarithmically many.
     pub fn merged(&self) -> Self {
         let mut groups: Vec<(Range<usize>, usize)> = Vec::new();
         for (at, run) in self.runs.iter().enumerate() {
             let (mut start, mut bytes) = (at, run.entries.bytes());
             while let Some((older, older_bytes)) =
-                groups.pop_if(|(_, older)| *older < 2 * bytes && *older + bytes <= RUN_BYTES_MAX)
+                groups.pop_if(|(_, older)| are_merged(*older, bytes))
             {
                 (start, bytes) = (older.start, older_bytes + bytes);
             }
@@ -65,6 +76,10 @@ impl Run {
         (0..entries.len()).for_each(|at| filter.add(KeyHash::of(entries.key(at))));
         Self { id: SourceId::fresh(), entries, filter }
     }
+}
+
+fn are_merged(older_bytes: usize, newer_bytes: usize) -> bool {
+    older_bytes < 2 * newer_bytes && older_bytes + newer_bytes <= RUN_BYTES_MAX
 }
 
 fn merge(runs: &[Arc<Run>]) -> Arc<Run> {

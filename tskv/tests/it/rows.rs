@@ -388,3 +388,14 @@ fn a_damaged_file_is_reported_and_never_taken_away() {
     assert_eq!((repairs.len(), &repairs[0].damage.path), (1, &path));
     assert_eq!(repairs[0].action, Action::Left);
 }
+
+#[test]
+fn only_a_commit_of_few_single_keys_is_brief() {
+    let store = TestVnode::open(&SimDisk::default()).unwrap();
+    let progress = tskv::Progress { applied: 1, raft_state: "state".into() };
+    let apply = |command| store.vnode().apply_if_brief(&progress, &[command]).map(Result::unwrap);
+    let range = Condition { range: KeyRange::ALL, digest: Digest::default() };
+    assert_eq!(apply(commit(1, vec![range], vec![fence(1)])), None);
+    assert_eq!(apply(commit(1, Vec::new(), (0..9).map(|at| put(key(1, at), "a")).collect())), None);
+    assert_eq!(apply(commit(1, Vec::new(), vec![fence(1)])), Some(vec![Outcome::Applied]));
+}

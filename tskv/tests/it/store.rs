@@ -271,7 +271,9 @@ impl TestVnode {
 fn apply(vnode: &Vnode, index: u64, command: &Bytes) -> Result<Outcome, Error> {
     let raft_state = Bytes::copy_from_slice(&index.to_le_bytes());
     let progress = Progress { applied: index, raft_state };
-    Ok(vnode.apply(progress, std::slice::from_ref(command))?[0])
+    let commands = std::slice::from_ref(command);
+    let brief = vnode.apply_if_brief(&progress, commands);
+    Ok(brief.unwrap_or_else(|| vnode.apply(progress, commands))?[0])
 }
 
 /// Drives a future that never waits, as nothing does without a writer thread.

@@ -128,6 +128,9 @@ fn conjuncts(condition: Expr) -> Vec<Expr> {
 
 /// Removes what two spellings of an expression may differ in: parentheses, quotes, table names, casts to text.
 fn normalized(expression: Expr) -> Expr {
+    if let Expr::Identifier(name) = &expression {
+        return Expr::Identifier(quoted(&fold(name)));
+    }
     changed(unqualified(expression), |part| match part {
         Expr::Nested(inner) | Expr::Cast { expr: inner, data_type: ast::DataType::Text, .. } => {
             *part = inner.as_ref().clone();
