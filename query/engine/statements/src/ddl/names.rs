@@ -65,6 +65,12 @@ pub(super) async fn set_schema(session: &Arc<Session>, statement: &SetSchema) ->
     };
     require_formats(session, Formats::USES, "SET SCHEMA").await?;
     let database = session.schema(&session.locate(&statement.name)?.0).map(|one| one.id);
+    // Before the lookup, which would tell what a database of others has.
+    if let (Ok(named), [_, _, ..]) = (&database, statement.name.as_slice())
+        && *named != DatabaseId::TEMPORARY
+    {
+        session.check(Need::Define(Object::database(*named)))?;
+    }
     atomically(session, database.unwrap_or_default(), work).await
 }
 
