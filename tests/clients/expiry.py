@@ -18,6 +18,7 @@ import subscriptions
 from feed_kit import SESSION, contents, eventually
 from log_kit import LogTest
 from pods import Pod
+from switches import LAST_BINARY
 
 COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, v int, w int"
 KEYED = f"CREATE TABLE t ({COLUMNS}, PRIMARY KEY (time, k))"
@@ -393,10 +394,10 @@ class Subscriber(publications.Publisher):
         self.wait(lambda: dict(contents(self.pg, "t", "k")), {"t ('a',)": 20, "t ('c',)": 1, "t ('d',)": 1})
 
 
-@unittest.skipUnless(publications.OLD_BINARY, "needs CNOSDB_OLD_BINARY, of 0.3.0")
+@unittest.skipUnless(LAST_BINARY, "needs CNOSDB_LAST_BINARY, of 0.3.0")
 class Upgrade(LogTest):
     def test_beside_older_nodes_a_series_table_changes_but_gets_no_rules(self):
-        (older,) = self.cluster(binary=publications.OLD_BINARY)
+        (older,) = self.cluster(binary=LAST_BINARY)
         newer = Pod(older.cluster, roles="data,query")
         newer.seeds, newer.binary = [older], os.path.abspath(sys.argv[1])
         newer.start()
@@ -408,7 +409,7 @@ class Upgrade(LogTest):
         self.assertEqual(count(older.connect(), "t WHERE x = n"), 20)
 
     def test_beside_older_nodes_a_drop_waits_and_a_policy_is_not_sent(self):
-        (leader,), (cloud_pod,) = self.cluster(binary=publications.OLD_BINARY), self.cluster()
+        (leader,), (cloud_pod,) = self.cluster(binary=LAST_BINARY), self.cluster()
         # Policies run on the leader of the catalog, and 0.3.0 sends their drops under a TTL as deletes.
         older = Pod(leader.cluster, roles="data,query")
         older.seeds = [leader]

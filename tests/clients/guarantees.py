@@ -29,7 +29,7 @@ DDL_ROUNDS = int(os.environ.get("CNOSDB_DDL_ROUNDS", "0"))
 LARGE_WRITE_MIB = int(os.environ.get("CNOSDB_LARGE_WRITE_MIB", "0"))
 #: A debug build beside other tests gets more time than the goals allow, but less than a lease for each request takes.
 STALL_SLACK_SECONDS = float(os.environ.get("CNOSDB_STALL_SLACK_SECONDS", "3"))
-OLD_BINARY = os.environ.get("CNOSDB_OLD_BINARY")
+LAST_BINARY = os.environ.get("CNOSDB_LAST_BINARY")
 #: With more waiting threads for each core, a node may stand still for as long as the silence before an election.
 LOAD_PER_CORE_MAX = 3
 STALE = "cannot reach a leader of the catalog"
@@ -413,10 +413,10 @@ class RowLocks(unittest.TestCase):
         self.holder.execute("COMMIT")
 
 
-@unittest.skipUnless(OLD_BINARY, "needs the binary of the last release")
+@unittest.skipUnless(LAST_BINARY, "needs the binary of the last release")
 class RollingUpgrade(unittest.TestCase):
     def test_writers_lose_nothing_while_nodes_are_replaced_one_by_one(self):
-        with Cluster(OLD_BINARY) as cluster:
+        with Cluster(LAST_BINARY) as cluster:
             nodes, acknowledged, values = [cluster.add() for _ in range(3)], set(), itertools.count()
             nodes[0].connect().execute("CREATE DATABASE d WITH REPLICA 3 SHARD 2; CREATE TABLE d.t (v BIGINT, s STRING, TAGS(k))")
 

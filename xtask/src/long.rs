@@ -74,7 +74,7 @@ const RUNS: &[&str] = &[
     "clients/scale.py Throttle RandomShuffles",
     "clients/moving_in.py",
     "clients/frameworks.py",
-    // These skip themselves without CNOSDB_OLD_BINARY.
+    // These skip themselves without CNOSDB_OLD_BINARY or CNOSDB_LAST_BINARY.
     "clients/expiry.py Upgrade",
     "clients/guarantees.py RollingUpgrade",
     "clients/encryption.py Upgrade",
