@@ -16,6 +16,12 @@ pub enum Error {
     /// A replica set cannot take or give rows now.
     #[error(transparent)]
     Replication(#[from] replication::Error),
+    /// A table was rewritten or dropped while rows were on their way. They are not stored.
+    #[error("table \"{table}\" was rewritten or dropped meanwhile: send the rows again")]
+    Replaced {
+        /// The table.
+        table: String,
+    },
     /// A column got a constraint while rows were on their way that may not meet it. They are not stored.
     #[error("column \"{column}\" of table \"{table}\" was altered meanwhile: send the rows again")]
     Altered {
@@ -146,7 +152,7 @@ impl Error {
     /// Returns what a caller can do about it.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Altered { .. } => ErrorKind::Conflict,
+            Self::Altered { .. } | Self::Replaced { .. } => ErrorKind::Conflict,
             Self::Meta(error) => error.kind(),
             Self::Storage(error) => error.kind(),
             Self::Replication(error) => error.kind(),

@@ -305,23 +305,18 @@ impl Cluster {
         let bytes = fields.map(|field| array_bytes(&field.values)).sum();
         let command = copy_in_place(bytes, || encode_write(id, self.clock.now_ns(), &part.batches));
         let set = (&*part.bucket, &part.replica_set);
-        if consistency == Consistency::Any {
-            let checked = part.made_for.first().map(|_| self.checked_version(&self.meta.catalog()));
-            if self.write_or_hand_off(set, &part.batches, command.clone(), checked).await? {
-                return Ok(());
-            }
-        }
-        let only_durable = consistency == Consistency::One;
-        // Each turn has a newer catalog.
-        let proposed = loop {
+        let check = || {
             let catalog = self.meta.catalog();
             check_rows(&catalog, &part.made_for, &part.batches)?;
-            let checked = part.made_for.first().map(|_| self.checked_version(&catalog));
-            let proposed = self.propose_until(set, command.clone(), (only_durable, checked)).await;
-            if let Some(proposed) = proposed.transpose() {
-                break proposed;
-            }
+            Ok::<_, Error>(part.made_for.first().map(|_| self.checked_version(&catalog)))
         };
+        if consistency == Consistency::Any
+            && self.write_or_hand_off(set, &part.batches, command.clone(), &check).await?
+        {
+            return Ok(());
+        }
+        let only_durable = consistency == Consistency::One;
+        let proposed = self.propose_checked(set, &command, only_durable, &check).await;
         let index = proposed.map_err(|error| match error {
             // Who repeats it would store such rows again.
             Error::Unanswered(first) if part.keyless => {
@@ -333,6 +328,22 @@ impl Cluster {
             Box::pin(self.wait_for_all(set, index)).await?;
         }
         Ok(())
+    }
+
+    /// Proposes rows, which `check` compares with the catalog until the leader knows no newer one.
+    async fn propose_checked(
+        &self,
+        set: (&Bucket, &ReplicaSet),
+        command: &Bytes,
+        only_durable: bool,
+        check: &(dyn Fn() -> Result<Option<u64>> + Sync),
+    ) -> Result<u64> {
+        loop {
+            let how = (only_durable, check()?);
+            if let Some(index) = self.propose_until(set, command.clone(), how).await? {
+                return Ok(index);
+            }
+        }
     }
 
     /// Waits until all members of a replica set have applied an index.

@@ -494,6 +494,15 @@ pub enum Command {
 }
 
 impl Command {
+    /// Returns whether it creates the table with a reserved id.
+    pub fn creates_table(&self, table: TableId) -> bool {
+        match self {
+            Self::WithId { id, .. } | Self::CreateRelation { id, .. } => *id == table,
+            Self::All(commands) => commands.iter().any(|command| command.creates_table(table)),
+            _ => false,
+        }
+    }
+
     /// Returns whether it makes room on disks.
     pub(crate) fn frees_space(&self) -> bool {
         // The transaction may be a DELETE, and its replica sets wait for the outcome.

@@ -120,18 +120,6 @@ class OneNode(unittest.TestCase):
         self.write(204, "s n=10i 1")
         self.assertEqual(outcome(self.db, "COMMIT"), "40001")
 
-    def test_a_new_type_keeps_the_rows_of_a_writer_that_needs_no_majority(self):
-        self.db.execute("CREATE TABLE w (n BIGINT, TAGS(k)); INSERT INTO w (time, n) VALUES (0, 0)")
-        writer = self.node.connect()
-        writer.execute("SET consistency = 'any'")
-        insert = "INSERT INTO d.w (time, n) VALUES ({}, 1)"
-        with ThreadPoolExecutor(1) as pool:
-            written = pool.submit(lambda: [outcome(writer, insert.format(at)) for at in range(1, 300)])
-            while not written.done():
-                outcome(self.db, "ALTER TABLE w ALTER n TYPE bigint USING n + 0")
-        acknowledged = written.result().count("INSERT 0 1")
-        self.assertGreater(column(self.db, "SELECT count(*) FROM w")[0], acknowledged)
-
     def test_a_new_type_keeps_nanoseconds_and_takes_lines(self):
         self.node.post(204, "/write?db=d", "s,k=01 v=1i,u=18446744073709551615u 1\ns,k=1 v=2i 1")
         self.db.execute("ALTER DATABASE d SET TTL '36500d'")

@@ -145,6 +145,9 @@ impl Cluster {
             }
             if attempt > UNLOCKED_ATTEMPTS {
                 lock = Some(self.lock_sets(&[], &placed, None).await?);
+                // It may have waited for DDL, and under a lock no leader checks its catalog.
+                self.meta.refresh().await;
+                check_tables(&self.meta.catalog(), &made_for)?;
             }
             // It may have waited for the transaction that replaced one of its tables.
             if replaceable.iter().any(|table| was_replaced(&self.meta.catalog(), *table)) {
@@ -266,12 +269,7 @@ fn replaceable_tables(
     changes: &[UncommittedChange],
     ddl: &[Command],
 ) -> Vec<TableId> {
-    let is_new = |table| {
-        ddl.iter().any(|command| match command {
-            Command::WithId { id, .. } | Command::CreateRelation { id, .. } => *id == table,
-            _ => false,
-        })
-    };
+    let is_new = |table| ddl.iter().any(|command| command.creates_table(table));
     let replaceable = changes.iter().filter(|held| match &held.change {
         RowChange::Write(points) => cluster.is_replaceable(points.table, points.keyless),
         RowChange::Spilled(rows) => cluster.is_replaceable(rows.table, rows.keyless),

@@ -94,10 +94,13 @@ impl HandOff {
         let mut state = State::default();
         for name in disk.list(&folder)? {
             let path = folder.join(&name);
-            let Some(number) = name.strip_suffix(".write").and_then(|number| number.parse().ok())
-            else {
+            let parts = name.split_once('.').map(|(number, kind)| (number.parse(), kind));
+            let Some((Ok(number), kind)) = parts else { continue };
+            // A file that was put aside must not be overwritten.
+            state.last = state.last.max(number);
+            if kind != "write" {
                 continue;
-            };
+            }
             let bytes = read_file(&*disk, &path)?;
             match decode(&bytes) {
                 Ok((replica_set, since_ns, _)) => {
@@ -205,7 +208,6 @@ impl HandOff {
 
 impl State {
     fn insert(&mut self, number: u64, waiting: Waiting) {
-        self.last = self.last.max(number);
         self.bytes += waiting.bytes;
         self.waiting.insert(number, waiting);
     }
@@ -218,12 +220,12 @@ impl State {
 }
 
 /// Returns whether a job is copying a table, or has done so.
-fn is_being_replaced(catalog: &Catalog, bucket: &Bucket, table: TableId) -> bool {
+fn is_being_replaced(catalog: &Catalog, table: TableId) -> bool {
     match catalog.table_by_id(table) {
         Some(table) => {
             catalog.jobs().any(|job| job.database == table.database && job.table == table.name)
         }
-        None => has_successor(catalog, bucket.database, table),
+        None => has_successor(catalog, table),
     }
 }
 
@@ -235,28 +237,19 @@ impl Cluster {
         (bucket, set): (&Bucket, &ReplicaSet),
         rows: &[Points],
         command: Bytes,
-        checked: Option<u64>,
+        check: &(dyn Fn() -> Result<Option<u64>> + Sync),
     ) -> Result<bool> {
         fits_an_entry(&command)?;
-        let needs_majority =
-            || rows.iter().any(|rows| is_being_replaced(&self.meta.catalog(), bucket, rows.table));
         if !self.hand_off.is_away(set.id) {
-            let proposed = Box::pin(async {
-                match self.propose_until((bucket, set), command.clone(), (false, checked)).await? {
-                    Some(_) => Ok(true),
-                    None if needs_majority() => Ok(false),
-                    // Like rows that are delivered later, these are not checked against newer constraints.
-                    None => self.propose((bucket, set), command.clone()).await.map(|_| true),
-                }
-            });
+            let proposed = Box::pin(self.propose_checked((bucket, set), &command, false, check));
             match tokio::time::timeout(TIMEOUT, proposed).await {
-                Ok(Ok(is_stored)) => return Ok(is_stored),
+                Ok(Ok(_)) => return Ok(true),
                 Ok(Err(error @ Error::Ended { .. })) => return Err(error),
                 Ok(Err(error)) if error.kind() != ErrorKind::Unavailable => return Err(error),
                 Ok(Err(_)) | Err(_) => self.hand_off.note_away(set.id),
             }
         }
-        if needs_majority() {
+        if rows.iter().any(|rows| is_being_replaced(&self.meta.catalog(), rows.table)) {
             return Ok(false);
         }
         // A removed node is about to be stopped for good.
@@ -309,15 +302,21 @@ impl Cluster {
         }
     }
 
-    async fn deliver_one(self: &Arc<Self>, set: (&Bucket, &ReplicaSet), number: u64) -> Result<()> {
+    /// Returns a write that waits, and its rows, unless their table was replaced.
+    async fn queued(&self, number: u64) -> Result<(Bytes, Vec<Points>)> {
         let command = self.hand_off.blocking(move |queue| queue.command(number)).await?;
         let rows = rows_written(&command).map_err(Error::internal)?;
-        if rows.iter().any(|rows| has_successor(&self.meta.catalog(), set.0.database, rows.table)) {
+        if rows.iter().any(|rows| has_successor(&self.meta.catalog(), rows.table)) {
             return Err(Error::of_kind(
                 ErrorKind::Conflict,
                 "its table was rewritten while this node was away",
             ));
         }
+        Ok((command, rows))
+    }
+
+    async fn deliver_one(self: &Arc<Self>, set: (&Bucket, &ReplicaSet), number: u64) -> Result<()> {
+        let (command, _) = self.queued(number).await?;
         // Under its first id it might be taken for one so old that nobody knows whether it was applied.
         let id = self.vnodes.next_write(set.1.id);
         let command = renumber(&command, id, self.clock.now_ns()).map_err(Error::internal)?;
@@ -334,12 +333,12 @@ impl Cluster {
 
     /// Writes the rows of a write that waits to where they belong by now: its bucket has ended, or is gone.
     async fn deliver_elsewhere(self: &Arc<Self>, number: u64) -> Result<()> {
-        let command = self.hand_off.blocking(move |queue| queue.command(number)).await?;
-        for points in rows_written(&command).map_err(Error::internal)? {
+        for points in self.queued(number).await?.1 {
             // Of a table that was dropped nothing is wanted.
             let catalog = self.meta.catalog();
             let Some(table) = catalog.table_by_id(points.table) else { continue };
-            self.write(table.database, points, Consistency::Quorum).await?;
+            let rows = (vec![points], [Arc::clone(table)].into());
+            self.write_for(table.database, rows, Consistency::Quorum).await?;
         }
         Ok(())
     }
@@ -423,6 +422,17 @@ mod tests {
             queue.keep(ReplicaSetId(8), 6, b"there is place again").unwrap();
             assert_eq!(queue.waiting().last().unwrap().0, 6, "numbers are not used again");
         }
+    }
+
+    #[test]
+    fn writes_that_are_put_aside_keep_their_files_after_a_restart() {
+        let disk = SimDisk::default();
+        for _ in 0..2 {
+            let queue = open(&disk);
+            queue.keep(ReplicaSetId(7), 1, b"refused").unwrap();
+            queue.put_aside(queue.waiting()[0].0).unwrap();
+        }
+        assert_eq!(disk.list(&open(&disk).folder).unwrap().len(), 2);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Keeps NULL out of a column that has come to refuse it while rows were on their way.
+//! Refuses rows whose table has got a constraint, or was replaced, while they were on their way.
 //!
 //! The statement that adds the constraint leaves its catalog version in every replica set, before it releases their change
 //! locks. A leader sends a writer with an older catalog back, which then checks its rows against the newer one.
@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use meta::Catalog;
-use model::{Column, ColumnKind, DatabaseId, Points, TableId, TableSchema, series_key};
+use model::{Column, ColumnKind, Points, TableId, TableSchema, series_key};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::HostedVnode;
-use crate::transaction::table_swap::CATALOG_TIMEOUT;
+use crate::transaction::table_swap::{CATALOG_TIMEOUT, was_replaced};
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::stricter";
@@ -20,7 +20,7 @@ const LOG_TARGET: &str = "cluster::stricter";
 /// In the place of an outcome's code: nothing was proposed, because the writer's catalog is too old.
 pub(crate) const OUTDATED: u8 = u8::MAX - 1;
 
-/// Refuses changes that were made for these definitions, if one of them has become stricter.
+/// Refuses changes that were made for these definitions, if one of them is replaced or stricter.
 pub(crate) fn check_tables(catalog: &Catalog, made_for: &[Arc<TableSchema>]) -> Result<()> {
     check(catalog, made_for, |_, _| true)
 }
@@ -43,12 +43,10 @@ fn check(
     is_violated: impl Fn(&TableSchema, &Column) -> bool,
 ) -> Result<()> {
     for old in made_for {
-        // A table with TAGS was replaced by a copy. `table_swap` sees to the other tables.
-        if old.relation.is_none() && !old.keyless && has_successor(catalog, old.database, old.id) {
-            return Err(Error::Altered {
-                table: old.name.clone(),
-                column: old.time_name().to_owned(),
-            });
+        // Only a catalog that records successors rewrites a table with TAGS, so its drop can be told apart.
+        let has_tags = old.relation.is_none() && !old.keyless;
+        if was_replaced(catalog, old.id) && (!has_tags || has_successor(catalog, old.id)) {
+            return Err(Error::Replaced { table: old.name.clone() });
         }
         if let Some(new) = catalog.table_by_id(old.id)
             && let Some(column) = new.stricter_than(old).find(|column| is_violated(new, column))
@@ -59,11 +57,8 @@ fn check(
     Ok(())
 }
 
-pub(super) fn has_successor(catalog: &Catalog, database: DatabaseId, table: TableId) -> bool {
-    let database = catalog.database_by_id(database);
-    let tenant = database.and_then(|database| catalog.tenant_by_id(database.tenant));
-    tenant
-        .is_some_and(|tenant| tenant.successor(table) != table && catalog.table_was_dropped(table))
+pub(super) fn has_successor(catalog: &Catalog, table: TableId) -> bool {
+    catalog.table_was_dropped(table) && catalog.tenants().any(|one| one.successor(table) != table)
 }
 
 fn may_break(rows: &Points, column: &Column) -> bool {

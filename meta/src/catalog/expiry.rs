@@ -110,7 +110,8 @@ impl ExpiryLedger {
         self.tables.entry(table).or_default().grace_until_ns = Some(until_ns);
     }
 
-    pub(crate) fn former_tables(&self) -> impl Iterator<Item = &FormerTable> {
+    /// Returns the rewritten tables whose windows are kept.
+    pub fn former_tables(&self) -> impl Iterator<Item = &FormerTable> {
         self.tables.values().flat_map(|entry| &entry.former)
     }
 

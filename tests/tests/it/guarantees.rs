@@ -176,6 +176,11 @@ fn checks_and_triggers_of_series_hold_on_every_way_in() {
 }
 
 #[test]
+fn no_write_is_lost_to_a_rewrite_of_its_table() {
+    run_script("rewritten_tables.py", &["Nodes"]);
+}
+
+#[test]
 fn a_change_of_a_table_that_is_ended_early_leaves_the_old_one() {
     run_script("schema_jobs.py", &[]);
 }

@@ -33,9 +33,9 @@ use writer::{Matching, TableDefinition};
 use crate::planning;
 use crate::state::Session;
 use crate::state::transaction::checks::{Check, Expected, Matched, Reading, ReadingLeaders};
-use crate::state::transaction::held::deletes;
+use crate::state::transaction::held::{check_unaltered, deletes};
 use crate::write::change::downsampled::History;
-use crate::write::dispatch::name_of;
+use crate::write::dispatch::{name_of, table_of};
 use crate::write::hypertable::has_row_constraints;
 use crate::write::insert::{convert, in_column};
 use crate::write::ordinary::{Writing, atomically};
@@ -263,19 +263,23 @@ impl Session {
         statement: &Statement,
         params: &[ScalarValue],
     ) -> Result<ChangedRows> {
+        let table = table_of(self, statement);
         let reading = Reading::begin(self);
         let Computed { changes, rows, matched } =
             compute_unlocked(self, statement, params, None).await?;
         let is_strict = self.settings.lock().is_serializable();
         let check =
             reading.finish((statement, params), Expected::Matched(matched), changes, is_strict)?;
+        if let (Statement::Update(_), Ok(table)) = (statement, table) {
+            check_unaltered(&self.database().catalog(), &table)?;
+        }
         rows.returned.iter().try_for_each(|rows| check.note_rows(rows))?;
         Ok(rows)
     }
 
     /// Runs a TRUNCATE: all tables are there before the first is emptied.
     async fn truncate(self: &Arc<Self>, truncate: &ast::Truncate) -> Result<ChangedRows> {
-        let mut changes = Vec::new();
+        let (mut changes, mut tables) = (Vec::new(), Vec::new());
         for target in &truncate.table_names {
             let (database, table) = match self.user_table(&parts(&target.name)?) {
                 Err(error) if truncate.if_exists && error.sqlstate == sqlstate::UNDEFINED_TABLE => {
@@ -289,11 +293,21 @@ impl Session {
             let (filter, times) = (SeriesFilter::default(), TimeRange::ALL);
             let change = RowChange::DeleteMatching { table: table.id, filter, times };
             changes.push(UncommittedChange { database: database.id, change });
+            tables.push(table);
         }
         if let Some(holder) = self.holder() {
             holder.add(changes, &self.database().catalog(), self.consistency())?;
         } else {
             let lock = self.lock_sets(&[], &changes).await?;
+            // It may have waited for a rewrite.
+            self.database().meta().refresh().await;
+            let catalog = self.catalog();
+            if tables
+                .iter()
+                .any(|old| catalog.table_by_id(old.id).is_none_or(|now| !now.is_series()))
+            {
+                return Err(Error::new(LOCK_LOST, "a table was replaced meanwhile"));
+            }
             self.commit_statement(changes, lock).await?;
         }
         Ok(ChangedRows::counted(0))

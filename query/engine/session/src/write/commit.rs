@@ -4,6 +4,7 @@
 
 mod recheck;
 
+use std::cell::LazyCell;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +12,14 @@ use std::time::Duration;
 use cluster::{ChangeLock, Consistency, RowChange, Transaction, UncommittedChange};
 use execution::storage_error::{LOCK_LOST, storage_error};
 use futures::future::BoxFuture;
+use meta::Catalog;
 use model::{DatabaseId, ErrorKind, TableId, TimeRange};
 use runtime::database::row_changes::{is_write, merged, points_of};
 use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::transaction::TransactionState;
-use crate::state::transaction::held::WriteSet;
+use crate::state::transaction::held::{WriteSet, check_unaltered};
 use crate::write::expired::deletes_of_kept_windows;
 use crate::write::ordinary::check_deferred;
 use catalog::deferred::catalog_conflict;
@@ -170,13 +172,12 @@ impl Session {
         let shared = self.database().catalog();
         let changed: HashSet<TableId> = changes.iter().map(UncommittedChange::table).collect();
         for old in held.tables().iter().filter(|table| changed.contains(&table.id)) {
-            let Some(new) = shared.table_by_id(old.id).filter(|new| new.is_series()) else {
+            if shared.table_by_id(old.id).is_none_or(|new| !new.is_series()) {
                 return Err(catalog_conflict(format!("table \"{}\" was dropped", old.name)));
-            };
-            if new.stricter_than(old).next().is_some() {
-                return Err(catalog_conflict(format!("table \"{}\" was altered", old.name)));
             }
+            check_unaltered(&shared, old)?;
         }
+        self.check_none_was_gone(&changes, &shared)?;
         if let Some(deferred) = self.deferred() {
             let own = deferred.applied_to(&shared)?;
             let tenant = own.tenant_by_id(self.identity().tenant);
@@ -190,9 +191,29 @@ impl Session {
         Ok(changes)
     }
 
+    /// Refuses changes of a table that another session dropped or rewrote while they were computed.
+    fn check_none_was_gone(&self, changes: &[UncommittedChange], shared: &Catalog) -> Result<()> {
+        let deletes_windows = |held: &UncommittedChange| {
+            let database = shared.database_by_id(held.database);
+            let mut former = database.iter().flat_map(|one| one.expired.former_tables());
+            matches!(held.change, RowChange::DeleteMatching { .. } | RowChange::Expire { .. })
+                && former.any(|table| table.id == held.table())
+        };
+        let ddl = LazyCell::new(|| self.deferred().map(|own| own.commands()).unwrap_or_default());
+        let is_gone = |held: &UncommittedChange| {
+            shared.table_was_dropped(held.table())
+                && !deletes_windows(held)
+                && !ddl.iter().any(|command| command.creates_table(held.table()))
+        };
+        match changes.iter().any(is_gone) {
+            true => Err(catalog_conflict("a changed table was rewritten or dropped")),
+            false => Ok(()),
+        }
+    }
+
     async fn store_transaction(&self, mut transaction: Transaction) -> cluster::Result<()> {
         let cluster = self.database().cluster();
-        let Transaction { changes, rows, lock, catalog, consistency, .. } = &mut transaction;
+        let Transaction { changes, rows, lock, catalog, consistency, made_for } = &mut transaction;
         if changes.is_empty() && rows.is_empty() && lock.is_none() {
             return Ok(self.submit_now(std::mem::take(catalog)).await?);
         }
@@ -208,7 +229,8 @@ impl Session {
                 // The client wants its batches taken without a majority, which no atomic commit can do.
                 for UncommittedChange { database, change } in std::mem::take(changes) {
                     if let RowChange::Write(points) = change {
-                        cluster.write(database, Arc::unwrap_or_clone(points), *consistency).await?;
+                        let rows = (vec![Arc::unwrap_or_clone(points)], made_for.as_slice().into());
+                        cluster.write_for(database, rows, *consistency).await?;
                     }
                 }
                 return Ok(());

@@ -23,7 +23,7 @@ use writer::{ChangedRows, ConflictAction, TableDefinition, insert_rows};
 
 use crate::state::Session;
 use crate::state::transaction::checks::{Expected, Reading, ReadingLeaders};
-use crate::state::transaction::held::shrunk;
+use crate::state::transaction::held::{check_unaltered, shrunk};
 use crate::write::change::Computed;
 use crate::write::ordinary::{Writing, atomically};
 use crate::write::points::{Target, size};
@@ -96,6 +96,7 @@ impl<'a> Proposal<'a> {
             };
             let expected = Expected::Inserted { proposed, action, count: rows.count };
             let check = reading.finish((&statement, params), expected, changes, is_strict)?;
+            check_unaltered(&session.database().catalog(), &target.table)?;
             rows.returned.iter().try_for_each(|rows| check.note_rows(rows))?;
             Ok(rows)
         })

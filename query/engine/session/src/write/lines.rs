@@ -15,7 +15,7 @@ use model::{Points, RowBatch};
 use values::error::{Error, Result};
 
 use crate::state::Session;
-use crate::state::transaction::held::writes;
+use crate::state::transaction::held::{check_unaltered, writes};
 use crate::write::defaults::Defaults;
 use crate::write::points::{Target, consistency_of, count, oldest_kept, size, too_old};
 pub use batch::sent_name;
@@ -220,7 +220,8 @@ async fn store(
         return Ok(());
     }
     let tables = columns::grown_tables(definer.unwrap_or(session), database, chosen).await?;
-    let (mut all, made_for) = (Vec::with_capacity(chosen.len()), Arc::from(tables.as_slice()));
+    let (mut all, made_for) =
+        (Vec::with_capacity(chosen.len()), Arc::<[_]>::from(tables.as_slice()));
     for (rows, table) in chosen.iter().zip(tables) {
         consistency_of(&table, session.consistency())?;
         let defaults = Defaults::of(session, database, &table).await?;
@@ -232,11 +233,9 @@ async fn store(
     if definer.is_some() {
         let holder = session.holder().ok_or_else(|| Error::internal("no transaction is open"))?;
         let size = admit_bytes(session, &all).await?;
-        holder.add(
-            writes(database.id, all),
-            &session.database().catalog(),
-            session.consistency(),
-        )?;
+        let catalog = session.database().catalog();
+        made_for.iter().try_for_each(|table| check_unaltered(&catalog, table))?;
+        holder.add(writes(database.id, all), &catalog, session.consistency())?;
         count(&session.usage(), size);
         return Ok(());
     }

@@ -29,10 +29,9 @@ use values::geometry;
 use values::time_zone::Zone;
 
 use crate::state::Session;
-use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, writes};
+use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, check_unaltered, writes};
 use crate::write::defaults::Defaults;
 use crate::write::insert::{convert, in_column};
-use catalog::deferred::catalog_conflict;
 use model::calendar::Calendar;
 use runtime::access::Object;
 use runtime::database::QueryRuntime;
@@ -549,14 +548,8 @@ fn store_atomically<'a>(
         target.intake.account(points.iter().map(size).collect()).await?;
         let mut changes = writes(target.database.id, points);
         if let Some(holder) = &target.intake.holder {
-            // COMMIT compares with the table as it is in this catalog; the rows may be made for an older one.
-            let (catalog, old) = (database.catalog(), &target.table);
-            if catalog
-                .table_by_id(old.id)
-                .is_some_and(|new| new.stricter_than(old).next().is_some())
-            {
-                return Err(catalog_conflict(format!("table \"{}\" was altered", old.name)));
-            }
+            let catalog = database.catalog();
+            check_unaltered(&catalog, &target.table)?;
             changes = holder.add(changes, &catalog, consistency)?;
             holder.spill(database.cluster()).await?;
         }

@@ -27,7 +27,7 @@ use writer::{ChangedRows, stale};
 
 use crate::state::Session;
 use crate::state::transaction::checks::{Expected, KeyQuery, Matched, NewKeys, Reading};
-use crate::state::transaction::held::{deletes, writes};
+use crate::state::transaction::held::{check_unaltered, deletes, writes};
 use crate::write::change::Computed;
 use crate::write::expired::{check_visible, reopen_chunks};
 use crate::write::new_buckets::make_buckets;
@@ -200,7 +200,8 @@ impl SeriesStore for InTransaction<'_> {
             let changes = changes_if_unchanged(self.0, table, &rows).await?;
             let query = KeyQuery::of(&target, &stored_key(table), &rows.old, false)?.query;
             let expected = Expected::Unchanged(target.table, rows);
-            reading.finish((&query, &[]), expected, changes, false).map(drop)
+            reading.finish((&query, &[]), expected, changes, false)?;
+            check_unaltered(&self.0.database().catalog(), table)
         })
     }
 }

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use catalog::deferred::catalog_conflict;
 use cluster::{Cluster, Consistency, RowChange, SpillFile, UncommittedChange};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use execution::storage_error::storage_error;
@@ -255,6 +256,16 @@ impl Holder {
             return Err(Error::new("57014", "the statement was rolled back"));
         }
         Ok(state)
+    }
+}
+
+/// Refuses rows that were made for a definition which has become stricter since.
+///
+/// COMMIT compares with the table as it was at [`Holder::add`], so a statement calls this for the time before.
+pub(crate) fn check_unaltered(shared: &meta::Catalog, old: &TableSchema) -> Result<()> {
+    match shared.table_by_id(old.id).and_then(|new| new.stricter_than(old).next()) {
+        Some(_) => Err(catalog_conflict(format!("table \"{}\" was altered", old.name))),
+        None => Ok(()),
     }
 }
 
