@@ -141,7 +141,7 @@ impl SeriesIndex {
     pub(crate) fn are_cached(&self, keys: &[Box<[u8]>]) -> bool {
         let parts = self.parts.read();
         let is_live = |id| !parts.retired.contains(id);
-        keys.iter().all(|key| self.cache.get(parts.salt.mark(key)).is_some_and(is_live))
+        keys.iter().all(|key| self.cache.try_get(parts.salt.mark(key)).is_some_and(is_live))
     }
 
     fn find_cached(&self, keys: &[Box<[u8]>]) -> Result<(Vec<Option<u32>>, Vec<cache::Mark>)> {

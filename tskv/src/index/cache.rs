@@ -91,6 +91,14 @@ impl SeriesCache {
         self.shard(mark).lock().get(mark, self.generation_keys)
     }
 
+    /// Returns the id of a recent key. It counts no miss, because its caller then asks [`Self::get`].
+    pub(super) fn try_get(&self, mark: Mark) -> Option<u32> {
+        let mut shard = self.shard(mark).lock();
+        let known = shard.young.get(&mark).copied();
+        shard.hits += u64::from(known.is_some());
+        known
+    }
+
     /// Returns what the cache holds and has done.
     pub fn totals(&self) -> SeriesCacheTotals {
         let mut totals = SeriesCacheTotals::default();
