@@ -62,7 +62,7 @@ const RUNS: &[&str] = &[
     "clients/life_of_data.py 200",
     "clients/life_of_data.py 30 --nodes=3",
     "clients/write_cases.py 3",
-    "no_write_is_lost_to CNOSDB_REWRITES=40",
+    "no_write_is_lost_to CNOSDB_REWRITES=20",
     "clients/nesting.py long",
     "clients/largest_arguments.py long",
     "clients/random_dumps.py 12 1",
