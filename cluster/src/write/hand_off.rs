@@ -229,6 +229,16 @@ fn is_being_replaced(catalog: &Catalog, table: TableId) -> bool {
     }
 }
 
+fn check_not_rewritten(catalog: &Catalog, rows: &Points) -> Result<()> {
+    match has_successor(catalog, rows.table) {
+        true => Err(Error::of_kind(
+            ErrorKind::Conflict,
+            "its table was rewritten while this node was away",
+        )),
+        false => Ok(()),
+    }
+}
+
 impl Cluster {
     /// Writes where a majority takes it at once; else keeps the write for later. Returns `false`
     /// if it needs a majority after all, because a copy of its table would miss it.
@@ -302,25 +312,25 @@ impl Cluster {
         }
     }
 
-    /// Returns a write that waits, and its rows, unless their table was replaced.
+    /// Returns a write that waits, and its rows.
     async fn queued(&self, number: u64) -> Result<(Bytes, Vec<Points>)> {
         let command = self.hand_off.blocking(move |queue| queue.command(number)).await?;
         let rows = rows_written(&command).map_err(Error::internal)?;
-        if rows.iter().any(|rows| has_successor(&self.meta.catalog(), rows.table)) {
-            return Err(Error::of_kind(
-                ErrorKind::Conflict,
-                "its table was rewritten while this node was away",
-            ));
-        }
         Ok((command, rows))
     }
 
     async fn deliver_one(self: &Arc<Self>, set: (&Bucket, &ReplicaSet), number: u64) -> Result<()> {
-        let (command, _) = self.queued(number).await?;
+        let (command, rows) = self.queued(number).await?;
+        let check = || {
+            let catalog = self.meta.catalog();
+            rows.iter().try_for_each(|rows| check_not_rewritten(&catalog, rows))?;
+            Ok(Some(self.checked_version(&catalog)))
+        };
         // Under its first id it might be taken for one so old that nobody knows whether it was applied.
         let id = self.vnodes.next_write(set.1.id);
         let command = renumber(&command, id, self.clock.now_ns()).map_err(Error::internal)?;
-        let proposed = tokio::time::timeout(TIMEOUT, self.propose(set, command)).await;
+        let proposed =
+            tokio::time::timeout(TIMEOUT, self.propose_checked(set, &command, false, &check)).await;
         let late = |_| Error::of_kind(ErrorKind::Unavailable, "no majority answers");
         match proposed.map_err(late)? {
             Err(Error::Ended { .. }) => {
@@ -334,8 +344,9 @@ impl Cluster {
     /// Writes the rows of a write that waits to where they belong by now: its bucket has ended, or is gone.
     async fn deliver_elsewhere(self: &Arc<Self>, number: u64) -> Result<()> {
         for points in self.queued(number).await?.1 {
-            // Of a table that was dropped nothing is wanted.
             let catalog = self.meta.catalog();
+            check_not_rewritten(&catalog, &points)?;
+            // Of a table that was dropped nothing is wanted.
             let Some(table) = catalog.table_by_id(points.table) else { continue };
             let rows = (vec![points], [Arc::clone(table)].into());
             self.write_for(table.database, rows, Consistency::Quorum).await?;

@@ -193,16 +193,9 @@ impl Session {
 
     /// Refuses changes of a table that another session dropped or rewrote while they were computed.
     fn check_none_was_gone(&self, changes: &[UncommittedChange], shared: &Catalog) -> Result<()> {
-        let deletes_windows = |held: &UncommittedChange| {
-            let database = shared.database_by_id(held.database);
-            let mut former = database.iter().flat_map(|one| one.expired.former_tables());
-            matches!(held.change, RowChange::DeleteMatching { .. } | RowChange::Expire { .. })
-                && former.any(|table| table.id == held.table())
-        };
         let ddl = LazyCell::new(|| self.deferred().map(|own| own.commands()).unwrap_or_default());
         let is_gone = |held: &UncommittedChange| {
             shared.table_was_dropped(held.table())
-                && !deletes_windows(held)
                 && !ddl.iter().any(|command| command.creates_table(held.table()))
         };
         match changes.iter().any(is_gone) {
