@@ -191,6 +191,11 @@ fn formulas_cached_columns_and_cached_plans_change_no_answer() {
 }
 
 #[test]
+fn conditions_reach_the_scan_however_they_are_written() {
+    run_script("conditions.py", &["Conditions"]);
+}
+
+#[test]
 fn caches_and_commit_groups_hold_on_three_nodes() {
     run_script("shortcuts.py", &["ThreeNodes"]);
 }

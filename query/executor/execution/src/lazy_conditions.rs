@@ -23,7 +23,7 @@ use expressions::walk::{Walk, WalkPlan};
 use crate::plan_template::SLOT;
 
 /// Functions that fail on no value, or only by an overflow. Any other function counts as one that may fail.
-const SAFE_FUNCTIONS: [&str; 25] = [
+const SAFE_FUNCTIONS: [&str; 26] = [
     SLOT,
     "__float_add",
     "__float_multiply",
@@ -31,6 +31,7 @@ const SAFE_FUNCTIONS: [&str; 25] = [
     "__json_get",
     "__json_get_text",
     "__numeric_key",
+    "__time_bound",
     "abs",
     "btrim",
     "character_length",

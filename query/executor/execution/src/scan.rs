@@ -287,6 +287,11 @@ impl TskvScanExec {
         scans.filter(|scan| scan.elsewhere().is_some()).map(Scan::rows_about).sum()
     }
 
+    /// Returns about how many rows it decodes.
+    pub fn rows_decoded(&self) -> usize {
+        self.partitions.iter().flatten().map(Scan::rows_about).sum()
+    }
+
     /// Divides the scan among the nodes that read, this one first, with as many partitions each.
     pub(crate) fn by_node(&self, own: NodeId) -> Vec<Self> {
         let mut nodes: Vec<(NodeId, Vec<Scan>)> = vec![(own, Vec::new())];

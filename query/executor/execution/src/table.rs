@@ -5,8 +5,8 @@ pub(crate) mod declared;
 pub mod key_filter;
 mod lookups;
 pub mod tag_tests;
+mod time_bounds;
 mod value_tests;
-mod window_bounds;
 
 use std::borrow::Cow;
 use std::cell::LazyCell;
@@ -22,6 +22,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::common::{Column, Result, ScalarValue, project_schema};
 use datafusion::logical_expr::expr::{Cast, InList, Placeholder};
 use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::utils::{split_binary, split_conjunction};
 use datafusion::logical_expr::{
     BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType,
 };
@@ -42,6 +43,7 @@ use crate::stages::{read_from, stage_rows_min};
 use crate::storage_error::storage_error;
 use crate::table::context::{OpenedScan, ScanContext};
 use crate::table::key_filter::{JoinKeys, KeyFilter};
+use crate::table::time_bounds::TimeColumn;
 use crate::window_states::history::{self, History};
 
 /// With more keys on the other side of a join, all series are read.
@@ -126,7 +128,7 @@ struct PushedFilter {
     tags: SeriesFilter,
     values: Vec<ValueTest>,
     lookup: Option<cluster::Lookup>,
-    /// Whether the times are wider than the filter.
+    /// Whether it keeps more rows than the filter.
     is_loose: bool,
 }
 
@@ -562,7 +564,8 @@ impl ReadTable {
         for filter in &self.key_filters {
             let list = self.finds_keys(filter).then(|| filter.list(JOIN_KEYS_MAX)).flatten();
             let list = list.and_then(|list| self.push(&list));
-            if list.as_ref().is_none_or(|list| list.values.is_empty()) {
+            if list.as_ref().is_none_or(|list| list.values.is_empty() && list.tags.terms.is_empty())
+            {
                 pushed.extend(filter.range().iter().flatten().filter_map(|end| self.push(end)));
             }
             pushed.extend(list);
@@ -572,10 +575,24 @@ impl ReadTable {
 
     fn push(&self, filter: &Expr) -> Option<PushedFilter> {
         let pushed = self.push_without_index(filter).or_else(|| self.push_extremes(filter));
+        let pushed = pushed.or_else(|| self.push_implied(filter));
         match lookups::lookup(&self.table, &self.schema, filter) {
             None => pushed,
             lookup => Some(PushedFilter { lookup, ..pushed.unwrap_or_default() }),
         }
+    }
+
+    /// Returns the range of the time that a filter implies, or that of the first column in a comparison of rows.
+    fn push_implied(&self, filter: &Expr) -> Option<PushedFilter> {
+        let (_, time) = self.schema.fields().find(self.table.time_name())?;
+        let pushed = match TimeColumn(time).range(filter) {
+            None => {
+                let (first, op, bound) = leading_comparison(filter)?;
+                self.push_comparison(first, op, bound)?
+            }
+            times => PushedFilter { times, ..PushedFilter::default() },
+        };
+        Some(PushedFilter { is_loose: true, ..pushed })
     }
 
     /// Returns the range between the least and the greatest of some integers that a field may equal.
@@ -636,13 +653,6 @@ impl ReadTable {
         op: Operator,
         literal: &ScalarValue,
     ) -> Option<PushedFilter> {
-        if let Some(times) = window_bounds::times(compared, &self.table, op, literal) {
-            return Some(PushedFilter {
-                times: Some(times),
-                is_loose: true,
-                ..PushedFilter::default()
-            });
-        }
         let (compared, cast) = match compared {
             Expr::Cast(Cast { expr, field }) => (expr.as_ref(), Some(field.data_type())),
             other => (other, None),
@@ -662,11 +672,15 @@ impl ReadTable {
                 column.id,
                 vec![Some(declared::spelling(column, literal)?)],
             )),
-            // The texts of whole numbers sort otherwise than their values.
+
             (ColumnKind::Tag, None)
                 if column.declared == Some(DeclaredType::Integer) && op != Operator::NotEq =>
             {
-                None
+                let number = declared::spelling(column, literal)?.parse().ok()?;
+                Some(PushedFilter::tests(
+                    column.id,
+                    vec![tag_tests::compared_as_integer(op, number)?],
+                ))
             }
             (ColumnKind::Tag, None) => {
                 let test = tag_tests::compared(op, declared::spelling(column, literal)?)?;
@@ -697,6 +711,20 @@ impl ReadTable {
         let column = self.table.column(column.name())?;
         (column.kind == ColumnKind::Tag).then_some(column.id)
     }
+}
+
+/// Returns `a >= x` for `(a, b) > (x, y)`, which is planned as `a > x OR a = x AND b > y`.
+fn leading_comparison(filter: &Expr) -> Option<(&Expr, Operator, &ScalarValue)> {
+    let terms = split_binary(filter, Operator::Or);
+    let [Expr::BinaryExpr(first), ties @ ..] = terms.as_slice() else { return None };
+    let op = match first.op {
+        Operator::Gt => Operator::GtEq,
+        Operator::Lt => Operator::LtEq,
+        _ => return None,
+    };
+    let tie = Expr::BinaryExpr(BinaryExpr { op: Operator::Eq, ..first.clone() });
+    let all_tie = ties.iter().all(|term| split_conjunction(term).contains(&&tie));
+    all_tie.then_some((&first.left, op, first.right.as_literal()?))
 }
 
 fn text(literal: &ScalarValue) -> Option<String> {

@@ -21,6 +21,30 @@ pub(super) fn compared(op: Operator, value: String) -> Option<TagTest> {
     })
 }
 
+/// Does the same for a tag that spells an integer. Such texts do not sort as their values do, so the
+/// test is a pattern, which nodes of every version know.
+pub(super) fn compared_as_integer(op: Operator, number: i64) -> Option<TagTest> {
+    let (least, negated) = match op {
+        Operator::GtEq | Operator::Lt => (i128::from(number), op == Operator::Lt),
+        Operator::Gt | Operator::LtEq => (i128::from(number) + 1, op == Operator::LtEq),
+        _ => return None,
+    };
+    let (sign, least, negated) =
+        if least > 0 { ("", least, negated) } else { ("-", 1 - least, !negated) };
+    // A greater number has more digits, or a greater one at the first place where it differs.
+    let digits = least.to_string();
+    let mut forms = vec![digits.clone(), format!("[0-9]{{{},}}", digits.len() + 1)];
+    for (at, digit) in digits.bytes().enumerate().filter(|(_, digit)| *digit < b'9') {
+        forms.push(format!(
+            "{}[{}-9][0-9]{{{}}}",
+            &digits[..at],
+            char::from(digit + 1),
+            digits.len() - at - 1
+        ));
+    }
+    Some(TagTest::Matches { pattern: format!("^{sign}(?:{})$", forms.join("|")), negated })
+}
+
 /// Returns the tests that a tag passes where LIKE holds: of a pattern that begins with letters, that it
 /// lies among the values that do as well.
 pub(super) fn like(like: &Like, pattern: &str) -> Option<Vec<TagTest>> {

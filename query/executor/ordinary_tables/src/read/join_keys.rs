@@ -28,6 +28,7 @@ use model::ColumnKind;
 use values::error::Error;
 
 use crate::access::PAGE_ENTRIES;
+use crate::read::compared_subqueries::with_values;
 use crate::read::lookup::is_plain;
 use crate::read::scan::{ROWS_FEW, with_parameters};
 use crate::read::segments::rows_in;
@@ -105,6 +106,11 @@ impl Planner<'_> {
     async fn narrowed(&mut self, mut plan: LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
         if Unoptimized::is_in(self.state.config_options()) {
             return self.physical(plan).await;
+        }
+        if self.constants.is_none()
+            && let Some(computed) = Box::pin(with_values(self.state, &plan)).await?
+        {
+            plan = computed;
         }
         for number in 0..JOINS_MAX {
             let Some(mut join) = nth_join(&plan, number)? else { break };

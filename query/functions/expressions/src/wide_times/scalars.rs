@@ -14,6 +14,9 @@ use datafusion::arrow::array::{
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type, IntervalMonthDayNanoType};
 use datafusion::common::ScalarValue;
+use datafusion::logical_expr::interval_arithmetic::Interval;
+use datafusion::logical_expr::preimage::PreimageResult;
+use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit,
 };
@@ -362,6 +365,21 @@ fn parts(
     }
 }
 
+/// Returns the first date that begins at or after a constant time, and the first that begins after it.
+fn dates_beginning_at(time: &Expr, zone: &Expr) -> Option<Interval> {
+    let (time, zone) = (time.as_literal()?, Zone::named(zone.as_literal()?.try_as_str()??)?);
+    let (form, time) = (time.data_type(), Moment::of_scalar(time).filter(|time| time.is_finite())?);
+    let start = |days| Moment::at(days, 0).between([&DataType::Date32, &form], &zone);
+    let near = time.days() - 2..=time.days() + 2;
+    // At the ends of a form, many dates have the same bound.
+    near.clone().try_for_each(|days| start(days).count(&form).map(drop))?;
+    let first_from = |least: Moment| {
+        let days = near.clone().find(|days| start(*days) >= least)?;
+        Some(ScalarValue::Date32(Some(days.try_into().ok()?)))
+    };
+    Interval::try_new(first_from(time)?, first_from(time.plus(1))?).ok()
+}
+
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Function {
     kernel: Kernel,
@@ -382,6 +400,22 @@ impl ScalarUDFImpl for Function {
 
     fn return_type(&self, forms: &[DataType]) -> datafusion::common::Result<DataType> {
         Ok(forms.first().cloned().ok_or_else(unfit)?)
+    }
+
+    /// Lets a date be compared with a constant date, instead of each becoming a timestamp.
+    fn preimage(
+        &self,
+        args: &[Expr],
+        time: &Expr,
+        context: &SimplifyContext,
+    ) -> datafusion::common::Result<PreimageResult> {
+        if let (Kernel::Bound, [_, zone, date]) = (self.kernel, args)
+            && context.get_data_type(date)? == DataType::Date32
+            && let Some(interval) = dates_beginning_at(time, zone)
+        {
+            return Ok(PreimageResult::Range { expr: date.clone(), interval: Box::new(interval) });
+        }
+        Ok(PreimageResult::None)
     }
 
     fn invoke_with_args(
