@@ -130,6 +130,16 @@ impl Scan {
         }
     }
 
+    /// Returns whether a node of 0.3.0 or earlier reads. It sorts all tags as strings, and its
+    /// stages yield only stored types.
+    pub fn is_of_older_node(&self) -> bool {
+        match self {
+            Self::Here(_) => false,
+            Self::There(scan) => !scan.has_typed_scans(),
+            Self::Widened(scan) => scan.stored.is_of_older_node(),
+        }
+    }
+
     /// Returns what is known of the rows without reading them; `None` where only reading tells.
     pub fn exact(&self) -> Option<ExactCounts> {
         match self {

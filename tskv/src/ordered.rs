@@ -22,6 +22,8 @@ pub(crate) struct SeriesAsked {
     table: TableId,
     /// What they are put in order by; none: they stay in the order of their ids.
     pub(crate) order: Vec<ColumnId>,
+    /// Those of them that sort as integers.
+    integers: Vec<ColumnId>,
     /// The tags whose texts are wanted.
     pub(crate) wanted: Vec<ColumnId>,
     count: usize,
@@ -50,7 +52,13 @@ impl SeriesAsked {
         (order, wanted): (Vec<ColumnId>, Vec<ColumnId>),
     ) -> Self {
         let ends = ids.first().copied().zip(ids.last().copied());
-        Self { index: index.salt(), table, order, wanted, count: ids.len(), ends }
+        let (index, integers) = (index.salt(), Vec::new());
+        Self { index, table, order, integers, wanted, count: ids.len(), ends }
+    }
+
+    /// Makes some tags sort by the integers that they spell.
+    pub(crate) fn with_integers(self, integers: Vec<ColumnId>) -> Self {
+        Self { integers, ..self }
     }
 
     /// Returns whether there are so many that it is worth keeping them.
@@ -70,7 +78,15 @@ impl OrderedSeries {
         let of = |place: usize| &values[place * columns.len()..(place + 1) * columns.len()];
         let mut places: Vec<usize> = (0..ids.len()).collect();
         if !order.is_empty() {
-            let key = |place: usize| of(place)[..order.len()].iter().map(|v| (v.is_none(), *v));
+            let are_integers: Vec<bool> =
+                order.iter().map(|tag| asked.integers.contains(tag)).collect();
+            let key = |place: usize| {
+                of(place).iter().zip(&are_integers).map(|(text, is_integer)| {
+                    let number =
+                        text.filter(|_| *is_integer).and_then(|text| text.parse::<i64>().ok());
+                    (text.is_none(), number, *text)
+                })
+            };
             places.sort_by(|a, b| key(*a).cmp(key(*b)).then(ids[*a].cmp(&ids[*b])));
         }
         let texts = wanted.iter().map(|id| {

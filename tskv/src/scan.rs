@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, TimestampNanosecondArray};
 use arrow::buffer::ScalarBuffer;
-use arrow::datatypes::{DataType, FieldRef, SchemaRef};
+use arrow::datatypes::{DataType, Field, FieldRef, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use model::{ColumnId, TableId, TimeRange, ValueType};
 use runs::{Run, RunColumn, ValueTest};
@@ -31,6 +31,9 @@ const BATCH_ROWS: usize = 8_192;
 const ORDERED_SERIES_MAX: usize = 16_384;
 /// So many rows make a series long.
 const ROWS_LONG: usize = 1_024;
+/// The key in the metadata of a tag's field that makes it sort as an integer.
+// FORMAT: docs/formats/rpc.md, v1
+const INTEGER_ORDER: &str = "cnosdb.integer_order";
 
 /// A column of the answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +72,17 @@ impl ScanRequest {
     /// Returns whether rows may be left out for their fields.
     pub fn tests_fields(&self) -> bool {
         !self.values.is_empty() || !self.lookups.is_empty()
+    }
+
+    /// Marks the field of a tag whose strings spell integers, so that 9 comes before 10.
+    pub fn in_integer_order(tag: Field) -> Field {
+        tag.with_metadata([(INTEGER_ORDER.to_owned(), "true".to_owned())].into())
+    }
+
+    fn integer_tags(&self) -> Vec<ColumnId> {
+        let tags = self.tags().into_iter().zip(self.tag_fields());
+        let marked = tags.filter(|(_, field)| field.metadata().contains_key(INTEGER_ORDER));
+        marked.map(|(id, _)| id).collect()
     }
 
     /// Returns the tags of the answer, in order.
@@ -174,6 +188,7 @@ impl VnodeScan {
         let tags = if ordered || (keeps_keys && !request.tags().is_empty()) {
             let order = if ordered { request.order.clone() } else { Vec::new() };
             let asked = SeriesAsked::new(&index, request.table, &ids, (order, request.tags()));
+            let asked = asked.with_integers(request.integer_tags());
             let series = ordered_series(&index, ids, asked, decoded)?;
             ids = series.ids.clone();
             Tags::Known(series)
@@ -218,6 +233,11 @@ impl VnodeScan {
     /// Returns the moment that the scan reads.
     pub fn snapshot(&self) -> Arc<Snapshot> {
         Arc::clone(&self.snapshot)
+    }
+
+    /// Returns what is read.
+    pub fn request(&self) -> &ScanRequest {
+        &self.request
     }
 
     /// Has the answer come in a schema that differs in which tags are dictionaries.

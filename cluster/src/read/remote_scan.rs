@@ -124,6 +124,10 @@ impl RemoteScan {
         self.pinned.info.ordered
     }
 
+    pub(crate) fn has_typed_scans(&self) -> bool {
+        self.pinned.info.has_typed_scans
+    }
+
     pub(crate) fn exact(&self) -> Option<ExactCounts> {
         self.pinned.info.exact.clone()
     }

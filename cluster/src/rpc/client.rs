@@ -269,6 +269,9 @@ pub(crate) struct ScanInfo {
     /// Whether the node understands `OpenScanAt`.
     #[serde(default)]
     pub(crate) keeps_snapshot: bool,
+    /// Whether the node sorts integer tags by value, and gives columns their types in a stage.
+    #[serde(default)]
+    pub(crate) has_typed_scans: bool,
 }
 
 /// A vnode's group, as the vnode sees it.

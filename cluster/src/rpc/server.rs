@@ -446,6 +446,7 @@ impl Cluster {
             commits: scan.seen_commits(),
             states: Some(StateReport::of(&scan, columns)),
             keeps_snapshot: true,
+            has_typed_scans: true,
         };
         let mut scans = self.held.scans.lock();
         if scans.len() >= SCANS_MAX {

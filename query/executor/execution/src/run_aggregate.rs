@@ -50,6 +50,7 @@ use crate::rules::series_partitions::rewrite_unhashed;
 use crate::run_aggregate::first_last::FirstOrLast;
 use crate::run_aggregate::fold::{RunAccumulator, Runs};
 use crate::scan::TskvScanExec;
+use crate::scan::typed::typed_column;
 
 /// Groups that are given on together.
 const GROUPS_TOGETHER: usize = 4_096;
@@ -405,7 +406,11 @@ impl RunAggregator {
         if !fresh.is_empty() {
             for (at, (known, keys)) in self.known.iter_mut().zip(&keys).enumerate() {
                 let keys = take(keys, &fresh, None)?;
-                known.push(cast(&keys, self.schema.field(at).data_type())?);
+                let wanted = self.schema.field(at).data_type();
+                known.push(match keys.data_type() {
+                    DataType::Dictionary(..) => typed_column(&keys, wanted)?,
+                    _ => cast(&keys, wanted)?,
+                });
             }
         }
         self.groups = first + ends.len();

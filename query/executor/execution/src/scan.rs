@@ -9,17 +9,19 @@ mod narrowed;
 mod reading;
 pub mod slices;
 pub(crate) mod states;
+mod statistics;
+pub(crate) mod typed;
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use cluster::{ExactCounts, PinnedScan, Scan, ScanColumn, ScanRequest, SeriesFilter, ValueTest};
+use cluster::{PinnedScan, Scan, ScanColumn, ScanRequest, SeriesFilter, ValueTest};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::{DataType, Fields, Schema, SchemaRef};
 use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Result, ScalarValue, Statistics, internal_err};
+use datafusion::common::{Result, Statistics, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{
     EquivalenceProperties, LexOrdering, Partitioning, PhysicalExpr, PhysicalSortExpr, expressions,
@@ -31,7 +33,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions,
 };
 use model::time::{Span, exact_span};
-use model::{ColumnId, NodeId, TableId, TimeRange, ValueType};
+use model::{ColumnId, NodeId, TableId, TimeRange};
 use serde::{Deserialize, Serialize};
 
 use crate::plan_nodes::recomputed;
@@ -63,7 +65,7 @@ pub struct ScanOptions<'a> {
     pub tags: &'a [String],
     /// The name of its time column.
     pub time: &'a str,
-    /// What is given: as what is requested, times in the session's zone.
+    /// The requested columns in their declared types, times in the session's zone.
     pub schema: SchemaRef,
     /// Whether several rows of a series may have one time.
     pub keyless: bool,
@@ -412,7 +414,7 @@ impl TskvScanExec {
         if let Some(limit) = limit {
             parts.iter_mut().for_each(|scan| scan.limit(limit));
         }
-        let statistics = statistics(&request, &schema, &parts, limit);
+        let statistics = statistics::statistics(&request, &schema, &parts, limit);
         let is_of_one_vnode = parts.len() == 1;
         let partitions = partition(split(parts, partitions_wanted, limit));
         let orderings = ordering(&schema, &partitions, tags, time)?;
@@ -487,77 +489,6 @@ fn split(scans: Vec<Scan>, wanted: usize, limit: Option<usize>) -> Vec<Scan> {
     scans.collect()
 }
 
-/// Tells what is exactly known of all rows, so that counts and extremes need no reading; else about how
-/// many rows there are, so that few are not given to many threads.
-fn statistics(
-    request: &ScanRequest,
-    schema: &SchemaRef,
-    scans: &[Scan],
-    limit: Option<usize>,
-) -> Arc<Statistics> {
-    let mut statistics = Statistics::new_unknown(schema);
-    let exact: Option<Vec<ExactCounts>> = scans.iter().map(Scan::exact).collect();
-    let Some(exact) = exact else {
-        let expected: Option<usize> = scans.iter().map(Scan::rows_expected).sum();
-        if let Some(expected) = expected {
-            let most = limit.unwrap_or(usize::MAX);
-            statistics.num_rows = Precision::Inexact(expected.min(most));
-        }
-        return Arc::new(statistics);
-    };
-    let rows = exact.iter().map(|one| one.rows).sum();
-    statistics.num_rows = Precision::Exact(rows);
-    let mut field = 0;
-    let columns = request.columns.iter().zip(schema.fields());
-    for ((column, shown), found) in columns.zip(&mut statistics.column_statistics) {
-        match column {
-            ScanColumn::Time => {
-                let times = exact.iter().filter_map(|one| one.times);
-                let DataType::Timestamp(_, zone) = shown.data_type() else { continue };
-                let time =
-                    |ns| Precision::Exact(ScalarValue::TimestampNanosecond(Some(ns), zone.clone()));
-                found.null_count = Precision::Exact(0);
-                if let Some(low) = times.clone().map(|times| times.min).min() {
-                    found.min_value = time(low);
-                }
-                if let Some(high) = times.map(|times| times.max).max() {
-                    found.max_value = time(high);
-                }
-            }
-            ScanColumn::Tag(_) => {}
-            ScanColumn::Field(_, value_type) => {
-                let nulls = exact.iter().map(|one| one.columns[field].0).sum();
-                found.null_count = Precision::Exact(nulls);
-                let ranges = exact.iter().filter_map(|one| one.columns[field].1);
-                let values = ranges.flat_map(|(low, high)| [low, high]);
-                let values: Vec<ScalarValue> =
-                    values.filter_map(|bits| scalar(bits, *value_type)).collect();
-                let least = values.iter().min_by(|a, b| order(a, b));
-                let greatest = values.iter().max_by(|a, b| order(a, b));
-                if let (Some(least), Some(greatest)) = (least, greatest) {
-                    found.min_value = Precision::Exact(least.clone());
-                    found.max_value = Precision::Exact(greatest.clone());
-                }
-                field += 1;
-            }
-        }
-    }
-    Arc::new(statistics)
-}
-
-fn order(a: &ScalarValue, b: &ScalarValue) -> std::cmp::Ordering {
-    a.partial_cmp(b).unwrap_or(std::cmp::Ordering::Equal)
-}
-
-fn scalar(bits: u64, value_type: ValueType) -> Option<ScalarValue> {
-    match value_type {
-        ValueType::I64 => Some(ScalarValue::Int64(Some(bits.cast_signed()))),
-        ValueType::U64 => Some(ScalarValue::UInt64(Some(bits))),
-        ValueType::F64 => Some(ScalarValue::Float64(Some(f64::from_bits(bits)))),
-        ValueType::Bool | ValueType::Str => None,
-    }
-}
-
 fn partition(scans: Vec<Scan>) -> Vec<Vec<Scan>> {
     if scans.len() <= PARTITIONS_MAX {
         let mut partitions: Vec<_> = scans.into_iter().map(|scan| vec![scan]).collect();
@@ -592,7 +523,12 @@ fn ordering(
         let mut columns: Vec<&str> = tags.iter().map(String::as_str).collect();
         columns.push(time);
         columns.truncate(ORDERED_COLUMNS_MAX);
-        columns.truncate(columns.iter().take_while(|name| schema.index_of(name).is_ok()).count());
+        let sorts_strings = partitions.iter().flatten().any(Scan::is_of_older_node);
+        let is_sorted = |name: &str| {
+            let field = schema.fields().find(name);
+            field.is_some_and(|(_, field)| !sorts_strings || !field.data_type().is_integer())
+        };
+        columns.truncate(columns.iter().take_while(|name| is_sorted(name)).count());
         orderings.extend(ascending(schema, &columns)?);
     }
     // Of several partitions only one order may be told: merged by one of two, they keep but that one, and

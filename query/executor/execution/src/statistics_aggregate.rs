@@ -12,7 +12,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{ArrayRef, BooleanArray, TimestampNanosecondArray, new_null_array};
 use datafusion::arrow::compute::and;
 use datafusion::arrow::compute::kernels::cmp::not_distinct;
-use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
@@ -32,6 +32,7 @@ use crate::rules::series_partitions::is_exchange;
 use crate::run_aggregate::{StretchAggregateExec, is_final, is_plain};
 use crate::scan::TskvScanExec;
 use crate::scan::known::KnownRows;
+use crate::scan::typed::typed_column;
 use crate::statistics_aggregate::exec::RowGroupStatisticsExec;
 use crate::statistics_aggregate::functions::StatisticsFunction;
 use crate::window_states::with_columns;
@@ -163,7 +164,7 @@ impl<'a> Asked<'a> {
         let mut columns = self.keys(known, |times| times.0)?;
         for function in &self.functions {
             let fields = &schema.fields()[columns.len()..];
-            for (stored, field) in function.states(&known.groups, fields)?.iter().zip(fields) {
+            for (stored, field) in function.states(&known.groups).iter().zip(fields) {
                 columns.push(from_stored(stored, field.data_type())?);
             }
         }
@@ -192,18 +193,16 @@ fn is_of_groups(key: &Arc<dyn PhysicalExpr>, scan: &TskvScanExec) -> bool {
 /// Returns rows of the scan: their tags and times, all else NULL.
 fn rows_of(known: &KnownRows, times: Vec<i64>, scan: &TskvScanExec) -> Result<RecordBatch> {
     let (mut tags, count) = (known.tags.iter(), times.len());
-    let times = TimestampNanosecondArray::from(times);
+    let times: ArrayRef = Arc::new(TimestampNanosecondArray::from(times));
     let schema = scan.schema();
-    let columns = schema.fields().iter().enumerate().map(|(at, field)| match field.data_type() {
-        DataType::Timestamp(_, zone) if scan.is_time(at) => {
-            Arc::new(times.clone().with_timezone_opt(zone.clone())) as ArrayRef
+    let columns = schema.fields().iter().enumerate().map(|(at, field)| {
+        let stored = if scan.is_tag(at) { tags.next() } else { scan.is_time(at).then_some(&times) };
+        match stored {
+            Some(stored) => typed_column(stored, field.data_type()),
+            None => Ok(new_null_array(field.data_type(), count)),
         }
-        _ if scan.is_tag(at) => {
-            tags.next().map_or_else(|| new_null_array(field.data_type(), count), Arc::clone)
-        }
-        other => new_null_array(other, count),
     });
-    let columns: Vec<ArrayRef> = columns.collect();
+    let columns = columns.collect::<Result<Vec<_>>>()?;
     let fields = schema.fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
     let fields: Vec<Field> = fields.collect();
     let options = RecordBatchOptions::new().with_row_count(Some(count));

@@ -206,14 +206,13 @@ impl TskvTable {
         limit: Option<usize>,
     ) -> PlannedPlan<'a> {
         Box::pin(async move {
-            let shown = project_schema(&self.table.schema, projection)?;
             let (table, projection, filters) =
                 (self.table.clone(), projection.cloned(), filters.to_vec());
             let read = TableRead { table, projection, filters, limit };
             let options = &ReadOptions::of(state.config());
             if let Some(outer) = &self.outer {
                 let scan = read.open_for(&outer.get(), &self.cluster, options).await?;
-                return declared::typed(Arc::new(scan), &self.table.table, &shown);
+                return Ok(Arc::new(scan) as _);
             }
             let values = self.bound.known();
             let scan = read.open(&self.cluster, options, values.unwrap_or_default()).await?;
@@ -222,7 +221,7 @@ impl TskvTable {
                 Some(_) => scan.for_kept_plan(read.with_keys(&[]).into_owned()),
                 None => scan,
             };
-            declared::typed(Arc::new(scan), &self.table.table, &shown)
+            Ok(Arc::new(scan) as _)
         })
     }
 
@@ -428,7 +427,7 @@ impl TableRead {
         let options = ScanOptions {
             tags: &tags,
             time: table.time_name(),
-            schema: project_schema(&declared::scanned(table, schema), self.projection.as_ref())?,
+            schema: project_schema(schema, self.projection.as_ref())?,
             keyless: table.keyless,
             limit: self.limit,
             partitions_wanted: options.partitions_wanted,
@@ -473,7 +472,7 @@ impl TableRead {
         Ok(Some(ScanRequest {
             table: table.id,
             columns: columns.collect(),
-            schema: project_schema(&table.arrow(), projection)?,
+            schema: project_schema(&declared::stored_schema(table), projection)?,
             times,
             filter,
             values,

@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use datafusion::arrow::array::AsArray;
-use datafusion::arrow::datatypes::TimestampNanosecondType;
+use datafusion::arrow::datatypes::{DataType, TimestampNanosecondType};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
@@ -24,9 +24,11 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
     ReplaceChildrenOptions, collect,
 };
+use expressions::functions::stored::to_stored;
 use expressions::walk::Walk;
 use futures::{StreamExt, TryStreamExt, stream};
 use model::TimeRange;
+use model::schema::time_type;
 
 use crate::plan_nodes::{index_of, only, passes_all_rows, recomputed, time_of_window};
 use crate::plan_template::filled;
@@ -180,14 +182,25 @@ async fn within_a_range(
     for range in first.ranges() {
         let attempt = filled(plan, &mut first.scan.within(range).into_iter(), None)?;
         let batches = collect(attempt, Arc::clone(context)).await?;
-        let keys = batches.iter().map(|batch| batch.column(first.key));
-        let keys = keys.filter_map(|keys| keys.as_primitive_opt::<TimestampNanosecondType>());
-        let is_complete = |key: &Option<i64>| key.is_some_and(|key| key >= range.min);
-        if keys.flatten().filter(is_complete).count() == first.fetch {
+        if count_from(&batches, first.key, range.min)? == first.fetch {
             return Ok(Some(batches));
         }
     }
     Ok(None)
+}
+
+/// Counts the rows whose column `key`, a time or the start of a window, is not before a stored time.
+fn count_from(batches: &[RecordBatch], key: usize, min: i64) -> Result<usize> {
+    let mut count = 0;
+    for keys in batches.iter().map(|batch| batch.column(key)) {
+        let keys = match keys.data_type() {
+            DataType::Timestamp(..) => Arc::clone(keys),
+            _ => to_stored(keys, &time_type())?,
+        };
+        let Some(keys) = keys.as_primitive_opt::<TimestampNanosecondType>() else { continue };
+        count += keys.iter().flatten().filter(|key| *key >= min).count();
+    }
+    Ok(count)
 }
 
 impl DisplayAs for WideningExec {

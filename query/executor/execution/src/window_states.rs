@@ -94,7 +94,8 @@ impl Rollup {
         let keys = groups.expr().iter().map(|(key, _)| input.over_scan(key));
         let keys: Vec<Expression> = keys.collect::<Option<_>>()?;
         let mut grain = Grain::of_all(&keys, scan)?;
-        let has_windows = grain.is_of_time();
+        // Only windows of timestamps are downsampled. For dates, states are merely faster.
+        let has_windows = grain.is_of_time() && !scan.converts_time();
         grain.join(Grain::of_all(&input.filters, scan)?);
         let functions = aggregate.aggr_expr().iter().zip(aggregate.filter_expr());
         let functions = functions

@@ -24,7 +24,6 @@ use expressions::walk::Walk;
 use crate::first_rows::exec::FirstRowsExec;
 use crate::plan_nodes::{passes_all_rows, recomputed};
 use crate::scan::TskvScanExec;
-use crate::table::declared::only_casts;
 
 /// Reads only the newest rows where the plan shows that no other can matter.
 pub fn read_last_rows(
@@ -57,7 +56,9 @@ fn with_last_rows(
     // The key of a sort is traced through projections; the columns of an aggregation are known by their names.
     let passes = passes_all_rows(plan)
         || (top.is::<SortExec>() && plan.is::<ProjectionExec>())
-        || only_casts(plan, scan_below(plan)?.time_name().unwrap_or_default());
+        || plan.downcast_ref::<ProjectionExec>().is_some_and(|projection| {
+            projection.expr().iter().all(|item| column(&item.expr) == Some(item.alias.as_str()))
+        });
     match plan.children().as_slice() {
         [child] if passes => {
             Arc::clone(plan).replace_children(vec![with_last_rows(child, top)?], recomputed()).ok()

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::vec::IntoIter;
 
 use cluster::Scan;
-use datafusion::arrow::array::{ArrayRef, AsArray, MutableArrayData, make_array};
-use datafusion::arrow::datatypes::{DataType, SchemaRef, TimestampNanosecondType};
+use datafusion::arrow::array::{MutableArrayData, make_array};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::Result;
 use datafusion::execution::SendableRecordBatchStream;
@@ -19,6 +19,7 @@ use model::points::array_bytes;
 use tokio::task::yield_now;
 
 use crate::scan::ahead::ahead;
+use crate::scan::typed::{ask_for_dictionaries, typed};
 use crate::storage_error::storage_error;
 
 /// Batches that are read in place before others have their turn.
@@ -101,15 +102,15 @@ impl Reading {
         while self.left > 0 {
             let Some(scan) = &mut self.present else {
                 self.present = self.scans.next();
-                if self.present.is_none() {
-                    break;
-                }
+                let Some(scan) = &mut self.present else { break };
+                ask_for_dictionaries(scan, &self.schema);
                 continue;
             };
             if let Some(batch) = scan.next_batch().map_err(storage_error)? {
                 self.left = self.left.saturating_sub(batch.num_rows());
+                let batch = typed(batch, &self.schema)?;
                 let batch = if self.is_held { copied(batch)? } else { batch };
-                return Ok(Some(in_zone(batch, &self.schema)?.record_output(&self.metrics)));
+                return Ok(Some(batch.record_output(&self.metrics)));
             }
             self.end_present();
         }
@@ -165,21 +166,4 @@ fn copied(batch: RecordBatch) -> Result<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     let columns = columns.collect::<Result<_>>()?;
     Ok(RecordBatch::try_new_with_options(batch.schema(), columns, &options)?)
-}
-
-/// Gives the times of a batch the zone of a schema: the numbers stay.
-fn in_zone(batch: RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
-    if batch.schema_ref() == schema {
-        return Ok(batch);
-    }
-    let columns = batch.columns().iter().zip(schema.fields()).map(|(column, field)| {
-        match (column.as_primitive_opt::<TimestampNanosecondType>(), field.data_type()) {
-            (Some(times), DataType::Timestamp(_, zone)) => {
-                Arc::new(times.clone().with_timezone_opt(zone.clone())) as ArrayRef
-            }
-            _ => Arc::clone(column),
-        }
-    });
-    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect(), &options)?)
 }

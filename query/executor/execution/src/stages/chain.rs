@@ -60,7 +60,7 @@ impl<'a> ScanChain<'a> {
         let (mut leaf, mut reduces_rows) = (top, false);
         loop {
             if let Some(scan) = leaf.downcast_ref::<TskvScanExec>() {
-                return Some(Self { top, leaf, scan, reduces_rows });
+                return scan.can_be_sent().then_some(Self { top, leaf, scan, reduces_rows });
             }
             reduces_rows |= step(leaf)?;
             let [child] = leaf.children()[..] else { return None };

@@ -8,17 +8,15 @@ use datafusion::arrow::array::{
     UInt64Array,
 };
 use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, FieldRef};
-use datafusion::common::Result;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column, Literal};
 use datafusion::physical_plan::ExecutionPlan;
 use model::ValueType;
-use values::error::Error;
 
 use super::over_scan;
 use crate::scan::TskvScanExec;
-use crate::table::declared::{as_stored, stored_in};
+use crate::table::declared::as_stored;
 
 /// A function over rows whose partial result statistics may tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,15 +63,13 @@ impl StatisticsFunction {
             return None;
         }
         let [argument] = &*function.expressions() else { return None };
-        let argument = as_stored(over_scan(input, argument)?);
+        let argument = over_scan(input, argument)?;
         // Stored numbers have the order of their values. Only those of a `numeric` add up to its sum.
-        let (argument, declared) =
-            stored_in(&argument).map_or((&argument, None), |(stored, of)| (stored, Some(of)));
+        let (argument, declared) = as_stored(&argument, scan)?;
         let is_decimal = declared.is_some_and(DataType::is_decimal);
         let number = |argument| number_of(argument, scan);
         let column = argument.downcast_ref::<Column>();
-        let is_time =
-            declared.is_none() && column.is_some_and(|column| scan.is_time(column.index()));
+        let is_time = column.is_some_and(|column| scan.is_time(column.index()));
         let begin = || begin(function, (input, scan));
         let told = match function.fun().name() {
             "count" if is_time => Self::Rows,
@@ -110,7 +106,7 @@ impl StatisticsFunction {
         match (self, &*types) {
             (Self::Rows | Self::Count(_), [DataType::Int64])
             | (Self::Mean(_), [DataType::UInt64, DataType::Float64])
-            | (Self::Time(_), [DataType::Timestamp(..)]) => true,
+            | (Self::Time(_), [_]) => true,
             (Self::Sum(_), [DataType::Decimal128(_, scale)])
             | (Self::DecimalMean(_), [DataType::UInt64, DataType::Decimal128(_, scale)])
                 if declared.is_some() =>
@@ -121,7 +117,7 @@ impl StatisticsFunction {
             (Self::Sum(Field { of: ValueType::F64, .. }), [one]) => **one == DataType::Float64,
             (Self::Sum(_), [one]) => **one == DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0),
             (Self::Extreme(field, _), [one])
-            | (Self::At(field, _), [one, DataType::Timestamp(..), DataType::Boolean]) => {
+            | (Self::At(field, _), [one, _, DataType::Boolean]) => {
                 Some(*one) == declared.or(field.data_type().as_ref())
             }
             _ => false,
@@ -145,14 +141,10 @@ impl StatisticsFunction {
         }
     }
 
-    /// Returns the partial results of row groups that tell them: the columns that `fields` begins with.
-    pub(super) fn states(
-        self,
-        groups: &[RowGroupStatistics],
-        fields: &[FieldRef],
-    ) -> Result<Vec<ArrayRef>> {
+    /// Returns the partial results of row groups that tell them, in the stored types.
+    pub(super) fn states(self, groups: &[RowGroupStatistics]) -> Vec<ArrayRef> {
         let field = |at: usize| groups.iter().map(move |group| &group.fields[at]);
-        Ok(match self {
+        match self {
             Self::Rows => vec![counts(groups.iter().map(|group| group.rows))],
             Self::Count(at) => vec![counts(field(at).map(|field| field.values))],
             Self::Sum(number) => vec![number.sums(field(number.at))],
@@ -170,24 +162,20 @@ impl StatisticsFunction {
                     .map(|field| field.numbers.map(|found| end.of((found.min, found.max))));
                 vec![number.values(bits)]
             }
-            Self::Time(end) => vec![times(groups, end, &fields[0])?],
+            Self::Time(end) => vec![times(groups, end)],
             Self::At(of, end) => {
                 let bits = field(of.at).map(|field| field.ends.map(|ends| end.of(ends)));
                 let are_there = BooleanArray::from(vec![true; groups.len()]);
-                vec![of.values(bits), times(groups, end, &fields[1])?, Arc::new(are_there)]
+                vec![of.values(bits), times(groups, end), Arc::new(are_there)]
             }
-        })
+        }
     }
 }
 
 /// Returns the first or the last times of row groups.
-fn times(groups: &[RowGroupStatistics], end: End, field: &FieldRef) -> Result<ArrayRef> {
+fn times(groups: &[RowGroupStatistics], end: End) -> ArrayRef {
     let times = groups.iter().map(|group| end.of((group.times.min, group.times.max)));
-    let DataType::Timestamp(_, zone) = field.data_type() else {
-        return Err(Error::internal("times are kept as such").into());
-    };
-    let times = TimestampNanosecondArray::from_iter_values(times);
-    Ok(Arc::new(times.with_timezone_opt(zone.clone())))
+    Arc::new(TimestampNanosecondArray::from_iter_values(times))
 }
 
 /// Returns at which end of the times the order of a function begins; `None` where it is another order.

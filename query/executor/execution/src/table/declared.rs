@@ -1,56 +1,31 @@
-//! Columns that storage holds in another type: conversions above the scan, and constants as storage has them.
+//! Columns that storage holds in another type: arguments and constants as storage has them.
 //!
-//! The scan's order is that of the texts. A cast from text keeps no order, so the planner sorts by the values.
+//! The scan converts the rows themselves (`scan::typed`).
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
+use cluster::ScanRequest;
+use datafusion::arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::config::ConfigOptions;
-use datafusion::physical_expr::expressions::{CastExpr, Column as PhysicalColumn, Literal};
+use datafusion::physical_expr::expressions::{CastExpr, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::projection::ProjectionExec;
 use expressions::functions::stored::{self, FROM_STORED, to_stored};
-use model::{Column, ColumnKind, DeclaredType, TableSchema};
+use model::{Column, DeclaredType, TableSchema, ValueType};
 use values::declared::date_of_days;
+
+use crate::plan_nodes::index_of;
+use crate::scan::TskvScanExec;
 
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// Returns a table's schema with the types that storage has. Times keep the zone that they are shown in.
-pub(super) fn scanned(table: &TableSchema, shown: &SchemaRef) -> SchemaRef {
-    if table.columns.iter().all(|column| column.declared.is_none() && column.exact_type.is_none()) {
-        return Arc::clone(shown);
-    }
-    let field = |(column, field): (&Column, &Arc<Field>)| match (column.kind, field.data_type()) {
-        (ColumnKind::Time, DataType::Timestamp(..)) => Arc::clone(field),
-        _ => Arc::new(field.as_ref().clone().with_data_type(column.arrow().data_type().clone())),
-    };
-    Arc::new(Schema::new(table.columns.iter().zip(shown.fields()).map(field).collect::<Vec<_>>()))
-}
-
-/// Gives the columns of a scan the types that they have in `shown`.
-pub(super) fn typed(
-    scan: Arc<dyn ExecutionPlan>,
-    table: &TableSchema,
-    shown: &Schema,
-) -> Result<Arc<dyn ExecutionPlan>> {
-    let scanned = scan.schema();
-    let pairs = || scanned.fields().iter().zip(shown.fields());
-    if pairs().all(|(scanned, shown)| scanned.data_type() == shown.data_type()) {
-        return Ok(scan);
-    }
-    let columns = pairs().enumerate().map(|(at, (scanned, shown))| {
-        let column: Expression = Arc::new(PhysicalColumn::new(shown.name(), at));
-        let is_declared = || table.column(shown.name()).is_some_and(|one| one.declared.is_some());
-        let column = match shown.data_type() {
-            wanted if wanted == scanned.data_type() => column,
-            wanted if is_declared() => Arc::new(CastExpr::new(column, wanted.clone(), None)),
-            _ => from_stored(column, shown)?,
-        };
-        Ok((column, shown.name().clone()))
+/// Returns the schema in which storage is asked for a table's columns.
+pub(super) fn stored_schema(table: &TableSchema) -> SchemaRef {
+    let fields = table.columns.iter().map(|column| match column.declared {
+        Some(DeclaredType::Integer) => ScanRequest::in_integer_order(column.arrow()),
+        _ => column.arrow(),
     });
-    Ok(Arc::new(ProjectionExec::try_new(columns.collect::<Result<Vec<_>>>()?, scan)?))
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
 /// Returns the expression that reads stored values as those of a column.
@@ -61,40 +36,32 @@ pub(crate) fn from_stored(stored: Expression, column: &FieldRef) -> Result<Expre
     Ok(Arc::new(ScalarFunctionExpr::new(FROM_STORED, stored::scalar(), arguments, field, options)))
 }
 
-/// Returns the stored values that an expression reads, and the type that it gives them.
-pub(crate) fn stored_in(expr: &Expression) -> Option<(&Expression, &DataType)> {
-    let call =
-        expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == FROM_STORED)?;
-    Some((call.args().first()?, call.return_type()))
-}
-
-/// Returns a number that is read from storage and widened again as an expression of the stored one.
-pub(crate) fn as_stored(expr: Expression) -> Expression {
-    let Some(cast) = expr.downcast_ref::<CastExpr>() else { return expr };
-    match (stored_in(cast.expr()), cast.cast_type()) {
-        (Some((stored, DataType::Int16 | DataType::Int32)), DataType::Int64)
-        | (Some((stored, DataType::Float32)), DataType::Float64) => Arc::clone(stored),
-        (Some((stored, DataType::Int16 | DataType::Int32)), DataType::Float64) => {
-            Arc::new(CastExpr::new(Arc::clone(stored), DataType::Float64, None))
+/// Returns an argument of an aggregate over a scan as an expression of the stored fields, and the
+/// type that stored results must be converted to, if any. `None` for a cast that changes values.
+pub(crate) fn as_stored<'a>(
+    argument: &'a Expression,
+    scan: &'a TskvScanExec,
+) -> Option<(&'a Expression, Option<&'a DataType>)> {
+    let cast = argument.downcast_ref::<CastExpr>();
+    let column = cast.map_or(argument, CastExpr::expr);
+    let field = index_of(column).and_then(|at| Some((scan.field(at)?.1, scan.declared_type(at))));
+    let Some((stored, declared)) = field else { return Some((argument, None)) };
+    let Some(wanted) = cast.map(CastExpr::cast_type) else { return Some((column, declared)) };
+    match (declared, wanted) {
+        (Some(DataType::Int16 | DataType::Int32), DataType::Int64)
+        | (Some(DataType::Float32), DataType::Float64) => Some((column, None)),
+        (Some(DataType::Decimal128(digits, scale)), DataType::Decimal128(more, same)) => {
+            (more >= digits && scale == same).then_some((column, declared))
         }
-        (Some((_, DataType::Decimal128(digits, scale))), DataType::Decimal128(more, same))
-            if more >= digits && scale == same =>
-        {
-            Arc::clone(cast.expr())
+        // PostgreSQL sums a `bigint` as a `numeric`.
+        (None, DataType::Decimal128(20.., 0)) if stored == ValueType::I64 => {
+            Some((column, Some(wanted)))
         }
-        _ => expr,
+        (None | Some(DataType::Int16 | DataType::Int32), DataType::Float64) => {
+            Some((argument, None))
+        }
+        _ => None,
     }
-}
-
-/// Returns whether a node only gives columns their types, under their own names. `time` is not cast.
-pub(crate) fn only_casts(plan: &Arc<dyn ExecutionPlan>, time: &str) -> bool {
-    let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return false };
-    projection.expr().iter().all(|item| {
-        let cast = item.expr.downcast_ref::<CastExpr>().filter(|_| item.alias != time);
-        let read = cast.map(CastExpr::expr).or(stored_in(&item.expr).map(|(stored, _)| stored));
-        let column = read.unwrap_or(&item.expr).downcast_ref::<PhysicalColumn>();
-        column.is_some_and(|column| column.name() == item.alias)
-    })
 }
 
 /// Returns a constant as a field stores it; `None` if it has another type than the field shows.

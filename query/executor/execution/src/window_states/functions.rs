@@ -16,7 +16,7 @@ use model::{ColumnId, ValueType};
 use values::error::Error;
 
 use crate::scan::states::{FieldPart, StateColumn};
-use crate::table::declared::{as_stored, stored_in};
+use crate::table::declared::as_stored;
 use crate::window_states::{Expression, Input, digests};
 
 type Field = (ColumnId, ValueType);
@@ -48,7 +48,8 @@ impl StateFunction {
         input: &Input<'_>,
     ) -> Option<Self> {
         let arguments = function.expressions();
-        let argument = as_stored(input.over_scan(arguments.first()?)?);
+        let argument = input.over_scan(arguments.first()?)?;
+        let (argument, declared) = as_stored(&argument, input.scan)?;
         let column = |expr: &Expression| {
             input.scan.request().columns.get(expr.downcast_ref::<Column>()?.index())
         };
@@ -58,21 +59,19 @@ impl StateFunction {
         };
         // Stored numbers have the order of their values; stored texts only tell whether there is one.
         let stored = |has_order: bool| {
-            let Some((stored, _)) = stored_or_widened(&argument, input) else {
-                return field(&argument);
-            };
-            field(stored).filter(|(_, value_type)| !has_order || value_type.arrow().is_numeric())
+            field(argument)
+                .filter(|(_, of)| declared.is_none() || !has_order || of.arrow().is_numeric())
         };
+        let plain = |expr: &Expression| field(expr).filter(|_| declared.is_none());
         let number = || {
             let cast = argument.downcast_ref::<CastExpr>();
             let cast = cast.filter(|cast| *cast.cast_type() == DataType::Float64);
-            let found = field(cast.map_or(&argument, CastExpr::expr));
+            let found = plain(cast.map_or(argument, CastExpr::expr));
             found.filter(|(_, value_type)| value_type.arrow().is_numeric())
         };
-        let declared = stored_or_widened(&argument, input).map(|(_, declared)| declared);
-        let is_time = column(&argument) == Some(&ScanColumn::Time);
+        let is_time = column(argument) == Some(&ScanColumn::Time);
         let is_constant =
-            is_value(&argument) && (input.path.is_empty() || arguments[0].is::<Literal>());
+            is_value(argument) && (input.path.is_empty() || arguments[0].is::<Literal>());
         // An outer join makes rows without a time.
         let has_times = input.path.iter().all(|side| !side.is_optional);
         let found = match (function.fun().name(), arguments.len(), function.order_bys()) {
@@ -85,7 +84,7 @@ impl StateFunction {
             ("sum", 1, []) if declared.is_some_and(DataType::is_decimal) => {
                 Self::Part(stored(true)?, StatePart::Sum)
             }
-            ("sum", 1, []) => Self::Part(field(&argument)?, StatePart::Sum),
+            ("sum", 1, []) => Self::Part(plain(argument)?, StatePart::Sum),
             ("min", 1, []) => Self::Part(stored(true)?, StatePart::Min),
             ("max", 1, []) => Self::Part(stored(true)?, StatePart::Max),
             ("avg", 1, []) if declared.is_some_and(DataType::is_decimal) => {
@@ -93,7 +92,7 @@ impl StateFunction {
             }
             ("avg", 1, []) => Self::Mean(number()?),
             (APPROX_COUNT_DISTINCT, 1, []) => {
-                Self::Part(field(&argument)?, StatePart::Sketch(SketchKind::Distinct))
+                Self::Part(plain(argument)?, StatePart::Sketch(SketchKind::Distinct))
             }
             // A third argument asks for another size of digest than the stored one.
             ("approx_percentile_cont", 2, _) | ("approx_median", 1, _) => {
@@ -171,23 +170,14 @@ impl StateFunction {
     fn has_types(self, types: &[&DataType]) -> bool {
         match (self, types) {
             (Self::Own(StateColumn::Rows), [DataType::Int64])
-            | (
-                Self::Own(StateColumn::FirstTime | StateColumn::LastTime),
-                [DataType::Timestamp(..)],
-            )
-            | (
-                Self::Part(_, StatePart::FirstTime | StatePart::LastTime),
-                [DataType::Timestamp(..)],
-            )
+            | (Self::Own(StateColumn::FirstTime | StateColumn::LastTime), [_])
+            | (Self::Part(_, StatePart::FirstTime | StatePart::LastTime), [_])
             | (Self::Mean(_), [DataType::UInt64, DataType::Float64]) => true,
             (Self::DecimalMean((_, of)), [DataType::UInt64, sum]) => {
                 StatePart::Sum.data_type(of).as_ref() == Some(*sum)
             }
             (Self::Part((_, of), part), [one]) => part.data_type(of).as_ref() == Some(*one),
-            (
-                Self::Edge { field: (_, of), .. },
-                [one, DataType::Timestamp(..), DataType::Boolean],
-            ) => **one == of.arrow(),
+            (Self::Edge { field: (_, of), .. }, [one, _, DataType::Boolean]) => **one == of.arrow(),
             (Self::Percentile(_), types) => types.iter().copied().eq(&digests::types()),
             _ => false,
         }
@@ -265,21 +255,6 @@ impl StateFunction {
             _ => return Err(Error::internal("a part of the states was not asked for").into()),
         })
     }
-}
-
-/// Returns the stored column of an argument, and the type that it is read in. That may be the
-/// `numeric` in which PostgreSQL sums a `bigint`.
-fn stored_or_widened<'a>(
-    argument: &'a Expression,
-    input: &Input<'_>,
-) -> Option<(&'a Expression, &'a DataType)> {
-    let Some(cast) = argument.downcast_ref::<CastExpr>() else { return stored_in(argument) };
-    let column = input.scan.request().columns.get(cast.expr().downcast_ref::<Column>()?.index())?;
-    let is_exact = matches!(
-        (column, cast.cast_type()),
-        (ScanColumn::Field(_, ValueType::I64), DataType::Decimal128(20.., 0))
-    );
-    is_exact.then_some((cast.expr(), cast.cast_type()))
 }
 
 fn is_value(expr: &Expression) -> bool {

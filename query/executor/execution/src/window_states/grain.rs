@@ -44,7 +44,11 @@ impl Grain {
 
     fn of(expr: &Expression, scan: &TskvScanExec) -> Option<Self> {
         if let Some(column) = expr.downcast_ref::<Column>() {
-            return scan.is_tag(column.index()).then(Self::default);
+            let at = column.index();
+            if scan.is_time(at) && scan.declared_type(at) == Some(&DataType::Date32) {
+                return Some(Self { step_ns: DAY_NS, zones: Vec::new() });
+            }
+            return scan.is_tag(at).then(Self::default);
         }
         let call = expr.downcast_ref::<ScalarFunctionExpr>();
         if call.is_some_and(|call| call.fun().signature().volatility == Volatility::Volatile) {
@@ -116,7 +120,7 @@ impl Grain {
 /// Returns the zones whose offsets an expression adds to the time of rows; `None` if it is anything else.
 fn zones_of_time(expr: &Expression, scan: &TskvScanExec) -> Option<Vec<Zone>> {
     if let Some(column) = expr.downcast_ref::<Column>() {
-        return scan.is_time(column.index()).then(Vec::new);
+        return (scan.is_time(column.index()) && !scan.converts_time()).then(Vec::new);
     }
     // Between zones, and from one to none, a cast keeps the number.
     let is_instant = |expr: &Expression| {
