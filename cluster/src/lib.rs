@@ -100,7 +100,7 @@ pub use tskv::wal::WalTotals;
 pub use tskv::{
     Comparison, ExactCounts, FieldStatistics, Fill, Lookup, Number, RecordedChange,
     RowGroupStatistics, ScanColumn, ScanRequest, SeriesFilter, StatePart, StateRequest, TagTest,
-    ValueHash, ValueTest,
+    TopTimes, ValueHash, ValueTest, VnodeScan,
 };
 pub use write::Consistency;
 use write::hand_off::HandOff;

@@ -25,6 +25,9 @@ const SERIES_SHARE: usize = 8;
 pub(crate) struct FileMark(u64);
 
 impl FileMark {
+    /// Stands for the series indexes, whose parts tell their vnode themselves.
+    pub(crate) const INDEX: Self = Self(u64::MAX);
+
     /// Returns one that no other file has.
     pub(crate) fn fresh() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
@@ -43,6 +46,8 @@ pub(crate) enum Part {
     Column(GroupPart, ColumnId),
     /// A group of window states of a table's layer, with the parts that a hash of their layout stands for.
     States { table: TableId, layer: usize, group: usize, layout: u64 },
+    /// The tags of a block of series, by a hash of what was asked for.
+    Tags(u64),
 }
 
 /// A part of a file as the cache holds it.
@@ -53,6 +58,7 @@ pub(crate) enum Cached {
     Column(Arc<PackedColumn>),
     /// With the layout that was asked for.
     States(Arc<[FieldLayout]>, Arc<States>),
+    Tags(Arc<SeriesAsked>, Arc<OrderedSeries>),
 }
 
 impl Cached {
@@ -62,6 +68,7 @@ impl Cached {
             Self::Keys(keys) => keys.bytes(),
             Self::Column(column) => column.bytes(),
             Self::States(_, states) => states.bytes_about(),
+            Self::Tags(_, series) => series.bytes(),
         }
     }
 }

@@ -101,8 +101,10 @@ pub use image::backup::{
 };
 pub use image::{MissingPiece, PIECE_BYTES_MAX};
 pub use index::{SeriesCache, SeriesCacheTotals, SeriesFilter, TagTest};
+pub use reader::ScanCounts;
+pub use reader::exact::ExactCounts;
 pub use reader::known::{FieldStatistics, NumberStatistics, RowGroupStatistics};
-pub use reader::{ExactCounts, ScanCounts};
+pub use reader::top_times::TopTimes;
 pub use reclaim::series::UnusedSeries;
 pub use records;
 pub use rows::RowSnapshot;

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use arrow::array::builder::NullBufferBuilder;
 use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, StringArray, UInt32Array};
 use arrow::buffer::{OffsetBuffer, ScalarBuffer};
+use arrow::compute::interleave;
 use model::series_key::tags;
 use model::{ColumnId, TableId};
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::index::{Salt, SeriesView};
 
 /// Fewer series are put in order anew each time.
@@ -92,13 +93,34 @@ impl OrderedSeries {
         let texts = wanted.iter().map(|id| {
             let at = columns.iter().position(|column| column == id);
             let texts = places.iter().map(|place| at.and_then(|at| of(*place)[at]));
-            Arc::new(texts.collect())
+            let mut texts: StringArray = texts.collect();
+            texts.shrink_to_fit();
+            Arc::new(texts)
         });
         let texts = texts.collect();
         let first_is_unique =
             !order.is_empty() && places.windows(2).all(|two| of(two[0])[0] != of(two[1])[0]);
         let in_order = places.iter().map(|place| ids[*place]).collect();
         Ok(Self { ids: in_order, first_is_unique, texts, asked: ids })
+    }
+
+    /// Returns only the tags of some series of several lists, each named as (list, place).
+    pub(crate) fn picked(
+        lists: &[Arc<Self>],
+        picks: &[(usize, usize)],
+        tag_count: usize,
+    ) -> Result<Self> {
+        let texts = (0..tag_count).map(|tag| {
+            let all: Vec<&dyn Array> = lists.iter().map(|list| &*list.texts[tag] as _).collect();
+            if all.is_empty() {
+                return Ok(Arc::new(StringArray::new_null(0)));
+            }
+            let picked = interleave(&all, picks);
+            let picked = picked.map_err(|error| Error::Stopped(format!("scan: {error}")))?;
+            Ok(Arc::new(picked.as_string::<i32>().clone()))
+        });
+        let texts = texts.collect::<Result<_>>()?;
+        Ok(Self { asked: Vec::new(), ids: Vec::new(), first_is_unique: false, texts })
     }
 
     /// Returns whether these series are meant.
@@ -128,6 +150,9 @@ impl OrderedSeries {
     /// series has rows. `number` counts the tags wanted.
     pub(crate) fn texts(&self, number: usize, places: &[u32]) -> ArrayRef {
         let texts = &self.texts[number];
+        if places.iter().copied().eq(0..texts.len() as u32) {
+            return Arc::clone(texts) as ArrayRef;
+        }
         let mut offsets = Vec::with_capacity(places.len() + 1);
         offsets.push(0);
         // Texts of a tag are mostly about as long as one another.

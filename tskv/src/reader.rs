@@ -3,13 +3,17 @@
 //!
 //! Memory: one unit of rows, bounded by [`UNIT_ROWS`] and [`UNIT_BYTES`], and the pages it is made of.
 
+pub(crate) mod exact;
 mod expected;
 pub(crate) mod known;
 mod last;
 mod lookups;
 mod packed;
 mod recent_groups;
+mod short_series;
 pub(crate) mod states;
+mod tag_blocks;
+pub(crate) mod top_times;
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -17,7 +21,7 @@ use std::sync::Arc;
 
 use arrow::array::UInt32Array;
 use model::{ColumnId, TableId, TimeRange, ValueType};
-use runs::{Piece, Place, Run, RunColumn, ValueTest, merge_pieces};
+use runs::{Piece, Run, RunColumn, ValueTest, merge_pieces, position_of};
 use serde::{Deserialize, Serialize};
 
 use self::expected::Estimate;
@@ -40,7 +44,7 @@ const UNIT_BYTES: usize = 16 << 20;
 const PASSING_SHARE: usize = 4;
 /// Where a run has so many rows, or so many series, for each series asked for, these are searched for, else it is
 /// walked.
-const ROWS_WALKED: usize = 2_048;
+const ROWS_WALKED: usize = 256;
 const SERIES_WALKED: usize = 16;
 /// Where so many row groups end at one instant, as they may without a key, they are read one after another.
 const CROWDED_GROUPS: usize = 8;
@@ -48,9 +52,6 @@ const CROWDED_GROUPS: usize = 8;
 const UNIT_SERIES_MAX: usize = 8_192;
 /// What lies in a run is copied out of it where it is less than this part: the rest need not be held for it.
 const HELD_SHARE: usize = 4;
-/// With more places of rows at one time, nobody asks whether they are disjoint: it would take longer
-/// than to read them.
-const PLACES_MAX: usize = 4_096;
 /// Above so many series, each is taken to have the mean of rows in memory.
 const SERIES_COUNTED_MAX: usize = 4_096;
 
@@ -94,18 +95,6 @@ pub struct ScanCounts {
     pub state_rows: usize,
 }
 
-/// What is known of the rows of a table without reading them, exactly.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct ExactCounts {
-    /// Rows.
-    pub rows: usize,
-    /// For each column asked for, in order: NULLs, and the lowest and highest value as bits of its
-    /// type where they are known.
-    pub columns: Vec<(usize, Option<(u64, u64)>)>,
-    /// The lowest and highest time; `None` without rows.
-    pub times: Option<TimeRange>,
-}
-
 /// Which rows a reader yields, and in which order of series.
 pub(crate) struct RowRequest {
     pub(crate) table: TableId,
@@ -146,6 +135,8 @@ pub(crate) struct RowReader {
     unit_rows: usize,
     /// Whether several rows of a series may have one time.
     keyless: bool,
+    /// Whether the rows of short series may come in any order.
+    any_order: bool,
     units: VecDeque<Unit>,
     /// What is left of the last unit.
     ready: VecDeque<Run>,
@@ -244,6 +235,7 @@ impl RowReader {
             keyless,
             series: Arc::new(series),
             rank,
+            any_order: false,
             units: VecDeque::new(),
             ready: VecDeque::new(),
             recent_groups: RecentGroups::default(),
@@ -269,7 +261,9 @@ impl RowReader {
     fn rank(&self, id: u32) -> u32 {
         match &self.rank {
             Some(rank) => rank[&id],
-            None => self.series.partition_point(|other| *other < id) as u32,
+            None => {
+                position_of(&self.series, id).expect("only series that are read have a rank") as u32
+            }
         }
     }
 
@@ -277,52 +271,6 @@ impl RowReader {
     pub(crate) fn counts(&self) -> ScanCounts {
         let groups = self.counts.groups + self.recent_groups.groups;
         ScanCounts { groups, vectors: self.recent_groups.vectors, ..self.counts }
-    }
-
-    /// Returns what row groups and runs say of all rows, where that is exact: they lie wholly within
-    /// the times, no two of them may hold the same row, and no delete masks any of them. The reader
-    /// must read every series of its table.
-    pub(crate) fn exact(&self) -> Option<ExactCounts> {
-        let mut counts = ExactCounts::default();
-        counts.columns.resize(self.fields.len(), (0, None));
-        let mut boxes: Vec<(usize, Place)> = Vec::new();
-        for (file, source) in self.files.iter().enumerate() {
-            let by_totals = source.file.has_totals()
-                && source.groups.len() == source.file.groups_of(self.table).len();
-            let (of_file, of_groups) =
-                self.fields.split_at(if by_totals { self.fields.len() } else { 0 });
-            for (column, field) in counts.columns.iter_mut().zip(of_file) {
-                *column = source.file.fold_total(self.table, *field, *column)?;
-            }
-            for number in source.groups.iter() {
-                let group = &source.file.groups()[*number];
-                let masked = source.masks.iter().any(|one| one.touches(group.series, &group.times));
-                if masked || group.times.intersect(&self.times) != group.times {
-                    return None;
-                }
-                boxes.push((file, Place { times: group.times, series: group.series }));
-                counts.add(group.rows as usize, group.times);
-                for (column, (id, _)) in counts.columns.iter_mut().zip(of_groups) {
-                    *column = group.fold_column(*id, *column)?;
-                }
-            }
-        }
-        // Runs in memory are small and tell no lowest and highest values: with one, a scan is as quick.
-        if !self.runs.is_empty() {
-            let has_columns = !self.fields.is_empty();
-            for (number, source) in self.runs.iter().enumerate() {
-                let Extent { series, times, .. } = source.extent;
-                let place = Place { series, times };
-                let masked = source.masks.iter().any(|one| one.touches(place.series, &place.times));
-                let inside = place.times.intersect(&self.times) == place.times;
-                if masked || has_columns || !inside {
-                    return None;
-                }
-                counts.add(source.run.rows(), place.times);
-                boxes.push((self.files.len() + number, place));
-            }
-        }
-        disjoint(boxes).then_some(counts)
     }
 
     /// Restricts the reading to a part of the series, by their place in the order.
@@ -384,14 +332,17 @@ impl RowReader {
         }
         let start = self.next_series;
         let mut all = Estimate::default();
-        while self.next_series < self.end_series && self.next_series - start < UNIT_SERIES_MAX {
+        let end = self.end_series.min(start + UNIT_SERIES_MAX);
+        while self.next_series < end {
             let one = self.estimate(self.series[self.next_series]);
-            let (rows, bytes) = (all.rows + one.rows, all.bytes + one.bytes);
-            if all.rows > 0 && (rows > self.unit_rows || bytes > UNIT_BYTES) {
+            let fitting = all.room_for(one, Estimate { rows: self.unit_rows, bytes: UNIT_BYTES });
+            if all.rows > 0 && fitting == 0 {
                 break;
             }
-            all = Estimate { rows, bytes };
-            self.next_series += 1;
+            let count = self.count_alike(&self.series[self.next_series..end]).min(fitting.max(1));
+            all.rows += one.rows * count;
+            all.bytes += one.bytes * count;
+            self.next_series += count;
         }
         if start == self.next_series {
             return None;
@@ -496,7 +447,8 @@ impl RowReader {
         let with_memory = unit.groups.contains(&groups.len());
         groups.truncate(unit.groups.end);
         groups.drain(..unit.groups.start.min(groups.len()));
-        let in_memory = self.runs.iter().filter(|_| with_memory);
+        let in_memory =
+            self.runs.iter().filter(|one| with_memory && one.extent.times.overlaps(&unit.times));
         let in_memory = in_memory.filter_map(|one| {
             let found = self.found(&one.run, &one.masks, &ids, unit.times)?;
             Some(Found { run: filled(found.run, &one.masks), ..found })
@@ -505,7 +457,8 @@ impl RowReader {
         // Only rows that nothing else may be merged with can be tested by themselves.
         let of_one_file = groups.iter().all(|(file, _)| *file == groups[0].0);
         let has_tests = !self.tests.is_empty() || self.sought.column().is_some();
-        let are_tested = has_tests && of_one_file && in_memory.is_empty();
+        let is_chained = self.needs_no_merge(ids.len(), &groups, &in_memory);
+        let are_tested = has_tests && (is_chained || (of_one_file && in_memory.is_empty()));
         for (file, number) in groups {
             let group = &self.files[file].file.groups()[number];
             if are_tested && self.tests.iter().any(|test| group.fails(test)) {
@@ -526,6 +479,9 @@ impl RowReader {
             }
         }
         found.extend(in_memory);
+        if is_chained {
+            return Ok(self.chained(&found));
+        }
         let pieces = found.iter().enumerate().flat_map(|(run, found)| {
             let places = found.places.iter();
             places.map(move |(series, start, end)| Piece {
@@ -682,17 +638,21 @@ impl RowReader {
                 });
             }
         };
-        // At most so many series are in the run.
-        let span = (last - first) as usize + 1;
-        let are_few = ids.len() < run.rows() / ROWS_WALKED || ids.len() < span / SERIES_WALKED;
-        if are_few && ids.len() < run.rows() / SERIES_WALKED {
+        let (Some(lowest), Some(highest)) = (ids.first(), ids.last()) else { return Vec::new() };
+        let mut start = run.series.partition_point(|id| id < lowest);
+        let walked = &run.series[start..run.series.partition_point(|id| id <= highest)];
+        // At most so many series would be walked.
+        let span = (highest - lowest) as usize + 1;
+        let are_few = ids.len() < walked.len() / ROWS_WALKED || ids.len() < span / SERIES_WALKED;
+        if are_few && ids.len() < walked.len() / SERIES_WALKED {
             ids.iter().for_each(|id| find(*id, run.rows_of(*id, times)));
         } else {
             // Walking the run costs less than searching it for each.
-            for (id, start, end) in run.series_rows() {
-                if ids.binary_search(&id).is_ok() {
-                    find(id, run.within(start, end, times));
+            for rows in walked.chunk_by(|one, next| one == next) {
+                if position_of(ids, rows[0]).is_some() {
+                    find(rows[0], run.within(start, start + rows.len(), times));
                 }
+                start += rows.len();
             }
         }
         found.sort_unstable();
@@ -723,35 +683,6 @@ impl RowReader {
         let columns = columns.map(|column| column.pick(&picks)).collect();
         Some(Run { series: ranks.into(), times, columns, keyless: run.keyless })
     }
-}
-
-impl ExactCounts {
-    fn add(&mut self, rows: usize, times: TimeRange) {
-        self.rows += rows;
-        self.times = Some(match self.times {
-            None => times,
-            Some(so_far) => {
-                TimeRange { min: so_far.min.min(times.min), max: so_far.max.max(times.max) }
-            }
-        });
-    }
-}
-
-/// Returns whether no two places of different sources share a series and an instant.
-fn disjoint(mut places: Vec<(usize, Place)>) -> bool {
-    places.sort_unstable_by_key(|(_, place)| place.times.min);
-    let mut open: Vec<(usize, Place)> = Vec::new();
-    for (source, place) in places {
-        open.retain(|(_, other)| other.times.max >= place.times.min);
-        let meets = |(of, other): &(usize, Place)| {
-            *of != source && other.series.0 <= place.series.1 && place.series.0 <= other.series.1
-        };
-        if open.iter().any(meets) || open.len() > PLACES_MAX {
-            return false;
-        }
-        open.push((source, place));
-    }
-    true
 }
 
 /// Returns the rows of a run that no tombstone deleted; `None` where that is all of them.

@@ -18,9 +18,11 @@ use crate::decoded::DecodedCache;
 use crate::error::{Error, Result};
 use crate::index::{SeriesFilter, SeriesView};
 use crate::ordered::{OrderedSeries, SeriesAsked};
+use crate::reader::exact::ExactCounts;
 use crate::reader::known::RowGroupStatistics;
 use crate::reader::states::{StateQuery, StateReader, rows_in_states};
-use crate::reader::{ExactCounts, RowReader, RowRequest, ScanCounts};
+use crate::reader::top_times::{TopTimes, TopTimesFilter};
+use crate::reader::{RowReader, RowRequest, ScanCounts};
 use crate::snapshot::Snapshot;
 use crate::tsm::Lookup;
 use crate::version::SuperVersion;
@@ -124,6 +126,7 @@ pub struct VnodeScan {
     rows_about: usize,
     /// What is left of the last run.
     open: Option<OpenRun>,
+    top_times: Option<TopTimesFilter>,
     snapshot: Arc<Snapshot>,
     commits: LastCommits,
 }
@@ -219,6 +222,7 @@ impl VnodeScan {
             last_rows: false,
             rows_about,
             open: None,
+            top_times: None,
             request,
             snapshot,
             commits,
@@ -362,6 +366,18 @@ impl VnodeScan {
         self.reader.limit(rows);
     }
 
+    /// Lets the scan leave out rows that are not among the first by time.
+    pub fn only_top_times(&mut self, wanted: TopTimes) {
+        self.top_times = Some(TopTimesFilter::new(wanted));
+    }
+
+    /// Lets a scan of rows without tags yield them in any order, also within a series.
+    pub fn allow_any_order(&mut self) {
+        if !self.ordered && self.request.tags().is_empty() {
+            self.reader.allow_any_order();
+        }
+    }
+
     /// Returns about how many rows lie in what has to be read.
     pub fn rows_about(&self) -> usize {
         self.rows_about
@@ -436,6 +452,8 @@ impl VnodeScan {
         loop {
             let run = if self.last_rows {
                 self.reader.next_last_rows()?
+            } else if let Some(top_times) = &mut self.top_times {
+                top_times.next_run(&mut self.reader)?
             } else {
                 self.reader.next_run()?
             };
@@ -476,12 +494,12 @@ impl VnodeScan {
             Tags::Known(series) => (Arc::clone(series), places.clone()),
             Tags::Within(index) => {
                 let stretches = || places.chunk_by(|a, b| a == b);
-                let ids = stretches().map(|rows| self.reader.series()[rows[0] as usize]).collect();
+                let distinct: Vec<u32> = stretches().map(|rows| rows[0]).collect();
                 let mut numbers = Vec::with_capacity(places.len());
                 for (number, rows) in stretches().enumerate() {
                     numbers.resize(numbers.len() + rows.len(), number as u32);
                 }
-                (self.series_within(index, ids, wanted)?, numbers.into())
+                (Arc::new(self.reader.tags_at(index, &distinct, &wanted)?), numbers.into())
             }
         };
         let tags = self.request.tag_fields().enumerate();
@@ -495,16 +513,6 @@ impl VnodeScan {
             _ => series.texts(number, &places),
         });
         Ok(columns.collect())
-    }
-
-    fn series_within(
-        &self,
-        index: &SeriesView,
-        ids: Vec<u32>,
-        wanted: Vec<ColumnId>,
-    ) -> Result<Arc<OrderedSeries>> {
-        let asked = SeriesAsked::new(index, self.request.table, &ids, (Vec::new(), wanted));
-        Ok(Arc::new(OrderedSeries::read(index, ids, &asked)?))
     }
 }
 

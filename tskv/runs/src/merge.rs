@@ -108,6 +108,29 @@ pub fn merge_pieces(
     merged
 }
 
+/// Returns the rows of runs one after another, without comparing any. Short runs are joined.
+pub fn chain(runs: &[Run], wanted: &[(ColumnId, ValueType)]) -> Vec<Run> {
+    let join = |short: &[Run]| {
+        let runs: Vec<&Run> = short.iter().collect();
+        if runs.len() == 1 {
+            return merge(&runs, &Columns::These(wanted));
+        }
+        let rows = short.iter().map(Run::rows).sum();
+        let (mut series, mut times) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
+        let mut parts = Vec::with_capacity(runs.len());
+        for (number, run) in runs.iter().enumerate() {
+            series.extend_from_slice(&run.series);
+            times.extend_from_slice(&run.times);
+            // Columns are copied whatever the series.
+            parts.push(Part::Whole(Piece { series: 0, run: number, start: 0, end: run.rows() }));
+        }
+        let columns = wanted.iter().map(|column| assemble_column(&runs, &parts, rows, *column));
+        let (columns, keyless) = (columns.collect(), are_keyless(&runs));
+        Run { series: series.into(), times: times.into(), columns, keyless }
+    };
+    runs.chunk_by(|one, next| one.rows().max(next.rows()) < SHARED_ROWS_MIN).map(join).collect()
+}
+
 /// Puts pieces in order, and tells which of them meet.
 fn parts(runs: &[&Run], pieces: Vec<Piece>) -> Vec<Part> {
     let first = |piece: &Piece| runs[piece.run].times[piece.start];

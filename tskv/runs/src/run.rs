@@ -207,6 +207,18 @@ impl RunColumn {
     }
 }
 
+/// Finds a series among distinct ids that ascend. The fewer gaps they have, the less is searched.
+#[inline]
+pub fn position_of(ids: &[u32], id: u32) -> Option<usize> {
+    let from_first = id.checked_sub(*ids.first()?)? as usize;
+    if ids.get(from_first) == Some(&id) {
+        return Some(from_first);
+    }
+    let to_last = ids.last()?.checked_sub(id)? as usize;
+    let start = (ids.len() - 1).saturating_sub(to_last);
+    Some(start + ids.get(start..from_first.min(ids.len()))?.binary_search(&id).ok()?)
+}
+
 /// Sorts the rows of one run as they arrived, in any order, with all columns written.
 fn sort_rows(run: &Run) -> Run {
     let rows = run.series.iter().zip(&run.times).zip(0_u32..);

@@ -27,6 +27,15 @@ impl Estimate {
         let bytes: usize = runs.iter().map(|source| source.run.bytes()).sum();
         Estimate { rows: rows.div_ceil(series), bytes: bytes.div_ceil(series) }
     }
+
+    /// Returns how many series of one size can be added before a limit is passed.
+    pub(super) fn room_for(self, one: Self, limit: Self) -> usize {
+        let count = |left: Option<usize>, each: usize| {
+            left.map_or(0, |left| left.checked_div(each).unwrap_or(usize::MAX))
+        };
+        count(limit.rows.checked_sub(self.rows), one.rows)
+            .min(count(limit.bytes.checked_sub(self.bytes), one.bytes))
+    }
 }
 
 impl RowReader {
@@ -60,7 +69,10 @@ impl RowReader {
     }
 
     fn within(&self, group: &RowGroup) -> f64 {
-        f64::from(group.rows) * share(&group.times, &self.times)
+        let evenly = f64::from(group.rows) * share(&group.times, &self.times);
+        // An instant that is asked for is likely one at which the series report.
+        let is_instant = self.times.min == self.times.max;
+        if is_instant { evenly.max(group.series_count.into()) } else { evenly }
     }
 
     fn within_run(&self, source: &RunSource) -> f64 {
@@ -74,6 +86,22 @@ impl RowReader {
         series.len() <= SERIES_EXPECTED_MAX
             && groups().nth(GROUPS_FEW).is_none()
             && self.files.iter().all(|source| source.file.content.base().is_none())
+    }
+
+    /// Returns how many of some series, at least the first, are known to have the first's estimate.
+    pub(super) fn count_alike(&self, series: &[u32]) -> usize {
+        if self.rank.is_some() || (self.in_memory.is_none() && !self.runs.is_empty()) {
+            return 1;
+        }
+        let first = series[0];
+        let bounds = self.files.iter().filter_map(|source| {
+            let of = |number: &usize| source.file.groups()[*number].series;
+            let at = source.groups.partition_point(|number| of(number).1 < first);
+            let (lowest, highest) = of(source.groups.get(at)?);
+            // The last series of a row group may go on in the next.
+            Some(if lowest > first { lowest } else { highest })
+        });
+        bounds.min().map_or(series.len(), |end| series.partition_point(|id| *id < end).max(1))
     }
 
     /// Returns about how much a series holds.

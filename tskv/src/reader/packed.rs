@@ -156,7 +156,8 @@ impl PackedRows {
         let mut rows: Vec<Range<usize>> = Vec::with_capacity(self.places.len());
         let columns = self.columns.iter().map(|(column, first)| {
             rows.clear();
-            rows.extend(self.places.iter().map(|(_, start, end)| start - first..end - first));
+            let together = self.places.chunk_by(|one, next| one.2 == next.1);
+            rows.extend(together.map(|all| all[0].1 - first..all[all.len() - 1].2 - first));
             column.unpack(&rows)
         });
         let run = Run { columns: columns.collect(), ..keys.unpack_places(&self.places, keyless) };

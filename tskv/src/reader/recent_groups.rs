@@ -8,7 +8,7 @@ use arrow::array::UInt32Array;
 use model::{ColumnId, ValueType};
 use runs::{PackedColumn, PackedKeys, Run, RunColumn};
 
-use crate::decoded::{Cached, DecodedCache, GroupPart, Part};
+use crate::decoded::{Cached, DecodedCache, FileMark, GroupPart, Part};
 use crate::error::Result;
 use crate::tsm::{TsmFile, vector_rows};
 
@@ -77,7 +77,7 @@ impl RecentGroups {
                 let run = match cached {
                     Cached::Run(run) => run,
                     Cached::Keys(keys) => Arc::new(keys.unpack(group.keyless)),
-                    Cached::Column(_) | Cached::States(..) => return None,
+                    Cached::Column(_) | Cached::States(..) | Cached::Tags(..) => return None,
                 };
                 Some(RecentPart { place, bytes: run.bytes(), run })
             }),
@@ -240,13 +240,29 @@ impl RecentGroups {
 
     /// Adds to the cache, within the scan's limit. `replaced_bytes` of it are there already.
     pub(super) fn offer(&self, file: &TsmFile, part: Part, cached: Cached, replaced_bytes: usize) {
+        self.offer_as(file.mark(), part, cached, replaced_bytes);
+    }
+
+    /// Returns whether the scan has not yet added its share to the cache.
+    pub(super) fn may_offer(&self) -> bool {
+        self.cache_bytes_left.load(Ordering::Relaxed) > 0
+    }
+
+    /// Like [`Self::offer`], under any mark.
+    pub(super) fn offer_as(
+        &self,
+        mark: FileMark,
+        part: Part,
+        cached: Cached,
+        replaced_bytes: usize,
+    ) {
         let Some(cache) = &self.cache else { return };
         let bytes = cached.bytes().saturating_sub(replaced_bytes);
         // After the first refusal nothing is left, so that nothing more is decoded for the cache alone.
         let take = |left: usize| Some(left.saturating_sub(bytes));
         let left = self.cache_bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
         if left.is_ok_and(|left| left >= bytes) {
-            cache.put(file.mark(), part, cached);
+            cache.put(mark, part, cached);
         }
     }
 

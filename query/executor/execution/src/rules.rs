@@ -17,3 +17,4 @@ pub mod series_partitions;
 pub mod slot_estimates;
 pub mod sorts_and_exchanges;
 pub mod top_groups;
+pub mod unordered_scans;

@@ -70,7 +70,8 @@ pub fn aggregate_runs(
     }
     let plan = rewrite_unhashed(plan, &finals::of_states)?;
     plan.transform_up(|node| {
-        match StretchAggregateExec::of(&node).or_else(|| finals::of_sorted(&node)) {
+        let second_half = || finals::of_sorted(&node).or_else(|| finals::of_series(&node));
+        match StretchAggregateExec::of(&node).or_else(second_half) {
             Some(stretches) => Ok(Transformed::yes(Arc::new(stretches) as _)),
             None => Ok(Transformed::no(node)),
         }

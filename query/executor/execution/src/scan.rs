@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use cluster::{PinnedScan, Scan, ScanColumn, ScanRequest, SeriesFilter, ValueTest};
+use cluster::{PinnedScan, Scan, ScanColumn, ScanRequest, SeriesFilter, ValueTest, VnodeScan};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::{DataType, Fields, Schema, SchemaRef};
 use datafusion::common::stats::Precision;
@@ -52,8 +52,10 @@ const SPLIT_ROWS: usize = 65_536;
 const SMALL_ROWS: usize = 8_192;
 /// Where this part of the rows that are decoded comes, most batches are soon there.
 const WANTED_SHARE: usize = 8;
-/// So many rows make a series long.
-const SERIES_ROWS_LONG: usize = 64;
+/// From this many rows of each series on, folding a series costs less than hashing its rows.
+const SERIES_ROWS_LONG: usize = 8;
+/// From this many series on, the work for each of them is worth avoiding.
+const SERIES_MANY: usize = 1_024;
 /// The longest order that a scan declares: 256 tags and the time. Each projection of DataFusion compares all prefixes
 /// of an order with each other.
 const ORDERED_COLUMNS_MAX: usize = 257;
@@ -97,6 +99,8 @@ pub struct TskvScanExec {
     is_held: bool,
     /// Whether who polls works on rows, all partitions at once.
     is_folded: bool,
+    /// Whether its consumer gives the same result for any order of rows.
+    any_order: bool,
     /// Whether the order that it declares is by the first tag, then time.
     by_first_tag: bool,
     /// Whether its partitions are parts of one vnode, so that they share no series.
@@ -210,6 +214,10 @@ impl TskvScanExec {
         self.partitions.iter().flatten().map(|scan| scan.counts().series).sum()
     }
 
+    pub(crate) fn has_many_series(&self) -> bool {
+        self.series() >= SERIES_MANY
+    }
+
     /// Returns whether a tag is read that is called so.
     pub(crate) fn has_tag(&self, name: &str) -> bool {
         self.schema.column_with_name(name).is_some_and(|(at, _)| self.is_tag(at))
@@ -234,6 +242,7 @@ impl TskvScanExec {
     /// Returns another scan, of the newest rows alone if this one is, for who holds on to its batches, and of
     /// states if the aggregation above gains by them.
     pub fn like(&self, other: Self) -> Option<Self> {
+        let other = Self { any_order: self.any_order, ..other };
         let other = if self.is_held { other.held() } else { other };
         let other = if self.by_first_tag { other.by_first_tag()? } else { other };
         let other = match &self.states.query {
@@ -384,6 +393,7 @@ impl TskvScanExec {
             has_left_out: false,
             is_held: false,
             is_folded: false,
+            any_order: false,
             by_first_tag: false,
             is_of_one_vnode: false,
             states: StateUse::default(),
@@ -428,6 +438,7 @@ impl TskvScanExec {
             has_left_out: false,
             is_held: false,
             is_folded: false,
+            any_order: false,
             by_first_tag: false,
             is_of_one_vnode,
             states: StateUse::default(),
@@ -612,6 +623,9 @@ impl DisplayAs for TskvScanExec {
         if self.last_rows {
             write!(f, ", last_rows")?;
         }
+        if self.reads_in_any_order() {
+            write!(f, ", any_order")?;
+        }
         if self.has_left_out {
             write!(f, ", without_known_row_groups")?;
         }
@@ -688,7 +702,10 @@ impl ExecutionPlan for TskvScanExec {
         partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        let scans = self.partitions.get(partition).cloned().unwrap_or_default();
+        let mut scans = self.partitions.get(partition).cloned().unwrap_or_default();
+        if self.reads_in_any_order() {
+            narrowed::local(&mut scans).for_each(VnodeScan::allow_any_order);
+        }
         let threads = context.session_config().target_partitions();
         let is_short = self.are_soon_read(&scans);
         let found = (&self.schema, scans);

@@ -2,10 +2,12 @@
 //!
 //! The query runs over a short range at the end of the table's times, then over wider ones, at last over all. The key may be
 //! a window of time: a window never starts after its rows, so every group that starts within the range is complete.
+//! Where all rows of many series reach the sort, storage also drops those that cannot be among the first.
 
 use std::fmt;
 use std::sync::Arc;
 
+use cluster::TopTimes;
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::{DataType, TimestampNanosecondType};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -72,6 +74,8 @@ struct FirstByTime<'a> {
     key: usize,
     descending: bool,
     has_groups: bool,
+    /// The rows that are needed of the scan, if their times alone tell.
+    top_times: Option<TopTimes>,
 }
 
 impl<'a> FirstByTime<'a> {
@@ -83,17 +87,25 @@ impl<'a> FirstByTime<'a> {
             return None;
         }
         let (mut node, mut at, mut has_groups) = (top, key, false);
+        let (mut sorts_all_rows, mut with_ties) = (true, false);
         loop {
             if let Some(scan) = node.downcast_ref::<TskvScanExec>() {
+                let top_times = (sorts_all_rows && !has_groups && scan.has_many_series())
+                    .then_some(TopTimes { count: fetch, descending, with_ties });
                 return scan.is_time(at).then_some(Self {
                     scan,
                     fetch,
                     key,
                     descending,
                     has_groups,
+                    top_times,
                 });
             }
             has_groups |= node.is::<AggregateExec>() || node.is::<StretchAggregateExec>();
+            let projection = node.downcast_ref::<ProjectionExec>();
+            let is_window = projection.is_some_and(|one| index_of(&one.expr()[at].expr).is_none());
+            sorts_all_rows &= !is_window && !node.is::<FilterExec>();
+            with_ties |= order_of(node).is_some_and(|order| order.len() > 1);
             at = key_below(node, at, descending)?;
             node = node.children().pop()?;
         }
@@ -101,7 +113,11 @@ impl<'a> FirstByTime<'a> {
 
     /// Returns the ranges to try before all rows are read.
     fn ranges(&self) -> Vec<TimeRange> {
-        let of_series = if self.has_groups { FIRST_ROWS_OF_SERIES } else { 1 };
+        let of_series = if self.has_groups {
+            FIRST_ROWS_OF_SERIES
+        } else {
+            usize::from(self.top_times.is_none())
+        };
         let wanted = (self.scan.series() * of_series).max(FIRST_ROWS_MIN);
         let parts = (self.scan.rows_expected() / wanted.max(2 * self.fetch)) as u64;
         let Some(all) = (parts >= GROWTH).then(|| self.scan.times_held()).flatten() else {
@@ -179,10 +195,15 @@ async fn within_a_range(
     if is_volatile(plan)? {
         return Ok(None);
     }
-    for range in first.ranges() {
-        let attempt = filled(plan, &mut first.scan.within(range).into_iter(), None)?;
+    let all = first.top_times.map(|_| TimeRange::ALL);
+    for range in first.ranges().into_iter().chain(all) {
+        let scan = first.scan.within(range).map(|scan| match first.top_times {
+            Some(wanted) => scan.with_top_times(wanted),
+            None => scan,
+        });
+        let attempt = filled(plan, &mut scan.into_iter(), None)?;
         let batches = collect(attempt, Arc::clone(context)).await?;
-        if count_from(&batches, first.key, range.min)? == first.fetch {
+        if Some(range) == all || count_from(&batches, first.key, range.min)? == first.fetch {
             return Ok(Some(batches));
         }
     }
@@ -205,7 +226,11 @@ fn count_from(batches: &[RecordBatch], key: usize, min: i64) -> Result<usize> {
 
 impl DisplayAs for WideningExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.name())
+        write!(f, "{}", self.name())?;
+        match FirstByTime::of(&self.input).and_then(|first| first.top_times) {
+            Some(wanted) => write!(f, ": top_times={}", wanted.count),
+            None => Ok(()),
+        }
     }
 }
 

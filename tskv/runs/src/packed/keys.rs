@@ -5,7 +5,7 @@ use arrow::buffer::ScalarBuffer;
 use model::TimeRange;
 
 use super::{ENTRY_BYTES, count_while};
-use crate::run::Run;
+use crate::run::{Run, position_of};
 
 /// Spans save memory if they have more rows than this on average.
 const SPAN_ROWS_MIN: usize = 4;
@@ -94,15 +94,25 @@ impl PackedKeys {
 
     /// Returns where the rows of some series, which ascend, are within some times.
     pub fn places(&self, ids: &[u32], times: TimeRange) -> Vec<SeriesRows> {
-        let (mut places, mut start): (Vec<SeriesRows>, usize) = (Vec::new(), 0);
+        let (mut places, mut start): (Vec<SeriesRows>, usize) =
+            (Vec::with_capacity(ids.len().min(self.spans.len())), 0);
+        // Neighbours often have the same times, and so the same rows within the range.
+        let (mut searched, mut within) = (None, (0, 0));
         for span in &self.spans {
             let listed = self.times.as_ref().map(|all| &all[start..][..span.rows as usize]);
             let last = span.rows as usize - 1;
             let last = listed.map_or_else(|| span.time(last), |listed| listed[last]);
             let meets = span.first <= times.max && last >= times.min;
-            if meets && ids.binary_search(&span.series).is_ok() {
-                let from = start + span.rows_while(listed, |time| time < times.min);
-                let to = start + span.rows_while(listed, |time| time <= times.max);
+            if meets && position_of(ids, span.series).is_some() {
+                let spacing = Some((span.first, span.step, span.rows));
+                if times.min <= span.first && last <= times.max {
+                    (searched, within) = (None, (0, span.rows as usize));
+                } else if listed.is_some() || searched != spacing {
+                    searched = spacing;
+                    within.0 = span.rows_while(listed, |time| time < times.min);
+                    within.1 = span.rows_while(listed, |time| time <= times.max);
+                }
+                let (from, to) = (start + within.0, start + within.1);
                 match places.last_mut() {
                     _ if from >= to => {}
                     Some((series, _, end)) if (*series, *end) == (span.series, from) => *end = to,

@@ -162,6 +162,7 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         // After that, because a repartition hides the order of a scan.
         faster(Physical("first_tag_order", own::first_tag_order::use_tag_order)),
         faster(Physical("stretches", execution::run_aggregate::aggregate_runs)),
+        faster(Physical("unordered_scans", own::unordered_scans::allow_any_order)),
         // After the rules that look for DataFusion's windows. Only it has frames by a zone's calendar.
         needed(Physical("window_kernels", window_functions::use_kernels)),
         needed(Physical("held_rows", own::retained_batches::tell_scans)),

@@ -1,5 +1,5 @@
-//! The second half of an aggregation whose partial results lie together: those of sorted rows, and
-//! window states by series and a window of time.
+//! The second half of an aggregation whose partial results lie together: those of sorted rows, of
+//! whole series, and window states by series and a window of time.
 //!
 //! They are not looked up in a table. The states are not dealt out by a hash of their keys either.
 
@@ -12,7 +12,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
 
-use crate::plan_nodes::{recomputed, time_of_window};
+use crate::plan_nodes::{index_of, recomputed, time_of_window};
 use crate::run_aggregate::{StretchAggregateExec, has_plain_functions, is_final};
 use crate::scan::TskvScanExec;
 
@@ -37,6 +37,19 @@ pub(super) fn of_sorted(node: &Plan) -> Option<StretchAggregateExec> {
     let is_sorted = *aggregate.input_order_mode() == InputOrderMode::Sorted;
     (is_sorted && !has_floats && partial.is::<StretchAggregateExec>())
         .then(|| StretchAggregateExec::new(node, aggregate, Vec::new()))
+}
+
+/// Returns the node in the place of a final aggregation whose groups are the series of one vnode.
+pub(super) fn of_series(node: &Plan) -> Option<StretchAggregateExec> {
+    let aggregate = plain_final(node)?;
+    let partial = aggregate.input().downcast_ref::<StretchAggregateExec>()?.aggregate().ok()?;
+    let scan = partial.input().downcast_ref::<TskvScanExec>()?;
+    let keys = partial.group_expr().expr().iter();
+    let keys = keys.map(|(key, _)| index_of(key).filter(|at| scan.is_tag(*at)));
+    let (keys, schema) = (keys.collect::<Option<Vec<usize>>>()?, scan.schema());
+    let is_key = |tag: &String| keys.iter().any(|at| schema.field(*at).name() == tag);
+    let are_series = scan.separating_tags()?.iter().all(is_key);
+    are_series.then(|| StretchAggregateExec::new(node, aggregate, Vec::new()))
 }
 
 fn plain_final(node: &Plan) -> Option<&AggregateExec> {

@@ -3,7 +3,7 @@
 use crate::table::TableRead;
 use std::sync::Arc;
 
-use cluster::Scan;
+use cluster::{Scan, TopTimes, VnodeScan};
 use datafusion::common::Statistics;
 use datafusion::common::stats::Precision;
 use datafusion::physical_expr::expressions::Column;
@@ -52,6 +52,24 @@ impl TskvScanExec {
         Some(Self { statistics: Arc::new(statistics), ..narrowed })
     }
 
+    /// Returns the scan that may leave out the rows which are not among the first by time.
+    pub(crate) fn with_top_times(mut self, wanted: TopTimes) -> Self {
+        let scans = self.partitions.iter_mut().flat_map(|scans| local(scans));
+        scans.for_each(|scan| scan.only_top_times(wanted));
+        self
+    }
+
+    /// Returns the scan for a consumer that needs no order.
+    pub(crate) fn in_any_order(self) -> Self {
+        Self { any_order: true, ..self }
+    }
+
+    /// Returns whether it makes use of that. With many series and no tags it has declared no order.
+    pub(super) fn reads_in_any_order(&self) -> bool {
+        let has_all_rows = !self.last_rows && self.limit.is_none() && !self.is_of_states();
+        self.any_order && has_all_rows && self.has_many_series() && self.tags().is_empty()
+    }
+
     /// Returns the scan with the order (first tag, time); `None` where two of its series have the same first tag.
     pub(crate) fn by_first_tag(&self) -> Option<Self> {
         let is_enough =
@@ -65,4 +83,12 @@ impl TskvScanExec {
         let properties = properties(&self.schema, self.partitions.len(), vec![order]);
         Some(Self { properties, by_first_tag: true, ..self.clone() })
     }
+}
+
+/// Returns the scans that this node reads.
+pub(super) fn local(scans: &mut [Scan]) -> impl Iterator<Item = &mut VnodeScan> {
+    scans.iter_mut().filter_map(|scan| match scan {
+        Scan::Here(scan) => Some(scan.as_mut()),
+        Scan::There(_) | Scan::Widened(_) => None,
+    })
 }

@@ -101,7 +101,7 @@ impl TskvScanExec {
     /// values of them are of one series in one partition.
     pub(crate) fn tags_that_tell_states_apart(&self) -> Option<&[String]> {
         self.states.reading.filter(|reading| reading.history == 0)?;
-        self.identifying_tags()
+        self.identifying_tags().filter(|_| self.partitions.iter().flatten().all(Scan::is_ordered))
     }
 
     /// Returns the first tags of the table, if rows come in several partitions of this node, and
@@ -114,7 +114,7 @@ impl TskvScanExec {
 
     fn identifying_tags(&self) -> Option<&[String]> {
         let scans = || self.partitions.iter().flatten();
-        if !self.is_of_one_vnode || !scans().all(Scan::is_ordered) {
+        if !self.is_of_one_vnode {
             return None;
         }
         let is_unique =
