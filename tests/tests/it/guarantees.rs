@@ -196,6 +196,11 @@ fn conditions_reach_the_scan_however_they_are_written() {
 }
 
 #[test]
+fn scans_of_declared_types_and_short_series_change_no_answer() {
+    run_script("typed_scans.py", &["OneNode", "ThreeNodes"]);
+}
+
+#[test]
 fn caches_and_commit_groups_hold_on_three_nodes() {
     run_script("shortcuts.py", &["ThreeNodes"]);
 }

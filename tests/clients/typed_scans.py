@@ -1,0 +1,168 @@
+"""Scans of declared types, and of many short series, give PostgreSQL's answers by their fast paths.
+
+    typed_scans.py CNOSDB_BINARY [CLASS]…
+
+CNOSDB_SCAN_ROUNDS and CNOSDB_RANDOM_SEED set the length and the seed of the random comparisons.
+"""
+
+import os
+import random
+import sys
+import unittest
+
+import node
+import psycopg
+import servers
+from hypertables import SEED, outcome
+from pods import PodTest, main, start
+
+ROUNDS = int(os.environ.get("CNOSDB_SCAN_ROUNDS", "1"))
+
+# Each type with the value of a number `{}`. As strings, the integers and the labels would sort otherwise.
+KEYS = {
+    "int": "{} * 7 - 12",
+    "smallint": "{} * 4 + 1",
+    "bigint": "({} - 2) * 3000000000",
+    "uuid": "md5(({})::text)::uuid",
+    "label": "(ARRAY['z', 'b', 'y', 'a', 'm'])[{} + 1]::label",
+}
+TIMES = {
+    "timestamptz": "to_timestamp(1767225600 + {} * 30)",
+    "date": "date '2026-01-01' + ({} / 500)::int",
+    "int": "{} - 100",
+    "timestamp": "timestamp '2026-01-01' + {} * interval '30 s'",
+}
+FIELDS = ["smallint", "int", "bigint", "real", "numeric(10, 2)", "numeric(30, 2)"]
+
+LAG = "SELECT count(*) FILTER (WHERE ts > before) FROM (SELECT ts, lag(ts) OVER (PARTITION BY {tags} ORDER BY ts) AS before FROM t) x"
+TOTALS = "SELECT k, count(v), min(ts), max(ts) FROM t GROUP BY 1 ORDER BY 1"
+DAILY = "SELECT k, {day}, count(*), count(v), min(ts) FROM t GROUP BY 1, 2 ORDER BY 1, 2"
+TYPED = [
+    LAG,
+    TOTALS,
+    DAILY,
+    "SELECT DISTINCT {tags} FROM t ORDER BY {tags}",
+    "SELECT count(v), min(v), max(v), min(ts), max(ts) FROM t",
+    "SELECT k, sum(v), min(v), max(v), avg(v)::float8 FROM t GROUP BY 1 ORDER BY 1 DESC",
+    "SELECT k, {day}, sum(v), max(v), avg(v::float8), count(*) FILTER (WHERE v IS NOT NULL) FROM t GROUP BY 1, 2 ORDER BY 1, 2",
+    "SELECT {day}, sum(v::bigint), max(v::int) FROM t GROUP BY 1 ORDER BY 1 DESC LIMIT 2",
+    "SELECT j, k, sum(v) FROM t WHERE v > {n} % 20 GROUP BY 1, 2 ORDER BY 1, 2",
+    "SELECT {tags}, ts FROM t ORDER BY {tags}, ts LIMIT 3 OFFSET {n}",
+    "SELECT k FROM t ORDER BY k::text COLLATE \"C\" LIMIT 1 OFFSET {n}",
+    "SELECT ts, k, v FROM t ORDER BY ts {direction}, k, v LIMIT 7",
+    "SELECT DISTINCT ON (k) k, ts FROM t ORDER BY k, ts DESC",
+]
+
+# More than storage puts in the order of their tags.
+METERS = 17_000
+NEWEST = "SELECT ts FROM usage ORDER BY ts {direction} LIMIT {few}"
+CURVE = "SELECT date_trunc('hour', ts), count(*), sum(kwh) FROM usage WHERE kwh > {few} GROUP BY 1 ORDER BY 1"
+LARGEST = "SELECT meter, sum(kwh), count(*) FROM usage GROUP BY 1 ORDER BY 3 {direction}, 2, 1 LIMIT {few}"
+SHORT = [
+    NEWEST,
+    CURVE,
+    LARGEST,
+    "SELECT * FROM usage WHERE ts < {hour} ORDER BY ts {direction}, meter DESC, kwh LIMIT {few} OFFSET {few}",
+    "SELECT * FROM usage WHERE kwh = {few} ORDER BY ts DESC, meter LIMIT 3",
+    "SELECT count(*), sum(kwh), sum(meter * kwh) FROM usage WHERE ts = {hour}",
+    "SELECT count(*), min(kwh), sum(kwh) FROM usage WHERE ts >= {hour} AND meter <> {few}",
+]
+
+
+class Comparison(unittest.TestCase):
+    def connect(self, ours):
+        self.rng, self.ours = random.Random(SEED), ours
+        self.judge = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True))
+        self.both("SET TIME ZONE 'UTC'", "CREATE TYPE label AS ENUM ('z', 'b', 'y', 'a', 'm')")
+
+    def both(self, *statements):
+        for statement in statements:
+            expected = outcome(self.judge, statement, with_types=False)
+            self.assertNotRegex(str(expected), r"^\d\w{4}$", statement)
+            self.assertEqual(outcome(self.ours, statement, with_types=False), expected, statement)
+
+    def plan(self, query):
+        return self.ours.execute(f"EXPLAIN {query}").fetchall()[-1][-1]
+
+    def create(self, name, columns, tags):
+        self.both(f"DROP TABLE IF EXISTS {name}")
+        self.judge.execute(f"CREATE TABLE {name} ({columns})")
+        interval = "1000000" if "ts int" in columns else "'30 days'"
+        options = f"tsdb.partition_column = 'ts', tsdb.segmentby = '{tags}', tsdb.chunk_interval = {interval}"
+        self.ours.execute(f"CREATE TABLE {name} ({columns}) WITH (tsdb.hypertable, {options})")
+
+    def create_typed(self, key, time):
+        """Makes the table `t`, and returns an INSERT of `{}` rows."""
+        self.tags = self.rng.choice(["k", "k, j", "j, k"])
+        self.day = {"int": "ts / 1000", "date": "ts"}.get(time, "date_trunc('day', ts)")
+        self.create("t", f"ts {time} NOT NULL, k {key}, j int, v {self.rng.choice(FIELDS)}", self.tags)
+        values = f"{TIMES[time].format('(g / 5)')}, {KEYS[key].format('nullif(g % 5, 2)')}, 9 + g % 5 % 2, nullif(g % 97, 3) / 4.0 - 2"
+        return f"INSERT INTO t SELECT {values} FROM generate_series(1, {{}}) g"
+
+    def filled(self, query, **more):
+        return query.format(n=self.rng.randrange(20_000), few=self.rng.randrange(1, 40), direction=self.rng.choice(["ASC", "DESC"]), **more)
+
+    def typed(self, query):
+        return self.filled(query, tags=self.tags, day=self.day)
+
+
+class OneNode(Comparison):
+    def start(self, settings=""):
+        self.connect(self.enterContext(self.enterContext(node.started(sys.argv[1], settings)).connect()))
+
+    def test_declared_types_hide_no_order_statistics_or_states(self):
+        self.start()
+        for number in range(3 * ROUNDS):
+            key, time = list(KEYS)[number % len(KEYS)], list(TIMES)[number % len(TIMES)]
+            self.ours.execute(f"SET cnosdb.dialect = {self.rng.choice(['cnosdb', 'postgresql'])}")
+            insert = self.create_typed(key, time)
+            self.both(insert.format(35_000))
+            self.ours.execute("COMPACT DATABASE public")
+            self.both(*map(self.typed, TYPED))
+            self.assertNotRegex(self.plan(self.typed(LAG)), "SortExec|from_stored")
+            self.assertIn("RowGroupStatisticsExec", self.plan(TOTALS))
+            self.assertEqual("window_states" in self.plan(self.typed(DAILY)), time != "int")
+            self.both(insert.format(40), "DELETE FROM t WHERE v > 21.6 AND j = 10", "BEGIN", insert.format(9).replace("9 + g", "99 + g"))
+            self.both(*map(self.typed, self.rng.sample(TYPED, 5)), "ROLLBACK")
+
+    def test_many_short_series_are_read_without_a_merge_only_where_none_is_needed(self):
+        def compare(queries):
+            self.both(*(self.filled(query, hour=f"'1970-01-01 0{self.rng.randrange(1, 10)}:00Z'") for query in queries))
+
+        def insert(first, last, step, change=""):
+            time = f"to_timestamp(g / {METERS} * 3600 + CASE WHEN g % 1009 = 0 THEN g % 600 ELSE 0 END)"
+            values = f"g % {METERS} * 7919 % {METERS}, {time}, nullif((g + {step}) % 401, 0) / 8.0"
+            self.both(f"INSERT INTO usage SELECT {values} FROM generate_series({first * METERS}, {last * METERS - 1}, {step}) g {change}")
+
+        for number in range(ROUNDS):
+            # The small cache holds packed rows.
+            self.start(f"[storage]\ndecoded_cache_bytes = {[12 << 20, 200 << 20][number % 2]}")
+            has_key = number % 3 < 2
+            self.create("usage", "meter int NOT NULL, ts timestamptz NOT NULL, kwh numeric(10, 3)" + ", PRIMARY KEY (meter, ts)" * has_key, "meter")
+            insert(0, 8, 1)
+            self.ours.execute("COMPACT DATABASE public")
+            compare(SHORT)
+            for query, path in (NEWEST, "top_times"), (CURVE, "any_order"), (LARGEST, "dictionaries"):
+                self.assertIn(path, self.plan(self.filled(query)))
+            insert(8, 10, 11)
+            compare([NEWEST, CURVE])
+            insert(7, 9, 997, "ON CONFLICT (meter, ts) DO UPDATE SET kwh = excluded.kwh" * has_key)
+            self.both("DELETE FROM usage WHERE meter IN (5, 7919, 16000)", "BEGIN", "INSERT INTO usage VALUES (-1, to_timestamp(99999), 50)")
+            compare(SHORT)
+
+
+class ThreeNodes(PodTest, Comparison):
+    def test_other_nodes_yield_the_same_types_and_order_with_and_without_stages(self):
+        nodes = self.pods(3)
+        start(*nodes)
+        nodes[0].connect().execute("CREATE DATABASE spread WITH SHARD 3 REPLICA 1")
+        self.connect(nodes[0].connect(options="-c search_path=spread"))
+        self.both(self.create_typed("int", "date").format(3_000))
+        for rows in 1, 1_000_000:
+            self.ours.execute(f"SET min_remote_stage_rows = {rows}")
+            self.both(*map(self.typed, TYPED))
+        self.assertNotIn("SortExec", self.plan(self.typed("SELECT * FROM t ORDER BY {tags}, ts")))
+
+
+if __name__ == "__main__":
+    main()
