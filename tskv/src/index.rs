@@ -149,14 +149,11 @@ impl SeriesIndex {
             let parts = self.parts.read();
             let marks: Vec<cache::Mark> = keys.iter().map(|key| parts.salt.mark(key)).collect();
             let is_live = |id: &u32| !parts.retired.contains(*id);
-            let find = |(key, mark): (_, &cache::Mark)| {
-                self.cache
-                    .get(*mark)
-                    .filter(is_live)
-                    .or_else(|| parts.fresh.find(key).filter(is_live))
+            let find = |(key, cached): (_, Option<u32>)| {
+                cached.filter(is_live).or_else(|| parts.fresh.find(key).filter(is_live))
             };
             let keys = keys.iter().map(AsRef::as_ref);
-            let found: Vec<Option<u32>> = keys.zip(&marks).map(find).collect();
+            let found: Vec<Option<u32>> = keys.zip(self.cache.get_all(&marks)).map(find).collect();
             // With what is fresh: a key is in one of both.
             let all = found.iter().all(Option::is_some);
             let segments = if all { Vec::new() } else { parts.segments.clone() };

@@ -64,6 +64,12 @@ impl Default for SeriesCache {
     }
 }
 
+impl Mark {
+    fn shard(self) -> usize {
+        (self.0 % SHARDS as u64) as usize
+    }
+}
+
 impl Salt {
     pub(super) fn mark(self, key: &[u8]) -> Mark {
         let hash = XxHash3_128::oneshot_with_seed(self.0, key);
@@ -87,11 +93,28 @@ impl SeriesCache {
         Salt(rand::random())
     }
 
-    pub(super) fn get(&self, mark: Mark) -> Option<u32> {
+    fn get(&self, mark: Mark) -> Option<u32> {
         self.shard(mark).lock().get(mark, self.generation_keys)
     }
 
-    /// Returns the id of a recent key. It counts no miss, because its caller then asks [`Self::get`].
+    /// Returns the ids of keys. Without a lock between two lookups, the processor waits for their memory together.
+    pub(super) fn get_all(&self, marks: &[Mark]) -> Vec<Option<u32>> {
+        if marks.len() < 4 * SHARDS {
+            return marks.iter().map(|mark| self.get(*mark)).collect();
+        }
+        let mut places: [Vec<usize>; SHARDS] = Default::default();
+        marks.iter().enumerate().for_each(|(at, mark)| places[mark.shard()].push(at));
+        let mut ids = vec![None; marks.len()];
+        for (shard, places) in self.shards.iter().zip(places) {
+            let mut shard = shard.lock();
+            for at in places {
+                ids[at] = shard.get(marks[at], self.generation_keys);
+            }
+        }
+        ids
+    }
+
+    /// Returns the id of a recent key. It counts no miss, because its caller then asks [`Self::get_all`].
     pub(super) fn try_get(&self, mark: Mark) -> Option<u32> {
         let mut shard = self.shard(mark).lock();
         let known = shard.young.get(&mark).copied();
@@ -122,7 +145,7 @@ impl SeriesCache {
     }
 
     fn shard(&self, mark: Mark) -> &Mutex<Generations> {
-        &self.shards[(mark.0 % SHARDS as u64) as usize]
+        &self.shards[mark.shard()]
     }
 }
 

@@ -239,9 +239,9 @@ fn put(values: &ArrayRef, row: usize, out: &mut Vec<u8>) -> Result<()> {
             );
         }
         DataType::Binary => {
-            for byte in values.as_binary::<i32>().value(row) {
-                out.push(*byte);
-                out.extend((*byte == 0).then_some(0xFF));
+            for part in values.as_binary::<i32>().value(row).split_inclusive(|byte| *byte == 0) {
+                out.extend_from_slice(part);
+                out.extend(part.ends_with(&[0]).then_some(0xFF));
             }
             out.extend([0, 0]);
         }

@@ -14,7 +14,7 @@ use intake::objects::Objects;
 use intake::report::Report;
 use intake::rows::Rows;
 use model::ordinary::ColumnType;
-use model::points::array_bytes;
+use model::points::{array_bytes, batch_bytes};
 use model::routine::Event;
 use model::{Column, ColumnKind, TableSchema, ValueType};
 use values::error::{Error, Result};
@@ -30,6 +30,10 @@ use crate::{Context, PART_ROWS, Table};
 const PART_BYTES: usize = 4 << 20;
 /// So many parts go into a hypertable together.
 const APPENDED_PARTS: usize = 4;
+/// And so many if it has a key, because the search for their keys reads the earlier parts of the same times.
+const KEYED_PARTS: usize = 32;
+/// Fewer go together once they take so many bytes.
+const APPENDED_BYTES: usize = 16 << 20;
 
 /// Converted rows that are not stored yet.
 pub struct Load {
@@ -125,12 +129,21 @@ impl Load {
             ctx.announce(&table, Event::Insert, &[]).await?;
             let (mut writer, mut written) = (Writer::of(ctx, &table).await?, 0);
             // Each write of series looks for its keys and its parents once.
-            for parts in
-                self.parts.chunks(if table.schema.is_series() { APPENDED_PARTS } else { 1 })
-            {
-                let mut rows = Vec::with_capacity(parts.len());
-                for (given, count) in parts {
-                    rows.push(self.kept(ctx, &table, given, *count).await?);
+            let together = match (table.schema.is_series(), table.unique_indexes().count()) {
+                (false, _) => 1,
+                (true, 0) => APPENDED_PARTS,
+                (true, _) => KEYED_PARTS,
+            };
+            let mut parts = self.parts.iter();
+            while !parts.as_slice().is_empty() {
+                let (mut rows, mut bytes) = (Vec::new(), 0);
+                while rows.len() < together
+                    && bytes < APPENDED_BYTES
+                    && let Some((given, count)) = parts.next()
+                {
+                    let kept = self.kept(ctx, &table, given, *count).await?;
+                    bytes += batch_bytes(&kept);
+                    rows.push(kept);
                 }
                 let rows = concat_batches(&table.columns, &rows)?;
                 written += writer.insert_each(&table, rows).await?.num_rows();

@@ -1,6 +1,7 @@
 //! Literals that released versions read, and the dialect `postgresql` refuses as PostgreSQL does.
 
 use model::calendar::DateOrder;
+use model::declared::is_stored_uuid;
 use model::sqlstate::INVALID_TEXT_REPRESENTATION;
 use model::time::DAY_NS;
 
@@ -34,7 +35,7 @@ pub fn check(text: &str, oid: i32) -> Result<()> {
             }
             _ => Ok(()),
         },
-        pg::UUID if !has_uuid_groups(text) => Err(Error::new(
+        pg::UUID if !is_stored_uuid(text) && !has_uuid_groups(text) => Err(Error::new(
             INVALID_TEXT_REPRESENTATION,
             format!("invalid input syntax for type uuid: \"{text}\""),
         )),
