@@ -11,6 +11,7 @@
 mod matcher;
 mod search;
 mod tree;
+mod widths;
 
 use crate::error::{Error, Result};
 use crate::long_texts::TextUse;
@@ -187,16 +188,21 @@ impl<'a> Reader<'a> {
             let Some(colon) = self.rest.next_if_eq(&':') else { return };
             self.made.push(colon);
         }
+        if let Some(words) = self.words_ahead().filter(|_| self.is_lazy != Some(true)) {
+            self.rest.by_ref().take(words.chars().count()).for_each(drop);
+            let mut words: Vec<&str> = words.split('|').collect();
+            words.sort_by_key(|word| std::cmp::Reverse(word.chars().count()));
+            self.made.push_str(&words.join("|"));
+        }
+    }
+
+    /// Returns the rest of a group or of the pattern, if it has only plain words as alternatives.
+    fn words_ahead(&self) -> Option<String> {
         let mut ahead = self.rest.clone();
         let words: String =
             std::iter::from_fn(|| ahead.next_if(|c| c.is_alphanumeric() || "|._-/% ".contains(*c)))
                 .collect();
-        if matches!(ahead.peek(), None | Some(')')) && self.is_lazy != Some(true) {
-            let mut words: Vec<&str> = words.split('|').collect();
-            words.sort_by_key(|word| std::cmp::Reverse(word.chars().count()));
-            self.made.push_str(&words.join("|"));
-            self.rest = ahead;
-        }
+        matches!(ahead.peek(), None | Some(')')).then_some(words)
     }
 
     /// Notes a quantifier that was just written.

@@ -26,7 +26,7 @@ pub struct Matcher {
 
 enum Engine {
     Library(Regex),
-    /// The library finds where a match begins, and the tree where it and its groups end.
+    /// The library finds where a match begins, and the tree the ends that may differ.
     Both(Regex, Tree),
     /// For back references and look-around.
     Tree(Tree),
@@ -77,12 +77,16 @@ impl Matcher {
         let mut found = Vec::new();
         while found.len() < count_max && at <= text.len() {
             let next: Option<Groups> = match &self.engine {
-                Engine::Library(library) if library.captures_len() == 1 => {
-                    library.find_at(text, at).map(|whole| vec![Some(whole.range())])
+                Engine::Library(library) => first_match(library, text, at),
+                Engine::Both(library, tree) if tree.divides_alike => {
+                    let Some(groups) = first_match(library, text, at) else { break };
+                    match &groups[0] {
+                        Some(whole) if !search(tree).is_longest(whole)? => {
+                            search(tree).within(whole.start..text.len())?
+                        }
+                        _ => Some(groups),
+                    }
                 }
-                Engine::Library(library) => library
-                    .captures_at(text, at)
-                    .map(|all| all.iter().map(|group| Some(group?.range())).collect()),
                 Engine::Both(library, tree) => {
                     let Some(first) = library.find_at(text, at) else { break };
                     let limit =
@@ -100,4 +104,11 @@ impl Matcher {
         }
         Ok(found)
     }
+}
+
+fn first_match(library: &Regex, text: &str, at: usize) -> Option<Groups> {
+    if library.captures_len() == 1 {
+        return library.find_at(text, at).map(|whole| vec![Some(whole.range())]);
+    }
+    library.captures_at(text, at).map(|all| all.iter().map(|group| Some(group?.range())).collect())
 }

@@ -83,6 +83,12 @@ impl Search<'_> {
         Ok(None)
     }
 
+    /// Returns whether a match is the longest of those with its start.
+    pub(super) fn is_longest(&self, found: &Range<usize>) -> Result<bool> {
+        let rest = found.start..self.text.len();
+        Ok(*found == rest || self.ends_within(&self.tree.root, &rest)?.last() == Some(&found.end))
+    }
+
     /// Returns the first match that begins at one of some places.
     pub(super) fn first(&self, starts: &[usize]) -> Result<Option<Groups>> {
         for (tried, &start) in starts.iter().enumerate() {

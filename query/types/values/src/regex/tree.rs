@@ -1,10 +1,12 @@
 //! A regular expression as a tree. The library still decides which characters a class or an escape means.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::rc::Rc;
 
 use regex::Regex;
 
+use super::widths::{descending, divides_alike};
 use super::{Options, Reader, compiled, escaped, invalid};
 use crate::error::Result;
 
@@ -61,6 +63,8 @@ pub(super) struct Tree {
     pub(super) ignores_case: bool,
     /// Whether the library, which takes the first way that matches, may find another match than PostgreSQL.
     pub(super) is_ambiguous: bool,
+    /// Whether the library has the right groups wherever it finds the longest match.
+    pub(super) divides_alike: bool,
 }
 
 impl Class {
@@ -120,6 +124,8 @@ impl Tree {
                 other => matches!(other, Node::Alternatives(_)),
             });
         Ok(Self {
+            // The translation takes `{2}?` for lazy, and counts the blanks of words.
+            divides_alike: !options.is_expanded && !pattern.contains("}?") && divides_alike(&root),
             root,
             group_count: parser.groups.len(),
             ignores_case: options.ignores_case,
@@ -160,9 +166,14 @@ impl Parser<'_> {
     }
 
     fn alternatives(&mut self, depth: usize) -> Result<Node> {
+        let are_words = self.reader.words_ahead().is_some();
         let mut branches = vec![self.sequence(depth)?];
         while self.takes('|') {
             branches.push(self.sequence(depth)?);
+        }
+        if are_words {
+            // The library gets them in this order.
+            branches.sort_by_key(|word| Reverse(descending(word).map(|widths| widths.min)));
         }
         Ok(if branches.len() == 1 { branches.remove(0) } else { Node::Alternatives(branches) })
     }

@@ -1,0 +1,67 @@
+//! Finds the patterns whose groups the library divides as PostgreSQL does.
+//!
+//! The library takes the first way that matches. PostgreSQL takes the longest match, and gives each
+//! part of it in turn as much as it can. If each part tries its longer ways first, both divide the
+//! same match alike. Whether the library's match is the longest one still depends on the string.
+
+use super::tree::{Edge, Node};
+
+/// The fewest and the most characters that a node matches.
+#[derive(Clone, Copy)]
+pub(super) struct Widths {
+    pub(super) min: usize,
+    max: usize,
+}
+
+impl Widths {
+    const EMPTY: Self = Self { min: 0, max: 0 };
+
+    fn is_fixed(self) -> bool {
+        self.min == self.max
+    }
+}
+
+/// Returns whether each part of a pattern tries its longer ways first.
+pub(super) fn divides_alike(root: &Node) -> bool {
+    match root {
+        Node::Sequence(parts) => parts.iter().all(|part| descending(part).is_some()),
+        other => descending(other).is_some(),
+    }
+}
+
+/// Returns the widths of a node that tries longer ways first, and whose width decides its groups.
+pub(super) fn descending(node: &Node) -> Option<Widths> {
+    match node {
+        Node::Character(_) => Some(Widths { min: 1, max: 1 }),
+        Node::Edge(Edge::TextStart | Edge::TextEnd | Edge::LineStart | Edge::LineEnd) => {
+            Some(Widths::EMPTY)
+        }
+        // The library has other letters in its words.
+        Node::Edge(_) | Node::Look { .. } | Node::BackReference(..) => None,
+        Node::Group(_, inner) => descending(inner),
+        Node::Sequence(parts) => parts.iter().try_fold(Widths::EMPTY, |all, part| {
+            let next = descending(part).filter(|next| all.is_fixed() || next.is_fixed())?;
+            Some(Widths {
+                min: all.min.checked_add(next.min)?,
+                max: all.max.saturating_add(next.max),
+            })
+        }),
+        Node::Alternatives(_) if node.any(&mut |part| matches!(part, Node::Group(..))) => None,
+        Node::Alternatives(branches) => {
+            let (first, rest) = branches.split_first()?;
+            rest.iter().try_fold(descending(first)?, |all, branch| {
+                let next = descending(branch).filter(|next| next.max <= all.min)?;
+                Some(Widths { min: next.min, ..all })
+            })
+        }
+        Node::Repeat(_, counts) if counts.is_lazy == Some(true) || counts.max == 0 => None,
+        Node::Repeat(inner, counts) => {
+            let round = descending(inner)
+                .filter(|round| round.min > 0 && (round.is_fixed() || counts.max == 1))?;
+            Some(Widths {
+                min: round.min.checked_mul(counts.min)?,
+                max: round.max.saturating_mul(counts.max),
+            })
+        }
+    }
+}
