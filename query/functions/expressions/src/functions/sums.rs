@@ -10,6 +10,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Int64Array,
 };
+use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::datatypes::{
     DECIMAL128_MAX_PRECISION, DataType, Decimal128Type, Field, FieldRef, Int64Type, UInt64Type,
 };
@@ -99,22 +100,31 @@ fn result(sum: Option<i128>, data_type: &DataType) -> Result<ScalarValue> {
 }
 
 /// Visits the numbers of an array with their rows, without NULLs.
-fn each(array: &ArrayRef, mut visit: impl FnMut(usize, i128)) {
-    let is_valid = |row: usize| array.nulls().is_none_or(|nulls| nulls.is_valid(row));
+fn each(array: &ArrayRef, visit: impl FnMut(usize, i128)) {
     if let Some(values) = array.as_primitive_opt::<Int64Type>() {
-        let values = values.values().iter().enumerate();
-        values
-            .filter(|(row, _)| is_valid(*row))
-            .for_each(|(row, value)| visit(row, (*value).into()));
+        each_of(values.values(), values.nulls(), visit);
     } else if let Some(values) = array.as_primitive_opt::<UInt64Type>() {
-        let values = values.values().iter().enumerate();
-        values
-            .filter(|(row, _)| is_valid(*row))
-            .for_each(|(row, value)| visit(row, (*value).into()));
+        each_of(values.values(), values.nulls(), visit);
     } else if let Some(values) = array.as_primitive_opt::<Decimal128Type>() {
-        let values = values.values().iter().enumerate();
-        values.filter(|(row, _)| is_valid(*row)).for_each(|(row, value)| visit(row, *value));
+        each_of(values.values(), values.nulls(), visit);
     }
+}
+
+fn each_of<T: Copy + Into<i128>>(
+    values: &[T],
+    nulls: Option<&NullBuffer>,
+    mut visit: impl FnMut(usize, i128),
+) {
+    match nulls.filter(|nulls| nulls.null_count() > 0) {
+        Some(nulls) => nulls.valid_indices().for_each(|row| visit(row, values[row].into())),
+        None => values.iter().enumerate().for_each(|(row, value)| visit(row, (*value).into())),
+    }
+}
+
+fn total(array: &ArrayRef) -> i128 {
+    let mut sum = 0;
+    each(array, |_, value| sum += value);
+    sum
 }
 
 /// The sum of all rows, or of those in a frame that slides over them.
@@ -122,7 +132,7 @@ fn each(array: &ArrayRef, mut visit: impl FnMut(usize, i128)) {
 struct OneSum {
     data_type: DataType,
     sum: i128,
-    count: u64,
+    count: usize,
 }
 
 impl OneSum {
@@ -133,18 +143,14 @@ impl OneSum {
 
 impl Accumulator for OneSum {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        each(&values[0], |_, value| {
-            self.sum += value;
-            self.count += 1;
-        });
+        self.sum += total(&values[0]);
+        self.count += values[0].len() - values[0].logical_null_count();
         Ok(())
     }
 
     fn retract_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        each(&values[0], |_, value| {
-            self.sum -= value;
-            self.count -= 1;
-        });
+        self.sum -= total(&values[0]);
+        self.count -= values[0].len() - values[0].logical_null_count();
         Ok(())
     }
 

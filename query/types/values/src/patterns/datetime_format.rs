@@ -51,10 +51,15 @@ pub(super) enum Token<'a> {
 
 /// Returns the pattern that a text begins with: in its letters, else in any.
 fn known(rest: &str) -> Option<&'static str> {
-    let begins =
-        |one: &&str| rest.get(..one.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(one));
-    let exact = PATTERNS.iter().find(|one| rest.starts_with(**one));
-    let any = PATTERNS.iter().find(|one| begins(one));
+    // This runs for each row, and the first letter rules out most patterns.
+    let first = rest.bytes().next().filter(u8::is_ascii_alphabetic)?;
+    let begins = |one: &&str| {
+        one.as_bytes()[0].eq_ignore_ascii_case(&first)
+            && rest.get(..one.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(one))
+    };
+    let mut alike = PATTERNS.iter().filter(|one| begins(one)).peekable();
+    let any = alike.peek().copied();
+    let exact = alike.find(|one| rest.starts_with(**one));
     // What is longer is meant, whatever its letters.
     match (exact, any) {
         (Some(exact), Some(any)) if any.len() > exact.len() => Some(*any),
