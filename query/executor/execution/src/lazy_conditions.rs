@@ -282,9 +282,10 @@ fn risk(expr: &Expr, schema: &DFSchema) -> Risk {
         Expr::Cast(cast) => Ok(!fits(&cast.expr.get_type(schema)?, cast.field.data_type())),
         Expr::ScalarFunction(call) if !SAFE_FUNCTIONS.contains(&call.name()) => {
             least = Risk::Call;
-            let by_constant = DIVISIONS.contains(&call.name())
+            let name = call.name().trim_end_matches(expressions::numeric::WORDS_SUFFIX);
+            let by_constant = DIVISIONS.contains(&name)
                 && call.args.get(1).is_some_and(|by| by.as_literal().is_some() || is_slot(by));
-            Ok(PARTIAL_FUNCTIONS.contains(&call.name()) && !by_constant)
+            Ok(PARTIAL_FUNCTIONS.contains(&name) && !by_constant)
         }
         _ => Ok(false),
     });

@@ -9,6 +9,7 @@
 //! | `scalars`    | those as functions of a plan, with casts and keys       |
 //! | `lists`      | series, and arrays whose equal elements differ in scale |
 //! | `moments`    | `sum`, `avg`, variances and standard deviations         |
+//! | `words`      | a rule: nested calls pass machine words                 |
 //!
 //! `values::numeric` has the values, and the analyzer decides where they are used.
 
@@ -19,7 +20,9 @@ mod moments;
 mod powers;
 mod scalars;
 mod scaled;
+mod words;
 
 pub use floats::FloatOperation;
 pub use moments::{aggregate_name, aggregates};
-pub use scalars::{Kernel, function, scalars};
+pub use scalars::{Kernel, WORDS_SUFFIX, function, scalars};
+pub use words::pass_words;

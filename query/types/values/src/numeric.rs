@@ -5,7 +5,9 @@
 //! digits before the point.
 
 pub mod arrays;
+pub mod columns;
 mod encoding;
+mod short;
 
 use std::fmt;
 
@@ -14,6 +16,8 @@ use bigdecimal::{BigDecimal, RoundingMode, Zero};
 use model::sqlstate::{INVALID_TEXT_REPRESENTATION, NUMERIC_VALUE_OUT_OF_RANGE};
 
 use crate::error::{Error, Result};
+
+pub use short::{SIGNIFICANT_DIGITS, Short};
 
 /// The most digits behind the point, as in PostgreSQL.
 pub const SCALE_MAX: i64 = 16_383;

@@ -5,10 +5,8 @@ use bigdecimal::{BigDecimal, RoundingMode, Signed, ToPrimitive, Zero};
 use model::sqlstate::NUMERIC_VALUE_OUT_OF_RANGE;
 use values::error::{Error, Result};
 use values::numeric::Numeric::{self, Finite, Infinity, NaN, NegativeInfinity};
-use values::numeric::{SCALE_MAX, WHOLE_DIGITS_MAX, magnitude, overflow};
+use values::numeric::{SCALE_MAX, SIGNIFICANT_DIGITS, WHOLE_DIGITS_MAX, magnitude, overflow};
 
-/// The significant digits that an inexact result has at least.
-const SIGNIFICANT_DIGITS: i64 = 16;
 /// The greatest scale of an inexact result.
 pub(crate) const INEXACT_SCALE_MAX: i64 = 1_000;
 /// The greatest number whose factorial is a numeric.
@@ -32,7 +30,7 @@ pub(crate) fn shifted(number: &BigDecimal, places: i64) -> BigInt {
 /// Returns the scale of an inexact result of about some magnitude.
 pub(crate) fn inexact_scale(magnitude: i64, operands: &[&BigDecimal]) -> i64 {
     let scales = operands.iter().map(|operand| scale(operand));
-    scales.fold(SIGNIFICANT_DIGITS - magnitude, i64::max).clamp(0, INEXACT_SCALE_MAX)
+    scales.fold(i64::from(SIGNIFICANT_DIGITS) - magnitude, i64::max).clamp(0, INEXACT_SCALE_MAX)
 }
 
 /// Returns a double that acts as the value does beside NaN or an infinity.

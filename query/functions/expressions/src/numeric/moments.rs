@@ -1,5 +1,7 @@
 //! `sum`, `avg`, variances and standard deviations, from the exact sums of values and their squares.
 
+mod groups;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -9,12 +11,13 @@ use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int64Type};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility,
+    Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility,
 };
 use values::error;
 use values::numeric::arrays::{free_form, read, scalar};
 use values::numeric::{Numeric, SCALE_MAX};
 
+use self::groups::GroupSums;
 use crate::numeric::arithmetic::{add, divide, quotient, quotient_scale, scale};
 use crate::numeric::powers::root;
 use crate::numeric::scalars::unfit;
@@ -55,13 +58,18 @@ pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
     STATISTICS.map(function).into()
 }
 
+/// Returns whether a function is one of [`aggregates`].
+pub(super) fn is_moment(function: &AggregateUDF) -> bool {
+    function.inner().is::<Aggregate>()
+}
+
 /// Computes the aggregate of a name for some values.
 pub(crate) fn summarize<'a>(
     name: &str,
     values: impl Iterator<Item = &'a Numeric>,
 ) -> error::Result<Option<Numeric>> {
     let (_, statistic) = STATISTICS.into_iter().find(|(own, _)| *own == name).ok_or_else(unfit)?;
-    let mut sums = Sums { statistic, ..Sums::default() };
+    let mut sums = Sums::new(statistic);
     values.for_each(|value| sums.change(value, 1));
     sums.result()
 }
@@ -94,11 +102,27 @@ impl AggregateUDFImpl for Aggregate {
     }
 
     fn accumulator(&self, _: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(Sums { statistic: self.statistic, ..Sums::default() }))
+        Ok(Box::new(GroupSums::new(self.statistic, 1)))
+    }
+
+    fn create_sliding_accumulator(&self, _: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        Ok(Box::new(Sums::new(self.statistic)))
+    }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs<'_>) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(
+        &self,
+        _: AccumulatorArgs<'_>,
+    ) -> Result<Box<dyn GroupsAccumulator>> {
+        Ok(Box::new(GroupSums::new(self.statistic, 0)))
     }
 }
 
-#[derive(Debug, Default)]
+/// Sums of any length, from which values can be taken away again.
+#[derive(Clone, Debug, Default)]
 struct Sums {
     statistic: Statistic,
     count: i64,
@@ -110,6 +134,10 @@ struct Sums {
 }
 
 impl Sums {
+    fn new(statistic: Statistic) -> Self {
+        Self { statistic, ..Self::default() }
+    }
+
     /// Adds a value if `sign` is 1, and takes it away if it is -1.
     fn change(&mut self, value: &Numeric, sign: i64) {
         self.count += sign;
@@ -144,6 +172,10 @@ impl Sums {
         specials.try_fold(Numeric::rounded(&self.sum, self.scale())?, |sum, (value, _)| {
             add(&sum, value)
         })
+    }
+
+    fn total_of_squares(&self) -> error::Result<Numeric> {
+        Numeric::rounded(&self.squares, scale(&self.squares).min(SCALE_MAX))
     }
 
     fn result(&self) -> error::Result<Option<Numeric>> {
@@ -185,7 +217,7 @@ impl Accumulator for Sums {
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        let squares = Numeric::rounded(&self.squares, scale(&self.squares).min(SCALE_MAX))?;
+        let squares = self.total_of_squares()?;
         Ok(vec![self.count.into(), scalar(Some(self.total()?))?, scalar(Some(squares))?])
     }
 

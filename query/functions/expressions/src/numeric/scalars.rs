@@ -11,12 +11,16 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use values::error::{Error, Result};
-use values::numeric::Numeric;
 use values::numeric::arrays::{self, free_form, is_free, replace_free};
+use values::numeric::columns::{self, Layout, NumericReader};
+use values::numeric::{Numeric, Short};
 
 use crate::numeric::arithmetic::{self, integer, round};
 use crate::numeric::floats::FloatOperation;
 use crate::numeric::{lists, powers, scaled};
+
+/// Ends the name of a function whose results are machine words.
+pub const WORDS_SUFFIX: &str = "_words";
 
 /// A function of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -109,13 +113,15 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
         Unique,
         Summary,
     ]);
-    all.map(|kernel| Arc::new(kernel.function())).collect()
+    let of_words = (0..LISTED.len()).map(Listed).chain([Cast]);
+    let of_words = of_words.map(|kernel| kernel.function(Layout::Words));
+    all.map(|kernel| kernel.function(Layout::Sortable)).chain(of_words).map(Arc::new).collect()
 }
 
 impl Kernel {
     /// Returns a call of it.
     pub fn call(self, arguments: Vec<Expr>) -> Expr {
-        self.function().call(arguments)
+        self.function(Layout::Sortable).call(arguments)
     }
 
     /// Calls an operator. The end of a long `a + b + c …` becomes one call, because nested calls take the cube of their
@@ -139,21 +145,26 @@ impl Kernel {
         function.inner().downcast_ref::<Function>().is_some_and(|own| own.kernel == self)
     }
 
-    fn function(self) -> ScalarUDF {
-        let name = match self {
+    pub(super) fn of(function: &ScalarUDF) -> Option<(Self, Layout)> {
+        function.inner().downcast_ref::<Function>().map(|own| (own.kernel, own.layout))
+    }
+
+    pub(super) fn function(self, layout: Layout) -> ScalarUDF {
+        let mut name = match self {
             Self::Listed(at) => format!("__numeric_{}", LISTED[at].0),
             Self::Float(operation) => format!("__float_{operation:?}").to_lowercase(),
             Self::Key => arrays::KEY_FUNCTION.to_owned(),
             other => format!("__numeric_{other:?}").to_lowercase(),
         };
-        Function { kernel: self, name, signature: Signature::variadic_any(Volatility::Immutable) }
-            .into()
+        if layout == Layout::Words {
+            name.push_str(WORDS_SUFFIX);
+        }
+        let signature = Signature::variadic_any(Volatility::Immutable);
+        Function { kernel: self, layout, name, signature }.into()
     }
 
     fn compute(self, arguments: &[ArrayRef]) -> Result<ArrayRef> {
         match (self, arguments) {
-            (Self::Listed(at), _) => LISTED[at].1.rows(arguments),
-            (Self::Cast, [values, like]) => arrays::cast(values, like.data_type()),
             (Self::Float(operation), [first, rest @ ..]) => rest
                 .iter()
                 .try_fold(Arc::clone(first), |left, right| operation.compute(&left, right)),
@@ -181,24 +192,89 @@ fn fit(arguments: &[Numeric]) -> Result<Numeric> {
     arguments[0].fitted(integer(&arguments[1])?, integer(&arguments[2])?.clamp(-most, most))
 }
 
-impl Compute {
-    fn rows(&self, arguments: &[ArrayRef]) -> Result<ArrayRef> {
-        let columns =
-            arguments.iter().map(|array| arrays::read(&arrays::cast(array, &free_form())?));
-        let (mut columns, mut known) = (columns.collect::<Result<Vec<_>>>()?, Vec::new());
-        arrays::collect((0..arguments.first().map_or(0, |first| first.len())).map(|_| {
-            known.clear();
-            let mut first_null = None;
-            for (at, column) in columns.iter_mut().enumerate() {
-                match column.next().transpose()?.flatten() {
-                    Some(value) => known.push(value),
-                    None => first_null = first_null.or(Some(at)),
-                }
-            }
-            self.row(&known, first_null)
-        }))
+/// Returns the length of the arrays among some arguments, or 1.
+fn row_count(arguments: &[ColumnarValue]) -> usize {
+    let length = |argument: &ColumnarValue| match argument {
+        ColumnarValue::Array(array) => Some(array.len()),
+        ColumnarValue::Scalar(_) => None,
+    };
+    arguments.iter().find_map(length).unwrap_or(1)
+}
+
+/// Computes a function of [`LISTED`]: the common ones in 128 bits, for each row that fits.
+fn compute_listed(at: usize, arguments: &[ColumnarValue], layout: Layout) -> Result<ArrayRef> {
+    let (name, long) = &LISTED[at];
+    let readers = arguments.iter().map(|argument| NumericReader::new(&argument.to_array(1)?));
+    let readers = readers.collect::<Result<_>>()?;
+    let call = Call { readers, row_count: row_count(arguments), layout, long };
+    match (*name, arguments.len()) {
+        ("+", 2) => call.binary(Short::plus),
+        ("-", 2) => call.binary(|left, right| left.plus(right.negated())),
+        ("*", 2) => call.binary(Short::times),
+        ("/", 2) => call.binary(Short::over),
+        ("%", 2) => call.binary(Short::remainder),
+        ("abs", 1) => call.unary(|value| Some(value.abs())),
+        ("ceil", 1) => call.round(RoundingMode::Ceiling),
+        ("floor", 1) => call.round(RoundingMode::Floor),
+        ("greatest", 2) => {
+            call.binary(|one, next| Some(if one.is_below(next)? { next } else { one }))
+        }
+        ("least", 2) => call.binary(|one, next| Some(if next.is_below(one)? { next } else { one })),
+        ("negate", 1) => call.unary(|value| Some(value.negated())),
+        ("nullif", 2) => {
+            call.binary(|one, other| (other.is_below(one)? || one.is_below(other)?).then_some(one))
+        }
+        ("power", 2) => call.binary(Short::raised),
+        ("round", 1 | 2) => call.round(RoundingMode::HalfUp),
+        ("sqrt", 1) => call.unary(Short::root),
+        ("trunc", 1 | 2) => call.round(RoundingMode::Down),
+        _ => call.rows(|_| None),
+    }
+}
+
+/// A function with its arguments for one batch.
+struct Call<'a> {
+    readers: Vec<NumericReader>,
+    row_count: usize,
+    layout: Layout,
+    long: &'a Compute,
+}
+
+impl Call<'_> {
+    fn unary(&self, short: impl Fn(Short) -> Option<Short>) -> Result<ArrayRef> {
+        let values = &self.readers[0];
+        self.rows(|row| short(values.short(row)?))
     }
 
+    fn binary(&self, short: impl Fn(Short, Short) -> Option<Short>) -> Result<ArrayRef> {
+        let (left, right) = (&self.readers[0], &self.readers[1]);
+        self.rows(|row| short(left.short(row)?, right.short(row)?))
+    }
+
+    fn round(&self, mode: RoundingMode) -> Result<ArrayRef> {
+        match self.readers.len() {
+            1 => self.unary(|value| value.rounded(0, mode)),
+            _ => self.binary(|value, scale| value.rounded(scale.to_count()?, mode)),
+        }
+    }
+
+    fn rows(&self, short: impl Fn(usize) -> Option<Short>) -> Result<ArrayRef> {
+        let mut known = Vec::new();
+        columns::build(self.row_count, self.layout, short, &mut |row| {
+            self.long_row(row, &mut known)
+        })
+    }
+
+    fn long_row(&self, row: usize, known: &mut Vec<Numeric>) -> Result<Option<Numeric>> {
+        known.clear();
+        for reader in &self.readers {
+            known.extend(reader.value(row)?);
+        }
+        self.long.row(known, self.readers.iter().position(|reader| reader.is_null(row)))
+    }
+}
+
+impl Compute {
     fn row(&self, known: &[Numeric], first_null: Option<usize>) -> Result<Option<Numeric>> {
         Ok(match (self, known, first_null) {
             (Self::Extreme(beyond), ..) => known
@@ -223,6 +299,7 @@ impl Compute {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Function {
     kernel: Kernel,
+    layout: Layout,
     name: String,
     signature: Signature,
 }
@@ -259,6 +336,15 @@ impl ScalarUDFImpl for Function {
             (Kernel::Scaled, [integers, ColumnarValue::Scalar(factor)]) => {
                 scaled::multiply(&integers.to_array(1)?, factor)?
             }
+            (Kernel::Listed(at), all) => compute_listed(at, all, self.layout)?,
+            (Kernel::Cast, [values, like]) => match self.layout {
+                Layout::Words => {
+                    columns::to_free(&values.to_array(row_count(&args.args))?, Layout::Words)?
+                }
+                Layout::Sortable => {
+                    arrays::cast(&values.to_array(row_count(&args.args))?, &like.data_type())?
+                }
+            },
             (kernel, all) => kernel.compute(&ColumnarValue::values_to_arrays(all)?)?,
         };
         if args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {

@@ -4,20 +4,19 @@
 
 use std::sync::{Arc, LazyLock};
 
-use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive};
+use bigdecimal::{RoundingMode, ToPrimitive};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, Decimal128Array, Float32Array,
     Float64Array, ListArray, StringArray, StructArray, new_null_array,
 };
 use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::compute::{CastOptions, can_cast_types, cast_with_options};
-use datafusion::arrow::datatypes::{
-    DataType, Decimal128Type, Field, FieldRef, Fields, Float64Type,
-};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::common::ScalarValue;
 use model::sqlstate::{FEATURE_NOT_SUPPORTED, NUMERIC_VALUE_OUT_OF_RANGE, PROGRAM_LIMIT_EXCEEDED};
 
-use super::{Numeric, encoding};
+use super::columns::{Layout, NumericReader, to_free};
+use super::{Numeric, Short, encoding};
 use crate::error::{Error, Result};
 use crate::long_texts::{TextUse, reads_decimals};
 use crate::types::pg_name;
@@ -28,7 +27,7 @@ pub const KEY_FUNCTION: &str = "__numeric_key";
 const FIELD: &str = "\u{1}numeric";
 /// The most bytes of the values of one array, or of their texts.
 const ARRAY_BYTES_MAX: usize = 256 << 20;
-const WHOLE: DataType = DataType::Decimal128(38, 0);
+pub(super) const WHOLE: DataType = DataType::Decimal128(38, 0);
 
 static FIELDS: LazyLock<Fields> =
     LazyLock::new(|| vec![Field::new(FIELD, DataType::Binary, true)].into());
@@ -100,11 +99,8 @@ pub fn decode(bytes: &[u8]) -> Result<Numeric> {
 /// # Errors
 /// An array of another type.
 pub fn read(array: &dyn Array) -> Result<impl Iterator<Item = Result<Option<Numeric>>> + use<>> {
-    let bytes = to_bytes(array)?;
-    Ok((0..bytes.len()).map(move |row| {
-        crate::token::check()?;
-        bytes.is_valid(row).then(|| decode(bytes.value(row))).transpose()
-    }))
+    let reader = NumericReader::new(array)?;
+    Ok((0..array.len()).map(move |row| reader.value(row)))
 }
 
 /// Makes an array of values.
@@ -170,7 +166,7 @@ pub fn cast(array: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
     map_leaves(array, to, |leaf, to| match leaf.data_type() {
         DataType::Null => Ok(new_null_array(to, leaf.len())),
         from if is_free(from) => from_free(leaf, to),
-        _ if is_free(to) => to_free(leaf),
+        _ if is_free(to) => to_free(leaf, Layout::Sortable),
         _ => by_arrow(leaf, to),
     })
 }
@@ -209,7 +205,7 @@ fn map_leaves(
     }
 }
 
-fn check_size(size_bytes: usize) -> Result<()> {
+pub(super) fn check_size(size_bytes: usize) -> Result<()> {
     crate::token::check()?;
     if size_bytes > ARRAY_BYTES_MAX {
         let error =
@@ -230,66 +226,49 @@ pub fn by_arrow(array: &dyn Array, to: &DataType) -> Result<ArrayRef> {
     Ok(cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })?)
 }
 
-fn to_free(array: &ArrayRef) -> Result<ArrayRef> {
-    match array.data_type() {
-        DataType::Decimal128(_, scale) => {
-            let number =
-                |digits: i128| Numeric::new(BigDecimal::new(digits.into(), (*scale).into()));
-            collect(
-                array
-                    .as_primitive::<Decimal128Type>()
-                    .iter()
-                    .map(|one| one.map(number).transpose()),
-            )
-        }
-        from if from.is_integer() => to_free(&by_arrow(array, &WHOLE)?),
-        from if from.is_floating() => {
-            let digits = if *from == DataType::Float64 { f64::DIGITS } else { f32::DIGITS };
-            let number = |value| Numeric::of_float(value, digits);
-            let doubles = by_arrow(array, &DataType::Float64)?;
-            collect(
-                doubles.as_primitive::<Float64Type>().iter().map(|one| one.map(number).transpose()),
-            )
-        }
-        _ => {
-            let texts = by_arrow(array, &DataType::Utf8)?;
-            collect(texts.as_string::<i32>().iter().map(|one| one.map(Numeric::parse).transpose()))
-        }
-    }
-}
-
+/// Converts each value: by `long` where `short` does not.
 fn each<T, A: FromIterator<Option<T>>>(
     array: &ArrayRef,
-    mut convert: impl FnMut(Numeric) -> Result<T>,
+    short: impl Fn(Short) -> Option<T>,
+    mut long: impl FnMut(Numeric) -> Result<T>,
 ) -> Result<A> {
-    read(array)?.map(|value| value?.map(&mut convert).transpose()).collect()
+    let reader = NumericReader::new(array)?;
+    let convert = |row| match reader.short(row).and_then(&short) {
+        None => reader.value(row)?.map(&mut long).transpose(),
+        converted => Ok(converted),
+    };
+    (0..array.len()).map(convert).collect()
 }
 
 fn from_free(array: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
     match *to {
         DataType::Float32 => {
-            Ok(Arc::new(each::<f32, Float32Array>(array, |value| float(&value, to))?))
+            Ok(Arc::new(each::<f32, Float32Array>(array, |_| None, |value| float(&value, to))?))
         }
         DataType::Float64 => {
-            Ok(Arc::new(each::<f64, Float64Array>(array, |value| float(&value, to))?))
+            Ok(Arc::new(each::<f64, Float64Array>(array, Short::to_double, |value| {
+                float(&value, to)
+            })?))
         }
         DataType::Decimal128(precision, scale) => {
             let fit =
                 |value: Numeric| scaled(&value.fitted(precision.into(), scale.into())?, scale, to);
-            Ok(Arc::new(each::<_, Decimal128Array>(array, fit)?.with_data_type(to.clone())))
+            let fitted: Decimal128Array = each(array, |short| short.fitted(precision, scale), fit)?;
+            Ok(Arc::new(fitted.with_data_type(to.clone())))
         }
         _ if to.is_integer() => {
-            let whole: Decimal128Array = each(array, |value| scaled(&value, 0, to))?;
+            let whole: Decimal128Array =
+                each(array, |short| short.fitted(38, 0), |value| scaled(&value, 0, to))?;
             by_arrow(&whole.with_data_type(WHOLE), to).map_err(|_| out_of_range(to))
         }
         _ => {
             let mut size_bytes = 0;
-            let texts: StringArray = each(array, |value| {
+            let write = |value: Numeric| {
                 let text = value.to_string();
                 size_bytes += text.len();
                 check_size(size_bytes).map(|()| text)
-            })?;
-            by_arrow(&texts, to)
+            };
+            by_arrow(&each::<_, StringArray>(array, |_| None, write)?, to)
         }
     }
 }

@@ -6,6 +6,7 @@
 use bigdecimal::num_bigint::{BigInt, Sign};
 use bigdecimal::{BigDecimal, Signed, ToPrimitive, Zero};
 
+use super::short::{DIGITS_MAX, Short, count_digits};
 use super::{Numeric, SCALE_MAX, WHOLE_DIGITS_MAX};
 
 const NEGATIVE_INFINITY: u8 = 0;
@@ -15,8 +16,9 @@ const POSITIVE: u8 = 3;
 const INFINITY: u8 = 4;
 const NAN: u8 = 5;
 const SCALE_BYTES: usize = 2;
-/// The digits that always fit into 128 bits.
-const SHORT_DIGITS_MAX: usize = 38;
+/// Begins a value of `Layout::Words`. Such values are never stored or compared.
+const WORDS: u8 = 0xFF;
+pub(super) const WORDS_BYTES: usize = 18;
 
 /// Returns the key within the bytes of a value.
 pub(super) fn key(bytes: &[u8]) -> &[u8] {
@@ -64,13 +66,91 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Numeric> {
     }
     let (digits, zeros) =
         (text.iter().map(|byte| (byte ^ mask) - b'0'), (count - text.len()) as u32);
-    let size = if count <= SHORT_DIGITS_MAX {
+    let size = if count <= DIGITS_MAX {
         BigInt::from(digits.fold(0, |all, digit| all * 10 + u128::from(digit)) * 10_u128.pow(zeros))
     } else {
         BigInt::from_radix_be(Sign::Plus, &digits.collect::<Vec<_>>(), 10)?
             * BigInt::from(10).pow(zeros)
     };
     Some(Numeric::Finite(BigDecimal::new(if mask == 0 { size } else { -size }, scale)))
+}
+
+/// Writes what [`encode`] does, eight digits at a time.
+pub(super) fn encode_short(value: Short, out: &mut Vec<u8>) {
+    const CHUNK: u64 = 100_000_000;
+    let (mut size, scale) = (value.digits.unsigned_abs(), value.scale as u8);
+    if size == 0 {
+        return out.extend_from_slice(&[ZERO, 0, scale]);
+    }
+    let count = count_digits(size);
+    let (mut chunks, mut chunk_count) = ([0; DIGITS_MAX.div_ceil(8)], 0);
+    while size > 0 {
+        let above = u64::try_from(size)
+            .map_or_else(|_| size / u128::from(CHUNK), |size| (size / CHUNK).into());
+        chunks[chunk_count] = spread((size - above * u128::from(CHUNK)) as u64);
+        (size, chunk_count) = (above, chunk_count + 1);
+    }
+    let (class, mask) = if value.digits < 0 { (NEGATIVE, 0xFF) } else { (POSITIVE, 0) };
+    out.push(class);
+    let exponent = (count - value.scale) ^ i32::MIN ^ i32::from_be_bytes([mask; 4]);
+    out.extend_from_slice(&exponent.to_be_bytes());
+    let (mut end, mut zeros_before) = (0, 8 * chunk_count - count as usize);
+    for chunk in chunks[..chunk_count].iter().rev() {
+        let digits = chunk >> (8 * zeros_before);
+        out.extend_from_slice(&(digits ^ u64::from_le_bytes([b'0' ^ mask; 8])).to_le_bytes());
+        if digits != 0 {
+            end = out.len() - digits.leading_zeros() as usize / 8;
+        }
+        out.truncate(out.len() - std::mem::take(&mut zeros_before));
+    }
+    out.truncate(end);
+    out.extend_from_slice(&[mask, 0, scale]);
+}
+
+/// Gives each of eight decimal digits a byte, the first one the lowest. Each step divides all
+/// lanes at once, by multiplying with a reciprocal.
+fn spread(number: u64) -> u64 {
+    let fours = (number / 10_000) | ((number % 10_000) << 32);
+    let hundreds = ((fours * 5_243) >> 19) & 0x0000_007F_0000_007F;
+    let twos = hundreds | ((fours - hundreds * 100) << 16);
+    let tens = ((twos * 103) >> 10) & 0x000F_000F_000F_000F;
+    tens | ((twos - tens * 10) << 8)
+}
+
+/// Reads what [`decode`] does, if that is short.
+pub(super) fn decode_short(bytes: &[u8]) -> Option<Short> {
+    const WORD_DIGITS: u32 = u64::MAX.ilog10();
+    let (mask, rest, scale) = match bytes {
+        [ZERO, 0, scale] => return Short::new(0, (*scale).into()),
+        [NEGATIVE, rest @ .., 0xFF, 0, scale] => (0xFF, rest, i32::from(*scale)),
+        [POSITIVE, rest @ .., 0, 0, scale] => (0, rest, i32::from(*scale)),
+        _ => return None,
+    };
+    let (exponent, text) = rest.split_first_chunk().filter(|(_, text)| text.len() <= DIGITS_MAX)?;
+    let exponent = i32::from_be_bytes(*exponent) ^ i32::from_be_bytes([mask; 4]) ^ i32::MIN;
+    let word = |text: &[u8]| {
+        text.iter().try_fold(0, |all, byte| {
+            let digit = byte ^ mask ^ b'0';
+            (digit < 10).then(|| all * 10 + u64::from(digit))
+        })
+    };
+    let (high, low) = text.split_at(text.len().saturating_sub(WORD_DIGITS as usize));
+    let size =
+        u128::from(word(high)?) * const { 10_u128.pow(WORD_DIGITS) } + u128::from(word(low)?);
+    let places = text.len() as i32 - i32::from(i16::try_from(exponent).ok()?);
+    Short::new(Short::signed(size, mask != 0, places)?.padded(scale)?, scale)
+}
+
+#[inline]
+pub(super) fn encode_words(value: Short, out: &mut Vec<u8>) {
+    out.extend_from_slice(&[WORDS, value.scale as u8]);
+    out.extend_from_slice(&value.digits.to_le_bytes());
+}
+
+#[inline]
+pub(super) fn decode_words(bytes: &[u8]) -> Option<Short> {
+    let [WORDS, scale, digits @ ..] = bytes else { return None };
+    Short::new(i128::from_le_bytes(digits.try_into().ok()?), (*scale).into())
 }
 
 #[cfg(test)]
@@ -88,6 +168,22 @@ mod tests {
         assert_eq!(bytes("1.50"), [3, 128, 0, 0, 1, b'1', b'5', 0, 0, 2]);
         assert_eq!(bytes("-20"), [1, 127, 255, 255, 253, !b'2', 255, 0, 0]);
         assert_eq!(bytes("0.0"), [2, 0, 1]);
+    }
+
+    #[test]
+    fn short_values_have_the_bytes_of_long_ones() {
+        let powers = [2_i128, 7, 10].map(|base| (0..127).filter_map(move |n| base.checked_pow(n)));
+        let near = powers.into_iter().flatten().flat_map(|one| [one - 1, one, one + 1, -one]);
+        for digits in near.chain((0..10_000).map(|four| four * 10_001)) {
+            for value in [0, 3, 255].into_iter().filter_map(|scale| Short::new(digits, scale)) {
+                let (mut short, mut long) = (Vec::new(), Vec::new());
+                encode_short(value, &mut short);
+                encode(&value.into(), &mut long);
+                assert_eq!(short, long, "{value:?}");
+                let read = decode_short(&long).unwrap();
+                assert_eq!((read.digits, read.scale), (digits, value.scale));
+            }
+        }
     }
 
     #[test]

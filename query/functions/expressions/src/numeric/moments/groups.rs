@@ -1,0 +1,208 @@
+//! The sums of one group or of many, in 128 bits. What does not fit goes to a group's long sums.
+
+use std::sync::Arc;
+
+use bigdecimal::BigDecimal;
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array};
+use datafusion::arrow::datatypes::Int64Type;
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
+use values::numeric::Short;
+use values::numeric::columns::{Layout, NumericReader, build};
+
+use super::{Statistic, Sums};
+
+/// As an [`Accumulator`], it has one group.
+#[derive(Debug)]
+pub(super) struct GroupSums {
+    statistic: Statistic,
+    groups: Vec<Group>,
+    /// The size of all long sums.
+    long_bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    /// The number of values that are not in `long`.
+    count: i64,
+    sum: Short,
+    squares: Short,
+    long: Option<Box<Sums>>,
+}
+
+impl Group {
+    /// Changes nothing unless all sums fit.
+    #[inline]
+    fn add(&mut self, value: Short, statistic: Statistic) -> Option<()> {
+        if matches!(statistic, Statistic::Spread { .. }) {
+            return self.merge(1, value, value.times(value)?);
+        }
+        self.sum = self.sum.plus(value)?;
+        self.count += 1;
+        Some(())
+    }
+
+    fn merge(&mut self, count: i64, sum: Short, squares: Short) -> Option<()> {
+        (self.sum, self.squares) = (self.sum.plus(sum)?, self.squares.plus(squares)?);
+        self.count += count;
+        Some(())
+    }
+
+    fn short_result(&self, statistic: Statistic) -> Option<Short> {
+        match statistic {
+            _ if self.count == 0 || self.long.is_some() => None,
+            Statistic::Sum => Some(self.sum),
+            Statistic::Mean => self.sum.over(Short::new(self.count.into(), 0)?),
+            Statistic::Spread { .. } => None,
+        }
+    }
+
+    /// Returns the short and the long sums together.
+    fn all(&self, statistic: Statistic) -> Sums {
+        let mut all = self.long.as_deref().cloned().unwrap_or_else(|| Sums::new(statistic));
+        all.count += self.count;
+        all.change_sum(&self.sum.into(), 1);
+        all.squares += BigDecimal::from(self.squares);
+        all
+    }
+
+    fn long_bytes(&self) -> usize {
+        self.long.as_ref().map_or(0, |long| long.size())
+    }
+}
+
+impl GroupSums {
+    pub(super) fn new(statistic: Statistic, group_count: usize) -> Self {
+        let groups = std::iter::repeat_with(Group::default).take(group_count).collect();
+        Self { statistic, groups, long_bytes: 0 }
+    }
+
+    fn add(
+        &mut self,
+        values: &ArrayRef,
+        filter: Option<&BooleanArray>,
+        group_of: impl Fn(usize) -> usize,
+    ) -> Result<()> {
+        let reader = NumericReader::new(values)?;
+        for row in 0..values.len() {
+            let group = &mut self.groups[group_of(row)];
+            if filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row))
+                && reader.short(row).and_then(|value| group.add(value, self.statistic)).is_none()
+                && let Some(value) = reader.value(row)?
+            {
+                self.change_long(group_of(row), |long| long.change(&value, 1));
+            }
+        }
+        Ok(())
+    }
+
+    fn merge(&mut self, states: &[ArrayRef], group_of: impl Fn(usize) -> usize) -> Result<()> {
+        let (sums, squares) = (NumericReader::new(&states[1])?, NumericReader::new(&states[2])?);
+        for (row, count) in states[0].as_primitive::<Int64Type>().iter().enumerate() {
+            let (group, count) = (&mut self.groups[group_of(row)], count.unwrap_or(0));
+            let short = sums.short(row).zip(squares.short(row));
+            if short.and_then(|(sum, squares)| group.merge(count, sum, squares)).is_none() {
+                let state: Vec<_> = states.iter().map(|part| part.slice(row, 1)).collect();
+                self.change_long(group_of(row), |long| long.merge_batch(&state))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn change_long<T>(&mut self, group: usize, change: impl FnOnce(&mut Sums) -> T) -> T {
+        let group = &mut self.groups[group];
+        self.long_bytes -= group.long_bytes();
+        let result = change(group.long.get_or_insert_with(|| Box::new(Sums::new(self.statistic))));
+        self.long_bytes += group.long_bytes();
+        result
+    }
+
+    fn take(&mut self, emit_to: EmitTo) -> Self {
+        let groups = emit_to.take_needed(&mut self.groups);
+        let long_bytes = groups.iter().map(Group::long_bytes).sum();
+        self.long_bytes -= long_bytes;
+        Self { statistic: self.statistic, groups, long_bytes }
+    }
+
+    fn results(&self) -> Result<ArrayRef> {
+        let short = |at: usize| self.groups[at].short_result(self.statistic);
+        let mut long = |at: usize| self.groups[at].all(self.statistic).result();
+        Ok(build(self.groups.len(), Layout::Sortable, short, &mut long)?)
+    }
+
+    fn states(&self) -> Result<Vec<ArrayRef>> {
+        let count = |group: &Group| group.count + group.long.as_ref().map_or(0, |long| long.count);
+        let short = |at: usize| Some(&self.groups[at]).filter(|group| group.long.is_none());
+        let all = |at: usize| self.groups[at].all(self.statistic);
+        let (rows, layout) = (self.groups.len(), Layout::Sortable);
+        Ok(vec![
+            Arc::new(Int64Array::from_iter_values(self.groups.iter().map(count))),
+            build(rows, layout, |at| Some(short(at)?.sum), &mut |at| all(at).total().map(Some))?,
+            build(rows, layout, |at| Some(short(at)?.squares), &mut |at| {
+                all(at).total_of_squares().map(Some)
+            })?,
+        ])
+    }
+}
+
+impl Accumulator for GroupSums {
+    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        self.add(&values[0], None, |_| 0)
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
+        self.merge(states, |_| 0)
+    }
+
+    fn state(&mut self) -> Result<Vec<ScalarValue>> {
+        self.states()?.iter().map(|part| ScalarValue::try_from_array(part, 0)).collect()
+    }
+
+    fn evaluate(&mut self) -> Result<ScalarValue> {
+        ScalarValue::try_from_array(&self.results()?, 0)
+    }
+
+    fn size(&self) -> usize {
+        size_of::<Self>() + GroupsAccumulator::size(self)
+    }
+}
+
+impl GroupsAccumulator for GroupSums {
+    fn update_batch(
+        &mut self,
+        values: &[ArrayRef],
+        groups: &[usize],
+        filter: Option<&BooleanArray>,
+        total: usize,
+    ) -> Result<()> {
+        self.groups.resize_with(total, Group::default);
+        self.add(&values[0], filter, |row| groups[row])
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
+        self.groups.resize_with(total, Group::default);
+        self.merge(states, |row| groups[row])
+    }
+
+    fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
+        self.take(emit_to).states()
+    }
+
+    fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
+        self.take(emit_to).results()
+    }
+
+    fn convert_to_state(
+        &self,
+        values: &[ArrayRef],
+        filter: Option<&BooleanArray>,
+    ) -> Result<Vec<ArrayRef>> {
+        let mut each = Self::new(self.statistic, values[0].len());
+        each.add(&values[0], filter, |row| row)?;
+        each.states()
+    }
+
+    fn size(&self) -> usize {
+        self.groups.capacity() * size_of::<Group>() + self.long_bytes
+    }
+}
