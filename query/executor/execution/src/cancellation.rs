@@ -35,6 +35,7 @@ use values::token;
 use crate::apply::exec::ApplyExec;
 use crate::asof_join::exec::AsOfJoinExec;
 use crate::plan_nodes::{only, recomputed};
+use crate::range_join::RangeJoinExec;
 use crate::scan::slices::in_slices;
 use crate::stages::has_stages;
 
@@ -64,6 +65,7 @@ pub fn interruptible(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPl
             || plan.is::<SortMergeJoinExec>()
             || plan.is::<ApplyExec>()
             || plan.is::<AsOfJoinExec>()
+            || plan.is::<RangeJoinExec>()
             || plan.is::<RecursiveQueryExec>()
             || plan.is::<UnnestExec>();
         let is_source = !is_sent && (plan.is::<LazyMemoryExec>() || plan.is::<DataSourceExec>());

@@ -12,6 +12,7 @@
 //! | `gap_fill`             | rows for windows in which there was none                      |
 //! | `time_series`          | `generate_series` of timestamps in FROM                       |
 //! | `apply`                | subqueries that run for each outer row                        |
+//! | `range_join`           | joins of a value with the ranges that hold it                 |
 //! | `asof_join`            | joins by the nearest time                                     |
 //! | `first_rows`           | DISTINCT ON of the newest rows                                |
 //! | `widening`             | the first rows by time, from as few times as possible         |
@@ -39,6 +40,7 @@ pub mod lazy_conditions;
 mod opaque_terms;
 pub mod plan_nodes;
 pub mod plan_template;
+pub mod range_join;
 pub mod rules;
 pub mod run_aggregate;
 pub mod scan;

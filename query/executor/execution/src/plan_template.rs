@@ -39,6 +39,7 @@ use values::parameter::placeholder;
 use crate::apply::Apply;
 use crate::first_rows::exec::FirstRowsExec;
 use crate::plan_template::few_rows::FewRowsFilterExec;
+use crate::range_join::RangeJoinExec;
 use crate::rules::false_orders::AnyOrderExec;
 use crate::run_aggregate::StretchAggregateExec;
 use crate::scan::{ScanLayout, TskvScanExec};
@@ -182,6 +183,7 @@ fn is_plain(node: &Arc<dyn ExecutionPlan>) -> bool {
         || node.is::<WideningExec>()
         || node.is::<HashJoinExec>()
         || node.is::<NestedLoopJoinExec>()
+        || node.is::<RangeJoinExec>()
         || node.is::<CrossJoinExec>()
         || node.is::<AnyOrderExec>()
         || node.is::<UnionExec>()

@@ -266,14 +266,14 @@ fn nearest(times: &[(i64, u32)], time: i64, op: Operator, cursor: &mut usize) ->
 }
 
 /// The runs of rows with one key, without those in which a key is NULL: these equal none.
-struct Keys {
+pub(crate) struct Keys {
     runs: Vec<Range<usize>>,
     /// The key of each run, as bytes that are equal where the keys are.
     bytes: Option<Rows>,
 }
 
 impl Keys {
-    fn new(columns: &[ArrayRef], rows: usize) -> Result<Self> {
+    pub(crate) fn new(columns: &[ArrayRef], rows: usize) -> Result<Self> {
         if columns.is_empty() {
             return Ok(Self { runs: std::iter::once(0..rows).collect(), bytes: None });
         }
@@ -285,7 +285,7 @@ impl Keys {
         Ok(Self { runs, bytes: Some(RowConverter::new(fields.collect())?.convert_columns(&keys)?) })
     }
 
-    fn runs(&self) -> impl Iterator<Item = (&[u8], Range<usize>)> {
+    pub(crate) fn runs(&self) -> impl Iterator<Item = (&[u8], Range<usize>)> {
         let key = |at| self.bytes.as_ref().map_or(&[][..], |bytes| bytes.row(at).data());
         self.runs.iter().enumerate().map(move |(at, rows)| (key(at), rows.clone()))
     }

@@ -1,0 +1,162 @@
+//! A rule and its node: joins with a lower and an upper bound search, instead of testing each pair.
+//!
+//! `time BETWEEN start AND end` has such bounds, whichever side has the time, and so has an overlap
+//! of two ranges. `condition` finds and computes them, `index` sorts the left side by its keys and
+//! bounds, and `probe` looks up the rows of the right side.
+//!
+//! Invariant: the node keeps the partitions and the order of its right side, so all that the
+//! planner knows of the join that it replaces stays true.
+
+mod condition;
+mod index;
+mod probe;
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
+use datafusion::common::{DataFusionError, Result, SharedResult};
+use datafusion::config::ConfigOptions;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
+use datafusion::physical_plan::limit::LimitStream;
+use datafusion::physical_plan::metrics::{
+    BaselineMetrics, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet,
+};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties,
+    InputDistributionRequirements, PhysicalExpr, PlanProperties, ReplaceChildrenOptions,
+    execute_stream,
+};
+use expressions::walk::Walk;
+use futures::future::{BoxFuture, Shared};
+use futures::{FutureExt, TryFutureExt};
+
+use self::condition::RangeJoin;
+use self::index::RangeIndex;
+use self::probe::Probe;
+use crate::plan_nodes::recomputed;
+
+type Plan = Arc<dyn ExecutionPlan>;
+type PendingIndex = Shared<BoxFuture<'static, SharedResult<Arc<RangeIndex>>>>;
+
+/// Replaces the joins by hash or by nested loops that have both bounds.
+pub fn search_ranges(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+    let replace = |node: Plan| {
+        Ok(match RangeJoin::of(&node) {
+            Some(join) => Transformed::yes(RangeJoinExec::replacing(node, Arc::new(join))),
+            None => Transformed::no(node),
+        })
+    };
+    plan.transform_up(replace).data()
+}
+
+#[derive(Debug)]
+pub(crate) struct RangeJoinExec {
+    /// Holds the inputs and the properties. It never runs.
+    replaced: Plan,
+    join: Arc<RangeJoin>,
+    /// The index of all partitions, unless each has its own keys.
+    shared: OnceLock<PendingIndex>,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl RangeJoinExec {
+    fn replacing(replaced: Plan, join: Arc<RangeJoin>) -> Plan {
+        let metrics = ExecutionPlanMetricsSet::new();
+        Arc::new(Self { replaced, join, shared: OnceLock::new(), metrics })
+    }
+
+    fn index(&self, partition: usize, context: &Arc<TaskContext>) -> PendingIndex {
+        let inputs = self.children();
+        let read = |rows: Result<SendableRecordBatchStream>, probe_count| {
+            let memory = MemoryConsumer::new("RangeJoin").register(context.memory_pool());
+            let join = Arc::clone(&self.join);
+            let index = async move { RangeIndex::read(rows?, &join, memory, probe_count).await };
+            index.map_ok(Arc::new).map_err(Arc::new).boxed().shared()
+        };
+        let by_hash = self.replaced.downcast_ref::<HashJoinExec>();
+        if by_hash.is_some_and(|join| join.mode == PartitionMode::Partitioned) {
+            return read(inputs[0].execute(partition, Arc::clone(context)), 1);
+        }
+        let all = || execute_stream(Arc::clone(inputs[0]), Arc::clone(context));
+        let probe_count = inputs[1].output_partitioning().partition_count();
+        self.shared.get_or_init(|| read(all(), probe_count)).clone()
+    }
+}
+
+impl DisplayAs for RangeJoinExec {
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let line = fmt::from_fn(|f| self.replaced.fmt_as(format, f)).to_string();
+        f.write_str(&line.replacen(self.replaced.name(), self.name(), 1))
+    }
+}
+
+impl ExecutionPlan for RangeJoinExec {
+    fn name(&self) -> &'static str {
+        "RangeJoinExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.replaced.properties()
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        self.replaced.children()
+    }
+
+    fn input_distribution_requirements(&self) -> InputDistributionRequirements {
+        self.replaced.input_distribution_requirements()
+    }
+
+    fn maintains_input_order(&self) -> Vec<bool> {
+        self.replaced.maintains_input_order()
+    }
+
+    fn fetch(&self) -> Option<usize> {
+        self.replaced.fetch()
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+
+    fn apply_expressions(
+        &self,
+        visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        self.replaced.apply_expressions(visit)
+    }
+
+    fn replace_children(
+        self: Arc<Self>,
+        children: Vec<Plan>,
+        options: ReplaceChildrenOptions,
+    ) -> Result<Plan> {
+        let replaced = Arc::clone(&self.replaced).replace_children(children, options)?;
+        Ok(Self::replacing(replaced, Arc::clone(&self.join)))
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
+        self.replace_children(children, recomputed())
+    }
+
+    fn execute(
+        &self,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        let index = self.index(partition, &context).map_err(DataFusionError::Shared);
+        let batch_rows = context.session_config().batch_size();
+        let right = self.children()[1].execute(partition, context)?;
+        let (join, schema) = (Arc::clone(&self.join), self.schema());
+        let pair_count = MetricBuilder::new(&self.metrics).counter("pairs", partition);
+        let rows = index
+            .map_ok(move |index| Probe { join, index, schema, batch_rows, pair_count }.run(right));
+        let rows = RecordBatchStreamAdapter::new(self.schema(), rows.try_flatten_stream());
+        let metrics = BaselineMetrics::new(&self.metrics, partition);
+        Ok(Box::pin(LimitStream::new(Box::pin(rows), 0, self.fetch(), metrics)))
+    }
+}
