@@ -156,6 +156,16 @@ fn far_times_and_records_reach_drivers_and_other_nodes() {
 }
 
 #[test]
+fn short_numerics_and_greedy_patterns_answer_as_postgresql_does() {
+    run_script("kernels.py", &[]);
+}
+
+#[test]
+fn range_joins_answer_as_postgresql_does() {
+    run_script("range_joins.py", &["Ranges"]);
+}
+
+#[test]
 fn windows_bars_and_ranks_answer_as_postgresql_does() {
     run_script("series_operators.py", &["Operators"]);
 }

@@ -91,6 +91,8 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             Some(TopDown),
             execution::lazy_conditions::put_safe_terms_first,
         )),
+        // Before the next one, so that shared parts are words too.
+        faster(Logical("numeric_words", Some(BottomUp), expressions::numeric::pass_words)),
         faster(logical::common_subexpr_eliminate::CommonSubexprEliminate::new()),
         faster(KeepAggregates(Arc::new(logical::optimize_projections::OptimizeProjections::new()))),
         faster(Logical("nested_firsts", Some(BottomUp), rules::nested_firsts::replace_firsts)),
@@ -168,6 +170,8 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         needed(Physical("held_rows", own::retained_batches::tell_scans)),
         faster(Physical("early_rows", own::early_rows::pass_rows_early)),
         needed(Physical("stop_locks_at_limit", own::limited_locks::stop_at_limit)),
+        // After the rules that look for DataFusion's joins.
+        faster(Physical("range_joins", execution::range_join::search_ranges)),
         faster(Physical("widening", execution::widening::widen_scans)),
         // After all rules that change partitions.
         needed(Physical("deduplicate_recursion_by_key", own::keyed_recursion::deduplicate)),
