@@ -98,9 +98,9 @@ pub use transaction::write_set::{RowChange, UncommittedChange};
 pub use tskv::records::Record;
 pub use tskv::wal::WalTotals;
 pub use tskv::{
-    Comparison, ExactCounts, FieldStatistics, Fill, Lookup, Number, RecordedChange,
-    RowGroupStatistics, ScanColumn, ScanRequest, SeriesFilter, StatePart, StateRequest, TagTest,
-    TopTimes, ValueHash, ValueTest, VnodeScan,
+    Comparison, Ends, ExactCounts, FieldStatistics, Fill, Lookup, Number, Probes, RecordedChange,
+    RowGroupStatistics, ScanColumn, ScanRequest, Seek, SeriesFilter, StatePart, StateRequest,
+    TagTest, TopTimes, ValueHash, ValueTest, VnodeScan,
 };
 pub use write::Consistency;
 use write::hand_off::HandOff;

@@ -35,7 +35,8 @@ use meta::{Bucket, Catalog, ReplicaSet};
 use model::wire::Write;
 use model::{ColumnId, DatabaseId, ErrorKind, NodeId, ReplicaSetId, TableId, TimeRange};
 use tskv::{
-    ExactCounts, RowGroupStatistics, ScanCounts, ScanRequest, SeenCommits, SeriesFilter, VnodeScan,
+    Ends, ExactCounts, RowGroupStatistics, ScanCounts, ScanRequest, Seek, SeenCommits,
+    SeriesFilter, VnodeScan,
 };
 
 use crate::Cluster;
@@ -199,11 +200,17 @@ impl Scan {
     }
 
     /// Makes the scan yield only the last row of each series.
-    pub fn only_last_rows(self) -> Self {
+    pub fn only_last_rows(mut self) -> Self {
+        self.seek(&Arc::new(Ends::LAST_ROW.into()));
+        self
+    }
+
+    /// Lets a scan that has not begun leave out the rows that a seek does not ask for.
+    pub fn seek(&mut self, seek: &Arc<Seek>) {
         match self {
-            Self::Here(scan) => Self::Here(Box::new(scan.only_last_rows())),
-            Self::There(scan) => Self::There(Box::new(scan.only_last_rows())),
-            Self::Widened(_) => self,
+            Self::Here(scan) => scan.seek(Arc::clone(seek)),
+            Self::There(scan) => scan.seek(Arc::clone(seek)),
+            Self::Widened(_) => {}
         }
     }
 

@@ -12,6 +12,7 @@ use runs::{PackedColumn, PackedKeys, Run};
 use window_states::{FieldLayout, States};
 
 use crate::ordered::{OrderedSeries, SeriesAsked};
+use crate::seek::Ends;
 
 /// Bytes of memory where nobody says otherwise.
 const BYTES: usize = 32 << 20;
@@ -38,8 +39,8 @@ impl FileMark {
 /// What is kept of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Part {
-    /// The last row of each series of a table, with all its columns.
-    LastRows(TableId),
+    /// The ends of each series of a table, with the fields that a hash stands for.
+    Ends { table: TableId, ends: Ends, fields: u64 },
     /// Rows of a row group, with the columns that were asked for, maybe none.
     Group(GroupPart),
     /// One of its columns, packed.
@@ -176,7 +177,8 @@ mod tests {
             assert!(cache.bytes() <= 10 * one.bytes());
         }
         assert!(cache.get(files[1], PART).is_none(), "nobody asked for it");
-        assert!(cache.get(files[19], Part::LastRows(TableId(1))).is_none(), "another part");
+        let other = Part::Group(GroupPart { group: 2, vector: None });
+        assert!(cache.get(files[19], other).is_none(), "another part");
         let many = FileMark::fresh();
         cache.put(many, PART, rows(200));
         assert!(cache.get(many, PART).is_none(), "more than its part");

@@ -38,6 +38,7 @@
 //! | `ordered`    | series in the order of their tags                                         |
 //! | `snapshot`   | all tables at one moment, shared by the scans of a statement              |
 //! | `scan`       | Arrow batches of them                                                     |
+//! | `seek`       | requests for only the newest or oldest rows of series                     |
 //!
 //! Write path: `wal` → (Raft) → `vnode::apply` → `runs` → `memcache` → `flush` → `tsm`, `summary`.
 //! Read path: `vnode::scan` → `index` → `reader` (`tsm`, `memcache`, `tombstone`, `runs`) → Arrow.
@@ -73,6 +74,7 @@ mod rows;
 mod scan;
 mod schemas;
 pub mod sealed;
+mod seek;
 mod sessions;
 mod snapshot;
 mod summary;
@@ -111,6 +113,7 @@ pub use rows::RowSnapshot;
 pub use runs::{Comparison, Number, ValueTest};
 pub use scan::{ScanColumn, ScanRequest, VnodeScan};
 pub use schemas::{Schemas, TableStatus};
+pub use seek::{Ends, Probes, Seek};
 pub use sessions::{SESSION_WINDOW, WriteId};
 pub use snapshot::Snapshot;
 pub use tsm::{Lookup, ValueHash};

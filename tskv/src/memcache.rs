@@ -35,11 +35,17 @@ pub(crate) struct Extent {
     pub(crate) series_count: usize,
 }
 
+impl Extent {
+    /// The run must have a row.
+    pub(crate) fn of(run: &Run) -> Self {
+        let Place { times, series } = run.place();
+        Self { times, series, series_count: run.series_rows().count() }
+    }
+}
+
 impl MemoryRun {
     fn new(order: u64, run: Run) -> Self {
-        let Place { times, series } = run.place();
-        let extent = Extent { times, series, series_count: run.series_rows().count() };
-        Self { order, run: Arc::new(run), extent }
+        Self { order, extent: Extent::of(&run), run: Arc::new(run) }
     }
 }
 

@@ -6,10 +6,10 @@
 pub(crate) mod exact;
 mod expected;
 pub(crate) mod known;
-mod last;
 mod lookups;
 mod packed;
 mod recent_groups;
+pub(crate) mod seek;
 mod short_series;
 pub(crate) mod states;
 mod tag_blocks;

@@ -20,9 +20,11 @@ use crate::index::{SeriesFilter, SeriesView};
 use crate::ordered::{OrderedSeries, SeriesAsked};
 use crate::reader::exact::ExactCounts;
 use crate::reader::known::RowGroupStatistics;
+use crate::reader::seek::OpenSeek;
 use crate::reader::states::{StateQuery, StateReader, rows_in_states};
 use crate::reader::top_times::{TopTimes, TopTimesFilter};
 use crate::reader::{RowReader, RowRequest, ScanCounts};
+use crate::seek::{Ends, Seek};
 use crate::snapshot::Snapshot;
 use crate::tsm::Lookup;
 use crate::version::SuperVersion;
@@ -122,7 +124,8 @@ pub struct VnodeScan {
     states: Option<Box<OpenStates>>,
     tags: Tags,
     ordered: bool,
-    last_rows: bool,
+    seek: Option<OpenSeek>,
+    index: Arc<SeriesView>,
     rows_about: usize,
     /// What is left of the last run.
     open: Option<OpenRun>,
@@ -183,6 +186,7 @@ impl VnodeScan {
         snapshot: Arc<Snapshot>,
         commits: LastCommits,
     ) -> Result<Self> {
+        let index = Arc::new(index);
         let (mut rows_about, decoded) = (rows_about(&pinned, &request), &snapshot.decoded);
         let keeps_keys = ids.len() <= ORDERED_SERIES_MAX || rows_about / ids.len() >= ROWS_LONG;
         // Without the first of them nobody can tell that rows come in the order of their tags.
@@ -196,7 +200,7 @@ impl VnodeScan {
             ids = series.ids.clone();
             Tags::Known(series)
         } else {
-            Tags::Within(Arc::new(index))
+            Tags::Within(Arc::clone(&index))
         };
         let fields = request.columns.iter().filter_map(|column| match column {
             ScanColumn::Field(id, value_type) => Some((*id, *value_type)),
@@ -219,7 +223,8 @@ impl VnodeScan {
             states: None,
             tags,
             ordered,
-            last_rows: false,
+            seek: None,
+            index,
             rows_about,
             open: None,
             top_times: None,
@@ -307,7 +312,7 @@ impl VnodeScan {
 
     fn knows_groups(&self) -> bool {
         let has_tags = matches!(self.tags, Tags::Known(_)) || self.request.tags().is_empty();
-        has_tags && !self.request.tests_fields() && !self.last_rows && self.states.is_none()
+        has_tags && !self.request.tests_fields() && self.seek.is_none() && self.states.is_none()
     }
 
     /// Returns row groups that an aggregate need not read, `most` of them at most, in the order of their rows.
@@ -330,8 +335,13 @@ impl VnodeScan {
 
     /// Makes the scan yield only the last row of each series.
     pub fn only_last_rows(mut self) -> Self {
-        self.last_rows = true;
+        self.seek(Arc::new(Ends::LAST_ROW.into()));
         self
+    }
+
+    /// Lets a scan that has not begun leave out the rows that a seek does not ask for.
+    pub fn seek(&mut self, seek: Arc<Seek>) {
+        self.seek = Some(OpenSeek::new(seek));
     }
 
     /// Makes a scan that has not begun yield window states of all its rows instead, in the schema of
@@ -387,15 +397,19 @@ impl VnodeScan {
     pub fn rows_expected(&self) -> usize {
         match &self.states {
             Some(states) => states.reader.states_expected(self.reader.rows_expected()),
-            None if self.last_rows => self.counts().series,
-            None => self.reader.rows_expected(),
+            None => match self.seek.as_ref().map(|open| open.seek.as_ref()) {
+                Some(Seek { ends: Ends { count, by: None, .. }, probes: None }) => {
+                    self.counts().series * *count as usize
+                }
+                _ => self.reader.rows_expected(),
+            },
         }
     }
 
     /// Returns whether little has to be decoded for it.
     pub fn reads_little(&self) -> bool {
         let may_be_thin = self.states.is_some() && self.pinned.closed.is_some();
-        !self.last_rows && !may_be_thin && self.reader.reads_little()
+        !may_be_thin && self.reader.reads_little()
     }
 
     /// Returns what was read so far.
@@ -450,8 +464,8 @@ impl VnodeScan {
     /// Returns the next run that has rows.
     fn next_run(&mut self) -> Result<Option<Run>> {
         loop {
-            let run = if self.last_rows {
-                self.reader.next_last_rows()?
+            let run = if let Some(seek) = &mut self.seek {
+                seek.next_run(&mut self.reader, &self.index)?
             } else if let Some(top_times) = &mut self.top_times {
                 top_times.next_run(&mut self.reader)?
             } else {

@@ -10,7 +10,7 @@ use model::NodeId;
 use parking_lot::Mutex;
 use replication::transport::Answers;
 use tokio::runtime::Handle;
-use tskv::{ExactCounts, ScanCounts, SeenCommits, StateRequest};
+use tskv::{Ends, ExactCounts, ScanCounts, Seek, SeenCommits, StateRequest};
 
 use crate::error::{Error, Result};
 use crate::read::states::StateReport;
@@ -28,7 +28,7 @@ pub struct RemoteScan {
     pinned: Arc<Pinned>,
     part: usize,
     parts: usize,
-    last_rows: bool,
+    seek: Option<Arc<Seek>>,
     states: Option<StateRequest>,
     /// Locked by nobody: it is there so that scans can be shared before they run.
     rows: Option<Mutex<Rows>>,
@@ -77,13 +77,13 @@ impl RemoteScan {
     pub(crate) fn new(peers: Peers, node: NodeId, info: ScanInfo) -> Self {
         let read = info.counts;
         let pinned = Arc::new(Pinned { peers, node, info, runtime: Handle::current() });
-        Self { pinned, part: 0, parts: 1, last_rows: false, states: None, rows: None, read }
+        Self { pinned, part: 0, parts: 1, seek: None, states: None, rows: None, read }
     }
 
     fn part_of(&self, part: usize, parts: usize) -> Self {
-        let (pinned, last_rows) = (Arc::clone(&self.pinned), self.last_rows);
+        let (pinned, seek) = (Arc::clone(&self.pinned), self.seek.clone());
         let read = self.pinned.info.counts;
-        Self { pinned, part, parts, last_rows, states: self.states.clone(), rows: None, read }
+        Self { pinned, part, parts, seek, states: self.states.clone(), rows: None, read }
     }
 
     /// Returns the node that reads.
@@ -106,7 +106,8 @@ impl RemoteScan {
             scan: self.pinned.info.scan,
             part: self.part,
             parts: self.parts,
-            last_rows: self.last_rows,
+            last_rows: self.seek.as_deref() == Some(&Ends::LAST_ROW.into()),
+            seek: self.seek.as_deref().cloned(),
             states: self.states.clone(),
         }
     }
@@ -132,9 +133,8 @@ impl RemoteScan {
         self.pinned.info.exact.clone()
     }
 
-    pub(crate) fn only_last_rows(mut self) -> Self {
-        self.last_rows = true;
-        self
+    pub(crate) fn seek(&mut self, seek: Arc<Seek>) {
+        self.seek = Some(seek);
     }
 
     pub(crate) fn state_report(&self) -> Option<&StateReport> {

@@ -172,7 +172,10 @@ pub struct PinnedScan {
     pub(crate) scan: u64,
     pub(crate) part: usize,
     pub(crate) parts: usize,
+    /// The only seek that nodes before 0.4.0 know.
     pub(crate) last_rows: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) seek: Option<tskv::Seek>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) states: Option<tskv::StateRequest>,
 }

@@ -579,7 +579,10 @@ impl Cluster {
     fn held_scan(&self, pinned: &PinnedScan) -> Result<VnodeScan> {
         let scan = self.held.renewed_scan(pinned.scan)?;
         let scan = scan.split(pinned.parts).into_iter().nth(pinned.part);
-        let scan = scan.ok_or_else(|| Error::internal("a part of a scan that has fewer"))?;
+        let mut scan = scan.ok_or_else(|| Error::internal("a part of a scan that has fewer"))?;
+        if let Some(seek) = &pinned.seek {
+            scan.seek(Arc::new(seek.clone()));
+        }
         Ok(match &pinned.states {
             Some(states) => scan.only_states(states),
             None if pinned.last_rows => scan.only_last_rows(),

@@ -15,6 +15,7 @@
 //! | `shared` | WITH queries that run once for all their readers |
 //! | `stored_rows` | their rows, in memory and on disk |
 //! | `inner` | the plan of an inner query, which is kept for all its runs |
+//! | `seek` | the first rows by time for many outer rows, without a run for each |
 //! | `exec` | the operator |
 
 pub mod counted;
@@ -26,6 +27,7 @@ pub mod lower;
 mod newest;
 mod on;
 pub mod parameters;
+mod seek;
 mod shared;
 mod stored_rows;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result, Statistics};
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
 use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -31,7 +31,7 @@ pub fn only<T>(mut all: Vec<T>) -> Result<T> {
     Ok(all.pop().ok_or_else(|| Error::internal("a node of a plan has one input"))?)
 }
 
-/// Returns whether a node gives all rows of its input, and no others, unchanged. DELETE and the reading of newest rows trust in it.
+/// Returns whether a node gives all rows of its input, and no others, unchanged. DELETE trusts in it.
 #[must_use]
 pub fn passes_all_rows(plan: &Arc<dyn ExecutionPlan>) -> bool {
     let is_known = plan.is::<CooperativeExec>()
@@ -75,6 +75,34 @@ pub(crate) fn places_of<'a>(
 ) -> Option<Vec<usize>> {
     let columns = exprs.into_iter().flat_map(Expr::column_refs);
     columns.map(|column| schema.index_of_column(column).ok()).collect()
+}
+
+/// Returns an expression without the names that it was given.
+pub(crate) fn unaliased(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Alias(alias) => unaliased(&alias.expr),
+        other => other,
+    }
+}
+
+/// Returns the integer that an expression casts to a type of at least its width, or the expression.
+pub(crate) fn unwidened<'a>(expr: &'a Expr, schema: &DFSchema) -> &'a Expr {
+    let Expr::Cast(cast) = expr else { return expr };
+    let to = cast.field.data_type();
+    let fits = |from: DataType| from.is_integer() && from.primitive_width() <= to.primitive_width();
+    let is_widened = to.is_signed_integer() && cast.expr.get_type(schema).is_ok_and(fits);
+    if is_widened { unwidened(&cast.expr, schema) } else { expr }
+}
+
+/// Returns a binary expression as it is written, and with its sides swapped if that is possible.
+pub(crate) fn comparisons(term: &Expr) -> impl Iterator<Item = (&Expr, Operator, &Expr)> {
+    let both = match term {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
+            [Some((&**left, *op, &**right)), op.swap().map(|op| (&**right, op, &**left))]
+        }
+        _ => [None, None],
+    };
+    both.into_iter().flatten()
 }
 
 /// Returns places in order, each once.

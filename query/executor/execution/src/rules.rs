@@ -1,4 +1,4 @@
-//! Physical rules: ours, and what stands in the place of DataFusion's where those make wrong plans.
+//! Rules for plans: ours, and what stands in the place of DataFusion's where those make wrong plans.
 
 pub mod early_rows;
 pub mod false_orders;
@@ -9,10 +9,10 @@ pub mod generated_order;
 pub mod guarded;
 pub mod join_order;
 pub mod keyed_recursion;
-pub mod last_rows;
 pub mod limited_locks;
 pub mod requirements;
 pub mod retained_batches;
+pub mod series_ends;
 pub mod series_partitions;
 pub mod slot_estimates;
 pub mod sorts_and_exchanges;

@@ -7,6 +7,7 @@ mod ahead;
 pub mod known;
 mod narrowed;
 mod reading;
+mod seeks;
 pub mod slices;
 pub(crate) mod states;
 mod statistics;
@@ -69,8 +70,6 @@ pub struct ScanOptions<'a> {
     pub time: &'a str,
     /// The requested columns in their declared types, times in the session's zone.
     pub schema: SchemaRef,
-    /// Whether several rows of a series may have one time.
-    pub keyless: bool,
     /// How many rows suffice.
     pub limit: Option<usize>,
     /// How many threads there are to read.
@@ -87,12 +86,12 @@ pub struct TskvScanExec {
     schema: SchemaRef,
     partitions: Vec<Vec<Scan>>,
     limit: Option<usize>,
-    /// Whether several rows of a series may have one time, so that there is not one newest.
-    pub(crate) keyless: bool,
     /// Whether some rows lie in a cold store. It is never read by who polls, so that a cancel is noticed.
     pub is_cold: bool,
-    /// Whether only the newest row of each series is read.
+    /// Whether it may leave out rows that are not at an end of their series.
     last_rows: bool,
+    /// Those ends, for EXPLAIN on the node that plans.
+    ends: Option<cluster::Ends>,
     /// Whether row groups that are known are not read.
     has_left_out: bool,
     /// Whether each batch has values of its own, for batches are held on to.
@@ -239,17 +238,16 @@ impl TskvScanExec {
         Self { partitions: vec![Vec::new(); self.partitions.len()], states, ..self.clone() }
     }
 
-    /// Returns another scan, of the newest rows alone if this one is, for who holds on to its batches, and of
-    /// states if the aggregation above gains by them.
+    /// Returns another scan with the changes that physical rules have made to this one.
     pub fn like(&self, other: Self) -> Option<Self> {
         let other = Self { any_order: self.any_order, ..other };
         let other = if self.is_held { other.held() } else { other };
         let other = if self.by_first_tag { other.by_first_tag()? } else { other };
-        let other = match &self.states.query {
-            Some(query) => other.for_states(Arc::clone(query)).ok()?,
-            None => other,
-        };
-        if self.last_rows { other.only_last_rows() } else { Some(other) }
+        match &self.states.query {
+            Some(_) if other.last_rows => None,
+            Some(query) => other.for_states(Arc::clone(query)).ok(),
+            None => Some(other),
+        }
     }
 
     /// Returns the scan for who holds on to its batches.
@@ -387,7 +385,7 @@ impl TskvScanExec {
             table: sent.table,
             request,
             limit: sent.limit,
-            keyless: false,
+            ends: None,
             is_cold: false,
             last_rows: sent.last_rows,
             has_left_out: false,
@@ -415,8 +413,7 @@ impl TskvScanExec {
         scans: cluster::Scans,
         options: ScanOptions<'_>,
     ) -> Result<Self> {
-        let ScanOptions { tags, time, schema, keyless, limit, partitions_wanted, stage_rows_min } =
-            options;
+        let ScanOptions { tags, time, schema, limit, partitions_wanted, stage_rows_min } = options;
         let buckets = (scans.buckets, scans.buckets_all);
         let parts = scans.parts.into_iter().map(|part| part.scan);
         let mut parts: Vec<Scan> = parts.filter(|scan| scan.counts().series > 0).collect();
@@ -432,7 +429,7 @@ impl TskvScanExec {
             table: table.to_owned(),
             request,
             limit,
-            keyless,
+            ends: None,
             is_cold: scans.is_cold,
             last_rows: false,
             has_left_out: false,
@@ -572,27 +569,6 @@ impl TskvScanExec {
         let tags = columns.filter(|(column, _)| matches!(column, ScanColumn::Tag(_)));
         tags.map(|(_, field)| field.name().clone()).collect()
     }
-
-    /// Returns the scan of each series' newest row alone; `None` where it is that already, or where
-    /// rows are not all wanted.
-    pub(crate) fn only_last_rows(&self) -> Option<Self> {
-        if self.last_rows || self.limit.is_some() || self.is_of_states() {
-            return None;
-        }
-        let newest = |scan: &Scan| scan.clone().only_last_rows();
-        let partitions: Vec<Vec<Scan>> =
-            self.partitions.iter().map(|p| p.iter().map(newest).collect()).collect();
-        let expected: Option<usize> = partitions.iter().flatten().map(Scan::rows_expected).sum();
-        let mut statistics = Statistics::new_unknown(&self.schema);
-        statistics.num_rows = expected.map_or(Precision::Absent, Precision::Inexact);
-        Some(Self {
-            partitions,
-            last_rows: true,
-            statistics: Arc::new(statistics),
-            metrics: ExecutionPlanMetricsSet::new(),
-            ..self.clone()
-        })
-    }
 }
 
 impl DisplayAs for TskvScanExec {
@@ -621,7 +597,7 @@ impl DisplayAs for TskvScanExec {
             write!(f, ", limit={limit}")?;
         }
         if self.last_rows {
-            write!(f, ", last_rows")?;
+            write!(f, ", {}", self.ends_name())?;
         }
         if self.reads_in_any_order() {
             write!(f, ", any_order")?;

@@ -2,6 +2,7 @@
 
 pub mod context;
 pub(crate) mod declared;
+pub(crate) mod ends;
 pub mod key_filter;
 mod lookups;
 pub mod tag_tests;
@@ -68,6 +69,7 @@ pub(crate) struct ReadTable {
     /// Whether the query may group it by windows of time, and so read what outlives the TTL.
     reads_history: bool,
     key_filters: Vec<KeyFilter>,
+    ends: Option<ends::NeededEnds>,
 }
 
 /// What a query reads of a table: with it the table can be read again, with other constants.
@@ -239,6 +241,7 @@ impl TskvTable {
                 schema,
                 reads_history: false,
                 key_filters: Vec::new(),
+                ends: None,
             },
             cluster,
             bound,
@@ -347,7 +350,9 @@ impl TableRead {
     /// Returns whether another asks the same of storage, for the same bound values.
     pub fn asks_same_as(&self, other: &Self) -> bool {
         let of = |read: &Self| (read.projection.clone(), read.filters.clone(), read.limit);
-        self.table.table.id == other.table.table.id && of(self) == of(other)
+        self.table.table.id == other.table.table.id
+            && self.table.ends == other.table.ends
+            && of(self) == of(other)
     }
 
     /// Returns whether a filter compares with a parameter of an inner query.
@@ -428,7 +433,6 @@ impl TableRead {
             tags: &tags,
             time: table.time_name(),
             schema: project_schema(schema, self.projection.as_ref())?,
-            keyless: table.keyless,
             limit: self.limit,
             partitions_wanted: options.partitions_wanted,
             stage_rows_min: options.stage_rows_min,
@@ -438,7 +442,7 @@ impl TableRead {
         let states =
             StateUse { is_on, asked, bucket_times, tags, history, query: None, reading: None };
         let scan = if self.table.key_filters.is_empty() { scan } else { scan.estimated() };
-        Ok(Some(scan.with_state_use(states)))
+        Ok(Some(self.seek_ends(scan.with_state_use(states), bound_values)))
     }
 
     /// Returns what is asked of storage, whatever the TTL. `None` where it cannot answer a filter with these values.
@@ -746,7 +750,7 @@ fn stored_time(column: &DataType, literal: &ScalarValue) -> Option<i64> {
 }
 
 /// Returns the times for which `time op at` holds.
-fn range(op: Operator, at: i64) -> Option<TimeRange> {
+pub(crate) fn range(op: Operator, at: i64) -> Option<TimeRange> {
     let all = TimeRange::ALL;
     let none = TimeRange { min: i64::MAX, max: i64::MIN };
     Some(match op {

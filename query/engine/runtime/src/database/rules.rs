@@ -111,6 +111,11 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             Some(TopDown),
             ordinary_tables::read::read_first_rows_by_index,
         )),
+        faster(Logical(
+            "last_rows",
+            Some(BottomUp),
+            execution::rules::series_ends::seek_series_ends,
+        )),
     ]
 }
 
@@ -155,7 +160,6 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         needed(own::requirements::RestoreRequirements::default()),
         // The rest matches the final sorts, limits and partial aggregates.
         needed(Physical("generated_order", own::generated_order::keep_order)),
-        faster(Physical("last_rows", own::last_rows::read_last_rows)),
         faster(Physical("far_pages", own::far_pages::spill_large_offset)),
         // Before `aggregate_runs`, which replaces the partial aggregate that it looks for.
         faster(Physical("known_groups", execution::statistics_aggregate::use_statistics)),

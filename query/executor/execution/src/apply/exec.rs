@@ -1,12 +1,12 @@
 //! The operator that runs an inner query for the values of each outer row. Rows with equal values share a run, unless it
-//! is volatile.
+//! is volatile. Seeks take the place of the runs where the query allows that.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, ListArray, RecordBatchOptions, UInt32Array, new_null_array,
+    Array, ArrayRef, AsArray, ListArray, RecordBatchOptions, UInt32Array, new_null_array,
 };
 use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::compute::{concat, concat_batches, take, take_arrays};
@@ -23,12 +23,16 @@ use datafusion::physical_expr::{
     Distribution, EquivalenceProperties, PhysicalExpr, create_physical_expr,
 };
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::metrics::{
+    Count, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet,
+};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements, Partitioning,
     PlanProperties, ReplaceChildrenOptions,
 };
 use futures::{StreamExt, TryStreamExt, stream};
+use model::points::batch_bytes;
 use tokio::task::coop::consume_budget;
 use values::error::Error;
 
@@ -41,6 +45,8 @@ use crate::plan_nodes::{only, recomputed};
 
 /// What earlier runs gave is dropped once it takes more memory.
 const ANSWERS_BYTES_MAX: usize = 64 << 20;
+/// About what an array takes beside its values.
+const ARRAY_BYTES: usize = 192;
 /// Rows of the inner query are given in batches of about so many.
 const ROWS_WANTED: usize = 8_192;
 
@@ -79,6 +85,7 @@ pub(crate) struct ApplyExec {
     shared: Option<SharedRows>,
     output: Output,
     properties: Arc<PlanProperties>,
+    metrics: ExecutionPlanMetricsSet,
 }
 
 impl ApplyExec {
@@ -103,6 +110,7 @@ impl ApplyExec {
             shared: None,
             output,
             properties: Arc::new(properties),
+            metrics: ExecutionPlanMetricsSet::new(),
         }
     }
 
@@ -137,7 +145,8 @@ impl ApplyExec {
 impl DisplayAs for ApplyExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let outer: Vec<String> = self.outer.iter().map(ToString::to_string).collect();
-        write!(f, "ApplyExec: {}, outer=[{}]", self.output, outer.join(", "))
+        let seeks = if self.inner.seeks.is_some() { ", seeks" } else { "" };
+        write!(f, "ApplyExec: {}, outer=[{}]{seeks}", self.output, outer.join(", "))
     }
 }
 
@@ -185,6 +194,10 @@ impl ExecutionPlan for ApplyExec {
         self.replace_children(children, recomputed())
     }
 
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+
     fn execute(
         &self,
         partition: usize,
@@ -199,6 +212,9 @@ impl ExecutionPlan for ApplyExec {
             self.outer.iter().map(|outer| outer.data_type(&input.schema()).map(SortField::new));
         let converter = RowConverter::new(read.collect::<Result<_>>()?)?;
         let memory = MemoryConsumer::new("ApplyExec").register(context.memory_pool());
+        let added = schema.fields().iter().skip(self.input.schema().fields().len());
+        let added: Vec<_> = added.map(|field| field.as_ref().clone().with_nullable(true)).collect();
+        let count = |name: &'static str| MetricBuilder::new(&self.metrics).counter(name, partition);
         let runs = Runs {
             node: self.clone(),
             schema: Arc::clone(&schema),
@@ -207,6 +223,10 @@ impl ExecutionPlan for ApplyExec {
             memory,
             known: HashMap::new(),
             runs: 0,
+            added: Arc::new(Schema::new(added)),
+            sought: Some(HashMap::new()),
+            inner_runs: count("inner_runs"),
+            rows_sought: count("rows_sought"),
             current: None,
         };
         let rows = stream::try_unfold((input, runs), |(mut input, mut runs)| async move {
@@ -244,6 +264,12 @@ struct Runs {
     /// What was given for which outer values.
     known: HashMap<Box<[u8]>, Answer>,
     runs: usize,
+    /// The columns that outer rows get.
+    added: SchemaRef,
+    /// What seeks have found for the next outer values; `None` once they have failed.
+    sought: Option<HashMap<Box<[u8]>, RecordBatch>>,
+    inner_runs: Count,
+    rows_sought: Count,
     current: Option<OuterRows>,
 }
 
@@ -318,19 +344,20 @@ impl Runs {
         // A run may read memory alone, and so never wait.
         consume_budget().await;
         values::token::check()?;
-        let values = rows.outer.iter().map(|column| ScalarValue::try_from_array(column, at));
-        let values = values.collect::<Result<Vec<_>>>()?;
-        let rows_max = if matches!(self.node.output, Output::Value(_)) { 2 } else { usize::MAX };
-        let context = Arc::clone(&self.context);
-        let is_skipped =
-            self.node.is_guarded && values.last() != Some(&ScalarValue::Boolean(Some(true)));
-        let given = if is_skipped {
-            Vec::new()
-        } else {
-            self.node.inner.rows(values, rows_max, context).await?
+        let (rows_given, bytes) = match self.seek(rows, at).await? {
+            // They are a slice of the rows of many outer values.
+            Some(found) => {
+                let kept = self.kept(&[found])?;
+                let bytes = batch_bytes(&kept) + kept.num_columns() * ARRAY_BYTES;
+                (kept, bytes)
+            }
+            None => {
+                let kept = self.kept(&self.run(rows, at).await?)?;
+                let bytes = kept.get_array_memory_size();
+                (kept, bytes)
+            }
         };
-        let rows_given = self.kept(&given)?;
-        let bytes = rows_given.get_array_memory_size() + rows.keys[at].len();
+        let bytes = bytes + rows.keys[at].len();
         if self.memory.try_grow(bytes).is_err() {
             self.forget();
             self.memory.try_grow(bytes)?;
@@ -343,16 +370,56 @@ impl Runs {
         Ok(answer)
     }
 
+    /// Returns whether a row passes the guard.
+    fn is_reached(&self, rows: &OuterRows, at: usize) -> bool {
+        let guard = rows.outer.last().and_then(AsArray::as_boolean_opt);
+        !self.node.is_guarded || guard.is_some_and(|guard| guard.is_valid(at) && guard.value(at))
+    }
+
+    async fn run(&self, rows: &OuterRows, at: usize) -> Result<Vec<RecordBatch>> {
+        if !self.is_reached(rows, at) {
+            return Ok(Vec::new());
+        }
+        let values = rows.outer.iter().map(|column| ScalarValue::try_from_array(column, at));
+        let values = values.collect::<Result<Vec<_>>>()?;
+        let rows_max = if matches!(self.node.output, Output::Value(_)) { 2 } else { usize::MAX };
+        self.inner_runs.add(1);
+        self.node.inner.rows(values, rows_max, Arc::clone(&self.context)).await
+    }
+
+    /// Returns the inner rows of a row if seeks find them. These look for the next rows too.
+    async fn seek(&mut self, rows: &OuterRows, at: usize) -> Result<Option<RecordBatch>> {
+        let inner = &self.node.inner;
+        let (true, Some(seeks), Some(sought)) =
+            (self.is_reached(rows, at), &inner.seeks, &mut self.sought)
+        else {
+            return Ok(None);
+        };
+        if let Some(found) = sought.remove(&rows.keys[at]) {
+            return Ok(Some(found));
+        }
+        let mut seen = HashSet::new();
+        let unknown = (at..rows.keys.len()).filter(|row| {
+            let key = &rows.keys[*row];
+            self.is_reached(rows, *row) && !self.known.contains_key(key) && seen.insert(key)
+        });
+        let unknown: UInt32Array = unknown.take(seeks.batch_size()).map(|row| row as u32).collect();
+        let outer = take_arrays(&rows.outer, &unknown, None)?;
+        let found = seeks.rows(outer, &inner.state, &self.context, &self.rows_sought);
+        let found = Box::pin(found).await;
+        inner.pass_notices_on();
+        values::token::check()?;
+        let keys = unknown.values().iter().map(|row| rows.keys[*row as usize].clone());
+        self.sought = found
+            .inspect_err(|error| tracing::debug!(%error, "a subquery runs without seeks"))
+            .map(|found| keys.zip(found).collect())
+            .ok();
+        Ok(self.sought.as_mut().and_then(|sought| sought.remove(&rows.keys[at])))
+    }
+
     /// Returns what of the rows of a run is added to outer rows.
     fn kept(&self, given: &[RecordBatch]) -> Result<RecordBatch> {
-        let width = self.node.input.schema().fields().len();
-        let added: Vec<_> = self.schema.fields().iter().skip(width).cloned().collect();
-        let schema = Arc::new(Schema::new(added));
-        let nullable = |schema: &Schema| {
-            let fields =
-                schema.fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
-            Arc::new(Schema::new(fields.collect::<Vec<_>>()))
-        };
+        let schema = Arc::clone(&self.added);
         let count: usize = given.iter().map(RecordBatch::num_rows).sum();
         match &self.node.output {
             Output::Value(_) if count > 1 => {
@@ -382,7 +449,6 @@ impl Runs {
                 Ok(RecordBatch::try_new(schema, vec![Arc::new(list)])?)
             }
             Output::Rows { .. } => {
-                let schema = nullable(&schema);
                 let batches = given.iter().map(|batch| {
                     let columns = batch.columns().to_vec();
                     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));

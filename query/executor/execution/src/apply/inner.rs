@@ -26,6 +26,7 @@ use tokio::sync::Mutex;
 use values::error::Error;
 
 use crate::apply::parameters::{OuterValues, reads_parameters};
+use crate::apply::seek::SeekQuery;
 use crate::apply::{Apply, is_volatile};
 use crate::cancellation::interruptible;
 use crate::plan_nodes::PlannedPlan;
@@ -49,7 +50,9 @@ pub(super) struct InnerQuery {
     plan: LogicalPlan,
     /// Whether two runs with equal values may differ.
     pub(super) is_volatile: bool,
-    state: SessionState,
+    /// Answers many outer rows at once, if the query allows that.
+    pub(super) seeks: Option<SeekQuery>,
+    pub(super) state: SessionState,
     values: OuterValues,
     /// Where its tables are read; `None` where it reads none of the cluster.
     cluster: Option<Arc<Cluster>>,
@@ -79,6 +82,7 @@ impl InnerQuery {
         });
         let plan = state.optimizer().optimize(plan.data()?, &state, |_, _| {})?;
         expect_scans(&plan, state.config())?;
+        let seeks = SeekQuery::of(node, &plan, &state);
         // Storage is asked with the values themselves.
         let plan = plan.rewrite_up_with_subqueries(&mut |node| match node {
             LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
@@ -87,6 +91,7 @@ impl InnerQuery {
         Ok(Self {
             plan: plan.data()?,
             is_volatile: is_volatile(inner),
+            seeks,
             state,
             values,
             cluster,
@@ -133,7 +138,7 @@ impl InnerQuery {
     }
 
     /// Makes late notices of those that planning has given: the statement has sent its own already.
-    fn pass_notices_on(&self) {
+    pub(super) fn pass_notices_on(&self) {
         if let Some(scans) = self.state.config().get_extension::<ScanContext>() {
             scans.notices.take().into_iter().for_each(|text| scans.notices.add_late(text));
         }

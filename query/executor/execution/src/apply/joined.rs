@@ -12,6 +12,8 @@ use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, LogicalPlan, Operato
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 
 use crate::apply::is_volatile;
+use crate::apply::parameters::Parameters;
+use crate::apply::seek::reads_a_range_of_series;
 
 /// Where a subquery stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +57,16 @@ pub(super) fn is_left(expr: &Expr, place: Place, input: &LogicalPlan) -> bool {
         && is_planned(expr, place)
         && !lacks_join_key(expr, input)
         && !has_stray_operand(expr)
+        && !is_faster_by_seeks(expr, input)
         && (outer.is_empty() || !is_volatile(&subquery.subquery))
+}
+
+/// Returns whether an expression tests a series for rows between two outer times. A join would read
+/// the whole history for that.
+fn is_faster_by_seeks(expr: &Expr, input: &LogicalPlan) -> bool {
+    let Expr::Exists(Exists { subquery, .. }) = expr else { return false };
+    let inner = Parameters::of(input).bind(subquery.subquery.as_ref().clone());
+    inner.is_ok_and(|inner| reads_a_range_of_series(&inner))
 }
 
 /// Returns whether a subquery is compared with a value that a join would compute among the subquery's own rows.

@@ -67,7 +67,7 @@ impl<'a> Parameters<'a> {
             self.outer.len() - 1
         });
         let field = Arc::new(field.as_ref().clone().with_nullable(true));
-        Expr::Placeholder(Placeholder::new_with_field(format!("{PREFIX}{}", at + 1), Some(field)))
+        Expr::Placeholder(Placeholder::new_with_field(parameter_name(at), Some(field)))
     }
 
     /// Returns a column of the outer row, or one that a query further out binds.
@@ -110,6 +110,11 @@ fn is_lost(plan: &LogicalPlan, column: &Column) -> bool {
     plan.schema().has_column(column)
         || !matches!(plan, LogicalPlan::SubqueryAlias(_))
             && plan.inputs().into_iter().any(|input| is_lost(input, column))
+}
+
+/// Returns the name of the parameter for the outer value at a place.
+pub(super) fn parameter_name(at: usize) -> String {
+    format!("{PREFIX}{}", at + 1)
 }
 
 /// Returns the number of a parameter.

@@ -1,0 +1,182 @@
+//! A logical rule: a scan reads only the newest or oldest rows of each series if no other matters.
+//!
+//! A node states a *demand* on its input, which is passed down to a scan. The nodes stay as they
+//! are, so the scan may yield more rows.
+//!
+//! | module    | holds                                         |
+//! |-----------|-----------------------------------------------|
+//! | `demand`  | the demand, and its way down a plan           |
+//! | `origins` | where the columns of a plan come from         |
+//! | `extreme` | joins with the greatest or least time of keys |
+
+mod demand;
+mod extreme;
+mod origins;
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult};
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{
+    Aggregate, Expr, Filter, Join, JoinType, LogicalPlan, Operator, Sort,
+};
+use datafusion::optimizer::OptimizerConfig;
+use expressions::walk::Walk;
+
+use self::demand::Demand;
+use self::origins::{is_time, place_of};
+use crate::first_rows::FirstRows;
+use crate::plan_nodes::{comparisons, unaliased, unwidened};
+use crate::table::TskvTable;
+use crate::table::ends::Gain;
+
+/// The table that a scan gets.
+struct Mark {
+    /// The input that leads to the scan, at each node from the scan up.
+    path: Vec<usize>,
+    table: TskvTable,
+}
+
+impl Mark {
+    fn below(mut self, input: usize) -> Self {
+        self.path.push(input);
+        self
+    }
+}
+
+/// Tells the scans below a node which rows it needs.
+pub fn seek_series_ends(
+    mut plan: LogicalPlan,
+    _: &dyn OptimizerConfig,
+) -> Result<Transformed<LogicalPlan>> {
+    let marks = match &plan {
+        LogicalPlan::Join(join) => of_join(join),
+        other => Vec::from_iter(of_only_input(other).map(|mark| mark.below(0))),
+    };
+    for mark in &marks {
+        plan = with_table(plan, &mark.path, &mark.table)?;
+    }
+    Ok(Transformed::new_transformed(plan, !marks.is_empty()))
+}
+
+fn of_only_input(plan: &LogicalPlan) -> Option<Mark> {
+    match plan {
+        LogicalPlan::Aggregate(aggregate) => of_aggregate(aggregate),
+        LogicalPlan::Filter(filter) => of_ranks(filter),
+        LogicalPlan::Sort(Sort { expr, input, fetch: Some(1) }) => {
+            let mut demand = Demand::any_row();
+            demand.order_by(input, expr, |sort| !sort.asc)?;
+            (demand.needed.gain, demand.needed.ends.has_ties) = (Gain::IfCold, expr.len() > 1);
+            demand.pass_to(input)
+        }
+        LogicalPlan::Extension(extension) => {
+            let FirstRows { input, order, .. } = extension.node.as_any().downcast_ref()?;
+            let mut demand = Demand::any_row();
+            demand.order_by(input, order, |sort| !sort.asc)?;
+            demand.pass_to(input)
+        }
+        _ => None,
+    }
+}
+
+/// Handles `DISTINCT`, `DISTINCT ON`, `first`, `last`, and the extremes of the time.
+fn of_aggregate(aggregate: &Aggregate) -> Option<Mark> {
+    let Aggregate { input, group_expr, aggr_expr, schema, .. } = aggregate;
+    let mut demand = Demand::any_row();
+    for call in aggr_expr {
+        let Expr::AggregateFunction(AggregateFunction { func, params }) = unaliased(call) else {
+            return None;
+        };
+        match (func.name(), params.args.as_slice()) {
+            (name @ ("max" | "min"), [time]) => {
+                let time = place_of(input, time).filter(|at| is_time(input, *at))?;
+                demand.count_from(time, name == "max")?;
+            }
+            (name @ ("first_value" | "last_value"), [value]) if !params.distinct => {
+                let is_last = name == "last_value";
+                demand.order_by(input, &params.order_by, |sort| sort.asc == is_last)?;
+                if params.null_treatment == Some(NullTreatment::IgnoreNulls) || value.is_volatile()
+                {
+                    demand.add_keys(input, [value])?;
+                }
+            }
+            _ => return None,
+        }
+        demand.add_keys(input, params.filter.as_deref())?;
+    }
+    demand.add_keys(input, group_expr)?;
+    let mut types = schema.fields().iter().map(|field| field.data_type());
+    if group_expr.is_empty()
+        && !demand.needed.ends.has_ties
+        && types.all(|form| matches!(form, DataType::Timestamp(..)))
+    {
+        demand.needed.gain = Gain::UnlessKnown;
+    }
+    demand.pass_to(input)
+}
+
+/// Handles a bound on `row_number` or `rank`.
+fn of_ranks(filter: &Filter) -> Option<Mark> {
+    let LogicalPlan::Window(window) = filter.input.as_ref() else { return None };
+    let [call] = window.window_expr.as_slice() else { return None };
+    let Expr::WindowFunction(call) = unaliased(call) else { return None };
+    if !matches!(call.fun.name(), "row_number" | "rank") {
+        return None;
+    }
+    let rank = Some(window.input.schema().fields().len());
+    let mut terms = split_conjunction(&filter.predicate).into_iter().flat_map(comparisons);
+    let (.., count) = terms.find(|(compared, op, count)| {
+        matches!(op, Operator::Eq | Operator::Lt | Operator::LtEq)
+            && place_of(&filter.input, unwidened(compared, &window.schema)) == rank
+            && !count.any_column_refs()
+    })?;
+    let mut demand = Demand::any_row();
+    demand.needed.count = Some(count.clone());
+    demand.add_keys(&window.input, &call.params.partition_by)?;
+    demand.order_by(&window.input, &call.params.order_by, |sort| !sort.asc)?;
+    Some(demand.pass_to(&window.input)?.below(0))
+}
+
+/// Handles `EXISTS`, `IN`, and a join with the greatest or least time.
+fn of_join(join: &Join) -> Vec<Mark> {
+    let tested = match join.join_type {
+        JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => Some(1),
+        JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => Some(0),
+        JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full => None,
+    };
+    let of_side = |side| {
+        let any_row = (tested == Some(side)).then(|| Demand::any_row().pass_to_side(join, side));
+        any_row.flatten().or_else(|| extreme::of_side(join, side))
+    };
+    (0..2).filter_map(of_side).collect()
+}
+
+fn with_table(plan: LogicalPlan, path: &[usize], table: &TskvTable) -> Result<LogicalPlan> {
+    if let LogicalPlan::TableScan(mut scan) = plan {
+        scan.source = provider_as_source(Arc::new(table.clone()));
+        return Ok(LogicalPlan::TableScan(scan));
+    }
+    let mut numbers = 0..;
+    let marked = plan.map_children(|input| match path.split_last() {
+        Some((wanted, rest)) if numbers.next() == Some(*wanted) => {
+            with_table(input, rest, table).map(Transformed::yes)
+        }
+        _ => Ok(Transformed::no(input)),
+    });
+    marked.data()
+}
+
+/// Returns whether the rows of one side of a join have no effect unless they have a partner.
+fn drops_unmatched(join: &Join, side: usize) -> bool {
+    match join.join_type {
+        _ if join.null_aware => false,
+        JoinType::Inner | JoinType::LeftSemi | JoinType::RightSemi => true,
+        JoinType::Left | JoinType::LeftAnti | JoinType::LeftMark => side == 1,
+        JoinType::Right | JoinType::RightAnti | JoinType::RightMark => side == 0,
+        JoinType::Full => false,
+    }
+}

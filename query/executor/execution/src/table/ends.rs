@@ -1,0 +1,99 @@
+//! What a table tells the rules and operators that read only the ends of its series.
+
+use cluster::Ends;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::datasource::source_as_provider;
+use datafusion::logical_expr::{Expr, TableScan};
+use model::{ColumnId, ColumnKind, TableSchema, ValueType};
+
+use super::{ReadTable, TableRead, TskvTable, bound, declared};
+use crate::scan::TskvScanExec;
+
+/// If a query needs more rows of each series, it reads all of them.
+pub(crate) const END_ROWS_MAX: u32 = 4_096;
+
+/// The rows of a table that can matter to a query.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct NeededEnds {
+    pub(crate) ends: Ends,
+    /// A constant or a parameter that replaces the count of `ends`.
+    pub(crate) count: Option<Expr>,
+    pub(crate) gain: Gain,
+}
+
+/// The scans for which a seek is the fastest way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Gain {
+    Always,
+    /// Those whose statistics do not answer the query.
+    UnlessKnown,
+    /// Those of cold rows, because the last rows of series need no store.
+    IfCold,
+}
+
+impl TskvTable {
+    /// Returns the table of a scan, if it is a series table.
+    pub(crate) fn of_scan(scan: &TableScan) -> Option<Self> {
+        source_as_provider(&scan.source).ok()?.downcast_ref::<Self>().cloned()
+    }
+
+    pub(crate) fn definition(&self) -> &TableSchema {
+        &self.table.table
+    }
+
+    pub(crate) fn needs_all_rows(&self) -> bool {
+        self.table.ends.is_none()
+    }
+
+    pub(crate) fn with_ends(self, ends: Option<NeededEnds>) -> Self {
+        Self { table: ReadTable { ends, ..self.table }, ..self }
+    }
+
+    /// Returns the id of a field whose values may repeat, so that each can have ends of its own.
+    pub(crate) fn dividing_field(&self, name: &str) -> Option<ColumnId> {
+        let column = self.definition().column(name)?;
+        matches!(column.kind, ColumnKind::Field(of) if of != ValueType::F64).then_some(column.id)
+    }
+
+    pub(crate) fn has_index(&self, field: ColumnId) -> bool {
+        self.definition().hypertable().is_some_and(|one| one.indexed_fields().contains(&field))
+    }
+
+    /// Returns a value as a tag stores it.
+    pub(crate) fn tag_text(&self, name: &str, value: &ScalarValue) -> Option<String> {
+        declared::spelling(self.definition().column(name)?, value)
+    }
+}
+
+impl TableRead {
+    /// Restricts a scan that was just opened to the ends that the query needs.
+    pub(super) fn seek_ends(&self, scan: TskvScanExec, values: &[ScalarValue]) -> TskvScanExec {
+        match self.ends_for(&scan, values) {
+            Some(ends) => scan.seeking(ends.into()),
+            None => scan,
+        }
+    }
+
+    fn ends_for(&self, scan: &TskvScanExec, values: &[ScalarValue]) -> Option<Ends> {
+        let NeededEnds { ends, count, gain } = self.table.ends.as_ref()?;
+        let gains = match gain {
+            Gain::Always => ends.by.is_none() || !scan.reads_little(),
+            Gain::UnlessKnown => !scan.is_known(),
+            Gain::IfCold => scan.is_cold,
+        };
+        // Statistics of cold row groups have their first values, and need no store.
+        if !gains || self.limit.is_some() || (scan.is_cold && !ends.is_backward) {
+            return None;
+        }
+        let count = match count {
+            Some(count) => {
+                let count = bound(count, values).ok()?.as_literal()?.cast_to(&DataType::UInt32);
+                u32::try_from(count.ok()?).ok()?
+            }
+            None => ends.count,
+        };
+        let has_ties = ends.has_ties && self.table.table.keyless;
+        (1..=END_ROWS_MAX).contains(&count).then_some(Ends { count, has_ties, ..*ends })
+    }
+}
