@@ -211,6 +211,11 @@ fn scans_of_declared_types_and_short_series_change_no_answer() {
 }
 
 #[test]
+fn the_newest_rows_of_keys_are_found_without_reading_the_others() {
+    run_script("seeks.py", &["OneNode", "ThreeNodes"]);
+}
+
+#[test]
 fn caches_and_commit_groups_hold_on_three_nodes() {
     run_script("shortcuts.py", &["ThreeNodes"]);
 }
