@@ -43,12 +43,12 @@ TYPED = [
     DAILY,
     "SELECT DISTINCT {tags} FROM t ORDER BY {tags}",
     "SELECT count(v), min(v), max(v), min(ts), max(ts) FROM t",
-    "SELECT k, sum(v), min(v), max(v), avg(v)::float8 FROM t GROUP BY 1 ORDER BY 1 DESC",
+    "SELECT k, sum(v), min(v), max(v), floor(avg(v) * 100)::int FROM t GROUP BY 1 ORDER BY 1 DESC",
     "SELECT k, {day}, sum(v), max(v), avg(v::float8), count(*) FILTER (WHERE v IS NOT NULL) FROM t GROUP BY 1, 2 ORDER BY 1, 2",
     "SELECT {day}, sum(v::bigint), max(v::int) FROM t GROUP BY 1 ORDER BY 1 DESC LIMIT 2",
     "SELECT j, k, sum(v) FROM t WHERE v > {n} % 20 GROUP BY 1, 2 ORDER BY 1, 2",
     "SELECT {tags}, ts FROM t ORDER BY {tags}, ts LIMIT 3 OFFSET {n}",
-    "SELECT k FROM t ORDER BY k::text COLLATE \"C\" LIMIT 1 OFFSET {n}",
+    "SELECT k FROM t ORDER BY k DESC LIMIT 1 OFFSET {n}",
     "SELECT ts, k, v FROM t ORDER BY ts {direction}, k, v LIMIT 7",
     "SELECT DISTINCT ON (k) k, ts FROM t ORDER BY k, ts DESC",
 ]
@@ -58,7 +58,9 @@ METERS = 17_000
 NEWEST = "SELECT ts FROM usage ORDER BY ts {direction} LIMIT {few}"
 CURVE = "SELECT date_trunc('hour', ts), count(*), sum(kwh) FROM usage WHERE kwh > {few} GROUP BY 1 ORDER BY 1"
 LARGEST = "SELECT meter, sum(kwh), count(*) FROM usage GROUP BY 1 ORDER BY 3 {direction}, 2, 1 LIMIT {few}"
+LOW = "SELECT count(DISTINCT meter), count(*) FROM usage WHERE volts <= 0.{few}"
 SHORT = [
+    LOW + " AND ts < {hour}",
     NEWEST,
     CURVE,
     LARGEST,
@@ -96,7 +98,7 @@ class Comparison(unittest.TestCase):
         self.tags = self.rng.choice(["k", "k, j", "j, k"])
         self.day = {"int": "ts / 1000", "date": "ts"}.get(time, "date_trunc('day', ts)")
         self.create("t", f"ts {time} NOT NULL, k {key}, j int, v {self.rng.choice(FIELDS)}", self.tags)
-        values = f"{TIMES[time].format('(g / 5)')}, {KEYS[key].format('nullif(g % 5, 2)')}, 9 + g % 5 % 2, nullif(g % 97, 3) / 4.0 - 2"
+        values = f"{TIMES[time].format('(g / 5)')}, {KEYS[key].format('nullif(g % 5, 2)')}, 9 + g % 5 % 2, nullif(g % 97, 3) * 0.25::float8 - 2"
         return f"INSERT INTO t SELECT {values} FROM generate_series(1, {{}}) g"
 
     def filled(self, query, **more):
@@ -131,18 +133,18 @@ class OneNode(Comparison):
 
         def insert(first, last, step, change=""):
             time = f"to_timestamp(g / {METERS} * 3600 + CASE WHEN g % 1009 = 0 THEN g % 600 ELSE 0 END)"
-            values = f"g % {METERS} * 7919 % {METERS}, {time}, nullif((g + {step}) % 401, 0) / 8.0"
+            values = f"g % {METERS} * 7919 % {METERS}, {time}, nullif((g + {step}) % 401, 0) / 8.0, g % 503 / 10.0"
             self.both(f"INSERT INTO usage SELECT {values} FROM generate_series({first * METERS}, {last * METERS - 1}, {step}) g {change}")
 
         for number in range(ROUNDS):
             # The small cache holds packed rows.
             self.start(f"[storage]\ndecoded_cache_bytes = {[12 << 20, 200 << 20][number % 2]}")
             has_key = number % 3 < 2
-            self.create("usage", "meter int NOT NULL, ts timestamptz NOT NULL, kwh numeric(10, 3)" + ", PRIMARY KEY (meter, ts)" * has_key, "meter")
+            self.create("usage", "meter int NOT NULL, ts timestamptz NOT NULL, kwh numeric(10, 3), volts real" + ", PRIMARY KEY (meter, ts)" * has_key, "meter")
             insert(0, 8, 1)
             self.ours.execute("COMPACT DATABASE public")
             compare(SHORT)
-            for query, path in (NEWEST, "top_times"), (CURVE, "any_order"), (LARGEST, "dictionaries"):
+            for query, path in (NEWEST, "top_times"), (CURVE, "any_order"), (LARGEST, "dictionaries"), (LOW, "values=[volts"):
                 self.assertIn(path, self.plan(self.filled(query)))
             insert(8, 10, 11)
             compare([NEWEST, CURVE])

@@ -17,6 +17,8 @@ use crate::tsm::{TsmFile, VECTOR_ROWS};
 
 /// Rows that pass the tests are picked out if they save this many rows for each stretch that they lie in.
 const STRETCH_ROWS: usize = 8;
+/// Places with no more rows between them are tested as one, because each test has a fixed cost.
+const GAP_ROWS_MAX: usize = 128;
 
 /// A row group whose keys are packed.
 struct Packed<'a> {
@@ -132,7 +134,8 @@ impl Packed<'_> {
 impl PackedRows {
     /// Adds the stretches of rows that pass all tests. None passes that of a column which the row group lacks.
     fn add_passing(&self, tests: &[ValueTest], sought: &Sought, passing: &mut Vec<SeriesRows>) {
-        for &(series, start, end) in &self.places {
+        for mut places in self.places.chunk_by(|one, next| next.1 <= one.2 + GAP_ROWS_MAX) {
+            let (start, end) = (places[0].1, places[places.len() - 1].2);
             let find = |id: ColumnId| {
                 let (column, first) = self.columns.iter().find(|(one, _)| one.id() == id)?;
                 Some((column, start - first..end - first))
@@ -148,7 +151,11 @@ impl PackedRows {
             let all = tests.iter().map(passes).chain(listed);
             let all = all.reduce(|all, one| Some(&all? & &one?)).flatten();
             let stretches = all.iter().flat_map(|all| all.set_slices());
-            passing.extend(stretches.map(|(from, to)| (series, start + from, start + to)));
+            for (from, to) in stretches.map(|(from, to)| (start + from, start + to)) {
+                places = &places[places.iter().take_while(|place| place.2 <= from).count()..];
+                let met = places.iter().take_while(|place| place.1 < to);
+                passing.extend(met.map(|place| (place.0, place.1.max(from), place.2.min(to))));
+            }
         }
     }
 

@@ -696,6 +696,10 @@ impl ReadTable {
                         value_tests::compared(field, op, &stored)?
                     }
                     None => value_tests::compared(field, op, literal)?,
+                    // A `real` is stored as this double.
+                    Some(DataType::Float64) if *shown == DataType::Float32 => {
+                        value_tests::compared(field, op, literal)?
+                    }
                     // Only the casts of an integer to a wider number keep its order and cannot fail.
                     Some(_) if !shown.is_integer() => return None,
                     Some(DataType::Int64) => value_tests::compared(field, op, literal)?,
