@@ -165,6 +165,11 @@ impl Cluster {
 }
 
 impl ReadView {
+    /// Returns whether its scans are being opened again, perhaps while commits wait.
+    pub fn is_repeated(&self) -> bool {
+        self.attempt.lock().as_ref().is_some_and(|attempt| attempt.number > 1)
+    }
+
     /// Pins all replica sets of some databases. The caller makes sure that they agree, and that no
     /// transaction is in doubt there.
     pub(crate) async fn fixed(cluster: &Cluster, databases: &[DatabaseId]) -> Result<Self> {

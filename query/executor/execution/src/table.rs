@@ -286,7 +286,7 @@ impl TskvTable {
     }
 
     /// Returns whether states of it outlive its rows, or will.
-    pub(crate) fn is_downsampled(&self) -> bool {
+    pub fn is_downsampled(&self) -> bool {
         let ReadTable { database, table, .. } = &self.table;
         let catalog = self.cluster.catalog();
         catalog.has_thin_buckets(database.id)

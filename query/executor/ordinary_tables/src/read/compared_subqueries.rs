@@ -1,7 +1,7 @@
 //! Computes the subquery of `column = (SELECT …)` while the query is planned, and puts its value in its place.
 //!
 //! Scans are opened during planning, so only then can that value choose series, times or entries of an index.
-//! Invariant: a subquery that fails, or would delay the confirmation of the statement's view, stays as it is.
+//! Invariant: a subquery that fails or reads much stays as it is, and none runs while commits wait for the statement.
 
 use datafusion::arrow::compute::concat_batches;
 use datafusion::common::metadata::FieldMetadata;
@@ -33,13 +33,17 @@ pub(super) async fn with_values(
     plan: &LogicalPlan,
 ) -> Result<Option<LogicalPlan>> {
     // A plan without a view is only looked at, and must show all its scans. Scans that lock must do so first.
-    if state.config().get_extension::<ScanContext>().is_none()
+    if state.config().get_extension::<ScanContext>().is_none_or(|scans| scans.view.is_repeated())
         || !RowScans::of(state.config())?.are_unchecked()
     {
         return Ok(None);
     }
-    let mut values = Vec::new();
-    for subquery in compared_subqueries(plan)? {
+    let (subqueries, mut values) = (compared_subqueries(plan)?, Vec::new());
+    // Only a constant bound reaches downsampled windows, and an answer must not depend on the size of a subquery.
+    if subqueries.is_empty() || plan.exists(|node| Ok(is_downsampled(node)))? {
+        return Ok(None);
+    }
+    for subquery in subqueries {
         let value = value_of(state, subquery).await.ok().flatten();
         values.extend(value.map(|value| (Expr::ScalarSubquery(subquery.clone()), value)));
     }
@@ -90,6 +94,12 @@ fn is_stored_table(plan: &LogicalPlan) -> bool {
     let LogicalPlan::TableScan(scan) = plan else { return false };
     source_as_provider(&scan.source)
         .is_ok_and(|table| table.is::<TskvTable>() || table.is::<OrdinaryRows>())
+}
+
+fn is_downsampled(plan: &LogicalPlan) -> bool {
+    let LogicalPlan::TableScan(scan) = plan else { return false };
+    source_as_provider(&scan.source)
+        .is_ok_and(|table| table.downcast_ref().is_some_and(TskvTable::is_downsampled))
 }
 
 /// Returns whether a plan has no effect, needs nothing of the query around it, and makes no more rows than it reads.
