@@ -32,6 +32,7 @@ use datafusion::logical_expr::{
 
 use crate::functions::size_limits::{Sizes, check};
 use crate::functions::{checked_domain, long_texts};
+use crate::rules::float_matches::unsign_constant;
 use crate::rules::opaque_casts::hidden;
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use crate::walk::WalkPlan;
@@ -237,7 +238,7 @@ fn rewrite_expr(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
             return Ok(Transformed::yes(expr));
         }
     }
-    if compares_by_other(&mut expr, schema) {
+    if compares_by_other(&mut expr, schema) || unsign_constant(&mut expr, schema) {
         return Ok(Transformed::yes(expr));
     }
     let is_integer = |expr: &Expr| type_of(expr).is_integer();

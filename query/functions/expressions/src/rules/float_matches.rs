@@ -5,7 +5,7 @@
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{Case, InList, ScalarFunction};
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator};
 use datafusion::optimizer::OptimizerConfig;
 
 use crate::rules::checked_arithmetic::{is_unsigned_zero, unsigned_zero};
@@ -33,6 +33,36 @@ pub fn match_zeros(plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transfo
 /// None of its own.
 pub fn with_float_matches(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     Ok(expr.transform_up(|part| Ok(unsigned(part, schema)))?.data)
+}
+
+/// Makes 0 of a -0 that a column is compared with. The simplifier would take `v = 0 AND v = -0` for a contradiction.
+pub(super) fn unsign_constant(expr: &mut Expr, schema: &DFSchema) -> bool {
+    use Operator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let Expr::BinaryExpr(BinaryExpr { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right }) = expr
+    else {
+        return false;
+    };
+    let varies = |part: &Expr| {
+        Ok(matches!(part, Expr::Column(_) | Expr::Placeholder(_) | Expr::OuterReferenceColumn(..)))
+    };
+    let constant = match (left.any_column_refs(), right.any_column_refs()) {
+        (true, false) => right,
+        (false, true) => left,
+        _ => return false,
+    };
+    let is_signed = match constant.as_literal() {
+        Some(ScalarValue::Float64(Some(number))) => *number == 0.0 && number.is_sign_negative(),
+        Some(ScalarValue::Float32(Some(number))) => *number == 0.0 && number.is_sign_negative(),
+        Some(_) => false,
+        None => {
+            !constant.exists(varies).unwrap_or(true)
+                && constant.get_type(schema).is_ok_and(|of| of.is_floating())
+        }
+    };
+    if is_signed {
+        **constant = unsigned_zero(std::mem::take(constant));
+    }
+    is_signed
 }
 
 /// Returns the value that an expression matches with others, if one of these may be a zero.
