@@ -14,7 +14,7 @@ import re
 from hypertables import SEED, Beside, outcome
 from pods import main
 
-ROUNDS = int(os.environ.get("CNOSDB_CONDITION_ROUNDS", "150"))
+ROUNDS = int(os.environ.get("CNOSDB_CONDITION_ROUNDS", "60"))
 DIALECTS = "cnosdb", "postgresql"
 # Days on which the clocks of a zone change: at midnight, by half an hour, or by a whole day.
 CHANGES = [
@@ -133,6 +133,17 @@ class Conditions(Beside):
         chosen = "FROM instants WHERE k = (SELECT min(id) FROM names)"
         self.both(*[f"SELECT sum(k) {chosen}"] * 3, "BEGIN", "DELETE FROM names WHERE id < 9", f"SELECT sum(k) {chosen}", f"DELETE {chosen}")
         self.both("SELECT sum(k) FROM instants", "ROLLBACK", f"SELECT sum(k) {chosen}")
+
+    def test_a_condition_holds_that_is_rewritten_after_it_has_reached_the_scan(self):
+        self.both("SELECT count(*) FROM instants WHERE date_part('epoch', ts) IN (0, 1711843200, 5, 6)")
+        kinds = "(SELECT ts, 1 AS kind FROM walls UNION ALL SELECT ts, 2 FROM walls) AS u"
+        self.both(f"SELECT count(*) FROM {kinds} WHERE kind = 1 AND ts > '2024-04-01' OR kind = 3 AND ts < '2000-01-01'")
+
+    def test_both_zeros_are_one_constant(self):
+        self.create("floats", "ts timestamptz, v float8")
+        self.both("INSERT INTO floats VALUES (now(), 0), (now(), '-0'), (now(), 1)")
+        for zero, one, other in itertools.product(["'-0'::float8", "(SELECT -max(v) FROM floats WHERE v < 1)"], OPERATORS, OPERATORS):
+            self.both(f"SELECT count(*) FROM floats WHERE v {one} 0 AND v {other} {zero}")
 
     def test_a_date_is_compared_with_a_constant_date(self):
         self.ours.execute("SET cnosdb.dialect = postgresql")

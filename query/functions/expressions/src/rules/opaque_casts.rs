@@ -21,7 +21,9 @@ use crate::walk::Walk;
 /// Puts a function in the place of such casts.
 pub fn hide_casts(plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
     // The terms of filters are hidden whole, after the optimizer.
-    if matches!(plan, LogicalPlan::Filter(_)) || !has_cast_of_times(&plan)? {
+    if matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::TableScan(_))
+        || !has_cast_of_times(&plan)?
+    {
         return Ok(Transformed::no(plan));
     }
     let schema = columns_read(&plan)?;

@@ -32,7 +32,7 @@ use super::{Expression, SeekQuery, pushdown};
 use crate::plan_nodes::only;
 use crate::plan_template::scans;
 use crate::scan::TskvScanExec;
-use crate::table::range;
+use crate::table::pushdown::range;
 
 /// With a condition on fields, the rounds seek so many times the wanted rows.
 const DEPTHS: [usize; 2] = [8, 256];
