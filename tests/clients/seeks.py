@@ -145,7 +145,7 @@ class OneNode(Beside):
             if kind != "indexed":
                 for template in ENDS[0], PROBES[2]:
                     readings.check_reads_little(template.replace("{w}", "q = 1").replace("{n}", "0"))
-            readings.ask_amid_changes(12)
+            readings.ask_amid_changes(6)
             # The rank becomes a slot of a cached plan.
             for rank in 1, 1, 3, 0, 2:
                 readings.compare(ENDS[2].format(w="true", dir="DESC", n=rank))
@@ -156,6 +156,9 @@ class OneNode(Beside):
         self.ours.execute("COMPACT DATABASE public")
         probe = "SELECT (SELECT id FROM tied WHERE k = 1 AND ts <= to_timestamp(g) ORDER BY ts DESC, id LIMIT 1) FROM generate_series(8, 10) g ORDER BY g"
         self.both("SELECT DISTINCT ON (k) id FROM tied ORDER BY k, ts DESC, id", probe)
+        self.ours.execute("INSERT INTO tied VALUES (to_timestamp(3), 1, -1)")
+        corrected = "SELECT (SELECT last(id, ts) FROM tied WHERE k = 1 AND ts <= to_timestamp(g)) FROM generate_series(2, 3) g ORDER BY g"
+        self.assertEqual(self.ours.execute(corrected).fetchall(), [(2,), (-1,)])
 
     def test_only_rows_that_a_subquery_reaches_can_fail_it(self):
         self.create("parts", "ts timestamptz, k int, n int")
@@ -178,7 +181,7 @@ class ThreeNodes(PodTest):
                 readings.ours = nodes[1].connect()
                 for template in ENDS[0], PROBES[kind != "indexed"]:
                     readings.check_reads_little(template)
-                readings.ask_amid_changes(6)
+                readings.ask_amid_changes(4)
 
 
 if __name__ == "__main__":

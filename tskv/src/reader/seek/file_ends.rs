@@ -15,7 +15,7 @@ use super::picked;
 use crate::decoded::{Cached, Part};
 use crate::error::{Error, Result};
 use crate::memcache::Extent;
-use crate::reader::{FileSource, RowReader, RunSource, survivors};
+use crate::reader::{FileSource, RowReader, RunSource, UNIT_SERIES_MAX, survivors};
 use crate::seek::Ends;
 use crate::tombstone::Masks;
 use crate::tsm::{RowGroup, TsmFile};
@@ -38,24 +38,30 @@ struct SeriesCursors {
 impl RowReader {
     /// Makes the reading take the ends of files instead of their rows, where it can. In a table with
     /// a key, no other source may share times with the file: it could change the field of a row.
+    /// Without a key, no later file that stays may do so: ties keep the order of their arrival.
     pub(super) fn replace_files_by_ends(&mut self, ends: Ends) -> Result<()> {
         let of_files = self.files.iter().map(|FileSource { file, .. }| {
             let groups = file.groups()[file.groups_of(self.table)].iter();
             groups.fold(TimeRange::EMPTY, |all, group| all.hull(&group.times))
         });
         let all: Vec<_> = of_files.chain(self.runs.iter().map(|one| one.extent.times)).collect();
-        let mut runs = Vec::new();
-        for (source, times) in std::mem::take(&mut self.files).into_iter().zip(&all) {
-            let is_final =
-                self.keyless || all.iter().filter(|one| one.overlaps(times)).count() == 1;
+        let (mut runs, mut staying) = (Vec::new(), TimeRange::EMPTY);
+        for (source, times) in std::mem::take(&mut self.files).into_iter().zip(&all).rev() {
+            let is_final = match self.keyless {
+                true => !staying.overlaps(times),
+                false => all.iter().filter(|one| one.overlaps(times)).count() == 1,
+            };
             match if is_final { self.ends_of_file(&source, ends, self.times)? } else { None } {
                 Some(run) => {
                     runs.push(RunSource { extent: Extent::of(&run), run, masks: Masks::default() });
                 }
-                None => self.files.push(source),
+                None => {
+                    staying = staying.hull(times);
+                    self.files.insert(0, source);
+                }
             }
         }
-        self.runs.splice(0..0, runs);
+        self.runs.splice(0..0, runs.into_iter().rev());
         Ok(())
     }
 
@@ -101,9 +107,14 @@ impl RowReader {
         let continued = groups.windows(2).filter(|two| two[0].series.1 == two[1].series.0).count();
         let series: usize = groups.iter().map(|group| group.series_count as usize).sum();
         let series = series.saturating_sub(continued);
-        series.saturating_mul(ends.count as usize) <= ROWS_MAX
+        let read = source.groups.iter().map(|number| &source.file.groups()[*number]);
+        let read = read.filter(|group| !self.tests.iter().any(|test| group.fails(test)));
+        // If the ends of several files evict each other, later units must not compute them again.
+        let is_early = self.counts.series <= self.end_series - self.next_series + UNIT_SERIES_MAX;
+        is_early
+            && series.saturating_mul(ends.count as usize) <= ROWS_MAX
             && self.series.len() * ASKED_SHARE >= series
-            && (ends.by.is_none() || source.groups.len() * ASKED_SHARE >= groups.len())
+            && (ends.by.is_none() || read.count() * ASKED_SHARE >= groups.len())
     }
 
     /// Returns `None` if they are too many.

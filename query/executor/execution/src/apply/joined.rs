@@ -14,6 +14,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use crate::apply::is_volatile;
 use crate::apply::parameters::Parameters;
 use crate::apply::seek::reads_a_range_of_series;
+use crate::table::TskvTable;
 
 /// Where a subquery stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,11 +63,19 @@ pub(super) fn is_left(expr: &Expr, place: Place, input: &LogicalPlan) -> bool {
 }
 
 /// Returns whether an expression tests a series for rows between two outer times. A join would read
-/// the whole history for that.
+/// the whole history for that. It is still faster if the outer rows are a history too.
 fn is_faster_by_seeks(expr: &Expr, input: &LogicalPlan) -> bool {
     let Expr::Exists(Exists { subquery, .. }) = expr else { return false };
     let inner = Parameters::of(input).bind(subquery.subquery.as_ref().clone());
-    inner.is_ok_and(|inner| reads_a_range_of_series(&inner))
+    inner.is_ok_and(|inner| reads_a_range_of_series(&inner)) && !has_rows_of_series(input)
+}
+
+fn has_rows_of_series(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::TableScan(scan) => TskvTable::of_scan(scan).is_some(),
+        LogicalPlan::Limit(_) => false,
+        other => other.inputs().into_iter().any(has_rows_of_series),
+    }
 }
 
 /// Returns whether a subquery is compared with a value that a join would compute among the subquery's own rows.

@@ -68,6 +68,7 @@ pub(super) struct SeekQuery {
     is_backward: bool,
     /// The order of rows with one time.
     ties: Vec<PhysicalSortExpr>,
+    prefers_later: bool,
     /// Which of the first rows are returned.
     wanted: Range<usize>,
     is_aggregate: bool,
@@ -133,6 +134,7 @@ impl SeekQuery {
             condition: condition.transpose().ok()?,
             is_backward: !first.asc,
             ties: order.map(tie).collect::<Option<_>>()?,
+            prefers_later: shape.prefers_later,
             wanted: shape.skip..end,
             is_aggregate: shape.is_aggregate,
             columns: shape.columns.iter().map(|one| compile(one, &both)).collect::<Option<_>>()?,

@@ -28,9 +28,9 @@ use datafusion::optimizer::OptimizerConfig;
 use expressions::walk::Walk;
 
 use self::demand::Demand;
-use self::origins::{is_time, place_of};
+use self::origins::{is_time, origin, place_of};
 use crate::first_rows::FirstRows;
-use crate::plan_nodes::{comparisons, unaliased, unwidened};
+use crate::plan_nodes::{comparisons, unaliased};
 use crate::table::TskvTable;
 use crate::table::ends::Gain;
 
@@ -87,6 +87,7 @@ fn of_only_input(plan: &LogicalPlan) -> Option<Mark> {
 fn of_aggregate(aggregate: &Aggregate) -> Option<Mark> {
     let Aggregate { input, group_expr, aggr_expr, schema, .. } = aggregate;
     let mut demand = Demand::any_row();
+    demand.needed.gain = Gain::WithoutStore;
     for call in aggr_expr {
         let Expr::AggregateFunction(AggregateFunction { func, params }) = unaliased(call) else {
             return None;
@@ -121,24 +122,30 @@ fn of_aggregate(aggregate: &Aggregate) -> Option<Mark> {
 
 /// Handles a bound on `row_number` or `rank`.
 fn of_ranks(filter: &Filter) -> Option<Mark> {
-    let LogicalPlan::Window(window) = filter.input.as_ref() else { return None };
+    let mut node = filter.input.as_ref();
+    while matches!(node, LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_)) {
+        node = node.inputs()[0];
+    }
+    let LogicalPlan::Window(window) = node else { return None };
     let [call] = window.window_expr.as_slice() else { return None };
     let Expr::WindowFunction(call) = unaliased(call) else { return None };
     if !matches!(call.fun.name(), "row_number" | "rank") {
         return None;
     }
-    let rank = Some(window.input.schema().fields().len());
     let mut terms = split_conjunction(&filter.predicate).into_iter().flat_map(comparisons);
-    let (.., count) = terms.find(|(compared, op, count)| {
-        matches!(op, Operator::Eq | Operator::Lt | Operator::LtEq)
-            && place_of(&filter.input, unwidened(compared, &window.schema)) == rank
-            && !count.any_column_refs()
+    let (path, count) = terms.find_map(|(compared, op, count)| {
+        let rank = origin(&filter.input, compared)?;
+        let is_bound = matches!(op, Operator::Eq | Operator::Lt | Operator::LtEq)
+            && std::ptr::eq(rank.node, node)
+            && rank.at == window.input.schema().fields().len()
+            && !count.any_column_refs();
+        is_bound.then_some((rank.path, count))
     })?;
     let mut demand = Demand::any_row();
     demand.needed.count = Some(count.clone());
     demand.add_keys(&window.input, &call.params.partition_by)?;
     demand.order_by(&window.input, &call.params.order_by, |sort| !sort.asc)?;
-    Some(demand.pass_to(&window.input)?.below(0))
+    Some(path.into_iter().fold(demand.pass_to(&window.input)?.below(0), Mark::below))
 }
 
 /// Handles `EXISTS`, `IN`, and a join with the greatest or least time.

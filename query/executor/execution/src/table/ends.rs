@@ -26,7 +26,9 @@ pub(crate) struct NeededEnds {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Gain {
     Always,
-    /// Those whose statistics do not answer the query.
+    /// Those for which it needs no cold store, because statistics and window states need none.
+    WithoutStore,
+    /// The same, unless exact statistics answer the query.
     UnlessKnown,
     /// Those of cold rows, because the last rows of series need no store.
     IfCold,
@@ -77,15 +79,6 @@ impl TableRead {
 
     fn ends_for(&self, scan: &TskvScanExec, values: &[ScalarValue]) -> Option<Ends> {
         let NeededEnds { ends, count, gain } = self.table.ends.as_ref()?;
-        let gains = match gain {
-            Gain::Always => ends.by.is_none() || !scan.reads_little(),
-            Gain::UnlessKnown => !scan.is_known(),
-            Gain::IfCold => scan.is_cold,
-        };
-        // Statistics of cold row groups have their first values, and need no store.
-        if !gains || self.limit.is_some() || (scan.is_cold && !ends.is_backward) {
-            return None;
-        }
         let count = match count {
             Some(count) => {
                 let count = bound(count, values).ok()?.as_literal()?.cast_to(&DataType::UInt32);
@@ -94,6 +87,15 @@ impl TableRead {
             None => ends.count,
         };
         let has_ties = ends.has_ties && self.table.table.keyless;
-        (1..=END_ROWS_MAX).contains(&count).then_some(Ends { count, has_ties, ..*ends })
+        let ends = Ends { count, has_ties, ..*ends };
+        let needs_store = scan.is_cold && ends != Ends::LAST_ROW;
+        let gains = match gain {
+            _ if self.limit.is_some() || (ends.by.is_some() && scan.reads_little()) => false,
+            Gain::Always => true,
+            Gain::WithoutStore => !needs_store,
+            Gain::UnlessKnown => !needs_store && !scan.is_known(),
+            Gain::IfCold => !needs_store && scan.is_cold,
+        };
+        (gains && (1..=END_ROWS_MAX).contains(&count)).then_some(ends)
     }
 }

@@ -120,7 +120,13 @@ impl SeekQuery {
         (are_aligned && fields.next().is_none() && self.condition.is_none()).then_some(field)
     }
 
-    fn scanned_rows(&self, mut batch: RecordBatch, round: Round) -> Result<ScannedRows> {
+    /// Prepares a batch that comes after `rows_before` other rows.
+    fn scanned_rows(
+        &self,
+        mut batch: RecordBatch,
+        round: Round,
+        rows_before: usize,
+    ) -> Result<ScannedRows> {
         let mut passing = None;
         if let Some(condition) = &self.condition {
             let passes = as_boolean_array(&values(condition, &batch)?)?.clone();
@@ -134,6 +140,11 @@ impl SeekQuery {
             let tie = values(&sort.expr, &batch)?;
             fields.push(SortField::new_with_options(tie.data_type().clone(), sort.options));
             ties.push(tie);
+        }
+        if self.prefers_later {
+            let arrivals = (0..batch.num_rows()).map(|row| -((rows_before + row) as i64));
+            fields.push(SortField::new(DataType::Int64));
+            ties.push(Arc::new(Int64Array::from_iter_values(arrivals)));
         }
         let ties = match ties.is_empty() {
             true => BinaryArray::new_null(batch.num_rows()),
@@ -219,8 +230,9 @@ impl Search<'_> {
         let mut batches = scan.execute(0, Arc::clone(self.context))?;
         while let Some(batch) = batches.try_next().await? {
             values::token::check()?;
+            let rows_before = self.rows_read.value();
             self.rows_read.add(batch.num_rows());
-            candidates.add(self.query.scanned_rows(batch, round)?)?;
+            candidates.add(self.query.scanned_rows(batch, round, rows_before)?)?;
         }
         candidates.settle()
     }

@@ -31,6 +31,8 @@ pub(super) struct Shape {
     pub(super) end: Option<usize>,
     /// Whether a row of NULLs stands for the first row if there is none.
     pub(super) is_aggregate: bool,
+    /// Whether the row that arrived last wins a tie, as it does in `last_value`.
+    pub(super) prefers_later: bool,
 }
 
 /// The terms of its condition, by their use.
@@ -93,6 +95,7 @@ impl Shape {
             skip: 0,
             end: None,
             is_aggregate: false,
+            prefers_later: false,
         })
     }
 
@@ -101,7 +104,7 @@ impl Shape {
     }
 
     /// Writes aggregates as values of one first row.
-    fn aggregated(self, aggregate: &Aggregate) -> Option<Self> {
+    fn aggregated(mut self, aggregate: &Aggregate) -> Option<Self> {
         let Aggregate { input, group_expr, aggr_expr, .. } = aggregate;
         if self.is_aggregate || self.skip > 0 || !group_expr.is_empty() {
             return None;
@@ -110,6 +113,7 @@ impl Shape {
         for call in aggr_expr {
             let Expr::AggregateFunction(call) = unaliased(call) else { return None };
             let (column, order) = self.first_value(call, input)?;
+            self.prefers_later |= call.func.name() == "last_value";
             columns.push(column);
             orders.push(order);
         }
