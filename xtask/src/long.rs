@@ -69,6 +69,7 @@ const RUNS: &[&str] = &[
     "clients/catalog_texts.py 2000",
     "windows_bars_and CNOSDB_OPERATOR_ROUNDS=1000",
     "clients/series_operators.py Nodes",
+    "clients/range_joins.py Nodes",
     "formulas_cached_columns CNOSDB_SHORTCUT_ROUNDS=200",
     "caches_and_commit_groups CNOSDB_SHORTCUT_ROUNDS=100",
     "replicas_move_side CNOSDB_MOVED_SETS=48",
