@@ -77,7 +77,7 @@ class Kernels(Beside):
         rng = random.Random(SEED)
         strings = ["".join(rng.choices(["a", "b", "c", "ab", "é"], k=rng.randrange(7))) for _ in range(40)]
         self.both(f"CREATE TABLE strings AS SELECT * FROM unnest(ARRAY{strings}) WITH ORDINALITY u (s, id)")
-        for one in (pattern(rng) for _ in range(3 * ROUNDS)):
+        for one in ["a?(?:ab)?(.*)", "a*b(?:ab)?(.*)", *(pattern(rng) for _ in range(3 * ROUNDS))]:
             self.same(f"SELECT s, regexp_match(s, '{one}'), regexp_replace(s, '{one}', '<\\&>', 'g') FROM strings ORDER BY id")
 
 

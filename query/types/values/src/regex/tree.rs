@@ -55,6 +55,8 @@ pub(super) struct Counts {
 pub(super) struct Class {
     ascii: [bool; 128],
     others: Regex,
+    /// Its only character, if it is a plain one of ASCII.
+    pub(super) only: Option<char>,
 }
 
 pub(super) struct Tree {
@@ -134,6 +136,29 @@ impl Tree {
     }
 }
 
+/// Makes one part of each run of parts that have no groups and agree in their preference.
+/// PostgreSQL chooses the length of such a run as a whole. That of the last one is no choice.
+fn in_runs(parts: Vec<Node>) -> Vec<Node> {
+    let (mut all, mut run, mut preference) = (Vec::new(), Vec::new(), None);
+    for part in parts {
+        let ends_run = part.any(&mut |node| {
+            matches!(node, Node::Group(..) | Node::BackReference(..))
+                || node.is_lazy().is_some_and(|own| *preference.get_or_insert(own) != own)
+        });
+        if !ends_run {
+            run.push(part);
+            continue;
+        }
+        if !run.is_empty() {
+            all.push(Node::Sequence(std::mem::take(&mut run)));
+        }
+        all.push(part);
+        preference = None;
+    }
+    all.append(&mut run);
+    all
+}
+
 struct Parser<'a> {
     reader: Reader<'a>,
     options: &'a Options,
@@ -187,7 +212,7 @@ impl Parser<'_> {
             }
             self.skip_comments();
             let Some(first) = self.reader.rest.next_if(|c| !matches!(c, '|' | ')')) else {
-                return Ok(Node::Sequence(parts));
+                return Ok(Node::Sequence(in_runs(parts)));
             };
             let atom = self.atom(first, depth)?;
             self.skip_comments();
@@ -265,7 +290,13 @@ impl Parser<'_> {
             let ascii = std::array::from_fn(|code| {
                 others.is_match(char::from(code as u8).encode_utf8(&mut [0; 4]))
             });
-            self.classes.insert(class.to_owned(), Rc::new(Class { ascii, others }));
+            let only = match *class.as_bytes() {
+                [one] if one != b'.' => Some(char::from(one)),
+                [b'\\', one] if one.is_ascii_punctuation() => Some(char::from(one)),
+                _ => None,
+            };
+            let only = only.filter(|one| !(self.options.ignores_case && one.is_alphabetic()));
+            self.classes.insert(class.to_owned(), Rc::new(Class { ascii, others, only }));
         }
         Ok(Node::Character(Rc::clone(&self.classes[class])))
     }

@@ -39,13 +39,7 @@ pub(super) fn descending(node: &Node) -> Option<Widths> {
         // The library has other letters in its words.
         Node::Edge(_) | Node::Look { .. } | Node::BackReference(..) => None,
         Node::Group(_, inner) => descending(inner),
-        Node::Sequence(parts) => parts.iter().try_fold(Widths::EMPTY, |all, part| {
-            let next = descending(part).filter(|next| all.is_fixed() || next.is_fixed())?;
-            Some(Widths {
-                min: all.min.checked_add(next.min)?,
-                max: all.max.saturating_add(next.max),
-            })
-        }),
+        Node::Sequence(parts) => of_sequence(parts),
         Node::Alternatives(_) if node.any(&mut |part| matches!(part, Node::Group(..))) => None,
         Node::Alternatives(branches) => {
             let (first, rest) = branches.split_first()?;
@@ -64,4 +58,21 @@ pub(super) fn descending(node: &Node) -> Option<Widths> {
             })
         }
     }
+}
+
+/// After a part that has a choice, all parts must have fixed widths.
+fn of_sequence(parts: &[Node]) -> Option<Widths> {
+    let (mut all, mut has_choice) = (Widths::EMPTY, false);
+    for (at, part) in parts.iter().enumerate() {
+        let next = descending(part).filter(|next| !has_choice || next.is_fixed())?;
+        has_choice |= !next.is_fixed() && !is_delimited(&parts[at..]);
+        all = Widths { min: all.min.checked_add(next.min)?, max: all.max.saturating_add(next.max) };
+    }
+    Some(all)
+}
+
+/// Returns whether the second part decides where the first one ends, as in `[^/]+/`.
+fn is_delimited(parts: &[Node]) -> bool {
+    let [Node::Repeat(inner, _), Node::Character(next), ..] = parts else { return false };
+    matches!(&**inner, Node::Character(class) if next.only.is_some_and(|one| !class.contains(one)))
 }
