@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::physical_expr::{LexOrdering, Partitioning};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::physical_expr::{LexOrdering, Partitioning, ScalarFunctionExpr};
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::FilterExec;
@@ -14,6 +15,8 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::{DistributedLeafExec, NetworkCoalesceExec};
+use expressions::numeric::WORDS_SUFFIX;
+use expressions::walk::Walk;
 use model::NodeId;
 
 use crate::plan_nodes::recomputed;
@@ -60,7 +63,13 @@ impl<'a> ScanChain<'a> {
         let (mut leaf, mut reduces_rows) = (top, false);
         loop {
             if let Some(scan) = leaf.downcast_ref::<TskvScanExec>() {
-                return scan.can_be_sent().then_some(Self { top, leaf, scan, reduces_rows });
+                let is_too_new = scan.has_older_nodes() && top.exists(passes_words).ok()?;
+                return (scan.can_be_sent() && !is_too_new).then_some(Self {
+                    top,
+                    leaf,
+                    scan,
+                    reduces_rows,
+                });
             }
             reduces_rows |= step(leaf)?;
             let [child] = leaf.children()[..] else { return None };
@@ -96,6 +105,19 @@ pub(super) fn step(plan: &Arc<dyn ExecutionPlan>) -> Option<bool> {
     }
     (plan.is::<ProjectionExec>() || plan.is::<CooperativeExec>() || plan.is::<AnyOrderExec>())
         .then_some(false)
+}
+
+/// Returns whether an operator calls the functions of numerics that 0.3.0 lacks.
+fn passes_words(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
+    let mut is_found = false;
+    plan.apply_expressions(&mut |expr| {
+        is_found |= expr.exists(|part| {
+            let call = part.downcast_ref::<ScalarFunctionExpr>();
+            Ok(call.is_some_and(|call| call.name().ends_with(WORDS_SUFFIX)))
+        })?;
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(is_found)
 }
 
 fn with_leaf(

@@ -332,18 +332,17 @@ impl ScalarUDFImpl for Function {
         &self,
         args: ScalarFunctionArgs,
     ) -> datafusion::common::Result<ColumnarValue> {
+        let rows = row_count(&args.args);
+        // One value may become a constant of the plan, which older nodes must be able to read.
+        let layout = if rows == 1 { Layout::Sortable } else { self.layout };
         let result = match (self.kernel, args.args.as_slice()) {
             (Kernel::Scaled, [integers, ColumnarValue::Scalar(factor)]) => {
                 scaled::multiply(&integers.to_array(1)?, factor)?
             }
-            (Kernel::Listed(at), all) => compute_listed(at, all, self.layout)?,
-            (Kernel::Cast, [values, like]) => match self.layout {
-                Layout::Words => {
-                    columns::to_free(&values.to_array(row_count(&args.args))?, Layout::Words)?
-                }
-                Layout::Sortable => {
-                    arrays::cast(&values.to_array(row_count(&args.args))?, &like.data_type())?
-                }
+            (Kernel::Listed(at), all) => compute_listed(at, all, layout)?,
+            (Kernel::Cast, [values, like]) => match layout {
+                Layout::Words => columns::to_free(&values.to_array(rows)?, Layout::Words)?,
+                Layout::Sortable => arrays::cast(&values.to_array(rows)?, &like.data_type())?,
             },
             (kernel, all) => kernel.compute(&ColumnarValue::values_to_arrays(all)?)?,
         };
