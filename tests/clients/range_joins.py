@@ -35,6 +35,8 @@ BOUNDS = [
     "x >{} n0 AND x <{} n1",
 ]
 KEYS = ["true", "p.k = s.k", "p.name = s.name", "p.k = s.k AND p.name = s.name"]
+# An EXISTS may seek in its series instead.
+SEARCHES = "RangeJoinExec|ApplyExec.*seeks"
 PAIRS = "SELECT count(*), count(p.id), count(s.id), sum(coalesce(p.id, 7) * coalesce(s.id, 11)), max(s.name) FROM"
 
 
@@ -59,7 +61,7 @@ class Ranges(Beside):
 
     def searched(self, query):
         self.both(query)
-        self.assertIn("RangeJoinExec", plan(self.ours, query), query)
+        self.assertRegex(plan(self.ours, query), SEARCHES, query)
 
     def test_random_joins_of_every_kind_give_the_same_rows(self):
         self.create("points", POINTS, segment_by="k")
@@ -102,7 +104,7 @@ class Nodes(PodTest):
         rng = random.Random(SEED)
         for query in (random_join(rng, "spread.p") for _ in range(ROUNDS)):
             self.assertEqual(fast.execute(query).fetchall(), plain.execute(query).fetchall(), query)
-            self.assertIn("RangeJoinExec", plan(fast, query))
+            self.assertRegex(plan(fast, query), SEARCHES)
 
 
 if __name__ == "__main__":

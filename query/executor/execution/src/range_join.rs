@@ -16,7 +16,6 @@ use std::sync::{Arc, OnceLock};
 
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{DataFusionError, Result, SharedResult};
-use datafusion::config::ConfigOptions;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
@@ -37,20 +36,48 @@ use futures::{FutureExt, TryFutureExt};
 use self::condition::RangeJoin;
 use self::index::RangeIndex;
 use self::probe::Probe;
-use crate::plan_nodes::recomputed;
+use crate::plan_nodes::{index_of, recomputed, statistics};
+use crate::rules::join_order::IsUnique;
+use crate::rules::series_partitions::leaf_column;
 
 type Plan = Arc<dyn ExecutionPlan>;
 type PendingIndex = Shared<BoxFuture<'static, SharedResult<Arc<RangeIndex>>>>;
 
+/// A side of so many rows is held in memory without doubt, and is too long to loop over.
+const SMALL_ROWS_MAX: usize = 10_000;
+
 /// Replaces the joins by hash or by nested loops that have both bounds.
-pub fn search_ranges(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+pub fn search_ranges(plan: Plan, is_unique: IsUnique) -> Result<Plan> {
     let replace = |node: Plan| {
-        Ok(match RangeJoin::of(&node) {
+        Ok(match RangeJoin::of(&node).filter(|_| gains(&node, is_unique)) {
             Some(join) => Transformed::yes(RangeJoinExec::replacing(node, Arc::new(join))),
             None => Transformed::no(node),
         })
     };
-    plan.transform_up(replace).data()
+    // From the top, while the joins below still have their estimates.
+    plan.transform_down(replace).data()
+}
+
+/// Returns the hash join that a node is, or whose rows it gives.
+pub fn as_hash_join(node: &Plan) -> Option<&HashJoinExec> {
+    node.downcast_ref::<RangeJoinExec>().map_or(node, |join| &join.replaced).downcast_ref()
+}
+
+/// Returns whether an index of the left side is worth its time and memory.
+fn gains(node: &Plan, is_unique: IsUnique) -> bool {
+    let is_small = |side: usize| -> Option<bool> {
+        let known = statistics(node.children()[side])?;
+        known.num_rows.get_value().map(|rows| *rows <= SMALL_ROWS_MAX)
+    };
+    if is_small(0) == Some(true) {
+        return true;
+    }
+    // Nested loops can spill their left side, and end in good time if the right one is small.
+    let Some(join) = node.downcast_ref::<HashJoinExec>() else { return is_small(1) == Some(false) };
+    // With a unique key, there are no more pairs than rows.
+    let keys = join.on.iter().flat_map(|(left, right)| [(&join.left, left), (&join.right, right)]);
+    let mut columns = keys.filter_map(|(input, key)| leaf_column(input, index_of(key)?));
+    !columns.any(|(leaf, at)| is_unique(leaf, at))
 }
 
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::common::utils::memory::get_record_batch_memory_size;
+use datafusion::common::utils::memory::RecordBatchMemoryCounter;
 use datafusion::common::{HashMap, Result};
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::MemoryReservation;
@@ -62,8 +62,9 @@ impl RangeIndex {
     ) -> Result<Self> {
         let (mut batches, mut entries, mut row_count) = (Vec::new(), Vec::new(), 0);
         let (mut keys, mut fidelity) = (HashMap::<Box<[u8]>, u32>::new(), Fidelity::Exact);
+        let mut buffers = RecordBatchMemoryCounter::new();
         while let Some(batch) = input.try_next().await? {
-            let mut bytes = get_record_batch_memory_size(&batch) + ROW_BYTES * batch.num_rows();
+            let mut bytes = buffers.count_batch(&batch) + ROW_BYTES * batch.num_rows();
             let ranges = join.left.ranges(&batch);
             for (key, rows) in join.left.keys(&batch)?.runs() {
                 let next = keys.len() as u32;

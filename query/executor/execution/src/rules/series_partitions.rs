@@ -85,7 +85,7 @@ pub(super) fn origin(node: &Plan, at: usize) -> Option<(&TskvScanExec, usize)> {
 }
 
 /// Like [`origin`], for any leaf.
-pub(super) fn leaf_column(node: &Plan, at: usize) -> Option<(&Plan, usize)> {
+pub(crate) fn leaf_column(node: &Plan, at: usize) -> Option<(&Plan, usize)> {
     let Some(input) = node.children().pop() else { return Some((node, at)) };
     let below = if let Some(projection) = node.downcast_ref::<ProjectionExec>() {
         index_of(&projection.expr().get(at)?.expr)

@@ -20,11 +20,12 @@ use datafusion::common::{JoinType, NullEquality, Result};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column};
 use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
+use datafusion::physical_plan::joins::PartitionMode;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
 use execution::plan_nodes::passes_all_rows;
+use execution::range_join::as_hash_join;
 use execution::rules::false_orders::AnyOrderExec;
 use expressions::walk::Walk;
 
@@ -101,7 +102,7 @@ impl BuildKeys {
 
 fn connected(node: &Plan) -> Option<Plan> {
     use JoinType::{Inner, Left, LeftAnti, LeftSemi, RightSemi};
-    let join = node.downcast_ref::<HashJoinExec>()?;
+    let join = as_hash_join(node)?;
     let drops_unmatched = matches!(join.join_type, Inner | Left | LeftSemi | LeftAnti | RightSemi)
         && join.null_equality == NullEquality::NullEqualsNothing
         && !join.null_aware;
@@ -154,8 +155,7 @@ fn columns_below(node: &Plan, column: usize) -> Option<[Option<usize>; 2]> {
     } else if passes_all_rows(node) || node.is::<AnyOrderExec>() {
         return Some([Some(column), None]);
     }
-    let join =
-        node.downcast_ref::<HashJoinExec>().filter(|join| join.join_type == JoinType::Inner)?;
+    let join = as_hash_join(node).filter(|join| join.join_type == JoinType::Inner)?;
     let column = projected(join.projection.as_deref());
     let (side, column) = column
         .checked_sub(join.left.schema().fields().len())
