@@ -141,7 +141,7 @@ class Conditions(Beside):
 
     def test_both_zeros_are_one_constant(self):
         self.create("floats", "ts timestamptz, v float8")
-        self.both("INSERT INTO floats VALUES (now(), 0), (now(), '-0'), (now(), 1)")
+        self.both("INSERT INTO floats VALUES ('2024-10-27', 0), ('2024-10-27', '-0'), ('2024-10-27', 1)")
         for zero, one, other in itertools.product(["'-0'::float8", "(SELECT -max(v) FROM floats WHERE v < 1)"], OPERATORS, OPERATORS):
             self.both(f"SELECT count(*) FROM floats WHERE v {one} 0 AND v {other} {zero}")
 
