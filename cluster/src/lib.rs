@@ -74,6 +74,7 @@ pub use read::former_windows::{has_windows, stored_scales};
 pub use read::read_mark::ReadMark;
 pub use read::read_view::{ExpectedScan, ReadView};
 pub use read::states::StateShare;
+pub use read::table_changes::{Positions, TableChanges};
 pub use read::table_snapshot::TableSnapshot;
 pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use replicas::balance::stranded_replicas;
@@ -94,13 +95,14 @@ use rpc::server::{PinnedResources, RowsService, VnodeMembers};
 pub use transaction::change_locks::ChangeLock;
 pub use transaction::commit::Transaction;
 pub use transaction::spill::{SpillFile, SpilledRows};
+pub use transaction::view_stores::view_store_prefix;
 pub use transaction::write_set::{RowChange, UncommittedChange};
 pub use tskv::records::Record;
 pub use tskv::wal::WalTotals;
 pub use tskv::{
     Comparison, Ends, ExactCounts, FieldStatistics, Fill, Lookup, Number, Probes, RecordedChange,
     RowGroupStatistics, ScanColumn, ScanRequest, Seek, SeriesFilter, StatePart, StateRequest,
-    TagTest, TopTimes, ValueHash, ValueTest, VnodeScan,
+    TagTest, TopTimes, ValueHash, ValueTest, VnodeScan, join_ranges,
 };
 pub use write::Consistency;
 use write::hand_off::HandOff;

@@ -6,6 +6,7 @@
 //! - `remote_scan`: a scan on another node
 //! - `wire_batch`: its rows on their way
 //! - `written_times`: which times were written since a scan
+//! - `table_changes`: which times have changed since stored positions
 //! - `table_snapshot`: reads of ordinary tables, here or on another node
 
 pub(crate) mod former_windows;
@@ -15,6 +16,7 @@ pub(crate) mod read_mark;
 pub(crate) mod read_view;
 pub(crate) mod remote_scan;
 pub(crate) mod states;
+pub(crate) mod table_changes;
 pub(crate) mod table_snapshot;
 pub(crate) mod wire_batch;
 mod written_times;

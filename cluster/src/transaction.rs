@@ -7,6 +7,7 @@
 //! - `change_locks`: change locks
 //! - `table_swap`: a table that a transaction replaces
 //! - `table_set`: the replica set of a database's ordinary tables
+//! - `view_stores`: the keys of materialized views in that replica set
 
 pub(crate) mod change_locks;
 pub(crate) mod commit;
@@ -14,4 +15,5 @@ pub(crate) mod commit_gate;
 pub(crate) mod spill;
 pub(crate) mod table_set;
 pub(crate) mod table_swap;
+pub(crate) mod view_stores;
 pub(crate) mod write_set;

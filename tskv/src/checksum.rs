@@ -94,7 +94,7 @@ impl Vnode {
     fn add_ordinary(&self, sum: &mut VnodeChecksum, map: &Snapshot) -> Result<()> {
         let is_wanted = |KeySpace { table, space }| match self.schemas.table(table) {
             TableStatus::Live(schema) => schema.ordinary().is_some_and(|table| table.keeps(space)),
-            _ => table == CONTROL_TABLE,
+            _ => table == CONTROL_TABLE || table == rowstore::VIEW_STORES,
         };
         let mut wanted = HashMap::new();
         Ok(map.for_each(&KeyRange::ALL, |key, value| {

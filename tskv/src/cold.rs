@@ -11,12 +11,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use model::{BaseId, TimeRange};
+use model::BaseId;
 use serde::{Deserialize, Serialize};
 
 use crate::compaction::{LEVEL_MAX, TOMBSTONES_MAX};
 use crate::disk::{Disk, DiskFile, parent};
 use crate::error::{Context, Error, Result};
+use crate::history::History;
 use crate::summary::FileEntry;
 use crate::tsm::{self, Effort, TsmFile, TsmWriter, stub};
 use crate::version::{Version, VersionFile, file_path};
@@ -276,10 +277,7 @@ impl Vnode {
         {
             return Err(Error::Stopped("a version edit has failed".to_owned()));
         }
-        Ok((
-            Arc::clone(&state.version),
-            [whole.changed_times().last_within(TimeRange::ALL), whole.applied],
-        ))
+        Ok((Arc::clone(&state.version), [History::of(whole).last_index(), whole.applied]))
     }
 
     fn entry_of(&self, cut: &Cut) -> FileEntry {

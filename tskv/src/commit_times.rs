@@ -5,13 +5,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::series_key::hash_bytes;
 use model::{TableId, TimeRange};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::changed_times::ChangedTimes;
 use crate::command::{Change, CommitStep};
+use crate::history::History;
 use crate::summary::VersionEdit;
+
+/// So many bytes tell a command from all others: they begin with its id and its writer's clock.
+const HASHED_BYTES_MAX: usize = 240;
+/// The most tables whose changes wait to be taken.
+const WRITTEN_TABLES_MAX: usize = 16_384;
 
 /// The newest transactions that a scan sees. Ages, unlike times, mean the same on every node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,14 +49,16 @@ pub(crate) struct TableCommits {
     /// Stands for the transactions in the files that were loaded.
     loaded: LastCommits,
     tables: Arc<BTreeMap<TableId, LastCommits>>,
+    pub(crate) history: Arc<History>,
 }
 
 #[derive(Debug)]
 pub(crate) struct CommitTimes {
     pub(crate) last: TableCommits,
-    changed: BTreeMap<TableId, ChangedTimes>,
-    /// The changes of all tables in the files that were loaded.
-    changed_before: ChangedTimes,
+    /// The hash of the command that is being applied.
+    command: u64,
+    /// The hull of each table's changes since these were last taken.
+    pub(crate) written: BTreeMap<TableId, TimeRange>,
 }
 
 impl CommitTimes {
@@ -60,11 +68,13 @@ impl CommitTimes {
         let two_phase = (catalog_version > 0).then(Instant::now);
         let loaded =
             LastCommits { one_phase: None, two_phase, catalog_version, applied, changed: applied };
-        Self {
-            last: TableCommits { loaded, tables: Arc::default() },
-            changed: BTreeMap::new(),
-            changed_before: whole.changed_times(),
-        }
+        let history = Arc::new(History::of(whole).opened());
+        let last = TableCommits { loaded, tables: Arc::default(), history };
+        Self { last, command: 0, written: BTreeMap::new() }
+    }
+
+    pub(crate) fn begin_command(&mut self, bytes: &[u8]) {
+        self.command = hash_bytes(&bytes[..bytes.len().min(HASHED_BYTES_MAX)]);
     }
 
     pub(crate) fn note(&mut self, change: &Change, step: CommitStep, catalog_version: u64) {
@@ -85,25 +95,25 @@ impl CommitTimes {
         }
     }
 
-    pub(crate) fn note_change(&mut self, table: TableId, index: u64, times: TimeRange) {
-        if !times.is_empty() {
-            self.changed.entry(table).or_default().note(index, times);
+    pub(crate) fn note_change(&mut self, table: TableId, index: u64, ranges: &[TimeRange]) {
+        let hull = ranges.iter().fold(TimeRange::EMPTY, |hull, times| hull.hull(times));
+        if !hull.is_empty() {
+            Arc::make_mut(&mut self.last.history).note(table, index, ranges, self.command);
+            self.note_written(table, hull);
         }
     }
 
-    pub(crate) fn of(&self, table: TableId, times: TimeRange, applied: u64) -> LastCommits {
-        let changed = self.changed.get(&table).map_or(0, |changed| changed.last_within(times));
-        self.last.of(table, applied, changed.max(self.changed_before.last_within(times)))
-    }
-
-    /// Returns the changes of all tables together, as the summary keeps them.
-    pub(crate) fn changed_times(&self) -> ChangedTimes {
-        ChangedTimes::united(std::iter::once(&self.changed_before).chain(self.changed.values()))
+    pub(crate) fn note_written(&mut self, table: TableId, times: TimeRange) {
+        let is_table = table != rowstore::CONTROL_TABLE && table != rowstore::VIEW_STORES;
+        if is_table && self.written.len() < WRITTEN_TABLES_MAX {
+            self.written.entry(table).and_modify(|hull| *hull = hull.hull(&times)).or_insert(times);
+        }
     }
 }
 
 impl TableCommits {
-    pub(crate) fn of(&self, table: TableId, applied: u64, changed: u64) -> LastCommits {
+    pub(crate) fn of(&self, table: TableId, times: TimeRange, applied: u64) -> LastCommits {
+        let changed = self.history.last_within(table, times);
         LastCommits { applied, changed, ..self.tables.get(&table).copied().unwrap_or(self.loaded) }
     }
 }

@@ -13,9 +13,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use model::{ColumnId, TableId, ValueType};
 
 use crate::error::{Context, Result};
+use crate::history::History;
 use crate::index::{Postings, Segment, SeriesFilter, merge, segment_path, segments_due};
 use crate::reader::{RowReader, RowRequest};
-use crate::schemas::TableStatus;
+use crate::schemas::{ChangeFormat, TableStatus};
 use crate::summary::{FileEntry, VersionEdit};
 use crate::tsm::{Effort, Layer, TableStates, TsmFile, TsmWriter};
 use crate::version::{SuperVersion, Version, VersionFile, file_path, tombstone_path};
@@ -203,6 +204,9 @@ impl Vnode {
 
     /// Begins an edit that covers no more of the log than all before it.
     pub(crate) fn edit_without_progress(&self, whole: &VersionEdit) -> VersionEdit {
+        // The history of a restored vnode starts from its files, so it is stored before they change.
+        let has_history =
+            whole.history.is_some() || self.schemas.change_format() == ChangeFormat::History;
         VersionEdit {
             next_file: self.next_file.load(Ordering::Acquire),
             applied: whole.applied,
@@ -214,6 +218,7 @@ impl Vnode {
             prepared: whole.prepared.clone(),
             row_files: whole.row_files.clone(),
             changed: whole.changed.clone(),
+            history: has_history.then(|| History::of(whole)),
             ..VersionEdit::default()
         }
     }

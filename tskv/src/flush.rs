@@ -10,16 +10,18 @@ use model::windows::KeptStates;
 use records::{FlushedLog, Record, RecordFile};
 use runs::{Columns, Run, merge};
 
-use crate::changed_times::ChangedTimes;
 use crate::error::{Context, Error, Result};
 use crate::fill::filled;
+use crate::history::History;
 use crate::index::{Segment, SegmentKeys, segment_path, write_segment};
 use crate::memcache::{Memcache, MemoryRun, TableRows};
 use crate::prepared::Unflushed;
 use crate::prepared::file::{self as prepared, Stored};
 use crate::reader::survivors;
 use crate::rows::files::NumberedFile;
+use crate::schemas::{ChangeFormat, TableStatus};
 use crate::sessions::Sessions;
+use crate::snapshot::Sources;
 use crate::summary::{FileEntry, Summary, VersionEdit};
 use crate::tombstone::{self, Tombstone};
 use crate::tsm::{Effort, TsmFile, TsmWriter};
@@ -40,7 +42,7 @@ struct Frozen {
     until: Option<i64>,
     closed: Option<Arc<KeptStates>>,
     prepared: Vec<Unflushed>,
-    changed: Option<ChangedTimes>,
+    history: Arc<History>,
     records: Option<(FlushedLog, Vec<Record>)>,
     series: SegmentKeys,
 }
@@ -82,13 +84,15 @@ impl Vnode {
                 raft_state: whole.raft_state.clone(),
             }));
         };
+        let format = self.schemas.change_format();
         let mut edit = VersionEdit {
             applied: frozen.progress.applied,
             raft_state: frozen.progress.raft_state.clone(),
             sessions: frozen.sessions.clone(),
             until: frozen.until,
             closed: frozen.closed.clone(),
-            changed: frozen.changed.clone(),
+            changed: (format == ChangeFormat::United).then(|| frozen.history.united()),
+            history: (format == ChangeFormat::History).then(|| Arc::new(frozen.history.stored())),
             catalog_version: self.schemas.committed_version(),
             row_files: summary.whole().row_files.clone(),
             ..VersionEdit::default()
@@ -137,7 +141,15 @@ impl Vnode {
         let version = Arc::clone(&state.version);
         let (sessions, until, closed) = (state.sessions.clone(), state.until, state.closed.clone());
         let prepared = state.prepared.unflushed();
-        let changed = self.schemas.keeps_changed_times().then(|| state.commits.changed_times());
+        if self.schemas.change_format() == ChangeFormat::History {
+            // The catalog alone does not tell: one that lags takes a new table for dropped.
+            let sources = Sources::of(&state);
+            let with_rows = std::cell::LazyCell::new(|| sources.tables());
+            Arc::make_mut(&mut state.commits.last.history).forget(|table| {
+                matches!(self.schemas.table(table), TableStatus::Dropped { .. })
+                    && !with_rows.contains(&table)
+            });
+        }
         Ok(Some(Frozen {
             memcache,
             version,
@@ -146,7 +158,7 @@ impl Vnode {
             until,
             closed,
             prepared,
-            changed,
+            history: Arc::clone(&state.commits.last.history),
             series,
             records: state.recorder.log.unflushed(),
         }))

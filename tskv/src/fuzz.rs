@@ -287,7 +287,10 @@ fn version_edits_under_mutation() {
     for sequence in 1..40 {
         sessions.note(WriteId { session: sequence % 5, sequence }, sequence as i64);
     }
+    let mut history = crate::history::History::default();
+    history.note(TableId(1), 7, &[TimeRange::ALL], 8);
     let edit = VersionEdit {
+        history: Some(Arc::new(history.stored())),
         changed: Some(crate::changed_times::ChangedTimes::all_until(7)),
         records: Some(records::FlushedLog::default()),
         removed: vec![1, 2],

@@ -329,6 +329,7 @@ impl Vnode {
             closed: manifest.whole.closed.clone(),
             catalog_version: manifest.whole.catalog_version,
             changed: manifest.whole.changed.clone(),
+            history: manifest.whole.history.clone(),
             records: manifest.whole.records.clone(),
             ..VersionEdit::default()
         };

@@ -16,6 +16,7 @@
 //! | `recording`  | what took effect, for readers, in a log of the crate `records`            |
 //! | `held`       | uncommitted changes, shown to the scans of their transaction              |
 //! | `commit_times` | when transactions last changed each table                               |
+//! | `history`    | the `changed_times` of each table since a position                        |
 //! | `rows`       | the rows of ordinary tables, in a map of the crate `rowstore`             |
 //! | `tsm`        | column files                                                              |
 //! | `sealed`     | small files with a checksum at their end                                  |
@@ -60,6 +61,7 @@ mod flush;
 #[cfg(test)]
 mod fuzz;
 mod held;
+mod history;
 mod image;
 mod index;
 pub mod inspect;
@@ -84,6 +86,7 @@ mod version;
 mod vnode;
 mod windows;
 
+pub use changed_times::{join_ranges, ranges_of};
 pub use checksum::VnodeChecksum;
 pub use command::{
     CommitStep, Move, Outcome, Prepare, RecordedChange, Resolve, RowCommit, adds_rows, commit_step,
@@ -98,6 +101,7 @@ pub use decoded::DecodedCache;
 pub use disk;
 pub use error::{Error, Result};
 pub use fill::Fill;
+pub use history::Position;
 pub use image::backup::{
     PinnedFiles, StagedImage, TableIds, first_tsm_file, image_files, reopened,
 };
@@ -112,7 +116,7 @@ pub use records;
 pub use rows::RowSnapshot;
 pub use runs::{Comparison, Number, ValueTest};
 pub use scan::{ScanColumn, ScanRequest, VnodeScan};
-pub use schemas::{Schemas, TableStatus};
+pub use schemas::{ChangeFormat, Schemas, TableStatus};
 pub use seek::{Ends, Probes, Seek};
 pub use sessions::{SESSION_WINDOW, WriteId};
 pub use snapshot::Snapshot;

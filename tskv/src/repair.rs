@@ -88,6 +88,7 @@ fn mend(disk: &Arc<dyn Disk>, vnode: &Path, path: &Path, dry: bool) -> Result<Ac
     if dry {
         return Ok(action);
     }
+    // Without a history, so that all times count as changed.
     let mut edit = VersionEdit {
         removed: vec![number],
         applied: whole.applied,

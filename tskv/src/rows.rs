@@ -28,6 +28,14 @@ impl RowSnapshot {
         self.snapshot.segments(space)
     }
 
+    /// See [`Snapshot::for_each`].
+    ///
+    /// # Errors
+    /// A damaged file, or a failed read.
+    pub fn for_each(&self, range: &KeyRange, visit: impl FnMut(&[u8], &[u8])) -> Result<()> {
+        self.damage.note(self.snapshot.for_each(range, visit).map_err(Error::from))
+    }
+
     /// See [`Snapshot::get`].
     ///
     /// # Errors
@@ -64,7 +72,7 @@ impl Vnode {
     pub fn row_snapshot(&self) -> (RowSnapshot, SeenCommits) {
         let state = self.state.lock();
         let applied = state.progress.as_ref().map_or(0, |progress| progress.applied);
-        let commits = state.commits.of(CONTROL_TABLE, TimeRange::ALL, applied).seen_now();
+        let commits = state.commits.last.of(CONTROL_TABLE, TimeRange::ALL, applied).seen_now();
         (RowSnapshot { snapshot: state.pin_rows(), damage: self.damage.clone() }, commits)
     }
 

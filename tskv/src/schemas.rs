@@ -24,6 +24,17 @@ pub enum TableStatus {
     Unknown,
 }
 
+/// The newest form of changed times that all nodes read in a summary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeFormat {
+    /// None at all.
+    Absent,
+    /// A few entries for all tables together.
+    United,
+    /// The history of each table.
+    History,
+}
+
 type Lookup = dyn Fn(TableId) -> TableStatus + Send + Sync;
 type WindowLookup = dyn Fn(TableId) -> Option<WindowWishes> + Send + Sync;
 
@@ -32,7 +43,7 @@ type WindowLookup = dyn Fn(TableId) -> Option<WindowWishes> + Send + Sync;
 pub struct Schemas {
     lookup: Arc<Lookup>,
     windows: Arc<WindowLookup>,
-    keeps_changed_times: Arc<dyn Fn() -> bool + Send + Sync>,
+    change_format: Arc<dyn Fn() -> ChangeFormat + Send + Sync>,
     /// The newest version of the catalog that a transaction of the vnode names; 0 without transactions.
     committed: Arc<AtomicU64>,
     /// The catalog knows the tables of all rows up to this log index.
@@ -45,7 +56,7 @@ impl Schemas {
         Self {
             lookup: Arc::new(lookup),
             windows: Arc::new(|_| None),
-            keeps_changed_times: Arc::new(|| false),
+            change_format: Arc::new(|| ChangeFormat::Absent),
             committed: Arc::default(),
             current_until: Arc::new(u64::MAX.into()),
         }
@@ -61,14 +72,17 @@ impl Schemas {
         Self { windows: Arc::new(lookup), ..self }
     }
 
-    /// Asks `all_read` whether every node reads summaries with changed times.
+    /// Asks `format` how summaries may keep changed times.
     #[must_use]
-    pub fn with_changed_times(self, all_read: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self { keeps_changed_times: Arc::new(all_read), ..self }
+    pub fn with_changed_times(
+        self,
+        format: impl Fn() -> ChangeFormat + Send + Sync + 'static,
+    ) -> Self {
+        Self { change_format: Arc::new(format), ..self }
     }
 
-    pub(crate) fn keeps_changed_times(&self) -> bool {
-        (self.keeps_changed_times)()
+    pub(crate) fn change_format(&self) -> ChangeFormat {
+        (self.change_format)()
     }
 
     pub(crate) fn windows(&self, table: TableId) -> Option<WindowWishes> {

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::TableId;
+use model::series_key::hash_bytes;
 use model::windows::KeptStates;
+use model::{TableId, TimeRange};
 
-use crate::commit_times::{LastCommits, TableCommits};
+use crate::commit_times::TableCommits;
 use crate::damage::Damage;
 use crate::decoded::DecodedCache;
 use crate::error::Result;
 use crate::held;
+use crate::history::Position;
 use crate::index::{Salt, SeriesIndex, SeriesView};
 use crate::memcache::{TableRows, Tables};
 use crate::scan::{ScanRequest, VnodeScan};
@@ -82,7 +84,6 @@ impl Vnode {
     pub fn scan_with(&self, request: ScanRequest, held: &[Bytes]) -> Result<VnodeScan> {
         let state = self.state.lock();
         let applied = state.progress.as_ref().map_or(0, |progress| progress.applied);
-        let commits = state.commits.of(request.table, request.times, applied);
         let snapshot = Snapshot {
             sources: Sources::of(&state),
             applied,
@@ -94,7 +95,7 @@ impl Vnode {
             damage: self.damage.clone(),
         };
         drop(state);
-        Arc::new(snapshot).open(request, held, commits)
+        Arc::new(snapshot).open(request, held)
     }
 }
 
@@ -106,8 +107,7 @@ impl Snapshot {
         request: ScanRequest,
         held: &[Bytes],
     ) -> Option<Result<VnodeScan>> {
-        let commits = self.commits.of(request.table, self.applied, self.applied);
-        (!self.in_doubt.contains(&request.table)).then(|| self.open(request, held, commits))
+        (!self.in_doubt.contains(&request.table)).then(|| self.open(request, held))
     }
 
     /// Returns how many series the vnode has.
@@ -115,17 +115,37 @@ impl Snapshot {
         self.series.len()
     }
 
-    fn open(
-        self: Arc<Self>,
-        request: ScanRequest,
-        held: &[Bytes],
-        commits: LastCommits,
-    ) -> Result<VnodeScan> {
+    /// Closing changes what every table shows, although it writes to none.
+    fn form(&self, table: TableId) -> u64 {
+        let mut bytes = table.0.to_le_bytes().to_vec();
+        if let Some(kept) = &self.sources.closed {
+            kept.encode(&mut bytes);
+        }
+        hash_bytes(&bytes)
+    }
+
+    fn open(self: Arc<Self>, request: ScanRequest, held: &[Bytes]) -> Result<VnodeScan> {
+        let commits = self.commits.of(request.table, request.times, self.applied);
         let mut pinned = self.sources.pin(request.table);
         // After the pin: rows pinned have their series already.
         let mut series = SeriesView::new(&self.series, self.salt);
         held::overlay(&mut pinned, &mut series, request.table, held)?;
         let ids = self.damage.note(series.matching(request.table, &request.filter))?;
         VnodeScan::new(pinned, (ids, series), request, self, commits)
+    }
+}
+
+impl VnodeScan {
+    /// Returns the position of its table, without held changes.
+    pub fn position(&self) -> Position {
+        let (snapshot, table) = (self.snapshot(), self.request().table);
+        snapshot.commits.history.position(table, snapshot.form(table))
+    }
+
+    /// Returns the times of its table that have changed since a position, or ever.
+    /// For a position that does not lie in the past of this scan, these are all times.
+    pub fn changed_since(&self, since: Option<Position>) -> Vec<TimeRange> {
+        let (snapshot, table) = (self.snapshot(), self.request().table);
+        snapshot.commits.history.since(table, snapshot.form(table), since)
     }
 }

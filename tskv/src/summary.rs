@@ -13,6 +13,7 @@ use records::FlushedLog;
 use crate::changed_times::ChangedTimes;
 use crate::disk::{Disk, DiskFile, read_file, replace_file};
 use crate::error::{Context, Error, Result};
+use crate::history::History;
 use crate::sessions::Sessions;
 
 /// The name of the file in a vnode's folder.
@@ -22,12 +23,14 @@ const VERSION: u32 = 2;
 const HEADER_BYTES: u64 = 16;
 const FRAME_HEADER_BYTES: usize = 16;
 /// The log is written anew, as one edit, above this size.
-const REWRITE_BYTES: u64 = 4 << 20;
+const REWRITE_BYTES: u64 = 256 << 10;
 /// The edit of a closed vnode begins with these bytes, which are no count of files: older programs refuse it.
 const CLOSED_MARK: [u8; 8] = [0xff; 8];
 /// The same for an edit with changed times. It comes first if both are there.
 const CHANGED_MARK: [u8; 8] = [0xfe; 8];
-/// The same for an edit with records. It comes before both.
+/// The same for an edit with a history. It comes before both.
+const HISTORY_MARK: [u8; 8] = [0xfc; 8];
+/// The same for an edit with records. It comes before all others.
 const RECORDS_MARK: [u8; 8] = [0xfd; 8];
 
 /// A TSM file, as the summary names it.
@@ -68,8 +71,10 @@ pub(crate) struct VersionEdit {
     pub(crate) prepared: Vec<u64>,
     /// All files of ordinary tables, oldest first.
     pub(crate) row_files: Vec<u64>,
-    /// Which times were changed when, up to `applied`. Kept once all nodes read it.
+    /// Which times were changed when, up to `applied`. Kept while nodes of 0.3.0 run.
     pub(crate) changed: Option<ChangedTimes>,
+    /// The same for each table. Kept once all nodes read it.
+    pub(crate) history: Option<Arc<History>>,
     /// The records up to `applied`. An edit without them leaves them as they are.
     pub(crate) records: Option<FlushedLog>,
 }
@@ -189,10 +194,6 @@ impl Summary {
 }
 
 impl VersionEdit {
-    pub(crate) fn changed_times(&self) -> ChangedTimes {
-        self.changed.clone().unwrap_or_else(|| ChangedTimes::all_until(self.applied))
-    }
-
     fn merge(&mut self, later: Self) {
         let gone = |file: &FileEntry| later.removed.contains(&file.number);
         let at = self.files.iter().position(gone).unwrap_or(self.files.len());
@@ -214,6 +215,7 @@ impl VersionEdit {
         self.prepared = later.prepared;
         self.row_files = later.row_files;
         self.changed = later.changed;
+        self.history = later.history;
         self.records = later.records.or(self.records.take());
     }
 }
@@ -262,6 +264,10 @@ pub(crate) fn encode(edit: &VersionEdit) -> Vec<u8> {
         out.extend_from_slice(&RECORDS_MARK);
         records.encode(&mut out);
     }
+    if let Some(history) = &edit.history {
+        out.extend_from_slice(&HISTORY_MARK);
+        history.encode(&mut out);
+    }
     if let Some(changed) = &edit.changed {
         out.extend_from_slice(&CHANGED_MARK);
         changed.encode(&mut out);
@@ -309,6 +315,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded<VersionEdit> {
     let marked = bytes.strip_prefix(&RECORDS_MARK);
     let mut reader = Reader::new(marked.unwrap_or(bytes));
     let records = marked.map(|_| FlushedLog::decode(&mut reader)).transpose()?;
+    let bytes = reader.take(reader.remaining())?;
+    let marked = bytes.strip_prefix(&HISTORY_MARK);
+    let mut reader = Reader::new(marked.unwrap_or(bytes));
+    let history = marked.map(|_| History::decode(&mut reader).map(Arc::new)).transpose()?;
     let bytes = reader.take(reader.remaining())?;
     let marked = bytes.strip_prefix(&CHANGED_MARK);
     let mut reader = Reader::new(marked.unwrap_or(bytes));
@@ -363,6 +373,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded<VersionEdit> {
         prepared,
         row_files,
         changed,
+        history,
         records,
     })
 }

@@ -5,7 +5,7 @@
 //! Invariant: replay and live apply are the same function, and a flush records the applied index
 //! with the rows, so that nothing is applied twice and nothing is skipped.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -18,6 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 use runs::Run;
 use tokio::sync::Notify;
 
+use crate::changed_times::ranges_of;
 use crate::checksum::PinnedRows;
 use crate::cold::{Bases, Cut};
 use crate::command::{Change, Command, CommitStep, Outcome, Resolve, changes_of};
@@ -330,6 +331,7 @@ impl Vnode {
         index: u64,
         (Command { id, time_ns, change }, bytes): (Command, &Bytes),
     ) -> Result<Outcome> {
+        state.commits.begin_command(bytes);
         if state.sessions.seen(id) == Seen::Never {
             if state.closed.as_ref().is_some_and(|kept| !change.suits(kept)) {
                 return Ok(Outcome::Closed);
@@ -378,9 +380,9 @@ impl Vnode {
         match change {
             Change::Write(batches) => {
                 for points in batches {
-                    let times = points.time_range();
+                    let times = ranges_of(&points.times);
                     let (table, run, of_series) = self.run_of(points, &mut state.recorder)?;
-                    let order = state.arrive(table, index, times);
+                    let order = state.arrive(table, index, &times);
                     state.mutable.push(table, order, run);
                     state.mutable.hold(of_series);
                 }
@@ -399,6 +401,7 @@ impl Vnode {
                 self.apply_change(state, index, Change::Write(vec![written]))?;
             }
             Change::Rows(batch) => {
+                batch.tables().for_each(|id| state.commits.note_written(id, TimeRange::EMPTY));
                 let bytes = state.mutable.rows.push(&batch);
                 state.mutable.hold(bytes);
             }
@@ -421,10 +424,7 @@ impl Vnode {
             Change::End { until } => {
                 state.until = Some(state.until.map_or(until, |before| before.max(until)));
             }
-            Change::Close(wanted) => {
-                let narrowed = state.closed.as_ref().map(|kept| kept.narrowed(&wanted));
-                state.closed = Some(Arc::new(narrowed.unwrap_or(wanted)));
-            }
+            Change::Close(wanted) => state.close(wanted),
             Change::Fill { table, fill } => {
                 state.mask(TimeRange::ALL, Tombstone { index, table, rows: Deleted::Filled(fill) });
             }
@@ -494,7 +494,7 @@ impl Vnode {
     ) -> Result<Arc<Tombstone>> {
         let rows = Deleted::Rows(self.known_rows(points)?);
         let tombstone = Arc::new(Tombstone { index, table: points.table, rows });
-        let order = state.arrive(points.table, index, points.time_range());
+        let order = state.arrive(points.table, index, &ranges_of(&points.times));
         state.mutable.delete(order, Arc::clone(&tombstone));
         Ok(tombstone)
     }
@@ -539,6 +539,11 @@ impl Vnode {
         let memcaches = [state.frozen.as_deref(), Some(&state.mutable)];
         let in_memory = memcaches.into_iter().flatten().filter_map(Memcache::last_time);
         in_files.chain(in_memory).chain(state.prepared.last_time()).chain(state.until).max()
+    }
+
+    /// Returns the hull of each table's changes since the last call. An ordinary table's is empty.
+    pub fn take_written(&self) -> BTreeMap<TableId, TimeRange> {
+        std::mem::take(&mut self.state.lock().commits.written)
     }
 
     /// Returns the number of series.
@@ -612,13 +617,21 @@ impl Vnode {
 }
 
 impl State {
+    fn close(&mut self, wanted: KeptStates) {
+        let narrowed = self.closed.as_ref().map(|kept| kept.narrowed(&wanted));
+        self.closed = Some(Arc::new(narrowed.unwrap_or(wanted)));
+        for table in Sources::of(self).tables() {
+            self.commits.note_written(table, TimeRange::ALL);
+        }
+    }
+
     /// Adds a tombstone that changes rows within some times.
     fn mask(&mut self, times: TimeRange, tombstone: Tombstone) {
-        let order = self.arrive(tombstone.table, tombstone.index, times);
+        let order = self.arrive(tombstone.table, tombstone.index, &[times]);
         self.mutable.delete(order, Arc::new(tombstone));
     }
 
-    fn arrive(&mut self, table: TableId, index: u64, times: TimeRange) -> u64 {
+    fn arrive(&mut self, table: TableId, index: u64, times: &[TimeRange]) -> u64 {
         self.commits.note_change(table, index, times);
         self.arrivals += 1;
         self.arrivals

@@ -24,6 +24,7 @@ use crate::maintenance::quarantine::put_folder_aside;
 use crate::maintenance::reclaim::GarbageSurveys;
 use crate::replicas::members::Seen;
 use crate::replicas::vnodes::{HostedVnode, folder};
+use crate::transaction::view_stores;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::upkeep";
@@ -128,6 +129,7 @@ impl Chores {
             cluster,
             |node| async move { surveys.lock().await.run(&node).await },
         );
+        self.begin_one("view stores", cluster, view_stores::remove_unused);
         self.begin_one("compare", cluster, |node| async move { node.compare_due().await });
     }
 

@@ -121,6 +121,10 @@ impl RemoteScan {
         self.pinned.info.commits
     }
 
+    pub(crate) fn position(&self) -> Option<tskv::Position> {
+        self.pinned.info.position.as_deref().copied()
+    }
+
     pub(crate) fn is_ordered(&self) -> bool {
         self.pinned.info.ordered
     }

@@ -14,7 +14,7 @@ use replication::{Group, GroupConfig, Origin};
 use tokio::sync::RwLock;
 use tokio::time::Instant;
 use tskv::wal::VnodeLog;
-use tskv::{Schemas, TableStatus, Vnode, VnodeConfig, WriteId};
+use tskv::{ChangeFormat, Schemas, TableStatus, Vnode, VnodeConfig, WriteId};
 
 use crate::backup::staging::Staged;
 use crate::error::{Error, Result};
@@ -306,8 +306,12 @@ impl Cluster {
             }
         });
         let for_formats = self.meta.clone();
-        let all_read = move || for_formats.catalog().uses_formats(meta::Formats::LAKE);
-        schemas.with_changed_times(all_read).with_windows(move |table| {
+        let format = move || match for_formats.catalog() {
+            catalog if catalog.uses_formats(meta::Formats::HISTORIES) => ChangeFormat::History,
+            catalog if catalog.uses_formats(meta::Formats::LAKE) => ChangeFormat::United,
+            _ => ChangeFormat::Absent,
+        };
+        schemas.with_changed_times(format).with_windows(move |table| {
             let catalog = for_windows.catalog();
             catalog.window_wishes(table).filter(|_| all_read_states(&catalog))
         })

@@ -120,6 +120,8 @@ pub(crate) enum Request {
     OpenScanAt { earlier: u64, scan: WireScan },
     /// Let go of it.
     CloseScan { scan: u64 },
+    /// The times of a pinned scan's table that have changed since a position, or ever.
+    ChangedTimes { scan: u64, since: Option<tskv::Position> },
     /// Read ordinary tables.
     Tables(TablesRequest),
     /// Take part in a backup or a restore.
@@ -195,6 +197,7 @@ pub(crate) enum Response {
     /// Not yet: ask again.
     Busy,
     Scan(ScanInfo),
+    Times(Vec<TimeRange>),
     /// A pinned snapshot of a table set.
     Tables {
         snapshot: u64,
@@ -275,6 +278,9 @@ pub(crate) struct ScanInfo {
     /// Whether the node sorts integer tags by value, and gives columns their types in a stage.
     #[serde(default)]
     pub(crate) has_typed_scans: bool,
+    /// Missing from nodes that do not understand `ChangedTimes`.
+    #[serde(default)]
+    pub(crate) position: Option<Box<tskv::Position>>,
 }
 
 /// A vnode's group, as the vnode sees it.

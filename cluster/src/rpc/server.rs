@@ -447,6 +447,7 @@ impl Cluster {
             states: Some(StateReport::of(&scan, columns)),
             keeps_snapshot: true,
             has_typed_scans: true,
+            position: Some(Box::new(scan.position())),
         };
         let mut scans = self.held.scans.lock();
         if scans.len() >= SCANS_MAX {
@@ -545,6 +546,9 @@ impl Cluster {
             }
             Request::OpenScanAt { earlier, scan } => {
                 self.open_scan_at(earlier, scan, &payload).await?
+            }
+            Request::ChangedTimes { scan, since } => {
+                Response::Times(self.held.renewed_scan(scan)?.changed_since(since))
             }
             Request::CloseScan { scan } => {
                 self.held.scans.lock().remove(&scan);

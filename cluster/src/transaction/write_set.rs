@@ -128,6 +128,21 @@ impl UncommittedChange {
         }
     }
 
+    /// Returns ranges that hold all rows which it changes.
+    pub(crate) fn times(&self) -> Vec<TimeRange> {
+        match &self.change {
+            RowChange::Write(points) | RowChange::DeleteRows(points) => {
+                tskv::ranges_of(&points.times)
+            }
+            RowChange::Spilled(rows) => rows.parts.iter().map(|part| part.times).collect(),
+            RowChange::DeleteMatching { times, .. } | RowChange::Expire { times, .. } => {
+                vec![*times]
+            }
+            RowChange::Copied { .. } => Vec::new(),
+            RowChange::Fill { .. } => vec![TimeRange::ALL],
+        }
+    }
+
     fn touches(&self, request: &ScanRequest) -> bool {
         let wanted = request.times;
         let may_match = |key: &[u8]| {

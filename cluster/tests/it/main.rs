@@ -15,3 +15,4 @@ mod node;
 mod raft_log;
 mod table_sets;
 mod transactions;
+mod views;

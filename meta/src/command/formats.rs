@@ -78,6 +78,8 @@ impl Formats {
     pub const EXPIRY: u32 = 6;
     /// The first version whose nodes take series without rows out of the index.
     pub const RETIRED_SERIES: u32 = 6;
+    /// The first version in which vnodes keep the history of each table, and the stores of views.
+    pub const HISTORIES: u32 = 6;
     /// The first version whose nodes note which rejected changes are outdated.
     pub const TRACKED_REJECTS: u32 = 6;
     /// The first version in which publications have row filters and column lists.

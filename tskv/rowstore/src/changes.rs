@@ -203,6 +203,14 @@ impl Batch {
         Ok(joined.map(|((key, value), former)| KeyChange { key, former, value }).collect())
     }
 
+    /// Returns the tables whose keys it puts or deletes.
+    pub fn tables(&self) -> impl Iterator<Item = TableId> {
+        let first_from = move |key: &[u8]| Some(KeySpace::of(self.writes.key_from(key)?).table);
+        std::iter::successors(first_from(&[]), move |table| {
+            first_from(&table.0.checked_add(1)?.to_be_bytes())
+        })
+    }
+
     /// Returns whether it puts or deletes anything.
     pub fn has_writes(&self) -> bool {
         self.writes.len() > 0

@@ -12,6 +12,8 @@ use model::ordinary::SpaceId;
 
 /// Holds fences and the numbers of sequences. No relation has this id, and its keys sort first.
 pub const CONTROL_TABLE: TableId = TableId(0);
+/// Holds the stores of materialized views, each in the space of its id. No relation has this id.
+pub const VIEW_STORES: TableId = TableId(u32::MAX);
 
 /// The beginning of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -37,7 +37,7 @@ pub use changes::{Batch, KeyChange, RowChanges};
 pub use condition::{Condition, Digest};
 pub use disk::error::{Error, Result};
 pub use file::{RowFile, SpaceSize};
-pub use layout::{CONTROL_TABLE, KeySpace, fence_key, fence_value, renumbered_key};
+pub use layout::{CONTROL_TABLE, KeySpace, VIEW_STORES, fence_key, fence_value, renumbered_key};
 pub use memtable::Memtable;
 pub use range::{Direction, KeyRange};
 pub use segment::Segment;

@@ -82,7 +82,7 @@ impl Change {
             Self::Write(_) | Self::DeleteRows(_) | Self::Move { .. } | Self::Close(_) => true,
             Self::DeleteMatching { .. } | Self::Fill { .. } => true,
             Self::Expire { .. } | Self::Copied { .. } => true,
-            Self::Rows(batch) => batch.has_writes(),
+            Self::Rows(batch) => batch.tables().any(|table| table != rowstore::VIEW_STORES),
             Self::Transaction { changes, .. } => changes.iter().any(Self::is_recorded),
             Self::Prepare { .. } | Self::Resolve(_) | Self::Retire { .. } => false,
             Self::Checksum | Self::End { .. } | Self::SwitchLog(_) => false,

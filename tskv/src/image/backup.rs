@@ -85,7 +85,7 @@ impl Vnode {
         // They mean nothing in another replica set.
         (whole.raft_state, whole.sessions, whole.catalog_version, whole.changed) =
             Default::default();
-        whole.records = None;
+        (whole.records, whole.history) = (None, None);
         let has_prepared = !std::mem::take(&mut whole.prepared).is_empty();
         let (mut named, mut files) = (Vec::new(), Vec::new());
         for (kind, number) in files_of(&whole) {

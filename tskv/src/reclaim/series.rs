@@ -136,14 +136,14 @@ pub(crate) fn retire(
     entries: Range<u64>,
     series: &Postings,
 ) {
-    let follows_write = state.commits.changed_times().last_within(TimeRange::ALL) == entries.end;
+    let follows_write = state.commits.last.history.last_index() == entries.end;
     if entries.start.saturating_add(1) != entries.end || follows_write {
         return;
     }
     index.retire(series);
     // It counts as a change, so that no replica adopts a cold base that was cut before it.
     let no_rows = TimeRange { min: i64::MIN, max: i64::MIN };
-    state.commits.note_change(rowstore::CONTROL_TABLE, entries.end, no_rows);
+    state.commits.note_change(rowstore::CONTROL_TABLE, entries.end, &[no_rows]);
     // A vnode that holds nothing in memory is closed without a flush.
     state.mutable.hold(size_of::<Postings>());
 }
