@@ -9,6 +9,7 @@ use runtime::database::supervisor::{Supervisor, Task};
 use statements::backups::{log_tasks, ownership};
 use statements::outdated_indexes::RebuildTask;
 use statements::unbound::BindTask;
+use statements::view_stores::StoreTask;
 use tokio::sync::Notify;
 
 /// How long a node that starts keeps clients waiting for the rebuild of outdated indexes.
@@ -35,6 +36,7 @@ pub async fn start_background_tasks(
             return all;
         }
         all.extend(crate::schedules::due(catalog));
+        all.extend(StoreTask::due(catalog));
         all.extend(log_tasks::due(catalog));
         all.extend(crate::sources::due(catalog));
         all

@@ -54,6 +54,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("table_definitions", &["model", "meta", "values", "sql"]),
     ("ordinary_tables", &["cluster", "execution", "expressions", "model", "sql", "values"]),
     (
+        "stored_views",
+        &["cluster", "execution", "expressions", "meta", "model", "ordinary_tables", "values"],
+    ),
+    (
         "writer",
         &[
             "analyzer",
@@ -73,6 +77,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "runtime",
         &[
+            "stored_views",
             "heap",
             "connectors",
             "cold",
@@ -95,6 +100,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "catalog",
         &[
+            "stored_views",
             "heap",
             "deparser",
             "model",
@@ -117,6 +123,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "session",
         &[
+            "stored_views",
             "heap",
             "model",
             "meta",
@@ -195,6 +202,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "statements",
         &[
+            "stored_views",
             "feeds",
             "influx_files",
             "metric_scans",

@@ -1,6 +1,7 @@
 //! information_schema: the views of the SQL standard (`standard`), and what is CnosDB's own.
 
 mod constraints;
+mod materialized;
 mod routines;
 mod standard;
 mod usage;
@@ -27,7 +28,7 @@ use runtime::access::{Need, check};
 use runtime::database::running;
 
 /// The tables that are no views of the standard.
-const OWN: [&str; 7] = [
+const OWN: [&str; 8] = [
     "databases",
     "roles",
     "members",
@@ -35,6 +36,7 @@ const OWN: [&str; 7] = [
     "queries",
     "resource_status",
     "placement_policys",
+    "materialized_views",
 ];
 
 /// Columns that views of the standard have here besides.
@@ -262,6 +264,7 @@ impl InformationSchema {
                 "resource_status" => vec![self.resource_status()?],
                 "placement_policys" => vec![self.placement_policies()?],
                 "database_privileges" => vec![self.database_privileges()?],
+                "materialized_views" => vec![materialized::rows(&self.0).await?],
                 _ => return self.standard(name),
             };
             let table = MemTable::try_new(batches[0].schema(), vec![batches])?;

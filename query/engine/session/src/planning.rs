@@ -26,6 +26,7 @@ mod parameters;
 pub mod plan_cache;
 mod relations;
 mod skip_locked;
+pub mod stored_views;
 pub mod uses;
 pub mod views;
 

@@ -9,6 +9,7 @@
 //! | `parameters`, `columns` | what front ends need to bind values and to describe tables     |
 //! | `ingest`, `event_tables` | tables for Arrow batches, and for log records and spans       |
 //! | `outdated_indexes` | the rebuild of the indexes of an earlier version                    |
+//! | `view_stores`      | the task that stores the results of materialized views              |
 //! | `unbound`     | the task that records what older and restored definitions use            |
 //! | `batches`     | rows that a front end has decoded                                        |
 //! | `received`    | rows of another server as statements; APPLY REJECTS                      |
@@ -66,4 +67,5 @@ mod timescale;
 pub mod transaction;
 pub mod unbound;
 pub mod upload;
+pub mod view_stores;
 mod views;

@@ -83,7 +83,12 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             drop_objects(session, drops.collect(), DropMode::of(*cascade)).await?;
             warnings.into_iter().for_each(|warning| session.notice(warning));
         }
-        MaterializedView::Refresh { name, .. } => refresh(session, name)?,
+        MaterializedView::Refresh { name, .. } => {
+            refresh(session, name)?;
+            if let Some(view) = session.view_named(name) {
+                Box::pin(crate::view_stores::catch_up(session, &view)).await?;
+            }
+        }
     }
     Ok(Output::Done(tag))
 }

@@ -213,10 +213,33 @@ fn number(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {
 
 /// Returns the scans of a plan, in the order they stand.
 pub fn scans(plan: &Arc<dyn ExecutionPlan>) -> Vec<TskvScanExec> {
-    if let Some(scan) = plan.downcast_ref::<TskvScanExec>() {
-        return vec![scan.clone()];
+    leaves(plan).into_iter().cloned().collect()
+}
+
+/// Returns the leaves of one type, in the order they stand.
+pub fn leaves<T: ExecutionPlan>(plan: &Arc<dyn ExecutionPlan>) -> Vec<&T> {
+    match plan.downcast_ref() {
+        Some(leaf) => vec![leaf],
+        None => plan.children().into_iter().flat_map(leaves).collect(),
     }
-    plan.children().into_iter().flat_map(scans).collect()
+}
+
+/// Replaces the leaves of one type, in the order they stand.
+pub fn with_leaves<T: ExecutionPlan>(
+    plan: Arc<dyn ExecutionPlan>,
+    leaves: Vec<T>,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    if leaves.is_empty() {
+        return Ok(plan);
+    }
+    let mut leaves = leaves.into_iter();
+    let replace = |node: Arc<dyn ExecutionPlan>| {
+        Ok(match node.is::<T>().then(|| leaves.next()).flatten() {
+            Some(leaf) => Transformed::yes(Arc::new(leaf) as Arc<dyn ExecutionPlan>),
+            None => Transformed::no(node),
+        })
+    };
+    plan.transform_up(replace).data()
 }
 
 /// Gives a plan these scans, in the order they stand, and its slots these constants, where there are any.

@@ -106,7 +106,7 @@ pub struct StageThresholds {
 }
 
 /// Keeps a query from having stages.
-pub(crate) fn forbid(options: &mut ConfigOptions) {
+pub fn forbid(options: &mut ConfigOptions) {
     if let Some(stages) = options.extensions.get_mut::<StageOptions>() {
         stages.rows_min = usize::MAX;
     }

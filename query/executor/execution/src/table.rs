@@ -1,5 +1,6 @@
 //! User tables: their schema, and the scans of a query.
 
+mod changes;
 pub mod context;
 pub(crate) mod declared;
 pub(crate) mod ends;
@@ -7,7 +8,7 @@ pub mod key_filter;
 mod lookups;
 pub(crate) mod pushdown;
 pub mod tag_tests;
-mod time_bounds;
+pub mod time_bounds;
 mod value_tests;
 
 use std::borrow::Cow;
@@ -15,7 +16,8 @@ use std::cell::LazyCell;
 use std::sync::{Arc, OnceLock};
 
 use cluster::{
-    Cluster, ExpectedScan, ReadFrom, ScanColumn, ScanPart, ScanRequest, Scans, SeriesFilter,
+    Cluster, ExpectedScan, ReadFrom, ReadMark, ScanColumn, ScanPart, ScanRequest, Scans,
+    SeriesFilter,
 };
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
@@ -28,7 +30,7 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::prelude::SessionConfig;
 use expressions::walk::Walk;
 use model::time::Span;
-use model::{ColumnKind, TableSchema, TimeRange};
+use model::{ColumnKind, DatabaseId, TableId, TableSchema, TimeRange};
 use values::error::Error;
 use values::parameter::placeholder;
 
@@ -39,7 +41,7 @@ use crate::scan::{ScanOptions, TskvScanExec};
 use crate::scan_by;
 use crate::stages::{read_from, stage_rows_min};
 use crate::storage_error::storage_error;
-use crate::table::context::{OpenedScan, ScanContext};
+use crate::table::context::{OpenedScan, ScanContext, TransactionScans};
 use crate::table::key_filter::{JoinKeys, KeyFilter};
 use crate::window_states::history::{self, History};
 
@@ -89,12 +91,40 @@ pub struct ReadOptions {
 
 impl ReadOptions {
     /// Returns what a session says of it.
-    pub(crate) fn of(session: &SessionConfig) -> Self {
+    pub fn of(session: &SessionConfig) -> Self {
         Self {
             context: session.get_extension(),
             from: read_from(session.options()),
             partitions_wanted: session.target_partitions(),
             stage_rows_min: stage_rows_min(session.options()),
+        }
+    }
+
+    fn transaction(&self) -> Option<&TransactionScans> {
+        self.context.as_ref()?.transaction.as_ref()
+    }
+
+    fn for_cluster(&self) -> cluster::ReadOptions<'_> {
+        cluster::ReadOptions {
+            from: self.from,
+            held: self.transaction().map_or(&[], |transaction| &transaction.held),
+            view: self.context.as_ref().map(|context| context.view.as_ref()),
+        }
+    }
+
+    fn tell_transaction(
+        &self,
+        (database, table): (DatabaseId, TableId),
+        times: TimeRange,
+        mark: &ReadMark,
+    ) {
+        if let Some(transaction) = self.transaction() {
+            transaction.observer.opened(OpenedScan {
+                database,
+                table,
+                times,
+                mark: Some(mark.clone()),
+            });
         }
     }
 }
@@ -129,7 +159,7 @@ impl TableProvider for TskvTable {
         &self,
         filters: &[&Expr],
     ) -> Result<Vec<TableProviderFilterPushDown>> {
-        let values = self.bound.known().unwrap_or_default();
+        let values = self.bound_values();
         let answered = |filter: &&Expr| {
             if self.outer.is_some() && reads_parameters(filter) {
                 // A value that is not known yet may be NULL, or another that storage cannot compare with.
@@ -280,8 +310,13 @@ impl TskvTable {
     }
 
     /// Returns the way to the rows.
-    pub(crate) fn cluster(&self) -> &Arc<Cluster> {
+    pub fn cluster(&self) -> &Arc<Cluster> {
         &self.cluster
+    }
+
+    /// Returns the values that the parameters of its query stand for.
+    pub fn bound_values(&self) -> &[ScalarValue] {
+        self.bound.known().unwrap_or_default()
     }
 
     /// Returns the name of the time column.
@@ -450,19 +485,12 @@ impl TableRead {
         options: &ReadOptions,
         request: &ScanRequest,
     ) -> Result<Scans> {
-        let context = options.context.as_deref();
-        let transaction = context.and_then(|context| context.transaction.as_ref());
-        let read = cluster::ReadOptions {
-            from: options.from,
-            held: transaction.map_or(&[], |transaction| &transaction.held),
-            view: context.map(|context| context.view.as_ref()),
-        };
         let database = self.table.database.id;
-        let scans = cluster.scan_with(database, request, read).await.map_err(storage_error)?;
-        if let Some(transaction) = transaction {
-            let (table, times, mark) = (request.table, request.times, Some(scans.mark.clone()));
-            transaction.observer.opened(OpenedScan { database, table, times, mark });
-        }
+        let scans = cluster
+            .scan_with(database, request, options.for_cluster())
+            .await
+            .map_err(storage_error)?;
+        options.tell_transaction((database, request.table), request.times, &scans.mark);
         Ok(scans)
     }
 }

@@ -60,8 +60,9 @@ use crate::temporary::TemporaryRows;
 
 pub use build_keys::with_build_keys;
 pub use claimed::Selection;
-pub use column_cache::ColumnCache;
+pub use column_cache::{ColumnCache, ColumnKey};
 pub use first_rows::read_first_rows_by_index;
+pub use lookup::is_plain;
 pub use scan::RowScanExec;
 
 /// The schema in which each table is found by its id, with the column [`STORED`] behind its own.
@@ -249,6 +250,26 @@ impl OrdinaryRows {
         ids.filter_map(|id| table.position(id)).map(|at| table.columns[at].name.clone()).collect()
     }
 
+    /// Returns what the catalog has of it.
+    pub fn table(&self) -> &Arc<TableSchema> {
+        &self.table
+    }
+
+    /// Returns a number that differs whenever the rows do that a query sees; `None` if there is none.
+    ///
+    /// # Errors
+    /// A table that was altered; what the cluster says.
+    pub async fn version(
+        &self,
+        scans: &RowScans,
+        context: Option<&ScanContext>,
+    ) -> Result<Option<u128>> {
+        let ((access, _), rows) = (scans.enter(self, context).await?, self.all_rows());
+        let segments =
+            access.segments(&rows).await?.filter(|_| access.cursor(&rows).own_count() == 0);
+        Ok(segments.map(|all| all.iter().map(|one| one.version).fold(0, u128::wrapping_add)))
+    }
+
     fn definition(&self) -> &OrdinaryTable {
         self.table.ordinary().expect("only ordinary tables are given to `new`")
     }
@@ -419,7 +440,7 @@ impl TableProvider for OrdinaryRows {
         &self,
         filters: &[&Expr],
     ) -> PlanResult<Vec<TableProviderFilterPushDown>> {
-        let support = |filter: &&Expr| match lookup::is_plain(filter) {
+        let support = |filter: &&Expr| match is_plain(filter) {
             true => TableProviderFilterPushDown::Inexact,
             false => TableProviderFilterPushDown::Unsupported,
         };

@@ -64,6 +64,8 @@ pub(crate) enum OrderRule {
 #[derive(Default)]
 pub(crate) struct Context {
     pub(crate) dialect: Dialect,
+    /// Whether this is a materialized view, or is read by one.
+    pub(crate) is_materialized: bool,
     /// The queries around the present place, the innermost last.
     pub(crate) levels: Vec<Level>,
     /// What WITH names, the innermost last.

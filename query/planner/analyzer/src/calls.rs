@@ -5,6 +5,7 @@ mod by_row;
 mod definitions;
 mod derived;
 mod documents;
+mod finished;
 mod floats;
 mod frames;
 mod implementations;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
 use datafusion::common::{Column, TableReference};
+use datafusion::execution::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast;
-use model::UserId;
+use model::{TableId, UserId};
 use typing::Dialect;
 use values::error::Result;
 
@@ -38,6 +39,15 @@ pub trait Catalog {
 
     /// Learns what a name in the statement's own text means.
     fn report(&self, _resolved: &Resolved<'_>) {}
+
+    /// Returns a plan with the rows of a materialized view that reads what the view has stored, and whether it
+    /// holds for this statement alone.
+    ///
+    /// # Errors
+    /// What is stored does not fit the view.
+    fn stored(&self, view: PlannedView, _state: &SessionState) -> Result<(LogicalPlan, bool)> {
+        Ok((view.plan, false))
+    }
 
     /// Returns a table of timestamps, whose rows are made as they are read.
     fn time_steps(&self, steps: TimeSteps) -> Arc<dyn TableProvider>;
@@ -107,6 +117,16 @@ pub struct View {
     pub reader: Option<UserId>,
     /// The functions that it is bound to. Their later overloads are no candidates.
     pub routines: Vec<model::routine::Routine>,
+    /// Its id, if it is materialized.
+    pub materialized: Option<TableId>,
+}
+
+/// A materialized view whose query is analyzed.
+pub struct PlannedView {
+    pub id: TableId,
+    pub plan: LogicalPlan,
+    /// Whether another materialized view reads it.
+    pub is_nested: bool,
 }
 
 /// `generate_series` or `range` of timestamps in FROM.

@@ -20,7 +20,7 @@ use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 
 use crate::analyzer::{Analyzer, Context, Nested, OrderRule};
-use crate::catalog::{Mention, Relation, Resolved, View};
+use crate::catalog::{Mention, PlannedView, Relation, Resolved, View};
 use crate::errors::{Located, refuse};
 use crate::expr::rows::idents;
 use crate::query::{Rows, extended, project};
@@ -307,10 +307,12 @@ impl Analyzer<'_> {
 
     /// Analyzes a view in its own dialect.
     fn view(&mut self, view: View) -> Result<Rows> {
-        let View { path: _, query, columns, dialect, reader, routines } = view;
+        let View { path: _, query, columns, dialect, reader, routines, materialized } = view;
+        let is_nested = self.context.is_materialized;
         let has_early_wildcards = selects_all(&query.body);
         let context = |order_rule| Context {
             dialect,
+            is_materialized: is_nested || materialized.is_some(),
             has_early_wildcards,
             order_rule,
             reader,
@@ -328,6 +330,12 @@ impl Analyzer<'_> {
             }
         }
         let mut rows = rows?.into_relation();
+        if let Some(id) = materialized {
+            let (plan, is_specific) =
+                self.catalog.stored(PlannedView { id, plan: rows.plan, is_nested }, self.state)?;
+            rows.plan = plan;
+            self.is_specific |= is_specific;
+        }
         if has_early_wildcards && rows.columns.len() != columns.len() {
             // A table has got or lost a column, perhaps in the middle.
             let (values, mut places) = (rows.values(), Vec::new());

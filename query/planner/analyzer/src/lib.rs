@@ -32,7 +32,7 @@ mod templates;
 mod typed;
 
 pub use calls::sets::returns_set;
-pub use catalog::{Callable, Catalog, Mention, Relation, Resolved, TimeSteps, View};
+pub use catalog::{Callable, Catalog, Mention, PlannedView, Relation, Resolved, TimeSteps, View};
 pub use output::{Analyzed, Reading, analyze, answer_form, literal_value};
 pub use parameters::{Parameter, Parameters, SlotCheck};
 pub use typing::Dialect;

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::physical_plan::ExecutionPlan;
-use execution::plan_template;
+use execution::plan_template::{self, leaves, with_leaves};
 use execution::scan::{ScanLayout, TskvScanExec};
 use execution::statistics_aggregate;
 use model::TableSchema;
@@ -14,6 +14,7 @@ use model::generations::Generations;
 use ordinary_tables::read::RowScanExec;
 use ordinary_tables::read::join_keys::NarrowedPlan;
 use parking_lot::Mutex;
+use stored_views::ViewScanExec;
 use window_functions::{RankFilterExec, SortedWindowExec, with_rank_filters};
 
 use crate::access::Identity;
@@ -222,21 +223,23 @@ impl CachedPlan {
         let (plan, layouts) = emptied(plan)?;
         let key_queries =
             key_queries.iter().map(|query| Some(emptied(query)?.0)).collect::<Option<_>>()?;
-        let is_small = layouts.iter().all(|layout| layout.is_small)
-            && scans.rows.iter().all(RowScanExec::reads_little);
+        let is_small = layouts.iter().all(|layout| layout.is_small) && scans.others_read_little();
         Some(Self { plan, key_queries, layouts, sizes: scans.sizes(), is_small })
     }
 }
 
 fn emptied(plan: &Arc<dyn ExecutionPlan>) -> Option<(Arc<dyn ExecutionPlan>, Vec<ScanLayout>)> {
     let is_reusable = |node: &Arc<dyn ExecutionPlan>| {
-        node.is::<RowScanExec>() || node.is::<SortedWindowExec>() || node.is::<RankFilterExec>()
+        node.is::<RowScanExec>()
+            || node.is::<ViewScanExec>()
+            || node.is::<SortedWindowExec>()
+            || node.is::<RankFilterExec>()
     };
     let layouts = plan_template::layouts(plan, is_reusable).ok()??;
-    let PlanScans { series, rows } = PlanScans::of(plan);
+    let PlanScans { series, rows, views } = PlanScans::of(plan);
     let plan =
-        RowScanExec::replace_all(Arc::clone(plan), rows.iter().map(RowScanExec::emptied).collect())
-            .ok()?;
+        with_leaves(Arc::clone(plan), rows.iter().map(RowScanExec::emptied).collect()).ok()?;
+    let plan = with_leaves(plan, views.iter().map(ViewScanExec::emptied).collect()).ok()?;
     Some((
         plan_template::filled(&plan, &mut series.iter().map(TskvScanExec::emptied), None).ok()?,
         layouts,
@@ -248,13 +251,15 @@ fn emptied(plan: &Arc<dyn ExecutionPlan>) -> Option<(Arc<dyn ExecutionPlan>, Vec
 pub struct PlanScans {
     pub series: Vec<TskvScanExec>,
     pub rows: Vec<RowScanExec>,
+    pub views: Vec<ViewScanExec>,
 }
 
 impl PlanScans {
     pub fn of(plan: &Arc<dyn ExecutionPlan>) -> Self {
         Self {
             series: plan_template::scans(plan),
-            rows: RowScanExec::all_in(plan).into_iter().cloned().collect(),
+            rows: leaves(plan).into_iter().cloned().collect(),
+            views: leaves(plan).into_iter().cloned().collect(),
         }
     }
 
@@ -273,9 +278,8 @@ impl PlanScans {
         constants: &[ScalarValue],
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let is_one = self.count() == 1;
-        let is_small = self.series.iter().all(TskvScanExec::is_small)
-            && self.rows.iter().all(RowScanExec::reads_little);
-        let plan = RowScanExec::replace_all(Arc::clone(plan), self.rows)?;
+        let is_small = self.series.iter().all(TskvScanExec::is_small) && self.others_read_little();
+        let plan = with_leaves(with_leaves(Arc::clone(plan), self.rows)?, self.views)?;
         let series = &mut self.series.into_iter();
         let plan = plan_template::filled_by_size(&plan, series, Some(constants), is_small)?;
         let plan = with_rank_filters(plan)?;
@@ -284,7 +288,12 @@ impl PlanScans {
     }
 
     fn count(&self) -> usize {
-        self.series.len() + self.rows.len()
+        self.series.len() + self.rows.len() + self.views.len()
+    }
+
+    fn others_read_little(&self) -> bool {
+        self.rows.iter().all(RowScanExec::reads_little)
+            && self.views.iter().all(ViewScanExec::reads_little)
     }
 
     /// Returns about how many rows each has; nothing for one series table, whose layout tells enough.
@@ -292,7 +301,8 @@ impl PlanScans {
         let series =
             self.series.iter().filter(|_| self.count() > 1).map(TskvScanExec::rows_expected);
         let rows = self.rows.iter().map(|scan| scan.rows_expected().unwrap_or(usize::MAX));
-        series.chain(rows).map(|size| size.max(SIZE_MIN)).collect()
+        let views = self.views.iter().map(ViewScanExec::rows_expected);
+        series.chain(rows).chain(views).map(|size| size.max(SIZE_MIN)).collect()
     }
 
     fn ask_same_as(&self, other: &Self) -> bool {
@@ -303,6 +313,7 @@ impl PlanScans {
         };
         correspond(&self.series, &other.series, are_same)
             && correspond(&self.rows, &other.rows, RowScanExec::asks_same_as)
+            && correspond(&self.views, &other.views, ViewScanExec::asks_same_as)
     }
 }
 

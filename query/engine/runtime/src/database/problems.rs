@@ -12,6 +12,7 @@ use meta::{Catalog, NodeReport, ReaderReport, ReaderState};
 use model::time::{HOUR_NS, MINUTE_NS};
 use model::{DatabaseId, TenantId};
 use ordinary_tables::key::space_prefix;
+use stored_views::Store;
 
 use super::QueryRuntime;
 use super::metrics::Metric;
@@ -120,6 +121,7 @@ async fn find(runtime: &QueryRuntime, timeout: Duration) -> Vec<Problem> {
         ask("node", timeout, of_nodes(runtime).boxed()),
         ask("reader", timeout, of_readers(runtime).boxed()),
         ask("rejects", timeout, of_rejects(runtime, &catalog).boxed()),
+        ask("materialized view", timeout, of_views(runtime, &catalog).map(Ok).boxed()),
         ask("cold storage", timeout, of_cold_storage(runtime, &catalog).map(Ok).boxed()),
     ];
     let asked = join_all(subsystems).await.into_iter().flatten();
@@ -265,4 +267,25 @@ fn lag(now_ns: i64, reached_ns: i64) -> Option<(State, String)> {
     let lag_ns = now_ns.saturating_sub(reached_ns);
     (lag_ns >= LAG_NS_MAX)
         .then(|| (State::Behind, format!("it is {} minutes behind", lag_ns / MINUTE_NS)))
+}
+
+async fn of_views(runtime: &QueryRuntime, catalog: &Catalog) -> Vec<Problem> {
+    let mut views: Vec<_> =
+        catalog.tenants().flat_map(|one| catalog.views_of_tenant(one.id)).collect();
+    views.retain(|view| {
+        view.materialized.is_some()
+            && catalog.table_bucket(view.database).is_some()
+            && is_in_use(catalog, Some(view.database))
+    });
+    let mut all = Vec::new();
+    for view in views {
+        let found = match Store::open(runtime.cluster(), view).await {
+            Ok(store) => store.status().last_error.clone().map(|error| (State::Failing, error)),
+            Err(error) => Some((State::Unknown, error.to_string())),
+        };
+        all.extend(found.map(|(state, detail)| {
+            Problem::new("materialized view", &view.name, state, detail).within(Some(view.database))
+        }));
+    }
+    all
 }

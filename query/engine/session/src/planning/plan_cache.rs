@@ -19,10 +19,11 @@ use datafusion::common::{ScalarValue, TableReference};
 use datafusion::execution::{SessionState, TaskContext};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::sql::parser::Statement as DfStatement;
-use execution::plan_template;
+use execution::plan_template::{self, leaves, with_leaves};
 use execution::scan::TskvScanExec;
 use execution::table::key_filter::JoinKeys;
 use ordinary_tables::STORED_SCHEMA;
+use stored_views::{Reading, ViewScanExec};
 
 use execution::table::context::ScanContext;
 use execution::table::{BoundValues, ReadOptions};
@@ -83,7 +84,7 @@ async fn reopened_rows(
     keys: &JoinKeys,
 ) -> Option<Vec<RowScanExec>> {
     let mut opened = Vec::new();
-    for scan in RowScanExec::all_in(plan) {
+    for scan in leaves::<RowScanExec>(plan) {
         opened.push(scan.reopened(scans, context, values, keys).await.ok()?);
     }
     Some(opened)
@@ -94,6 +95,7 @@ pub(crate) fn reads_little(plan: &Arc<dyn ExecutionPlan>) -> bool {
     let scan = plan.downcast_ref::<TskvScanExec>();
     scan.is_none_or(TskvScanExec::reads_little)
         && plan.downcast_ref::<RowScanExec>().is_none_or(RowScanExec::reads_little)
+        && plan.downcast_ref::<ViewScanExec>().is_none_or(ViewScanExec::reads_little)
         && plan.children().into_iter().all(reads_little)
 }
 
@@ -340,11 +342,23 @@ impl Session {
             leave_connection_thread().await;
         }
         let (context, mut keys, mut rows) = (asked.scans.as_ref()?, Vec::new(), Vec::new());
-        if !RowScanExec::all_in(&any.plan).is_empty() {
+        let (options, mut views) = (self.read_options(context).ok()?, Vec::new());
+        let kept_views = leaves::<ViewScanExec>(&any.plan);
+        if !kept_views.is_empty() || !leaves::<RowScanExec>(&any.plan).is_empty() {
             let scans = Some(self.row_scans()).filter(|scans| scans.are_unchecked())?;
+            let make_state = || Ok(self.state_to_run(&BoundValues::default())?);
+            let reading = Reading::new(
+                self.database().template().config(),
+                options.clone(),
+                Arc::clone(&scans),
+                &make_state,
+            );
+            for view in kept_views {
+                views.push(view.reopened(&reading, &values).await.ok()?);
+            }
             for query in &any.key_queries {
                 let rows = reopened_rows(query, &scans, context, &values, &keys).await?;
-                let query = RowScanExec::replace_all(Arc::clone(query), rows).ok()?;
+                let query = with_leaves(Arc::clone(query), rows).ok()?;
                 if !reads_little(&query) {
                     leave_connection_thread().await;
                 }
@@ -356,8 +370,9 @@ impl Session {
             }
             rows = reopened_rows(&any.plan, &scans, context, &values, &keys).await?;
         }
-        let series = self.open_again(&any, &values, &keys, asked.scans.clone()).await.ok()??;
-        let scans = Some(PlanScans { series, rows }).filter(|scans| !scans.need_own_plan())?;
+        let series = self.open_again(&any, &values, &keys, &options).await.ok()??;
+        let scans =
+            Some(PlanScans { series, rows, views }).filter(|scans| !scans.need_own_plan())?;
         let found = kept.plan_for(&scans)?;
         scans.fill(&found.plan, &values).ok()
     }
@@ -372,6 +387,16 @@ impl Session {
         })
     }
 
+    fn read_options(&self, context: &Arc<ScanContext>) -> Result<ReadOptions> {
+        let stage_rows_min = self.stage_rows_min()?.unwrap_or(usize::MAX);
+        Ok(ReadOptions {
+            context: Some(Arc::clone(context)),
+            from: self.settings.lock().read_from(),
+            partitions_wanted: self.database().template().config().target_partitions(),
+            stage_rows_min,
+        })
+    }
+
     /// Opens the scans of a kept plan with other constants; `None` where storage cannot answer a filter with
     /// them, or other nodes had better do a part.
     async fn open_again(
@@ -379,20 +404,13 @@ impl Session {
         kept: &CachedPlan,
         values: &[ScalarValue],
         keys: &JoinKeys,
-        context: Option<Arc<ScanContext>>,
+        options: &ReadOptions,
     ) -> Result<Option<Vec<TskvScanExec>>> {
-        let rows_min = self.stage_rows_min()?;
-        let options = ReadOptions {
-            context,
-            from: self.settings.lock().read_from(),
-            partitions_wanted: self.database().template().config().target_partitions(),
-            stage_rows_min: rows_min.unwrap_or(usize::MAX),
-        };
         let mut scans = Vec::new();
         for scan in plan_template::scans(&kept.plan) {
             let Some(read) = scan.reopening() else { return Ok(None) };
             let opened =
-                read.with_keys(keys).open(self.database().cluster(), &options, values).await?;
+                read.with_keys(keys).open(self.database().cluster(), options, values).await?;
             let Some(opened) = opened.and_then(|opened| scan.like(opened)) else {
                 return Ok(None);
             };

@@ -4,11 +4,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use analyzer::{Analyzed, Callable, Catalog, Dialect, Parameters, Relation, Resolved, TimeSteps};
+use analyzer::{
+    Analyzed, Callable, Catalog, Dialect, Parameters, PlannedView, Relation, Resolved, TimeSteps,
+};
 use catalog::routines::Callee;
 use datafusion::catalog::{CatalogProviderList, SchemaProvider, TableProvider};
 use datafusion::common::TableReference;
 use datafusion::execution::SessionState;
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
@@ -20,6 +23,7 @@ use ordinary_tables::read::OrdinaryRows;
 use parking_lot::Mutex;
 use runtime::access::{Identity, Need, Object, check, owner_reading_for};
 use sql::parser::{PG_CATALOG, fold};
+use stored_views::ViewRows;
 use values::error::{Error, Result, nearest};
 
 use crate::planning::files::FILES;
@@ -47,6 +51,8 @@ pub(super) struct Relations<'a> {
     has_ctid: AtomicBool,
     /// Present while a stored definition is bound. That reads no rows, and needs no privileges.
     pub(super) report: Option<Mutex<Report>>,
+    /// Present if the rows of the outermost materialized view are asked for.
+    pub(super) view_rows: Option<Mutex<Option<Arc<ViewRows>>>>,
 }
 
 /// Returns whose rights a view reads with below one that has a lender's: no more than its own owner's too.
@@ -80,6 +86,7 @@ impl<'a> Relations<'a> {
             histories: Mutex::default(),
             has_ctid: AtomicBool::new(false),
             report: None,
+            view_rows: None,
         }
     }
 
@@ -225,6 +232,17 @@ impl Catalog for Relations<'_> {
 
     fn report(&self, resolved: &Resolved<'_>) {
         self.report.iter().for_each(|report| report.lock().add(resolved));
+    }
+
+    fn stored(&self, view: PlannedView, state: &SessionState) -> Result<(LogicalPlan, bool)> {
+        match (&self.report, &self.view_rows) {
+            (Some(_), _) => {}
+            (_, Some(asked)) if !view.is_nested => {
+                *asked.lock() = self.session.rows_of_view(&view, state)?
+            }
+            _ => return self.session.stored_plan(view, state),
+        }
+        Ok((view.plan, false))
     }
 
     fn has_long_name(&self, name: &str) -> bool {

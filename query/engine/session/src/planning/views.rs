@@ -48,7 +48,9 @@ pub(super) fn analyzed(
             Used::Function(database, number) => catalog.function(database, number).cloned(),
             _ => None,
         });
-    Ok(analyzer::View { path, query, columns, dialect, reader, routines: routines.collect() })
+    let (routines, materialized) =
+        (routines.collect(), view.materialized.as_ref().map(|_| view.id));
+    Ok(analyzer::View { path, query, columns, dialect, reader, routines, materialized })
 }
 
 impl Session {

@@ -36,11 +36,12 @@ pub(crate) enum Gain {
 
 impl TskvTable {
     /// Returns the table of a scan, if it is a series table.
-    pub(crate) fn of_scan(scan: &TableScan) -> Option<Self> {
+    pub fn of_scan(scan: &TableScan) -> Option<Self> {
         source_as_provider(&scan.source).ok()?.downcast_ref::<Self>().cloned()
     }
 
-    pub(crate) fn definition(&self) -> &TableSchema {
+    /// Returns what the catalog has of it.
+    pub fn definition(&self) -> &TableSchema {
         &self.table.table
     }
 

@@ -23,7 +23,7 @@ const SAMPLED_DAYS: [i64; 7] = [-183, -91, -2, 0, 2, 91, 183];
 
 /// The time column of a table, as a query sees it.
 #[derive(Debug)]
-pub(super) struct TimeColumn<'a>(pub &'a FieldRef);
+pub struct TimeColumn<'a>(pub &'a FieldRef);
 
 /// The operand of a function, and a range that holds all its values which give the wanted results.
 type Preimage<'a> = (&'a Expr, TimeRange);
@@ -37,7 +37,7 @@ impl ExprSchema for TimeColumn<'_> {
 
 impl TimeColumn<'_> {
     /// Returns a range with all times for which a condition may be true; `None` if it says nothing of them.
-    pub(super) fn range(&self, condition: &Expr) -> Option<TimeRange> {
+    pub fn range(&self, condition: &Expr) -> Option<TimeRange> {
         match condition {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => match (op, right.as_literal()) {
                 (Operator::Or, _) => Some(self.range(left)?.hull(&self.range(right)?)),

@@ -25,6 +25,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
 use execution::plan_nodes::passes_all_rows;
+use execution::plan_template::leaves;
 use execution::range_join::as_hash_join;
 use execution::rules::false_orders::AnyOrderExec;
 use expressions::walk::Walk;
@@ -57,7 +58,7 @@ pub(super) struct BuildKeys {
 /// # Errors
 /// None that planning has not shown before.
 pub fn with_build_keys(plan: Plan) -> Result<Plan> {
-    if RowScanExec::all_in(&plan).iter().all(|scan| scan.rows_read().is_some()) {
+    if leaves::<RowScanExec>(&plan).iter().all(|scan| scan.rows_read().is_some()) {
         return Ok(plan);
     }
     let connect = |node: Plan| {

@@ -27,9 +27,9 @@ pub struct ColumnCache {
     generation_bytes: usize,
 }
 
-/// One column of one version of a segment.
+/// One column of one version of a segment, or of a block of a materialized view.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct ColumnKey {
+pub struct ColumnKey {
     version: u128,
     /// `None` for a column of NULLs that tells the number of rows.
     column: Option<(ColumnId, DataType)>,
@@ -38,6 +38,15 @@ pub(super) struct ColumnKey {
 }
 
 impl ColumnKey {
+    /// Takes a number that no block with other rows has.
+    pub fn of_block(block: u128, place: usize) -> Self {
+        Self {
+            version: block,
+            column: Some((ColumnId(place as u32), DataType::Null)),
+            missing: None,
+        }
+    }
+
     pub(super) fn of(version: u128, column: Option<&OrdinaryColumn>) -> Self {
         Self {
             version,
@@ -66,7 +75,7 @@ impl ColumnCache {
     }
 
     /// Returns columns if it has all of them.
-    pub(super) fn columns(&self, keys: &[ColumnKey]) -> Option<Vec<ArrayRef>> {
+    pub fn columns(&self, keys: &[ColumnKey]) -> Option<Vec<ArrayRef>> {
         let mut columns = self.columns.lock();
         keys.iter().map(|key| columns.get(key)).collect()
     }
@@ -75,7 +84,8 @@ impl ColumnCache {
         self.extremes.lock().get(key)
     }
 
-    pub(super) fn put(&self, key: ColumnKey, values: &ArrayRef) {
+    /// Keeps a column, unless it is too large.
+    pub fn put(&self, key: ColumnKey, values: &ArrayRef) {
         if let Some(extremes) = extremes(values) {
             self.extremes.lock().put(key.clone(), extremes, ENTRY_BYTES);
         }

@@ -13,6 +13,7 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, Subquery};
 use datafusion::physical_plan::collect;
 use execution::cancellation::interruptible;
+use execution::plan_template::leaves;
 use execution::plan_template::scans;
 use execution::stages::has_stages;
 use execution::table::TskvTable;
@@ -128,7 +129,7 @@ async fn value_of(state: &SessionState, subquery: &Subquery) -> Result<Option<Ex
     let plan = state.query_planner().create_physical_plan(&query, state).await?;
     let of_series: usize = scans(&plan).iter().map(|scan| scan.rows_decoded()).sum();
     let of_others: Option<usize> =
-        RowScanExec::all_in(&plan).into_iter().map(RowScanExec::rows_expected).sum();
+        leaves::<RowScanExec>(&plan).into_iter().map(RowScanExec::rows_expected).sum();
     if has_stages(&plan)? || of_others.is_none_or(|rows| rows + of_series > ROWS_MAX) {
         return Ok(None);
     }

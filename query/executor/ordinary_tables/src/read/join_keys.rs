@@ -18,7 +18,7 @@ use datafusion::logical_expr::{
     Cast, Expr, ExprSchemable, Join, JoinType, LogicalPlan, LogicalPlanBuilder, TableScan,
 };
 use datafusion::physical_plan::{ExecutionPlan, collect};
-use execution::plan_template::{filled_by_size, with_slots};
+use execution::plan_template::{filled_by_size, leaves, with_slots};
 use execution::table::TskvTable;
 use execution::table::key_filter::KeyFilter;
 use expressions::rules::Unoptimized;
@@ -95,7 +95,7 @@ pub async fn read_keys(
     constants: Option<&[ScalarValue]>,
     context: Arc<TaskContext>,
 ) -> Result<Option<ArrayRef>> {
-    let is_small = RowScanExec::all_in(query).into_iter().all(RowScanExec::reads_little);
+    let is_small = leaves::<RowScanExec>(query).into_iter().all(RowScanExec::reads_little);
     let filled = filled_by_size(query, &mut std::iter::empty(), constants, is_small)?;
     let rows = collect(filled, context).await?;
     let rows = concat_batches(&query.schema(), &rows)?;
@@ -149,7 +149,7 @@ impl Planner<'_> {
         let filter = KeyFilter::new(self.keys.len(), Arc::clone(&narrowing.column));
         let Some(rows_max) = self.worth(narrowing, &filter).await? else { return Ok(None) };
         let query = self.physical(narrowing.query.clone()).await?;
-        let opened = RowScanExec::all_in(&query);
+        let opened = leaves::<RowScanExec>(&query);
         let rows: Option<usize> = opened.iter().map(|scan| scan.rows_expected()).sum();
         self.scans.opened.lock().extend(opened.into_iter().cloned());
         if rows.unwrap_or(usize::MAX) > rows_max {

@@ -60,7 +60,7 @@ enum Entries {
 }
 
 /// Returns whether a filter depends on its row and on parameters alone, and can be computed at once.
-pub(super) fn is_plain(filter: &Expr) -> bool {
+pub fn is_plain(filter: &Expr) -> bool {
     let needs_more = |expr: &Expr| {
         let is_call = matches!(expr, Expr::ScalarFunction(call) if call.func.as_async().is_some());
         Ok(is_call

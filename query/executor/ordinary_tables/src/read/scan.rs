@@ -10,13 +10,12 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::stats::Precision;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result as PlanResult, ScalarValue, Statistics};
 use datafusion::physical_plan::metrics::{Count, Metric, MetricValue, MetricsSet};
 use execution::scan::slices::in_slices;
 use execution::table::context::ScanContext;
 use execution::table::key_filter::{JoinKeys, KeyFilter};
-use expressions::walk::Walk;
 
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Expr;
@@ -228,14 +227,6 @@ impl RowScanExec {
         Self { request: Arc::new(request), rows, properties: Arc::new(properties) }
     }
 
-    /// Returns the scans of ordinary tables in a plan, in the order they stand.
-    pub fn all_in(plan: &Arc<dyn ExecutionPlan>) -> Vec<&Self> {
-        match plan.downcast_ref::<Self>() {
-            Some(scan) => vec![scan],
-            None => plan.children().into_iter().flat_map(Self::all_in).collect(),
-        }
-    }
-
     /// Returns whether a node is such a scan, and one of its columns is a unique key by itself.
     pub fn is_unique(node: &Arc<dyn ExecutionPlan>, column: usize) -> bool {
         let Some(Self { request, .. }) = node.downcast_ref::<Self>() else { return false };
@@ -244,24 +235,6 @@ impl RowScanExec {
             .definition()
             .unique_index_within(|at| at == request.positions[column])
             .is_some()
-    }
-
-    /// Gives a plan these scans, in the order they stand.
-    pub fn replace_all(
-        plan: Arc<dyn ExecutionPlan>,
-        scans: Vec<Self>,
-    ) -> PlanResult<Arc<dyn ExecutionPlan>> {
-        if scans.is_empty() {
-            return Ok(plan);
-        }
-        let mut scans = scans.into_iter();
-        let replace = |node: Arc<dyn ExecutionPlan>| {
-            Ok(match node.is::<Self>().then(|| scans.next()).flatten() {
-                Some(scan) => Transformed::yes(Arc::new(scan) as Arc<dyn ExecutionPlan>),
-                None => Transformed::no(node),
-            })
-        };
-        plan.transform_up(replace).data()
     }
 
     /// Returns how many rows it gives, if all are read.

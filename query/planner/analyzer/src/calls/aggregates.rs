@@ -470,8 +470,9 @@ impl Analyzer<'_> {
         };
         let value = self.implementation(
             function,
-            vec![values, share, Typed::boolean(lit(!key.is_ascending))],
+            vec![values.clone(), share, Typed::boolean(lit(!key.is_ascending))],
         )?;
+        let value = self.one_aggregate(name, &values, value)?;
         self.with_one_nan(Self::inherit(value, &like))
     }
 

@@ -101,6 +101,7 @@ impl Catalog for Tables {
                 dialect,
                 reader,
                 routines: Vec::new(),
+                materialized: None,
             }));
         }
         let missing = || Error::new(sqlstate::UNDEFINED_TABLE, format!("no table {name}"));

@@ -1,0 +1,182 @@
+//! Materialized views in plans: what they have stored takes the place of their aggregation.
+
+use std::sync::Arc;
+
+use analyzer::{Parameters, PlannedView};
+use catalog::uses::read_through;
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::LogicalPlan;
+use execution::plan_template::is_immutable;
+use execution::storage_error::storage_error;
+use futures::future::BoxFuture;
+use meta::{Catalog, Formats, View};
+use model::{TimeRange, sqlstate};
+use ordinary_tables::read::RowScans;
+use parking_lot::Mutex;
+use sql::ast::select_all;
+use sql::statement::Statement;
+use stored_views::{Aggregation, Definition, Refresh, Store, ViewRows};
+use values::error::{Error, Result};
+
+use crate::planning::relations::Relations;
+use crate::planning::views::is_still;
+use crate::state::Session;
+use crate::write::expired::ReadingExpired;
+
+/// Returns whether a view is to store its results. One that a window set serves needs none.
+pub fn needs_store(catalog: &Catalog, view: &View) -> bool {
+    view.materialized.is_some() && view.window_set().is_none() && !catalog.is_read_only()
+}
+
+/// Returns the zone in which a view is stored.
+pub fn zone_of(_view: &View) -> &str {
+    "UTC"
+}
+
+impl Session {
+    /// Does [`analyzer::Catalog::stored`].
+    pub(super) fn stored_plan(
+        &self,
+        planned: PlannedView,
+        state: &SessionState,
+    ) -> Result<(LogicalPlan, bool)> {
+        let catalog = self.catalog();
+        let view = catalog
+            .view_by_id(planned.id)
+            .filter(|view| planned.is_nested || needs_store(&catalog, view));
+        if let Some(database) = view.and_then(|view| catalog.database_by_id(view.database))
+            && let Some(rows) = self.rows_of_view(&planned, state)?
+            && (rows.has_store || planned.is_nested)
+        {
+            let scan = Arc::clone(&rows).into_plan(&database.name)?;
+            return Ok((
+                rows.aggregation.replace_in(planned.plan, scan)?,
+                !is_immutable(&rows.exact)?,
+            ));
+        }
+        Ok((planned.plan, false))
+    }
+
+    pub(super) fn rows_of_view(
+        &self,
+        planned: &PlannedView,
+        state: &SessionState,
+    ) -> Result<Option<Arc<ViewRows>>> {
+        let catalog = self.catalog();
+        let (Some(view), Some(aggregation)) =
+            (catalog.view_by_id(planned.id), Aggregation::find(&planned.plan, state))
+        else {
+            return Ok(None);
+        };
+        let exact = LogicalPlan::Aggregate(aggregation.node.clone());
+        let read =
+            read_through(&catalog, view.id).into_iter().filter_map(|id| catalog.view_by_id(id));
+        let queries: Vec<_> = read.map(|view| view.definition.as_str()).collect();
+        let routines = catalog.databases(self.identity().tenant).flat_map(|one| &one.routines);
+        let mut definition =
+            Definition::of(&aggregation, (&queries, routines.collect()), None, &self.zone());
+        if definition.is_ok() && !is_still(self, view)? {
+            definition = Err("it has a text such as 'today', whose meaning changes".to_owned());
+        }
+        // A commit may have to check the rows of the joined tables.
+        let may_store = needs_store(&catalog, view)
+            && catalog.uses_formats(Formats::HISTORIES)
+            && self.settings.lock().optimizes()
+            && state
+                .config()
+                .get_extension::<RowScans>()
+                .is_some_and(|scans| scans.are_unchecked());
+        Ok(Some(ViewRows::new(Arc::clone(view), (aggregation, exact), definition, may_store)))
+    }
+
+    /// Analyzes a materialized view. Returns `None` if it has no aggregation.
+    ///
+    /// # Errors
+    /// Those of a query that reads it.
+    pub fn view_rows<'a>(
+        &'a self,
+        view: &'a View,
+        state: &'a SessionState,
+    ) -> BoxFuture<'a, Result<Option<Arc<ViewRows>>>> {
+        Box::pin(async move {
+            let database = self.catalog().database_by_id(view.database).map(|one| one.name.clone());
+            let Some(Statement::Query(all)) =
+                select_all(&[database.unwrap_or_default(), view.name.clone()])
+            else {
+                return Err(Error::internal("a view has a name"));
+            };
+            let mut relations = Relations::new(self, state.catalog_list().as_ref());
+            relations.view_rows = Some(Mutex::default());
+            relations.analyze(state, &all, self.dialect(), Parameters::Values(&[])).await?;
+            Ok(relations.view_rows.and_then(Mutex::into_inner))
+        })
+    }
+
+    /// Returns the reason if a materialized view cannot store its results.
+    ///
+    /// # Errors
+    /// Those of a query that reads it.
+    pub fn why_unstored<'a>(&'a self, view: &'a View) -> BoxFuture<'a, Result<Option<String>>> {
+        Box::pin(async move {
+            Ok(match self.view_rows(view, &self.state()?).await? {
+                Some(rows) => rows.definition.as_ref().err().cloned(),
+                None => Some(Definition::NO_WINDOW.to_owned()),
+            })
+        })
+    }
+
+    /// Stores the windows of a view that have changed at some times. Returns whether one run was enough.
+    ///
+    /// # Errors
+    /// Those of its query; what the cluster says.
+    pub fn refresh_store<'a>(
+        &'a self,
+        view: &'a Arc<View>,
+        times: TimeRange,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            // So what is stored does not depend on the clock.
+            let _expired = ReadingExpired::begin(self);
+            let (scans, cluster) = (self.scan_context(None), self.database().cluster());
+            // The read view limits the attempts.
+            loop {
+                let mut state = self.state()?;
+                state.config_mut().set_extension(Arc::clone(&scans));
+                let Some(rows) = self.view_rows(view, &state).await?.filter(|rows| rows.has_store)
+                else {
+                    Store::open(cluster, view).await?.discard(cluster).await?;
+                    return Ok(true);
+                };
+                let refresh = Refresh::plan(rows, times, &state).await?;
+                if scans.view.confirm().await.map_err(storage_error)? {
+                    return Ok(refresh.run(&state).await?);
+                }
+            }
+        })
+    }
+
+    /// Does work that computes a view. The users' functions in it run with the privileges of the
+    /// view's owner, who has chosen them, and not with those of this session.
+    ///
+    /// # Errors
+    /// Those of the work.
+    pub async fn computing_view<T>(
+        self: &Arc<Self>,
+        view: &View,
+        work: BoxFuture<'_, Result<T>>,
+    ) -> Result<T> {
+        let (catalog, who) = (self.catalog(), self.identity());
+        let runner = match view.owner.and_then(|id| catalog.user_by_id(id)) {
+            Some(owner) if owner.id != who.user => self.for_functions_of(owner).ok(),
+            None if !who.is_client => None,
+            _ => Some(Arc::clone(self)),
+        };
+        let runner = runner.ok_or_else(|| {
+            let message =
+                format!("view \"{}\" calls a function, and has no owner in this tenant", view.name);
+            Error::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
+                .hint("GRANT it to a role: that makes you its owner")
+        });
+        self.serving_calls_in(runner.as_ref(), work).await
+    }
+}

@@ -1,0 +1,195 @@
+//! The task that keeps the stores of materialized views up to date, and the wait of REFRESH.
+//!
+//! Nothing polls: a view is due on the node that has applied a write to one of its tables, or whose query had to
+//! compute windows. A hint that is lost only makes one query slower.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::uses::{in_order, read_by, read_through};
+use cluster::{LockKey, LockMode, view_store_prefix};
+use futures::future::BoxFuture;
+use meta::{Catalog, Formats, View};
+use model::series_key::hash_bytes;
+use model::{TableId, TimeRange, sqlstate};
+use runtime::database::QueryRuntime;
+use runtime::database::advisory_locks::{IfBusy, Until};
+use runtime::database::supervisor::{Attempt, Place, Task};
+use runtime::database::threads::begin_here;
+use session::Session;
+use session::planning::stored_views::{needs_store, zone_of};
+use session::state::notice::Notice;
+use stored_views::{NodeViews, Store};
+use tokio::time::{Instant, sleep};
+use values::error::Result;
+
+use crate::outdated_indexes::session_for;
+use crate::supervision::Supervision;
+
+/// How often the task takes its hints. A view runs once its tables have had no write for one such round.
+const ROUND: Duration = Duration::from_secs(1);
+/// Under steady writes it runs after this time.
+const DELAY_MAX: Duration = Duration::from_secs(10);
+/// After a run, a view rests so many times as long.
+const REST_FACTOR: u32 = 8;
+/// The longest rest, and that after an error.
+const REST_MAX: Duration = Duration::from_secs(30);
+
+/// Runs the views that are due on this node, one at a time.
+#[derive(Debug)]
+pub struct StoreTask;
+
+struct Turn {
+    /// The times that may have changed, and since when.
+    due: Option<(TimeRange, Instant)>,
+    rests_until: Instant,
+}
+
+impl StoreTask {
+    /// Returns the task, if a catalog has work for it.
+    pub fn due(catalog: &Catalog) -> Option<Arc<dyn Task>> {
+        stored_views(catalog).next().map(|_| Arc::new(Self) as _)
+    }
+}
+
+fn stored_views(catalog: &Catalog) -> impl Iterator<Item = &Arc<View>> {
+    let tenants = catalog.tenants().filter(|tenant| tenant.drop_at.is_none());
+    let databases = tenants.flat_map(|tenant| catalog.databases(tenant.id));
+    databases
+        .flat_map(|database| catalog.views(database.id))
+        .filter(|view| needs_store(catalog, view))
+}
+
+/// Returns those of some views, and of the views that they read, which have stores. Each follows what it reads.
+fn from_below(catalog: &Catalog, views: Vec<TableId>) -> Vec<&Arc<View>> {
+    let all = in_order(views, &|id| read_by(catalog, id)).into_iter();
+    all.filter_map(|id| catalog.view_by_id(id)).filter(|view| needs_store(catalog, view)).collect()
+}
+
+impl Task for StoreTask {
+    fn key(&self) -> String {
+        "stores of materialized views".to_owned()
+    }
+
+    fn place(&self) -> Place {
+        Place::Everywhere
+    }
+
+    fn run<'a>(&'a self, attempt: &'a Attempt) -> BoxFuture<'a, Result<()>> {
+        Box::pin(attempt.until_stopped(Box::pin(async move {
+            let mut turns = BTreeMap::new();
+            loop {
+                sleep(ROUND).await;
+                if attempt.runtime.cluster().enable_formats(Formats::HISTORIES).await {
+                    round(&attempt.runtime, &mut turns).await?;
+                }
+            }
+        })))
+    }
+}
+
+impl Turn {
+    fn add(&mut self, times: TimeRange) {
+        let (all, _) = self.due.get_or_insert((times, Instant::now()));
+        *all = all.hull(&times);
+    }
+}
+
+async fn round(runtime: &Arc<QueryRuntime>, turns: &mut BTreeMap<TableId, Turn>) -> Result<()> {
+    let (written, catalog) = (runtime.cluster().take_written(), runtime.catalog());
+    let computed = NodeViews::of(runtime.template().config())?.take_computed();
+    turns.retain(|id, _| catalog.view_by_id(*id).is_some());
+    let ids = stored_views(&catalog).map(|view| view.id).collect();
+    for view in from_below(&catalog, ids) {
+        let (began, read) = (Instant::now(), read_through(&catalog, view.id));
+        let turn = turns
+            .entry(view.id)
+            .or_insert(Turn { due: Some((TimeRange::EMPTY, began)), rests_until: began });
+        let writes: Vec<_> = written
+            .iter()
+            .filter(|(id, _)| read.contains(id) && catalog.table_by_id(*id).is_some())
+            .collect();
+        writes
+            .iter()
+            .map(|(_, times)| times)
+            .chain(computed.get(&view.id))
+            .for_each(|times| turn.add(*times));
+        let is_ready = |(_, since): &mut (_, Instant)| {
+            began >= turn.rests_until && (writes.is_empty() || since.elapsed() >= DELAY_MAX)
+        };
+        let Some((times, _)) = turn.due.take_if(is_ready) else { continue };
+        let (is_done, rest) = match run(runtime, view, times, IfBusy::GiveUp).await {
+            Ok(true) => (true, REST_MAX.min(began.elapsed() * REST_FACTOR)),
+            Ok(false) => (false, Duration::ZERO),
+            Err(error) => {
+                tracing::debug!(view = view.name, %error, "a materialized view is not stored");
+                (!error.is_transient(), REST_MAX)
+            }
+        };
+        turn.rests_until = Instant::now() + rest;
+        if !is_done {
+            turn.add(times);
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the stores of a view and of those below it have what was committed. A view that fails shows that
+/// in its status, and to its readers.
+pub(crate) async fn catch_up(session: &Session, view: &View) -> Result<()> {
+    let (runtime, catalog) = (session.database(), session.database().catalog());
+    for view in from_below(&catalog, vec![view.id]) {
+        while runtime.cluster().enable_formats(Formats::HISTORIES).await {
+            match run(runtime, view, TimeRange::ALL, IfBusy::Wait(None)).await {
+                Ok(true) => break,
+                Ok(false) => {}
+                Err(error) => {
+                    let message = format!(
+                        "materialized view \"{}\" is not stored: {}",
+                        view.name, error.sqlstate
+                    );
+                    session.notice(Notice::warning(sqlstate::WARNING, message));
+                    break;
+                }
+            }
+        }
+    }
+    values::token::check()
+}
+
+/// Does one run as a statement of its own. Returns false if another one is needed.
+async fn run(
+    runtime: &Arc<QueryRuntime>,
+    view: &Arc<View>,
+    times: TimeRange,
+    if_busy: IfBusy,
+) -> Result<bool> {
+    let (session, view) = (session_for(runtime, view.database)?, Arc::clone(view));
+    session.set("TimeZone", Some(zone_of(&view)))?;
+    session.set(
+        model::Dialect::SETTING,
+        Some(sql::dialect_marks::unmarked(&view.definition).0.name()),
+    )?;
+    session.set(sql::statement::READ_ONLY_DEFAULT, Some("on"))?;
+    let key = LockKey::Row(hash_bytes(&view_store_prefix(view.id)));
+    let owner = session.actor.owner.another();
+    if !owner.lock(key, LockMode::Exclusive, Until::SessionEnds, if_busy).await? {
+        return Ok(false);
+    }
+    let work = async move {
+        let text = format!("REFRESH MATERIALIZED VIEW {}", values::quoting::name(&view.name));
+        let supervision = Supervision::begin(&session, "REFRESH", text)?;
+        let refresh = session.computing_view(&view, session.refresh_store(&view, times));
+        let outcome = supervision.run(None, Box::pin(refresh)).await;
+        if let Err(error) = &outcome
+            && error.sqlstate != sqlstate::SERIALIZATION_FAILURE
+        {
+            let (cluster, text) =
+                (session.database().cluster(), format!("{}: {}", error.sqlstate, error.message));
+            Store::open(cluster, &view).await?.note_error(cluster, text).await?;
+        }
+        outcome
+    };
+    begin_here(runtime.query_threads(), Box::pin(work), false).await
+}

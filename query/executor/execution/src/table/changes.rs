@@ -1,0 +1,47 @@
+//! What a table tells those who keep results of its rows: which times have changed, and which are hidden.
+
+use cluster::{ExpectedScan, Positions, TableChanges};
+use datafusion::common::Result;
+use model::TimeRange;
+
+use crate::storage_error::storage_error;
+use crate::table::{ReadOptions, ReadTable, TskvTable};
+
+impl TskvTable {
+    /// Returns the changes of the buckets of some times. For a transaction, that counts as a read of these times.
+    ///
+    /// # Errors
+    /// What the cluster says.
+    pub async fn changes_since(
+        &self,
+        times: TimeRange,
+        since: &Positions,
+        options: &ReadOptions,
+    ) -> Result<TableChanges> {
+        let table = (self.table.database.id, self.table.table.id);
+        let changes = self.cluster.changes_since(table, times, since, options.for_cluster());
+        let changes = changes.await.map_err(storage_error)?;
+        options.tell_transaction(table, times, &changes.mark);
+        Ok(changes)
+    }
+
+    /// Keeps the snapshots of other nodes for scans that the statement opens later.
+    pub fn keep_snapshots(&self, options: &ReadOptions) {
+        let (database, table) = (self.table.database.id, self.table.table.id);
+        let scan = ExpectedScan { database, table, times: TimeRange::EMPTY, from: options.from };
+        options.context.iter().for_each(|context| context.view.expect(scan));
+    }
+
+    /// Returns the last time at which a query may find no rows, or downsampled ones, because they have expired.
+    pub fn hidden_until(&self, options: &ReadOptions) -> Option<i64> {
+        if !self.may_have_history() || options.context.as_ref().is_some_and(|one| one.reads_expired)
+        {
+            return None;
+        }
+        let ReadTable { database, table, .. } = &self.table;
+        let buckets = self.cluster.catalog().buckets(database.id, TimeRange::ALL);
+        let thin =
+            buckets.iter().rfind(|bucket| bucket.thin.is_some()).map(|bucket| bucket.times.max);
+        thin.max(database.visible_from(table.id, self.cluster.old_by_ns()).checked_sub(1))
+    }
+}

@@ -1,0 +1,229 @@
+//! Finds the part of a view's plan that is stored: its lowest aggregation of one *source*, which is a series table
+//! or another materialized view.
+//!
+//! Invariant: each row that reaches the aggregation comes from one row of the source, whatever its other rows are.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::FieldRef;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
+use datafusion::common::{Column, Result, plan_err};
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::{
+    Aggregate, Expr, Filter, Join, JoinType, LogicalPlan, TableScan, ident,
+};
+use execution::table::TskvTable;
+use expressions::functions::asof_match::MATCH_FUNCTION;
+use expressions::walk::{Walk, WalkPlan};
+use model::{TableId, TimeRange};
+
+use crate::node::NodeViews;
+use crate::rows::ViewRows;
+use crate::window::{self, Window};
+
+/// Which input leads to a node, at each node above it.
+pub(crate) type Path = Vec<usize>;
+
+/// The aggregation of a materialized view.
+#[derive(Clone, Debug)]
+pub struct Aggregation {
+    /// The node, as the analyzer has made it.
+    pub node: Aggregate,
+    /// The scan of its source.
+    pub source: TableScan,
+    /// `None` if no key rounds the time of the source.
+    pub window: Option<Window>,
+    /// Whether the view reads its source nowhere else.
+    pub is_alone: bool,
+    /// From the view's plan to the node.
+    place: Path,
+    /// From the node's input to the source.
+    pub(crate) path: Path,
+}
+
+impl Aggregation {
+    /// Returns the aggregation in the analyzed plan of a view. Of several it takes the first with a window.
+    pub fn find(plan: &LogicalPlan, state: &SessionState) -> Option<Self> {
+        let mut all = Vec::new();
+        let is_uncorrelated = |node: &LogicalPlan, _| {
+            !matches!(node, LogicalPlan::Subquery(_) | LogicalPlan::RecursiveQuery(_))
+        };
+        for (place, node) in nodes(plan, &is_uncorrelated) {
+            let LogicalPlan::Aggregate(node) = node else { continue };
+            if matches!(node.group_expr.first(), Some(Expr::GroupingSet(_))) {
+                continue;
+            }
+            for (path, leaf) in nodes(&node.input, &is_row_wise) {
+                let LogicalPlan::TableScan(source) = leaf else { continue };
+                let Some(id) = source_id(source) else { continue };
+                let is_alone =
+                    scans(plan).ok()?.iter().filter(|scan| source_id(scan) == Some(id)).count()
+                        == 1;
+                let (node, source, place) = (node.clone(), source.clone(), place.clone());
+                let found = Self { node, source, window: None, is_alone, place, path };
+                all.push(Self { window: found.find_window(state), ..found });
+            }
+        }
+        all.into_iter().min_by_key(|found| found.window.is_none())
+    }
+
+    /// Returns the key with the shortest windows.
+    fn find_window(&self, state: &SessionState) -> Option<Window> {
+        let (time, shared) = (self.time()?, NodeViews::of(state.config()).ok()?);
+        let window = |key| {
+            let (_, expr) = self.key_at(key, self.path.len()).ok()?;
+            let columns = expr.column_refs();
+            if columns.is_empty() || columns.iter().any(|column| column.name != *time.name()) {
+                return None;
+            }
+            let expr = with_columns(expr, &|column| Ok(ident(&column.name))).ok()?;
+            let mut window = shared.window(expr, time, state)?;
+            window.key = key;
+            Some(window)
+        };
+        (0..self.node.group_expr.len()).filter_map(window).min_by_key(|window| window.width)
+    }
+
+    /// Returns the time column of the source. That of a view is its window.
+    pub fn time(&self) -> Option<&FieldRef> {
+        let fields = self.source.projected_schema.fields();
+        match ViewRows::of_scan(&self.source) {
+            Some(lower) => fields.get(lower.aggregation.window.as_ref()?.key),
+            None => {
+                Some(fields.find(TskvTable::of_scan(&self.source)?.definition().time_name())?.1)
+            }
+        }
+    }
+
+    /// Returns the node that lies so many steps on the way to the source, and a key as an expression of its columns.
+    pub(crate) fn key_at(&self, key: usize, depth: usize) -> Result<(&LogicalPlan, Expr)> {
+        let (mut node, mut expr) = (self.node.input.as_ref(), self.node.group_expr[key].clone());
+        for at in &self.path[..depth] {
+            let input = node.inputs()[*at];
+            expr = with_columns(expr, &|column| match node {
+                LogicalPlan::Projection(list) => {
+                    Ok(list.expr[list.schema.index_of_column(column)?].clone())
+                }
+                LogicalPlan::SubqueryAlias(alias) => {
+                    Ok(column_at(input, alias.schema.index_of_column(column)?))
+                }
+                _ if input.schema().has_column(column) => Ok(Expr::Column(column.clone())),
+                _ => plan_err!("the key reads another table"),
+            })?;
+            node = input;
+        }
+        Ok((node, expr.unalias_nested().data))
+    }
+
+    /// Returns the input of the aggregation, with other rows of the same schema in the place of the source.
+    ///
+    /// # Errors
+    /// None that is known.
+    pub fn input_over(&self, source: LogicalPlan) -> Result<LogicalPlan> {
+        replaced(LogicalPlan::clone(&self.node.input), &self.path, source)
+    }
+
+    /// Returns the rows of the source within some times.
+    ///
+    /// # Errors
+    /// The source is a view without windows.
+    pub fn source_within(&self, times: TimeRange) -> Result<LogicalPlan> {
+        let Some(time) = self.time() else { return plan_err!("the source has no time") };
+        let column = Expr::Column(Column::new(Some(self.source.table_name.clone()), time.name()));
+        filtered(
+            LogicalPlan::TableScan(self.source.clone()),
+            window::within(&column, time.data_type(), times),
+        )
+    }
+
+    /// Returns the plan of the view, with other rows of the same schema in the place of the aggregation.
+    ///
+    /// # Errors
+    /// None that is known.
+    pub fn replace_in(&self, view: LogicalPlan, rows: LogicalPlan) -> Result<LogicalPlan> {
+        replaced(view, &self.place, rows)
+    }
+}
+
+pub(crate) fn source_id(scan: &TableScan) -> Option<TableId> {
+    let table = TskvTable::of_scan(scan).map(|table| table.definition().id);
+    table.or_else(|| Some(ViewRows::of_scan(scan)?.view.id))
+}
+
+/// Returns whether each row of a node comes from one row of an input, whatever the other rows of that input are.
+pub(crate) fn is_row_wise(node: &LogicalPlan, input: usize) -> bool {
+    let is_match = |part: &Expr| {
+        Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == MATCH_FUNCTION))
+    };
+    match node {
+        LogicalPlan::Projection(_)
+        | LogicalPlan::Filter(_)
+        | LogicalPlan::SubqueryAlias(_)
+        | LogicalPlan::Unnest(_) => true,
+        LogicalPlan::Join(Join { join_type: JoinType::Inner | JoinType::Left, .. })
+            if input == 0 =>
+        {
+            true
+        }
+        LogicalPlan::Join(Join {
+            join_type: JoinType::Inner | JoinType::Right, filter, ..
+        }) => input == 1 && !filter.iter().any(|on| on.exists(is_match).unwrap_or(true)),
+        _ => false,
+    }
+}
+
+/// Returns a plan and the nodes below it, as far as some inputs lead.
+pub(crate) fn nodes<'a>(
+    plan: &'a LogicalPlan,
+    follows: &dyn Fn(&LogicalPlan, usize) -> bool,
+) -> Vec<(Path, &'a LogicalPlan)> {
+    let (mut all, mut open) = (Vec::new(), vec![(Path::new(), plan)]);
+    while let Some((path, node)) = open.pop() {
+        let inputs = node.inputs().into_iter().enumerate().filter(|(at, _)| follows(node, *at));
+        open.extend(inputs.rev().map(|(at, input)| ([path.as_slice(), &[at]].concat(), input)));
+        all.push((path, node));
+    }
+    all
+}
+
+/// Returns all scans of a plan and of its subqueries.
+pub(crate) fn scans(plan: &LogicalPlan) -> Result<Vec<TableScan>> {
+    let mut all = Vec::new();
+    plan.inspect_with_subqueries(&mut |node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            all.push(scan.clone());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(all)
+}
+
+pub(crate) fn replaced(
+    plan: LogicalPlan,
+    path: &[usize],
+    node: LogicalPlan,
+) -> Result<LogicalPlan> {
+    let Some((next, rest)) = path.split_first() else { return Ok(node) };
+    let (mut node, mut inputs) = (Some(node), 0..);
+    plan.map_children(|input| match node.take_if(|_| inputs.next() == Some(*next)) {
+        Some(node) => replaced(input, rest, node).map(Transformed::yes),
+        None => Ok(Transformed::no(input)),
+    })
+    .data()
+}
+
+pub(crate) fn with_columns(expr: Expr, meaning: &dyn Fn(&Column) -> Result<Expr>) -> Result<Expr> {
+    expr.transform_up(|part| match &part {
+        Expr::Column(column) => meaning(column).map(Transformed::yes),
+        _ => Ok(Transformed::no(part)),
+    })
+    .data()
+}
+
+pub(crate) fn column_at(plan: &LogicalPlan, at: usize) -> Expr {
+    Expr::Column(Column::from(plan.schema().qualified_field(at)))
+}
+
+pub(crate) fn filtered(plan: LogicalPlan, condition: Expr) -> Result<LogicalPlan> {
+    Ok(LogicalPlan::Filter(Filter::try_new(condition, Arc::new(plan))?))
+}

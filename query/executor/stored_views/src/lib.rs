@@ -1,0 +1,37 @@
+//! Materialized views: their stored results, and the states of their expired rows. See docs/internals/views.md.
+//!
+//! | module        | holds                                                              |
+//! |---------------|--------------------------------------------------------------------|
+//! | `aggregation` | the part of a view's plan that is stored                           |
+//! | `window`      | the group key that rounds the time                                 |
+//! | `ranges`      | sets of windows                                                    |
+//! | `definition`  | what stored results depend on, and why some cannot be stored       |
+//! | `block`       | rows as bytes                                                      |
+//! | `store`       | the keys of the stored results; `store/write` replaces windows     |
+//! | `sides`       | the ordinary tables that a view reads, compared by their content   |
+//! | `changes`     | which windows have changed since they were stored                  |
+//! | `rows`        | the table that takes the place of the aggregation                  |
+//! | `scan`        | its operator: stored windows, then computed ones                   |
+//! | `refresh`     | stores the changed windows                                         |
+//! | `node`        | what the sessions of a node share                                  |
+
+mod aggregation;
+pub mod block;
+mod changes;
+mod definition;
+mod node;
+mod ranges;
+mod refresh;
+mod rows;
+mod scan;
+mod sides;
+mod store;
+pub mod window;
+
+pub use aggregation::Aggregation;
+pub use definition::Definition;
+pub use node::NodeViews;
+pub use refresh::Refresh;
+pub use rows::ViewRows;
+pub use scan::{Reading, ViewScanExec};
+pub use store::{Status, Store};

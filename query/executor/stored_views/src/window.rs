@@ -1,0 +1,201 @@
+//! The group key that rounds the time. A *window* is one of its values, as a time column would store it.
+//!
+//! Invariant: a range that is mapped from times to windows, or back, may become too wide, but never too narrow.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, FieldRef, Int64Type, Schema, SchemaRef, TimeUnit};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{EmptyRelation, Expr, ExprSchemable, LogicalPlan, Projection, lit};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use datafusion::physical_expr::PhysicalExpr;
+use execution::table::time_bounds::TimeColumn;
+use expressions::rules::timestamps::zone_named;
+use expressions::walk::Walk;
+use model::TimeRange;
+use model::time::{DAY_NS, SECOND_NS};
+use values::time_zone::Zone;
+
+/// A key may add at most so much to the time, or subtract it.
+const SHIFT_NS_MAX: i64 = 7 * DAY_NS;
+/// Windows are not computed so near to the ends of all times, where they may overflow.
+const EDGE_NS: i64 = 4_000 * DAY_NS;
+
+/// The key of an aggregation that grows with the time.
+#[derive(Clone, Debug)]
+pub struct Window {
+    /// Its place among the group keys.
+    pub key: usize,
+    /// About the distance between two windows.
+    pub(crate) width: u64,
+    /// The time column alone, which the next two read.
+    time: SchemaRef,
+    logical: Arc<Expr>,
+    physical: Arc<dyn PhysicalExpr>,
+    form: DataType,
+    /// Where one of these changes its clocks, the key may go back for a while.
+    zones: Vec<Zone>,
+    shift_ns: i64,
+}
+
+impl Window {
+    /// Returns the window that an expression of a time column is, if it is one.
+    pub(crate) fn of(expr: Expr, time: &FieldRef, state: &SessionState) -> Option<Self> {
+        let time = Arc::new(Schema::new([Arc::clone(time)]));
+        let schema = Arc::new(DFSchema::try_from(Arc::clone(&time)).ok()?);
+        let rows = EmptyRelation { produce_one_row: false, schema: Arc::clone(&schema) };
+        let plan = Projection::try_new(vec![expr], Arc::new(LogicalPlan::EmptyRelation(rows)));
+        let (plan, options) = (LogicalPlan::Projection(plan.ok()?), state.config_options());
+        let plan = state.analyzer().execute_and_check(plan, options, |_, _| {}).ok()?;
+        let context = SimplifyContext::builder()
+            .with_schema(Arc::clone(&schema))
+            .with_config_options(Arc::clone(options));
+        let logical = plan.expressions().pop()?.unalias_nested().data;
+        let logical = ExprSimplifier::new(context.build()).simplify(logical).ok()?;
+        let form = logical.get_type(schema.as_ref()).ok().filter(|form| unit(form).is_some())?;
+        TimeColumn(&time.fields()[0]).range(&logical.clone().eq(lit(value(&form, 0)?)))?;
+        let (mut zones, shift_ns) = zones_and_shift(&logical)?;
+        zones.push(Zone::of_query(options));
+        zones.retain(|zone| !zone.is_utc() && !form.is_integer());
+        let physical = state.create_physical_expr(logical.clone(), &schema).ok()?;
+        let logical = Arc::new(logical);
+        let mut window = Self { key: 0, width: 1, time, logical, physical, form, zones, shift_ns };
+        let first = window.at(0)?;
+        window.width = window.after(first).map_or(1, |next| next.abs_diff(first));
+        Some(window)
+    }
+
+    /// Returns the window of a time; `None` if that cannot be computed.
+    fn at(&self, time: i64) -> Option<i64> {
+        let form = self.time.field(0).data_type();
+        let is_inside = time.saturating_abs() < i64::MAX - EDGE_NS;
+        let time = value(form, time).filter(|_| is_inside)?.to_array().ok()?;
+        let row = RecordBatch::try_new(Arc::clone(&self.time), vec![time]).ok()?;
+        let key = self.physical.evaluate(&row).ok()?.into_array(1).ok()?;
+        numbers(&key).ok()?.iter().next()?
+    }
+
+    /// Returns the first window after another one. Where clocks change, it may miss some.
+    pub(crate) fn after(&self, window: i64) -> Option<i64> {
+        let (mut low, mut high) = (i64::MIN, i64::MAX);
+        while low + 1 < high {
+            let middle = low.midpoint(high);
+            let is_later = self.at(middle).map_or(middle > 0, |found| found > window);
+            if is_later { high = middle } else { low = middle }
+        }
+        self.at(high).filter(|found| *found > window)
+    }
+
+    /// Returns a range with the windows of some times.
+    pub fn keys_of(&self, times: TimeRange) -> TimeRange {
+        if times.is_empty() {
+            return TimeRange::EMPTY;
+        }
+        let slack = |time| if times.min == times.max { 0 } else { self.disorder_at(time) };
+        TimeRange {
+            min: self.at(times.min.saturating_sub(slack(times.min))).unwrap_or(i64::MIN),
+            max: self.at(times.max.saturating_add(slack(times.max))).unwrap_or(i64::MAX),
+        }
+    }
+
+    /// Returns how far apart two times near this one must be for their windows to be in order.
+    fn disorder_at(&self, time: i64) -> i64 {
+        let reach = 2 * DAY_NS + self.shift_ns;
+        let jump = |zone: &Zone| {
+            let [before, after] = [-reach, reach].map(|by| zone.offset_at(time.saturating_add(by)));
+            i64::from(before.abs_diff(after)) * SECOND_NS
+        };
+        2 * self.zones.iter().map(jump).sum::<i64>()
+    }
+
+    /// Returns a range with the times of some windows.
+    pub fn times_of(&self, windows: TimeRange) -> TimeRange {
+        if windows.is_empty() {
+            return TimeRange::EMPTY;
+        }
+        let condition = within(&self.logical, &self.form, windows);
+        TimeColumn(&self.time.fields()[0]).range(&condition).unwrap_or(TimeRange::ALL)
+    }
+}
+
+/// Returns the zones that a key names, and by how much it moves the time. `None` if it adds too much, or months,
+/// which do not keep the order of times.
+fn zones_and_shift(key: &Expr) -> Option<(Vec<Zone>, i64)> {
+    let (mut zones, mut shift_ns) = (Vec::new(), 0_i64);
+    let walked = key.apply(|part| {
+        let added = match part {
+            Expr::BinaryExpr(sum) => Some(sum.right.as_ref()),
+            Expr::ScalarFunction(call) if call.name().ends_with("_in_zone") => call.args.last(),
+            _ => None,
+        };
+        if let Some(Expr::Literal(ScalarValue::IntervalMonthDayNano(Some(span)), _)) = added {
+            let days = i64::from(span.months).abs() * 31 + i64::from(span.days).abs();
+            let ns = days.saturating_mul(DAY_NS).saturating_add(span.nanoseconds.saturating_abs());
+            shift_ns = shift_ns.saturating_add(ns);
+        }
+        zones.extend(part.as_literal().and_then(|text| zone_named(text.try_as_str()??)));
+        Ok(TreeNodeRecursion::Continue)
+    });
+    (walked.is_ok() && shift_ns <= SHIFT_NS_MAX).then_some((zones, shift_ns))
+}
+
+/// Returns what one step of a type counts as a stored time.
+fn unit(form: &DataType) -> Option<i64> {
+    match form {
+        DataType::Date32 => Some(DAY_NS),
+        DataType::Timestamp(TimeUnit::Microsecond, _) => Some(1_000),
+        DataType::Timestamp(TimeUnit::Nanosecond, _) => Some(1),
+        _ => form.is_signed_integer().then_some(1),
+    }
+}
+
+/// Returns the last value of a type that is not after a time; `None` if the time lies outside of the type.
+fn value(form: &DataType, time: i64) -> Option<ScalarValue> {
+    let count = time.div_euclid(unit(form)?);
+    Some(match form {
+        DataType::Date32 => ScalarValue::Date32(count.try_into().ok()),
+        DataType::Timestamp(TimeUnit::Microsecond, zone) => {
+            ScalarValue::TimestampMicrosecond(Some(count), zone.clone())
+        }
+        DataType::Timestamp(_, zone) => ScalarValue::TimestampNanosecond(Some(count), zone.clone()),
+        _ => ScalarValue::from(count).cast_to(form).ok()?,
+    })
+}
+
+/// Returns times or windows as numbers.
+///
+/// # Errors
+/// A column of another type.
+pub fn numbers(column: &ArrayRef) -> Result<Int64Array> {
+    let counts = cast(column, &DataType::Int64)?.as_primitive::<Int64Type>().clone();
+    Ok(match unit(column.data_type()) {
+        Some(unit @ 2..) => counts.unary(|count| count.saturating_mul(unit)),
+        _ => counts,
+    })
+}
+
+/// Returns the condition that a time or a window of some type lies within a range.
+pub fn within(expr: &Expr, form: &DataType, TimeRange { min, max }: TimeRange) -> Expr {
+    let lower = (min > i64::MIN).then(|| {
+        let first = value(form, min.saturating_add(unit(form).unwrap_or(1) - 1));
+        first.map_or_else(|| lit(min < 0), |first| expr.clone().gt_eq(lit(first)))
+    });
+    let upper = (max < i64::MAX).then(|| {
+        value(form, max).map_or_else(|| lit(max > 0), |last| expr.clone().lt_eq(lit(last)))
+    });
+    conjunction(lower.into_iter().chain(upper)).unwrap_or_else(|| lit(true))
+}
+
+/// Returns the rows of some windows, out of rows that are sorted by their windows.
+pub(crate) fn slice(rows: &RecordBatch, windows: &Int64Array, wanted: TimeRange) -> RecordBatch {
+    let start = windows.values().partition_point(|window| *window < wanted.min);
+    let end = windows.values().partition_point(|window| *window <= wanted.max);
+    rows.slice(start, end.saturating_sub(start))
+}
