@@ -13,14 +13,12 @@ use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
 use session::state::notice::Notice;
-use session::state::transaction::compound::tables_read;
 use sql::ast::of_query;
 use sql::statement::definition::{MaterializedView, ViewOptions};
-use table_definitions::define::undecided::lacks_time;
 use values::error::{Error, Result};
 
 use crate::ddl::dependents::{DropMode, drop_objects};
-use crate::ddl::restore::{NotedOwner, is_restoring};
+use crate::ddl::restore::NotedOwner;
 use crate::ddl::skip;
 use crate::output::Output;
 use crate::views::{submit_view, view_commands};
@@ -42,10 +40,9 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             dialect,
             owner,
             query,
+            ..
         } => {
             let _owner = NotedOwner::begin(session, owner.as_deref())?;
-            let expects_snapshot =
-                session.dialect() == model::Dialect::Postgresql && !is_restoring(session);
             let _imposed = dialect.map(|dialect| session.impose(dialect));
             let (database, own) = place(session, name)?;
             let catalog = session.catalog();
@@ -56,10 +53,7 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
                 return Ok(skip(session, "relation", own, "already exists", tag));
             }
             let mut commands = view_commands(session, (name, columns), false, query).await?;
-            if expects_snapshot {
-                check_reads_series(session, query)?;
-            }
-            commands.push(materialize(session, (database, own), *options, query).await?);
+            commands.push(materialize(session, (database, own), options, query).await?);
             submit_view(session, commands).await?;
             if let Some(view) = session.catalog().view(database, own) {
                 session::timescale::aggregates::warn_of_stopped_retention(session, view);
@@ -69,7 +63,7 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             let Some(view) = find(session, name, *if_exists, tag)? else {
                 return Ok(Output::Done(tag));
             };
-            alter(session, &view, *options).await?;
+            alter(session, &view, options).await?;
         }
         MaterializedView::Drop { names, if_exists, cascade } => {
             let found =
@@ -109,19 +103,10 @@ pub(super) async fn check_nodes(session: &Session, what: &str) -> Result<()> {
     Err(Error::new("55000", message).hint("look at SHOW NODES, and try again"))
 }
 
-/// Refuses a view whose author expects PostgreSQL's snapshot, and not a continuous aggregate.
-fn check_reads_series(session: &Session, query: &ast::Query) -> Result<()> {
-    if tables_read(session, query)?.iter().any(|table| table.is_series() && !lacks_time(table)) {
-        return Ok(());
-    }
-    Err(Error::unsupported("a materialized view that reads no series table")
-        .hint("use CREATE TABLE … AS for a snapshot, or CREATE VIEW for the present rows"))
-}
-
 async fn materialize(
     session: &Session,
     (database, name): (DatabaseId, &str),
-    options: ViewOptions,
+    options: &ViewOptions,
     query: &ast::Query,
 ) -> Result<Command> {
     check_nodes(session, "CREATE MATERIALIZED VIEW").await?;
@@ -144,7 +129,7 @@ async fn materialize(
     Ok(Command::Materialize { database, name: name.to_owned(), materialized })
 }
 
-async fn alter(session: &Session, view: &View, options: ViewOptions) -> Result<()> {
+async fn alter(session: &Session, view: &View, options: &ViewOptions) -> Result<()> {
     if options.names_refresh {
         note_up_to_date(session, &view.name);
     }

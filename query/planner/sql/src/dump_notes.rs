@@ -6,8 +6,7 @@
 //! | `cnosdb.table = WITH (…)` | the same | this clause after them |
 //! | `cnosdb.index = WITH (…)` | CREATE INDEX | this clause here |
 //! | `cnosdb.owner = name` | the start of the query of a view | who owns the view |
-//!
-//! `%`, `*` and control characters are written as `%2A`, so that no text ends its comment.
+//! | `cnosdb.view = (…)` | the same | the options of a materialized view |
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
@@ -20,10 +19,12 @@ pub enum Note {
     Table,
     Index,
     Owner,
+    View,
 }
 
 impl Note {
-    /// Returns the comment that carries a text.
+    /// Returns the comment that carries a text. `%`, `*` and control characters are written as
+    /// `%2A`, so that no text ends its comment.
     pub fn written(self, text: &str) -> String {
         let escaped = |sign: char| match matches!(sign, '%' | '*') || sign.is_ascii_control() {
             true => format!("%{:02X}", u32::from(sign)),
@@ -32,11 +33,20 @@ impl Note {
         format!("/*{}{} */", self.start(), text.chars().map(escaped).collect::<String>())
     }
 
+    /// Returns the text of such a note before the next token.
+    pub(crate) fn ahead(self, parser: &Parser<'_>) -> Option<String> {
+        (0..)
+            .map(|at| parser.peek_nth_token_no_skip(at).token)
+            .take_while(|token| matches!(token, Token::Whitespace(_)))
+            .find_map(|token| self.read(&token))
+    }
+
     fn start(self) -> &'static str {
         match self {
             Self::Table => " cnosdb.table = ",
             Self::Index => " cnosdb.index = ",
             Self::Owner => " cnosdb.owner = ",
+            Self::View => " cnosdb.view = ",
         }
     }
 
@@ -52,14 +62,6 @@ impl Note {
         }
         Some(text)
     }
-}
-
-/// Returns the user that a note before the next token names.
-pub(crate) fn owner_ahead(parser: &Parser<'_>) -> Option<String> {
-    (0..)
-        .map(|at| parser.peek_nth_token_no_skip(at).token)
-        .take_while(|token| matches!(token, Token::Whitespace(_)))
-        .find_map(|token| Note::Owner.read(&token))
 }
 
 /// Puts what the notes of tables and indexes say in its place.

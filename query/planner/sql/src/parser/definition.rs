@@ -418,7 +418,7 @@ pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement
     let columns = if p.peek_token_ref().token == Token::LParen { names(p)? } else { Vec::new() };
     expect(p, "AS")?;
     let dialect = crate::dialect_marks::named_ahead(p);
-    let owner = crate::dump_notes::owner_ahead(p);
+    let owner = crate::dump_notes::Note::Owner.ahead(p);
     let mut query = tables::query(p)?;
     if word(p, 0) == "WITH" && (word(p, 1) == "CHECK" || word(p, 2) == "CHECK") {
         return Err(Error::unsupported("WITH CHECK OPTION")

@@ -2,9 +2,11 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
+use model::time::Span;
 use values::error::Error;
 
 use crate::dialect::DIALECT;
+use crate::dump_notes::Note;
 use crate::parser::definition::{cascade, definition, if_exists, if_not_exists, names, span};
 use crate::parser::{Parsed, expect, object_name, tables, take, take_all, word};
 use crate::statement::definition::{Definition, MaterializedView, ViewOptions};
@@ -21,6 +23,7 @@ const TIMESCALE_OPTIONS: [&str; 5] =
 pub(super) fn is_next(p: &Parser<'_>, first: &str, second: &str) -> bool {
     let is_call = || p.peek_nth_token_ref(2).token == Token::LParen;
     match first {
+        "CREATE" if second == "OR" => word(p, 2) == "REPLACE" && word(p, 3) == "MATERIALIZED",
         "CREATE" | "ALTER" | "DROP" | "REFRESH" => second == "MATERIALIZED",
         "CALL" => second == "REFRESH_CONTINUOUS_AGGREGATE" && is_call(),
         "SELECT" => policy_function(second).is_some() && is_call(),
@@ -39,12 +42,18 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
     if let Some(function) = policy_function(&second) {
         return Ok(Statement::Show(Show::RefreshPolicy { function, view: view_of_call(p)? }));
     }
+    let or_replace = second == "OR" && take_all(p, &["REPLACE", "MATERIALIZED"]);
     if first != "CALL" {
         expect(p, "VIEW")?;
     }
     let view = match first.as_str() {
-        "CALL" => MaterializedView::Refresh { name: view_of_call(p)?, tag: "CALL" },
-        "CREATE" => create(p)?,
+        "CALL" => MaterializedView::Refresh {
+            name: view_of_call(p)?,
+            tag: "CALL",
+            is_concurrent: false,
+            with_data: true,
+        },
+        "CREATE" => create(p, or_replace)?,
         "ALTER" => return alter(p),
         "DROP" => {
             let if_exists = if_exists(p);
@@ -55,26 +64,44 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
             MaterializedView::Drop { names, if_exists, cascade: cascade(p) }
         }
         _ => {
-            take(p, "CONCURRENTLY");
-            let name = object_name(p)?;
-            with_data(p);
-            MaterializedView::Refresh { name, tag: "REFRESH MATERIALIZED VIEW" }
+            let is_concurrent = take(p, "CONCURRENTLY");
+            let (name, tag) = (object_name(p)?, "REFRESH MATERIALIZED VIEW");
+            let with_data = data_clause(p).unwrap_or(true);
+            MaterializedView::Refresh { name, tag, is_concurrent, with_data }
         }
     };
     definition(Definition::Materialized(view))
 }
 
-fn create(p: &mut Parser<'_>) -> Parsed<MaterializedView> {
+fn create(p: &mut Parser<'_>, or_replace: bool) -> Parsed<MaterializedView> {
     let if_not_exists = if_not_exists(p);
     let name = object_name(p)?;
     let columns = if p.peek_token_ref().token == Token::LParen { names(p)? } else { Vec::new() };
-    let mut options = if take(p, "WITH") { options(p, "WITH")? } else { ViewOptions::default() };
+    take_all(p, &["USING", "HEAP"]);
+    let written = take(p, "WITH").then(|| options(p, "WITH")).transpose()?;
+    take_all(p, &["TABLESPACE", "PG_DEFAULT"]);
     expect(p, "AS")?;
+    let mut options = match (written, Note::View.ahead(p)) {
+        (None, Some(noted)) => options(&mut Parser::new(&DIALECT).try_with_sql(&noted)?, "WITH")?,
+        (written, _) => written.unwrap_or_default(),
+    };
     let dialect = crate::dialect_marks::named_ahead(p);
-    let owner = crate::dump_notes::owner_ahead(p);
+    let owner = Note::Owner.ahead(p);
     let query = tables::query(p)?;
-    options.names_refresh |= with_data(p);
-    Ok(MaterializedView::Create { name, columns, if_not_exists, options, dialect, owner, query })
+    let clause = data_clause(p);
+    options.names_refresh |= clause.is_some();
+    let with_data = clause.unwrap_or(true);
+    Ok(MaterializedView::Create {
+        name,
+        columns,
+        if_not_exists,
+        or_replace,
+        with_data,
+        options,
+        dialect,
+        owner,
+        query,
+    })
 }
 
 /// Reads SET and RESET of options. All else is as for a table.
@@ -102,9 +129,29 @@ fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     tables::alter(p)
 }
 
-/// Takes `WITH [NO] DATA`. Returns whether it was there.
-fn with_data(p: &mut Parser<'_>) -> bool {
-    take_all(p, &["WITH", "DATA"]) || take_all(p, &["WITH", "NO", "DATA"])
+/// Takes `WITH [NO] DATA`. Returns whether it asks for data.
+fn data_clause(p: &mut Parser<'_>) -> Option<bool> {
+    let with_data = take_all(p, &["WITH", "DATA"]);
+    (with_data || take_all(p, &["WITH", "NO", "DATA"])).then_some(with_data)
+}
+
+/// Reads `= 'value'`.
+fn string_value(p: &mut Parser<'_>) -> Parsed<String> {
+    p.expect_token(&Token::Eq)?;
+    if matches!(p.peek_token_ref().token, Token::Word(_)) {
+        return crate::parser::name(p);
+    }
+    Ok(p.parse_literal_string()?)
+}
+
+fn refresh_interval(text: &str) -> Parsed<Span> {
+    if text.eq_ignore_ascii_case("manual") {
+        return Ok(Span::Infinite);
+    }
+    model::time::parse_span(text).map_err(|message| {
+        let error = Error::new(model::sqlstate::INVALID_PARAMETER_VALUE, message);
+        error.hint("refresh is 'manual', or an interval such as '5 minutes'").into()
+    })
 }
 
 /// Reads the list of options after WITH, SET or RESET.
@@ -119,16 +166,28 @@ fn options(p: &mut Parser<'_>, verb: &str) -> Parsed<ViewOptions> {
                 p.expect_token(&Token::Eq)?;
                 options.ttl = Some(Some(span(p)?));
             }
+            ["late_rows"] if verb == "RESET" => options.late_rows = Some(None),
+            ["late_rows"] => options.late_rows = Some(Some(string_value(p)?)),
+            ["timezone"] => options.zone = Some(string_value(p)?),
+            ["refresh"] if verb == "RESET" => options.refresh = Some(Span::Infinite),
+            ["refresh"] => options.refresh = Some(refresh_interval(&string_value(p)?)?),
+            [option] if *option == "fillfactor" || option.starts_with("autovacuum_") => {
+                if p.consume_token(&Token::Eq) {
+                    p.parse_expr()?;
+                }
+            }
             ["timescaledb" | "tsdb", option] if TIMESCALE_OPTIONS.contains(option) => {
                 if p.consume_token(&Token::Eq) {
                     p.parse_expr()?;
                 }
-                options.names_refresh = true;
+                (options.names_refresh, options.is_continuous) = (true, true);
             }
             _ => {
                 let message = format!("unrecognized parameter \"{}\"", name.join("."));
                 return Err(Error::new("22023", message)
-                    .hint("a materialized view has the option ttl")
+                    .hint(
+                        "a materialized view has the options ttl, late_rows, timezone and refresh",
+                    )
                     .into());
             }
         }

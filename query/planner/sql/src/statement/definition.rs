@@ -370,6 +370,9 @@ pub enum MaterializedView {
         name: Vec<String>,
         columns: Vec<String>,
         if_not_exists: bool,
+        or_replace: bool,
+        /// False after `WITH NO DATA`.
+        with_data: bool,
         options: ViewOptions,
         /// What a comment before the query names.
         dialect: Option<model::Dialect>,
@@ -392,16 +395,26 @@ pub enum MaterializedView {
     Refresh {
         name: Vec<String>,
         tag: &'static str,
+        is_concurrent: bool,
+        with_data: bool,
     },
 }
 
 /// The options of a materialized view.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ViewOptions {
     /// The age up to which its states outlive the rows; `Some(None)` resets it.
     pub ttl: Option<Option<Span>>,
     /// Whether anything was said of when it is filled or refreshed.
     pub names_refresh: bool,
+    /// Whether it has an option of TimescaleDB's continuous aggregates.
+    pub is_continuous: bool,
+    /// What becomes of rows for sealed times; `Some(None)` resets it.
+    pub late_rows: Option<Option<String>>,
+    /// The option `timezone`.
+    pub zone: Option<String>,
+    /// The interval between the refreshes of a snapshot, which is infinite for `'manual'`.
+    pub refresh: Option<Span>,
 }
 
 impl MaterializedView {
