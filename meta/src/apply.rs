@@ -19,6 +19,7 @@ mod restore;
 mod roles;
 mod routines;
 mod schedules;
+mod snapshots;
 pub(crate) mod standby;
 mod tables;
 mod temporary;

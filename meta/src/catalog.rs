@@ -15,6 +15,7 @@ mod publications;
 mod retention;
 mod rows;
 mod schedules;
+mod snapshots;
 mod ttl_grace;
 pub(crate) mod uses;
 mod views;
@@ -47,6 +48,7 @@ pub use publications::{Operation, Publication, PublicationChange, PublishedPart}
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
 pub(crate) use rows::{Change, Entity, Key};
 pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};
+pub use snapshots::{Snapshot, TableRole};
 pub(crate) use ttl_grace::TtlGrace;
 pub use views::{Materialized, Renamed, View};
 
@@ -614,7 +616,7 @@ impl Catalog {
 
     /// Returns the views of a database.
     pub fn views(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<View>> {
-        self.views.values().filter(move |view| view.database == database)
+        self.views_and_snapshots(database).filter(|view| view.snapshot.is_none())
     }
 
     /// Returns a bucket by its id.

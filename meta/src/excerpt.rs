@@ -83,7 +83,7 @@ impl Catalog {
         Excerpt {
             policies: cloned(self.policies().filter(is_used)),
             tables: cloned(ids().flat_map(|id| self.relations(id))),
-            views: cloned(ids().flat_map(|id| self.views(id))),
+            views: cloned(ids().flat_map(|id| self.views_and_snapshots(id))),
             buckets: cloned(buckets.iter()),
             schedules: cloned(self.schedules().filter(is_own)),
             last_table: self.counters.table,
@@ -234,9 +234,16 @@ impl Excerpt {
         let wrong = |what: &str| Err(Error::Corrupt(what.to_owned()));
         let databases: BTreeSet<DatabaseId> = self.databases.iter().map(|one| one.id).collect();
         let tables = self.tables.iter().map(|table| (table.id, (table.database, &table.name)));
-        let views = self.views.iter().map(|view| (view.id, (view.database, &view.name)));
+        let has_table =
+            |view: &View| tables.clone().any(|one| one == (view.id, (view.database, &view.name)));
+        let (snapshots, views): (Vec<_>, Vec<_>) =
+            self.views.iter().partition(|view| view.snapshot.is_some());
+        if !snapshots.into_iter().all(has_table) {
+            return wrong("a snapshot lacks its table");
+        }
+        let count = self.tables.len() + views.len();
+        let views = views.iter().map(|view| (view.id, (view.database, &view.name)));
         let (ids, names): (BTreeSet<_>, BTreeSet<_>) = tables.chain(views).unzip();
-        let count = self.tables.len() + self.views.len();
         if databases.len() < self.databases.len() || ids.len() < count || names.len() < count {
             return wrong("an object is defined twice");
         }

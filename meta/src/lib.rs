@@ -71,8 +71,8 @@ pub use catalog::{ApiToken, Base, BaseContents, BaseState, ColdOptions, LoginMet
 pub use catalog::{
     Bucket, Catalog, CustomRole, Database, DatabaseOptions, Grant, GrantObject, Level, Node,
     NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms, Precision, Progress,
-    ReplicaSet, Role, Schedule, ScheduleDefinition, ScheduleKind, SystemRole, Table, Tenant, User,
-    View, VnodePlace, VnodeState,
+    ReplicaSet, Role, Schedule, ScheduleDefinition, ScheduleKind, Snapshot, SystemRole, Table,
+    TableRole, Tenant, User, View, VnodePlace, VnodeState,
 };
 pub use catalog::{CatalogRow, ClusterRole, DataDirectory, LogScope, Standby};
 pub use catalog::{Downsample, Expiry, Materialized, Renamed, Retained, States, Tier};

@@ -239,6 +239,7 @@ impl Entry {
             ScheduleKind::Rule
             | ScheduleKind::ContinuousQuery
             | ScheduleKind::Retention
+            | ScheduleKind::Refresh
             | ScheduleKind::Alert => LAG_NS_MAX,
         };
         own.passed.abs_diff(recorded.passed) >= lag_max.unsigned_abs()

@@ -177,6 +177,11 @@ impl Dump {
             table = Some(name);
         }
         if let Some(phase) = phase.filter(|_| !is_needless(&text)) {
+            let indexed = text.split_once(" ON ").map_or(text.as_str(), |(_, rest)| rest);
+            let indexed = Name::after(indexed, &["ALTER TABLE ONLY ", ""]);
+            let is_of_view = phase == Phase::Keys
+                && indexed.is_some_and(|(name, _)| self.views.contains_key(&name));
+            let phase = if is_of_view { Phase::Last } else { phase };
             let schema = text.strip_prefix("CREATE SCHEMA ");
             let schema = schema.map(|name| format!("CREATE SCHEMA IF NOT EXISTS {name}"));
             self.statements.push(Statement { phase, text: schema.unwrap_or(text), table });
@@ -268,7 +273,6 @@ fn phase_of(kind: &str) -> Option<Phase> {
         | "DEFAULT ACL"
         | "DATABASE"
         | "DATABASE PROPERTIES"
-        | "MATERIALIZED VIEW DATA"
         | "STATISTICS"
         | "STATISTICS DATA" => None,
         "SCHEMA" | "EXTENSION" | "TYPE" | "DOMAIN" | "FUNCTION" | "TABLE" | "SEQUENCE"

@@ -250,6 +250,11 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
         (Formats::ALERTS, kinds.any(|kind| kind == meta::ScheduleKind::Alert)),
         (Formats::VIEW_CHANGES, views.iter().any(|view| view.owner.is_some())),
         (Formats::VIEW_CHANGES, views.iter().any(|view| !view.renamed.is_empty())),
+        (Formats::SNAPSHOTS, views.iter().any(|view| view.snapshot.is_some())),
+        (
+            Formats::SNAPSHOTS,
+            tenants.iter().flat_map(|one| one.publications.values()).any(|one| one.skips_histories),
+        ),
         (Formats::DIALECTS, users.iter().any(|user| user.dialect.is_some())),
         (Formats::DIALECTS, tenants.iter().any(|tenant| tenant.dialect.is_some())),
         (Formats::TOKENS, users.iter().any(|user| !user.tokens.is_empty())),

@@ -75,7 +75,7 @@ fn tie_to_name(catalog: &Catalog, database: &Database) -> Option<String> {
         let one = &schedule.definition;
         let is_own = one.database == Some(database.id);
         match one.kind {
-            Alert | Retention | Rule => None,
+            Alert | Retention | Rule | ScheduleKind::Refresh => None,
             Backup | Iceberg | ScheduleKind::Subscription => is_own.then(|| needed_by(schedule)),
             ContinuousQuery => concerns(schedule, database).then(|| needed_by(schedule)),
             Source => {
@@ -107,7 +107,8 @@ fn needed_by(Schedule { definition, .. }: &Schedule) -> String {
 
 fn published(catalog: &Catalog, table: &TableSchema) -> Option<String> {
     let tenant = catalog.tenant_by_id(catalog.database_by_id(table.database)?.tenant)?;
-    let (name, _) = tenant.publications.iter().find(|(_, one)| one.has(table))?;
+    let (name, _) =
+        tenant.publications.iter().find(|(_, one)| one.sends(table, catalog.role_of(table)))?;
     Some(format!("publication {name} has table {}: take that out first", table.name))
 }
 
@@ -146,6 +147,11 @@ fn tie_to_database(
                 "{function} needs {used} in the same schema: drop the function first"
             ));
         }
+    }
+    if catalog.snapshot(moved?).is_some() {
+        return Some(
+            "its rows are stored with its schema: create it again in the other".to_owned(),
+        );
     }
     if let Some(view) = catalog.view_by_id(moved?) {
         return view.materialized.as_ref().map(|_| {
@@ -196,7 +202,7 @@ fn links(database: &Database, table: &TableSchema) -> impl Iterator<Item = (Stri
 fn would_lose(catalog: &Catalog, schedule: &Schedule, table: &TableSchema, to: &Database) -> bool {
     let texts = catalog.texts(Dependent::Schedule(schedule.id));
     match schedule.definition.kind {
-        ScheduleKind::Retention => false,
+        ScheduleKind::Retention | ScheduleKind::Refresh => false,
         ScheduleKind::Iceberg => true,
         ScheduleKind::Backup => !catalog.schedules().any(|other| {
             (other.definition.kind, other.definition.database)

@@ -162,6 +162,7 @@ pub(super) fn table_of(catalog: &Catalog, id: TableId) -> Result<&TableSchema> {
 pub(super) fn drop_table(catalog: &Catalog, id: TableId, changes: &mut Changes) -> Result<()> {
     table_of(catalog, id)?;
     changes.delete(Key::Table(id));
+    super::snapshots::drop_query(catalog, id, changes);
     super::expiry::pass_on(catalog, id, None, changes);
     forget_object(catalog, GrantObject::Table(id), changes);
     Ok(())
@@ -216,6 +217,7 @@ pub(super) fn alter_table(
     }
     let old = table_of(catalog, id)?;
     super::comments::follow(old, &mut table);
+    super::snapshots::follow(catalog, &table, changes)?;
     let tenant =
         catalog.database_by_id(old.database).and_then(|it| catalog.tenant_by_id(it.tenant));
     if let Some(tenant) = tenant.and_then(|tenant| tenant.with_renamed_columns(old, &table)) {

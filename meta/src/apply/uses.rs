@@ -56,16 +56,19 @@ pub(super) fn apply(catalog: &Catalog, command: UsesCommand, changes: &mut Chang
         UsesCommand::ExpectMovable(object, to) => super::moves::check_move(catalog, object, to)?,
         UsesCommand::Rewrite { dependent, old, new } => {
             let (mut found, mut new) = (Vec::new(), new.into_iter());
-            let row = catalog.with_texts(dependent, &mut |_, _, text| {
+            let rows = catalog.with_texts(dependent, &mut |_, _, text| {
                 found.push(std::mem::replace(text, new.next().unwrap_or_default()));
             });
-            let changed = || conflict(catalog, dependent, "was changed");
-            let mut row = row.filter(|_| found == old).ok_or_else(changed)?;
-            if let Entity::Table(table) = &mut row {
-                // Rows stay valid, so the epoch stays and writers go on.
-                table.version += 1;
+            if rows.is_empty() || found != old {
+                return Err(conflict(catalog, dependent, "was changed"));
             }
-            changes.put(row);
+            for mut row in rows {
+                if let Entity::Table(table) = &mut row {
+                    // Rows stay valid, so the epoch stays and writers go on.
+                    table.version += 1;
+                }
+                changes.put(row);
+            }
         }
     }
     Ok(())

@@ -71,6 +71,7 @@ pub(super) fn create_view(
         external,
         materialized: None,
         owner: None,
+        snapshot: None,
         renamed: Vec::new(),
     }));
     Ok(())
@@ -86,9 +87,23 @@ pub(super) fn alter_view(
     change: ViewChange,
     changes: &mut Changes,
 ) -> Result<()> {
-    let view = catalog.view(database, name).ok_or_else(|| Error::not_found("table", name))?;
-    let mut view = View::clone(view);
+    if let ViewChange::Query(columns, definition) = change {
+        return super::snapshots::create(catalog, (database, name), columns, definition, changes);
+    }
+    let snapshot = catalog.snapshot_named(database, name);
+    // The names and the database of a snapshot are those of its table.
+    let view = match change {
+        ViewChange::Name(_) | ViewChange::Database(_) | ViewChange::ColumnName(..) => {
+            catalog.view(database, name)
+        }
+        ViewChange::Snapshot(_) => snapshot,
+        _ => snapshot.or_else(|| catalog.view(database, name)),
+    };
+    let mut view = View::clone(view.ok_or_else(|| Error::not_found("table", name))?);
     match change {
+        ViewChange::Query(..) => {}
+        ViewChange::Snapshot(snapshot) => view.snapshot = Some(snapshot),
+        ViewChange::ColumnName(from, to) => rename_column(&mut view, &from, &to)?,
         ViewChange::Name(name) => {
             check_name("table", &name)?;
             if is_of_table(catalog, database, &name) || catalog.view(database, &name).is_some() {
@@ -120,7 +135,33 @@ pub(super) fn alter_view(
     Ok(())
 }
 
+fn rename_column(view: &mut View, from: &str, to: &str) -> Result<()> {
+    check_name("column", to)?;
+    let refusal = |kind, column: &str, what: &str| {
+        let message = format!("column \"{column}\" of \"{}\" {what}", view.name);
+        Err(Error::refused_for(model::Reason::Column, kind, message))
+    };
+    let Some(at) = view.columns.iter().position(|(name, _)| name == from) else {
+        return refusal(ErrorKind::NotFound, from, "does not exist");
+    };
+    if view.columns.iter().any(|(name, _)| name == to) {
+        return refusal(ErrorKind::AlreadyExists, to, "already exists");
+    }
+    to.clone_into(&mut view.columns[at].0);
+    for (subject, _) in &mut view.comments {
+        if let model::comments::Commented::Column(name) = subject
+            && name == from
+        {
+            to.clone_into(name);
+        }
+    }
+    Ok(())
+}
+
 pub(super) fn drop_view(catalog: &Catalog, view: TableId, changes: &mut Changes) -> Result<()> {
+    if catalog.snapshot(view).is_some() {
+        return drop_table(catalog, view, changes);
+    }
     changes.delete(Key::View(view));
     if catalog.uses_formats(Formats::VIEW_CHANGES) {
         forget_object(catalog, GrantObject::Table(view), changes);
@@ -155,7 +196,7 @@ pub(super) fn materialize(
 }
 
 pub(super) fn drop_views(catalog: &Catalog, database: DatabaseId, changes: &mut Changes) {
-    for view in catalog.views(database) {
+    for view in catalog.views_and_snapshots(database) {
         changes.delete(Key::View(view.id));
     }
 }

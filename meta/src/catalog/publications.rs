@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{ColumnId, DatabaseId, TableId, TableSchema, UserId};
 use serde::{Deserialize, Serialize};
 
-use super::{GrantObject, Tenant};
+use super::{GrantObject, TableRole, Tenant};
 
 /// How many replacements of tables a tenant remembers. One cut must not have more.
 const REPLACEMENTS_MAX: usize = 256;
@@ -31,6 +31,9 @@ pub struct Publication {
     /// The column lists and row filters of some of `tables`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<PublishedPart>,
+    /// Whether it sends the history of a view only by name. Those of version 0.3.0 send all.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_histories: bool,
 }
 
 /// The columns and rows that are published of a table.
@@ -103,7 +106,15 @@ impl Publication {
         self.tables.remove(&table)
     }
 
-    /// Returns whether it has a table of its tenant.
+    /// Returns whether it sends a table of its tenant.
+    pub fn sends(&self, table: &TableSchema, role: TableRole) -> bool {
+        match role.is_among_all(self.skips_histories) {
+            true => self.has(table),
+            false => self.tables.contains(&table.id),
+        }
+    }
+
+    /// Returns whether it may send a table of its tenant, depending on the table's role.
     pub fn has(&self, table: &TableSchema) -> bool {
         table.sequence().is_none()
             && (self.has_all_tables

@@ -61,6 +61,8 @@ pub enum ScheduleKind {
     Source,
     /// A subscription with destinations. It runs as a source does. Its text is JSON: see docs/formats/feeds.md.
     Subscription,
+    /// Refreshes the snapshot of its name. It has no text.
+    Refresh,
 }
 
 /// How far a schedule has run. Times are those at which runs were due, in nanoseconds.
@@ -101,6 +103,7 @@ impl ScheduleKind {
             Self::Alert => "alert",
             Self::Source => "source",
             Self::Subscription => "subscription",
+            Self::Refresh => "refresh",
         }
     }
 
@@ -111,7 +114,7 @@ impl ScheduleKind {
 
     /// Returns whether it affects other systems, so that only one cluster may run it.
     pub fn reaches_out(self) -> bool {
-        !matches!(self, Self::Rule | Self::ContinuousQuery | Self::Retention)
+        !matches!(self, Self::Rule | Self::ContinuousQuery | Self::Retention | Self::Refresh)
     }
 
     /// Returns whether a run may take hours.
@@ -127,6 +130,7 @@ impl ScheduleKind {
             Self::Backup
             | Self::Iceberg
             | Self::Retention
+            | Self::Refresh
             | Self::Alert
             | Self::Source
             | Self::Subscription => 1,

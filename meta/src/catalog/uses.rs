@@ -214,7 +214,9 @@ impl Catalog {
         Some(match object {
             Used::Rows(id) | Used::Relation(id) => {
                 let kind = match self.view_by_id(id) {
-                    Some(view) if view.materialized.is_some() => "materialized view",
+                    Some(view) if view.materialized.is_some() || view.snapshot.is_some() => {
+                        "materialized view"
+                    }
                     Some(view) if !view.external => "view",
                     None if self.table_by_id(id)?.sequence().is_some() => "sequence",
                     _ => "table",

@@ -33,6 +33,9 @@ pub struct View {
     /// Present for a materialized view.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub materialized: Option<Materialized>,
+    /// Present for the query of a snapshot, whose table has the same id and name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<super::Snapshot>,
     /// Whose rights it reads with for the roles that are granted the view itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<UserId>,

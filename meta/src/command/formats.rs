@@ -93,6 +93,8 @@ impl Formats {
     pub const TABLE_RULES: u32 = 6;
     /// The first version in which the time of a hypertable may be an integer.
     pub const INTEGER_TIMES: u32 = 6;
+    /// The first version with snapshots, and with new names for the columns of views.
+    pub const SNAPSHOTS: u32 = 6;
     /// The first version with jobs.
     pub const JOBS: u32 = 6;
     /// The first version that records what definitions use, and renames databases.

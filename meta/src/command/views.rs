@@ -3,8 +3,8 @@
 use model::{DatabaseId, UserId};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::Renamed;
 use crate::catalog::uses::Uses;
+use crate::catalog::{Renamed, Snapshot};
 
 /// A change of a view. All need [`crate::Formats::VIEW_CHANGES`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,4 +19,11 @@ pub enum ViewChange {
     Database(DatabaseId),
     /// As [`crate::UsesCommand::Bind`]. Needs [`crate::Formats::USES`].
     Bind(Uses, u64),
+    /// Makes the ordinary table of this name a snapshot, with the columns and the text of a query.
+    /// This change and those below need [`crate::Formats::SNAPSHOTS`].
+    Query(Vec<(String, String)>, String),
+    /// Another state of a snapshot.
+    Snapshot(Snapshot),
+    /// The old and the new name of a column.
+    ColumnName(String, String),
 }

@@ -54,6 +54,7 @@ impl Footprint {
             ScheduleKind::Backup
             | ScheduleKind::Iceberg
             | ScheduleKind::Retention
+            | ScheduleKind::Refresh
             | ScheduleKind::Source
             | ScheduleKind::Subscription => None,
         };

@@ -27,6 +27,7 @@ fn task<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>
         ScheduleKind::Alert => statements::alerts::run::run(session, run).boxed(),
         ScheduleKind::ContinuousQuery => crate::influxql::continuous::run(session, run).boxed(),
         ScheduleKind::Retention => statements::expiry::apply_retention(session),
+        ScheduleKind::Refresh => statements::snapshots::run_scheduled(session, &run.schedule),
         ScheduleKind::Iceberg => statements::iceberg::run_scheduled(session, &run.schedule).boxed(),
         ScheduleKind::Backup => statements::backups::scheduled::run(session, &run.schedule).boxed(),
     }

@@ -24,7 +24,6 @@ ALTER TABLE air DROP a CASCADE
 SELECT viewname FROM pg_views WHERE schemaname = 'busy'
 CREATE TEMP VIEW mine AS SELECT * FROM parts
 ALTER TABLE parts DROP c
-CREATE MATERIALIZED VIEW snapshot AS SELECT * FROM parts -- refused
 CREATE TABLE bins (id int PRIMARY KEY, c int, d int, e int); CREATE VIEW placed AS SELECT z FROM bins q (x, y, z)
 ALTER TABLE bins DROP d
 DROP VIEW placed; CREATE VIEW public.stocked AS SELECT id FROM parts WHERE EXISTS (SELECT 1 FROM bins WHERE c = 1)

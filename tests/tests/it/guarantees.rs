@@ -105,6 +105,11 @@ fn what_uses_an_object_follows_its_new_name_or_refuses_it() {
 }
 
 #[test]
+fn snapshots_change_only_at_a_refresh_and_named_views_reach_other_systems() {
+    run_script("snapshots.py", &[]);
+}
+
+#[test]
 fn the_expressions_of_tables_keep_their_dialect() {
     run_script("stored_expressions.py", &[]);
 }

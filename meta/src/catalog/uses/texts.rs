@@ -49,6 +49,7 @@ impl Catalog {
         let databases =
             move || self.named_databases(tenant).chain(self.database_by_id(DatabaseId::TEMPORARY));
         let tables = databases().flat_map(|one| self.relations(one.id)).map(|one| one.id);
+        let tables = tables.filter(|id| self.snapshot(*id).is_none());
         let relations = tables.chain(self.views_of_tenant(tenant).map(|one| one.id));
         let schedules = self.schedules().filter(move |one| one.definition.tenant == tenant);
         relations
@@ -67,17 +68,20 @@ impl Catalog {
         all
     }
 
-    /// Returns the row of a dependent after a visit of each of its texts.
-    pub(crate) fn with_texts(&self, dependent: Dependent, visit: Visit<'_>) -> Option<Entity> {
-        let key = match dependent {
-            Dependent::Relation(id) => match self.table_by_id(id) {
-                Some(table) if !has_texts(table) => return None,
-                Some(_) => Key::Table(id),
-                None => Key::View(id),
-            },
-            Dependent::Functions(id) => Key::Database(id),
-            Dependent::Schedule(id) => Key::Schedule(id),
+    /// Returns the rows of a dependent after a visit of each of its texts. A snapshot may have two.
+    pub(crate) fn with_texts(&self, dependent: Dependent, visit: Visit<'_>) -> Vec<Entity> {
+        let keys = match dependent {
+            Dependent::Relation(id) => [
+                self.table_by_id(id).filter(|table| has_texts(table)).map(|_| Key::Table(id)),
+                Some(Key::View(id)),
+            ],
+            Dependent::Functions(id) => [Some(Key::Database(id)), None],
+            Dependent::Schedule(id) => [Some(Key::Schedule(id)), None],
         };
+        keys.into_iter().flatten().filter_map(|key| self.row_with_texts(key, visit)).collect()
+    }
+
+    fn row_with_texts(&self, key: Key, visit: Visit<'_>) -> Option<Entity> {
         let Change::Put(mut row) = self.row(key).0 else { return None };
         match row.as_mut() {
             Entity::Table(table) => of_table(table, visit),

@@ -48,6 +48,9 @@ impl DatabaseSchema {
             }
             if let Some(relation) = found {
                 if let Some(rows) = ordinary_rows(&self.catalogs, relation)? {
+                    if catalog.is_unpopulated(relation.id) {
+                        return Ok(Some(Arc::new(ViewShape::unpopulated(name, rows.schema()))));
+                    }
                     return Ok(Some(Arc::new(rows)));
                 }
                 let database = &self.catalogs.database;

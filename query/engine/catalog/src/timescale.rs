@@ -227,7 +227,9 @@ impl TimescaleSchema {
                 chunks(&self.0.database, database, table).await?.into_iter().map(row).collect()
             }
             "continuous_aggregates" => {
-                catalog.views_with_sets(table.id).map(|view| view_row(catalog, view)).collect()
+                let views = catalog.views_of_tenant(database.tenant);
+                let own = views.filter(|view| hypertable_of(catalog, view) == Some(table.id));
+                own.map(|view| view_row(catalog, view)).collect()
             }
             "compression_settings" => {
                 let tags = table.tags().zip(1_i64..);
@@ -275,6 +277,13 @@ impl TimescaleSchema {
             ))
         })
     }
+}
+
+/// Returns the hypertable under which a continuous view is listed: the oldest that it reads, also through others.
+fn hypertable_of(catalog: &Catalog, view: &meta::View) -> Option<model::TableId> {
+    view.materialized.as_ref()?;
+    let read = crate::uses::read_through(catalog, view.id).into_iter();
+    read.filter(|id| catalog.table_by_id(*id).is_some_and(|one| one.hypertable().is_some())).min()
 }
 
 fn view_row(catalog: &Catalog, view: &meta::View) -> Row {

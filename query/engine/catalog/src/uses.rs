@@ -31,8 +31,11 @@ pub fn of(catalog: &Catalog, dependent: Dependent) -> Arc<Uses> {
     catalog.uses(dependent).cloned().unwrap_or_else(|| Arc::new(by_names(catalog, dependent).uses))
 }
 
-/// Returns the relations in the FROM clauses of a view.
+/// Returns the relations in the FROM clauses of a view. Reading a snapshot reads none of them.
 pub fn read_by(catalog: &Catalog, view: TableId) -> Vec<TableId> {
+    if catalog.snapshot(view).is_some() {
+        return Vec::new();
+    }
     of(catalog, Dependent::Relation(view)).relations_read()
 }
 

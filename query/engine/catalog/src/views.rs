@@ -9,18 +9,28 @@ use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
 use meta::View;
+use model::time::{Span, exact_span};
 use sql::simple_view::SimpleView;
 use values::error::Error;
 
 use crate::pg_catalog::exported::exported;
 
-/// A view as what lists tables sees it: its columns, and no rows.
+/// A view as what lists tables sees it: its columns, and the error of a scan.
 #[derive(Debug)]
-pub(crate) struct ViewShape(SchemaRef);
+pub(crate) struct ViewShape(SchemaRef, Error);
 
 impl ViewShape {
     pub(crate) fn of(view: &View) -> Self {
-        Self(view_schema(view))
+        Self(view_schema(view), Error::internal("a view was not put in the place of its name"))
+    }
+
+    /// Returns a snapshot without data. Another node may have just refreshed it, so its error asks for a newer catalog.
+    pub(crate) fn unpopulated(name: &str, schema: SchemaRef) -> Self {
+        let message = format!("materialized view \"{name}\" has not been populated");
+        let error = Error::new(model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .because(model::Reason::OutdatedDefinition)
+            .hint("Use the REFRESH MATERIALIZED VIEW command.");
+        Self(schema, error)
     }
 
     fn plan_scan<'a>(
@@ -30,9 +40,7 @@ impl ViewShape {
         _: &'a [Expr],
         _: Option<usize>,
     ) -> BoxFuture<'a, datafusion::common::Result<Arc<dyn ExecutionPlan>>> {
-        Box::pin(async move {
-            Err(Error::internal("a view was not put in the place of its name").into())
-        })
+        Box::pin(async move { Err(self.1.clone().into()) })
     }
 }
 
@@ -54,6 +62,24 @@ pub(crate) fn view_schema(view: &View) -> SchemaRef {
         Field::new(name, DataType::from_str(data_type).unwrap_or(DataType::Utf8), true)
     };
     Arc::new(Schema::new(view.columns.iter().map(field).collect::<Vec<_>>()))
+}
+
+/// Returns the options of a snapshot as names and values.
+pub(crate) fn snapshot_options(catalog: &meta::Catalog, view: &View) -> Vec<(String, String)> {
+    let every =
+        catalog.refresh_schedule(view).map(|one| exact_span(Span::Ns(one.definition.every_ns)));
+    let zone = view.snapshot.as_ref().and_then(|one| one.zone.clone());
+    let all = [("refresh", every), ("timezone", zone)].into_iter();
+    all.filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+}
+
+/// Returns the list of options that makes a snapshot again, in any dialect.
+pub fn snapshot_clause(catalog: &meta::Catalog, view: &View) -> Option<String> {
+    view.snapshot.as_ref()?;
+    let manual = catalog.refresh_schedule(view).is_none().then(|| "refresh = 'manual'".to_owned());
+    let others = snapshot_options(catalog, view).into_iter();
+    let others = others.map(|(name, value)| format!("{name} = {}", values::quoting::text(&value)));
+    Some(format!("({})", manual.into_iter().chain(others).collect::<Vec<_>>().join(", ")))
 }
 
 /// Returns a view in terms of its table, if it takes writes.

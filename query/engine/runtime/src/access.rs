@@ -82,6 +82,13 @@ pub fn check(catalog: &Catalog, who: Identity, need: Need) -> Result<()> {
     if hidden && need != Need::Administer {
         return Err(Error::new("3D000", "the tenant of this session was dropped"));
     }
+    if let Need::Write(Object { table: Some(id), .. }) = need
+        && let Some(view) = catalog.snapshot(id)
+    {
+        let message = format!("cannot change materialized view \"{}\"", view.name);
+        return Err(Error::new(model::sqlstate::WRONG_OBJECT_TYPE, message)
+            .hint("change its tables, and run REFRESH MATERIALIZED VIEW"));
+    }
     let Standing { is_admin, role } = standing(catalog, user, who);
     if is_admin {
         return Ok(());

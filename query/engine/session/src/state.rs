@@ -283,7 +283,7 @@ impl Session {
     }
 
     /// Drops the notices of a statement that starts again.
-    pub(crate) fn truncate_notices(&self, count: usize) {
+    pub fn truncate_notices(&self, count: usize) {
         self.notices.lock().truncate(count);
     }
 

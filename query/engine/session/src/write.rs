@@ -14,6 +14,7 @@
 //! | `defaults`   | what a new row gets where it leaves a column out                             |
 //! | `fill`       | what the existing rows get for a new column                                  |
 //! | `rewrite`    | rows copied into a new definition, beside writers                            |
+//! | `refresh`    | the result of a snapshot's query into its table                              |
 //! | `expired`    | hidden rows: copies take them along, and late rows show them again           |
 //! | `conflict`   | INSERTs that must see the stored rows: their locks                           |
 //! | `grouped`    | small INSERTs that look for their keys, and commit with other sessions       |
@@ -39,6 +40,7 @@ pub mod lines;
 pub(crate) mod new_buckets;
 pub mod ordinary;
 pub mod points;
+pub mod refresh;
 pub mod returned;
 pub mod rewrite;
 mod series;

@@ -2,6 +2,7 @@
 
 pub(crate) mod api_tokens;
 pub(crate) mod comments;
+mod continuous;
 mod conversions;
 pub(crate) mod databases;
 pub(crate) mod dependents;
@@ -30,11 +31,11 @@ use crate::ddl::ordinary::drop_with_ordinary;
 use crate::ddl::ordinary::is_defined;
 use crate::external;
 use crate::lock;
-use crate::materialized;
 use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::roles;
 use crate::schedules;
+use crate::snapshots;
 use crate::views;
 use catalog::pg_catalog::listings::OWNER;
 use runtime::access::public_key::PublicKey;
@@ -90,8 +91,8 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
         | Def::DropSchedule { .. } => Box::pin(schedules::define(session, definition)).await,
         Def::Source(source) => crate::sources::define(session, source).await,
         Def::ApplyRejects(apply) => crate::received::rejects::apply(session, apply).await,
-        Def::Feed(feed) => feeds::define(session, feed).await.map(|()| Output::Done(feed.tag())),
-        Def::Materialized(view) => Box::pin(materialized::define(session, view)).await,
+        Def::Feed(feed) => Box::pin(snapshots::sent::define_feed(session, feed)).await,
+        Def::Materialized(view) => Box::pin(snapshots::define(session, view)).await,
         Def::Grant(statement) => roles::grant(session, statement).await,
         Def::Membership(membership) => roles::change_membership(session, membership).await,
         Def::CreateDatabase { .. }

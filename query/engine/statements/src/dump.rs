@@ -11,7 +11,9 @@ use meta::{Catalog, Database, Dependent, GrantObject, PlacementPolicy, Tenant, U
 use model::time::{Span, exact_span};
 use model::{Dialect, TableSchema, UserId};
 use session::owners::OWNER_SETTING;
-use table_definitions::written::dump::{Numbers, statements, statements_of_table};
+use table_definitions::written::dump::{
+    Numbers, statements, statements_of_snapshot, statements_of_table,
+};
 use table_definitions::written::series;
 use values::error::{Error, Result};
 use values::quoting;
@@ -61,12 +63,14 @@ pub(crate) fn create_table_lines(session: &Session, name: &[String]) -> Result<V
     let database = session.schema(&database)?;
     let relation = catalog.relation(database.id, own);
     let mut lines = Vec::new();
-    if let Some(view) = catalog.view(database.id, own) {
+    if let Some(view) = catalog.view(database.id, own).or(catalog.snapshot_named(database.id, own))
+    {
         if view.external {
             // Its location is not among what all members see.
             session.check(Need::Read(Object::database(database.id)))?;
         }
         lines.extend(view_line(&catalog, view));
+        lines.extend(statements_of_snapshot(&catalog, view.id));
     } else if let Some(table) = relation.filter(|one| one.ordinary().is_some()) {
         lines = statements_of_table(&catalog, table);
     } else {
@@ -173,7 +177,8 @@ fn object_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     }
     lines.extend(databases().flat_map(|one| functions(one)).map(|one| one.statement()));
     let needs = |id| {
-        let relations = catalog.relations(id).flat_map(|one| used(one.id));
+        let tables = catalog.relations(id).filter(|one| catalog.snapshot(one.id).is_none());
+        let relations = tables.flat_map(|one| used(one.id));
         relations.filter_map(|one| Some(catalog.relation_name(one.relation()?)?.0)).collect()
     };
     let is_dumped = |id: &_| catalog.database_by_id(*id).is_some_and(|one| one.drop_at.is_none());
@@ -187,13 +192,14 @@ fn object_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         lines.extend(owned_by(catalog, owner, statements(catalog, id, numbers)));
     }
     let mut views: Vec<_> =
-        databases().flat_map(|it| catalog.views(it.id)).map(|it| it.id).collect();
+        databases().flat_map(|it| catalog.views_and_snapshots(it.id)).map(|it| it.id).collect();
     views.sort_unstable();
     let views = in_order(views, &|id| used(id).filter_map(Used::relation).collect());
     for view in
         views.iter().filter_map(|id| catalog.view_by_id(*id)).filter(|it| is_dumped(&it.database))
     {
         lines.extend(owned_by(catalog, view.owner, Vec::from_iter(view_line(catalog, view))));
+        lines.extend(statements_of_snapshot(catalog, view.id));
     }
 }
 
@@ -367,6 +373,10 @@ fn view_line(catalog: &Catalog, view: &View) -> Option<String> {
         let ttl = materialized.ttl.map(|ttl| format!(" WITH (ttl = '{}')", exact_span(ttl)));
         let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");
         return Some(format!("{head}{} AS {query}", ttl.unwrap_or_default()));
+    }
+    if let Some(options) = catalog::views::snapshot_clause(catalog, view) {
+        let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");
+        return Some(format!("{head} WITH {options} AS {query} WITH NO DATA"));
     }
     Some(format!("CREATE OR REPLACE VIEW {name} ({columns}) AS {query}"))
 }

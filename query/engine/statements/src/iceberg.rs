@@ -11,7 +11,7 @@ use cluster::ReadFrom;
 use futures::future::BoxFuture;
 use intake::options::switch;
 use lake::Directory;
-use meta::{Database, Formats, Schedule, ScheduleDefinition, ScheduleKind};
+use meta::{Database, Formats, Schedule, ScheduleDefinition, ScheduleKind, TableRole};
 use model::time::{DAY_NS, Span, exact_span};
 use model::{TableSchema, TimeRange, sqlstate};
 use runtime::access::{Need, Object};
@@ -90,6 +90,13 @@ async fn run(
     let (progress, mut rows, mut failure) = (session.begin_copy(("COPY TO", "FILE"), 0), 0, None);
     for table in tables {
         let directory = directory.child(&table.name);
+        // Version 0.3.0 copied histories, and those copies stay up to date.
+        if (matches!(what.of, LinesOf::Database(_)) || expiring.is_some())
+            && session.catalog().role_of(&table) == TableRole::History
+            && directory.newest().await.map_err(lake_error)?.is_none()
+        {
+            continue;
+        }
         match Box::pin(copy::update(session, &table, directory, options, &progress)).await {
             Ok(written) => rows += written,
             Err(error) if error.sqlstate == sqlstate::IO_ERROR => return Err(error),
@@ -214,13 +221,17 @@ fn tables_of(session: &Session, of: &LinesOf) -> Result<(Arc<Database>, Vec<Arc<
         LinesOf::Table(name) if session.is_temporary(name) => {
             return Err(Error::unsupported("an Iceberg copy of a temporary table"));
         }
-        LinesOf::Table(name) => match table_named(session, name) {
+        LinesOf::Table(name) => match table_named(session, name)
+            .or_else(|| source::table_of(&session.catalog(), session.view_named(name)?.id))
+        {
             Some(table) => (session.user_database(&session.locate(name)?.0)?, vec![table]),
             None => session.user_table(name).map(|(database, table)| (database, vec![table]))?,
         },
         LinesOf::Database(name) => {
             let (database, catalog) = (session.user_database(name)?, session.catalog());
-            let tables = catalog.relations(database.id).filter(|table| table.sequence().is_none());
+            let tables = catalog.relations(database.id).filter(|table| {
+                table.sequence().is_none() && catalog.role_of(table) != TableRole::OfView
+            });
             (database, tables.cloned().collect())
         }
     };

@@ -60,6 +60,7 @@ mod schedules;
 mod secrets;
 pub mod series;
 mod show;
+pub mod snapshots;
 pub mod sources;
 pub mod supervision;
 mod temporary;

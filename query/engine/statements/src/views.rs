@@ -204,7 +204,7 @@ pub(super) async fn submit_view(session: &Session, mut commands: Vec<Command>) -
 
 /// Makes the empty undecided tables of a query ordinary. Otherwise `*` would include their `time`,
 /// which goes with their first row.
-async fn decide_tables(session: &Arc<Session>, query: &ast::Query) -> Result<()> {
+pub(crate) async fn decide_tables(session: &Arc<Session>, query: &ast::Query) -> Result<()> {
     let text = written(query)?;
     if text
         .split(|c: char| !c.is_alphanumeric() && c != '_')
@@ -344,6 +344,10 @@ pub(crate) async fn drop_views(
             Some(view) => {
                 session.check(Need::Define(Object::database(view.database)))?;
                 commands.push(Command::DropView { view: view.id });
+            }
+            None if crate::snapshots::is_named(session, parts) => {
+                let error = Error::new("42809", format!("\"{name}\" is not a view"));
+                return Err(error.hint("DROP MATERIALIZED VIEW"));
             }
             None if if_exists => {
                 drop(skip(session, "view", &parts.join("."), "does not exist", "DROP VIEW"));

@@ -23,7 +23,7 @@
 //! | `describe`   | the parameters and columns of these statements                         |
 //! | `copy`       | COPY FROM; `binary` has its binary values                              |
 //! | `hypertable` | the foreign keys of hypertables, and copies into them                  |
-//! | `redefine`   | the rows' side of a change of definition                               |
+//! | `redefine`   | the rows' side of a change of definition, and of REFRESH               |
 //!
 //! Invariant: a statement reads all that its queries give before it writes. After an error the caller undoes its writes.
 
@@ -91,6 +91,7 @@ pub use insert::{insert_rows, propose};
 pub use merge::merge;
 pub use postponed::{Postponed, PostponedPosition, check_postponed, set_constraints};
 pub use redefine::redefine;
+pub use redefine::refill::{Refill, RefillOutcome, RowSource, refill};
 use series::SeriesStore;
 pub use statement_triggers::Announced;
 use table::Table;

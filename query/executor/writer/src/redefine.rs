@@ -5,6 +5,7 @@
 //! from a new index.
 
 pub(super) mod pause;
+pub(super) mod refill;
 
 use std::collections::HashSet;
 use std::sync::Arc;

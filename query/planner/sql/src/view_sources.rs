@@ -11,7 +11,7 @@ use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, Tokenizer};
 use meta::{Catalog, Renamed, View};
-use model::{DatabaseId, Dialect, TableSchema};
+use model::{DatabaseId, Dialect};
 use values::error::Result;
 
 use crate::ast::quoted;
@@ -96,9 +96,9 @@ fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
             return Ok(());
         };
         let Some(renamed) = followed(catalog, view, (database, old)) else { return Ok(()) };
-        let table = database_of(catalog, view, renamed)
-            .and_then(|database| catalog.relation(database, &renamed.new));
-        let mut columns = table.map(|table| old_columns(view, renamed, table)).unwrap_or_default();
+        let present = database_of(catalog, view, renamed)
+            .and_then(|database| column_names(catalog, database, &renamed.new));
+        let mut columns = old_columns(view, renamed, &present.unwrap_or_default());
         later_columns::number(&mut columns, item);
         if renamed.new == *old && columns.is_empty() {
             return Ok(());
@@ -127,18 +127,28 @@ fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
     Ok(Some(dialect_marks::marked(&written(&query)?, dialect_marks::unmarked(&view.definition).0)))
 }
 
-/// Returns the names by which a view knows the columns of a table, up to the last that differs.
-fn old_columns(view: &View, renamed: &Renamed, table: &TableSchema) -> Vec<String> {
-    let present: Vec<&String> = match table.ordinary() {
+fn column_names<'a>(
+    catalog: &'a Catalog,
+    database: DatabaseId,
+    name: &str,
+) -> Option<Vec<&'a String>> {
+    let Some(table) = catalog.relation(database, name) else {
+        return Some(catalog.view(database, name)?.columns.iter().map(|(name, _)| name).collect());
+    };
+    Some(match table.ordinary() {
         Some(table) => table.columns.iter().map(|column| &column.name).collect(),
         None => table.columns.iter().map(|column| &column.name).collect(),
-    };
+    })
+}
+
+/// Returns the names by which a view knows the columns of a relation, up to the last that differs.
+fn old_columns(view: &View, renamed: &Renamed, present: &[&String]) -> Vec<String> {
     let applies = |(old, new): &&(String, String)| {
         present.contains(&new) && !(prefers_names(view) && present.contains(&old))
     };
     let pairs: Vec<_> = renamed.columns.iter().filter(applies).collect();
     let mut names: Vec<String> = Vec::new();
-    for own in &present {
+    for own in present {
         let mut name = (*own).clone();
         if let Some((old, _)) = pairs.iter().find(|(_, new)| *new == name) {
             name.clone_from(old);
@@ -150,7 +160,7 @@ fn old_columns(view: &View, renamed: &Renamed, table: &TableSchema) -> Vec<Strin
         }
         names.push(name);
     }
-    let last = names.iter().zip(&present).rposition(|(name, own)| name != *own);
+    let last = names.iter().zip(present).rposition(|(name, own)| name != *own);
     names.truncate(last.map_or(0, |last| last + 1));
     names
 }

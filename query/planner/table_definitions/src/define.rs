@@ -18,6 +18,7 @@
 //! | `times`       | which expressions depend on the writer's clock or zone      |
 //! | `conversions` | which types can be assigned and compared; types of a query  |
 //! | `names`       | the names that PostgreSQL gives to unnamed objects          |
+//! | `snapshots`   | which statements may change a snapshot                      |
 //! | `undecided`   | which statements make an undecided table ordinary           |
 //!
 //! Invariant: a statement also redefines what it starts to depend on, so concurrent DDL cannot leave a dangling id.
@@ -34,6 +35,7 @@ mod names;
 mod sequences;
 mod series;
 mod series_columns;
+mod snapshots;
 pub mod storage;
 mod tables;
 mod times;
@@ -195,7 +197,8 @@ pub fn plan(scope: &Scope<'_>, ddl: &Ddl, first_id: TableId) -> Result<Plan> {
             draft.truncate(names, (*restarts, *cascade))?
         }
     }
-    draft.finish()
+    let plan = draft.finish()?;
+    snapshots::check(scope.catalog, ddl, &plan).map(|()| plan)
 }
 
 fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> Result<()> {

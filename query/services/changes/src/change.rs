@@ -24,6 +24,7 @@ pub(crate) struct Table {
     pub(crate) database: String,
     /// Its tenant then, which has the publications.
     pub(crate) tenant: Arc<meta::Tenant>,
+    pub(crate) role: meta::TableRole,
     pub(crate) shape: TableShape,
     pub(crate) wanted: Wanted,
 }
@@ -108,12 +109,14 @@ impl Table {
         let database = catalog.database_by_id(schema.database)?;
         let tenant = catalog.tenant_by_id(database.tenant)?;
         let earlier = tenant.predecessors(schema.id);
+        let name = catalog.sent_view(schema).map_or(&schema.name, |view| &view.name).clone();
         Some(Arc::new(Self {
             schema: Arc::clone(schema),
             ids: [schema.id].into_iter().chain(earlier).collect(),
             database: database.name.clone(),
             tenant: Arc::clone(tenant),
-            shape: TableShape::of(schema),
+            role: catalog.role_of(schema),
+            shape: TableShape { name, ..TableShape::of(schema) },
             wanted,
         }))
     }

@@ -201,8 +201,7 @@ pub fn copy_from_snapshot<'a>(
     {
         return None;
     }
-    let table = session
-        .relation_named(&keys::copied_table(&statement)?)
+    let table = feeds::publications::sent_table(session, &keys::copied_table(&statement)?)
         .filter(|table| table.sequence().is_none() && !table.id.is_temporary())?;
     let (shape, statement) = (TableShape::of(&table), Box::new(keys::without_rows(&statement)));
     Some(Box::pin(async move {

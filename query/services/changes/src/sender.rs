@@ -407,7 +407,7 @@ impl Sender {
 fn selection(subscription: &Subscription, database: DatabaseId, options: &Options) -> Selection {
     let (subscription, Options { format, deletes_rows, deletes_ranges, .. }) =
         (subscription.clone(), options.clone());
-    Arc::new(move |_: &Catalog, table: &TableSchema| {
+    Arc::new(move |catalog: &Catalog, table: &TableSchema| {
         // The receiver's table may have the same constraints and defaults, which would apply to omitted fields.
         let whole_rows = subscription.filter.is_some()
             || (format == Format::Body
@@ -421,7 +421,7 @@ fn selection(subscription: &Subscription, database: DatabaseId, options: &Option
             whole_rows,
             is_postgres: false,
         };
-        (table.database == database && subscription.selects(table) && format.takes(table))
+        (table.database == database && subscription.selects(catalog, table) && format.takes(table))
             .then_some(wanted)
     })
 }

@@ -43,6 +43,9 @@ pub struct Subscription {
     pub columns: Vec<String>,
     pub filter: Option<String>,
     pub options: BTreeMap<String, String>,
+    /// Whether it sends the history of a view only by name. Those of version 0.3.0 send all.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_histories: bool,
 }
 
 /// A reader, and the destinations of which any one takes its changes.
@@ -104,10 +107,16 @@ impl Subscription {
     }
 
     /// Returns whether it asks for a table of its database.
-    pub fn selects(&self, table: &TableSchema) -> bool {
+    pub fn selects(&self, catalog: &meta::Catalog, table: &TableSchema) -> bool {
         table.sequence().is_none()
             && !OWN_TABLES.contains(&table.name.as_str())
-            && self.table.as_ref().is_none_or(|name| *name == table.name)
+            && match &self.table {
+                Some(name) => {
+                    *name == table.name
+                        || catalog.sent_view(table).is_some_and(|view| *name == view.name)
+                }
+                None => catalog.role_of(table).is_among_all(self.skips_histories),
+            }
     }
 
     /// Reads its options for one kind of destination.

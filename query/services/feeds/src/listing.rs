@@ -117,8 +117,11 @@ pub(crate) fn skipped_tables(
 ) -> String {
     let skipped = catalog
         .relations(database)
-        .filter(|table| subscription.selects(table) && !format.takes(table));
-    list(skipped.map(|table| table.name.clone()))
+        .filter(|table| subscription.selects(catalog, table) && !format.takes(table));
+    list(
+        skipped
+            .map(|table| catalog.sent_view(table).map_or(&table.name, |view| &view.name).clone()),
+    )
 }
 
 fn progress(

@@ -1,9 +1,10 @@
 //! CREATE, ALTER and DROP PUBLICATION. A publication grants nothing: a slot reads as its user.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use meta::{Command, Operation, Publication, PublicationChange, TenantChange};
-use model::{TableId, sqlstate};
+use model::{TableId, TableSchema, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
 use sql::statement::feeds::{PublicationAction, PublishedObject};
@@ -30,10 +31,13 @@ pub(crate) async fn create(
         tables: BTreeSet::new(),
         operations: Operation::ALL.into(),
         parts: Vec::new(),
+        skips_histories: false,
     };
     add_all(session, &mut new, objects).await?;
     set_options(&mut new, options)?;
     published_parts::check_lists(&session.catalog(), name, &new)?;
+    new.skips_histories =
+        session.database().cluster().enable_formats(meta::Formats::SNAPSHOTS).await;
     let command = creation(session, name, new)?;
     require_formats(session, meta::Formats::CHANGES, "a publication").await?;
     session.submit_all(vec![command]).await
@@ -109,6 +113,14 @@ pub fn using_column(session: &Session, table: TableId, column: &str) -> Vec<(Str
         Some((name.clone(), change(session, name, Some(old.clone()), Some(new))))
     });
     users.collect()
+}
+
+/// Returns the table whose rows subscribers get under a dotted name.
+pub fn sent_table(session: &Session, name: &[String]) -> Option<Arc<TableSchema>> {
+    match session.view_named(name) {
+        Some(view) => session.catalog().sent_table(view.database, &view.name).cloned(),
+        None => session.relation_named(name),
+    }
 }
 
 fn find(session: &Session, name: &str) -> Option<Publication> {
@@ -208,7 +220,7 @@ fn resolve(session: &Session, object: &PublishedObject) -> Result<Option<Object>
         }
         PublishedObject::Table { name, .. } => name,
     };
-    let table = match session.relation_named(name) {
+    let table = match sent_table(session, name) {
         Some(table) => table,
         None => session.user_table(name)?.1,
     };

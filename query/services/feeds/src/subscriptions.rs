@@ -51,6 +51,7 @@ pub(crate) async fn define(
         (SubscriptionAction::Create { clauses, .. }, None) => {
             let empty = Subscription {
                 id: RandomState::new().hash_one(session.now_ns()),
+                skips_histories: true,
                 ..Subscription::default()
             };
             let new = with_clauses(empty, clauses);
@@ -184,7 +185,7 @@ async fn check(session: &Session, database: &Database, record: &ScheduleDefiniti
         let skipped = skipped_tables(&session.catalog(), database.id, &new, options.format);
         if !skipped.is_empty() {
             let message = format!(
-                "not sent: {skipped}; an ordinary table needs a primary key for CnosDB, and has no line protocol"
+                "not sent: {skipped}; an ordinary table or a view needs a primary key for CnosDB, and has no line protocol"
             );
             if new.table.is_some() {
                 return Err(Error::new(sqlstate::WRONG_OBJECT_TYPE, message));
@@ -193,7 +194,8 @@ async fn check(session: &Session, database: &Database, record: &ScheduleDefiniti
         }
     }
     let Some(table) = &new.table else { return Ok(()) };
-    if !session.catalog().relation(database.id, table).is_some_and(|table| new.selects(table)) {
+    let catalog = session.catalog();
+    if !catalog.sent_table(database.id, table).is_some_and(|table| new.selects(&catalog, table)) {
         return Err(Error::new(
             sqlstate::UNDEFINED_TABLE,
             format!("database \"{}\" has no table \"{table}\" to send", database.name),

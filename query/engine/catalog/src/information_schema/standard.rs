@@ -72,7 +72,8 @@ impl Source<'_> {
 
     /// Returns the tables and views that the user may read.
     fn readable(&self) -> impl Iterator<Item = &Relation> {
-        self.readable_with_sequences().filter(|one| one.kind != RelationKind::Sequence)
+        self.readable_with_sequences()
+            .filter(|one| !matches!(one.kind, RelationKind::Sequence | RelationKind::Snapshot))
     }
 
     pub(super) fn readable_with_sequences(&self) -> impl Iterator<Item = &Relation> {
@@ -111,7 +112,7 @@ impl Source<'_> {
                 RelationKind::View if self.simple_view(one).is_some() => ("VIEW", "YES"),
                 RelationKind::View | RelationKind::MaterializedView(_) => ("VIEW", "NO"),
                 RelationKind::External => ("FOREIGN", "NO"),
-                RelationKind::Sequence => continue,
+                RelationKind::Sequence | RelationKind::Snapshot => continue,
             };
             let rest = [
                 ("table_type", kind.into()),

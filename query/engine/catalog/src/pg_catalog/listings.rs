@@ -47,14 +47,14 @@ pub(super) fn add(
                     ("schemaname", (&one.schema_name).into()),
                     ("matviewname", (&one.name).into()),
                     ("matviewowner", OWNER.into()),
-                    ("hasindexes", false.into()),
-                    ("ispopulated", true.into()),
+                    ("hasindexes", (!one.parts.indexes.is_empty()).into()),
+                    ("ispopulated", one.is_populated().into()),
                     ("definition", texts.listed_view(one).into()),
                 ]);
             }
         }
         "pg_indexes" => {
-            for one in tables() {
+            for one in &objects.relations {
                 for index in &one.parts.indexes {
                     rows.add([
                         ("schemaname", (&one.schema_name).into()),

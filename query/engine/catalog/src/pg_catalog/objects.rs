@@ -73,6 +73,7 @@ pub enum RelationKind {
     View,
     /// With the `ttl` that it may have.
     MaterializedView(Option<Span>),
+    Snapshot,
     Sequence,
 }
 
@@ -149,6 +150,13 @@ impl Relation {
         self.kind == RelationKind::Table
     }
 
+    pub(crate) fn is_populated(&self) -> bool {
+        self.view
+            .as_ref()
+            .and_then(|view| view.snapshot.as_ref())
+            .is_none_or(|one| one.is_populated)
+    }
+
     pub(crate) fn is_temporary(&self) -> bool {
         self.schema == TEMPORARY_OID
     }
@@ -157,7 +165,7 @@ impl Relation {
     pub(crate) fn letter(&self) -> &'static str {
         match self.kind {
             RelationKind::View => "v",
-            RelationKind::MaterializedView(_) => "m",
+            RelationKind::MaterializedView(_) | RelationKind::Snapshot => "m",
             RelationKind::Sequence => "S",
             RelationKind::Table | RelationKind::External => "r",
         }
@@ -228,7 +236,7 @@ impl Objects {
             for table in catalog.tables(database.id).filter(|one| one.hypertable().is_none()) {
                 made.relations.push(of_table(database, table, &mut taken));
             }
-            made.relations.extend(defined);
+            made.relations.extend(defined.into_iter().map(|one| with_query(catalog, one)));
             made.relations
                 .extend(catalog.views(database.id).map(|view| of_view(catalog, database, view)));
         }
@@ -365,6 +373,17 @@ fn of_view(catalog: &Catalog, database: &Arc<meta::Database>, view: &Arc<meta::V
         definition,
         parts: Parts::default(),
     }
+}
+
+/// Adds its query to a table that is a snapshot.
+fn with_query(catalog: &Catalog, mut table: Relation) -> Relation {
+    if let Some(view) = table.object.and_then(|one| catalog.snapshot(one.table?)) {
+        table.kind = RelationKind::Snapshot;
+        table.definition = Some(view_query(catalog, view));
+        table.view = Some(Arc::clone(view));
+        table.parts.options = crate::views::snapshot_options(catalog, view);
+    }
+    table
 }
 
 /// Returns a query with the columns of a view.

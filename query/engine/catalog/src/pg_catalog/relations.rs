@@ -116,16 +116,16 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects, dump: Option<
             ("relfilenode", oid.into()),
             ("reltuples", (-1_i32).into()),
             ("relpersistence", if one.is_temporary() { "t" } else { "p" }.into()),
-            ("relispopulated", true.into()),
+            ("relispopulated", (oid != one.oid || one.is_populated()).into()),
         ]
     };
     let is_view = one.definition.is_some();
-    let (is_table, parts) = (one.letter() == "r", &one.parts);
+    let (is_table, parts) = (one.letter() == "r" || one.kind == RelationKind::Snapshot, &one.parts);
     // A restored grant would lend the privileges of whoever restores it.
     let is_orphan =
         dump.zip(one.view.as_ref()).is_some_and(|(all, view)| has_lost_owner(all, view));
     let acl = one.object.filter(|_| (is_table || is_view) && !is_orphan);
-    let acl = acl.and_then(|table| acl::of_table(&objects.roles, table, is_view));
+    let acl = acl.and_then(|table| acl::of_table(&objects.roles, table, !is_table));
     let has_time = parts.is_ordinary && one.columns.iter().any(|column| column.name == "time");
     let checks = parts.constraints.iter().filter(|constraint| constraint.condition().is_some());
     let options = match one.kind {
@@ -137,7 +137,7 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects, dump: Option<
         _ if !parts.options.is_empty() => {
             Cell::array(parts.options.iter().map(|(name, value)| format!("{name}={value}")))
         }
-        _ if has_time => Cell::array([ORDINARY_OPTION]),
+        _ if has_time && !is_view => Cell::array([ORDINARY_OPTION]),
         _ => Cell::NULL,
     };
     let own = [

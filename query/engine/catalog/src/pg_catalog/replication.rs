@@ -13,7 +13,9 @@ use values::error::{Error, Result};
 
 use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
-use crate::pg_catalog::objects::{OWNER_OID, Relation, schema_oid, tenant_oid, user_oid};
+use crate::pg_catalog::objects::{
+    OWNER_OID, Relation, RelationKind, relation_oid, schema_oid, tenant_oid, user_oid,
+};
 use crate::pg_catalog::rows::{Cell, Rows, text_array};
 use crate::pg_catalog::texts::Texts;
 
@@ -27,10 +29,17 @@ pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &Arc<System
     let Some(tenant) = catalog.tenant_by_id(system.identity.tenant) else { return };
     for (name, publication) in &tenant.publications {
         let oid = oid_of(name, 0);
-        let published = objects.relations.iter().filter(|one| one.takes_rows());
+        let published = objects
+            .relations
+            .iter()
+            .filter(|one| one.takes_rows() || one.kind == RelationKind::Snapshot);
         let published = published.filter_map(|relation| {
             let table = catalog.table_by_id(relation.object?.table?)?;
-            publication.has(table).then_some((relation, table))
+            let view =
+                catalog.sent_view(table).and_then(|view| objects.by_oid(relation_oid(view.id)));
+            publication
+                .sends(table, catalog.role_of(table))
+                .then_some((view.unwrap_or(relation), table))
         });
         match table {
             "pg_publication" => add_publication(rows, &catalog, name, publication),

@@ -260,10 +260,11 @@ impl<'a> Texts<'a> {
         (qualified != original).then(|| exact_text(&qualified))
     }
 
-    /// A materialized view keeps its text, because its spelling decides whether states answer it.
+    /// A continuous view keeps its text, because its spelling decides whether states answer it.
     fn deparsed_view(&self, view: &Relation) -> Option<String> {
-        let stored =
-            view.view.as_ref().filter(|_| self.is_deparsed && view.kind == RelationKind::View)?;
+        let stored = view.view.as_ref().filter(|_| {
+            self.is_deparsed && matches!(view.kind, RelationKind::View | RelationKind::Snapshot)
+        })?;
         let (Dialect::Postgresql, query) = dialect_marks::unmarked(&stored.definition) else {
             return None;
         };
@@ -280,6 +281,11 @@ impl<'a> Texts<'a> {
         };
         let (catalog, owner) =
             (self.names.system.catalog(), view.view.as_ref().and_then(|one| one.owner));
+        let dumped = view.view.as_ref().filter(|_| self.dump.is_some());
+        let text = match dumped.and_then(|one| crate::views::snapshot_clause(&catalog, one)) {
+            Some(options) => format!("{} {text}", Note::View.written(&options)),
+            None => text,
+        };
         let owner = owner.filter(|_| self.dump.is_some()).and_then(|id| catalog.user_by_id(id));
         Some(match owner.filter(|owner| owner.name != meta::FIRST_USER) {
             Some(owner) => format!("{} {text}", Note::Owner.written(&owner.name)),

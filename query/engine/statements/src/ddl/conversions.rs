@@ -27,7 +27,7 @@ pub(super) fn warnings(session: &Session, ddl: &Ddl) -> Vec<Notice> {
     let changes_key = change.using.is_some() && feeds::key_names(&table).contains(column);
     for record in catalog.schedules().map(|one| &one.definition).filter(|_| changes_key) {
         if (record.kind, record.database) == (ScheduleKind::Subscription, Some(table.database))
-            && Subscription::of(record).is_ok_and(|one| one.selects(&table))
+            && Subscription::of(record).is_ok_and(|one| one.selects(&catalog, &table))
         {
             all.push(format!("subscription \"{}\" sends the rows under their new keys, and the old ones may stay there", record.name));
         }

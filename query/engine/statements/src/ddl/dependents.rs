@@ -8,16 +8,16 @@ use catalog::uses;
 use futures::future::BoxFuture;
 use meta::{Catalog, Command, Dependent, Part, Used, UsesCommand};
 use model::routine::TRIGGER;
-use model::{DatabaseId, Dialect, sqlstate};
+use model::{DatabaseId, Dialect, TableSchema, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning::uses::{bind, has_records};
 use session::state::notice::Notice;
-use session::write::ordinary::atomically;
+use session::write::ordinary::{atomically, redefine};
 use sql::statement::ordinary::{ColumnAction, Ddl, ObjectKind, TableAction};
 use sql::statement::routines::TriggerAction;
 use sql::view_sources::prefers_names;
-use table_definitions::define::has_dependents;
+use table_definitions::define::{RowsChange, Step, has_dependents};
 use values::error::Result;
 
 use crate::ddl::ordinary::apply_ddl;
@@ -68,8 +68,12 @@ pub(crate) async fn drop_objects(
 ) -> Result<()> {
     let mut cascade = Cascade::of(session, &drops, mode).await?;
     cascade.commands.extend(drops);
-    let Some(first) = cascade.statements.first() else { return cascade.apply(session).await };
-    let database = session.schema(&session.locate(first.first_name())?.0)?.id;
+    let database =
+        match (cascade.tables_of_views(&session.catalog()).first(), cascade.statements.first()) {
+            (Some(table), _) => table.database,
+            (None, Some(first)) => session.schema(&session.locate(first.first_name())?.0)?.id,
+            (None, None) => return cascade.apply(session).await,
+        };
     atomically(session, database, || cascade.apply(session)).await
 }
 
@@ -104,6 +108,15 @@ impl Cascade {
                 }
             }
         }
+        // A snapshot takes its indexes along.
+        cascade.statements.retain(|ddl| {
+            let (Ddl::Drop { .. }, [database, index]) = (ddl, ddl.first_name()) else {
+                return true;
+            };
+            let table =
+                session.schema(database).ok().and_then(|one| catalog.table_of_index(one.id, index));
+            table.is_none_or(|table| !dropped.contains(&Used::Rows(table.id)))
+        });
         for link in left.iter().filter(|link| !link.goes_with(&catalog, &dropped)) {
             let (part, object) = link.names(&catalog);
             let text = format!("{part} depends on {object}, and fails until that exists again");
@@ -124,6 +137,11 @@ impl Cascade {
     /// Drops it all. Parts of tables need an open transaction.
     pub(crate) fn apply<'a>(&'a self, session: &'a Arc<Session>) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
+            for table in self.tables_of_views(&session.catalog()) {
+                // Compaction keeps the rows of a table for as long as it has a fence.
+                let (old, rows) = (Some(table), Some(RowsChange::Truncate));
+                redefine(session, &mut Step { old, rows, ..Step::default() }).await?;
+            }
             let (views, others) = self.commands.iter().cloned().partition(|one| {
                 !self.statements.is_empty() && matches!(one, Command::DropView { .. })
             });
@@ -136,6 +154,22 @@ impl Cascade {
             self.notices.iter().for_each(|notice| session.notice(notice.clone()));
             Ok(())
         })
+    }
+
+    /// Returns the ordinary tables that the catalog drops together with views.
+    fn tables_of_views(&self, catalog: &Catalog) -> Vec<Arc<TableSchema>> {
+        let mut tables = Vec::new();
+        for command in &self.commands {
+            if let Command::DropView { view } = command
+                && let Some(view) = catalog.view_by_id(*view).filter(|_| !command.is_temporary())
+                && let Ok(after) = catalog.with(command)
+            {
+                let ordinary =
+                    catalog.relations(view.database).filter(|one| one.ordinary().is_some());
+                tables.extend(ordinary.filter(|one| after.table_by_id(one.id).is_none()).cloned());
+            }
+        }
+        tables
     }
 
     fn add_publications(
@@ -237,6 +271,9 @@ impl Link {
                 false
             }
             _ if matches!(self.part, Part::Option(_)) => true,
+            _ if catalog.view_of(self.dependent).is_some_and(|view| view.snapshot.is_some()) => {
+                true
+            }
             // A view that waits for a table under the old name does not hold the renamed one.
             (Used::Rows(_), Some(table)) if table.definition().is_some() => {
                 let mut notes = by_name.iter().flat_map(|view| &view.renamed);

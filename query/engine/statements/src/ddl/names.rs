@@ -173,6 +173,9 @@ fn find(session: &Session, SetSchema { kind, name, .. }: &SetSchema) -> Result<U
     }
     match (session.relation_named(name), super::tables::stored_view(session, name)?, kind) {
         (Some(table), _, Moved::Table) => Ok(Used::Rows(table.id)),
+        (Some(one), _, Moved::View) if crate::snapshots::is_named(session, name) => {
+            Ok(Used::Rows(one.id))
+        }
         (Some(one), _, Moved::Sequence) if one.sequence().is_some() => Ok(Used::Rows(one.id)),
         (_, Some(view), Moved::Table | Moved::View) => Ok(Used::Rows(view.id)),
         (None, None, _) => Err(missing(sqlstate::UNDEFINED_TABLE, "relation")),

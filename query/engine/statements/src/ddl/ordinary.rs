@@ -145,7 +145,9 @@ async fn takes_index(session: &Arc<Session>, index: &NewIndex) -> Result<bool> {
             }
         }
     }
-    if index.is_unique || !(is_view || series.is_some()) {
+    // PostgreSQL's views have a unique index for the sake of REFRESH CONCURRENTLY.
+    let is_needed = index.is_unique && !(is_view && super::restore::is_restoring(session));
+    if is_needed || !(is_view || series.is_some()) {
         return Ok(true);
     }
     let name = index.table.join(".");

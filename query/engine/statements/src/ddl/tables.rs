@@ -197,6 +197,13 @@ pub(super) async fn alter_table(
     if if_exists && session.schema(&session.locate(name)?.0).is_err() {
         return skipped();
     }
+    if let [action] = actions
+        && super::continuous::takes(session, name, action)
+    {
+        return Box::pin(super::continuous::alter(session, name, action)).await;
+    }
+    let tag =
+        if crate::snapshots::is_named(session, name) { "ALTER MATERIALIZED VIEW" } else { ALTER };
     if let ([TableAction::Rename(to)], Some(view)) = (actions, stored_view(session, name)?) {
         return rename_view(session, &view, to).await;
     }
@@ -230,7 +237,7 @@ pub(super) async fn alter_table(
                 apply_ddl(session, &ddl).await?;
                 warnings.into_iter().for_each(|warning| session.notice(warning));
             }
-            Ok(Output::Done(ALTER))
+            Ok(Output::Done(tag))
         })
     };
     atomically(session, table.database, work).await
@@ -242,7 +249,7 @@ pub(crate) fn stored_view(session: &Session, name: &[String]) -> Result<Option<A
     Ok(session.catalog().view(database, name).cloned())
 }
 
-async fn rename_view(session: &Session, view: &View, to: &str) -> Result<Output> {
+pub(super) async fn rename_view(session: &Session, view: &View, to: &str) -> Result<Output> {
     session.check(Need::Define(Object::database(view.database)))?;
     let consequences = session.consequences(view.id, &[SourceChange::Rename(to)])?;
     if session.catalog().uses_formats(Formats::VIEW_CHANGES) {

@@ -255,8 +255,9 @@ impl<'a> Update<'a> {
             None => None,
         };
         let now = Some((position, self.source.table.version));
-        // An integer time has no days, and its rows are not in that replica set.
-        if self.progress.ordinary != now || self.source.table.has_integer_time() {
+        let is_view = cluster.catalog().table_by_id(self.source.table.id).is_none();
+        // A view and an integer time have no days, and their rows are not in that replica set.
+        if self.progress.ordinary != now || is_view || self.source.table.has_integer_time() {
             // A series table of this name may have left kept days, which the rows of these days do not change.
             if self.progress.keeps_expired {
                 self.replace(&BTreeSet::new(), Vec::new());

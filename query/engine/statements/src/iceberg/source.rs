@@ -12,10 +12,11 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use expressions::functions::stored::to_stored;
 use futures::{StreamExt, TryStreamExt};
 use lake::{Column, DataFile, DayWriter, Run};
-use meta::{Database, Precision};
+use meta::{Catalog, Database, Precision};
+use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable, Relation};
 use model::schema::time_type;
 use model::time::DAY_NS;
-use model::{ColumnId, TableSchema, sqlstate};
+use model::{ColumnId, TableId, TableSchema, sqlstate};
 use runtime::database::running::CopyProgress;
 use session::write::points::bound_of;
 use session::{Session, planning};
@@ -42,10 +43,9 @@ impl<'a> Source<'a> {
         progress: &'a CopyProgress,
     ) -> Result<Self> {
         let catalog = session.database().catalog();
-        let table = catalog
-            .table_by_id(listed.id)
+        let table = table_of(&catalog, listed.id)
             .filter(|table| table.name == listed.name && table.is_series() == listed.is_series());
-        let found = table.cloned().zip(catalog.database_by_id(listed.database).cloned());
+        let found = table.zip(catalog.database_by_id(listed.database).cloned());
         let (table, database) = found.ok_or_else(|| altered(listed))?;
         let mut source =
             Self { session, database, table, columns: Vec::new(), from_ns: None, progress };
@@ -72,9 +72,9 @@ impl<'a> Source<'a> {
     /// Fails unless the queries have read the columns that they meant. Added ones do no harm.
     pub(super) fn check_unaltered(&self) -> Result<()> {
         let catalog = self.session.database().catalog();
-        let is_same = catalog.relation(self.database.id, &self.table.name).is_some_and(|now| {
-            now.id == self.table.id
-                && BTreeSet::from_iter(columns_of(now))
+        let is_same = table_of(&catalog, self.table.id).is_some_and(|now| {
+            now.name == self.table.name
+                && BTreeSet::from_iter(columns_of(&now))
                     .is_superset(&BTreeSet::from_iter(columns_of(&self.table)))
         });
         if is_same { Ok(()) } else { Err(altered(&self.table)) }
@@ -203,6 +203,39 @@ impl<'a> Source<'a> {
             [self.select(items), Fragment::join(" AND ", terms).clause("WHERE {0}")],
         )
     }
+}
+
+/// Returns a table, or a continuous view as an ordinary table. Queries tell the types of its columns.
+pub(super) fn table_of(catalog: &Catalog, id: TableId) -> Option<Arc<TableSchema>> {
+    let Some(view) = catalog.view_by_id(id).filter(|view| view.materialized.is_some()) else {
+        return catalog.table_by_id(id).cloned();
+    };
+    let columns = view.columns.iter().zip(1..).map(|((name, _), number)| OrdinaryColumn {
+        id: ColumnId(number),
+        name: name.clone(),
+        column_type: ColumnType::Text,
+        not_null: false,
+        default: None,
+        missing: None,
+        second_digits: None,
+        is_lenient: false,
+    });
+    let next_column = view.columns.len() as u32 + 1;
+    let defined = OrdinaryTable { columns: columns.collect(), next_column, ..Default::default() };
+    Some(Arc::new(TableSchema {
+        id,
+        database: view.database,
+        name: view.name.clone(),
+        version: 1,
+        next_column,
+        columns: Vec::new(),
+        keyless: false,
+        relation: Some(Box::new(Relation::Table(defined))),
+        key_name: None,
+        placed_as: None,
+        rules: Default::default(),
+        comments: Vec::new(),
+    }))
 }
 
 fn columns_of(table: &TableSchema) -> Vec<(ColumnId, &str)> {

@@ -23,7 +23,7 @@ pub type Numbers = HashMap<TableId, (i64, bool)>;
 
 /// Returns the statements, in the order in which they must run.
 pub fn statements(catalog: &Catalog, database: DatabaseId, numbers: &Numbers) -> Vec<String> {
-    let relations = || catalog.relations(database);
+    let relations = || catalog.relations(database).filter(|one| catalog.snapshot(one.id).is_none());
     let tables = || relations().filter_map(|one| Some((one, one.definition()?)));
     let sequences = || relations().filter_map(|one| Some((one, one.sequence()?)));
     let defaults = tables().flat_map(|(_, table)| &table.columns).flat_map(|one| &one.default);
@@ -207,6 +207,25 @@ fn table_statements(
     let hypertable = catalog.table_by_id(id).and_then(|one| one.hypertable());
     let kind = hypertable.map_or_else(|| "USING heap".to_owned(), hypertable_clause);
     lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({}) {kind}", parts.join(", ")));
+    index_statements(&name, table, lines);
+}
+
+/// Returns the statements that give a snapshot its key and its indexes; none for a view.
+pub fn statements_of_snapshot(catalog: &Catalog, id: TableId) -> Vec<String> {
+    let (name, mut lines) = (full_name(catalog, id), Vec::new());
+    let Some(table) = ordinary(catalog, id) else { return lines };
+    lines.extend(table.primary_key().and_then(|key| {
+        let (own, text) = (quoting::name(&key.name), writer(table).key_constraint(key)?);
+        Some(format!(
+            "ALTER TABLE {name} DROP CONSTRAINT IF EXISTS {own}, ADD CONSTRAINT {own} {text}"
+        ))
+    }));
+    index_statements(&name, table, &mut lines);
+    lines
+}
+
+fn index_statements(name: &str, table: &OrdinaryTable, lines: &mut Vec<String>) {
+    let writer = writer(table);
     for index in &table.indexes {
         let kind = match index.kind {
             IndexKind::Plain => "INDEX",

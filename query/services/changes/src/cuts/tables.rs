@@ -107,7 +107,10 @@ impl CutTables {
             let originals: Vec<_> = tenant.iter().flat_map(|it| it.predecessors(new.id)).collect();
             // The copied rows cannot be told from new ones. An empty table has none.
             let is_restored = new.ordinary().is_some() && !is_written;
+            // The rows of a large snapshot lie in earlier cuts.
+            let is_prefilled = !table.wanted.is_postgres && self.catalog.snapshot(new.id).is_some();
             if old.is_some()
+                || is_prefilled
                 || is_restored
                 || (is_written && originals.iter().any(|id| self.before.table_by_id(*id).is_some()))
             {

@@ -48,11 +48,12 @@ impl TableParts {
     pub(super) fn of<'a>(
         publications: impl Iterator<Item = &'a Publication>,
         table: &TableSchema,
+        role: meta::TableRole,
     ) -> Self {
         let part = |one: &Publication| {
             (one.operations.clone(), one.part(table).cloned().unwrap_or_default())
         };
-        Self(publications.filter(|one| one.has(table)).map(part).collect())
+        Self(publications.filter(|one| one.sends(table, role)).map(part).collect())
     }
 
     pub(super) async fn choose(

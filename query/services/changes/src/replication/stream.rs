@@ -455,6 +455,7 @@ impl Decoder {
         TableParts::of(
             self.publications.iter().flat_map(|one| one.find(&table.tenant)),
             &table.schema,
+            table.role,
         )
     }
 
@@ -462,7 +463,11 @@ impl Decoder {
         let (catalog, tenant) =
             (self.session.catalog(), statements::roles::own_tenant(&self.session)?);
         let schema = successor(&catalog, &table.schema).unwrap_or(&table.schema);
-        Ok(TableParts::of(self.publications.iter().flat_map(|one| one.find(&tenant)), schema))
+        Ok(TableParts::of(
+            self.publications.iter().flat_map(|one| one.find(&tenant)),
+            schema,
+            table.role,
+        ))
     }
 
     async fn send(&mut self, ends: Option<u64>) -> Result<()> {
@@ -493,8 +498,13 @@ fn selection(tenant: TenantId, publications: Vec<Subscribed>) -> Selection {
     Arc::new(move |catalog: &Catalog, table: &TableSchema| {
         catalog.database_by_id(table.database).filter(|database| database.tenant == tenant)?;
         let tenant = catalog.tenant_by_id(tenant)?;
-        let having =
-            || publications.iter().flat_map(|one| one.find(tenant)).filter(|one| one.has(table));
+        let role = catalog.role_of(table);
+        let having = || {
+            publications
+                .iter()
+                .flat_map(|one| one.find(tenant))
+                .filter(|one| one.sends(table, role))
+        };
         having().next()?;
         let [inserts, updates, deletes, truncates] =
             Operation::ALL.map(|it| having().any(|one| one.operations.contains(&it)));

@@ -54,8 +54,11 @@ impl Sender {
 
     /// Remembers which table the subscription names in a catalog.
     pub(super) fn find_named_table(&mut self, catalog: &Catalog) {
-        let found =
-            self.subscription.table.as_ref().and_then(|name| catalog.relation(self.database, name));
+        let found = self
+            .subscription
+            .table
+            .as_ref()
+            .and_then(|name| catalog.sent_table(self.database, name));
         self.named_table = found.cloned().or(self.named_table.take());
     }
 
@@ -67,7 +70,7 @@ impl Sender {
         let dropped =
             self.named_table.as_ref().filter(|table| successor(&catalog, table).is_none());
         let shape =
-            catalog.relation(self.database, name).or(dropped).map(|table| TableShape::of(table));
+            catalog.sent_table(self.database, name).or(dropped).map(|table| TableShape::of(table));
         if shape.is_some_and(|shape| {
             self.subscription.columns.iter().all(|name| shape.column(name).is_some())
         }) {

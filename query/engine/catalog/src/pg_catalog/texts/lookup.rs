@@ -107,7 +107,9 @@ impl<'a> Lookup<'a> {
                 columns.map(|one| column(&one.name, Some(SqlType::of(one.type_oid)))).collect(),
             );
         };
-        let Some(view) = &relation.view else { return Some(table_columns(relation)) };
+        let Some(view) = relation.view.as_ref().filter(|one| one.snapshot.is_none()) else {
+            return Some(table_columns(relation));
+        };
         let types = self.view_types(oid, view)?;
         Some(view.columns.iter().zip(types).map(|((name, _), ty)| column(name, Some(ty))).collect())
     }

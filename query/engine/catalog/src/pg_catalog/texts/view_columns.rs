@@ -13,8 +13,10 @@ use crate::pg_catalog::objects::{Attribute, Relation};
 impl Texts<'_> {
     /// Returns the columns of a relation. A view's are typed once for each version of the catalog.
     pub(crate) fn columns<'r>(&self, relation: &'r Relation) -> &'r [Attribute] {
-        let Some(view) =
-            relation.view.as_ref().filter(|_| self.names.system.settings.is_postgresql())
+        let Some(view) = relation
+            .view
+            .as_ref()
+            .filter(|one| one.snapshot.is_none() && self.names.system.settings.is_postgresql())
         else {
             return &relation.columns;
         };

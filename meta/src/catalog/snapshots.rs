@@ -1,0 +1,107 @@
+//! Snapshots, and the other tables that belong to a materialized view.
+//!
+//! A snapshot is an ordinary table together with a [`View`] of the same id and name, which has its
+//! query. Invariant: a lookup by name finds only the table, so no reader runs that query.
+
+use std::sync::Arc;
+
+use model::{DatabaseId, TableId, TableSchema};
+use serde::{Deserialize, Serialize};
+
+use super::{Catalog, Schedule, ScheduleKind, View};
+
+const SENT_PREFIX: &str = "_sent_";
+const SEALED_PREFIX: &str = "_sealed_";
+
+/// What a snapshot adds to its query.
+// FORMAT: docs/formats/meta.md, version 6
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Snapshot {
+    /// False after `WITH NO DATA`.
+    pub is_populated: bool,
+    /// The time zone of its query, if that is not the zone of the session that refreshes it.
+    pub zone: Option<String>,
+}
+
+/// Who fills a table, which decides whether it counts among "all tables".
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TableRole {
+    /// Clients do.
+    User,
+    /// It is the history of a view, which version 0.3.0 sent like any table.
+    History,
+    /// It is a snapshot, or has the sealed states of a view.
+    OfView,
+}
+
+impl TableRole {
+    /// Returns whether a reader of all tables gets such a table.
+    pub fn is_among_all(self, skips_histories: bool) -> bool {
+        self == Self::User || (self == Self::History && !skips_histories)
+    }
+}
+
+impl View {
+    /// Returns the name of the snapshot by which a continuous view of some name is sent.
+    pub fn sent_name(name: &str) -> String {
+        format!("{SENT_PREFIX}{name}")
+    }
+}
+
+impl Catalog {
+    /// Returns the query of a table that is a snapshot.
+    pub fn snapshot(&self, id: TableId) -> Option<&Arc<View>> {
+        self.view_by_id(id).filter(|view| view.snapshot.is_some())
+    }
+
+    /// Finds a snapshot by its name.
+    pub fn snapshot_named(&self, database: DatabaseId, name: &str) -> Option<&Arc<View>> {
+        self.snapshot(self.relation(database, name)?.id)
+    }
+
+    /// Returns whether a table is a snapshot that cannot be read before its next refresh.
+    pub fn is_unpopulated(&self, id: TableId) -> bool {
+        let snapshot = self.view_by_id(id).and_then(|view| view.snapshot.as_ref());
+        snapshot.is_some_and(|one| !one.is_populated)
+    }
+
+    /// Returns the views of a database, and the queries of its snapshots.
+    pub fn views_and_snapshots(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<View>> {
+        self.views.values().filter(move |view| view.database == database)
+    }
+
+    /// Returns the schedule that refreshes a snapshot.
+    pub fn refresh_schedule(&self, view: &View) -> Option<&Arc<Schedule>> {
+        let tenant = self.database_by_id(view.database)?.tenant;
+        self.schedule(tenant, Some(view.database), ScheduleKind::Refresh, &view.name)
+    }
+
+    /// Returns who fills a table.
+    pub fn role_of(&self, table: &TableSchema) -> TableRole {
+        if table.hypertable().is_some_and(|one| one.options.contains_key(View::STORED_UNTIL)) {
+            return TableRole::History;
+        }
+        match self.snapshot(table.id).or_else(|| self.view_behind(SEALED_PREFIX, table)) {
+            Some(_) => TableRole::OfView,
+            None => TableRole::User,
+        }
+    }
+
+    /// Returns the table whose rows subscribers get under a name.
+    pub fn sent_table(&self, database: DatabaseId, name: &str) -> Option<&Arc<TableSchema>> {
+        let of_view = || self.relation(database, &View::sent_name(name));
+        self.relation(database, name)
+            .or_else(|| of_view().filter(|one| self.sent_view(one).is_some()))
+    }
+
+    /// Returns the continuous view under whose name a table is sent.
+    pub fn sent_view(&self, table: &TableSchema) -> Option<&Arc<View>> {
+        self.snapshot(table.id).and_then(|_| self.view_behind(SENT_PREFIX, table))
+    }
+
+    /// Returns the continuous view whose name an ordinary table has after a prefix.
+    fn view_behind(&self, prefix: &str, table: &TableSchema) -> Option<&Arc<View>> {
+        let view = self.view(table.database, table.name.strip_prefix(prefix)?)?;
+        (view.materialized.is_some() && table.ordinary().is_some()).then_some(view)
+    }
+}

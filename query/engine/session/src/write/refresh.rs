@@ -1,0 +1,91 @@
+//! Stores the result of a snapshot's query in the open transaction.
+//!
+//! Invariant: the query and its functions run with the privileges of the snapshot's owner, and no others.
+
+use std::sync::Arc;
+
+use catalog::settings::SavedSettings;
+use futures::future::BoxFuture;
+use model::{TableSchema, UserId, sqlstate};
+use sql::statement::Statement;
+use values::error::{Error, Result};
+use writer::{Refill, RowSource};
+
+use crate::planning;
+use crate::state::Session;
+use crate::write::ordinary::Writing;
+
+/// While it lives, a session has the zone of a snapshot. Then it gets all its settings back.
+pub struct InZone<'a>(&'a Session, SavedSettings);
+
+impl<'a> InZone<'a> {
+    /// Sets a zone, if there is one.
+    ///
+    /// # Errors
+    /// 22023 for an unknown zone.
+    pub fn begin(session: &'a Session, zone: Option<&str>) -> Result<Self> {
+        let guard = Self(session, session.settings.lock().save());
+        if zone.is_some() {
+            session.set("TimeZone", zone)?;
+        }
+        Ok(guard)
+    }
+}
+
+impl Drop for InZone<'_> {
+    fn drop(&mut self) {
+        self.0.settings.lock().restore(&self.1);
+    }
+}
+
+/// Returns the session that runs the query of a snapshot with some owner.
+///
+/// # Errors
+/// 25001 if that is another one, which would miss the changes of the open transaction.
+pub fn reader_for(
+    session: &Arc<Session>,
+    name: &str,
+    owner: Option<UserId>,
+) -> Result<Arc<Session>> {
+    let Some(owner) = owner.filter(|owner| *owner != session.identity().user) else {
+        return Ok(Arc::clone(session));
+    };
+    let catalog = session.catalog();
+    let owner = catalog.user_by_id(owner).ok_or_else(|| {
+        let message = format!("the owner of materialized view \"{name}\" was dropped");
+        Error::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
+            .hint("drop the view, and create it again")
+    })?;
+    if session.has_changes() {
+        let message = format!(
+            "only its owner can fill materialized view \"{name}\" after changes in the same transaction"
+        );
+        return Err(Error::new(sqlstate::ACTIVE_SQL_TRANSACTION, message).hint("COMMIT first"));
+    }
+    session.for_functions_of(owner)
+}
+
+/// Replaces the rows of a table by those of a query in a session, or by none. Returns their number.
+pub fn store<'a>(
+    session: &'a Arc<Session>,
+    table: &'a TableSchema,
+    how: Refill,
+    query: Option<(&'a Arc<Session>, &'a Statement)>,
+) -> BoxFuture<'a, Result<u64>> {
+    Box::pin(async move {
+        let writing = Writing::of(session);
+        let ctx = writing.context()?;
+        let outcome = match query {
+            Some((reader, query)) => {
+                let source: &RowSource<'_> = &move || planning::query(reader, query, &[]);
+                reader.serving_calls(writer::refill(&ctx, table, how, Some(source))).await?
+            }
+            None => writer::refill(&ctx, table, how, None).await?,
+        };
+        let submitted = session.submit_all(outcome.commands).await;
+        submitted.map(|()| outcome.count).map_err(|error| match error.sqlstate {
+            sqlstate::OBJECT_IN_USE => catalog::deferred::catalog_conflict(error),
+            _ => error,
+        })
+    })
+}
