@@ -50,7 +50,7 @@ pub(crate) use rows::{Change, Entity, Key};
 pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};
 pub use snapshots::{Snapshot, TableRole};
 pub(crate) use ttl_grace::TtlGrace;
-pub use views::{Materialized, Renamed, View};
+pub use views::{LateRows, Materialized, Renamed, View};
 
 /// A tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -75,7 +75,7 @@ pub use catalog::{
     TableRole, Tenant, User, View, VnodePlace, VnodeState,
 };
 pub use catalog::{CatalogRow, ClusterRole, DataDirectory, LogScope, Standby};
-pub use catalog::{Downsample, Expiry, Materialized, Renamed, Retained, States, Tier};
+pub use catalog::{Downsample, Expiry, LateRows, Materialized, Renamed, Retained, States, Tier};
 pub use catalog::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use catalog::{Job, JobKind, JobPhase, JobProgress};

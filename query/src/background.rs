@@ -8,6 +8,7 @@ use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Supervisor, Task};
 use statements::backups::{log_tasks, ownership};
 use statements::outdated_indexes::RebuildTask;
+use statements::sealing::ttl::SealTask;
 use statements::unbound::BindTask;
 use statements::view_stores::StoreTask;
 use tokio::sync::Notify;
@@ -37,6 +38,7 @@ pub async fn start_background_tasks(
         }
         all.extend(crate::schedules::due(catalog));
         all.extend(StoreTask::due(catalog));
+        all.extend(SealTask::due(catalog));
         all.extend(log_tasks::due(catalog));
         all.extend(crate::sources::due(catalog));
         all

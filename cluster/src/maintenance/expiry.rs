@@ -59,6 +59,8 @@ impl Cluster {
                 if let Some(reason) = hold.take_if(|_| needs_space) {
                     tracing::warn!(target: LOG_TARGET, %database, reason, "the disk is filling, so a bucket expires");
                 }
+                // Not even a filling disk ends this wait, because the view has no other copy.
+                hold = hold.or_else(|| awaited_view(&catalog, found, &bucket));
                 if hold.is_none() {
                     hold = Box::pin(admit(self, &self.catalog(), rows, needs_space)).await?;
                 }
@@ -164,6 +166,13 @@ fn awaited_copy(
     let is_behind = |copy: &Schedule| copy.progress.succeeded <= closed_ns;
     let copy = catalog.keeping_copies(database).into_iter().find(|copy| is_behind(copy))?;
     Some(format!("schedule \"{}\" has not copied the rows", copy.definition.name))
+}
+
+/// Returns which materialized view must still seal a bucket, and why it fails if that is noted.
+fn awaited_view(catalog: &Catalog, database: &Database, bucket: &Bucket) -> Option<String> {
+    let reason = catalog.unsealed_views(bucket).next()?.unsealed_reason();
+    let noted = database.expired.hold(None).filter(|hold| hold.reason.starts_with(&reason));
+    Some(noted.map_or(reason, |hold| hold.reason.clone()))
 }
 
 /// Returns whether a bucket is on this node, and its disk is filling.

@@ -225,7 +225,11 @@ fn alter_database(
     let options = &mut database.options;
     match change {
         DatabaseChange::Name(name) => return rename_database(catalog, id, name, changes),
-        DatabaseChange::Ttl(ttl) => options.ttl = *ttl,
+        DatabaseChange::Ttl(ttl) => {
+            options.ttl = *ttl;
+            // Sealed buckets may take rows again.
+            database.expired.sealed.clear();
+        }
         DatabaseChange::TtlGrace(grace) => database.ttl_grace = Some(*grace),
         DatabaseChange::Shards(shards) => (options.shards, options.auto_shards) = (*shards, false),
         DatabaseChange::AutoShards => options.auto_shards = true,

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{ColumnId, DatabaseId, TableId, TimeRange};
+use model::time::Span;
+use model::{BucketId, ColumnId, DatabaseId, ErrorKind, TableId, TimeRange};
 use serde::{Deserialize, Serialize};
 
 use super::Changes;
@@ -11,7 +12,7 @@ use crate::catalog::{
     Bucket, Catalog, Database, Entity, Expiry, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry,
 };
 use crate::command::Formats;
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// A change of the ledger of expiry.
 // FORMAT: docs/formats/meta.md, v6
@@ -31,6 +32,10 @@ pub enum ExpiryCommand {
     NoteKeepingCopy(DatabaseId),
     /// Keeps the downsampled windows of a table that this commit replaces, with these scales.
     KeepWindows(TableId, BTreeMap<ColumnId, u32>),
+    /// Notes that a view has sealed a bucket, unless the TTL is no longer this one.
+    Sealed(BucketId, TableId, Span),
+    /// Counts a change of a table of sealed states. It fails unless the count is still this one.
+    CountEdit(TableId, u64),
 }
 
 pub(super) fn apply(
@@ -62,6 +67,27 @@ pub(super) fn apply(
         ExpiryCommand::NoteKeepingCopy(database) => {
             edit(catalog, database, changes, |ledger| ledger.has_keeping_copy = true);
         }
+        ExpiryCommand::Sealed(bucket, view, ttl) => {
+            let database =
+                catalog.bucket(bucket).and_then(|one| catalog.database_by_id(one.database));
+            if let Some(database) = database.filter(|one| one.options.ttl == ttl) {
+                edit(catalog, database.id, changes, |ledger| {
+                    ledger.sealed.extend([(bucket, view)])
+                });
+            }
+        }
+        ExpiryCommand::CountEdit(table, expected) => {
+            let mut found = None;
+            edit_table(catalog, table, changes, |entry| {
+                found = entry.edits_count.replace(expected + 1)
+            })?;
+            if found.unwrap_or(0) != expected {
+                return Err(Error::refused(
+                    ErrorKind::Conflict,
+                    "the sealed states of a view were changed".to_owned(),
+                ));
+            }
+        }
         ExpiryCommand::KeepWindows(id, scales) => {
             let mut own = catalog.buckets(table_of(catalog, id)?.database, TimeRange::ALL);
             own.retain(|one| one.thin.is_some() && catalog.former_table(one, id).is_none());
@@ -82,6 +108,7 @@ pub(super) fn note_bucket(
 ) {
     edit(catalog, bucket.database, changes, |ledger| {
         ledger.before_ns = ledger.before_ns.max(Some(bucket.times.max.saturating_add(1)));
+        ledger.sealed.retain(|(sealed, _)| *sealed != bucket.id);
         for entry in ledger.tables.values_mut().filter(|_| *expiry == Expiry::Drop) {
             entry.former.retain_mut(|former| {
                 former.buckets.remove(&bucket.times.min);

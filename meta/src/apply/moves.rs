@@ -159,6 +159,9 @@ fn tie_to_database(
         });
     }
     let table = catalog.table_by_id(moved?).filter(|table| table.sequence().is_none())?;
+    if let Some(view) = catalog.view_kept_in(table).filter(|_| !table.is_series()) {
+        return Some(format!("it has the sealed states of materialized view {}", view.name));
+    }
     // A backup of a database has its retention policies too.
     let parent = catalog.parent_database(from).map_or(from, AsRef::as_ref);
     let mut schedules =

@@ -110,7 +110,11 @@ pub(super) fn alter_view(
                 return Err(Error::exists("table", &name));
             }
             let history = catalog.history_of(&view).map(|table| table.id);
+            let sealed = catalog.sealed_of(&view).map(|table| table.id);
             view.name = name;
+            if let Some(sealed) = sealed.filter(|_| catalog.uses_formats(Formats::EXPIRY)) {
+                alter_table(catalog, sealed, AlterTable::Rename(view.sealed_name()), changes)?;
+            }
             if let Some(history) = history {
                 alter_table(catalog, history, AlterTable::Rename(view.history_name()), changes)?;
             }
@@ -122,6 +126,22 @@ pub(super) fn alter_view(
         ViewChange::Bind(uses, stamp) => {
             let bind = UsesCommand::Bind(Dependent::Relation(view.id), uses, stamp);
             return super::uses::apply(catalog, bind, changes);
+        }
+        ViewChange::Replace { definition, columns } => {
+            if catalog.uses(Dependent::Relation(view.id)).is_some() {
+                changes.delete(Key::Uses(Dependent::Relation(view.id)));
+            }
+            view.comments.retain(|(subject, _)| has_subject(&columns, subject));
+            view = View { definition, columns, renamed: Vec::new(), ..view };
+        }
+        ViewChange::Expect { definition, is_sealed } => {
+            if view.definition == definition && catalog.sealed_of(&view).is_some() == is_sealed {
+                return Ok(());
+            }
+            return Err(Error::refused(
+                ErrorKind::Conflict,
+                format!("view \"{name}\" was changed"),
+            ));
         }
         ViewChange::Owner(owner) => view.owner = Some(owner),
         ViewChange::Follow(new) => {
@@ -166,8 +186,10 @@ pub(super) fn drop_view(catalog: &Catalog, view: TableId, changes: &mut Changes)
     if catalog.uses_formats(Formats::VIEW_CHANGES) {
         forget_object(catalog, GrantObject::Table(view), changes);
     }
-    let history = catalog.view_by_id(view).and_then(|view| catalog.history_of(view));
-    history.map_or(Ok(()), |history| drop_table(catalog, history.id, changes))
+    let Some(view) = catalog.view_by_id(view) else { return Ok(()) };
+    let sealed = catalog.sealed_of(view).filter(|_| catalog.uses_formats(Formats::EXPIRY));
+    let mut own = catalog.history_of(view).into_iter().chain(sealed);
+    own.try_for_each(|table| drop_table(catalog, table.id, changes))
 }
 
 pub(super) fn materialize(

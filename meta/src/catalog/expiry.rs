@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::time::Span;
-use model::{ColumnId, TableId, TimeRange};
+use model::{BucketId, ColumnId, TableId, TimeRange};
 use serde::{Deserialize, Serialize};
 
 use super::{Bucket, Catalog, Database, Schedule, ScheduleKind};
@@ -27,6 +27,9 @@ pub struct ExpiryLedger {
     /// Whether an Iceberg copy has run with `keep_expired`.
     pub has_keeping_copy: bool,
     pub(crate) tables: BTreeMap<TableId, TableExpiry>,
+    /// The buckets past the TTL that views have sealed, each with such a view.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) sealed: BTreeSet<(BucketId, TableId)>,
 }
 
 /// What has expired of one table. It passes to the table that replaces it in a rewrite.
@@ -39,6 +42,9 @@ pub struct TableExpiry {
     pub hidden_before_ns: Option<i64>,
     /// The end of the grace period that its retention policy has after a restore.
     pub grace_until_ns: Option<i64>,
+    /// How many commits have changed it, if it has the sealed states of a view.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub edits_count: Option<u64>,
     pub(crate) hold: Option<ExpiryHold>,
     pub(crate) former: Vec<FormerTable>,
 }
@@ -117,6 +123,7 @@ impl ExpiryLedger {
 
     /// Gives the tables their new ids, and forgets those without one.
     pub(crate) fn renumber(&mut self, ids: &BTreeMap<TableId, TableId>) {
+        self.sealed.clear();
         for (id, mut entry) in std::mem::take(&mut self.tables) {
             entry.former.retain_mut(|one| ids.get(&one.id).map(|new| one.id = *new).is_some());
             self.tables.extend(ids.get(&id).map(|new| (*new, entry)));

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use model::time::Span;
+use model::time::{Span, exact_span};
 use model::windows::WindowSet;
 use model::{DatabaseId, TableId, TableSchema, TenantId, UserId};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::Catalog;
 use crate::catalog::uses::Dependent;
+use crate::catalog::{Bucket, Catalog, States};
 use crate::command::{Command, ViewChange};
 
 /// A query, or files, that read as a table does.
@@ -62,8 +62,43 @@ pub struct Renamed {
 pub struct Materialized {
     /// The table and the window set that answer the query; `None` if states cannot.
     pub set: Option<(TableId, WindowSet)>,
-    /// The age up to which the set outlives the table's rows.
+    /// The age up to which its windows outlive the TTL of the table's rows.
     pub ttl: Option<Span>,
+    /// The time zone in which its results are stored. Needs [`crate::Formats::EXPIRY`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    /// Its option `late_rows`. Needs [`crate::Formats::EXPIRY`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub late_rows: Option<LateRows>,
+}
+
+/// What a view does with a late row that its sealed states may already count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LateRows {
+    /// It leaves the row out, and warns. This is the default.
+    Skip,
+    /// It counts the row.
+    Merge,
+    /// The write fails.
+    Refuse,
+}
+
+impl LateRows {
+    /// Returns the value that has a name.
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Skip, Self::Merge, Self::Refuse]
+            .into_iter()
+            .find(|one| one.name().eq_ignore_ascii_case(name))
+    }
+
+    /// Returns its name in SQL.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Skip => "skip",
+            Self::Merge => "merge",
+            Self::Refuse => "refuse",
+        }
+    }
 }
 
 impl View {
@@ -73,6 +108,16 @@ impl View {
     /// Returns the name that its [history](Catalog::history_of) has or gets.
     pub fn history_name(&self) -> String {
         format!("_history_{}", self.name)
+    }
+
+    /// Returns the name that the table of its [sealed states](Catalog::sealed_of) has or gets.
+    pub fn sealed_name(&self) -> String {
+        format!("_sealed_{}", self.name)
+    }
+
+    /// Returns how the reason begins for which expiry waits for it.
+    pub fn unsealed_reason(&self) -> String {
+        format!("materialized view \"{}\" has not sealed the rows", self.name)
     }
 
     /// Returns the command that changes it.
@@ -87,7 +132,8 @@ impl View {
 }
 
 impl Catalog {
-    /// Returns the table that has the windows of a materialized view whose rows were dropped.
+    /// Returns the table that has the retention policy of a materialized view, and the final rows
+    /// that version 0.3.0 or TimescaleDB has stored for it.
     ///
     /// Only its name and an option tie it to the view, so that dumps restore both.
     pub fn history_of(&self, view: &View) -> Option<&Arc<TableSchema>> {
@@ -95,6 +141,65 @@ impl Catalog {
         self.relation(view.database, &view.history_name()).filter(|table| {
             table.hypertable().is_some_and(|one| one.options.contains_key(View::STORED_UNTIL))
         })
+    }
+
+    /// Returns the table that has the states of the rows that expired under a materialized view.
+    ///
+    /// Only its name and a column tie it to the view, so that dumps restore both.
+    pub fn sealed_of(&self, view: &View) -> Option<&Arc<TableSchema>> {
+        view.materialized.as_ref()?;
+        self.relation(view.database, &view.sealed_name()).filter(|table| {
+            table.ordinary().is_some_and(|one| one.column("first_window").is_some())
+        })
+    }
+
+    /// Returns the view whose history or sealed states a table has.
+    pub fn view_kept_in(&self, table: &TableSchema) -> Option<&Arc<View>> {
+        let name = table.name.strip_prefix("_sealed_").or(table.name.strip_prefix("_history_"))?;
+        let view = self.view(table.database, name)?;
+        let mut own = self.sealed_of(view).into_iter().chain(self.history_of(view));
+        own.any(|one| one.id == table.id).then_some(view)
+    }
+
+    /// Returns the age up to which a view outlives the TTL by sealed states. Such a view reads
+    /// hidden rows too, and a bucket expires only after the view has sealed it.
+    pub fn sealed_age(&self, view: &View) -> Option<Span> {
+        let age = match view.window_set() {
+            None => view.materialized.as_ref()?.ttl?,
+            // Until its first seal, downsampled buckets keep its windows.
+            Some((table, set)) => {
+                self.sealed_of(view)?;
+                let (own, kept) = (States::Set(*table, set.clone()), self.retained(view.database));
+                kept.iter().filter(|one| one.states.cover(&own)).map(|one| one.keep).max()?
+            }
+        };
+        let database = self.database_by_id(view.database)?;
+        let hides_chunks =
+            database.expired.tables.values().any(|one| one.hidden_before_ns.is_some());
+        (hides_chunks || age > database.options.ttl).then_some(age.max(database.options.ttl))
+    }
+
+    /// Returns the views that must still seal a bucket before the TTL removes its rows.
+    pub fn unsealed_views<'a>(&'a self, bucket: &'a Bucket) -> impl Iterator<Item = &'a Arc<View>> {
+        let done = self.database_by_id(bucket.database).map(|one| &one.expired.sealed);
+        self.views(bucket.database).filter(move |view| {
+            bucket.thin.is_none()
+                && self.sealed_age(view).is_some()
+                && done.is_none_or(|done| !done.contains(&(bucket.id, view.id)))
+        })
+    }
+
+    /// Returns the options that a dump gives a materialized view.
+    pub fn options_of_view(&self, view: &View) -> Vec<(String, String)> {
+        let Some(own) = &view.materialized else { return Vec::new() };
+        // PostgreSQL refuses the option, so it is left out where no answer depends on it.
+        let needs_zone = self.sealed_of(view).is_some() || (own.ttl.is_some() && own.set.is_none());
+        let all = [
+            ("ttl", own.ttl.map(exact_span)),
+            ("late_rows", own.late_rows.map(|one| one.name().to_owned())),
+            ("timezone", own.zone.clone().filter(|_| needs_zone)),
+        ];
+        all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
     }
 
     /// Returns a view or an external table.

@@ -1,4 +1,4 @@
-//! The changes of a view that leave its query as it is.
+//! The changes of a view that keep its id.
 
 use model::{DatabaseId, UserId};
 use serde::{Deserialize, Serialize};
@@ -26,4 +26,18 @@ pub enum ViewChange {
     Snapshot(Snapshot),
     /// The old and the new name of a column.
     ColumnName(String, String),
+    /// Another query for a materialized view. Needs [`crate::Formats::EXPIRY`].
+    Replace {
+        /// As in [`crate::View`].
+        definition: String,
+        /// As in [`crate::View`].
+        columns: Vec<(String, String)>,
+    },
+    /// Changes nothing, but fails unless the view is like this. Needs [`crate::Formats::EXPIRY`].
+    Expect {
+        /// Its query.
+        definition: String,
+        /// Whether it has a table of sealed states.
+        is_sealed: bool,
+    },
 }

@@ -138,7 +138,8 @@ pub async fn chunks(
     Ok(numbers.into_iter().map(|number| chunk(number, length)).collect())
 }
 
-fn chunk(number: i64, length: i64) -> Chunk {
+/// Returns the chunk of a number, among those of some length.
+pub fn chunk(number: i64, length: i64) -> Chunk {
     Chunk {
         start_ns: number.saturating_mul(length),
         end_ns: number.saturating_add(1).saturating_mul(length),

@@ -354,7 +354,7 @@ impl Session {
         Ok((self.telling(notices, rows), columns))
     }
 
-    fn scan_context(&self, transaction: Option<TransactionScans>) -> Arc<ScanContext> {
+    pub(crate) fn scan_context(&self, transaction: Option<TransactionScans>) -> Arc<ScanContext> {
         let snapshot = self.transaction.lock().snapshot.clone();
         let snapshot = snapshot.or_else(|| self.compound()?.view.clone());
         Arc::new(ScanContext {

@@ -227,7 +227,8 @@ impl Session {
         let catalog = self.catalog();
         let lost = |command: &Command| {
             let Command::DropView { view } = command else { return None };
-            let history = catalog.history_of(catalog.view_by_id(*view)?)?;
+            let view = catalog.view_by_id(*view)?;
+            let history = catalog.sealed_of(view).or_else(|| catalog.history_of(view))?;
             let text =
                 format!("the windows of dropped chunks in \"{}\" go with their view", history.name);
             Some(Notice::warning("01000", text))

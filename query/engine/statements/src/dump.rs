@@ -369,10 +369,13 @@ fn view_line(catalog: &Catalog, view: &View) -> Option<String> {
     }
     let columns: Vec<String> = view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
     let (columns, query) = (columns.join(", "), sql::view_sources::definition(catalog, view));
-    if let Some(materialized) = &view.materialized {
-        let ttl = materialized.ttl.map(|ttl| format!(" WITH (ttl = '{}')", exact_span(ttl)));
+    if view.materialized.is_some() {
+        let options = catalog.options_of_view(view).into_iter();
+        let options: Vec<_> =
+            options.map(|(name, value)| format!("{name} = {}", quoting::text(&value))).collect();
+        let with = (!options.is_empty()).then(|| format!(" WITH ({})", options.join(", ")));
         let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");
-        return Some(format!("{head}{} AS {query}", ttl.unwrap_or_default()));
+        return Some(format!("{head}{} AS {query}", with.unwrap_or_default()));
     }
     if let Some(options) = catalog::views::snapshot_clause(catalog, view) {
         let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");

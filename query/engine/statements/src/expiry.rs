@@ -3,6 +3,7 @@
 //! Invariant: no row is removed that a subscription still has to copy, or that a regular Iceberg
 //! copy with `keep_expired` lacks, unless the disk of this node is filling.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -17,12 +18,13 @@ use model::{TableSchema, TimeRange, sqlstate};
 use session::Session;
 use session::state::notice::Notice;
 use session::timescale::chunks::{Selection, retained_from};
-use session::timescale::drops::{ChunkDrop, outliving_states};
+use session::timescale::drops::{ChunkDrop, outliving_states, watch};
 use session::write::ordinary::atomically;
 use tokio::time::Instant;
 use values::error::{Error, Result};
 
 use crate::iceberg;
+use crate::sealing::{Removal, Slices, drop_windows, is_too_large, seal};
 
 /// How long a call waits for a subscription, and how often it looks.
 const CALL_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -33,8 +35,8 @@ const LOCKED_ATTEMPT: u32 = 3;
 const GRACE_NS: i64 = DAY_NS;
 
 enum Outcome {
-    /// These chunks are gone.
-    Dropped(Vec<String>),
+    /// The chunks of these times are gone.
+    Dropped(BTreeSet<i64>),
     /// All stay, for this reason.
     Held(String),
 }
@@ -72,17 +74,20 @@ pub fn apply_retention(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
     })
 }
 
-/// Runs `drop_chunks`. Returns the names of the dropped chunks.
-pub(crate) async fn drop_chunks(session: &Arc<Session>, chosen: &Selection) -> Result<Vec<String>> {
+/// Runs `drop_chunks`. Returns a time or more of each dropped chunk.
+pub(crate) async fn drop_chunks(
+    session: &Arc<Session>,
+    chosen: &Selection,
+) -> Result<BTreeSet<i64>> {
     match expire(session, chosen, CALL_WAIT_MAX).await? {
-        Outcome::Dropped(names) => Ok(names),
+        Outcome::Dropped(times) => Ok(times),
         Outcome::Held(reason) => {
             let table = &chosen.table().name;
             let message = format!(
                 "no chunk of \"{table}\" is dropped, because {reason}. DELETE does not wait"
             );
             session.notice(Notice::warning(sqlstate::WARNING, message));
-            Ok(Vec::new())
+            Ok(BTreeSet::new())
         }
     }
 }
@@ -158,16 +163,50 @@ async fn apply_policy(
         Some(until) => Some(format!("restored rows stay until {} UTC", time_text(until))),
         None => {
             let chosen = Selection::of_policy(session, Arc::clone(table), age).await?;
-            match expire(session, &chosen, Duration::ZERO).await? {
-                Outcome::Dropped(_) => None,
-                Outcome::Held(reason) => Some(reason),
+            match expire(session, &chosen, Duration::ZERO).await {
+                Ok(Outcome::Dropped(_)) => None,
+                Ok(Outcome::Held(reason)) => Some(reason),
+                Err(error) => {
+                    log.note_hold(database.id, table.id, Some(error.message.clone()))
+                        .await
+                        .map_err(storage_error)?;
+                    return Err(error);
+                }
             }
         }
     };
     log.note_hold(database.id, table.id, hold).await.map_err(storage_error)
 }
 
+/// Drops chunks in one transaction, or in several if their sealed states are too large for one.
 async fn expire(session: &Arc<Session>, chosen: &Selection, wait: Duration) -> Result<Outcome> {
+    chosen.check_drop(session)?;
+    let error = match expire_until(session, chosen, i64::MAX, wait).await {
+        Err(error) if !session.is_in_block() && is_too_large(&error) => error,
+        outcome => return outcome,
+    };
+    let occupied = Box::pin(chosen.occupied(session)).await?;
+    let Some((&min, last)) = occupied.first().zip(occupied.last()) else { return Err(error) };
+    let all = TimeRange { min, max: last.saturating_add(chosen.table().chunk_ns()) };
+    let (mut slices, mut dropped) = (Slices::default(), BTreeSet::new());
+    slices.halve(all, error)?;
+    while let Some(slice) = slices.pop() {
+        match expire_until(session, chosen, slice.max, wait).await {
+            Ok(Outcome::Dropped(times)) => dropped.extend(times),
+            Ok(held) if dropped.is_empty() => return Ok(held),
+            Ok(Outcome::Held(_)) => break,
+            Err(error) => slices.halve(slice, error)?,
+        }
+    }
+    Ok(Outcome::Dropped(dropped))
+}
+
+async fn expire_until(
+    session: &Arc<Session>,
+    chosen: &Selection,
+    max: i64,
+    wait: Duration,
+) -> Result<Outcome> {
     let (attempts, is_in_block) = (AtomicU32::new(0), session.is_in_block());
     let work = || -> BoxFuture<'_, _> {
         let late = match attempts.fetch_add(1, Ordering::Relaxed) + 1 {
@@ -176,14 +215,23 @@ async fn expire(session: &Arc<Session>, chosen: &Selection, wait: Duration) -> R
             _ => LateRows::Expire,
         };
         Box::pin(async move {
-            let Some(chunks) = Box::pin(ChunkDrop::plan(session, chosen.clone())).await? else {
-                return Ok(Outcome::Dropped(Vec::new()));
-            };
-            let hold = match chunks.downsampling_hold(session).await {
-                None => Box::pin(remove(session, &chunks, late, wait)).await?,
-                hold => hold,
-            };
-            Ok(hold.map_or(Outcome::Dropped(chunks.names), Outcome::Held))
+            let (slice, mut dropped) = (TimeRange { max, ..TimeRange::ALL }, BTreeSet::new());
+            if chosen.has_table()
+                && let Some(mut chunks) = Box::pin(ChunkDrop::plan(session, chosen.clone())).await?
+                && chunks.times.overlaps(&slice)
+            {
+                chunks.times = chunks.times.intersect(&slice);
+                if let Some(reason) = Box::pin(remove(session, &chunks, late, wait)).await? {
+                    return Ok(Outcome::Held(reason));
+                }
+                dropped.extend(chunks.starts.into_iter().filter(|start| *start <= max));
+            }
+            if let Some(view) = chosen.view() {
+                dropped.extend(
+                    Box::pin(drop_windows(session, view, chosen.times().intersect(&slice))).await?,
+                );
+            }
+            Ok(Outcome::Dropped(dropped))
         })
     };
     atomically(session, chosen.table().database, work).await
@@ -197,11 +245,17 @@ async fn remove(
     wait: Duration,
 ) -> Result<Option<String>> {
     let (log, table) = (ChangeLog::new(session.database().cluster()), &chunks.table);
+    if let Some(reason) =
+        chunks.downsampling_hold(session).await.or(chunks.sealing_hold(session).await)
+    {
+        return Ok(Some(reason));
+    }
     let copies = iceberg::keeping_copies(session, table)?;
     if late == LateRows::Wait {
         chunks.lock(session).await?;
-    } else if late == LateRows::Conflict || chunks.has_views() || !copies.is_empty() {
-        chunks.watch(session).await?;
+    } else if late == LateRows::Conflict || !chunks.sealing_views().is_empty() || !copies.is_empty()
+    {
+        watch(session, table, chunks.times).await?;
     }
     for copy in &copies {
         let Err(error) = Box::pin(copy.update(session, chunks.times)).await else { continue };
@@ -233,6 +287,9 @@ async fn remove(
             return Ok(Some(reason));
         }
         tokio::time::sleep(CALL_POLL).await;
+    }
+    for view in chunks.sealing_views() {
+        seal(session, view, chunks.times, Removal::InCommit).await?;
     }
     Box::pin(chunks.remove(session)).await.map(|()| None)
 }

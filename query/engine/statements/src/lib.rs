@@ -13,6 +13,7 @@
 //! | `unbound`     | the task that records what older and restored definitions use            |
 //! | `batches`     | rows that a front end has decoded                                        |
 //! | `received`    | rows of another server as statements; APPLY REJECTS                      |
+//! | `sealing`     | what materialized views keep of expired rows                             |
 //! | `secrets`     | the text of a statement without keys                                     |
 //! | the others    | one kind of statement each                                               |
 //!
@@ -57,6 +58,7 @@ pub mod received;
 pub mod roles;
 pub mod running;
 mod schedules;
+pub mod sealing;
 mod secrets;
 pub mod series;
 mod show;

@@ -1,32 +1,43 @@
-//! Materialized views: a view that is always exact, and a window set on its table that makes it fast.
+//! Continuous materialized views: their queries, their options and their window sets.
 //!
-//! Nothing is ever refreshed. The statements that would are accepted, so that scripts for other systems run.
+//! They are always exact, so a refresh only waits for their store. Invariant: a change of a view
+//! keeps the windows that have outlived their rows, or warns, or fails.
 
 use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast;
 use execution::window_states::window_set_of;
-use meta::{Command, Formats, Materialized, States, View};
+use futures::future::BoxFuture;
+use meta::{Command, Formats, LateRows, Materialized, States, View, ViewChange};
 use model::time::{Span, exact_span};
-use model::{DatabaseId, TableSchema};
+use model::windows::WindowSet;
+use model::{DatabaseId, TableId, TableSchema, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
+use session::planning::views::{query_of, stored_until};
 use session::state::notice::Notice;
+use session::timescale::aggregates::{Aggregate, in_zone_of, warn_of_stopped_retention};
+use session::timescale::drops::{downsampled_states, serves};
+use session::write::ordinary::atomically;
 use sql::ast::of_query;
+use sql::dialect_marks::unmarked;
 use sql::statement::definition::{MaterializedView, ViewOptions};
 use values::error::{Error, Result};
+use values::time_zone::Zone;
 
 use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::restore::NotedOwner;
 use crate::ddl::skip;
+use crate::nodes::require_formats;
 use crate::output::Output;
+use crate::sealing::followers::Followers;
 use crate::views::{submit_view, view_commands};
 
 const KIND: &str = "materialized view";
-/// What a query must be like for window states to answer it.
-const FITTING: &str = "group one series table of the same database by a window of time and by tags (the other columns of its PRIMARY KEY), filter by tags and time, \
-    and take count, sum, avg, min, max, first, last, approx_percentile_cont or approx_distinct of fields";
+
+/// A window set with its table.
+type TableSet = Option<(TableId, WindowSet)>;
 
 /// Runs a statement about materialized views.
 pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView) -> Result<Output> {
@@ -36,6 +47,7 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             name,
             columns,
             if_not_exists,
+            or_replace,
             options,
             dialect,
             owner,
@@ -52,18 +64,27 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             {
                 return Ok(skip(session, "relation", own, "already exists", tag));
             }
-            let mut commands = view_commands(session, (name, columns), false, query).await?;
-            commands.push(materialize(session, (database, own), options, query).await?);
-            submit_view(session, commands).await?;
+            let commands = view_commands(session, (name, columns), false, query).await?;
+            let old = catalog
+                .view(database, own)
+                .filter(|view| *or_replace && view.materialized.is_some());
+            check_nodes(session, "CREATE MATERIALIZED VIEW").await?;
+            let set = set_of(session, database, query).await?;
+            if let Some(old) = old {
+                Box::pin(replace(session, old, commands, set, options)).await?;
+            } else {
+                let materialized = first_options(session, set, options).await?;
+                Box::pin(submit(session, (database, own), commands, materialized)).await?;
+            }
             if let Some(view) = session.catalog().view(database, own) {
-                session::timescale::aggregates::warn_of_stopped_retention(session, view);
+                Box::pin(tell_of_new_view(session, view, options)).await;
             }
         }
         MaterializedView::Alter { name, if_exists, options } => {
             let Some(view) = find(session, name, *if_exists, tag)? else {
                 return Ok(Output::Done(tag));
             };
-            alter(session, &view, options).await?;
+            Box::pin(alter(session, &view, options)).await?;
         }
         MaterializedView::Drop { names, if_exists, cascade } => {
             let found =
@@ -103,65 +124,261 @@ pub(super) async fn check_nodes(session: &Session, what: &str) -> Result<()> {
     Err(Error::new("55000", message).hint("look at SHOW NODES, and try again"))
 }
 
-async fn materialize(
-    session: &Session,
-    (database, name): (DatabaseId, &str),
-    options: &ViewOptions,
-    query: &ast::Query,
-) -> Result<Command> {
-    check_nodes(session, "CREATE MATERIALIZED VIEW").await?;
+/// Returns the window set that answers a query, if its table is in a database.
+async fn set_of(session: &Session, database: DatabaseId, query: &ast::Query) -> Result<TableSet> {
     let plan =
         planning::physical_plan(session, &of_query(Box::new(query.clone())), Vec::new()).await?;
     let catalog = session.catalog();
     let is_here =
         |table| catalog.table_by_id(table).is_some_and(|table| table.database == database);
-    let set = window_set_of(&plan).filter(|(table, _)| is_here(*table));
-    let materialized = Materialized { set, ttl: options.ttl.flatten() };
-    check_ttl(session, (database, name), &materialized)?;
-    if materialized.set.is_none() {
-        let message = format!(
-            "{KIND} \"{name}\" stores nothing, and runs its query each time: to store states, {FITTING}"
-        );
-        session.notice(Notice::plain(message));
-    } else if options.names_refresh {
-        note_up_to_date(session, name);
-    }
-    Ok(Command::Materialize { database, name: name.to_owned(), materialized })
+    Ok(window_set_of(&plan).filter(|(table, _)| is_here(*table)))
 }
 
-async fn alter(session: &Session, view: &View, options: &ViewOptions) -> Result<()> {
+/// Gives the views of a table that the open transaction has rewritten their sets on its successor.
+pub(crate) async fn move_sets(session: &Arc<Session>, old: &TableSchema) -> Result<()> {
+    let catalog = session.catalog();
+    for view in Vec::from_iter(catalog.views_with_sets(old.id)) {
+        let _imposed = (session.impose(unmarked(&view.definition).0), in_zone_of(session, view));
+        let set = set_of(session, view.database, &*query_of(&catalog, view)?).await?;
+        let materialized = Materialized { set, ..view.materialized.clone().unwrap_or_default() };
+        check_age_stays(session, view, &materialized)?;
+        submit(session, (view.database, &view.name), Vec::new(), materialized).await?;
+    }
+    Ok(())
+}
+
+async fn with_options(
+    session: &Session,
+    mut view: Materialized,
+    options: &ViewOptions,
+) -> Result<Materialized> {
+    let invalid = |option: &str, value: &str| {
+        Error::new(
+            sqlstate::INVALID_PARAMETER_VALUE,
+            format!("invalid value for option \"{option}\": \"{value}\""),
+        )
+    };
+    if options.late_rows.is_some() || options.zone.is_some() {
+        require_formats(session, Formats::EXPIRY, "this option of a materialized view").await?;
+    }
+    if let Some(name) = &options.late_rows {
+        let named = |name| {
+            LateRows::named(name)
+                .ok_or_else(|| invalid("late_rows", name).hint("use 'skip', 'merge' or 'refuse'"))
+        };
+        view.late_rows = name.as_deref().map(named).transpose()?;
+    }
+    if let Some(name) = &options.zone {
+        let zone = Zone::named(name)
+            .ok_or_else(|| invalid("timezone", name).hint("use a name such as 'Europe/Berlin'"))?;
+        view.zone = Some(zone.name().to_owned());
+    }
+    Ok(Materialized { ttl: options.ttl.unwrap_or(view.ttl), ..view })
+}
+
+/// Returns the options of a new view. It has the session's zone unless it names another.
+async fn first_options(
+    session: &Session,
+    set: TableSet,
+    options: &ViewOptions,
+) -> Result<Materialized> {
+    let has_zones = session.database().cluster().enable_formats(Formats::EXPIRY).await;
+    let zone = has_zones.then(|| session.zone().name().to_owned());
+    with_options(session, Materialized { set, zone, ..Default::default() }, options).await
+}
+
+/// Submits some commands with the options of their view. Refuses a `ttl` that the view cannot keep.
+async fn submit(
+    session: &Arc<Session>,
+    (database, name): (DatabaseId, &str),
+    mut commands: Vec<Command>,
+    materialized: Materialized,
+) -> Result<()> {
+    let sealed_ttl = materialized.ttl.filter(|_| materialized.set.is_none());
+    commands.push(Command::Materialize { database, name: name.to_owned(), materialized });
+    let Some(ttl) = sealed_ttl else { return submit_view(session, commands).await };
+    require_formats(session, Formats::EXPIRY, "a ttl of a view that no window set serves").await?;
+    let commands = &commands;
+    let work = || -> BoxFuture<'_, _> {
+        Box::pin(async move {
+            submit_view(session, commands.clone()).await?;
+            let view = session
+                .catalog()
+                .view(database, name)
+                .cloned()
+                .ok_or_else(|| Error::internal("the view exists"))?;
+            let own = Aggregate::sealing(session, &view, None).await?;
+            let (reason, hint) = if own.sealed.rows().lower.is_some() {
+                (
+                    "it reads another materialized view",
+                    "give the lowest view the ttl, and each level a retention policy",
+                )
+            } else if own.table()?.database != database {
+                ("its table is in another database", "create it beside its table")
+            } else if own.sealed.window().is_none() && ttl != Span::Infinite {
+                ("it has no windows of time", "use ttl = 'INF'")
+            } else {
+                return Ok(());
+            };
+            let message = format!("{KIND} \"{name}\" cannot have this ttl: {reason}");
+            Err(Error::new(sqlstate::FEATURE_NOT_SUPPORTED, message).hint(hint))
+        })
+    };
+    atomically(session, database, work).await
+}
+
+async fn tell_of_new_view(session: &Session, view: &Arc<View>, options: &ViewOptions) {
+    tell_of_ttl(session, view, options.ttl.flatten());
+    if view.window_set().is_none()
+        && let Ok(Some(reason)) = session.why_unstored(view).await
+    {
+        let name = &view.name;
+        session.notice(Notice::plain(format!(
+            "{KIND} \"{name}\" stores nothing, and runs its query each time: {reason}"
+        )));
+    } else if options.names_refresh {
+        note_up_to_date(session, &view.name);
+    }
+    warn_of_stopped_retention(session, view).await;
+}
+
+/// Gives a view the query that some commands would create it with. Options that are not named stay.
+async fn replace(
+    session: &Arc<Session>,
+    old: &View,
+    mut commands: Vec<Command>,
+    set: TableSet,
+    options: &ViewOptions,
+) -> Result<()> {
+    require_formats(session, Formats::EXPIRY, "CREATE OR REPLACE MATERIALIZED VIEW").await?;
+    let Some(Command::CreateView { columns, definition, .. }) = commands.first().cloned() else {
+        return Err(Error::internal("a view is created first"));
+    };
+    if !old
+        .columns
+        .iter()
+        .map(|(name, _)| name)
+        .eq(columns.iter().map(|(name, _)| name).take(old.columns.len()))
+    {
+        let message = format!("cannot drop, rename or move the columns of {KIND} \"{}\"", old.name);
+        return Err(Error::new(sqlstate::INVALID_TABLE_DEFINITION, message)
+            .hint("add new columns at the end"));
+    }
+    commands[0] = old.altered(ViewChange::Replace { definition, columns });
+    let (commands, materialized) =
+        (&commands, &Materialized { set, ..changed_options(session, old, options).await? });
+    check_age_stays(session, old, materialized)?;
+    check_downsampled_stay(session, old, materialized)?;
+    let warning = loss_of_windows(session, old, materialized.ttl, &[]).await;
+    let work = || -> BoxFuture<'_, _> {
+        Box::pin(async move {
+            let (definition, is_sealed) =
+                (old.definition.clone(), session.catalog().sealed_of(old).is_some());
+            session
+                .submit_all(vec![old.altered(ViewChange::Expect { definition, is_sealed })])
+                .await?;
+            let followers = Followers::of(session, old.id).await?;
+            submit(session, (old.database, &old.name), commands.clone(), materialized.clone())
+                .await?;
+            planning::uses::submit_record(session, meta::Dependent::Relation(old.id)).await?;
+            followers.follow(session).await
+        })
+    };
+    atomically(session, old.database, work).await?;
+    warning.into_iter().for_each(|warning| session.notice(warning));
+    Ok(())
+}
+
+/// Refuses to take its window set from a view that outlives the TTL only by DOWNSAMPLE.
+fn check_age_stays(session: &Session, old: &View, new: &Materialized) -> Result<()> {
+    let tiers = session
+        .catalog()
+        .retained(old.database)
+        .into_iter()
+        .filter(|one| matches!(one.states, States::Step(_)));
+    let after = View { materialized: Some(new.clone()), ..old.clone() };
+    let lost = tiers
+        .filter(|one| serves(&one.states, old) && !serves(&one.states, &after))
+        .map(|one| one.keep)
+        .max();
+    let Some(age) =
+        lost.filter(|age| Some(*age) > new.ttl && *age > ttl_of_rows(session, old.database))
+    else {
+        return Ok(());
+    };
+    let message = format!("DOWNSAMPLE would no longer keep the windows of {KIND} \"{}\"", old.name);
+    Err(Error::new(sqlstate::FEATURE_NOT_SUPPORTED, message)
+        .hint(format!("give it the option ttl = '{}'", exact_span(age))))
+}
+
+/// Refuses a query that could not read the windows that a view has in downsampled buckets.
+fn check_downsampled_stay(session: &Session, old: &View, new: &Materialized) -> Result<()> {
+    let (catalog, wanted) =
+        (session.catalog(), new.set.clone().map(|(table, set)| States::Set(table, set)));
+    let is_read = |states: &States| {
+        wanted
+            .as_ref()
+            .is_some_and(|wanted| states.cover(wanted) || states.part_of(wanted).is_some())
+    };
+    let is_lost = |states: &States| serves(states, old) && !is_read(states);
+    if catalog.sealed_of(old).is_some()
+        || !downsampled_states(&catalog, old.database).iter().any(is_lost)
+    {
+        return Ok(());
+    }
+    let message =
+        format!("the new query of {KIND} \"{}\" cannot read its downsampled windows", old.name);
+    Err(Error::new(sqlstate::FEATURE_NOT_SUPPORTED, message).hint("create another view"))
+}
+
+async fn alter(session: &Arc<Session>, view: &View, options: &ViewOptions) -> Result<()> {
     if options.names_refresh {
         note_up_to_date(session, &view.name);
     }
+    let materialized = changed_options(session, view, options).await?;
+    if view.materialized.as_ref() != Some(&materialized) {
+        submit(session, (view.database, &view.name), Vec::new(), materialized).await?;
+    }
     let Some(ttl) = options.ttl else { return Ok(()) };
-    let materialized = Materialized { set: view.window_set().cloned(), ttl };
     match loss_of_windows(session, view, ttl, &[]).await {
         Some(warning) => session.notice(warning),
-        None => check_ttl(session, (view.database, &view.name), &materialized)?,
+        None => tell_of_ttl(session, view, ttl),
     }
-    let command =
-        Command::Materialize { database: view.database, name: view.name.clone(), materialized };
-    session.submit_all(vec![command]).await
+    Ok(())
 }
 
-/// Refuses a `ttl` that nothing could be kept for, and tells of one that makes no difference.
-fn check_ttl(
+async fn changed_options(
     session: &Session,
-    (database, name): (DatabaseId, &str),
-    view: &Materialized,
-) -> Result<()> {
-    let Some(ttl) = view.ttl else { return Ok(()) };
-    if view.set.is_none() {
-        let message = format!("{KIND} \"{name}\" cannot have a ttl: its query needs the rows");
-        return Err(Error::new("0A000", message).hint(FITTING));
+    view: &View,
+    options: &ViewOptions,
+) -> Result<Materialized> {
+    let old = view.materialized.clone().unwrap_or_default();
+    let new = with_options(session, old.clone(), options).await?;
+    if new.zone != old.zone && old.zone.is_some() && session.catalog().sealed_of(view).is_some() {
+        let what = format!("another timezone for \"{}\", which has sealed windows,", view.name);
+        return Err(Error::unsupported(what).hint("create another view"));
     }
-    if ttl <= ttl_of_rows(session, database) {
+    Ok(new)
+}
+
+/// Tells of a `ttl` that makes no difference, or does not reach all windows.
+fn tell_of_ttl(session: &Session, view: &View, ttl: Option<Span>) {
+    let (Some(ttl), name) = (ttl, &view.name) else { return };
+    if ttl <= ttl_of_rows(session, view.database) {
         let message = format!(
             "the ttl of {KIND} \"{name}\" has no effect until the TTL of its database is shorter"
         );
         session.notice(Notice::plain(message));
     }
-    Ok(())
+    if let Some(history) =
+        session.catalog().history_of(view).filter(|history| stored_until(history).is_some())
+    {
+        let message = format!(
+            "the windows in \"{}\" expire by the TTL of their database, whatever the ttl of their view is",
+            history.name
+        );
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
 }
 
 fn ttl_of_rows(session: &Session, database: DatabaseId) -> Span {
@@ -179,11 +396,29 @@ async fn loss_of_windows(
     gone: &[Arc<View>],
 ) -> Option<Notice> {
     let (catalog, of_rows) = (session.catalog(), ttl_of_rows(session, view.database));
-    let (old, (table, set)) = (view.materialized.as_ref()?.ttl?, view.window_set()?);
+    let old = view.materialized.as_ref()?.ttl?;
     let mut left = ttl.map_or(of_rows, |ttl| ttl.max(of_rows));
     if old <= left {
         return None;
     }
+    let undo = match gone.is_empty() {
+        true => format!("SET (ttl = '{}')", exact_span(old)),
+        false => "a view with the same query and ttl".to_owned(),
+    };
+    let warning = |left| {
+        Notice::warning(
+            sqlstate::WARNING,
+            format!(
+                "windows of {KIND} \"{}\" that are older than {} will be removed for good, within a minute or two: until then, {undo} keeps them",
+                view.name,
+                exact_span(left)
+            ),
+        )
+    };
+    // Sealed states go at once with their view, which has a warning of its own.
+    let Some((table, set)) = view.window_set() else {
+        return gone.is_empty().then(|| warning(left));
+    };
     let own = States::Set(*table, set.clone());
     let tiers = catalog.database_by_id(view.database)?.options.downsample.tiers();
     let tiers = tiers.filter(|tier| States::Step(tier.step_ns).cover(&own));
@@ -193,7 +428,7 @@ async fn loss_of_windows(
         .filter(|other| other.id != view.id && gone.iter().all(|one| one.id != other.id))
         .collect();
     for other in others {
-        let Some(Materialized { set: Some((_, other)), ttl: Some(keep) }) = &other.materialized
+        let Some(Materialized { set: Some((_, other)), ttl: Some(keep), .. }) = &other.materialized
         else {
             continue;
         };
@@ -206,17 +441,7 @@ async fn loss_of_windows(
             left = left.max(*keep);
         }
     }
-    let undo = match gone.is_empty() {
-        true => format!("SET (ttl = '{}')", exact_span(old)),
-        false => "a view with the same query and ttl".to_owned(),
-    };
-    (old > left).then(|| {
-        Notice::warning("01000", format!(
-            "windows of {KIND} \"{}\" that are older than {} will be removed for good, within a minute or two: until then, {undo} keeps them",
-            view.name,
-            exact_span(left)
-        ))
-    })
+    (old > left).then(|| warning(left))
 }
 
 /// Returns the warning for dropping a column that materialized views read, or whose history is downsampled.

@@ -90,6 +90,7 @@ pub(crate) async fn compact(session: &Session, what: &Compacted) -> Result<Outpu
         Compacted::Database(name) => {
             let database = session.user_database(name)?.id;
             session.check(Need::Define(Object::database(database)))?;
+            crate::sealing::ttl::seal_now(session, database).await;
             cluster.compact(database, None).await.map_err(storage_error)?;
             session.database().cold().settle(database).await.map_err(storage_error)?;
         }

@@ -143,17 +143,18 @@ async fn rows_of(session: &Arc<Session>, call: &Call, arguments: &Arguments) -> 
         Function::CreateHypertable | Function::CreateByRange => {
             return Ok(vec![create_hypertable(session, call.function, arguments).await?]);
         }
-        Function::ShowChunks | Function::DropChunks if is_view => return Ok(Vec::new()),
         Function::SetChunkInterval if is_view => {
             needless(session, call, arguments).map(|()| "".into())?
         }
         Function::ShowChunks | Function::DropChunks => {
-            let chunks = Selection::of_call(session, arguments).await?;
-            let names = match call.function {
-                Function::DropChunks => expiry::drop_chunks(session, &chunks).await?,
-                _ => chunks.names(session).await?,
+            let Some(chunks) = Box::pin(Selection::of_call(session, arguments)).await? else {
+                return Ok(Vec::new());
             };
-            return Ok(names.into_iter().map(|name| vec![name.into()]).collect());
+            let times = match call.function {
+                Function::DropChunks => expiry::drop_chunks(session, &chunks).await?,
+                _ => chunks.occupied(session).await?,
+            };
+            return Ok(chunks.names(&times).into_iter().map(|name| vec![name.into()]).collect());
         }
         Function::SetChunkInterval => {
             let chunk_interval = Some(arguments.required("chunk_time_interval")?.to_owned());

@@ -63,6 +63,8 @@ pub(crate) struct ReadTable {
     schema: SchemaRef,
     /// Whether the query may group it by windows of time, and so read what outlives the TTL.
     reads_history: bool,
+    /// Whether it yields the expired rows that are still stored, and no downsampled states.
+    reads_hidden: bool,
     key_filters: Vec<KeyFilter>,
     ends: Option<ends::NeededEnds>,
 }
@@ -228,6 +230,7 @@ impl TskvTable {
                 table,
                 schema,
                 reads_history: false,
+                reads_hidden: false,
                 key_filters: Vec::new(),
                 ends: None,
             },
@@ -344,6 +347,7 @@ impl TableRead {
     pub fn asks_same_as(&self, other: &Self) -> bool {
         let of = |read: &Self| (read.projection.clone(), read.filters.clone(), read.limit);
         self.table.table.id == other.table.table.id
+            && self.table.reads_hidden == other.table.reads_hidden
             && self.table.ends == other.table.ends
             && of(self) == of(other)
     }
@@ -390,7 +394,7 @@ impl TableRead {
         let ReadTable { database, table, schema, .. } = &self.table;
         let Some(mut request) = self.request(bound_values)? else { return Ok(None) };
         let (asked, now) = (request.times, cluster.old_by_ns());
-        let reads_expired = options.context.as_ref().is_some_and(|context| context.reads_expired);
+        let reads_expired = self.table.reads_expired(options);
         let min = if reads_expired { i64::MIN } else { database.visible_from(table.id, now) };
         let alive = TimeRange { min, ..TimeRange::ALL };
         request.times = asked.intersect(&alive);

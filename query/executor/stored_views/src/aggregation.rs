@@ -8,9 +8,10 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Column, Result, plan_err};
+use datafusion::datasource::provider_as_source;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{
-    Aggregate, Expr, Filter, Join, JoinType, LogicalPlan, TableScan, ident,
+    Aggregate, Expr, Filter, Join, JoinType, LogicalPlan, TableScan, Union, ident,
 };
 use execution::table::TskvTable;
 use expressions::functions::asof_match::MATCH_FUNCTION;
@@ -123,6 +124,24 @@ impl Aggregation {
         replaced(LogicalPlan::clone(&self.node.input), &self.path, source)
     }
 
+    /// Returns the aggregation of all rows that its table stores, also past the TTL.
+    ///
+    /// # Errors
+    /// None that is known.
+    pub fn with_hidden_rows(mut self) -> Result<Self> {
+        if let Some(table) = TskvTable::of_scan(&self.source) {
+            self.source.source = provider_as_source(Arc::new(table.with_hidden_rows()));
+            self.node.input =
+                Arc::new(self.input_over(LogicalPlan::TableScan(self.source.clone()))?);
+        }
+        Ok(self)
+    }
+
+    /// Returns the table or the view that is its source.
+    pub fn source_id(&self) -> Option<TableId> {
+        source_id(&self.source)
+    }
+
     /// Returns the rows of the source within some times.
     ///
     /// # Errors
@@ -204,12 +223,22 @@ pub(crate) fn replaced(
     node: LogicalPlan,
 ) -> Result<LogicalPlan> {
     let Some((next, rest)) = path.split_first() else { return Ok(node) };
-    let (mut node, mut inputs) = (Some(node), 0..);
-    plan.map_children(|input| match node.take_if(|_| inputs.next() == Some(*next)) {
+    let nullable_count = |plan: &LogicalPlan| {
+        plan.inputs()[*next].schema().fields().iter().filter(|field| field.is_nullable()).count()
+    };
+    let (mut node, mut inputs, before) = (Some(node), 0.., nullable_count(&plan));
+    let plan = plan.map_children(|input| match node.take_if(|_| inputs.next() == Some(*next)) {
         Some(node) => replaced(input, rest, node).map(Transformed::yes),
         None => Ok(Transformed::no(input)),
-    })
-    .data()
+    });
+    // Even a count is NULL in the windows that were sealed before the view had it.
+    match plan.data()? {
+        plan if nullable_count(&plan) == before => Ok(plan),
+        LogicalPlan::Union(all) => {
+            Union::try_new_with_loose_types(all.inputs).map(LogicalPlan::Union)
+        }
+        plan => plan.recompute_schema(),
+    }
 }
 
 pub(crate) fn with_columns(expr: Expr, meaning: &dyn Fn(&Column) -> Result<Expr>) -> Result<Expr> {

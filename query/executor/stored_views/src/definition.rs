@@ -119,6 +119,13 @@ impl Definition {
         of their time, such as time_bucket or date_trunc";
 }
 
+/// Returns whether the results of an aggregation may depend on the zone of the session.
+pub(crate) fn follows_zone(aggregation: &Aggregation) -> bool {
+    let mut survey = Survey::default();
+    survey.add_plan(&LogicalPlan::Aggregate(aggregation.node.clone())).is_err()
+        || survey.follows_zone
+}
+
 fn ordinary(scan: &TableScan) -> Option<OrdinaryRows> {
     source_as_provider(&scan.source).ok()?.downcast_ref().cloned()
 }

@@ -13,6 +13,7 @@
 //! | `rows`        | the table that takes the place of the aggregation                  |
 //! | `scan`        | its operator: stored windows, then computed ones                   |
 //! | `refresh`     | stores the changed windows                                         |
+//! | `sealed`      | the states of expired rows, and the plan that merges them          |
 //! | `node`        | what the sessions of a node share                                  |
 
 mod aggregation;
@@ -24,6 +25,7 @@ mod ranges;
 mod refresh;
 mod rows;
 mod scan;
+pub mod sealed;
 mod sides;
 mod store;
 pub mod window;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::Result;
@@ -25,6 +26,8 @@ pub struct NodeViews {
     pub(crate) digests: Mutex<Generations<(u128, usize, u128), u128>>,
     /// For each view, the times whose windows queries had to compute.
     computed: Mutex<BTreeMap<TableId, TimeRange>>,
+    /// How many written rows a view has left out, because their windows were sealed.
+    pub late_rows_count: AtomicU64,
 }
 
 /// A group key, the time column that it reads, and the zone of the session.
@@ -36,6 +39,7 @@ impl Default for NodeViews {
             windows: Mutex::new(Generations::new(ENTRIES_MAX)),
             digests: Mutex::new(Generations::new(ENTRIES_MAX)),
             computed: Mutex::default(),
+            late_rows_count: AtomicU64::new(0),
         }
     }
 }

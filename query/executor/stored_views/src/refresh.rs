@@ -127,7 +127,7 @@ impl Refresh {
 
 impl Batch {
     async fn of(rows: &ViewRows, windows: TimeRange, state: &SessionState) -> Result<Self> {
-        let input = Arc::new(rows.computing(windows, &[])?);
+        let input = Arc::new(rows.computing(windows, &[], state).await?);
         let expr = vec![column_at(&input, rows.storable()?.1.key).sort(true, true)];
         Ok(Self(
             windows,

@@ -17,14 +17,16 @@ use execution::cancellation::interruptible;
 use execution::plan_nodes::PlannedPlan;
 use execution::scan_by;
 use execution::table::TskvTable;
+use execution::table::time_bounds::TimeColumn;
 use meta::View;
 use model::TimeRange;
-use ordinary_tables::read::{join_keys, with_build_keys};
+use ordinary_tables::read::{OrdinaryRows, join_keys, with_build_keys};
 use values::error::Error;
 
 use crate::aggregation::{Aggregation, column_at, filtered, with_columns};
 use crate::definition::Definition;
 use crate::scan::{Reading, Request, ViewScanExec};
+use crate::sealed::Sealed;
 use crate::window::{self, Window};
 
 /// The rows of a view's aggregation.
@@ -34,9 +36,9 @@ pub struct ViewRows {
     pub view: Arc<View>,
     /// Its aggregation.
     pub aggregation: Aggregation,
-    /// Computes the rows from those of the source, and from the sealed states.
-    pub exact: LogicalPlan,
-    /// What they depend on, or the reason why they cannot be stored.
+    /// The table of its sealed states.
+    pub sealed: Option<OrdinaryRows>,
+    /// What its rows depend on, or the reason why they cannot be stored.
     pub definition: Result<Definition, String>,
     /// Whether the view has a store, and this query may read it.
     pub has_store: bool,
@@ -50,13 +52,15 @@ impl ViewRows {
     /// Makes the table. It reads a store if that is allowed, and possible.
     pub fn new(
         view: Arc<View>,
-        (aggregation, exact): (Aggregation, LogicalPlan),
+        aggregation: Aggregation,
+        sealed: Option<OrdinaryRows>,
         definition: Result<Definition, String>,
         may_store: bool,
     ) -> Arc<Self> {
         let keys = aggregation.node.group_expr.len();
-        let fields = exact.schema().fields().iter().enumerate().map(|(at, field)| {
+        let fields = aggregation.node.schema.fields().iter().enumerate().map(|(at, field)| {
             Field::clone(field)
+                .with_nullable(field.is_nullable() || (at >= keys && sealed.is_some()))
                 .with_name(format!("{}_{at}", if at < keys { "key" } else { "value" }))
         });
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
@@ -65,7 +69,7 @@ impl ViewRows {
         Arc::new_cyclic(|this| Self {
             view,
             aggregation,
-            exact,
+            sealed,
             definition,
             has_store,
             lower,
@@ -98,19 +102,39 @@ impl ViewRows {
     }
 
     /// Returns a plan that computes some windows. The filters are those of a scan of this table.
-    pub(crate) fn computing(&self, windows: TimeRange, filters: &[Expr]) -> Result<LogicalPlan> {
+    pub(crate) async fn computing(
+        &self,
+        windows: TimeRange,
+        filters: &[Expr],
+        state: &SessionState,
+    ) -> Result<LogicalPlan> {
+        let exact = match self.this.upgrade().filter(|_| self.sealed.is_some()) {
+            Some(rows) => {
+                Sealed::exact_plan(rows, windows.intersect(&self.wanted_by(filters)), state).await?
+            }
+            None => LogicalPlan::Aggregate(self.aggregation.node.clone()),
+        };
         let condition = conjunction(filters.iter().cloned()).unwrap_or_else(|| lit(true));
         let mut condition = with_columns(condition, &|own| {
-            Ok(column_at(&self.exact, self.schema.index_of(&own.name)?))
+            Ok(column_at(&exact, self.schema.index_of(&own.name)?))
         })?;
         if let Some(&Window { key, .. }) = self.aggregation.window.as_ref() {
             let form = self.schema.field(key).data_type();
-            condition = window::within(&column_at(&self.exact, key), form, windows).and(condition);
+            condition = window::within(&column_at(&exact, key), form, windows).and(condition);
         }
-        filtered(self.exact.clone(), condition)
+        filtered(exact, condition)
     }
 
-    fn series_table(&self) -> Option<TskvTable> {
+    /// Returns a range with all windows that may pass the filters of a scan.
+    pub(crate) fn wanted_by(&self, filters: &[Expr]) -> TimeRange {
+        let Some(window) = &self.aggregation.window else { return TimeRange::ALL };
+        let key = TimeColumn(&self.schema.fields()[window.key]);
+        let bounds = filters.iter().filter_map(|filter| key.range(filter));
+        bounds.fold(TimeRange::ALL, |all, range| all.intersect(&range))
+    }
+
+    /// Returns the table at the bottom, below any other views.
+    pub fn series_table(&self) -> Option<TskvTable> {
         TskvTable::of_scan(&self.aggregation.source).or_else(|| self.lower.as_ref()?.series_table())
     }
 

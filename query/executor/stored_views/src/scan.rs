@@ -23,7 +23,6 @@ use datafusion::physical_plan::{
 };
 use datafusion::prelude::SessionConfig;
 use execution::scan::TskvScanExec;
-use execution::table::time_bounds::TimeColumn;
 use execution::table::{ReadOptions, bound};
 use execution::{plan_template, stages};
 use futures::future::BoxFuture;
@@ -138,7 +137,7 @@ impl ViewRows {
         if !self.has_store {
             return Ok((None, all));
         }
-        let ((definition, window), node) = (self.storable()?, NodeViews::of(reading.config)?);
+        let (definition, node) = (self.storable()?.0, NodeViews::of(reading.config)?);
         let store = match reading.store(self).await {
             Ok(store) if store.head.fingerprint == definition.fingerprint => store,
             // The rows may be at hand while the table set is not.
@@ -147,9 +146,7 @@ impl ViewRows {
                 return Ok((None, all));
             }
         };
-        let key = TimeColumn(&self.schema.fields()[window.key]);
-        let bounds = filters.iter().filter_map(|filter| key.range(filter));
-        let wanted = bounds.fold(TimeRange::ALL, |all, range| all.intersect(&range));
+        let wanted = self.wanted_by(filters);
         let changes = self.changes(&store, wanted, reading).await?;
         if !changes.windows.is_empty() || !changes.sides.is_empty() {
             node.note_computed(self.view.id, self.below(BOTTOM, changes.windows.hull()));
@@ -185,7 +182,7 @@ impl ViewScanExec {
         let (stored, changed) = view.divide(&filters, reading).await?;
         let mut computed = Computed::default();
         for windows in Vec::from_iter(changed.iter()) {
-            let rows = Arc::new(view.computing(windows, &filters)?);
+            let rows = Arc::new(view.computing(windows, &filters, reading.state()?).await?);
             let list = columns.iter().map(|at| column_at(&rows, *at)).collect();
             let plan = LogicalPlan::Projection(Projection::try_new(list, rows)?);
             computed.plans.push(physical_plan(reading.state()?, &plan).await?);

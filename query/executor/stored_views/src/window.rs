@@ -73,24 +73,38 @@ impl Window {
     }
 
     /// Returns the window of a time; `None` if that cannot be computed.
-    fn at(&self, time: i64) -> Option<i64> {
+    pub fn at(&self, time: i64) -> Option<i64> {
         let form = self.time.field(0).data_type();
         let is_inside = time.saturating_abs() < i64::MAX - EDGE_NS;
         let time = value(form, time).filter(|_| is_inside)?.to_array().ok()?;
-        let row = RecordBatch::try_new(Arc::clone(&self.time), vec![time]).ok()?;
-        let key = self.physical.evaluate(&row).ok()?.into_array(1).ok()?;
-        numbers(&key).ok()?.iter().next()?
+        self.of_times(&time).ok()?.iter().next()?
+    }
+
+    /// Returns the window of each value of the time column.
+    pub(crate) fn of_times(&self, times: &ArrayRef) -> Result<Int64Array> {
+        let rows = RecordBatch::try_new(Arc::clone(&self.time), vec![Arc::clone(times)])?;
+        numbers(&self.physical.evaluate(&rows)?.into_array(times.len())?)
+    }
+
+    /// Returns the first time of the window that a time lies in.
+    pub fn start_of(&self, time: i64) -> i64 {
+        self.at(time)
+            .map_or(time, |window| self.first_time_after(window.saturating_sub(1)).min(time))
     }
 
     /// Returns the first window after another one. Where clocks change, it may miss some.
     pub(crate) fn after(&self, window: i64) -> Option<i64> {
+        self.at(self.first_time_after(window)).filter(|found| *found > window)
+    }
+
+    fn first_time_after(&self, window: i64) -> i64 {
         let (mut low, mut high) = (i64::MIN, i64::MAX);
         while low + 1 < high {
             let middle = low.midpoint(high);
             let is_later = self.at(middle).map_or(middle > 0, |found| found > window);
             if is_later { high = middle } else { low = middle }
         }
-        self.at(high).filter(|found| *found > window)
+        high
     }
 
     /// Returns a range with the windows of some times.

@@ -110,7 +110,7 @@ impl Source<'_> {
                 RelationKind::Table if one.is_temporary() => ("LOCAL TEMPORARY", "YES"),
                 RelationKind::Table => ("BASE TABLE", "YES"),
                 RelationKind::View if self.simple_view(one).is_some() => ("VIEW", "YES"),
-                RelationKind::View | RelationKind::MaterializedView(_) => ("VIEW", "NO"),
+                RelationKind::View | RelationKind::MaterializedView => ("VIEW", "NO"),
                 RelationKind::External => ("FOREIGN", "NO"),
                 RelationKind::Sequence | RelationKind::Snapshot => continue,
             };

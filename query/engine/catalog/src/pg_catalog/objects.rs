@@ -9,7 +9,6 @@ use std::sync::{Arc, OnceLock};
 
 use datafusion::arrow::datatypes::{DataType, Schema};
 use meta::{Catalog, TextForm};
-use model::time::Span;
 use model::{ColumnKind, DatabaseId, TableId, TenantId, UserId};
 use sql::column_names::names;
 use sql::dialect_marks;
@@ -71,8 +70,7 @@ pub enum RelationKind {
     Table,
     External,
     View,
-    /// With the `ttl` that it may have.
-    MaterializedView(Option<Span>),
+    MaterializedView,
     Snapshot,
     Sequence,
 }
@@ -165,7 +163,7 @@ impl Relation {
     pub(crate) fn letter(&self) -> &'static str {
         match self.kind {
             RelationKind::View => "v",
-            RelationKind::MaterializedView(_) | RelationKind::Snapshot => "m",
+            RelationKind::MaterializedView | RelationKind::Snapshot => "m",
             RelationKind::Sequence => "S",
             RelationKind::Table | RelationKind::External => "r",
         }
@@ -355,7 +353,7 @@ fn of_view(catalog: &Catalog, database: &Arc<meta::Database>, view: &Arc<meta::V
     let columns = columns_of(&view_schema(view));
     let definition = (!view.external).then(|| view_query(catalog, view));
     let kind = match &view.materialized {
-        Some(materialized) => RelationKind::MaterializedView(materialized.ttl),
+        Some(_) => RelationKind::MaterializedView,
         None if view.external => RelationKind::External,
         None => RelationKind::View,
     };
@@ -371,7 +369,7 @@ fn of_view(catalog: &Catalog, database: &Arc<meta::Database>, view: &Arc<meta::V
         key_name: String::new(),
         view: (!view.external).then(|| Arc::clone(view)),
         definition,
-        parts: Parts::default(),
+        parts: Parts { options: catalog.options_of_view(view), ..Parts::default() },
     }
 }
 

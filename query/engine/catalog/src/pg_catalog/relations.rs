@@ -1,6 +1,5 @@
 //! The rows of a tenant's tables, views, columns, keys and schemas, in the tables that describe them by OID.
 
-use model::time::exact_span;
 use std::collections::HashMap;
 use typing::BPCHAR;
 
@@ -129,11 +128,13 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects, dump: Option<
     let has_time = parts.is_ordinary && one.columns.iter().any(|column| column.name == "time");
     let checks = parts.constraints.iter().filter(|constraint| constraint.condition().is_some());
     let options = match one.kind {
-        RelationKind::MaterializedView(Some(ttl)) => {
-            Cell::array([format!("ttl={}", exact_span(ttl))])
-        }
         // PostgreSQL would refuse those of a hypertable, so a dump has them in a note.
-        _ if !parts.options.is_empty() && dump.is_some() => Cell::NULL,
+        kind if kind != RelationKind::MaterializedView
+            && !parts.options.is_empty()
+            && dump.is_some() =>
+        {
+            Cell::NULL
+        }
         _ if !parts.options.is_empty() => {
             Cell::array(parts.options.iter().map(|(name, value)| format!("{name}={value}")))
         }

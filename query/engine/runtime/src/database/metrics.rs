@@ -141,10 +141,21 @@ impl QueryRuntime {
             measures.extend(self.cold_measures());
             measures.extend(self.alert_measures());
             measures.extend(self.sources().measures(&self.catalog()));
+            measures.extend(self.late_rows_measure());
             measures.extend(self.wal_measures());
             measures.extend(self.vnode_measures().await);
             measures
         })
+    }
+
+    fn late_rows_measure(&self) -> Option<Metric> {
+        let views = stored_views::NodeViews::of(self.template().config()).ok()?;
+        let count = views.late_rows_count.load(std::sync::atomic::Ordering::Relaxed);
+        Some(Metric::counter(
+            "view_late_rows",
+            "Written rows that a view has left out",
+            count as f64,
+        ))
     }
 
     fn heap_measures(&self) -> [Metric; 3] {

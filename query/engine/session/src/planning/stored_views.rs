@@ -8,10 +8,11 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use execution::plan_template::is_immutable;
 use execution::storage_error::storage_error;
+use execution::table::BoundValues;
 use futures::future::BoxFuture;
-use meta::{Catalog, Formats, View};
+use meta::{Catalog, Formats, LateRows, View};
 use model::{TimeRange, sqlstate};
-use ordinary_tables::read::RowScans;
+use ordinary_tables::read::{OrdinaryRows, RowScans};
 use parking_lot::Mutex;
 use sql::ast::select_all;
 use sql::statement::Statement;
@@ -23,14 +24,22 @@ use crate::planning::views::is_still;
 use crate::state::Session;
 use crate::write::expired::ReadingExpired;
 
-/// Returns whether a view is to store its results. One that a window set serves needs none.
+/// Returns whether a view is to store its results. One that a window set serves needs none,
+/// until it has sealed states.
 pub fn needs_store(catalog: &Catalog, view: &View) -> bool {
-    view.materialized.is_some() && view.window_set().is_none() && !catalog.is_read_only()
+    view.materialized.is_some()
+        && (view.window_set().is_none() || catalog.sealed_of(view).is_some())
+        && !catalog.is_read_only()
 }
 
 /// Returns the zone in which a view is stored.
-pub fn zone_of(_view: &View) -> &str {
-    "UTC"
+pub fn zone_of(view: &View) -> &str {
+    view.materialized.as_ref().and_then(|own| own.zone.as_deref()).unwrap_or("UTC")
+}
+
+/// Returns whether a view has more rows than its query gives.
+fn has_expired_rows(catalog: &Catalog, view: &View) -> bool {
+    catalog.sealed_of(view).is_some() || catalog.sealed_age(view).is_some()
 }
 
 impl Session {
@@ -41,17 +50,18 @@ impl Session {
         state: &SessionState,
     ) -> Result<(LogicalPlan, bool)> {
         let catalog = self.catalog();
-        let view = catalog
-            .view_by_id(planned.id)
-            .filter(|view| planned.is_nested || needs_store(&catalog, view));
+        let view = catalog.view_by_id(planned.id);
+        let is_needed =
+            planned.is_nested || view.is_some_and(|view| has_expired_rows(&catalog, view));
+        let view = view.filter(|view| is_needed || needs_store(&catalog, view));
         if let Some(database) = view.and_then(|view| catalog.database_by_id(view.database))
             && let Some(rows) = self.rows_of_view(&planned, state)?
-            && (rows.has_store || planned.is_nested)
+            && (rows.has_store || is_needed)
         {
             let scan = Arc::clone(&rows).into_plan(&database.name)?;
             return Ok((
                 rows.aggregation.replace_in(planned.plan, scan)?,
-                !is_immutable(&rows.exact)?,
+                !is_immutable(&LogicalPlan::Aggregate(rows.aggregation.node.clone()))?,
             ));
         }
         Ok((planned.plan, false))
@@ -63,18 +73,45 @@ impl Session {
         state: &SessionState,
     ) -> Result<Option<Arc<ViewRows>>> {
         let catalog = self.catalog();
-        let (Some(view), Some(aggregation)) =
-            (catalog.view_by_id(planned.id), Aggregation::find(&planned.plan, state))
-        else {
-            return Ok(None);
+        let Some(view) = catalog.view_by_id(planned.id) else { return Ok(None) };
+        // It needs no privilege: the query of the view is checked.
+        let sealed = catalog.sealed_of(view).and_then(|table| {
+            let (schema, cluster) =
+                (values::column_types::schema(table.ordinary()?), self.database().cluster());
+            Some(OrdinaryRows::new(
+                Arc::clone(table),
+                schema,
+                Arc::clone(cluster),
+                BoundValues::default(),
+            ))
+        });
+        let mut aggregation = match Aggregation::find(&planned.plan, state) {
+            Some(found) if found.is_alone || sealed.is_none() => found,
+            None if sealed.is_none() => return Ok(None),
+            _ => {
+                let message = format!(
+                    "the query of \"{}\" no longer fits its states in \"{}\"",
+                    view.name,
+                    view.sealed_name()
+                );
+                return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .hint("it must aggregate the rows of its source, and read that once"));
+            }
         };
-        let exact = LogicalPlan::Aggregate(aggregation.node.clone());
+        if catalog.sealed_age(view).is_some() {
+            aggregation = aggregation.with_hidden_rows()?;
+        }
         let read =
             read_through(&catalog, view.id).into_iter().filter_map(|id| catalog.view_by_id(id));
-        let queries: Vec<_> = read.map(|view| view.definition.as_str()).collect();
+        let option = view.materialized.as_ref().and_then(|own| own.late_rows).map(LateRows::name);
+        let queries: Vec<_> = read.map(|view| view.definition.as_str()).chain(option).collect();
         let routines = catalog.databases(self.identity().tenant).flat_map(|one| &one.routines);
-        let mut definition =
-            Definition::of(&aggregation, (&queries, routines.collect()), None, &self.zone());
+        let mut definition = Definition::of(
+            &aggregation,
+            (&queries, routines.collect()),
+            sealed.clone(),
+            &self.zone(),
+        );
         if definition.is_ok() && !is_still(self, view)? {
             definition = Err("it has a text such as 'today', whose meaning changes".to_owned());
         }
@@ -86,7 +123,7 @@ impl Session {
                 .config()
                 .get_extension::<RowScans>()
                 .is_some_and(|scans| scans.are_unchecked());
-        Ok(Some(ViewRows::new(Arc::clone(view), (aggregation, exact), definition, may_store)))
+        Ok(Some(ViewRows::new(Arc::clone(view), aggregation, sealed, definition, may_store)))
     }
 
     /// Analyzes a materialized view. Returns `None` if it has no aggregation.

@@ -17,7 +17,7 @@ use values::error::{Error, Result};
 use crate::state::Session;
 
 /// Returns the time before which a history has the windows of its view, if it has any.
-pub(crate) fn stored_until(history: &model::TableSchema) -> Option<&str> {
+pub fn stored_until(history: &model::TableSchema) -> Option<&str> {
     let until = history.hypertable()?.options.get(View::STORED_UNTIL)?;
     Some(until.as_str()).filter(|until| !until.is_empty())
 }
@@ -39,8 +39,7 @@ pub(super) fn analyzed(
     if let (Some(history), [.., database, _]) = (catalog.history_of(view), path.as_slice())
         && let Some(until) = stored_until(history)
     {
-        let name = [database.clone(), history.name.clone()];
-        query = after_stored(query, &columns, (&name, history.time_name(), until))?;
+        query = after_stored(query, &columns, database, history, until)?;
     }
     let uses = catalog.uses(Dependent::Relation(view.id)).filter(|uses| !uses.is_by_name);
     let routines =

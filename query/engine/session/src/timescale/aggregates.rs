@@ -1,27 +1,28 @@
-//! Materialized views that outlive the chunks of their table.
+//! Materialized views that outlive the rows of their source, as expiry sees them.
 //!
-//! Before chunks are dropped, the windows that lose rows go into the view's *history*, a hypertable of its own. The view
-//! is that table, then its query for later windows. Invariant: a row is dropped only in the transaction that stores its
-//! window, or later, and only once that window has ended.
+//! Invariant: rows expire only under views that can seal them, and sealed states lie only where
+//! those who can change their table may read the rows.
 
 use std::sync::Arc;
 
-use catalog::uses::{in_order, read_by};
+use catalog::uses::{in_order, read_by, read_through};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
+use datafusion::logical_expr::LogicalPlan;
+use execution::plan_template::is_immutable;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use meta::{AlterTable, Catalog, Command, View};
+use meta::{Catalog, Command, View};
 use model::hypertable::{Hypertable, INTEGER_NOW};
-use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable, Relation};
-use model::{ColumnId, ColumnKind, TableSchema};
-use runtime::access::{Need, Object};
-use sql::ast::{select_all, select_values};
+use model::ordinary::{OrdinaryColumn, OrdinaryTable, Relation};
+use model::{ColumnId, TableId, TableSchema, TimeRange, sqlstate};
+use runtime::access::{Identity, Need, Object, check};
 use sql::fragment::Fragment;
 use sql::relations::tables_of;
 use sql::view_sources::definition;
-use sql::windowed::{Window, window_of};
+use sql::windowed::takes_backfill;
+use stored_views::sealed::Sealed;
 use table_definitions::define::column_of_query;
 use values::error::{Error, Result};
 
@@ -29,79 +30,99 @@ use crate::planning;
 use crate::planning::views::{query_of, stored_until};
 use crate::state::Session;
 use crate::state::notice::Notice;
-use crate::write::ordinary;
-use crate::write::points::{bound_of, oldest_kept, time_value};
+use crate::timescale::chunks::{bound_in, time_of};
+use crate::write::ordinary::ImposedSettings;
 
-/// A materialized view whose windows can be stored.
+/// The one column of a history that only carries a retention policy.
+const WINDOW_COLUMN: ColumnId = ColumnId(1);
+
+/// A materialized view with its sealed states, in its own zone and in the open transaction.
 pub struct Aggregate {
-    view: Arc<View>,
-    database: Arc<meta::Database>,
-    table: Arc<TableSchema>,
-    window: Window,
+    /// The view.
+    pub view: Arc<View>,
+    /// Its states.
+    pub sealed: Sealed,
+    /// How many commits had changed them before they were read.
+    pub edits_count: u64,
 }
 
-/// Returns the materialized views that dropping the chunks of a table would take rows from.
+/// Returns the materialized views that read a table or another one, but not through a third.
+pub fn views_over(session: &Session, source: TableId) -> Vec<Arc<View>> {
+    let catalog = session.catalog();
+    let views = catalog.views_of_tenant(session.identity().tenant);
+    views.filter(|view| view.id != source && reads(&catalog, view, source)).cloned().collect()
+}
+
+fn reads(catalog: &Catalog, view: &View, source: TableId) -> bool {
+    let below = |id| match catalog.view_by_id(id) {
+        Some(inner) if inner.materialized.is_some() && id != view.id => Vec::new(),
+        _ => read_by(catalog, id),
+    };
+    view.materialized.is_some() && in_order(vec![view.id], &below).contains(&source)
+}
+
+/// Opens the materialized views that must seal the expiring rows of a table or of another view.
 ///
 /// # Errors
-/// 0A000 for one whose windows cannot be stored.
-pub fn aggregates_of(session: &Session, table: &TableSchema) -> Result<Vec<Aggregate>> {
-    let (catalog, mut all) = (session.catalog(), Vec::new());
-    let views = catalog.views_of_tenant(session.identity().tenant);
-    for view in views.filter(|view| view.materialized.is_some() && reads(session, view, table)) {
-        let aggregate = Aggregate::of(session, view, table).ok_or_else(|| {
-            let (table, view) = (&table.name, &view.name);
-            let what = format!("dropping chunks of \"{table}\", which the materialized view \"{view}\" would lose too,");
-            Error::unsupported(what).hint(
-                "a view outlives chunks if it has no ttl, reads only tables of its own database, names the table once and groups it by time_bucket, without window functions or LIMIT",
-            )
-        });
-        all.push(aggregate?);
+/// 0A000 for one that cannot; those of its query.
+pub async fn aggregates_of(session: &Session, source: TableId) -> Result<Vec<Aggregate>> {
+    let mut all = Vec::new();
+    for view in views_over(session, source) {
+        all.push(Aggregate::sealing(session, &view, Some(source)).await?);
     }
     Ok(all)
 }
 
 /// Warns of the retention policies that a new materialized view stops.
-pub fn warn_of_stopped_retention(session: &Session, view: &Arc<View>) {
+pub async fn warn_of_stopped_retention(session: &Session, view: &Arc<View>) {
     let catalog = session.catalog();
-    let databases = catalog.databases(session.identity().tenant);
-    for table in databases.flat_map(|database| catalog.tables(database.id)) {
-        if table.drop_after().is_some()
-            && reads(session, view, table)
-            && Aggregate::of(session, view, table).is_none()
+    for id in read_through(&catalog, view.id) {
+        let table = catalog.table_by_id(id).or_else(|| catalog.history_of(catalog.view_by_id(id)?));
+        if let Some((_, name)) = catalog.relation_name(id)
+            && table.is_some_and(|table| table.drop_after().is_some())
+            && id != view.id
+            && reads(&catalog, view, id)
+            && let Err(error) = Aggregate::sealing(session, view, Some(id)).await
         {
-            let message = format!(
-                "the retention policy of \"{}\" fails from now on, because \"{}\" would lose its times too",
-                table.name, view.name
-            );
-            session.notice(Notice::warning("01000", message));
+            let message =
+                format!("the retention policy of \"{name}\" fails from now on: {}", error.message);
+            session.notice(Notice::warning(sqlstate::WARNING, message));
         }
     }
 }
 
-/// Returns whether a view reads a table, by itself or through other views. Of a materialized one only the history counts.
-fn reads(session: &Session, view: &View, table: &TableSchema) -> bool {
-    let catalog = session.catalog();
-    let below =
-        |id| match catalog.view_by_id(id).filter(|it| it.materialized.is_some() && id != view.id) {
-            Some(inner) => Vec::from_iter(catalog.history_of(inner).map(|history| history.id)),
-            None => read_by(&catalog, id),
-        };
-    in_order(vec![view.id], &below).contains(&table.id)
+/// Returns what gives a session the zone of a view while it lives.
+pub fn in_zone_of<'a>(session: &'a Session, view: &View) -> impl Sized + use<'a> {
+    let mut settings = session.settings.lock().for_keys();
+    view.materialized.as_ref().and_then(|own| own.zone.clone()).map(|zone| {
+        settings.time_zone = zone;
+        ImposedSettings::begin(session, &settings)
+    })
 }
 
-/// Creates the history of a materialized view, if its windows can be stored and it has none.
-pub(super) async fn create_history(session: &Arc<Session>, view: &Arc<View>) -> Result<()> {
+/// Returns the windows that a view takes from its history alone.
+///
+/// # Errors
+/// What storage says.
+pub async fn frozen_windows(session: &Arc<Session>, view: &View) -> Result<TimeRange> {
     let catalog = session.catalog();
-    let of = |id| Aggregate::of(session, view, catalog.table_by_id(id)?);
-    let found = read_by(&catalog, view.id).into_iter().find_map(of);
-    match found {
-        Some(aggregate) => aggregate.history(session).await.map(drop),
-        None => Ok(()),
+    let found = catalog.database_by_id(view.database).zip(catalog.history_of(view));
+    let Some((database, history)) = found else { return Ok(TimeRange::EMPTY) };
+    let Some(until) = stored_until(history) else { return Ok(TimeRange::EMPTY) };
+    let mut frozen = TimeRange {
+        max: bound_in(session, history, until).await?.saturating_sub(1),
+        ..TimeRange::ALL
+    };
+    if takes_backfill(&*query_of(&catalog, view)?) {
+        let parts = [
+            &Fragment::name(history.time_name()),
+            &Fragment::dotted([&database.name, &history.name]),
+        ];
+        let first = Fragment::fill("SELECT min({0}) FROM {1}", &parts).statement()?;
+        frozen.min =
+            time_in(planning::query(session, &first, &[]).await?).await?.unwrap_or(i64::MIN);
     }
-}
-
-fn name_of(catalog: &Catalog, table: &TableSchema) -> Option<[String; 2]> {
-    Some([catalog.database_by_id(table.database)?.name.clone(), table.name.clone()])
+    Ok(frozen)
 }
 
 /// Returns the one time of a result, as a time column stores it.
@@ -122,176 +143,175 @@ pub(super) async fn time_in(rows: SendableRecordBatchStream) -> Result<Option<i6
     }
 }
 
-/// Writes a value of a time column so that SQL reads it in any zone, and later instants sort after it.
-fn written(time: &ScalarValue) -> Result<String> {
-    const FORMAT: &str = "%Y-%m-%d %H:%M:%S%.6f";
-    match time {
-        ScalarValue::TimestampNanosecond(Some(ns), zone) => {
-            let wall = chrono::DateTime::from_timestamp_nanos(*ns).format(FORMAT);
-            Ok(format!("{wall}{}", if zone.is_some() { "+00" } else { "" }))
-        }
-        ScalarValue::Date32(Some(_)) | ScalarValue::Int64(Some(_)) => Ok(time.to_string()),
-        _ => Err(Error::internal("a window begins at a time")),
-    }
-}
-
 impl Aggregate {
-    fn of(session: &Session, view: &Arc<View>, table: &TableSchema) -> Option<Self> {
-        let catalog = session.catalog();
-        view.materialized.as_ref().filter(|one| one.ttl.is_none())?;
-        let time = table.columns.iter().position(|column| column.kind == ColumnKind::Time)?;
-        let (query, name) = (query_of(&catalog, view).ok()?, name_of(&catalog, table)?);
-        let window = window_of(&query, &name, (time, table.time_name()))?;
-        let database = Arc::clone(catalog.database_by_id(view.database)?);
-        // A grant on the database opens the history, so it must open what the view reads too.
-        let is_near = |name: &Vec<String>| {
-            name.first() == Some(&database.name) && session.relation_named(name).is_some()
+    /// Opens a view. Returns `None` if it aggregates no series table and no other view.
+    ///
+    /// # Errors
+    /// Those of a query that reads it.
+    pub fn open<'a>(session: &'a Session, view: &'a View) -> BoxFuture<'a, Result<Option<Self>>> {
+        Box::pin(async move {
+            let (catalog, _zone) = (session.catalog(), in_zone_of(session, view));
+            let both = catalog.database_by_id(view.database).zip(catalog.sealed_of(view));
+            let edits_count =
+                both.and_then(|(database, table)| database.expired.table(table.id)?.edits_count);
+            let mut state = session.state()?;
+            state.config_mut().set_extension(session.scan_context(session.transaction_scans()));
+            let Some(rows) = session.view_rows(view, &state).await? else { return Ok(None) };
+            let (view, sealed) = (Arc::clone(&rows.view), Sealed::open(rows, &state).await?);
+            Ok(Some(Self { view, sealed, edits_count: edits_count.unwrap_or(0) }))
+        })
+    }
+
+    /// Opens a view that is to seal the rows of a relation, or else of whatever its source is.
+    ///
+    /// # Errors
+    /// 0A000 if it cannot; those of a query that reads it.
+    pub async fn sealing(session: &Session, view: &View, source: Option<TableId>) -> Result<Self> {
+        let found =
+            Self::open(session, view).await.map_err(|error| unsealed(view, error))?.filter(|one| {
+                let own = &one.sealed.rows().aggregation;
+                own.is_alone
+                    && own.time().is_some()
+                    && (source.is_none() || source == own.source_id())
+            });
+        let reason = match found.map(|one| (one.obstacle(session), one)) {
+            Some((None, found)) => return Ok(found),
+            Some((Some(reason), _)) => reason,
+            None => "it must read them once, and aggregate them without ROLLUP, after nothing but filters and joins that they drive".to_owned(),
         };
-        let are_near = tables_of(&definition(&catalog, view)).iter().all(is_near);
-        let (view, table) = (Arc::clone(view), Arc::clone(catalog.table_by_id(table.id)?));
-        are_near.then_some(Self { view, database, table, window })
+        let message =
+            format!("materialized view \"{}\" cannot outlive the rows: {reason}", view.name);
+        Err(Error::new(sqlstate::FEATURE_NOT_SUPPORTED, message)
+            .hint("change the view, or make it a plain one"))
     }
 
-    /// Returns the name of the view, unless some of these states give all its windows.
-    pub(super) fn name_unless_kept(&self, kept: &[meta::Retained]) -> Option<&str> {
-        let needed = self.view.window_set().map(|(id, set)| meta::States::Set(*id, set.clone()));
-        let is_kept = needed.is_some_and(|needed| kept.iter().any(|one| one.states.cover(&needed)));
-        (!is_kept).then_some(&self.view.name)
+    /// Returns the series table below it.
+    ///
+    /// # Errors
+    /// None that is known.
+    pub fn table(&self) -> Result<TableSchema> {
+        let table =
+            self.sealed.rows().series_table().map(|table| TableSchema::clone(table.definition()));
+        table.ok_or_else(|| Error::internal("a view has a table"))
     }
 
-    /// Does work that computes the view. The users' functions in it run with the privileges of the
-    /// view's owner, who has chosen them, and not with those of whoever drops chunks.
-    pub(super) async fn computing<T>(
-        &self,
-        session: &Arc<Session>,
-        work: BoxFuture<'_, Result<T>>,
-    ) -> Result<T> {
-        let (catalog, who) = (session.catalog(), session.identity());
-        let runner = match self.view.owner.and_then(|id| catalog.user_by_id(id)) {
-            Some(owner) if owner.id != who.user => session.for_functions_of(owner).ok(),
-            None if !who.is_client => None,
-            _ => Some(Arc::clone(session)),
+    /// Returns the present as a time of its source; `None` if that is an integer.
+    ///
+    /// # Errors
+    /// None that is known.
+    pub async fn now(&self, session: &Arc<Session>) -> Result<Option<i64>> {
+        let form = self.sealed.rows().aggregation.time().map(|time| time.data_type());
+        let Some(form) = form.filter(|form| !form.is_integer()) else { return Ok(None) };
+        time_of(session, "0 seconds", matches!(form, DataType::Timestamp(_, Some(_))))
+            .await
+            .map(Some)
+    }
+
+    /// Returns the end of the last window that has ended by a time of its source, and by now.
+    ///
+    /// # Errors
+    /// None that is known.
+    pub async fn ended_by(&self, session: &Arc<Session>, time: i64) -> Result<i64> {
+        let Some(window) = self.sealed.window() else { return Ok(time) };
+        Ok(window.start_of(self.now(session).await?.map_or(time, |now| now.min(time))))
+    }
+
+    /// Returns why it cannot seal.
+    fn obstacle(&self, session: &Session) -> Option<String> {
+        let (catalog, tenant, view) = (session.catalog(), session.identity().tenant, &self.view);
+        let plan = LogicalPlan::Aggregate(self.sealed.rows().aggregation.node.clone());
+        if self.sealed.window().is_none()
+            && !(self.sealed.can_merge() && is_immutable(&plan).unwrap_or(false))
+        {
+            return Some("without a window of time, its aggregates must merge and its functions be IMMUTABLE".to_owned());
+        }
+        let read = read_through(&catalog, view.id);
+        let queries =
+            read.iter().filter_map(|id| catalog.view_by_id(*id)).filter(|one| !one.external);
+        let mut names = queries.flat_map(|one| tables_of(&definition(&catalog, one)));
+        // What these show depends on who asks.
+        if let Some(name) = names.find(|name| {
+            session.relation_named(name).is_none() && session.view_named(name).is_none()
+        }) {
+            return Some(format!(
+                "it reads \"{}\", which is no table of a database",
+                name.join(".")
+            ));
+        }
+        let may = |user, need| check(&catalog, Identity::of(user, tenant), need).is_ok();
+        let states = Object {
+            database: view.database,
+            table: catalog.sealed_of(view).map(|table| table.id),
         };
-        let runner = runner.ok_or_else(|| {
-            let name = &self.view.name;
-            let message =
-                format!("view \"{name}\" calls a function, and has no owner in this tenant");
-            Error::new(model::sqlstate::INSUFFICIENT_PRIVILEGE, message)
-                .hint("GRANT it to a role: that makes you its owner")
-        });
-        session.serving_calls_in(runner.as_ref(), work).await
+        let members = &catalog.tenant_by_id(tenant)?.members;
+        let closed = read.iter().filter_map(|id| catalog.table_by_id(*id)).find(|table| {
+            let rows = Object::table(table.database, table.id);
+            table.database != view.database
+                && members
+                    .keys()
+                    .any(|user| may(*user, Need::Write(states)) && !may(*user, Need::Read(rows)))
+        })?;
+        Some(format!("a user who may write to its database may not read \"{}\"", closed.name))
     }
 
-    /// Returns the start of the window that a time lies in.
-    pub(super) async fn window_start(&self, session: &Arc<Session>, time: i64) -> Result<i64> {
-        let query = select_values(std::slice::from_ref(&self.window.start));
-        let rows = planning::query(session, &query, &[time_value(&self.table, time)]).await?;
-        time_in(rows).await?.ok_or_else(|| Error::internal("a time has a window"))
-    }
-
-    /// Stores the windows that begin before a time, in the open transaction.
-    pub(super) async fn store_until(&self, session: &Arc<Session>, end: i64) -> Result<()> {
-        let history = self.history(session).await?;
-        let (from, until) = (stored_until(&history), written(&bound_of(&history, end))?);
-        if from.is_some_and(|from| from.parse().map_or(*from >= *until, |from: i64| from >= end)) {
-            return Ok(());
-        }
-        if self.table.is_plain_series() {
-            self.refuse_nanoseconds(session, &history, &until).await?;
-        }
-        let name = |relation: &str| Fragment::dotted([self.database.name.as_str(), relation]);
-        let window = Fragment::name(history.time_name());
-        let parts =
-            [&name(&history.name), &name(&self.view.name), &window, &Fragment::text(&until)];
-        let mut insert =
-            vec![Fragment::fill("INSERT INTO {0} SELECT * FROM {1} WHERE {2} < {3}", &parts)];
-        insert.extend(
-            from.map(|from| Fragment::fill("{0} >= {1}", &[&window, &Fragment::text(from)])),
-        );
-        // A window that began before the TTL is no longer whole.
-        let expired =
-            Some(oldest_kept(&self.database, session.now_ns())).filter(|time| *time > i64::MIN);
-        insert.extend(expired.map(|_| window.clause("{0} > $1")));
-        let params = Vec::from_iter(expired.map(|time| time_value(&history, time)));
-        ordinary::change(session, &Fragment::join(" AND ", insert).statement()?, &params).await?;
-        let mut later = history
-            .hypertable()
-            .cloned()
-            .ok_or_else(|| Error::internal("a history is a hypertable"))?;
-        later.options.insert(View::STORED_UNTIL.to_owned(), until);
-        let (table, change) =
-            (history.id, AlterTable::Define(Box::new(Relation::Hypertable(later))));
-        // Of two transactions that store the same windows, one must fail.
-        let expected = Command::ExpectTable { table, version: history.version };
-        session.submit_all(vec![expected, Command::AlterTable { table, change }]).await
-    }
-
-    /// Refuses to store windows whose times the history would round.
-    async fn refuse_nanoseconds(
-        &self,
-        session: &Arc<Session>,
-        history: &TableSchema,
-        until: &str,
-    ) -> Result<()> {
-        const FINER: &str =
-            "SELECT min({1}) FROM {0} WHERE {1} < {2} AND {3} <> date_trunc('microseconds', {3})";
-        let view = Fragment::dotted([&self.database.name, &self.view.name]);
-        let (window, until) = (Fragment::name(history.time_name()), Fragment::text(until));
-        for column in &history.columns {
-            if !matches!(column.exact_type, Some(ColumnType::Timestamp | ColumnType::TimestampTz)) {
-                continue;
-            }
-            let finer =
-                Fragment::fill(FINER, &[&view, &window, &until, &Fragment::name(&column.name)]);
-            if time_in(planning::query(session, &finer.statement()?, &[]).await?).await?.is_some() {
-                let what = format!(
-                    "storing the nanoseconds of \"{}\" in the view \"{}\"",
-                    column.name, self.view.name
-                );
-                return Err(
-                    Error::unsupported(what).hint("apply date_trunc('microseconds', …) to it")
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the history, which is created when it is first needed.
-    async fn history(&self, session: &Arc<Session>) -> Result<Arc<TableSchema>> {
-        if let Some(history) = session.catalog().history_of(&self.view) {
-            return Ok(Arc::clone(history));
-        }
-        session.check(Need::Define(Object::database(self.database.id)))?;
-        let all = select_all(&[self.database.name.clone(), self.view.name.clone()]);
-        let all = all.ok_or_else(|| Error::internal("a view has a name"))?;
-        let fields = planning::query(session, &all, &[]).await?.schema().fields().clone();
-        let columns =
-            fields.iter().map(|field| column_of_query(field, model::Dialect::Cnosdb, &[]));
-        let columns = columns.collect::<Result<Vec<_>>>()?;
-        let id = |at: usize| ColumnId(at as u32 + 1);
-        let columns = columns.into_iter().enumerate().map(|(at, column)| OrdinaryColumn {
-            id: id(at),
-            name: column.name,
-            column_type: column.column_type,
-            not_null: at == self.window.column,
+    /// Returns an empty history, which gives the sealed windows their chunks and their retention
+    /// policy. It has the id of the view until it is created. A view without windows has none.
+    pub(super) fn new_history(&self) -> Result<Option<TableSchema>> {
+        let (Some(window), source) = (self.sealed.window(), self.table()?) else { return Ok(None) };
+        let key = self.sealed.rows().aggregation.node.schema.field(window.key);
+        let columns = vec![OrdinaryColumn {
+            id: WINDOW_COLUMN,
+            name: "window_start".to_owned(),
+            column_type: column_of_query(key, model::Dialect::Cnosdb, &[])?.column_type,
+            not_null: true,
             default: None,
             missing: None,
             is_lenient: false,
             second_digits: None,
-        });
-        let columns: Vec<_> = columns.collect();
-        let next_column = id(columns.len()).0;
-        let mut table = OrdinaryTable { epoch: 1, next_column, columns, ..Default::default() };
+        }];
+        let mut table = OrdinaryTable {
+            epoch: 1,
+            next_column: WINDOW_COLUMN.0 + 1,
+            columns,
+            ..Default::default()
+        };
         table.rows = table.new_space();
-        let mut table = Hypertable::new(table, id(self.window.column));
+        let mut table = Hypertable::new(table, WINDOW_COLUMN);
         table.options.insert(View::STORED_UNTIL.to_owned(), String::new());
-        table.chunk_ns = self.table.chunk_ns();
-        let now = self.table.hypertable().and_then(|own| own.options.get(INTEGER_NOW));
+        table.chunk_ns = source.chunk_ns();
+        let beside = source.hypertable().filter(|_| source.database == self.view.database);
+        let now = beside.and_then(|own| own.options.get(INTEGER_NOW));
         table.options.extend(now.map(|function| (INTEGER_NOW.to_owned(), function.clone())));
-        let id = session.reserve_ids(1).await?;
-        let (database, name) = (self.database.id, self.view.history_name());
-        let relation = Box::new(Relation::Hypertable(table));
-        session.submit_all(vec![Command::CreateRelation { id, database, name, relation }]).await?;
-        session.catalog().table_by_id(id).cloned().ok_or_else(|| Error::internal("it was created"))
+        let (id, database, name) = (self.view.id, self.view.database, self.view.history_name());
+        let mut history = TableSchema { id, database, name, ..source };
+        history.define(Relation::Hypertable(table));
+        Ok(Some(history))
     }
+}
+
+/// Adds to an error of a view that expiry waits for it.
+pub fn unsealed(view: &View, mut error: Error) -> Error {
+    error.message = format!("{}: {}", view.unsealed_reason(), error.message);
+    error
+}
+
+/// Creates the history of a materialized view, if it has windows and no history.
+pub(super) async fn create_history(session: &Session, view: &View) -> Result<()> {
+    if session.catalog().history_of(view).is_some() {
+        return Ok(());
+    }
+    session.check(Need::Define(Object::database(view.database)))?;
+    let history = Aggregate::sealing(session, view, None).await?.new_history()?;
+    let Some(TableSchema { database, name, relation: Some(relation), .. }) = history else {
+        return Ok(());
+    };
+    // Older nodes would store the view's rows in it.
+    if !session.database().cluster().enable_formats(meta::Formats::EXPIRY).await {
+        return Err(Error::unsupported(
+            "the first retention policy of a view while some nodes run an older version",
+        )
+        .hint("upgrade all nodes"));
+    }
+    let id = session.reserve_ids(1).await?;
+    session.submit_all(vec![Command::CreateRelation { id, database, name, relation }]).await
 }

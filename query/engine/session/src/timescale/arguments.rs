@@ -45,7 +45,10 @@ impl Arguments {
         }
         let mut arguments = Self(all);
         if let Some(view) = arguments.view(session) {
-            if call.function == Function::AddRetention {
+            let is_sealed = session.catalog().sealed_of(&view).is_some();
+            if call.function == Function::AddRetention
+                || (is_sealed && call.function == Function::SetChunkInterval)
+            {
                 create_history(session, &view).await?;
             }
             arguments.name_history(session, &view);

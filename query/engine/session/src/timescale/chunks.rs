@@ -1,14 +1,16 @@
 //! Chooses the chunks of a call or of a retention policy, and schedules the policies.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use catalog::timescale::{Chunk, RETENTION, chunks};
-use meta::{ScheduleDefinition, ScheduleKind};
+use catalog::timescale::{Chunk, RETENTION, chunk, chunks};
+use datafusion::common::ScalarValue;
+use meta::{ScheduleDefinition, ScheduleKind, View};
 use model::hypertable::INTEGER_NOW;
-use model::ordinary::ColumnType;
 use model::routine::Volatility;
 use model::time::{DAY_NS, HOUR_NS};
-use model::{DatabaseId, TableSchema, sqlstate};
+use model::windows::window_of;
+use model::{DatabaseId, TableSchema, TimeRange, sqlstate};
 use runtime::access::{Need, Object};
 use sql::fragment::Fragment;
 use table_definitions::define::not_hypertable;
@@ -16,8 +18,9 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
-use crate::timescale::aggregates::time_in;
+use crate::timescale::aggregates::{Aggregate, time_in};
 use crate::timescale::arguments::Arguments;
+use crate::write::points::time_value;
 
 /// How often the retention policies of a database are applied.
 const RETENTION_PERIOD_NS: i64 = HOUR_NS;
@@ -31,16 +34,30 @@ pub struct Selection {
     pub(super) older_than: Option<i64>,
     pub(super) newer_than: Option<i64>,
     pub(super) is_of_policy: bool,
+    /// The materialized view whose history the table is. Its sealed windows count too.
+    view: Option<Arc<View>>,
 }
 
 impl Selection {
-    /// Reads the arguments of `show_chunks` or `drop_chunks`.
+    /// Reads the arguments of `show_chunks` or `drop_chunks`. Returns `None` for a view without chunks.
     ///
     /// # Errors
     /// A table that is no hypertable or may not be read, and bounds that are neither times nor intervals.
-    pub async fn of_call(session: &Arc<Session>, arguments: &Arguments) -> Result<Self> {
+    pub async fn of_call(session: &Arc<Session>, arguments: &Arguments) -> Result<Option<Self>> {
         let bounds = ["older_than", "newer_than"].map(|name| arguments.text(name));
-        Self::of(session, arguments.table(session)?, bounds).await
+        let Some(view) = arguments.view(session) else {
+            return Self::of(session, arguments.table(session)?, bounds).await.map(Some);
+        };
+        if session.catalog().sealed_of(&view).is_some()
+            && let Some(found) = Aggregate::open(session, &view).await?
+            && let Some(history) = found.new_history()?
+        {
+            return Ok(Some(Self {
+                view: Some(view),
+                ..Self::of(session, Arc::new(history), bounds).await?
+            }));
+        }
+        Ok(None)
     }
 
     /// Chooses the chunks that are older than the age of a retention policy.
@@ -79,17 +96,16 @@ impl Selection {
         bounds: [Option<&str>; 2],
     ) -> Result<Self> {
         session.check(Need::Read(Object::table(table.database, table.id)))?;
-        let time = table.columns.iter().find(|one| one.kind == model::ColumnKind::Time);
-        let time = time.ok_or_else(|| not_hypertable(&table.name))?.as_defined();
-        let has_zone = time.column_type == ColumnType::TimestampTz;
+        if !table.is_series() {
+            return Err(not_hypertable(&table.name));
+        }
         let mut times = [None, None];
         for (time, bound) in times.iter_mut().zip(bounds) {
-            *time = match bound {
-                Some(bound) if table.has_integer_time() => Some(integer_bound(bound)?),
-                Some(bound) => Some(time_of(session, bound, has_zone).await?),
-                None => None,
-            };
+            if let Some(bound) = bound {
+                *time = Some(bound_in(session, &table, bound).await?);
+            }
         }
+        let view = session.catalog().view_kept_in(&table).cloned();
         let database = session.catalog().database_by_id(table.database).cloned();
         let database = database.ok_or_else(|| Error::internal("a table has its database"))?;
         let [older_than, newer_than] = times;
@@ -98,18 +114,72 @@ impl Selection {
                 Error::new(sqlstate::INVALID_PARAMETER_VALUE, "invalid time range for chunks");
             return Err(error.hint("older_than must be later than newer_than"));
         }
-        Ok(Self { table, database, older_than, newer_than, is_of_policy: false })
+        Ok(Self { table, database, older_than, newer_than, is_of_policy: false, view })
     }
 
-    /// Returns the names of those that have rows.
+    /// Returns the materialized view whose chunks they are.
+    pub fn view(&self) -> Option<&Arc<View>> {
+        self.view.as_ref()
+    }
+
+    /// Returns whether their table exists. A view gets its history only with a policy.
+    pub fn has_table(&self) -> bool {
+        self.view.as_ref().is_none_or(|view| view.id != self.table.id)
+    }
+
+    /// Returns their times.
+    pub fn times(&self) -> TimeRange {
+        let length = self.table.chunk_ns();
+        TimeRange {
+            min: self
+                .newer_than
+                .map_or(i64::MIN, |time| window_of(time.saturating_add(length - 1), length).min),
+            max: self
+                .older_than
+                .map_or(i64::MAX, |time| window_of(time, length).min.saturating_sub(1)),
+        }
+    }
+
+    /// Refuses to drop all chunks, or those of a table that the user may not write.
+    ///
+    /// # Errors
+    /// 42501; 22023 without a bound.
+    pub fn check_drop(&self, session: &Session) -> Result<()> {
+        session.check(Need::Write(Object::table(self.table.database, self.table.id)))?;
+        if self.older_than.or(self.newer_than).is_none() {
+            let message = "invalid time range for dropping chunks";
+            return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message)
+                .hint("give older_than or newer_than"));
+        }
+        Ok(())
+    }
+
+    /// Returns a time or more of each that has rows or sealed windows.
     ///
     /// # Errors
     /// What storage says.
-    pub async fn names(&self, session: &Session) -> Result<Vec<String>> {
-        Ok(self.chunks(session).await?.iter().map(|chunk| chunk.full_name(&self.table)).collect())
+    pub async fn occupied(&self, session: &Session) -> Result<BTreeSet<i64>> {
+        let mut all: BTreeSet<_> =
+            self.chunks(session).await?.iter().map(|chunk| chunk.start_ns).collect();
+        if let Some(view) = self.view().filter(|view| session.catalog().sealed_of(view).is_some())
+            && let Some(found) = Aggregate::open(session, view).await?
+        {
+            all.extend(found.sealed.windows(self.times()).await?);
+        }
+        Ok(all)
+    }
+
+    /// Returns the names of the chunks in which some times lie.
+    pub fn names(&self, times: &BTreeSet<i64>) -> Vec<String> {
+        let length = self.table.chunk_ns();
+        let numbers: BTreeSet<_> = times.iter().map(|time| time.div_euclid(length)).collect();
+        numbers.into_iter().map(|number| chunk(number, length).full_name(&self.table)).collect()
     }
 
     pub(super) async fn chunks(&self, session: &Session) -> Result<Vec<Chunk>> {
+        if !self.has_table() {
+            return Ok(Vec::new());
+        }
         let is_chosen = |chunk: &Chunk| {
             self.older_than.is_none_or(|time| chunk.end_ns <= time)
                 && self.newer_than.is_none_or(|time| chunk.start_ns >= time)
@@ -151,6 +221,21 @@ pub async fn integer_now(session: &Arc<Session>, name: &[String]) -> Result<i64>
         if rows.schema().field(0).data_type().is_integer() { time_in(rows).await } else { Ok(None) }
     };
     session.serving_calls(Box::pin(now)).await?.ok_or_else(invalid)
+}
+
+/// Returns a bound as the time column of a table stores it.
+pub(super) async fn bound_in(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    bound: &str,
+) -> Result<i64> {
+    match time_value(table, 0) {
+        ScalarValue::Int64(_) => integer_bound(bound),
+        time => {
+            time_of(session, bound, matches!(time, ScalarValue::TimestampNanosecond(_, Some(_))))
+                .await
+        }
+    }
 }
 
 fn integer_bound(text: &str) -> Result<i64> {

@@ -1,38 +1,36 @@
 //! Drops chunks in the open transaction. The caller waits for the readers that need their rows.
 //!
-//! Materialized views store their windows first (`aggregates`). Under DOWNSAMPLE, a policy or a view
+//! It also has the materialized views seal the rows first. Under DOWNSAMPLE, a policy or a view
 //! only hides the rows, as the TTL does, because their bucket still has to make its windows of them.
 
 use std::sync::Arc;
 
 use cluster::{RowChange, SeriesFilter, UncommittedChange};
-use datafusion::common::ScalarValue;
 use execution::storage_error::storage_error;
 use execution::table::context::{OpenedScan, ScanObserver};
-use meta::{Catalog, Command, ExpiryCommand, Formats, Retained};
+use meta::{Catalog, Command, ExpiryCommand, Formats, Retained, States, View};
 use model::windows::window_of;
-use model::{TableSchema, TimeRange, sqlstate};
+use model::{DatabaseId, TableSchema, TimeRange, sqlstate};
 use runtime::access::{Need, Object};
 use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
-use crate::timescale::aggregates::{Aggregate, aggregates_of};
-use crate::timescale::chunks::{Selection, time_of};
-use crate::write::points::time_value;
+use crate::timescale::aggregates::aggregates_of;
+use crate::timescale::chunks::Selection;
 
 /// Chunks that are about to be dropped.
 pub struct ChunkDrop {
     /// Their table.
     pub table: Arc<TableSchema>,
-    /// The names of those with committed rows.
-    pub names: Vec<String>,
+    /// The first time of each with committed rows.
+    pub starts: Vec<i64>,
     /// Their times.
     pub times: TimeRange,
     /// Whether `newer_than` spares earlier chunks.
     spares_oldest: bool,
     is_of_policy: bool,
-    aggregates: Vec<Aggregate>,
+    views: Vec<Arc<View>>,
     /// The states that are still to be made of their rows.
     kept: Vec<Retained>,
 }
@@ -49,22 +47,53 @@ pub fn outliving_states(catalog: &Catalog, table: &TableSchema) -> Vec<Retained>
     kept
 }
 
+/// Returns the states in the downsampled buckets of a database.
+pub fn downsampled_states(catalog: &Catalog, database: DatabaseId) -> Vec<States> {
+    let buckets = catalog.buckets(database, TimeRange::ALL);
+    buckets.iter().filter_map(|bucket| bucket.thin.as_ref()).flat_map(States::all_of).collect()
+}
+
+/// Returns whether some states give the windows of a view.
+pub fn serves(states: &States, view: &View) -> bool {
+    view.window_set().is_some_and(|(table, set)| states.cover(&States::Set(*table, set.clone())))
+}
+
+/// Makes COMMIT fail if others write to some times of a table from now on.
+///
+/// # Errors
+/// What storage says.
+pub async fn watch(session: &Session, table: &TableSchema, times: TimeRange) -> Result<()> {
+    let (database, table) = (table.database, table.id);
+    let mark = session.database().cluster().mark(database, table).await.map_err(storage_error)?;
+    let scan = OpenedScan { database, table, times, mark: Some(mark) };
+    session.transaction.lock().checks.unrepeatable.opened(scan);
+    Ok(())
+}
+
 impl ChunkDrop {
     /// Returns the chunks to drop, without those of windows that a materialized view has not ended.
     ///
     /// # Errors
-    /// 22023 without a bound; 0A000 if a materialized view would lose windows.
+    /// 0A000 if a materialized view would lose windows.
     pub async fn plan(session: &Arc<Session>, mut chosen: Selection) -> Result<Option<Self>> {
         let (catalog, now_ns) = (session.catalog(), session.database().old_by_ns());
         let dropped = || catalog::deferred::catalog_conflict("the table was dropped");
         let table = catalog.table(chosen.table.database, &chosen.table.name).ok_or_else(dropped)?;
         session.check(Need::Write(Object::table(table.database, table.id)))?;
         chosen.table = Arc::clone(table);
-        let aggregates = aggregates_of(session, table)?;
-        chosen.older_than = end_of_windows(session, &chosen, &aggregates).await?;
+        let (asked, mut views) = (chosen.older_than, Vec::new());
+        for aggregate in aggregates_of(session, table.id).await? {
+            if let (Some(asked), None) = (asked, chosen.newer_than) {
+                chosen.older_than =
+                    chosen.older_than.min(Some(aggregate.ended_by(session, asked).await?));
+            }
+            views.push(aggregate.view);
+        }
         // A program may load the chunks of a call again, so only a view makes their rows stay.
-        let keeps_windows = chosen.is_of_policy || !aggregates.is_empty();
-        let kept = if keeps_windows { outliving_states(&catalog, table) } else { Vec::new() };
+        let keeps_windows = chosen.is_of_policy || !views.is_empty();
+        // Hiding cannot spare earlier chunks.
+        let hides = keeps_windows && chosen.newer_than.is_none();
+        let kept = if hides { outliving_states(&catalog, table) } else { Vec::new() };
         chosen.database = Arc::clone(catalog.database_by_id(table.database).ok_or_else(dropped)?);
         // Hiding reaches all earlier times.
         let first =
@@ -83,30 +112,47 @@ impl ChunkDrop {
         let end = chosen.older_than.map_or(end, |time| start_of(time).min(latest));
         let min = chosen.newer_than.map_or(first, |time| first.max(next_start(time)));
         let times = TimeRange { min, max: end.saturating_sub(1) };
-        let names = chunks.iter().map(|chunk| chunk.full_name(table)).collect();
+        let starts = chunks.iter().map(|chunk| chunk.start_ns).collect();
         let (spares_oldest, is_of_policy) = (chosen.newer_than.is_some(), chosen.is_of_policy);
-        let planned = Self {
-            table: chosen.table,
-            names,
-            times,
-            spares_oldest,
-            is_of_policy,
-            aggregates,
-            kept,
-        };
+        let planned =
+            Self { table: chosen.table, starts, times, spares_oldest, is_of_policy, views, kept };
         Ok((!times.is_empty()).then_some(planned))
     }
 
-    /// Returns whether a materialized view stores windows of them.
-    pub fn has_views(&self) -> bool {
-        self.kept.is_empty() && !self.aggregates.is_empty()
+    /// Returns the materialized views that must seal their rows.
+    pub fn sealing_views(&self) -> &[Arc<View>] {
+        if self.kept.is_empty() { &self.views } else { &[] }
+    }
+
+    /// Returns the reason if those cannot seal yet.
+    pub async fn sealing_hold(&self, session: &Session) -> Option<String> {
+        let (first, catalog) = (self.sealing_views().first()?, session.catalog());
+        if !session.database().cluster().enable_formats(Formats::EXPIRY).await {
+            return Some(format!(
+                "materialized view \"{}\" cannot seal the rows until all nodes are upgraded",
+                first.name
+            ));
+        }
+        // From its first seal on, a view reads no downsampled states.
+        let thin = downsampled_states(&catalog, self.table.database);
+        let view = self.views.iter().find(|view| {
+            catalog.sealed_of(view).is_none() && thin.iter().any(|states| serves(states, view))
+        })?;
+        Some(format!(
+            "materialized view \"{}\" has downsampled windows, which it cannot seal",
+            view.name
+        ))
     }
 
     /// Returns the reason if downsampling needs their rows, and these cannot be hidden meanwhile.
     pub async fn downsampling_hold(&self, session: &Session) -> Option<String> {
         self.kept.first()?;
-        if let Some(view) = self.aggregates.iter().find_map(|one| one.name_unless_kept(&self.kept))
-        {
+        let catalog = session.catalog();
+        let is_kept = |view: &View| {
+            catalog.sealed_age(view).is_some()
+                || self.kept.iter().any(|one| serves(&one.states, view))
+        };
+        if let Some(view) = self.views.iter().find(|view| !is_kept(view)).map(|view| &view.name) {
             return Some(format!(
                 "DOWNSAMPLE needs the rows until the TTL, and its steps do not serve the materialized view \"{view}\""
             ));
@@ -141,20 +187,7 @@ impl ChunkDrop {
         TimeRange { min: thin.map_or(min, |bucket| bucket.times.max + 1), ..self.times }
     }
 
-    /// Makes COMMIT fail if others write to the chunks from now on.
-    ///
-    /// # Errors
-    /// What storage says.
-    pub async fn watch(&self, session: &Session) -> Result<()> {
-        let (database, table, times) = (self.table.database, self.table.id, self.times);
-        let mark =
-            session.database().cluster().mark(database, table).await.map_err(storage_error)?;
-        let scan = OpenedScan { database, table, times, mark: Some(mark) };
-        session.transaction.lock().checks.unrepeatable.opened(scan);
-        Ok(())
-    }
-
-    /// Does the same, and holds the writers of the database back for some seconds.
+    /// Does [`watch`], and holds the writers of the database back for some seconds.
     ///
     /// # Errors
     /// What storage says.
@@ -167,20 +200,16 @@ impl ChunkDrop {
         Ok(())
     }
 
-    /// Stores the windows of the materialized views, and removes the rows; or else hides them.
+    /// Removes the rows, or else hides them.
     ///
     /// # Errors
-    /// What a view or the catalog says.
+    /// What the catalog says.
     pub async fn remove(&self, session: &Arc<Session>) -> Result<()> {
         let (database, table, times) = (self.table.database, self.table.id, self.times);
         if !self.kept.is_empty() {
             let both =
                 [ExpiryCommand::Drop(table, times), ExpiryCommand::Hide(table, times.max + 1)];
             return session.submit_all(both.map(Command::Expiry).into()).await;
-        }
-        for aggregate in &self.aggregates {
-            let stored = Box::pin(aggregate.store_until(session, times.max + 1));
-            aggregate.computing(session, stored).await?;
         }
         let catalog = session.database().catalog();
         if !outliving_states(&catalog, &self.table).is_empty() {
@@ -202,38 +231,6 @@ impl ChunkDrop {
             .add(vec![UncommittedChange { database, change }], &catalog, session.consistency())
             .map(drop)
     }
-}
-
-/// Returns `older_than`, moved back to where each materialized view has ended a window.
-async fn end_of_windows(
-    session: &Arc<Session>,
-    chosen: &Selection,
-    aggregates: &[Aggregate],
-) -> Result<Option<i64>> {
-    if chosen.older_than.or(chosen.newer_than).is_none() {
-        let message = "invalid time range for dropping chunks";
-        return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message)
-            .hint("give older_than or newer_than"));
-    }
-    if aggregates.is_empty() {
-        return Ok(chosen.older_than);
-    }
-    let (Some(mut end), None) = (chosen.older_than, chosen.newer_than) else {
-        let error = Error::unsupported("newer_than for a table with a materialized view");
-        return Err(error.hint("DELETE removes rows from both"));
-    };
-    let asked = match time_value(&chosen.table, 0) {
-        ScalarValue::Int64(_) => end,
-        ScalarValue::TimestampNanosecond(_, Some(_)) => {
-            end.min(time_of(session, "0 seconds", true).await?)
-        }
-        _ => end.min(time_of(session, "0 seconds", false).await?),
-    };
-    for aggregate in aggregates {
-        let start = Box::pin(aggregate.window_start(session, asked));
-        end = end.min(aggregate.computing(session, start).await?);
-    }
-    Ok(Some(end))
 }
 
 /// Returns a time after all rows that the open transaction has written to a table.

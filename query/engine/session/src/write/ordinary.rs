@@ -71,11 +71,11 @@ pub(super) struct Writing<'a> {
     is_alone: bool,
 }
 
-/// While it lives, a session has the settings of an index.
-struct ImposedSettings<'a>(&'a Session, SavedSettings);
+/// While it lives, a session has the settings of an index or of a view.
+pub(crate) struct ImposedSettings<'a>(&'a Session, SavedSettings);
 
 impl<'a> ImposedSettings<'a> {
-    fn begin(session: &'a Session, settings: &KeySettings) -> Self {
+    pub(crate) fn begin(session: &'a Session, settings: &KeySettings) -> Self {
         Self(session, session.settings.lock().impose(settings))
     }
 }
@@ -114,12 +114,13 @@ pub fn table_named(session: &Session, name: &[String]) -> Option<Arc<TableSchema
     relation.filter(|relation| !relation.is_series() || relation.hypertable().is_some())
 }
 
-/// Checks the CHECK constraints of a series table for points that are written without a read.
+/// Checks points that are written without a read: by the CHECK constraints, and by sealed views.
 pub async fn check_points(
     session: &Arc<Session>,
     table: &TableSchema,
     points: &[Points],
 ) -> Result<()> {
+    crate::timescale::late_rows::check(session, table, points).await?;
     if table.checks().is_empty() {
         return Ok(());
     }

@@ -23,6 +23,7 @@ use crate::ddl::dependents::{Cascade, DropMode};
 use crate::ddl::tables;
 use crate::ddl::undecided::{decide, imply_hypertable, settle_kind};
 use crate::output::Output;
+use crate::sealing::followers::Followers;
 use crate::views;
 use catalog::deferred::catalog_conflict;
 use model::sqlstate;
@@ -276,8 +277,10 @@ pub(crate) fn apply_ddl_needing<'a>(
                 .zip(step.new.as_ref())
                 .map(|(old, new)| session.consequences(old.id, &SourceChange::between(old, new)))
                 .transpose()?;
+            let sealed = Followers::of_step(session, &step).await?;
             apply_step(session, step, &planned.restarts).await?;
             for_views.unwrap_or_default().submit(session, Vec::new()).await?;
+            sealed.follow(session).await?;
         }
         for id in changed {
             planning::uses::submit_record(session, meta::Dependent::Relation(id)).await?;

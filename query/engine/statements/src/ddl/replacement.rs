@@ -89,7 +89,8 @@ pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Res
         |(subject, _): &&(_, String)| new.commentable().iter().any(|(own, _)| own == subject);
     commands
         .extend(comments::commands((new.database, &new.name), old.comments.iter().filter(is_left)));
-    session.submit_all(commands).await
+    session.submit_all(commands).await?;
+    Box::pin(crate::materialized::move_sets(session, old)).await
 }
 
 /// Copies the rows that the TTL hides too, unless they alone break the new definition: no statement can repair them.

@@ -48,7 +48,8 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     if new.drop_after().is_some()
         && new.drop_after() != old.as_deref().and_then(TableSchema::drop_after)
     {
-        aggregates_of(session, &new)?;
+        let source = session.catalog().view_kept_in(&new).map_or(new.id, |view| view.id);
+        aggregates_of(session, source).await?;
         schedule_retention(session, new.database, None).await?;
         expiry::tell_of_downsampling(session, &new);
     }

@@ -32,10 +32,26 @@ impl TskvTable {
         options.context.iter().for_each(|context| context.view.expect(scan));
     }
 
+    /// Returns the table with the expired rows that are still stored, and without downsampled states.
+    #[must_use]
+    pub fn with_hidden_rows(mut self) -> Self {
+        self.table.reads_hidden = true;
+        self
+    }
+
+    /// Returns the first time at which a query sees rows.
+    pub fn visible_from(&self, options: &ReadOptions) -> i64 {
+        match self.table.reads_expired(options) {
+            true => i64::MIN,
+            false => {
+                self.table.database.visible_from(self.table.table.id, self.cluster.old_by_ns())
+            }
+        }
+    }
+
     /// Returns the last time at which a query may find no rows, or downsampled ones, because they have expired.
     pub fn hidden_until(&self, options: &ReadOptions) -> Option<i64> {
-        if !self.may_have_history() || options.context.as_ref().is_some_and(|one| one.reads_expired)
-        {
+        if !self.may_have_history() || self.table.reads_expired(options) {
             return None;
         }
         let ReadTable { database, table, .. } = &self.table;
@@ -43,5 +59,11 @@ impl TskvTable {
         let thin =
             buckets.iter().rfind(|bucket| bucket.thin.is_some()).map(|bucket| bucket.times.max);
         thin.max(database.visible_from(table.id, self.cluster.old_by_ns()).checked_sub(1))
+    }
+}
+
+impl ReadTable {
+    pub(super) fn reads_expired(&self, options: &ReadOptions) -> bool {
+        self.reads_hidden || options.context.as_ref().is_some_and(|context| context.reads_expired)
     }
 }

@@ -163,20 +163,21 @@ fn warn_of_views(session: &Session, catalog: &Catalog, database: &Database, ttl:
             let needed = States::Set(*table, set.clone());
             !retained.iter().any(|one| one.keep > ttl && one.states.cover(&needed))
         }
-        None => view.materialized.is_some() && reads_series(catalog, database, view),
+        None => {
+            let mut levels = read_through(catalog, view.id)
+                .into_iter()
+                .filter_map(|id| catalog.view_by_id(id)?.materialized.as_ref());
+            view.materialized.is_some()
+                && !levels.any(|one| one.ttl > Some(ttl))
+                && reads_series(catalog, database, view)
+        }
     };
     let losing: Vec<_> = catalog.views(database.id).filter(loses).collect();
     for view in losing.iter().take(VIEWS_NAMED_MAX) {
-        let remedy = match view.window_set() {
-            Some(_) => {
-                let name =
-                    format!("{}.{}", quoting::name(&database.name), quoting::name(&view.name));
-                format!(
-                    "To keep them, run ALTER MATERIALIZED VIEW {name} SET (ttl = 'INF') before the rows are removed"
-                )
-            }
-            None => "It stores nothing, so only a longer TTL keeps them".to_owned(),
-        };
+        let whole = format!("{}.{}", quoting::name(&database.name), quoting::name(&view.name));
+        let remedy = format!(
+            "To keep them, run ALTER MATERIALIZED VIEW {whole} SET (ttl = 'INF') before the rows are removed"
+        );
         let (name, age) = (&view.name, in_words(ttl));
         warn(
             session,

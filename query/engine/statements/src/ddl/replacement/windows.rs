@@ -10,11 +10,12 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, ExactNumberInfo, Expr, Value};
 use execution::storage_error::storage_error;
 use futures::TryStreamExt;
-use meta::{Command, ExpiryCommand, Formats};
+use meta::{Command, ExpiryCommand, Formats, States};
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use model::sqlstate;
 use session::Session;
 use session::planning::generated_query;
+use session::timescale::drops::downsampled_states;
 use session::write::rewrite::Rewrite;
 use sql::dialect_marks::split_dialect;
 use sql::fragment::Fragment;
@@ -34,8 +35,10 @@ pub(super) async fn keep(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result
         Error::unsupported(format!("copying the rows of \"{}\", which {which},", old.name))
             .hint("create another table, and fill it with INSERT … SELECT")
     };
-    if session.catalog().views_with_sets(old.id).next().is_some() {
-        return Err(refusal("has a materialized view"));
+    let stored = committed_table(session, old).map_or(old.id, |table| table.id);
+    let is_own_set = |states: &States| matches!(states, States::Set(table, _) if *table == stored);
+    if downsampled_states(&session.catalog(), old.database).iter().any(is_own_set) {
+        return Err(refusal("has downsampled windows of a materialized view"));
     }
     if !cluster.enable_formats(Formats::EXPIRY).await {
         return Err(refusal("may have downsampled times").hint("upgrade all nodes first"));
@@ -44,8 +47,7 @@ pub(super) async fn keep(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result
         check_digits(session, rewrite).await?;
         return Ok(Some(Command::Expiry(ExpiryCommand::KeepWindows(old.id, stored_scales(old)))));
     }
-    let stored = committed_table(session, old).map(|table| table.id);
-    if has_windows(cluster, old.database, stored.unwrap_or(old.id)).await.map_err(storage_error)? {
+    if has_windows(cluster, old.database, stored).await.map_err(storage_error)? {
         return Err(refusal("has downsampled windows that cannot follow").hint(
             "in a hypertable they follow a field to a wider integer, to a numeric of up to 18 digits or to double precision, if USING changes no value; otherwise add a column",
         ));

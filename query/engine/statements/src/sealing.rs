@@ -1,0 +1,229 @@
+//! Writes the sealed states of materialized views, in the open transaction.
+//!
+//! `ttl` seals the buckets that the TTL is about to remove, and `followers` takes states along when
+//! a type or a query changes. Invariant: of two transactions that change the states of one view, or
+//! its states and its query, only one commits.
+
+pub(crate) mod followers;
+pub mod ttl;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meta::{Command, ExpiryCommand, View, ViewChange};
+use model::{TableSchema, TimeRange, sqlstate};
+use session::state::notice::Notice;
+use session::timescale::aggregates::{
+    Aggregate, aggregates_of, frozen_windows, in_zone_of, unsealed,
+};
+use session::timescale::drops::watch;
+use session::write::ordinary::change;
+use session::{Session, planning};
+use sql::fragment::Fragment;
+use sql::statement::ordinary::Ddl;
+use sql::statement::{Definition, Statement};
+use stored_views::sealed::{CREATE_TABLE, Edit, Expiring};
+use values::error::{Error, Result};
+
+use crate::ddl::ordinary::apply_ddl;
+
+/// How often the times of one drop are halved. The next run goes on from there.
+const HALVINGS_MAX: usize = 64;
+
+/// When sealed rows leave their table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Removal {
+    InCommit,
+    WithBucket,
+}
+
+/// Times that are too many for one transaction, the earliest last.
+#[derive(Default)]
+pub(crate) struct Slices {
+    open: Vec<TimeRange>,
+    halvings_count: usize,
+}
+
+impl Slices {
+    pub(crate) fn pop(&mut self) -> Option<TimeRange> {
+        self.open.pop()
+    }
+
+    /// Adds the halves of some times that have failed, or returns the error if that cannot help.
+    pub(crate) fn halve(&mut self, TimeRange { min, max }: TimeRange, error: Error) -> Result<()> {
+        self.halvings_count += 1;
+        if !is_too_large(&error) || min >= max || self.halvings_count > HALVINGS_MAX {
+            return Err(error);
+        }
+        let middle = min.midpoint(max).min(max - 1);
+        self.open.extend([TimeRange { min: middle + 1, max }, TimeRange { min, max: middle }]);
+        Ok(())
+    }
+}
+
+pub(crate) fn is_too_large(error: &Error) -> bool {
+    [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY].contains(&error.sqlstate)
+}
+
+/// Seals the rows that the source of a view has within some times. The caller watches these times.
+pub(crate) fn seal<'a>(
+    session: &'a Arc<Session>,
+    view: &'a View,
+    times: TimeRange,
+    removal: Removal,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let (_zone, aggregate) =
+            (in_zone_of(session, view), Aggregate::sealing(session, view, None).await?);
+        let work = async {
+            let (frozen, now) =
+                (frozen_windows(session, view).await?, aggregate.now(session).await?);
+            let keeps_rows = removal == Removal::WithBucket;
+            let edit = aggregate.sealed.seal(Expiring { times, keeps_rows, frozen, now }).await?;
+            report_late_rows(session, view, &edit);
+            write(session, &aggregate, edit).await
+        };
+        session.computing_view(view, Box::pin(work)).await.map_err(|error| unsealed(view, error))
+    })
+}
+
+/// Removes the sealed windows of a view within a range, after the views on top of it have sealed
+/// them. Returns those windows.
+pub(crate) async fn drop_windows(
+    session: &Arc<Session>,
+    view: &View,
+    mut range: TimeRange,
+) -> Result<BTreeSet<i64>> {
+    let above = aggregates_of(session, view.id).await?;
+    if session.catalog().sealed_of(view).is_none() {
+        return Ok(BTreeSet::new());
+    }
+    for upper in &above {
+        if !upper.sealed.can_merge() {
+            range.max =
+                upper.ended_by(session, range.max.saturating_add(1)).await?.saturating_sub(1);
+        }
+    }
+    remove_windows(session, view, range, &above).await
+}
+
+async fn remove_windows(
+    session: &Arc<Session>,
+    view: &View,
+    range: TimeRange,
+    above: &[Aggregate],
+) -> Result<BTreeSet<i64>> {
+    let Some(own) = Aggregate::open(session, view).await? else { return Ok(BTreeSet::new()) };
+    let mut windows = own.sealed.windows(range).await?;
+    let Some((&min, &max)) = windows.first().zip(windows.last()) else { return Ok(windows) };
+    watch(session, &own.table()?, own.sealed.table_times(TimeRange { min, max })).await?;
+    let ranges = session.computing_view(view, Box::pin(own.sealed.removable(&windows))).await?;
+    let edit = own.sealed.remove(&ranges).await?;
+    for range in &ranges {
+        for upper in above {
+            seal(session, &upper.view, *range, Removal::InCommit).await?;
+        }
+    }
+    write(session, &own, edit).await?;
+    windows.retain(|window| ranges.iter().any(|range| range.contains(*window)));
+    Ok(windows)
+}
+
+fn report_late_rows(session: &Session, view: &View, edit: &Edit) {
+    let Edit { skipped_count, rejected_count, .. } = *edit;
+    if skipped_count + rejected_count > 0 {
+        let message = format!(
+            "late rows expire that materialized view \"{}\" has left out: {skipped_count} skipped as duplicates, {rejected_count} kept in \"{}\"",
+            view.name,
+            view.sealed_name()
+        );
+        tracing::warn!("{message}");
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
+}
+
+/// Applies an edit, and creates the table with the first one.
+fn write<'a>(
+    session: &'a Arc<Session>,
+    aggregate: &'a Aggregate,
+    edit: Edit,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        if edit.is_empty() {
+            return Ok(());
+        }
+        let (view, is_sealed) = (&aggregate.view, aggregate.sealed.rows().sealed.is_some());
+        let database = session
+            .catalog()
+            .database_by_id(view.database)
+            .map(|one| one.name.clone())
+            .unwrap_or_default();
+        let name = Fragment::dotted([&database, &view.sealed_name()]);
+        session
+            .submit_all(vec![
+                view.altered(ViewChange::Expect { definition: view.definition.clone(), is_sealed }),
+            ])
+            .await?;
+        if !is_sealed {
+            create_table(session, view, &name).await?;
+        }
+        let table =
+            session.catalog().sealed_of(view).filter(|table| is_inert(table)).map(|table| table.id);
+        let table = table.ok_or_else(|| {
+            let message = format!("table {name} has a trigger, a check or another expression");
+            Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint("drop that")
+        })?;
+        session
+            .submit_all(vec![Command::Expiry(ExpiryCommand::CountEdit(
+                table,
+                aggregate.edits_count,
+            ))])
+            .await?;
+        let delete = name.clause("DELETE FROM {0} WHERE id BETWEEN $1 AND $2").statement()?;
+        for ids in &edit.removed {
+            change(session, &delete, &[(*ids.start()).into(), (*ids.end()).into()]).await?;
+        }
+        let insert =
+            name.clause("INSERT INTO {0} VALUES ($1, $2, $3, $4, $5, $6, $7, $8)").statement()?;
+        for row in edit.into_rows(session.database().now_ns()) {
+            change(session, &insert, &row).await?;
+        }
+        if !is_sealed {
+            // No row may go for states that the view cannot read.
+            let all = Fragment::dotted([&database, &view.name])
+                .clause("SELECT * FROM {0}")
+                .statement()?;
+            planning::physical_plan(session, &all, Vec::new()).await?;
+        }
+        Ok(())
+    })
+}
+
+/// Creates the table. A view of an earlier version has the session's zone from now on.
+async fn create_table(session: &Arc<Session>, view: &View, name: &Fragment) -> Result<()> {
+    if let Statement::Definition(definition) = name.clause(CREATE_TABLE).statement()?
+        && let Definition::CreateTable(create) = *definition
+    {
+        apply_ddl(session, &Ddl::CreateTable(create.table)).await?;
+    }
+    let Some(mut materialized) = view.materialized.clone().filter(|own| own.zone.is_none()) else {
+        return Ok(());
+    };
+    materialized.zone = Some(session.zone().name().to_owned());
+    session
+        .submit_all(vec![Command::Materialize {
+            database: view.database,
+            name: view.name.clone(),
+            materialized,
+        }])
+        .await
+}
+
+/// Returns whether a write to a table runs no code of its users, which would get the privileges
+/// of whoever drops chunks.
+fn is_inert(table: &TableSchema) -> bool {
+    table
+        .ordinary()
+        .is_some_and(|own| own.triggers.is_empty() && own.expressions().next().is_none())
+}

@@ -1,0 +1,89 @@
+//! Takes the sealed states of views along when a column gets a new type, or a view a new query.
+//!
+//! Invariant: a change that they cannot follow fails.
+
+use std::sync::Arc;
+
+use catalog::uses::read_through;
+use futures::future::BoxFuture;
+use meta::View;
+use model::{TableId, TableSchema, sqlstate};
+use session::Session;
+use session::planning::views::stored_until;
+use session::state::notice::Notice;
+use session::timescale::aggregates::Aggregate;
+use stored_views::ViewRows;
+use stored_views::sealed::Change;
+use table_definitions::define::{RowsChange, Step};
+use values::error::Result;
+
+/// The plans that some views had before a change.
+#[derive(Default)]
+pub(crate) struct Followers(Vec<(Arc<ViewRows>, Change)>);
+
+impl Followers {
+    /// Returns those of a step that is about to change a table.
+    pub(crate) async fn of_step(session: &Session, step: &Step) -> Result<Self> {
+        let Some((old, new)) = step.old.as_deref().zip(step.new.as_ref()) else {
+            return Ok(Self::default());
+        };
+        let has_using = matches!(&step.rows, Some(RowsChange::Keep(using)) if !using.is_empty());
+        if !has_using && !has_new_type(old, new) {
+            return Ok(Self::default());
+        }
+        let all = Self::of(session, old.id).await?;
+        for (rows, _) in all.0.iter().filter(|_| has_using) {
+            let message = format!(
+                "the sealed windows of materialized view \"{}\" keep their values: USING reaches only rows",
+                rows.view.name
+            );
+            session.notice(Notice::plain(message));
+        }
+        Ok(all)
+    }
+
+    /// Returns those of a table or a view that is about to change.
+    pub(crate) async fn of(session: &Session, changed: TableId) -> Result<Self> {
+        let (catalog, mut all) = (session.catalog(), Vec::new());
+        let has_history = |view: &View| {
+            catalog.history_of(view).is_some_and(|history| stored_until(history).is_some())
+        };
+        let mut views = Vec::from_iter(catalog.views_of_tenant(session.identity().tenant));
+        views.retain(|view| {
+            (catalog.sealed_of(view).is_some() || (view.id == changed && has_history(view)))
+                && read_through(&catalog, view.id).contains(&changed)
+        });
+        for view in views {
+            let change = if view.id == changed { Change::Query } else { Change::Types };
+            match Aggregate::open(session, view).await {
+                Ok(found) => all.extend(found.map(|one| (Arc::clone(one.sealed.rows()), change))),
+                // The change may repair it. Its layout is checked whenever it is read.
+                Err(error) if change == Change::Types && !error.is_transient() && error.sqlstate != sqlstate::INSUFFICIENT_PRIVILEGE => {}
+                Err(error) => return Err(error.hint("a view with sealed windows must work before it is changed: add a dropped column again")),
+            }
+        }
+        Ok(Self(all))
+    }
+
+    /// Adapts their states, once the open transaction has made the change.
+    pub(crate) fn follow(self, session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            for (old, change) in self.0 {
+                let new = Aggregate::sealing(session, &old.view, None).await?;
+                super::write(session, &new, new.sealed.take_over(old, change).await?).await?;
+            }
+            Ok(())
+        })
+    }
+}
+
+fn has_new_type(old: &TableSchema, new: &TableSchema) -> bool {
+    let columns = |table: &TableSchema| match table.definition() {
+        Some(own) => own.columns.clone(),
+        None => table.columns.iter().map(model::Column::as_defined).collect(),
+    };
+    columns(old)
+        .iter()
+        .zip(columns(new))
+        .any(|(old, new)| old.name == new.name && old.column_type != new.column_type)
+}

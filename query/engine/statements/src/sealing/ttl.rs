@@ -1,0 +1,207 @@
+//! The task that seals the buckets past the TTL, and removes the sealed windows that are past their age.
+//!
+//! Invariant: the ledger says that a view has sealed a bucket only after all its states are committed.
+//! The bucket waits for that. A crash repeats the work, which then adds nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::uses::read_through;
+use cluster::ChangeLog;
+use execution::storage_error::storage_error;
+use futures::future::BoxFuture;
+use meta::{Bucket, Catalog, Command, Database, ExpiryCommand, ExpiryHold, View};
+use model::time::{DAY_NS, Span};
+use model::windows::window_of;
+use model::{DatabaseId, TableId, TimeRange, sqlstate};
+use runtime::database::QueryRuntime;
+use runtime::database::supervisor::{Attempt, Place, Task};
+use session::Session;
+use session::state::notice::Notice;
+use session::timescale::aggregates::{Aggregate, unsealed};
+use session::timescale::drops::watch;
+use session::write::ordinary::atomically;
+use values::error::Result;
+
+use super::{Removal, Slices, remove_windows, seal};
+use crate::outdated_indexes::session_for;
+use crate::supervision::Supervision;
+
+const ROUND: Duration = Duration::from_secs(30);
+
+/// Does both for all databases.
+#[derive(Debug)]
+pub struct SealTask;
+
+/// Whether the buckets within the grace period of a shortened TTL are sealed too.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Grace {
+    Kept,
+    Ended,
+}
+
+impl SealTask {
+    /// Returns the task, if a catalog may have work for it.
+    pub fn due(catalog: &Catalog) -> Option<Arc<dyn Task>> {
+        let mut views = catalog.all_databases().flat_map(|database| catalog.views(database.id));
+        let seals = |view: &Arc<View>| {
+            catalog.sealed_of(view).is_some() || catalog.sealed_age(view).is_some()
+        };
+        (!catalog.is_read_only() && views.any(seals)).then(|| Arc::new(Self) as _)
+    }
+}
+
+impl Task for SealTask {
+    fn key(&self) -> String {
+        "sealed states of materialized views".to_owned()
+    }
+
+    fn place(&self) -> Place {
+        Place::OneNode(self.key())
+    }
+
+    fn run<'a>(&'a self, attempt: &'a Attempt) -> BoxFuture<'a, Result<()>> {
+        Box::pin(attempt.until_stopped(Box::pin(async move {
+            let (runtime, mut removed) = (&attempt.runtime, BTreeMap::new());
+            loop {
+                tokio::time::sleep(ROUND).await;
+                let catalog = runtime.catalog();
+                let grace = if ChangeLog::new(runtime.cluster()).is_expiry_urgent() { Grace::Ended } else { Grace::Kept };
+                removed.retain(|id, _| catalog.view_by_id(*id).is_some());
+                for database in Vec::from_iter(catalog.all_databases()) {
+                    if let Err(error) = expire(runtime, database.id, grace, &mut removed).await {
+                        tracing::warn!(database = database.name, %error, "expiry waits for a materialized view");
+                    }
+                }
+            }
+        })))
+    }
+}
+
+/// Does the task's work for COMPACT DATABASE, which ends a grace period.
+pub(crate) async fn seal_now(session: &Session, database: DatabaseId) {
+    if let Err(error) =
+        expire(session.database(), database, Grace::Ended, &mut BTreeMap::new()).await
+    {
+        session.notice(Notice::warning(
+            sqlstate::WARNING,
+            format!("expired rows stay, because a materialized view fails ({})", error.sqlstate),
+        ));
+    }
+}
+
+/// `removed` has, for each view, the time before which its windows were last removed.
+fn expire<'a>(
+    runtime: &'a Arc<QueryRuntime>,
+    database: DatabaseId,
+    grace: Grace,
+    removed: &'a mut BTreeMap<TableId, i64>,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let (catalog, now) = (runtime.catalog(), runtime.old_by_ns());
+        let may_expire = !catalog.is_read_only() && !runtime.cluster().clock_in_doubt();
+        let Some(database) =
+            catalog.database_by_id(database).filter(|one| may_expire && one.drop_at.is_none())
+        else {
+            return Ok(());
+        };
+        let mut due = catalog.buckets(database.id, TimeRange { max: now, ..TimeRange::ALL });
+        due.retain(|bucket| {
+            catalog.expiry(bucket, now).is_some()
+                && (grace == Grace::Ended || !database.is_recoverable(bucket, now))
+        });
+        for bucket in &due {
+            for view in Vec::from_iter(catalog.unsealed_views(bucket)) {
+                removed.remove(&view.id);
+                Box::pin(seal_bucket(runtime, database, bucket, view)).await?;
+            }
+        }
+        let catalog = runtime.catalog();
+        for view in Vec::from_iter(catalog.views(database.id)) {
+            let Some(end) =
+                oldest_window(&catalog, view, now).filter(|end| removed.get(&view.id) != Some(end))
+            else {
+                continue;
+            };
+            let (session, range) = (
+                &session_for(runtime, database.id)?,
+                TimeRange { max: end.saturating_sub(1), ..TimeRange::ALL },
+            );
+            let work = atomically(session, database.id, || {
+                Box::pin(remove_windows(session, view, range, &[]))
+            });
+            supervision(session, view)?.run(None, work).await?;
+            removed.insert(view.id, end);
+        }
+        Ok(())
+    })
+}
+
+/// Returns the day before which a view needs no sealed windows. It keeps them as long as anything
+/// below it keeps its rows.
+fn oldest_window(catalog: &Catalog, view: &View, now: i64) -> Option<i64> {
+    catalog.sealed_of(view)?;
+    let ages =
+        read_through(catalog, view.id).into_iter().filter_map(|id| match catalog.table_by_id(id) {
+            Some(table) => catalog
+                .database_by_id(table.database)
+                .filter(|_| table.is_series())
+                .map(|one| one.recoverable_ttl(now)),
+            None => catalog.sealed_age(catalog.view_by_id(id)?),
+        });
+    let Span::Ns(age) = ages.max()? else { return None };
+    Some(window_of(now.saturating_sub(age), DAY_NS).min)
+}
+
+/// Seals a bucket and notes that in the ledger, or else notes the error there.
+async fn seal_bucket(
+    runtime: &Arc<QueryRuntime>,
+    database: &Database,
+    bucket: &Bucket,
+    view: &View,
+) -> Result<()> {
+    let session = &session_for(runtime, database.id)?;
+    let outcome = supervision(session, view)?
+        .run(None, Box::pin(seal_times(session, view, bucket.times)))
+        .await;
+    let command = match outcome.clone() {
+        Ok(()) => ExpiryCommand::Sealed(bucket.id, view.id, database.options.ttl),
+        Err(error) => {
+            let is_named = error.message.starts_with(&view.unsealed_reason());
+            let reason = if is_named { error.message } else { unsealed(view, error).message };
+            let since_ns = match database.expired.hold(None) {
+                Some(hold) if hold.reason == reason => return outcome,
+                hold => hold.map_or(runtime.now_ns(), |hold| hold.since_ns),
+            };
+            ExpiryCommand::Hold(database.id, None, Some(ExpiryHold { reason, since_ns }))
+        }
+    };
+    runtime.meta().submit(&Command::Expiry(command)).await.map_err(storage_error)?;
+    outcome
+}
+
+async fn seal_times(session: &Arc<Session>, view: &View, times: TimeRange) -> Result<()> {
+    let table = &Aggregate::sealing(session, view, None).await?.table()?;
+    let mut slices = Slices { open: vec![times], ..Slices::default() };
+    while let Some(slice) = slices.pop() {
+        let work = || -> BoxFuture<'_, _> {
+            Box::pin(async move {
+                watch(session, table, slice).await?;
+                seal(session, view, slice, Removal::WithBucket).await
+            })
+        };
+        atomically(session, view.database, work)
+            .await
+            .or_else(|error| slices.halve(slice, error))?;
+    }
+    Ok(())
+}
+
+fn supervision(session: &Arc<Session>, view: &View) -> Result<Supervision> {
+    Supervision::begin(
+        session,
+        "EXPIRE",
+        format!("expiry under materialized view {}", values::quoting::name(&view.name)),
+    )
+}

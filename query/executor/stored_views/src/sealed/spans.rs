@@ -1,0 +1,161 @@
+//! *Spans*: ranges of times or of windows for each series, with the number of their rows.
+//!
+//! A series is named by its values as text, so the name survives renames and wider types.
+// FORMAT: docs/formats/sealed.md, v1
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, Int64Array};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Int64Type};
+use datafusion::arrow::record_batch::RecordBatch;
+use model::TimeRange;
+use values::error::Result;
+
+use crate::block::ROWS_MAX;
+
+/// The columns whose values name a series.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Naming {
+    pub(super) columns: Vec<String>,
+    /// The first byte of each name. A span with another one was named by other columns.
+    pub(super) mark: u8,
+}
+
+impl Naming {
+    /// Returns the name of the series of each row.
+    pub(super) fn names(&self, rows: &RecordBatch) -> Result<BinaryArray> {
+        let columns = self.columns.iter().filter_map(|name| rows.column_by_name(name));
+        let texts =
+            columns.map(|column| Ok(cast(column, &DataType::Utf8)?.as_string::<i32>().clone()));
+        let texts = texts.collect::<Result<Vec<_>>>()?;
+        let (mut all, mut name) = (BinaryBuilder::new(), vec![self.mark]);
+        for row in 0..rows.num_rows() {
+            name.truncate(1);
+            // NULL adds nothing, so that a further tag of the table changes no name.
+            for texts in texts.iter().filter(|texts| texts.is_valid(row)) {
+                name.extend_from_slice(texts.value(row).as_bytes());
+                name.push(0);
+            }
+            all.append_value(&name);
+        }
+        Ok(all.finish())
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Span {
+    pub(super) range: TimeRange,
+    pub(super) row_count: i64,
+}
+
+impl Span {
+    fn join(&mut self, other: &Self) {
+        self.range = self.range.hull(&other.range);
+        self.row_count = self.row_count.saturating_add(other.row_count);
+    }
+}
+
+/// Spans to look up. Those of a series are in order and apart. The empty name stands for all series.
+#[derive(Debug, Default)]
+pub(super) struct Spans(HashMap<Vec<u8>, Vec<Span>>);
+
+impl Spans {
+    /// Returns the spans of some blocks; `None` if one has other columns.
+    pub(super) fn of(blocks: &[RecordBatch], naming: &Naming) -> Option<Self> {
+        let mut all = HashMap::<_, Vec<Span>>::new();
+        for block in blocks {
+            let numbers = |name: &str| block.column_by_name(name)?.as_primitive_opt::<Int64Type>();
+            let (first, last, counts) = (numbers("first")?, numbers("last")?, numbers("rows")?);
+            for (at, name) in
+                block.column_by_name("series")?.as_binary_opt::<i32>()?.iter().enumerate()
+            {
+                let name =
+                    name.filter(|name| name.first() == Some(&naming.mark)).unwrap_or_default();
+                let range = TimeRange { min: first.value(at), max: last.value(at) };
+                all.entry(name.to_vec())
+                    .or_default()
+                    .push(Span { range, row_count: counts.value(at) });
+            }
+        }
+        for spans in all.values_mut() {
+            spans.sort_unstable_by_key(|span| span.range.min);
+            spans.dedup_by(|next, last| {
+                last.range.overlaps(&next.range).then(|| last.join(next)).is_some()
+            });
+        }
+        Some(Self(all))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn find(&self, series: &[u8], position: i64) -> Option<&Span> {
+        [series, &[]].into_iter().find_map(|name| {
+            let spans = self.0.get(name)?;
+            spans
+                .get(spans.partition_point(|span| span.range.max < position))
+                .filter(|span| span.range.contains(position))
+        })
+    }
+}
+
+/// Collects spans from rows. A series gets one for each *part*, which is a chunk or an older span.
+#[derive(Default)]
+pub(super) struct SpanBuilder(HashMap<Vec<u8>, BTreeMap<i64, Span>>);
+
+impl SpanBuilder {
+    pub(super) fn add(&mut self, series: &[u8], part: i64, position: i64) {
+        let span = Span { range: TimeRange { min: position, max: position }, row_count: 1 };
+        if let Some(parts) = self.0.get_mut(series) {
+            parts.entry(part).and_modify(|known| known.join(&span)).or_insert(span);
+        } else {
+            self.0.insert(series.to_vec(), BTreeMap::from([(part, span)]));
+        }
+    }
+
+    pub(super) fn row_count(&self, series: &[u8], part: i64) -> i64 {
+        self.0.get(series).and_then(|parts| parts.get(&part)).map_or(0, |span| span.row_count)
+    }
+
+    /// Sets the count of some spans to 0, so that their rows never agree with it.
+    pub(super) fn forget_counts(&mut self, is_unknown: &dyn Fn(&[u8], i64) -> bool) {
+        for (series, parts) in &mut self.0 {
+            parts
+                .iter_mut()
+                .filter(|(part, _)| is_unknown(series, **part))
+                .for_each(|(_, span)| span.row_count = 0);
+        }
+    }
+
+    /// Returns the blocks, each with a range that holds its spans.
+    pub(super) fn blocks(&self) -> Result<Vec<(TimeRange, RecordBatch)>> {
+        let all = self
+            .0
+            .iter()
+            .flat_map(|(series, parts)| parts.iter().map(move |(part, span)| (part, series, span)));
+        let mut all: Vec<_> = all.collect();
+        all.sort_unstable_by_key(|(part, series, _)| (*part, *series));
+        let blocks = all.chunks(ROWS_MAX).map(|rows| {
+            let spans = || rows.iter().map(|(_, _, span)| *span);
+            let numbers = |of: fn(&Span) -> i64| {
+                Arc::new(Int64Array::from_iter_values(spans().map(of))) as ArrayRef
+            };
+            let block = RecordBatch::try_from_iter([
+                (
+                    "series",
+                    Arc::new(BinaryArray::from_iter_values(
+                        rows.iter().map(|(_, series, _)| series),
+                    )) as ArrayRef,
+                ),
+                ("first", numbers(|span| span.range.min)),
+                ("last", numbers(|span| span.range.max)),
+                ("rows", numbers(|span| span.row_count)),
+            ])?;
+            Ok((spans().fold(TimeRange::EMPTY, |all, span| all.hull(&span.range)), block))
+        });
+        blocks.collect()
+    }
+}
