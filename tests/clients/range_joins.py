@@ -78,6 +78,15 @@ class Ranges(Beside):
         self.searched(query.format(1))
         self.searched(query.format(0))
 
+    def test_a_large_side_with_few_rows_for_each_key_is_joined_by_hash(self):
+        self.both("CREATE TABLE rare AS SELECT i, CASE WHEN i % 9 > 0 THEN i END AS k FROM generate_series(1, 12000) i")
+        on = "a.k = b.k + 1 AND a.i % 7 BETWEEN b.i % 3 AND b.i % 5"
+        self.searched(f"SELECT count(*) FROM rare a WHERE NOT EXISTS (SELECT FROM rare b WHERE {on})")
+        for kind in "INNER", "LEFT", "FULL":
+            query = f"SELECT count(*), sum(a.i), sum(b.i) FROM rare a {kind} JOIN rare b ON {on}"
+            self.both(query, query, query)
+            self.assertRegex(plan(self.ours, f"ANALYZE {query}"), "RangeJoinExec.*pairs=0")
+
     def test_only_matching_pairs_are_made_and_a_limit_or_a_timeout_ends_them(self):
         self.ours.execute("CREATE TABLE many AS SELECT i, i % 2 AS k FROM generate_series(1, 140000) i")
         near = "FROM many a LEFT JOIN many b ON a.k = b.k AND b.i BETWEEN a.i + 1 AND a.i + "

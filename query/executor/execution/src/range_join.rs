@@ -2,13 +2,15 @@
 //!
 //! `time BETWEEN start AND end` has such bounds, whichever side has the time, and so has an overlap
 //! of two ranges. `condition` finds and computes them, `index` sorts the left side by its keys and
-//! bounds, and `probe` looks up the rows of the right side.
+//! bounds, and `probe` looks up the rows of the right side. `left_side` goes back to the hash join
+//! if each key has few rows.
 //!
 //! Invariant: the node keeps the partitions and the order of its right side, so all that the
 //! planner knows of the join that it replaces stays true.
 
 mod condition;
 mod index;
+mod left_side;
 mod probe;
 
 use std::fmt;
@@ -31,25 +33,23 @@ use datafusion::physical_plan::{
 };
 use expressions::walk::Walk;
 use futures::future::{BoxFuture, Shared};
-use futures::{FutureExt, TryFutureExt};
+use futures::{FutureExt, StreamExt, TryFutureExt};
 
 use self::condition::RangeJoin;
-use self::index::RangeIndex;
+use self::left_side::LeftSide;
 use self::probe::Probe;
-use crate::plan_nodes::{index_of, recomputed, statistics};
-use crate::rules::join_order::IsUnique;
-use crate::rules::series_partitions::leaf_column;
+use crate::plan_nodes::{recomputed, statistics};
 
 type Plan = Arc<dyn ExecutionPlan>;
-type PendingIndex = Shared<BoxFuture<'static, SharedResult<Arc<RangeIndex>>>>;
+type PendingSide = Shared<BoxFuture<'static, SharedResult<LeftSide>>>;
 
 /// A side of so many rows is held in memory without doubt, and is too long to loop over.
 const SMALL_ROWS_MAX: usize = 10_000;
 
 /// Replaces the joins by hash or by nested loops that have both bounds.
-pub fn search_ranges(plan: Plan, is_unique: IsUnique) -> Result<Plan> {
+pub fn search_ranges(plan: Plan) -> Result<Plan> {
     let replace = |node: Plan| {
-        Ok(match RangeJoin::of(&node).filter(|_| gains(&node, is_unique)) {
+        Ok(match RangeJoin::of(&node).filter(|_| gains(&node)) {
             Some(join) => Transformed::yes(RangeJoinExec::replacing(node, Arc::new(join))),
             None => Transformed::no(node),
         })
@@ -63,21 +63,14 @@ pub fn as_hash_join(node: &Plan) -> Option<&HashJoinExec> {
     node.downcast_ref::<RangeJoinExec>().map_or(node, |join| &join.replaced).downcast_ref()
 }
 
-/// Returns whether an index of the left side is worth its time and memory.
-fn gains(node: &Plan, is_unique: IsUnique) -> bool {
+/// Returns whether an index of the left side may be worth its time and memory.
+fn gains(node: &Plan) -> bool {
     let is_small = |side: usize| -> Option<bool> {
         let known = statistics(node.children()[side])?;
         known.num_rows.get_value().map(|rows| *rows <= SMALL_ROWS_MAX)
     };
-    if is_small(0) == Some(true) {
-        return true;
-    }
     // Nested loops can spill their left side, and end in good time if the right one is small.
-    let Some(join) = node.downcast_ref::<HashJoinExec>() else { return is_small(1) == Some(false) };
-    // With a unique key, there are no more pairs than rows.
-    let keys = join.on.iter().flat_map(|(left, right)| [(&join.left, left), (&join.right, right)]);
-    let mut columns = keys.filter_map(|(input, key)| leaf_column(input, index_of(key)?));
-    !columns.any(|(leaf, at)| is_unique(leaf, at))
+    node.is::<HashJoinExec>() || is_small(0) == Some(true) || is_small(1) == Some(false)
 }
 
 #[derive(Debug)]
@@ -85,8 +78,8 @@ pub(crate) struct RangeJoinExec {
     /// Holds the inputs and the properties. It never runs.
     replaced: Plan,
     join: Arc<RangeJoin>,
-    /// The index of all partitions, unless each has its own keys.
-    shared: OnceLock<PendingIndex>,
+    /// The left side of all partitions, unless each has its own keys.
+    shared: OnceLock<PendingSide>,
     metrics: ExecutionPlanMetricsSet,
 }
 
@@ -96,13 +89,14 @@ impl RangeJoinExec {
         Arc::new(Self { replaced, join, shared: OnceLock::new(), metrics })
     }
 
-    fn index(&self, partition: usize, context: &Arc<TaskContext>) -> PendingIndex {
+    fn left_side(&self, partition: usize, context: &Arc<TaskContext>) -> PendingSide {
         let inputs = self.children();
         let read = |rows: Result<SendableRecordBatchStream>, probe_count| {
             let memory = MemoryConsumer::new("RangeJoin").register(context.memory_pool());
-            let join = Arc::clone(&self.join);
-            let index = async move { RangeIndex::read(rows?, &join, memory, probe_count).await };
-            index.map_ok(Arc::new).map_err(Arc::new).boxed().shared()
+            let (replaced, join) = (Arc::clone(&self.replaced), Arc::clone(&self.join));
+            let side =
+                async move { LeftSide::read(rows?, &replaced, &join, memory, probe_count).await };
+            side.map_err(Arc::new).boxed().shared()
         };
         let by_hash = self.replaced.downcast_ref::<HashJoinExec>();
         if by_hash.is_some_and(|join| join.mode == PartitionMode::Partitioned) {
@@ -175,13 +169,18 @@ impl ExecutionPlan for RangeJoinExec {
         partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        let index = self.index(partition, &context).map_err(DataFusionError::Shared);
+        let left = self.left_side(partition, &context).map_err(DataFusionError::Shared);
         let batch_rows = context.session_config().batch_size();
-        let right = self.children()[1].execute(partition, context)?;
+        let right = Arc::clone(self.children()[1]);
         let (join, schema) = (Arc::clone(&self.join), self.schema());
         let pair_count = MetricBuilder::new(&self.metrics).counter("pairs", partition);
-        let rows = index
-            .map_ok(move |index| Probe { join, index, schema, batch_rows, pair_count }.run(right));
+        let rows = async move {
+            Result::<_>::Ok(match left.await? {
+                LeftSide::Hashed(by_hash) => by_hash.execute(partition, context)?.boxed(),
+                LeftSide::Indexed(index) => Probe { join, index, schema, batch_rows, pair_count }
+                    .run(right.execute(partition, context)?),
+            })
+        };
         let rows = RecordBatchStreamAdapter::new(self.schema(), rows.try_flatten_stream());
         let metrics = BaselineMetrics::new(&self.metrics, partition);
         Ok(Box::pin(LimitStream::new(Box::pin(rows), 0, self.fetch(), metrics)))

@@ -175,12 +175,7 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         faster(Physical("early_rows", own::early_rows::pass_rows_early)),
         needed(Physical("stop_locks_at_limit", own::limited_locks::stop_at_limit)),
         // After the rules that look for DataFusion's joins.
-        faster(Physical("range_joins", |plan, _| {
-            execution::range_join::search_ranges(
-                plan,
-                ordinary_tables::read::RowScanExec::is_unique,
-            )
-        })),
+        faster(Physical("range_joins", |plan, _| execution::range_join::search_ranges(plan))),
         faster(Physical("widening", execution::widening::widen_scans)),
         // After all rules that change partitions.
         needed(Physical("deduplicate_recursion_by_key", own::keyed_recursion::deduplicate)),

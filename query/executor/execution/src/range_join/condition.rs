@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, AsArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Int64Type};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -121,8 +121,11 @@ impl RangeJoin {
 
 impl Side {
     pub(super) fn keys(&self, rows: &RecordBatch) -> Result<Keys> {
-        let columns = self.keys.iter().map(|key| key.evaluate(rows)?.into_array(rows.num_rows()));
-        Keys::new(&columns.collect::<Result<Vec<_>>>()?, rows.num_rows())
+        Keys::new(&self.key_columns(rows)?, rows.num_rows())
+    }
+
+    pub(super) fn key_columns(&self, rows: &RecordBatch) -> Result<Vec<ArrayRef>> {
+        self.keys.iter().map(|key| key.evaluate(rows)?.into_array(rows.num_rows())).collect()
     }
 
     pub(super) fn ranges(&self, rows: &RecordBatch) -> Ranges {

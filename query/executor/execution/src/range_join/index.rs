@@ -6,12 +6,10 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use datafusion::arrow::compute::concat_batches;
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::common::utils::memory::RecordBatchMemoryCounter;
 use datafusion::common::{HashMap, Result};
-use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::MemoryReservation;
-use futures::TryStreamExt;
 use model::sqlstate::PROGRAM_LIMIT_EXCEEDED;
 use values::error::Error;
 use values::token;
@@ -54,19 +52,20 @@ struct Entry {
 }
 
 impl RangeIndex {
-    pub(super) async fn read(
-        mut input: SendableRecordBatchStream,
+    pub(super) fn new(
+        schema: &SchemaRef,
+        batches: &[RecordBatch],
         join: &RangeJoin,
         memory: MemoryReservation,
         probe_count: usize,
     ) -> Result<Self> {
-        let (mut batches, mut entries, mut row_count) = (Vec::new(), Vec::new(), 0);
+        let (mut entries, mut row_count) = (Vec::new(), 0);
         let (mut keys, mut fidelity) = (HashMap::<Box<[u8]>, u32>::new(), Fidelity::Exact);
-        let mut buffers = RecordBatchMemoryCounter::new();
-        while let Some(batch) = input.try_next().await? {
-            let mut bytes = buffers.count_batch(&batch) + ROW_BYTES * batch.num_rows();
-            let ranges = join.left.ranges(&batch);
-            for (key, rows) in join.left.keys(&batch)?.runs() {
+        for batch in batches {
+            token::check()?;
+            let mut bytes = ROW_BYTES * batch.num_rows();
+            let ranges = join.left.ranges(batch);
+            for (key, rows) in join.left.keys(batch)?.runs() {
                 let next = keys.len() as u32;
                 let key = keys.get(key).copied().unwrap_or_else(|| {
                     bytes += key.len() + KEY_BYTES;
@@ -81,14 +80,13 @@ impl RangeIndex {
             memory.try_grow(bytes)?;
             fidelity = fidelity.max(ranges.fidelity);
             row_count += batch.num_rows();
-            batches.push(batch);
         }
         if u32::try_from(row_count).is_err() {
             let error = Error::new(PROGRAM_LIMIT_EXCEEDED, "a side of a join has too many rows");
             return Err(error.hint("filter it first").into());
         }
         Ok(Self {
-            rows: concat_batches(&input.schema(), &batches)?,
+            rows: concat_batches(schema, batches)?,
             fidelity,
             matched: std::iter::repeat_with(AtomicBool::default).take(row_count).collect(),
             probe_count: probe_count.into(),
