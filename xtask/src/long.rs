@@ -61,6 +61,8 @@ const RUNS: &[&str] = &[
     "clients/random_plans.py 2000 --nodes=3",
     "clients/life_of_data.py 200",
     "clients/life_of_data.py 30 --nodes=3",
+    "clients/random_views.py 600",
+    "clients/random_views.py 60 --nodes=3",
     "clients/write_cases.py 3",
     "no_write_is_lost_to CNOSDB_REWRITES=20",
     "clients/nesting.py long",
