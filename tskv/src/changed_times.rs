@@ -6,9 +6,9 @@ use model::TimeRange;
 use model::time::MINUTE_NS;
 use model::wire::{Decoded, Reader, Write, malformed};
 
-/// The most ranges that stand for one batch. A batch of at most so many rows is sorted.
+/// The most ranges that stand for one batch.
 const BATCH_RANGES_MAX: usize = 512;
-/// A larger one is divided into at most this many cells of equal length.
+/// A batch in no order is divided into at most this many cells of equal length.
 const CELLS_MAX: u64 = 2_048;
 /// A gap parts the rows of a batch if it is longer than a minute, or than this share of its times.
 const GAP_SHARE: u64 = 16;
@@ -24,23 +24,12 @@ pub(crate) struct ChangedTimes(Vec<Entry>);
 
 /// Returns a few ranges, in order, that hold all of some times.
 pub fn ranges_of(times: &[i64]) -> Vec<TimeRange> {
-    let point = |time: &i64| TimeRange { min: *time, max: *time };
-    let hull = times.iter().fold(TimeRange::EMPTY, |hull, time| hull.hull(&point(time)));
+    let hull = times.iter().fold(TimeRange::EMPTY, |hull, time| hull.hull(&point(*time)));
     if hull.min >= hull.max {
-        return times.first().map(point).into_iter().collect();
+        return Vec::from_iter((!times.is_empty()).then_some(hull));
     }
-    let mut ranges: Vec<TimeRange> = if times.len() <= BATCH_RANGES_MAX {
-        times.iter().map(point).collect()
-    } else {
-        let shift = u64::BITS - (width(hull) / CELLS_MAX).leading_zeros();
-        let mut cells = vec![TimeRange::EMPTY; (width(hull) >> shift) as usize + 1];
-        for time in times {
-            let cell = &mut cells[(time.abs_diff(hull.min) >> shift) as usize];
-            *cell = cell.hull(&point(time));
-        }
-        cells
-    };
     let mut gap = (width(hull) / GAP_SHARE).clamp(1, MINUTE_NS.unsigned_abs());
+    let mut ranges = runs_of(times, gap).unwrap_or_else(|| cells_of(times, hull));
     loop {
         join_ranges(&mut ranges, gap);
         if ranges.len() <= BATCH_RANGES_MAX {
@@ -146,6 +135,37 @@ impl ChangedTimes {
             });
         }
     }
+}
+
+/// Returns the hulls of runs in which no time is far from those before it, unless they are many.
+fn runs_of(times: &[i64], gap: u64) -> Option<Vec<TimeRange>> {
+    let (mut runs, mut run) = (Vec::new(), point(*times.first()?));
+    for &time in times {
+        if time >= run.max && time.abs_diff(run.max) <= gap {
+            run.max = time;
+        } else if !run.contains(time) {
+            if runs.len() == BATCH_RANGES_MAX {
+                return None;
+            }
+            runs.push(std::mem::replace(&mut run, point(time)));
+        }
+    }
+    runs.push(run);
+    Some(runs)
+}
+
+fn cells_of(times: &[i64], hull: TimeRange) -> Vec<TimeRange> {
+    let shift = u64::BITS - (width(hull) / CELLS_MAX).leading_zeros();
+    let mut cells = vec![TimeRange::EMPTY; (width(hull) >> shift) as usize + 1];
+    for time in times {
+        let cell = &mut cells[(time.abs_diff(hull.min) >> shift) as usize];
+        *cell = cell.hull(&point(*time));
+    }
+    cells
+}
+
+fn point(time: i64) -> TimeRange {
+    TimeRange { min: time, max: time }
 }
 
 fn width(times: TimeRange) -> u64 {
