@@ -15,8 +15,9 @@ import time
 import psycopg
 import servers
 from feed_kit import eventually
-from life_places import TABLES, Places, Site, read
+from life_places import TABLES, VIEWED, Places, read, read_views
 from log_kit import text_of
+from sites import Site
 
 DAY = 86_400
 #: Buckets have two days. Rows lie in the second, and bounds of expiry in the first, so the clock decides nothing.
@@ -37,6 +38,8 @@ class Model:
 
     def __init__(self):
         self.live, self.expired = {}, {}
+        #: The expired rows that views have lost too, because a TTL removed them.
+        self.past_ttl = set()
         #: What happened since all copies were last up to date.
         self.deleted, self.copied_again = set(), set()
         #: A table that is copied again loses the deletes that were not sent, wherever rows have expired.
@@ -58,6 +61,9 @@ class Model:
 
     def in_archives(self):
         return self.at_edge() + collections.Counter((*key, value) for key, value in self.expired.items())
+
+    def in_views(self):
+        return collections.Counter(row for row in self.in_archives() if row[0] in VIEWED and row[:2] not in self.past_ttl)
 
     def settle(self):
         self.may_stay |= {key for key in self.deleted if key[0] in self.copied_again}
@@ -184,7 +190,9 @@ class Life(random.Random):
     def ttl(self):
         with self.short_ttl() as end:
             self.cool()
+        before = set(self.model.expired)
         self.note_expired(["series", *HYPERTABLES], end)
+        self.model.past_ttl |= set(self.model.expired) - before
 
     def cool(self):
         self.run("COMPACT DATABASE d")
@@ -216,6 +224,7 @@ class Life(random.Random):
             trial = Site(stack, self.places.binary, len(self.places.edge.pods), self.places.settings)
             trial.db.execute("RESTORE ALL FROM 'archive' TO LATEST")
             self.expect("a restored cluster", lambda: read(trial.db), self.model.at_edge(), seconds=0)
+            self.expect("restored views", lambda: read_views(trial.db), self.model.in_views(), seconds=0)
             for statement in "UPDATE plain SET n = -1", "UPDATE hyper SET n = -1", "COMPACT DATABASE d":
                 trial.db.execute(statement)
             self.write()
@@ -236,6 +245,9 @@ class Life(random.Random):
         self.outages.close()
         model.settle()
         self.expect("the standby", lambda: read(places.standby.db), model.at_edge())
+        self.expect("the standby's views", lambda: read_views(places.standby.db), model.in_views())
+        for table in VIEWED:
+            self.run(f"REFRESH MATERIALIZED VIEW {table}_seconds")
         self.expect("the cloud", lambda: model.certain(read(places.cloud.db)), model.in_archives())
         self.expect("PostgreSQL", lambda: model.certain(read(places.pg)), model.in_archives())
         self.expect("the Iceberg copy", places.read_lake, model.in_archives())
@@ -246,6 +258,7 @@ class Life(random.Random):
             self.story.append(event)
             getattr(self, event)()
             self.expect("the edge", lambda: read(self.places.edge.db), self.model.at_edge(), seconds=0)
+            self.expect("the views", lambda: read_views(self.places.edge.db), self.model.in_views(), seconds=0)
 
 
 def main():

@@ -7,11 +7,11 @@ import tempfile
 import time
 
 import psycopg
-from clusters import Cluster, rows
-from feed_kit import SESSION, Relay, eventually
+from clusters import rows
+from feed_kit import Relay, eventually
 from log_kit import archive, points
-from pods import Pod, start
 from pyiceberg.table import StaticTable
+from sites import Site
 
 CHUNKS = "WITH (tsdb.hypertable, tsdb.partition_column = 'time', tsdb.chunk_interval = '1 day')"
 #: The key of each table, and its kind.
@@ -22,6 +22,9 @@ TABLES = {
     "plain": (", PRIMARY KEY (time, k)", "USING heap"),
 }
 COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, n {}"
+VIEWED = ["series", "hyper", "events"]
+VIEW = """CREATE MATERIALIZED VIEW {0}_seconds WITH (timescaledb.continuous, late_rows = 'merge') AS
+    SELECT time_bucket('1 second', time) AS w, sum(n) AS total, count(*) AS copies FROM {0} WHERE n >= 0 GROUP BY 1"""
 FOLLOW = "RESTORE ALL FROM 'archive' FOLLOW"
 ICEBERG = "COPY INTO STORE 'lake' FROM DATABASE d FILE_FORMAT = (type = 'ICEBERG') COPY_OPTIONS = (keep_expired = true)"
 
@@ -36,31 +39,14 @@ def read(db, database="d"):
     return found
 
 
-class Site:
-    """A cluster, with a connection to a node that is up."""
-
-    def __init__(self, stack, binary, node_count, settings):
-        cluster = stack.enter_context(Cluster(binary))
-        self.pods = [Pod(cluster, settings=settings) for _ in range(node_count)]
-        self.pods[0].start()
-        for pod in self.pods[1:]:
-            pod.seeds = self.pods[:1]
-        start(*self.pods[1:])
-        eventually(lambda: node_count == 1 or "voters={1, 2, 3}" in self.pods[0].log())
-        self.connect()
-
-    def connect(self):
-        self.db = next(pod for pod in self.pods if pod.process).connect(options=SESSION, prepare_threshold=None)
-
-    @contextlib.contextmanager
-    def without(self, pod):
-        """Kills a node, and starts it again after the body."""
-        pod.stop()
-        if len(self.pods) > 1:
-            self.connect()
-        yield
-        pod.start()
-        self.connect()
+def read_views(db):
+    """Counts the same in the views, which have a window for each row."""
+    query = " UNION ALL ".join(f"SELECT '{table}', w, total::float8, copies FROM d.{table}_seconds" for table in VIEWED)
+    found = collections.Counter()
+    with contextlib.suppress(psycopg.errors.UndefinedTable, psycopg.errors.InvalidSchemaName):
+        for table, moment, total, copies in db.execute(query):
+            found[table, int(moment.timestamp()), total] += copies
+    return found
 
 
 class Places:
@@ -84,6 +70,8 @@ class Places:
         for table, (key, kind) in TABLES.items():
             self.run(f"CREATE TABLE {table} ({COLUMNS.format('int')}{key}) {kind}")
             self.pg.execute(f"CREATE TABLE {table} ({COLUMNS.format('float8')}{key})")
+        for table in VIEWED:
+            self.run(VIEW.format(table))
 
     def subscribe(self, stack):
         archive(self.edge.db)

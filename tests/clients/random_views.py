@@ -221,14 +221,16 @@ class Story(random.Random):
         self.both(self.choice(["COMMIT", "COMMIT", "ROLLBACK"]))
 
     def drop_chunks(self):
-        """Rows may stay until their window has ended, so the table tells which are gone."""
+        """With one bound, rows stay until their window has ended, so the table tells which are gone."""
         if KINDS[self.kind][1] == "USING series":
             return
         end = FIRST + self.randrange(1, DAYS - 3) * DAY
-        self.run(f"SELECT drop_chunks('t', older_than => {self.time(end)})")
+        cuts_windows = all(view.merges for view in self.views) and self.random() < 0.6
+        start = f", newer_than => {self.time(FIRST - 9 * DAY)}" if cuts_windows else ""
+        self.run(f"SELECT drop_chunks('t', older_than => {self.time(end)}{start})")
         self.sealed_until = max(self.sealed_until, end)
         left = [time for (time,) in self.site.db.execute(f"SELECT time FROM t WHERE time < {self.time(end)}")]
-        assert not left or not all(view.merges for view in self.views), f"{len(left)} rows have not expired"
+        assert not (left and cuts_windows), f"{len(left)} rows have not expired"
         gone = f"WHERE time < {self.time(end)} AND time <> ALL(%s)"
         self.pg.execute(f"INSERT INTO expired SELECT * FROM live {gone}", [left])
         self.pg.execute(f"DELETE FROM t {gone}", [left])
@@ -293,6 +295,8 @@ class Story(random.Random):
 
     def tell(self, events, count):
         chosen = self.choices(events, [WEIGHTS[name] for name in events], k=count)
+        if "drop_chunks" in events:
+            chosen[count // 3] = "drop_chunks"
         for event in ["refresh", *chosen, "catch_up"] if "refresh" in events else chosen:
             getattr(self, event)()
             self.compare(self.any_node())
