@@ -90,6 +90,11 @@ fn random_views_equal_their_query_over_all_rows_ever_kept() {
 }
 
 #[test]
+fn a_view_notices_rows_that_a_node_has_lost() {
+    run_script("view_positions.py", &[]);
+}
+
+#[test]
 fn writes_have_the_effect_of_postgresql_on_every_kind_of_table() {
     run_script("write_cases.py", &[]);
 }
