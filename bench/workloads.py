@@ -37,6 +37,11 @@ class Workload:
     series: str
     queries: dict[str, str]
 
+    def generate(self) -> None:
+        duckdb.execute("SET TimeZone = 'UTC'")
+        for table, (columns, rows) in self.tables.items():
+            duckdb.execute(f"CREATE TABLE {table} ({columns}); INSERT INTO {table} SELECT {rows}")
+
 
 def historian(scale: float) -> Workload:
     """Irregular rows of 2,000 tags, some far busier than others. The scale sets the length of the history."""
@@ -102,23 +107,30 @@ def meters(scale: float) -> Workload:
     return Workload(tables, "meter", queries)
 
 
-def load(db: Connection, workload: Workload, has_hypertables: bool) -> float:
-    """Copies DuckDB's tables. Returns the seconds that the first took."""
+def create(db: Connection, workload: Workload, has_hypertables: bool) -> None:
     run(db, "SET TIME ZONE 'UTC'; SET work_mem = '50MB'")
-    took: list[float] = []
-    for table, (columns, _) in workload.tables.items():
+    for at, (table, (columns, _)) in enumerate(workload.tables.items()):
         options = f"WITH (tsdb.hypertable, tsdb.partition_column = 'ts', tsdb.segmentby = '{workload.series}')"
-        run(db, f"CREATE TABLE {table} ({columns}) {options if has_hypertables and not took else ''}")
+        run(db, f"CREATE TABLE {table} ({columns}) {options if has_hypertables and at == 0 else ''}")
         if "KEY" not in columns:
             run(db, f"CREATE INDEX ON {table} ({workload.series}, ts DESC)")
-        if not has_hypertables and not took:
+        if not has_hypertables and at == 0:
             run(db, f"CREATE INDEX ON {table} (ts DESC)")
-        with tempfile.NamedTemporaryFile() as file:
-            duckdb.table(table).to_csv(file.name, sep="\t", header=False, use_tmp_file=False)
-            took.append(0)
-            while lines := b"".join(itertools.islice(file.file, ROWS_OF_COPY)):
-                took[-1] += seconds(copy, db, table, lines)
-    return took[0]
+
+
+def fill(db: Connection, table: str) -> float:
+    """Copies a table of DuckDB. Returns the seconds that the server took."""
+    with tempfile.NamedTemporaryFile() as file:
+        duckdb.table(table).to_csv(file.name, sep="\t", header=False, use_tmp_file=False)
+        parts = iter(lambda: b"".join(itertools.islice(file.file, ROWS_OF_COPY)), b"")
+        return sum(seconds(copy, db, table, lines) for lines in parts)
+
+
+def load(db: Connection, workload: Workload, has_hypertables: bool) -> float:
+    """Returns the seconds that the first table took."""
+    create(db, workload, has_hypertables)
+    first, *_ = (fill(db, table) for table in workload.tables)
+    return first
 
 
 def best_ms(ask: Callable[[str], object], query: str) -> float:
@@ -153,9 +165,7 @@ def main() -> None:
     parser.add_argument("--timescaledb")
     wanted = parser.parse_args()
     workload = workloads[wanted.workload](wanted.scale)
-    duckdb.execute("SET TimeZone = 'UTC'")
-    for table, (columns, rows) in workload.tables.items():
-        duckdb.execute(f"CREATE TABLE {table} ({columns}); INSERT INTO {table} SELECT {rows}")
+    workload.generate()
     with contextlib.ExitStack() as stack:
         urls = [wanted.timescaledb or stack.enter_context(servers.postgres(fsync="on"))]
         urls += [stack.enter_context(servers.cnosdb(binary)) for binary in wanted.binaries]

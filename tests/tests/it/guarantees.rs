@@ -176,6 +176,11 @@ fn short_numerics_and_greedy_patterns_answer_as_postgresql_does() {
 }
 
 #[test]
+fn views_store_results_and_compute_only_changed_windows() {
+    run_script("stored_views.py", &[]);
+}
+
+#[test]
 fn range_joins_answer_as_postgresql_does() {
     run_script("range_joins.py", &["Ranges"]);
 }
