@@ -3,8 +3,13 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
+use datafusion::catalog::TableProvider;
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, Statistics};
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
+use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, ExprSchemable, Join, JoinType, LogicalPlan, Operator,
+};
 use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -15,6 +20,7 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
 use expressions::rules::timestamps::is_utc;
+use expressions::walk::Walk;
 use futures::future::BoxFuture;
 use values::error::Error;
 
@@ -114,3 +120,39 @@ pub(crate) fn each_once(mut places: Vec<usize>) -> Vec<usize> {
 
 /// What planning comes to, a whole query or the scan of a table.
 pub type PlannedPlan<'a> = BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>>;
+
+/// Returns whether the rows of one side of a join have no effect unless they have a partner.
+pub fn drops_unmatched(join: &Join, side: usize) -> bool {
+    match join.join_type {
+        _ if join.null_aware => false,
+        JoinType::Inner | JoinType::LeftSemi | JoinType::RightSemi => true,
+        JoinType::Left | JoinType::LeftAnti | JoinType::LeftMark => side == 1,
+        JoinType::Right | JoinType::RightAnti | JoinType::RightMark => side == 0,
+        JoinType::Full => false,
+    }
+}
+
+/// Changes the table of a scan. The path says which input leads to it, at each node from the top.
+///
+/// # Errors
+/// A scan without a table.
+pub fn with_table(
+    plan: LogicalPlan,
+    path: &[usize],
+    change: &dyn Fn(Table) -> Table,
+) -> Result<LogicalPlan> {
+    if let LogicalPlan::TableScan(mut scan) = plan {
+        scan.source = provider_as_source(change(source_as_provider(&scan.source)?));
+        return Ok(LogicalPlan::TableScan(scan));
+    }
+    let mut numbers = 0..;
+    let changed = plan.map_children(|input| match path.split_first() {
+        Some((wanted, rest)) if numbers.next() == Some(*wanted) => {
+            with_table(input, rest, change).map(Transformed::yes)
+        }
+        _ => Ok(Transformed::no(input)),
+    });
+    Ok(changed?.data)
+}
+
+type Table = Arc<dyn TableProvider>;

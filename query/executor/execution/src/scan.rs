@@ -196,7 +196,7 @@ impl TskvScanExec {
             return false;
         };
         let (all, most) = (expected.iter().sum::<usize>(), expected.iter().max());
-        let decoded: usize = self.partitions.iter().flatten().map(Scan::rows_about).sum();
+        let decoded = self.rows_decoded();
         !self.is_cold
             && expected.len() >= threads
             && most.is_some_and(|most| 2 * most * threads <= 3 * all)

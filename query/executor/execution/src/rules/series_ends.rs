@@ -17,20 +17,18 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TransformedResult};
-use datafusion::datasource::provider_as_source;
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     Aggregate, Expr, Filter, Join, JoinType, LogicalPlan, Operator, Sort,
 };
 use datafusion::optimizer::OptimizerConfig;
-use expressions::walk::Walk;
 
 use self::demand::Demand;
 use self::origins::{is_time, origin, place_of};
 use crate::first_rows::FirstRows;
-use crate::plan_nodes::{comparisons, unaliased};
+use crate::plan_nodes::{comparisons, drops_unmatched, unaliased, with_table};
 use crate::table::TskvTable;
 use crate::table::ends::Gain;
 
@@ -58,7 +56,8 @@ pub fn seek_series_ends(
         other => Vec::from_iter(of_only_input(other).map(|mark| mark.below(0))),
     };
     for mark in &marks {
-        plan = with_table(plan, &mark.path, &mark.table)?;
+        let path = Vec::from_iter(mark.path.iter().rev().copied());
+        plan = with_table(plan, &path, &|_| Arc::new(mark.table.clone()))?;
     }
     Ok(Transformed::new_transformed(plan, !marks.is_empty()))
 }
@@ -160,30 +159,4 @@ fn of_join(join: &Join) -> Vec<Mark> {
         any_row.flatten().or_else(|| extreme::of_side(join, side))
     };
     (0..2).filter_map(of_side).collect()
-}
-
-fn with_table(plan: LogicalPlan, path: &[usize], table: &TskvTable) -> Result<LogicalPlan> {
-    if let LogicalPlan::TableScan(mut scan) = plan {
-        scan.source = provider_as_source(Arc::new(table.clone()));
-        return Ok(LogicalPlan::TableScan(scan));
-    }
-    let mut numbers = 0..;
-    let marked = plan.map_children(|input| match path.split_last() {
-        Some((wanted, rest)) if numbers.next() == Some(*wanted) => {
-            with_table(input, rest, table).map(Transformed::yes)
-        }
-        _ => Ok(Transformed::no(input)),
-    });
-    marked.data()
-}
-
-/// Returns whether the rows of one side of a join have no effect unless they have a partner.
-fn drops_unmatched(join: &Join, side: usize) -> bool {
-    match join.join_type {
-        _ if join.null_aware => false,
-        JoinType::Inner | JoinType::LeftSemi | JoinType::RightSemi => true,
-        JoinType::Left | JoinType::LeftAnti | JoinType::LeftMark => side == 1,
-        JoinType::Right | JoinType::RightAnti | JoinType::RightMark => side == 0,
-        JoinType::Full => false,
-    }
 }

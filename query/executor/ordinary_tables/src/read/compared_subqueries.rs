@@ -99,8 +99,7 @@ fn is_stored_table(plan: &LogicalPlan) -> bool {
 
 fn is_downsampled(plan: &LogicalPlan) -> bool {
     let LogicalPlan::TableScan(scan) = plan else { return false };
-    source_as_provider(&scan.source)
-        .is_ok_and(|table| table.downcast_ref().is_some_and(TskvTable::is_downsampled))
+    TskvTable::of_scan(scan).is_some_and(|table| table.is_downsampled())
 }
 
 /// Returns whether a plan has no effect, needs nothing of the query around it, and makes no more rows than it reads.

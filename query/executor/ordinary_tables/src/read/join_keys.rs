@@ -12,12 +12,13 @@ use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::catalog::TableProvider;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, NullEquality, Result, ScalarValue};
-use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::datasource::source_as_provider;
 use datafusion::execution::{SessionState, TaskContext};
 use datafusion::logical_expr::{
     Cast, Expr, ExprSchemable, Join, JoinType, LogicalPlan, LogicalPlanBuilder, TableScan,
 };
 use datafusion::physical_plan::{ExecutionPlan, collect};
+use execution::plan_nodes::{drops_unmatched, with_table};
 use execution::plan_template::{filled_by_size, leaves, with_slots};
 use execution::table::TskvTable;
 use execution::table::key_filter::KeyFilter;
@@ -121,10 +122,10 @@ impl Planner<'_> {
                     && let Some(filter) = self.key_filter(&narrowing).await?
                 {
                     let input = if side == 0 { &mut join.left } else { &mut join.right };
-                    *input = Arc::new(with_filter(
+                    *input = Arc::new(with_table(
                         LogicalPlan::clone(input),
                         &narrowing.path[1..],
-                        &filter,
+                        &|table| narrowed_by(table, &filter),
                     )?);
                     narrowed_side = self.keys.last().and_then(|keys| keys.as_ref().map(|_| side));
                 }
@@ -235,17 +236,10 @@ fn with_nth_join(plan: LogicalPlan, number: usize, join: &Join) -> Result<Logica
 }
 
 fn narrowings(join: &Join) -> Result<Vec<Narrowing>> {
-    // The sides whose rows without a partner have no effect.
-    let sides: &[usize] = match join.join_type {
-        _ if join.null_equality == NullEquality::NullEqualsNull || join.null_aware => &[],
-        JoinType::Inner | JoinType::LeftSemi | JoinType::RightSemi => &[0, 1],
-        JoinType::Left | JoinType::LeftAnti | JoinType::LeftMark => &[1],
-        JoinType::Right | JoinType::RightAnti | JoinType::RightMark => &[0],
-        JoinType::Full => &[],
-    };
-
+    let matches_nulls = join.null_equality == NullEquality::NullEqualsNull;
+    let sides = (0..2).filter(|side| !matches_nulls && drops_unmatched(join, *side));
     let (inputs, mut found) = ([&join.left, &join.right], Vec::new());
-    for side in sides.iter().copied().filter(|side| reads_ordinary_tables_alone(inputs[1 - side])) {
+    for side in sides.filter(|side| reads_ordinary_tables_alone(inputs[1 - side])) {
         for pair in &join.on {
             let (own, other) = if side == 0 { (&pair.0, &pair.1) } else { (&pair.1, &pair.0) };
             let mut path = vec![side];
@@ -335,25 +329,11 @@ fn origin<'a>(
     origin(plan.inputs().get(input).copied()?, &below, path)
 }
 
-/// Gives a filter to the scan at the end of a path.
-fn with_filter(plan: LogicalPlan, path: &[usize], filter: &KeyFilter) -> Result<LogicalPlan> {
-    let LogicalPlan::TableScan(mut scan) = plan else {
-        let mut numbers = 0..;
-        let narrowed = plan.map_children(|input| match path.split_first() {
-            Some((wanted, rest)) if numbers.next() == Some(*wanted) => {
-                with_filter(input, rest, filter).map(Transformed::yes)
-            }
-            _ => Ok(Transformed::no(input)),
-        });
-        return narrowed.data();
-    };
-    let mut table: Arc<dyn TableProvider> = source_as_provider(&scan.source)?;
+fn narrowed_by(table: Arc<dyn TableProvider>, filter: &KeyFilter) -> Arc<dyn TableProvider> {
     if let Some(series) = table.downcast_ref::<TskvTable>() {
-        table = Arc::new(series.narrowed_by(filter.clone()));
-    } else if let Some(mut ordinary) = table.downcast_ref::<OrdinaryRows>().cloned() {
-        ordinary.key_filters.push(filter.clone());
-        table = Arc::new(ordinary);
+        return Arc::new(series.narrowed_by(filter.clone()));
     }
-    scan.source = provider_as_source(table);
-    Ok(LogicalPlan::TableScan(scan))
+    let Some(mut ordinary) = table.downcast_ref::<OrdinaryRows>().cloned() else { return table };
+    ordinary.key_filters.push(filter.clone());
+    Arc::new(ordinary)
 }
