@@ -75,6 +75,15 @@ class Stores(Beside):
         self.assertEqual(self.change("DELETE FROM d WHERE id = 9"), 1)
         self.assertEqual(self.change("TRUNCATE d"), 96)
 
+    def test_a_nearer_partner_of_an_asof_join_takes_rows_away(self):
+        self.ours.execute("CREATE TABLE rates (id int PRIMARY KEY, since timestamptz, is_paid bool)")
+        self.ours.execute("INSERT INTO rates VALUES (1, '2025-01-01Z', true)")
+        self.ours.execute(f"CREATE MATERIALIZED VIEW v AS SELECT {HOUR}, count(*) FROM t ASOF JOIN rates MATCH_CONDITION (ts >= since) WHERE is_paid GROUP BY 1")
+        self.ours.execute("REFRESH MATERIALIZED VIEW v")
+        self.assertEqual(self.scan()[1], 0)
+        self.ours.execute("INSERT INTO rates VALUES (2, '2025-10-25Z', false)")
+        self.assertEqual(self.ours.execute("SELECT count(*) FROM v").fetchone(), (24,))
+
     def test_a_transaction_sees_its_own_rows_in_the_view(self):
         self.view(f"SELECT {HOUR}, site, sum(x) FROM t, d WHERE id = k GROUP BY 1, 2")
         read = "SELECT * FROM v ORDER BY 1, 2"
@@ -87,7 +96,7 @@ class Stores(Beside):
 
     def test_another_zone_shares_the_store_only_if_the_view_does_not_follow_it(self):
         self.view(HOURS)
-        self.view(f"SELECT {HOUR}, sum(x) FROM t WHERE extract(hour FROM ts) < 6 GROUP BY 1", "nights")
+        self.view(f"SELECT {HOUR}, sum(x + 1) FROM t WHERE extract(hour FROM ts) < 6 GROUP BY 1", "nights")
         self.both("SET TIME ZONE 'Asia/Tokyo'", "SELECT * FROM nights ORDER BY 1", "SELECT w::text, k, s FROM v ORDER BY 1, 2")
         self.assertEqual((self.scan()[1], self.scan("SELECT * FROM nights")), (0, (0, 1)))
 
@@ -129,6 +138,15 @@ class Stores(Beside):
             self.ours.execute("REFRESH MATERIALIZED VIEW v")
             self.assertEqual(self.ours.execute("SELECT sum(n) FROM v").fetchone(), (count,))
 
+    def test_a_view_on_a_view_gains_the_window_that_the_ttl_cuts(self):
+        self.both("TRUNCATE t")
+        self.ours.execute("INSERT INTO t SELECT now() - i * interval '3 days', 1, 1 FROM generate_series(0, 1) i")
+        self.view("SELECT date_bin('36500 days', ts, '2000-01-01Z') AS w, sum(x + 0) AS n FROM t GROUP BY 1")
+        self.view("SELECT w, count(*) FROM v WHERE n < 2 GROUP BY 1", "thin")
+        self.addCleanup(self.ours.execute, "ALTER DATABASE public SET TTL 'INF'")
+        self.ours.execute("ALTER DATABASE public SET TTL '2d'")
+        self.assertEqual(self.ours.execute("SELECT count FROM thin").fetchall(), [(1,)])
+
     def test_a_view_that_fails_shows_its_error_until_the_row_is_gone(self):
         self.view(f"SELECT {HOUR} AS w, sum(1000 / (100 - x)) FROM t GROUP BY 1")
         self.both(LATE, "SELECT * FROM v", "SELECT * FROM v WHERE w >= '2025-10-26Z' ORDER BY 1")
@@ -140,8 +158,10 @@ class Stores(Beside):
 
     def test_a_view_that_stores_nothing_says_why(self):
         notices = notices_of(self.ours)
+        self.both("CREATE FUNCTION site_of(n int) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT site FROM d WHERE id = n'")
         for name, query, reason in [
             ("moving", f"SELECT {HOUR}, sum(x + 1) FROM t WHERE ts < now() GROUP BY 1", "now()"),
+            ("looking", f"SELECT {HOUR}, site_of(k), count(*) FROM t GROUP BY 1, 2", "site_of()"),
             ("timeless", "SELECT k, sum(x + 1) FROM t GROUP BY 1", "window"),
             ("twice", f"SELECT {HOUR}, count(*) FROM t WHERE x > (SELECT avg(x) FROM t) GROUP BY 1", "more than one"),
         ]:

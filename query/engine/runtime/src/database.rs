@@ -50,7 +50,7 @@ use model::Clock;
 use model::schema::TIME_ZONE;
 use ordinary_tables::read::{ColumnCache, OrdinaryRows};
 use ordinary_tables::sequences::Sequences;
-use stored_views::NodeViews;
+use stored_views::{NodeViews, ViewRows};
 use tokio::runtime::Handle;
 use values::error::{Error, Result};
 
@@ -427,7 +427,9 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
         .with_create_default_catalog_and_schema(false)
         .with_information_schema(false)
         .with_collect_statistics(false)
-        .with_extension(Arc::new(TakesParameters(|table| table.is::<OrdinaryRows>())))
+        .with_extension(Arc::new(TakesParameters(|table| {
+            table.is::<OrdinaryRows>() || table.is::<ViewRows>()
+        })))
         .with_extension(Arc::<NodeViews>::default())
         .with_extension(Arc::new(ColumnCache::new(config.column_cache_bytes)));
     let options = session.options_mut();

@@ -32,6 +32,7 @@ pub mod views;
 
 use std::sync::Arc;
 
+use ::stored_views::ViewRows;
 use analyzer::{Analyzed, Dialect, Parameters};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
@@ -454,10 +455,12 @@ impl Session {
         let Analyzed { plan, columns, .. } =
             self.analyze(state, query, self.dialect(), Parameters::Values(params)).await?;
         let columns = origins::with_modifiers(self, &plan, &columns);
-        Ok((
-            ordinary_tables::read::join_keys::physical_plan(state, &plan, None).await?.plan,
-            columns,
-        ))
+        let physical =
+            ordinary_tables::read::join_keys::physical_plan(state, &plan, None).await?.plan;
+        if execution::apply::has_inner_queries(&physical) {
+            ViewRows::pin_sealed(&plan, state).await?;
+        }
+        Ok((physical, columns))
     }
 
     /// The one way from a syntax tree to a plan.

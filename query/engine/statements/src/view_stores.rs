@@ -21,8 +21,9 @@ use session::Session;
 use session::planning::stored_views::{needs_store, zone_of};
 use session::state::notice::Notice;
 use stored_views::{NodeViews, Store};
-use tokio::time::{Instant, sleep};
-use values::error::Result;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
+use values::error::{Error, Result};
 
 use crate::outdated_indexes::session_for;
 use crate::supervision::Supervision;
@@ -36,7 +37,12 @@ const REST_FACTOR: u32 = 8;
 /// The longest rest, and that after an error.
 const REST_MAX: Duration = Duration::from_secs(30);
 
-/// Runs the views that are due on this node, one at a time.
+/// The next view waits for a run no longer than this.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The most runs of a node at a time.
+const RUNS_MAX: usize = 4;
+
+/// Runs the views that are due on this node.
 #[derive(Debug)]
 pub struct StoreTask;
 
@@ -44,7 +50,17 @@ struct Turn {
     /// The times that may have changed, and since when.
     due: Option<(TimeRange, Instant)>,
     rests_until: Instant,
+    run: Option<AbortHandle>,
 }
+
+#[derive(Default)]
+struct Turns {
+    views: BTreeMap<TableId, Turn>,
+    runs: JoinSet<Ended>,
+}
+
+/// A view, the end of its rest, and the times that are still due.
+type Ended = (TableId, Instant, Option<TimeRange>);
 
 impl StoreTask {
     /// Returns the task, if a catalog has work for it.
@@ -78,11 +94,11 @@ impl Task for StoreTask {
 
     fn run<'a>(&'a self, attempt: &'a Attempt) -> BoxFuture<'a, Result<()>> {
         Box::pin(attempt.until_stopped(Box::pin(async move {
-            let mut turns = BTreeMap::new();
+            let mut turns = Turns::default();
             loop {
                 sleep(ROUND).await;
                 if attempt.runtime.cluster().enable_formats(Formats::HISTORIES).await {
-                    round(&attempt.runtime, &mut turns).await?;
+                    turns.round(&attempt.runtime).await?;
                 }
             }
         })))
@@ -96,43 +112,65 @@ impl Turn {
     }
 }
 
-async fn round(runtime: &Arc<QueryRuntime>, turns: &mut BTreeMap<TableId, Turn>) -> Result<()> {
-    let (written, catalog) = (runtime.cluster().take_written(), runtime.catalog());
-    let computed = NodeViews::of(runtime.template().config())?.take_computed();
-    turns.retain(|id, _| catalog.view_by_id(*id).is_some());
-    let ids = stored_views(&catalog).map(|view| view.id).collect();
-    for view in from_below(&catalog, ids) {
-        let (began, read) = (Instant::now(), read_through(&catalog, view.id));
-        let turn = turns
-            .entry(view.id)
-            .or_insert(Turn { due: Some((TimeRange::EMPTY, began)), rests_until: began });
-        let writes: Vec<_> = written
-            .iter()
-            .filter(|(id, _)| read.contains(id) && catalog.table_by_id(*id).is_some())
-            .collect();
-        writes
-            .iter()
-            .map(|(_, times)| times)
-            .chain(computed.get(&view.id))
-            .for_each(|times| turn.add(*times));
-        let is_ready = |(_, since): &mut (_, Instant)| {
-            began >= turn.rests_until && (writes.is_empty() || since.elapsed() >= DELAY_MAX)
-        };
-        let Some((times, _)) = turn.due.take_if(is_ready) else { continue };
-        let (is_done, rest) = match run(runtime, view, times, IfBusy::GiveUp).await {
-            Ok(true) => (true, REST_MAX.min(began.elapsed() * REST_FACTOR)),
-            Ok(false) => (false, Duration::ZERO),
-            Err(error) => {
-                tracing::debug!(view = view.name, %error, "a materialized view is not stored");
-                (!error.is_transient(), REST_MAX)
+impl Turns {
+    async fn round(&mut self, runtime: &Arc<QueryRuntime>) -> Result<()> {
+        let (written, catalog) = (runtime.cluster().take_written(), runtime.catalog());
+        let computed = NodeViews::of(runtime.template().config())?.take_computed();
+        self.wait_for_run(Duration::ZERO).await?;
+        let dropped = self.views.extract_if(.., |id, _| catalog.view_by_id(*id).is_none());
+        dropped.filter_map(|(_, turn)| turn.run).for_each(|run| run.abort());
+        let ids = stored_views(&catalog).map(|view| view.id).collect();
+        for view in from_below(&catalog, ids) {
+            let (now, read) = (Instant::now(), read_through(&catalog, view.id));
+            let is_running = |id| self.views.get(id).is_some_and(|turn| turn.run.is_some());
+            let is_free = self.runs.len() < RUNS_MAX && !read.iter().any(is_running);
+            let first = Turn { due: Some((TimeRange::EMPTY, now)), rests_until: now, run: None };
+            let (turn, mut is_quiet) = (self.views.entry(view.id).or_insert(first), true);
+            for (table, times) in &written {
+                if read.contains(table) && catalog.table_by_id(*table).is_some() {
+                    turn.add(*times);
+                    is_quiet = false;
+                }
             }
-        };
-        turn.rests_until = Instant::now() + rest;
-        if !is_done {
-            turn.add(times);
+            computed.get(&view.id).into_iter().for_each(|times| turn.add(*times));
+            if is_free
+                && turn.rests_until <= now
+                && let Some((times, _)) =
+                    turn.due.take_if(|(_, since)| is_quiet || since.elapsed() >= DELAY_MAX)
+            {
+                turn.run =
+                    Some(self.runs.spawn(take_turn(Arc::clone(runtime), Arc::clone(view), times)));
+                self.wait_for_run(PATIENCE).await?;
+            }
         }
+        Ok(())
     }
-    Ok(())
+
+    async fn wait_for_run(&mut self, limit: Duration) -> Result<()> {
+        let Ok(Some(ended)) = timeout(limit, self.runs.join_next()).await else { return Ok(()) };
+        let (view, rests_until, left) = match ended {
+            Err(error) if error.is_cancelled() => return Ok(()),
+            other => other.map_err(Error::internal)?,
+        };
+        if let Some(turn) = self.views.get_mut(&view) {
+            (turn.rests_until, turn.run) = (rests_until, None);
+            left.into_iter().for_each(|times| turn.add(times));
+        }
+        Ok(())
+    }
+}
+
+async fn take_turn(runtime: Arc<QueryRuntime>, view: Arc<View>, times: TimeRange) -> Ended {
+    let began = Instant::now();
+    let (is_done, rest) = match run(&runtime, &view, times, IfBusy::GiveUp).await {
+        Ok(true) => (true, REST_MAX.min(began.elapsed() * REST_FACTOR)),
+        Ok(false) => (false, Duration::ZERO),
+        Err(error) => {
+            tracing::debug!(view = view.name, %error, "a materialized view is not stored");
+            (!error.is_transient(), REST_MAX)
+        }
+    };
+    (view.id, Instant::now() + rest, (!is_done).then_some(times))
 }
 
 /// Waits until the stores of a view and of those below it have what was committed. A view that fails shows that

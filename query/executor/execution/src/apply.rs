@@ -40,6 +40,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchema, DFSchemaRef, JoinType, Result};
 use datafusion::logical_expr::builder::build_join_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore};
+use datafusion::physical_plan::ExecutionPlan;
 use expressions::walk::{Walk, WalkPlan};
 
 use crate::apply::shared::SharedRows;
@@ -213,4 +214,9 @@ fn line(plan: &LogicalPlan) -> String {
     });
     debug_assert!(walked.is_ok(), "nothing in it fails");
     nodes.join(" <- ")
+}
+
+/// Returns whether a plan has queries that are planned while it runs.
+pub fn has_inner_queries(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    !crate::plan_template::leaves::<exec::ApplyExec>(plan).is_empty()
 }

@@ -247,7 +247,7 @@ impl TskvTable {
     }
 
     /// Tells the statement's view that an inner query will read the table with these filters.
-    pub(crate) fn expect_scan(&self, filters: &[Expr], session: &SessionConfig) {
+    pub fn expect_scan(&self, filters: &[Expr], session: &SessionConfig) {
         let ReadOptions { context: Some(context), from, .. } = ReadOptions::of(session) else {
             return;
         };

@@ -12,6 +12,7 @@ use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, TableScan, Volatility};
 use execution::table::TskvTable;
+use expressions::functions::asof_match::MATCH_FUNCTION;
 use expressions::rules::timestamps::TIMEZONE;
 use expressions::walk::{Walk, WalkPlan};
 use meta::Formats;
@@ -40,6 +41,9 @@ const OF_INSTANTS: [&str; 12] = [
     "first_value",
     "last_value",
 ];
+
+/// Tells whether a user's function may read a table, whatever it declares.
+type ReadsTables<'a> = &'a dyn Fn(&Routine) -> bool;
 
 /// All that the results of an aggregation depend on.
 #[derive(Clone, Debug)]
@@ -81,7 +85,8 @@ impl Definition {
     /// The reason why its results cannot be stored.
     pub fn of(
         aggregation: &Aggregation,
-        (queries, routines): (&[&str], Vec<&Routine>),
+        queries: &[&str],
+        (routines, reads_tables): (Vec<&Routine>, ReadsTables<'_>),
         sealed: Option<OrdinaryRows>,
         zone: &Zone,
     ) -> Result<Self, String> {
@@ -90,9 +95,9 @@ impl Definition {
         (env!("CARGO_PKG_VERSION"), Formats::FUNCTION_RESULTS, queries).hash(&mut survey);
         let scans =
             survey.add_plan(&plan).and_then(|()| scans(&plan)).map_err(|it| it.to_string())?;
-        survey.add_routines(routines);
+        survey.add_routines(routines, reads_tables);
         if let Some(name) = survey.varying {
-            return Err(format!("it calls {name}(), which is not IMMUTABLE"));
+            return Err(format!("it calls {name}(), which is not IMMUTABLE or reads tables"));
         }
         aggregation.window.as_ref().ok_or(Self::NO_WINDOW)?;
         survey.follows_zone.then(|| zone.arrow()).hash(&mut survey);
@@ -116,7 +121,7 @@ impl Definition {
 
     /// The reason for a view without an aggregation by time.
     pub const NO_WINDOW: &str = "it does not group the rows of a series table or of a materialized view by a window \
-        of their time, such as time_bucket or date_trunc";
+        of their time, such as time_bucket or date_trunc, without ROLLUP, gap filling or overlap";
 }
 
 /// Returns whether the results of an aggregation may depend on the zone of the session.
@@ -166,7 +171,7 @@ impl Survey {
     }
 
     /// Adds the users' functions that are called, and those that their bodies name.
-    fn add_routines(&mut self, mut unread: Vec<&Routine>) {
+    fn add_routines(&mut self, mut unread: Vec<&Routine>, reads_tables: ReadsTables<'_>) {
         let mut open: Vec<_> =
             unread.extract_if(.., |one| self.routines.contains(&one.name)).collect();
         if let Some(one) = open.iter().find(|one| one.volatility != routine::Volatility::Immutable)
@@ -176,6 +181,15 @@ impl Survey {
         while let Some(routine) = open.pop() {
             format!("{routine:?}").hash(self);
             let body = routine.body.to_lowercase();
+            let has_any = |words: &[&str]| words.iter().any(|word| body.contains(word));
+            if reads_tables(routine)
+                || has_any(&["now(", "current_", "_user", "clock_timestamp", "random("])
+            {
+                self.varying = Some(routine.name.clone());
+            }
+            if has_any(&["time", "date", "interval"]) {
+                (self.follows_zone, self.follows_styles) = (true, true);
+            }
             open.extend(unread.extract_if(.., |one| body.contains(&one.name.to_lowercase())));
         }
     }
@@ -210,7 +224,7 @@ impl Survey {
         name.hash(self);
         if let Some(routine) = name.strip_prefix("function ") {
             self.routines.push(routine.to_owned());
-        } else if signature.volatility != Volatility::Immutable {
+        } else if signature.volatility != Volatility::Immutable && name != MATCH_FUNCTION {
             self.varying = Some(name.trim_start_matches('_').to_owned());
         }
     }

@@ -8,9 +8,7 @@ pub(crate) struct Ranges(Vec<TimeRange>);
 
 impl FromIterator<TimeRange> for Ranges {
     fn from_iter<I: IntoIterator<Item = TimeRange>>(ranges: I) -> Self {
-        let mut all: Vec<_> = ranges.into_iter().filter(|range| !range.is_empty()).collect();
-        all.sort_unstable_by_key(|range| range.min);
-        Self(all).bridged(1)
+        Self(ranges.into_iter().collect()).bridged(1)
     }
 }
 
@@ -42,13 +40,7 @@ impl Ranges {
 
     /// Joins the ranges whose ends are at most so far apart.
     pub(crate) fn bridged(mut self, distance: u64) -> Self {
-        self.0.dedup_by(|next, last| {
-            let is_near = next.min <= last.max.saturating_add_unsigned(distance);
-            if is_near {
-                *last = last.hull(next);
-            }
-            is_near
-        });
+        cluster::join_ranges(&mut self.0, distance);
         self
     }
 

@@ -18,13 +18,15 @@ use execution::plan_nodes::PlannedPlan;
 use execution::scan_by;
 use execution::table::TskvTable;
 use execution::table::time_bounds::TimeColumn;
+use futures::future::BoxFuture;
 use meta::View;
 use model::TimeRange;
-use ordinary_tables::read::{OrdinaryRows, join_keys, with_build_keys};
+use ordinary_tables::read::{OrdinaryRows, RowScans, join_keys, with_build_keys};
 use values::error::Error;
 
-use crate::aggregation::{Aggregation, column_at, filtered, with_columns};
+use crate::aggregation::{Aggregation, column_at, filtered, scans, with_columns};
 use crate::definition::Definition;
+use crate::node::extension;
 use crate::scan::{Reading, Request, ViewScanExec};
 use crate::sealed::Sealed;
 use crate::window::{self, Window};
@@ -96,6 +98,34 @@ impl ViewRows {
         Ok(LogicalPlan::Projection(Projection::try_new(named.collect(), Arc::new(scan))?))
     }
 
+    /// Pins the sealed states and the rows of the views in a plan together. A subquery would otherwise read
+    /// them at two moments, between which a commit may have moved rows from one to the other.
+    ///
+    /// # Errors
+    /// What the cluster says.
+    pub fn pin_sealed<'a>(
+        plan: &'a LogicalPlan,
+        state: &'a SessionState,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let (config, mut open) =
+                (state.config(), Vec::from_iter(scans(plan)?.iter().filter_map(Self::of_scan)));
+            while let Some(view) = open.pop() {
+                if let Some((sealed, table)) = view.sealed.as_ref().zip(view.series_table()) {
+                    sealed
+                        .version(
+                            extension::<RowScans>(config)?.as_ref(),
+                            config.get_extension().as_deref(),
+                        )
+                        .await?;
+                    table.expect_scan(&[], config);
+                }
+                open.extend(view.lower.clone());
+            }
+            Ok(())
+        })
+    }
+
     pub(crate) fn storable(&self) -> Result<(&Definition, &Window)> {
         let both = self.definition.as_ref().ok().zip(self.aggregation.window.as_ref());
         Ok(both.ok_or_else(|| Error::internal("a view with a store has windows"))?)
@@ -155,7 +185,12 @@ impl ViewRows {
             };
             let columns =
                 projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
-            let request = Arc::new(Request { view, columns, filters: filters.to_vec() });
+            let request = Arc::new(Request {
+                view,
+                columns,
+                filters: filters.to_vec(),
+                outer: state.config().get_extension(),
+            });
             let (make_state, values) = (|| Ok(state.clone()), table.bound_values());
             let reading = Reading::of(state, &make_state)?;
             Ok(Arc::new(ViewScanExec::open(request, &reading, values).await?) as _)

@@ -2,16 +2,16 @@
 //!
 //! Those plans are no children of it. So the plan around it is the same whatever has changed, and can be cached.
 
+mod computed;
+mod stored;
+
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, ScalarValue, Statistics};
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
@@ -19,28 +19,28 @@ use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
-    ReplaceChildrenOptions, execute_stream,
+    ReplaceChildrenOptions,
 };
 use datafusion::prelude::SessionConfig;
+use execution::apply::parameters::{OuterValues, reads_parameters, with_values};
 use execution::scan::TskvScanExec;
-use execution::table::{ReadOptions, bound};
-use execution::{plan_template, stages};
+use execution::stages;
+use execution::table::{ReadOptions, bound, computed};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use model::TimeRange;
-use model::points::batch_bytes;
-use ordinary_tables::read::{ColumnCache, ColumnKey, RowScans, in_schema};
-use tokio::sync::OnceCell;
+use ordinary_tables::read::{RowScans, in_schema};
 
+use self::computed::Computed;
+use self::stored::Stored;
 use crate::aggregation::column_at;
 use crate::block;
 use crate::changes::BOTTOM;
 use crate::node::{NodeViews, extension};
 use crate::ranges::Ranges;
-use crate::rows::{ViewRows, physical_plan};
-use crate::store::{Entry, Store};
-use crate::window::{numbers, slice};
+use crate::rows::ViewRows;
+use crate::store::Store;
 
 /// A query computes at most so many ranges of windows. Beyond that it computes some unchanged ones too.
 const COMPUTED_RANGES_MAX: usize = 8;
@@ -76,14 +76,18 @@ impl<'a> Reading<'a> {
         if let Some(state) = self.state.get() {
             return Ok(state);
         }
-        let mut state = (self.make_state)()?;
-        let config = state.config_mut();
-        stages::forbid(config.options_mut());
-        config.set_extension(Arc::clone(&self.rows));
-        if let Some(context) = &self.options.context {
-            config.set_extension(Arc::clone(context));
-        }
+        let mut state = self.state_with_stages()?;
+        stages::forbid(state.config_mut().options_mut());
         Ok(self.state.get_or_init(|| Box::new(state)))
+    }
+
+    fn state_with_stages(&self) -> Result<SessionState> {
+        let mut state = (self.make_state)()?;
+        state.config_mut().set_extension(Arc::clone(&self.rows));
+        if let Some(context) = &self.options.context {
+            state.config_mut().set_extension(Arc::clone(context));
+        }
+        Ok(state)
     }
 
     /// Opens a store. That comes before the rows are pinned, so that it is not ahead of them.
@@ -98,6 +102,8 @@ pub(crate) struct Request {
     pub(crate) view: Arc<ViewRows>,
     pub(crate) columns: Vec<usize>,
     pub(crate) filters: Vec<Expr>,
+    /// In a subquery, the values of the outer row that filters may compare with.
+    pub(crate) outer: Option<Arc<OuterValues>>,
 }
 
 /// Reads a materialized view.
@@ -107,23 +113,6 @@ pub struct ViewScanExec {
     stored: Option<Arc<Stored>>,
     computed: Arc<Computed>,
     properties: Arc<PlanProperties>,
-}
-
-#[derive(Debug)]
-struct Stored {
-    store: Store,
-    entries: Vec<Entry>,
-    /// The windows that are wanted, and unchanged.
-    windows: Ranges,
-    cache: Arc<ColumnCache>,
-}
-
-#[derive(Debug, Default)]
-struct Computed {
-    plans: Vec<Arc<dyn ExecutionPlan>>,
-    has_run: AtomicBool,
-    /// Their rows, from the second run on: a subquery may read the view for each outer row.
-    kept: OnceCell<(Vec<RecordBatch>, MemoryReservation)>,
 }
 
 impl ViewRows {
@@ -151,7 +140,7 @@ impl ViewRows {
         if !changes.windows.is_empty() || !changes.sides.is_empty() {
             node.note_computed(self.view.id, self.below(BOTTOM, changes.windows.hull()));
         }
-        let mut entries = store.entries(wanted).await?;
+        let entries = store.entries(wanted).await?;
         // The store has all rows that are not removed yet, and no downsampled ones.
         let hidden = definition.table.hidden_until(&reading.options);
         let hidden = hidden
@@ -159,14 +148,15 @@ impl ViewRows {
             .filter(|hidden| {
                 entries.first().is_some_and(|first| first.windows.overlaps(hidden))
                     || definition.table.is_downsampled()
+                    || self.lower.is_some()
             });
         let changed = changes.windows.with(hidden);
         let changed: Ranges = changed.iter().filter(|range| range.overlaps(&wanted)).collect();
         let changed = changed.at_most(COMPUTED_RANGES_MAX);
-        let windows = changed.iter().fold(all.within(wanted), |rest, range| rest.without(range));
-        entries.retain(|entry| windows.iter().any(|range| range.overlaps(&entry.windows)));
-        let cache = extension(reading.config)?;
-        Ok((Some(Arc::new(Stored { store, entries, windows, cache })), changed))
+        let windows = changed.iter().fold(all, |rest, range| rest.without(range));
+        let mut stored = Stored::new(store, entries, windows, extension(reading.config)?);
+        stored.narrow(self, filters);
+        Ok((Some(Arc::new(stored)), changed))
     }
 }
 
@@ -176,8 +166,11 @@ impl ViewScanExec {
         reading: &Reading<'_>,
         values: &[ScalarValue],
     ) -> Result<Self> {
-        let Request { view, columns, filters } = request.as_ref();
-        let filters = filters.iter().map(|filter| Ok(bound(filter, values)?.into_owned()));
+        let Request { view, columns, filters, .. } = request.as_ref();
+        let filters = filters
+            .iter()
+            .filter(|filter| !reads_parameters(filter))
+            .map(|filter| Ok(bound(filter, values)?.into_owned()));
         let filters = filters.collect::<Result<Vec<_>>>()?;
         let (stored, changed) = view.divide(&filters, reading).await?;
         let mut computed = Computed::default();
@@ -185,7 +178,7 @@ impl ViewScanExec {
             let rows = Arc::new(view.computing(windows, &filters, reading.state()?).await?);
             let list = columns.iter().map(|at| column_at(&rows, *at)).collect();
             let plan = LogicalPlan::Projection(Projection::try_new(list, rows)?);
-            computed.plans.push(physical_plan(reading.state()?, &plan).await?);
+            computed.add(&plan, reading).await?;
         }
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(Arc::new(view.schema.project(columns)?)),
@@ -223,35 +216,31 @@ impl ViewScanExec {
 
     /// Returns about how many rows it gives.
     pub fn rows_expected(&self) -> usize {
-        let computed = self.computed.plans.iter().map(|plan| rows_read(plan).min(block::ROWS_MAX));
+        let computed = self.computed.plans().map(|plan| rows_read(plan).min(block::ROWS_MAX));
         self.rows_stored() + computed.sum::<usize>()
     }
 
     /// Returns whether it is soon done.
     pub fn reads_little(&self) -> bool {
-        self.computed.plans.is_empty() && self.rows_stored() <= 2 * block::ROWS_MAX
-    }
-
-    fn entries(&self) -> &[Entry] {
-        self.stored.as_ref().map_or(&[], |stored| &stored.entries)
+        self.computed.plans().len() == 0 && self.rows_stored() <= 2 * block::ROWS_MAX
     }
 
     fn rows_stored(&self) -> usize {
-        self.entries().iter().map(|entry| entry.rows as usize).sum()
+        self.stored.as_ref().map_or(0, |stored| stored.rows_expected())
     }
 
-    /// Returns the rows of a block that the query takes.
-    async fn read_block(self, entry: Entry) -> Result<Vec<RecordBatch>> {
-        let (Some(stored), Request { view, columns, .. }) = (&self.stored, self.request.as_ref())
-        else {
-            return Ok(Vec::new());
-        };
-        let places = [columns.as_slice(), &[view.storable()?.1.key]].concat();
-        let columns = stored.columns(&entry, &places).await?;
-        let rows = in_schema(&self.schema(), &columns, entry.rows as usize)?;
-        let windows = numbers(&columns[places.len() - 1])?;
-        let parts = stored.windows.iter().map(|range| slice(&rows, &windows, range));
-        Ok(parts.filter(|rows| rows.num_rows() > 0).collect())
+    /// Returns the stored rows that one run takes.
+    fn stored_rows(&self) -> Option<BoxStream<'static, Result<RecordBatch>>> {
+        let mut stored = Stored::clone(self.stored.as_ref()?);
+        if let Some(values) = self.request.outer.as_ref().map(|outer| outer.get()) {
+            let known =
+                |filter: &Expr| with_values(filter.clone(), Some(&values)).and_then(computed).ok();
+            stored.narrow(
+                &self.request.view,
+                &Vec::from_iter(self.request.filters.iter().filter_map(known)),
+            );
+        }
+        Some(stored.rows(Arc::clone(&self.request), self.schema()))
     }
 }
 
@@ -259,63 +248,20 @@ impl ViewScanExec {
 pub(crate) fn rows_read(plan: &Arc<dyn ExecutionPlan>) -> usize {
     match (plan.downcast_ref::<TskvScanExec>(), plan.downcast_ref::<ViewScanExec>()) {
         (Some(scan), _) => scan.rows_decoded(),
-        (_, Some(scan)) => {
-            scan.rows_stored() + scan.computed.plans.iter().map(rows_read).sum::<usize>()
-        }
+        (_, Some(scan)) => scan.rows_stored() + scan.computed.plans().map(rows_read).sum::<usize>(),
         _ => plan.children().into_iter().map(rows_read).sum(),
-    }
-}
-
-impl Stored {
-    async fn columns(&self, entry: &Entry, places: &[usize]) -> Result<Vec<ArrayRef>> {
-        let keys: Vec<_> = places.iter().map(|at| ColumnKey::of_block(entry.id, *at)).collect();
-        if let Some(columns) = self.cache.columns(&keys) {
-            return Ok(columns);
-        }
-        let columns = self.store.block(entry).await?.project(places)?.columns().to_vec();
-        keys.into_iter().zip(&columns).for_each(|(key, values)| self.cache.put(key, values));
-        Ok(columns)
-    }
-}
-
-impl Computed {
-    fn rows(self: Arc<Self>, context: Arc<TaskContext>) -> BoxStream<'static, Result<RecordBatch>> {
-        if !self.has_run.swap(true, Ordering::Relaxed) {
-            let run = move |plan| execute_stream(plan, Arc::clone(&context));
-            return stream::iter(self.plans.clone()).map(run).try_flatten().boxed();
-        }
-        let kept = async move {
-            let kept = self.kept.get_or_try_init(|| self.run_again(&context)).await;
-            kept.map(|(rows, _)| stream::iter(rows.clone()).map(Ok))
-        };
-        stream::once(kept).try_flatten().boxed()
-    }
-
-    async fn run_again(
-        &self,
-        context: &Arc<TaskContext>,
-    ) -> Result<(Vec<RecordBatch>, MemoryReservation)> {
-        let memory = MemoryConsumer::new("changed windows").register(context.memory_pool());
-        let mut all = Vec::new();
-        for plan in &self.plans {
-            let plan =
-                plan_template::filled(plan, &mut plan_template::scans(plan).into_iter(), None)?;
-            let mut batches = execute_stream(plan, Arc::clone(context))?;
-            while let Some(rows) = batches.try_next().await? {
-                memory.try_grow(batch_bytes(&rows))?;
-                all.push(rows);
-            }
-        }
-        Ok((all, memory))
     }
 }
 
 impl DisplayAs for ViewScanExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, blocks, plans) =
-            (&self.request.view.view.name, self.entries().len(), &self.computed.plans);
+        let (name, blocks, plans) = (
+            &self.request.view.view.name,
+            self.stored.as_ref().map_or(0, |stored| stored.entries.len()),
+            self.computed.plans(),
+        );
         write!(f, "ViewScanExec: view={name}, blocks={blocks}, changed={}", plans.len())?;
-        write!(f, ", source_rows={}", plans.iter().map(rows_read).sum::<usize>())
+        write!(f, ", source_rows={}", plans.map(rows_read).sum::<usize>())
     }
 }
 
@@ -355,10 +301,7 @@ impl ExecutionPlan for ViewScanExec {
     }
 
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let (scan, schema) = (self.clone(), self.schema());
-        let stored =
-            stream::iter(self.entries().to_vec()).then(move |entry| scan.clone().read_block(entry));
-        let stored = stored.map_ok(|parts| stream::iter(parts).map(Ok)).try_flatten();
+        let (stored, schema) = (stream::iter(self.stored_rows()).flatten(), self.schema());
         let computed = Arc::clone(&self.computed).rows(context).map(move |rows| {
             rows.and_then(|rows| Ok(in_schema(&schema, rows.columns(), rows.num_rows())?))
         });

@@ -171,8 +171,8 @@ fn windows_of_partners(
 ) -> Result<LogicalPlan> {
     let depth = path.iter().zip(&aggregation.path).take_while(|(one, other)| one == other).count();
     let (plan, key) = match aggregation.key_at(window.key, depth)? {
-        // A row without a partner counts too, so what follows an outer join rules nothing out.
-        (LogicalPlan::Join(join), key) if join.join_type != JoinType::Inner => {
+        // In an outer or ASOF join a new partner also takes a row away, so what follows rules nothing out.
+        (node @ LogicalPlan::Join(join), key) if !is_row_wise(node, path[depth]) => {
             let inner = LogicalPlan::Join(Join { join_type: JoinType::Inner, ..join.clone() });
             (replaced(inner, &path[depth..], rows)?, key)
         }

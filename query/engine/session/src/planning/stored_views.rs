@@ -22,6 +22,7 @@ use values::error::{Error, Result};
 use crate::planning::relations::Relations;
 use crate::planning::views::is_still;
 use crate::state::Session;
+use crate::state::routines::mentions;
 use crate::write::expired::ReadingExpired;
 
 /// Returns whether a view is to store its results. One that a window set serves needs none,
@@ -108,7 +109,8 @@ impl Session {
         let routines = catalog.databases(self.identity().tenant).flat_map(|one| &one.routines);
         let mut definition = Definition::of(
             &aggregation,
-            (&queries, routines.collect()),
+            &queries,
+            (routines.collect(), &|routine| self.names_relation(&routine.body)),
             sealed.clone(),
             &self.zone(),
         );
@@ -124,6 +126,17 @@ impl Session {
                 .get_extension::<RowScans>()
                 .is_some_and(|scans| scans.are_unchecked());
         Ok(Some(ViewRows::new(Arc::clone(view), aggregation, sealed, definition, may_store)))
+    }
+
+    fn names_relation(&self, text: &str) -> bool {
+        let catalog = self.catalog();
+        mentions(text, "from")
+            && catalog.databases(self.identity().tenant).any(|database| {
+                let tables = catalog.relations(database.id).map(|table| &table.name);
+                tables
+                    .chain(catalog.views(database.id).map(|view| &view.name))
+                    .any(|name| mentions(text, name))
+            })
     }
 
     /// Analyzes a materialized view. Returns `None` if it has no aggregation.
@@ -208,12 +221,20 @@ impl Session {
             None if !who.is_client => None,
             _ => Some(Arc::clone(self)),
         };
-        let runner = runner.ok_or_else(|| {
+        let mut runner = runner.ok_or_else(|| {
             let message =
                 format!("view \"{}\" calls a function, and has no owner in this tenant", view.name);
             Error::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
                 .hint("GRANT it to a role: that makes you its owner")
         });
+        // The functions get no rows that their owner may no longer read.
+        if let Ok(owner) = &runner
+            && owner.identity().user != who.user
+            && let Err(error) = owner.why_unstored(view).await
+            && error.sqlstate == sqlstate::INSUFFICIENT_PRIVILEGE
+        {
+            runner = Err(error);
+        }
         self.serving_calls_in(runner.as_ref(), work).await
     }
 }
