@@ -16,6 +16,7 @@ import servers
 from clusters import rows
 from effects import DIALECT, answer
 from feed_kit import contents, eventually, main
+from hypertables import notices_of
 from log_kit import LogTest, archive, one
 from publications import Publisher
 from pyiceberg.table import StaticTable
@@ -112,10 +113,17 @@ class Alone(unittest.TestCase):
         self.assertEqual(one(self.db, "TABLE d.r"), 2)
 
     def test_a_snapshot_neither_holds_chunks_back_nor_loses_rows_with_them(self):
-        self.run_all(DAILY, SNAPSHOT("s", "TABLE h"), "CREATE MATERIALIZED VIEW above AS SELECT count(*) FROM s", DROP_CHUNKS)
+        self.run_all(DAILY, SNAPSHOT("s", "TABLE h WITH NO DATA"), "CREATE MATERIALIZED VIEW above AS SELECT count(*) FROM s")
+        self.run_all("REFRESH MATERIALIZED VIEW s", DROP_CHUNKS)
         self.assertEqual((one(self.db, "SELECT count(*) FROM h"), one(self.db, "TABLE above")), (2, 3))
         self.assertEqual(self.db.execute("SELECT view_name FROM timescaledb_information.continuous_aggregates").fetchall(), [("daily",)])
-        self.run_all("CREATE INDEX ON daily (k, day DESC)")
+        self.run_all("CREATE INDEX ON daily (k, day DESC) WITH (timescaledb.transaction_per_chunk)")
+
+    def test_rounded_times_get_a_warning(self):
+        self.run_all("CREATE TABLE m (v DOUBLE, TAGS(k)); INSERT INTO m (time, v) VALUES (1000, 1), (1001, 2)")
+        notices = notices_of(self.db)
+        self.run_all(SNAPSHOT("exact", "SELECT min(time) FROM m"), SNAPSHOT("s", "TABLE m"))
+        self.assertEqual(notices, ['materialized view "s" rounds its times to microseconds'])
 
     def test_a_renamed_column_keeps_its_dropped_windows_and_its_readers(self):
         self.run_all(DAILY, "CREATE VIEW v AS SELECT sum(max) FROM daily", DROP_CHUNKS, "ALTER MATERIALIZED VIEW daily RENAME max TO top")

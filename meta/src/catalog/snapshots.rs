@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use super::{Catalog, Schedule, ScheduleKind, View};
 
 const SENT_PREFIX: &str = "_sent_";
-const SEALED_PREFIX: &str = "_sealed_";
 
 /// What a snapshot adds to its query.
 // FORMAT: docs/formats/meta.md, version 6
@@ -81,7 +80,7 @@ impl Catalog {
         if table.hypertable().is_some_and(|one| one.options.contains_key(View::STORED_UNTIL)) {
             return TableRole::History;
         }
-        match self.snapshot(table.id).or_else(|| self.view_behind(SEALED_PREFIX, table)) {
+        match self.snapshot(table.id).or_else(|| self.view_kept_in(table)) {
             Some(_) => TableRole::OfView,
             None => TableRole::User,
         }
@@ -96,12 +95,7 @@ impl Catalog {
 
     /// Returns the continuous view under whose name a table is sent.
     pub fn sent_view(&self, table: &TableSchema) -> Option<&Arc<View>> {
-        self.snapshot(table.id).and_then(|_| self.view_behind(SENT_PREFIX, table))
-    }
-
-    /// Returns the continuous view whose name an ordinary table has after a prefix.
-    fn view_behind(&self, prefix: &str, table: &TableSchema) -> Option<&Arc<View>> {
-        let view = self.view(table.database, table.name.strip_prefix(prefix)?)?;
-        (view.materialized.is_some() && table.ordinary().is_some()).then_some(view)
+        let name = self.snapshot(table.id)?.name.strip_prefix(SENT_PREFIX)?;
+        self.view(table.database, name).filter(|view| view.materialized.is_some())
     }
 }

@@ -19,6 +19,7 @@ use session::Session;
 use session::planning::uses::{keep_overloads, submit_record};
 use session::write::copy::CopyOut;
 use sql::statement::Statement;
+use sql::statement::definition::{Definition, MaterializedView};
 use sql::statement::routines::{RoutineStatement, Signature};
 use values::error::{Error, Result};
 
@@ -116,7 +117,7 @@ fn defines_temporary(session: &Session, statement: &Statement) -> bool {
     let Statement::Definition(definition) = statement else {
         return matches!(statement, Statement::CreateTemporary(_));
     };
-    let sql::statement::Definition::DropTable { names, if_exists, .. } = definition.as_ref() else {
+    let Definition::DropTable { names, if_exists, .. } = definition.as_ref() else {
         return false;
     };
     names.iter().all(|name| {
@@ -136,13 +137,14 @@ fn admit_nested(
     use Statement as Sql;
     let truncates = matches!(statement, Sql::Truncate(_))
         && !transaction::commits_by_itself(session, statement);
+    let refreshes = matches!(statement, Sql::Definition(one) if is_refresh(session, one));
     let is_write = matches!(
         statement,
         Sql::Insert(_) | Sql::Update(_) | Sql::Compound(_) | Sql::Delete(_) | Sql::Channel(_)
     );
     match statement {
         Sql::Query(_) | Sql::Show(_) => Ok(()),
-        _ if is_write || truncates || defines_temporary(session, statement) => {
+        _ if is_write || truncates || refreshes || defines_temporary(session, statement) => {
             if volatility.is_some_and(|one| one != Volatility::Volatile) {
                 return Err(Error::unsupported("a write in a function that is not VOLATILE"));
             }
@@ -182,6 +184,12 @@ fn admit_nested(
         })
         .hint("run it by itself")),
     }
+}
+
+/// Returns whether a definition only refreshes a snapshot.
+fn is_refresh(session: &Session, definition: &Definition) -> bool {
+    matches!(definition, Definition::Materialized(MaterializedView::Refresh { name, .. })
+        if crate::snapshots::is_named(session, name))
 }
 
 pub(crate) fn run<'a>(

@@ -17,6 +17,7 @@ use session::Session;
 use session::planning;
 use session::planning::views::{query_of, stored_until};
 use session::state::notice::Notice;
+use session::state::transaction::compound::tables_read;
 use session::timescale::aggregates::{Aggregate, in_zone_of, warn_of_stopped_retention};
 use session::timescale::drops::{downsampled_states, serves};
 use session::write::ordinary::atomically;
@@ -126,6 +127,11 @@ pub(super) async fn check_nodes(session: &Session, what: &str) -> Result<()> {
 
 /// Returns the window set that answers a query, if its table is in a database.
 async fn set_of(session: &Session, database: DatabaseId, query: &ast::Query) -> Result<TableSet> {
+    // Such a query has no plan yet, and a dump refreshes its snapshots last.
+    let tables = tables_read(session, query).unwrap_or_default();
+    if tables.iter().any(|one| session.catalog().is_unpopulated(one.id)) {
+        return Ok(None);
+    }
     let plan =
         planning::physical_plan(session, &of_query(Box::new(query.clone())), Vec::new()).await?;
     let catalog = session.catalog();

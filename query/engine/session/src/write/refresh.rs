@@ -5,7 +5,13 @@
 use std::sync::Arc;
 
 use catalog::settings::SavedSettings;
+use datafusion::arrow::array::{ArrayRef, AsArray};
+use datafusion::arrow::datatypes::TimestampNanosecondType;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use model::time::MICROSECOND_NS;
 use model::{TableSchema, UserId, sqlstate};
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -77,7 +83,12 @@ pub fn store<'a>(
         let ctx = writing.context()?;
         let outcome = match query {
             Some((reader, query)) => {
-                let source: &RowSource<'_> = &move || planning::query(reader, query, &[]);
+                let source: &RowSource<'_> = &move || {
+                    Box::pin(async move {
+                        let rows = planning::query(reader, query, &[]).await?;
+                        Ok(warning_of_nanoseconds(session, &table.name, rows))
+                    })
+                };
                 reader.serving_calls(writer::refill(&ctx, table, how, Some(source))).await?
             }
             None => writer::refill(&ctx, table, how, None).await?,
@@ -88,4 +99,25 @@ pub fn store<'a>(
             _ => error,
         })
     })
+}
+
+/// Passes rows on, and warns if an ordinary table has to round their times.
+fn warning_of_nanoseconds(
+    session: &Arc<Session>,
+    view: &str,
+    rows: SendableRecordBatchStream,
+) -> SendableRecordBatchStream {
+    let has_nanoseconds = |values: &ArrayRef| {
+        let mut times =
+            values.as_primitive_opt::<TimestampNanosecondType>().into_iter().flatten().flatten();
+        times.any(|ns| ns % MICROSECOND_NS != 0 && ns != i64::MIN && ns != i64::MAX)
+    };
+    let (session, schema) = (Arc::clone(session), rows.schema());
+    let message = format!("materialized view \"{view}\" rounds its times to microseconds");
+    let rows = rows.inspect_ok(move |batch| {
+        if batch.columns().iter().any(has_nanoseconds) {
+            session.warn_once(message.clone());
+        }
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema, rows))
 }

@@ -226,6 +226,7 @@ async fn write_difference<'a>(
             .for_each(|(_, row)| *unmatched.counts.entry(unmatched.hash(row)).or_default() += 1);
         writer.ctx.host.account(0, 0).await?;
     }
+    let held_bytes = writer.ctx.changes.bytes();
     let (mut added, mut removed, mut volume, mut count) =
         (Vec::new(), Vec::new(), Volume::default(), 0);
     while !volume.is_large()
@@ -237,6 +238,10 @@ async fn write_difference<'a>(
         count += encoded.len() as u64;
         volume.add(&new);
         added.push(new);
+    }
+    // A function of the query may have refreshed this very table.
+    if writer.ctx.changes.bytes() != held_bytes {
+        return Ok(None);
     }
     let mut pages = all_rows(writer, table);
     while !volume.is_large()

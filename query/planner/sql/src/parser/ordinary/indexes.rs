@@ -35,6 +35,7 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
     let included = included(p)?;
     nulls_distinct(p)?;
     let settings = settings(p)?;
+    transaction_per_chunk(p)?;
     storage_options(p)?;
     let predicate = if take(p, "WHERE") { Some(super::marked_expression(p)?) } else { None };
     ordinary(Ddl::CreateIndex(NewIndex {
@@ -49,6 +50,14 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
         predicate,
         settings,
     }))
+}
+
+/// Takes TimescaleDB's `WITH (timescaledb.transaction_per_chunk)`, which concerns only its locks.
+fn transaction_per_chunk(p: &mut Parser<'_>) -> Parsed<()> {
+    if is_at_parenthesis(p, 1) && word(p, 4) == "TRANSACTION_PER_CHUNK" && take(p, "WITH") {
+        p.parse_expr()?;
+    }
+    Ok(())
 }
 
 /// Reads `WITH (cnosdb.setting = 'value', …)`, if it comes next. The others have their defaults.
