@@ -460,7 +460,7 @@ class Aggregates(unittest.TestCase):
         with self.db.transaction(force_rollback=True):
             self.drop("2026-03-05Z")
             self.assertEqual(self.answers(), self.before)
-        self.assertEqual((self.oldest(), outcome(self.db, "TABLE _history_daily")), ("2026-01-01", "42P01"))
+        self.assertEqual((self.oldest(), outcome(self.db, "TABLE _sealed_daily")), ("2026-01-01", "42P01"))
 
     def test_drops_at_once_store_each_window_once(self):
         self.drop("2026-02-10Z")
@@ -489,18 +489,17 @@ class Aggregates(unittest.TestCase):
         self.db.execute("ALTER MATERIALIZED VIEW daily RENAME TO days; ALTER TABLE m RENAME ts TO at")
         self.db.execute("CREATE ROLE r; CREATE USER u; GRANT r TO u; GRANT READ ON m TO r")
         reader = self.enterContext(self.node.connect(user="u"))
-        self.assertEqual(self.answers(reader, ["days", "of_daily", "_history_days"]), [self.before[0], self.before[2], "42501"])
+        self.assertEqual(self.answers(reader, ["days", "of_daily", "_sealed_days"]), [self.before[0], self.before[2], "42501"])
         self.db.execute("REVOKE READ ON m FROM r; SELECT drop_chunks('m', older_than => now())")
         self.assertEqual((self.answers(reader, ["days"]), self.answers(views=["days"])), (["42501"], self.before[:1]))
         self.db.execute("DROP MATERIALIZED VIEW monthly")
-        self.assertEqual(outcome(self.db, "TABLE _history_monthly"), "42P01")
+        self.assertEqual(outcome(self.db, "TABLE _sealed_monthly"), "42P01")
 
     def test_the_chunks_of_a_view_are_its_stored_windows(self):
         self.assertEqual(self.db.execute("SELECT show_chunks('by_site')").fetchall(), [])
         self.drop("2026-03-05Z")
         self.db.execute("SELECT drop_chunks('by_site', older_than => timestamptz '2026-02-01Z')")
         self.assertEqual(self.db.execute("SELECT min(t) >= '2026-02-01Z' AND min(t) < '2026-02-03Z' FROM by_site").fetchone(), (True,))
-        self.assertEqual(outcome(self.db, "SELECT drop_chunks('daily', older_than => now())"), "0A000")
 
     def test_the_rest_of_a_stored_window_makes_no_row(self):
         self.db.execute("CREATE MATERIALIZED VIEW thin AS SELECT time_bucket('1 month', ts, 'Europe/Berlin'), count(*) FROM m GROUP BY 1 HAVING count(*) < 10")
@@ -517,15 +516,10 @@ class Aggregates(unittest.TestCase):
         self.assertEqual(self.answers(), self.before)
         self.db.execute("DROP MATERIALIZED VIEW monthly; SELECT * FROM _history_monthly")
 
-    def test_no_windows_are_stored_in_another_database(self):
-        self.db.execute("CREATE DATABASE other")
-        self.db.execute("CREATE MATERIALIZED VIEW other.v AS SELECT time_bucket('1 day', ts), count(*) FROM m GROUP BY 1")
-        self.assertEqual(outcome(self.db, "SELECT drop_chunks('m', INTERVAL '1 day')"), "0A000")
-
-    def test_chunks_stay_for_a_view_that_mixes_windows(self):
+    def test_chunks_stay_for_a_view_that_cannot_seal_them(self):
         for query in (
-            "SELECT dev, sum(p) FROM m GROUP BY 1", "SELECT time_bucket('1 day', ts), sum(sum(p)) OVER () FROM m GROUP BY 1",
-            "SELECT date_trunc('day', ts), sum(p) FROM m GROUP BY 1", "SELECT time_bucket('1 day', ts), count(*) FROM site LEFT JOIN m USING (dev) GROUP BY 1",
+            "SELECT dev, median(p) FROM m GROUP BY 1", "SELECT time_bucket('1 day', ts), sum(p) FROM m GROUP BY ROLLUP (1)",
+            "SELECT ts, p FROM m", "SELECT time_bucket('1 day', ts), count(*) FROM site LEFT JOIN m USING (dev) GROUP BY 1",
             "SELECT time_bucket('1 day', ts), count(*) FROM m WHERE p > (SELECT avg(p) FROM m) GROUP BY 1",
         ):
             self.db.execute(f"CREATE MATERIALIZED VIEW mixed AS {query}")

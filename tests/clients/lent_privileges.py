@@ -250,7 +250,7 @@ class Owners(WithMember):
         self.ann.execute("INSERT INTO own.h VALUES ('2020-01-01', 1)")
         body = "SELECT current_user || (n + wage) FROM public.wages"
         self.ann.execute(f"CREATE FUNCTION own.f(n bigint) RETURNS text LANGUAGE sql STABLE AS $${body}$$")
-        self.ann.execute("CREATE MATERIALIZED VIEW own.days AS SELECT time_bucket('1 day', ts) AS day, own.f(sum(v)) AS f FROM own.h GROUP BY 1")
+        self.ann.execute("CREATE MATERIALIZED VIEW own.days AS SELECT time_bucket('1 day', ts) AS day, max(own.f(v)) AS f FROM own.h GROUP BY 1")
         self.root.execute("REVOKE READ ON wages FROM clerk")
         self.assertEqual(outcome(self.root, "SELECT drop_chunks('own.h', older_than => INTERVAL '1 day')"), "42501")
         self.root.execute("SELECT add_retention_policy('own.h', INTERVAL '1 day', schedule_interval => INTERVAL '1 second')")

@@ -128,10 +128,11 @@ class OneNode(unittest.TestCase):
         self.node.post(204, "/write?db=d", "s,k=01 v=1.5 1")
         self.assertEqual(self.db.execute("SELECT v, u FROM s ORDER BY k").fetchall(), [(1.5, 2**64 - 1), (2, None)])
 
-    def test_chunks_stay_for_a_view_that_would_lose_nanoseconds(self):
+    def test_a_view_keeps_the_nanoseconds_of_dropped_chunks(self):
         self.node.post(204, "/write?db=d", "s v=1 1")
         self.db.execute("CREATE MATERIALIZED VIEW daily AS SELECT time_bucket('1 day', time) AS day, max(time) FROM s GROUP BY 1")
-        self.assertEqual(outcome(self.db, "SELECT drop_chunks('s', INTERVAL '1 year')"), "0A000")
+        self.assertEqual(self.db.execute("SELECT drop_chunks('s', INTERVAL '1 year')").rowcount, 1)
+        self.assertEqual(self.db.execute("SELECT max > day FROM daily").fetchall(), [(True,)])
 
     def test_lines_fire_triggers_and_rewrites_and_expiry_do_not(self):
         self.db.execute(TRIGGERED)

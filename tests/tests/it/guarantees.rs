@@ -330,6 +330,12 @@ fn expiry_loses_nothing_that_windows_and_copies_must_keep() {
 }
 
 #[test]
+fn materialized_views_outlive_their_rows() {
+    let is_long = std::env::var_os("CNOSDB_FEED_KILLS").is_some();
+    run_script("sealed_views.py", if is_long { &[] } else { &["Local"] });
+}
+
+#[test]
 fn other_engines_read_the_iceberg_copies_in_a_store() {
     run_on_store(
         "lake.py",

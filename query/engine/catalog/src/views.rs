@@ -82,6 +82,24 @@ pub fn snapshot_clause(catalog: &meta::Catalog, view: &View) -> Option<String> {
     Some(format!("({})", manual.into_iter().chain(others).collect::<Vec<_>>().join(", ")))
 }
 
+/// Returns all options of a continuous view, with its zone unless that is UTC and no answer depends on it.
+pub fn continuous_options(catalog: &meta::Catalog, view: &View) -> Vec<(String, String)> {
+    let mut all = catalog.options_of_view(view);
+    let zone =
+        view.materialized.as_ref().and_then(|own| own.zone.clone()).filter(|zone| zone != "UTC");
+    all.extend(zone.map(|zone| ("timezone".to_owned(), zone)));
+    all.dedup();
+    all
+}
+
+/// Returns them as WITH takes them, if there are any.
+pub fn continuous_clause(catalog: &meta::Catalog, view: &View) -> Option<String> {
+    let all = continuous_options(catalog, view).into_iter();
+    let all: Vec<_> =
+        all.map(|(name, value)| format!("{name} = {}", values::quoting::text(&value))).collect();
+    (!all.is_empty()).then(|| format!("({})", all.join(", ")))
+}
+
 /// Returns a view in terms of its table, if it takes writes.
 pub fn simple(catalog: &meta::Catalog, view: &View) -> Option<SimpleView> {
     SimpleView::of(catalog, view, |name| {

@@ -370,10 +370,8 @@ fn view_line(catalog: &Catalog, view: &View) -> Option<String> {
     let columns: Vec<String> = view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
     let (columns, query) = (columns.join(", "), sql::view_sources::definition(catalog, view));
     if view.materialized.is_some() {
-        let options = catalog.options_of_view(view).into_iter();
-        let options: Vec<_> =
-            options.map(|(name, value)| format!("{name} = {}", quoting::text(&value))).collect();
-        let with = (!options.is_empty()).then(|| format!(" WITH ({})", options.join(", ")));
+        let with = catalog::views::continuous_clause(catalog, view)
+            .map(|options| format!(" WITH {options}"));
         let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");
         return Some(format!("{head}{} AS {query}", with.unwrap_or_default()));
     }

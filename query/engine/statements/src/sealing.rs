@@ -13,6 +13,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use meta::{Command, ExpiryCommand, View, ViewChange};
 use model::{TableSchema, TimeRange, sqlstate};
+use runtime::access::Need;
 use session::state::notice::Notice;
 use session::timescale::aggregates::{
     Aggregate, aggregates_of, frozen_windows, in_zone_of, unsealed,
@@ -26,7 +27,7 @@ use sql::statement::{Definition, Statement};
 use stored_views::sealed::{CREATE_TABLE, Edit, Expiring};
 use values::error::{Error, Result};
 
-use crate::ddl::ordinary::apply_ddl;
+use crate::ddl::ordinary::apply_ddl_needing;
 
 /// How often the times of one drop are halved. The next run goes on from there.
 const HALVINGS_MAX: usize = 64;
@@ -205,7 +206,10 @@ async fn create_table(session: &Arc<Session>, view: &View, name: &Fragment) -> R
     if let Statement::Definition(definition) = name.clause(CREATE_TABLE).statement()?
         && let Definition::CreateTable(create) = *definition
     {
-        apply_ddl(session, &Ddl::CreateTable(create.table)).await?;
+        // Version 0.3.0 asked for more only when it created the history.
+        let need =
+            if session.catalog().history_of(view).is_some() { Need::Write } else { Need::Define };
+        apply_ddl_needing(session, &Ddl::CreateTable(create.table), need).await?;
     }
     let Some(mut materialized) = view.materialized.clone().filter(|own| own.zone.is_none()) else {
         return Ok(());

@@ -17,6 +17,7 @@ use crate::output::Output;
 use crate::policies;
 use crate::running::{all_query_columns, all_query_lines, query_lines};
 use crate::schedules;
+use crate::sealing::ttl::seal_now;
 use crate::series;
 use crate::{jobs, nodes, sources};
 use catalog::descriptions::{self, OPTIONS, options_in_words};
@@ -90,8 +91,12 @@ pub(crate) async fn compact(session: &Session, what: &Compacted) -> Result<Outpu
         Compacted::Database(name) => {
             let database = session.user_database(name)?.id;
             session.check(Need::Define(Object::database(database)))?;
-            crate::sealing::ttl::seal_now(session, database).await;
+            let is_sealed = seal_now(session, database).await;
             cluster.compact(database, None).await.map_err(storage_error)?;
+            if is_sealed {
+                // The views forget the rows of the buckets that have just gone.
+                seal_now(session, database).await;
+            }
             session.database().cold().settle(database).await.map_err(storage_error)?;
         }
         Compacted::Vnodes(vnodes) => {

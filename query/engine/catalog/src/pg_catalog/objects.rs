@@ -352,6 +352,10 @@ fn of_table(
 fn of_view(catalog: &Catalog, database: &Arc<meta::Database>, view: &Arc<meta::View>) -> Relation {
     let columns = columns_of(&view_schema(view));
     let definition = (!view.external).then(|| view_query(catalog, view));
+    // PostgreSQL would refuse a zone, so a dump has it in a note unless there is a WITH anyway.
+    let options = Some(crate::views::continuous_options(catalog, view))
+        .filter(|all| all.iter().any(|(name, _)| name != "timezone"));
+    let options = options.unwrap_or_default();
     let kind = match &view.materialized {
         Some(_) => RelationKind::MaterializedView,
         None if view.external => RelationKind::External,
@@ -369,7 +373,7 @@ fn of_view(catalog: &Catalog, database: &Arc<meta::Database>, view: &Arc<meta::V
         key_name: String::new(),
         view: (!view.external).then(|| Arc::clone(view)),
         definition,
-        parts: Parts { options: catalog.options_of_view(view), ..Parts::default() },
+        parts: Parts { options, ..Parts::default() },
     }
 }
 

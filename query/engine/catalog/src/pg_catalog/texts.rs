@@ -28,6 +28,7 @@ use crate::pg_catalog::names::{CatalogNames, is_plain, quoted};
 use crate::pg_catalog::objects::{Relation, RelationKind, relation_oid};
 use crate::pg_catalog::parts::{Constraint, Index, Key, Text};
 use crate::pg_catalog::routines::{Function, TableTrigger};
+use crate::views::{continuous_clause, snapshot_clause};
 use lookup::{Lookup, table_columns};
 
 /// What follows a key of an index, by its `indoption`.
@@ -282,7 +283,10 @@ impl<'a> Texts<'a> {
         let (catalog, owner) =
             (self.names.system.catalog(), view.view.as_ref().and_then(|one| one.owner));
         let dumped = view.view.as_ref().filter(|_| self.dump.is_some());
-        let text = match dumped.and_then(|one| crate::views::snapshot_clause(&catalog, one)) {
+        let options = dumped.and_then(|one| {
+            snapshot_clause(&catalog, one).or_else(|| continuous_clause(&catalog, one))
+        });
+        let text = match options {
             Some(options) => format!("{} {text}", Note::View.written(&options)),
             None => text,
         };

@@ -33,8 +33,10 @@ use crate::state::notice::Notice;
 use crate::timescale::chunks::{bound_in, time_of};
 use crate::write::ordinary::ImposedSettings;
 
-/// The one column of a history that only carries a retention policy.
+/// The time column of a history that only carries a retention policy.
 const WINDOW_COLUMN: ColumnId = ColumnId(1);
+/// No zone shares its hours or its days with this one.
+const ODD_ZONE: &str = "+11:43";
 
 /// A materialized view with its sealed states, in its own zone and in the open transaction.
 pub struct Aggregate {
@@ -47,7 +49,7 @@ pub struct Aggregate {
 }
 
 /// Returns the materialized views that read a table or another one, but not through a third.
-pub fn views_over(session: &Session, source: TableId) -> Vec<Arc<View>> {
+fn views_over(session: &Session, source: TableId) -> Vec<Arc<View>> {
     let catalog = session.catalog();
     let views = catalog.views_of_tenant(session.identity().tenant);
     views.filter(|view| view.id != source && reads(&catalog, view, source)).cloned().collect()
@@ -175,7 +177,7 @@ impl Aggregate {
                     && (source.is_none() || source == own.source_id())
             });
         let reason = match found.map(|one| (one.obstacle(session), one)) {
-            Some((None, found)) => return Ok(found),
+            Some((None, found)) => return found.check_zone(session).await.map(|()| found),
             Some((Some(reason), _)) => reason,
             None => "it must read them once, and aggregate them without ROLLUP, after nothing but filters and joins that they drive".to_owned(),
         };
@@ -214,6 +216,26 @@ impl Aggregate {
     pub async fn ended_by(&self, session: &Arc<Session>, time: i64) -> Result<i64> {
         let Some(window) = self.sealed.window() else { return Ok(time) };
         Ok(window.start_of(self.now(session).await?.map_or(time, |now| now.min(time))))
+    }
+
+    /// Refuses a view of an earlier version whose windows follow the reader's zone, until it has its own.
+    async fn check_zone(&self, session: &Session) -> Result<()> {
+        let mut view = View::clone(&self.view);
+        let Some(own) = view.materialized.as_mut().filter(|own| own.zone.is_none()) else {
+            return Ok(());
+        };
+        own.zone = Some(ODD_ZONE.to_owned());
+        let elsewhere =
+            Self::open(session, &view).await?.and_then(|one| one.sealed.sampled_windows());
+        if elsewhere == self.sealed.sampled_windows() && !self.sealed.has_local_groups() {
+            return Ok(());
+        }
+        let message = format!(
+            "materialized view \"{}\" cannot outlive the rows until it has a time zone",
+            view.name
+        );
+        Err(Error::new(sqlstate::FEATURE_NOT_SUPPORTED, message)
+            .hint("run ALTER MATERIALIZED VIEW … SET (timezone = …) with the zone of its readers"))
     }
 
     /// Returns why it cannot seal.
@@ -259,7 +281,7 @@ impl Aggregate {
     pub(super) fn new_history(&self) -> Result<Option<TableSchema>> {
         let (Some(window), source) = (self.sealed.window(), self.table()?) else { return Ok(None) };
         let key = self.sealed.rows().aggregation.node.schema.field(window.key);
-        let columns = vec![OrdinaryColumn {
+        let start = OrdinaryColumn {
             id: WINDOW_COLUMN,
             name: "window_start".to_owned(),
             column_type: column_of_query(key, model::Dialect::Cnosdb, &[])?.column_type,
@@ -268,13 +290,15 @@ impl Aggregate {
             missing: None,
             is_lenient: false,
             second_digits: None,
-        }];
-        let mut table = OrdinaryTable {
-            epoch: 1,
-            next_column: WINDOW_COLUMN.0 + 1,
-            columns,
-            ..Default::default()
         };
+        // A hypertable needs a column beside its time.
+        let id = ColumnId(WINDOW_COLUMN.0 + 1);
+        let columns = vec![
+            start.clone(),
+            OrdinaryColumn { id, name: "window_end".to_owned(), not_null: false, ..start },
+        ];
+        let mut table =
+            OrdinaryTable { epoch: 1, next_column: id.0 + 1, columns, ..Default::default() };
         table.rows = table.new_space();
         let mut table = Hypertable::new(table, WINDOW_COLUMN);
         table.options.insert(View::STORED_UNTIL.to_owned(), String::new());

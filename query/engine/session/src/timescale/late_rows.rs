@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use catalog::uses::read_through;
 use futures::future::BoxFuture;
 use meta::{LateRows, View};
 use model::{Points, TableSchema, TimeRange, sqlstate};
@@ -13,7 +14,7 @@ use stored_views::NodeViews;
 use values::error::{Error, Result};
 
 use crate::state::Session;
-use crate::timescale::aggregates::{Aggregate, frozen_windows, views_over};
+use crate::timescale::aggregates::{Aggregate, frozen_windows};
 use crate::write::expired::are_late;
 use crate::write::returned::rows_of;
 
@@ -29,13 +30,15 @@ pub(crate) async fn check(session: &Session, table: &TableSchema, points: &[Poin
     if !database.is_some_and(|database| points.iter().any(|rows| are_late(database, rows))) {
         return Ok(());
     }
-    for view in views_over(session, table.id) {
-        if catalog.sealed_of(&view).or_else(|| catalog.history_of(&view)).is_none() {
-            continue;
-        }
+    let mut views = Vec::from_iter(catalog.views_of_tenant(session.identity().tenant));
+    views.retain(|view| {
+        catalog.sealed_of(view).or_else(|| catalog.history_of(view)).is_some()
+            && read_through(&catalog, view.id).contains(&table.id)
+    });
+    for view in views {
         let refuses =
             view.materialized.as_ref().is_some_and(|own| own.late_rows == Some(LateRows::Refuse));
-        let count = match count_left_out(session, &view, table, points).await {
+        let count = match count_left_out(session, view, table, points).await {
             Err(error) if refuses => return Err(error),
             // A view that fails holds back expiry, and shows its error there.
             Ok(0) | Err(_) => continue,
@@ -78,8 +81,7 @@ fn count_left_out<'a>(
         };
         let session = Arc::new(Session::of_owner(writer.database(), user, tenant, &database.name)?);
         let found = Aggregate::open(&session, view).await?;
-        let Some(found) =
-            found.filter(|one| one.sealed.rows().aggregation.source_id() == Some(table.id))
+        let Some(found) = found.filter(|one| one.table().is_ok_and(|own| own.id == table.id))
         else {
             return Ok(0);
         };

@@ -24,7 +24,7 @@ use session::timescale::drops::watch;
 use session::write::ordinary::atomically;
 use values::error::Result;
 
-use super::{Removal, Slices, remove_windows, seal};
+use super::{Removal, Slices, remove_windows, seal, write};
 use crate::outdated_indexes::session_for;
 use crate::supervision::Supervision;
 
@@ -39,6 +39,15 @@ pub struct SealTask;
 enum Grace {
     Kept,
     Ended,
+}
+
+/// How far a view has expired.
+#[derive(PartialEq)]
+struct Horizon {
+    /// The first window that it keeps.
+    windows: Option<i64>,
+    /// The times whose rows the TTL has removed.
+    rows: Vec<TimeRange>,
 }
 
 impl SealTask {
@@ -79,24 +88,22 @@ impl Task for SealTask {
     }
 }
 
-/// Does the task's work for COMPACT DATABASE, which ends a grace period.
-pub(crate) async fn seal_now(session: &Session, database: DatabaseId) {
-    if let Err(error) =
-        expire(session.database(), database, Grace::Ended, &mut BTreeMap::new()).await
-    {
-        session.notice(Notice::warning(
-            sqlstate::WARNING,
-            format!("expired rows stay, because a materialized view fails ({})", error.sqlstate),
-        ));
-    }
+/// Does the task's work for COMPACT DATABASE, which ends a grace period. Returns whether it could.
+pub(crate) async fn seal_now(session: &Session, database: DatabaseId) -> bool {
+    let outcome = expire(session.database(), database, Grace::Ended, &mut BTreeMap::new()).await;
+    let Err(error) = outcome else { return true };
+    let message =
+        format!("expired rows stay, because a materialized view fails ({})", error.sqlstate);
+    session.notice(Notice::warning(sqlstate::WARNING, message));
+    false
 }
 
-/// `removed` has, for each view, the time before which its windows were last removed.
+/// `removed` has, for each view, how far its old states were last removed.
 fn expire<'a>(
     runtime: &'a Arc<QueryRuntime>,
     database: DatabaseId,
     grace: Grace,
-    removed: &'a mut BTreeMap<TableId, i64>,
+    removed: &'a mut BTreeMap<TableId, Horizon>,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let (catalog, now) = (runtime.catalog(), runtime.old_by_ns());
@@ -119,23 +126,35 @@ fn expire<'a>(
         }
         let catalog = runtime.catalog();
         for view in Vec::from_iter(catalog.views(database.id)) {
-            let Some(end) =
-                oldest_window(&catalog, view, now).filter(|end| removed.get(&view.id) != Some(end))
-            else {
-                continue;
+            let horizon = Horizon {
+                windows: oldest_window(&catalog, view, now),
+                rows: database.expired.removed(view.id),
             };
-            let (session, range) = (
-                &session_for(runtime, database.id)?,
-                TimeRange { max: end.saturating_sub(1), ..TimeRange::ALL },
-            );
-            let work = atomically(session, database.id, || {
-                Box::pin(remove_windows(session, view, range, &[]))
-            });
-            supervision(session, view)?.run(None, work).await?;
-            removed.insert(view.id, end);
+            let has_work = horizon.windows.is_some() || !horizon.rows.is_empty();
+            if has_work
+                && catalog.sealed_of(view).is_some()
+                && removed.get(&view.id) != Some(&horizon)
+            {
+                let session = session_for(runtime, database.id)?;
+                let work = atomically(&session, database.id, || {
+                    Box::pin(remove_old(&session, view, horizon.windows))
+                });
+                supervision(&session, view)?.run(None, work).await?;
+                removed.insert(view.id, horizon);
+            }
         }
         Ok(())
     })
+}
+
+/// Removes the windows before a time, and the spans of the buckets that are gone.
+async fn remove_old(session: &Arc<Session>, view: &View, end: Option<i64>) -> Result<()> {
+    if let Some(max) = end.map(|end| end.saturating_sub(1)) {
+        remove_windows(session, view, TimeRange { max, ..TimeRange::ALL }, &[]).await?;
+    }
+    let Some(own) = Aggregate::open(session, view).await? else { return Ok(()) };
+    let edit = session.computing_view(view, Box::pin(own.sealed.forget_removed_rows())).await?;
+    write(session, &own, edit).await
 }
 
 /// Returns the day before which a view needs no sealed windows. It keeps them as long as anything

@@ -24,6 +24,7 @@ use super::Sealed;
 use super::spans::{Naming, Spans};
 use super::table::{Entry, Kind};
 use crate::aggregation::filtered;
+use crate::changes::BOTTOM;
 use crate::window::{Window, numbers};
 
 /// What becomes of a row of the source.
@@ -65,8 +66,8 @@ pub(super) struct Places {
 }
 
 impl Sealed {
-    /// Returns how many of some new rows of the source the view will leave out. The `frozen` windows
-    /// are those of its history.
+    /// Returns how many of some new rows of the series table the view will leave out; over another
+    /// view, how many it may. The `frozen` windows are those of its history.
     ///
     /// # Errors
     /// XX001 for damaged states; what the cluster says.
@@ -76,6 +77,10 @@ impl Sealed {
         times: TimeRange,
         frozen: TimeRange,
     ) -> Result<usize> {
+        if let Some(lower) = &self.rows.lower {
+            let is_guarded = !self.guard_entries(lower.above(BOTTOM, times)).is_empty();
+            return Ok(if is_guarded { rows.num_rows() } else { 0 });
+        }
         let guards = self.guards(times, frozen).await?;
         let mut columns = Vec::new();
         for Column { name, .. } in &guards.columns {
@@ -167,9 +172,14 @@ impl Sealed {
 
     pub(super) fn guard_entries(&self, times: TimeRange) -> Vec<Entry> {
         let option = self.rows.view.materialized.as_ref().and_then(|own| own.late_rows);
+        let has_key = TskvTable::of_scan(&self.rows.aggregation.source).is_none_or(|source| {
+            let table = source.definition();
+            !table.keyless
+                || table.hypertable().is_some_and(|own| own.unique_indexes().next().is_some())
+        });
         self.table.select(&|entry| {
             let is_guard = match entry.kind {
-                Kind::Times => option != Some(LateRows::Merge),
+                Kind::Times => option.map_or(has_key, |option| option != LateRows::Merge),
                 kind => matches!(kind, Kind::Windows | Kind::Ahead),
             };
             is_guard && !entry.times.intersect(&times).is_empty()
@@ -201,11 +211,16 @@ impl Sealed {
             let keys = self.rows.aggregation.source.projected_schema.fields().iter().take(count);
             return self.naming_by(keys.map(|key| key.name().clone()).collect());
         };
-        let columns: Vec<_> = source.definition().tags().map(|tag| tag.name.clone()).collect();
-        Naming {
-            mark: if source.definition().is_plain_series() { 0 } else { columns.len() as u8 },
-            columns,
-        }
+        let table = source.definition();
+        let columns: Vec<_> = table.tags().map(|tag| tag.name.clone()).collect();
+        let places = (1..).zip(&table.columns).filter(|(_, column)| columns.contains(&column.name));
+        let mark = match table.hypertable() {
+            None => 0,
+            Some(_) if !table.keyless => columns.len(),
+            // `segmentby` may choose as many other columns.
+            Some(_) => 128 + places.fold(0, |sum, (place, _)| (sum * 31 + place) % 127),
+        };
+        Naming { mark: mark as u8, columns }
     }
 
     fn group_naming(&self) -> Naming {
@@ -221,7 +236,10 @@ impl Sealed {
         let aggregation = &self.rows.aggregation;
         columns.retain(|name| {
             aggregation.source.projected_schema.fields().find(name).is_some_and(|(_, field)| {
-                (field.data_type().is_string() || field.data_type().is_integer())
+                let form = field.data_type();
+                (form.is_string()
+                    || form.is_integer()
+                    || matches!(form, DataType::Boolean | DataType::Date32))
                     && Some(field) != aggregation.time()
             })
         });

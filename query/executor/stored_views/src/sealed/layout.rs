@@ -109,8 +109,21 @@ impl Sealed {
             return Ok(edit);
         }
         let (slots, forms) = (new.slots(&layout)?, new.forms()?);
+        let mut lost = self
+            .slots(&old)?
+            .split_off(old.keys)
+            .into_iter()
+            .zip(&old_texts)
+            .take(self.measures.rules.len())
+            .collect::<Vec<_>>();
+        lost.retain(|(slot, _)| change == Change::Query && !slots.contains(slot));
         for entry in self.blocks(TimeRange::ALL) {
             let block = self.table.block(&entry).await?;
+            if let Some((_, text)) =
+                lost.iter().find(|(slot, _)| block.column_by_name(slot).is_some())
+            {
+                return Err(self.cannot_follow(&format!("the new query lacks {text}")));
+            }
             for (at, (slot, form)) in slots.iter().zip(&forms).enumerate() {
                 let is_derived =
                     at.checked_sub(layout.keys).is_some_and(|at| new.measures.is_derived(at));
@@ -145,10 +158,8 @@ impl Sealed {
         let layout = layout
             .filter(|layout| layout.version == VERSION)
             .ok_or_else(|| self.table.unreadable(&entry))?;
-        let has_other_groups = || match self.window() {
-            Some(_) => self.sampled_windows() != layout.windows,
-            None => follows_zone(&self.rows.aggregation),
-        };
+        let has_other_groups =
+            || self.sampled_windows() != layout.windows || self.has_local_groups();
         if layout.zone != self.zone() && has_other_groups() {
             let (view, zone) = (&self.rows.view.name, &layout.zone);
             let message = format!(
@@ -198,11 +209,17 @@ impl Sealed {
         Ok(slots)
     }
 
+    /// Returns whether the groups may depend on the zone, though there are no windows to compare.
+    pub fn has_local_groups(&self) -> bool {
+        self.window().is_none() && follows_zone(&self.rows.aggregation)
+    }
+
     fn zone(&self) -> String {
         Zone::of_query(self.state().config_options()).name().to_owned()
     }
 
-    fn sampled_windows(&self) -> Option<i64> {
+    /// Returns a number that differs between two views, or zones, with other windows.
+    pub fn sampled_windows(&self) -> Option<i64> {
         self.rows.aggregation.time().filter(|time| !time.data_type().is_integer())?;
         let times = (0..SAMPLES_COUNT).map(|at| SAMPLES_START_NS + at * SAMPLES_STEP_NS);
         let window = self.window()?;

@@ -111,6 +111,12 @@ impl Sealed {
                 ),
                 Rule::Repeat => computed(function.call(vec![own])),
                 Rule::FromStates(states) => {
+                    // The groups of `corr` have DataFusion's partial results, which are raw sums.
+                    let function = if function.name() == "corr" {
+                        self.state().udaf("__corr")?
+                    } else {
+                        function
+                    };
                     let forms =
                         call.params.args.iter().map(|one| one.get_type(node.input.schema()));
                     let function =

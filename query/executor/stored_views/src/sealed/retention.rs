@@ -85,6 +85,21 @@ impl Sealed {
         Ok(edit)
     }
 
+    /// Returns the edit that forgets the rows which were sealed ahead, and have gone since.
+    ///
+    /// # Errors
+    /// What the cluster says.
+    pub async fn forget_removed_rows(&self) -> Result<Edit> {
+        let mut edit = self.table.edit();
+        let ahead = self.table.select(&|entry| entry.kind == Kind::Ahead);
+        for entry in ahead {
+            if self.times_with_rows(entry.times).await?.is_empty() {
+                edit.removed.push(entry.ids);
+            }
+        }
+        Ok(edit)
+    }
+
     async fn block_with_windows(&self, entry: &Entry) -> Result<(RecordBatch, Int64Array)> {
         let block = self.table.block(entry).await?;
         let key = self.window().and_then(|window| block.columns().get(window.key));

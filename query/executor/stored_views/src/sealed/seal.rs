@@ -11,7 +11,6 @@ use datafusion::arrow::array::BooleanArray;
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::logical_expr::{LogicalPlan, Sort};
-use execution::table::TskvTable;
 use futures::TryStreamExt;
 use model::{TimeRange, sqlstate};
 use values::error::{Error, Result};
@@ -29,6 +28,8 @@ use crate::window::{self, numbers};
 
 /// The size at which a block of several pieces is divided, and a row of rejects ends.
 const CONTENT_BYTES: usize = 1 << 20;
+/// About how many spans one seal gives a series in a chunk, at most.
+const SPANS_OF_CHUNK_MAX: i64 = 64;
 
 /// The rows of a view's source that are to be sealed.
 #[derive(Clone, Copy, Debug)]
@@ -49,8 +50,10 @@ struct Sealing<'a> {
     expiring: Expiring,
     edit: Edit,
     chunk_ns: i64,
-    /// The kind of span that keeps a sealed row from counting again, if it could come again.
-    guard: Option<Kind>,
+    /// A longer pause of a series ends its span, so that the rows of an outage can follow.
+    pause_ns: i64,
+    /// The kind of span that keeps a sealed row from counting again.
+    guard: Kind,
     spans: SpanBuilder,
     /// The rows that stay: before the expiring times, within them, and after them.
     ahead: [SpanBuilder; 3],
@@ -66,24 +69,16 @@ impl Sealed {
     /// Those of the view's query; 55000 if a window that cannot merge has not ended; 54000 if the
     /// edit is too large.
     pub async fn seal(&self, expiring: Expiring) -> Result<Edit> {
-        let has_key = TskvTable::of_scan(&self.rows.aggregation.source).is_none_or(|source| {
-            let table = source.definition();
-            !table.keyless
-                || table.hypertable().is_some_and(|own| own.unique_indexes().next().is_some())
-        });
+        let chunk_ns =
+            self.rows.series_table().map_or(i64::MAX, |table| table.definition().chunk_ns());
+        let width = self.window().map_or(0, |window| window.width.try_into().unwrap_or(i64::MAX));
         let mut sealing = Sealing {
             sealed: self,
             expiring,
             edit: self.table.edit(),
-            chunk_ns: self
-                .rows
-                .series_table()
-                .map_or(i64::MAX, |table| table.definition().chunk_ns()),
-            guard: if self.can_merge() {
-                has_key.then_some(Kind::Times)
-            } else {
-                Some(Kind::Windows)
-            },
+            chunk_ns,
+            pause_ns: width.min(chunk_ns).max(chunk_ns / SPANS_OF_CHUNK_MAX).max(1),
+            guard: if self.can_merge() { Kind::Times } else { Kind::Windows },
             spans: SpanBuilder::default(),
             ahead: Default::default(),
             times: TimeRange::EMPTY,
@@ -203,11 +198,11 @@ impl Sealing<'_> {
         let (series, chunk) = (places.series.value(row), time.div_euclid(self.chunk_ns));
         self.times = self.times.hull(&TimeRange { min: time, max: time });
         self.windows = self.windows.hull(&TimeRange { min: window, max: window });
-        match self.guard {
-            Some(Kind::Windows) => self.spans.add(places.groups.value(row), chunk, window),
-            Some(_) => self.spans.add(series, chunk, time),
-            None => {}
-        }
+        let (name, position) = match self.guard {
+            Kind::Windows => (places.groups.value(row), window),
+            _ => (series, time),
+        };
+        self.spans.add(name, position.div_euclid(self.pause_ns), position);
         if let Some(side) = self.side_of(time) {
             self.ahead[side].add(series, chunk, time);
         }
@@ -278,10 +273,9 @@ impl Sealing<'_> {
                 RecordBatch::try_from_iter(slots.iter().zip(pieces.columns().iter().cloned()))?;
             sealed.add_block(&mut self.edit, &block, self.times)?;
         }
-        if let Some(kind) = self.guard {
-            let spans = std::mem::take(&mut self.spans);
-            self.add_spans(kind, &spans)?;
-        }
+        let mut spans = std::mem::take(&mut self.spans);
+        spans.join_near(self.pause_ns.unsigned_abs());
+        self.add_spans(self.guard, &spans)?;
         std::mem::take(&mut self.ahead)
             .iter()
             .try_for_each(|spans| self.add_spans(Kind::Ahead, spans))

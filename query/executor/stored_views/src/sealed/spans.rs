@@ -15,6 +15,9 @@ use values::error::Result;
 
 use crate::block::ROWS_MAX;
 
+/// No text has this byte.
+const NULL: &[u8] = &[0xFF];
+
 /// The columns whose values name a series.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Naming {
@@ -33,9 +36,14 @@ impl Naming {
         let (mut all, mut name) = (BinaryBuilder::new(), vec![self.mark]);
         for row in 0..rows.num_rows() {
             name.truncate(1);
-            // NULL adds nothing, so that a further tag of the table changes no name.
-            for texts in texts.iter().filter(|texts| texts.is_valid(row)) {
-                name.extend_from_slice(texts.value(row).as_bytes());
+            // The last NULLs add nothing, so that a further tag of the table changes no name.
+            let count = texts.iter().rposition(|texts| texts.is_valid(row)).map_or(0, |at| at + 1);
+            for texts in &texts[..count] {
+                name.extend_from_slice(if texts.is_valid(row) {
+                    texts.value(row).as_bytes()
+                } else {
+                    NULL
+                });
                 name.push(0);
             }
             all.append_value(&name);
@@ -102,7 +110,7 @@ impl Spans {
     }
 }
 
-/// Collects spans from rows. A series gets one for each *part*, which is a chunk or an older span.
+/// Collects spans from rows. A series gets one for each *part*, which is an interval or an older span.
 #[derive(Default)]
 pub(super) struct SpanBuilder(HashMap<Vec<u8>, BTreeMap<i64, Span>>);
 
@@ -113,6 +121,19 @@ impl SpanBuilder {
             parts.entry(part).and_modify(|known| known.join(&span)).or_insert(span);
         } else {
             self.0.insert(series.to_vec(), BTreeMap::from([(part, span)]));
+        }
+    }
+
+    /// Joins the spans of neighbouring parts, if they are at most so far apart.
+    pub(super) fn join_near(&mut self, distance: u64) {
+        for parts in self.0.values_mut() {
+            let mut all = Vec::from_iter(std::mem::take(parts));
+            all.dedup_by(|(_, next), (_, last)| {
+                (next.range.min.abs_diff(last.range.max) <= distance)
+                    .then(|| last.join(next))
+                    .is_some()
+            });
+            parts.extend(all);
         }
     }
 

@@ -6,6 +6,7 @@ use runtime::access::{Need, Object};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
+use crate::write::expired::hidden_times;
 
 /// The most databases that a dump is warned of.
 const NAMED_MAX: usize = 10;
@@ -39,6 +40,23 @@ impl Session {
                         && self.last_downsampled_time(table, TimeRange::ALL).is_some()
                 })
         };
+        let reads_hidden = |view: &&std::sync::Arc<meta::View>| {
+            let mut tables = catalog.tables(view.database);
+            catalog.sealed_age(view).is_some()
+                && self.check(Need::Read(Object::database(view.database))).is_ok()
+                && tables.any(|table| {
+                    hidden_times(&catalog, table, self.database().old_by_ns()).is_some()
+                })
+        };
+        for view in
+            catalog.views_of_tenant(self.identity().tenant).filter(reads_hidden).take(NAMED_MAX)
+        {
+            let message = format!(
+                "materialized view \"{}\" reads rows past the TTL, which a dump does not hold: BACKUP DATABASE saves them",
+                view.name
+            );
+            self.notice(Notice::warning("01000", message));
+        }
         for database in
             catalog.databases(self.identity().tenant).filter(has_history).take(NAMED_MAX)
         {

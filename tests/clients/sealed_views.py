@@ -1,0 +1,268 @@
+"""Materialized views outlive their rows, and go on taking late ones: sealed_views.py CNOSDB_BINARY [TEST…]
+
+A view of `t` is compared with its query over `whole`, which gets the same rows and never loses one.
+`make test` runs the class Local.
+"""
+
+import json
+import pathlib
+import subprocess
+import sys
+import unittest
+
+import clusters
+import feed_kit
+import psycopg
+from expiry import CHUNKS, DROP, KEYED, POLICY, count, fill, run
+from feed_kit import SESSION, eventually
+
+# A dump of views with sealed states of version 1, beside a table with all their rows.
+FIXTURE = pathlib.Path(__file__).parent / "fixtures" / "sealed_views.sql"
+
+DAILY = "SELECT time_bucket('1 day', time) AS day, count(*) AS n, max(v) AS top FROM t GROUP BY 1"
+MEDIAN = "percentile_cont(0.5) WITHIN GROUP (ORDER BY v) AS middle, count(DISTINCT v) AS kinds"
+# Each chunk ends within a window, and each window has two times of a series.
+SHIFTED = "time_bucket('4 days', time, timestamptz '2000-01-01 18:00Z')"
+MERGING = [
+    "count(*)", "sum(v)", "sum(v * 2)", "avg(v)", "avg(v::float8)", "avg(v::numeric(8, 2))", "avg(v * INTERVAL '1 hour')",
+    "avg(v) FILTER (WHERE k = 'none')", "stddev(v)", "var_pop(v::float8)", "corr(v, v * v)", "covar_pop(v, v)",
+    "regr_slope(v * v, v)", "min(k)", "bool_or(v > 9)", "first(v, time)", "last(v, time) FILTER (WHERE k = 'a')",
+]  # fmt: skip
+MERGING_LIST = ", ".join(f"{call} AS a{at}" for at, call in enumerate(MERGING))
+
+
+def rounded(rows):
+    return sorted(([float(f"{value:.9g}") if isinstance(value, float) else value for value in row] for row in rows), key=str)
+
+
+class Case(unittest.TestCase):
+    node_count = 1
+
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(clusters.Cluster(sys.argv[1]))
+        store = f'[stores.backups]\nurl = "{cls.cluster.folder}/backups"\n'
+        cls.nodes = [cls.cluster.add(settings=store) for _ in range(cls.node_count)]
+
+    def setUp(self):
+        self.db, self.queries = self.nodes[-1].connect(options=SESSION), {}
+        self.addCleanup(self.db.close)
+        run(self.db, "DROP DATABASE IF EXISTS e", "DROP DATABASE IF EXISTS d", "DROP TABLE IF EXISTS public.whole")
+        run(self.db, f"CREATE DATABASE d WITH VNODE_DURATION '15d' REPLICA {min(self.node_count, 2)}", f"{KEYED} {CHUNKS}")
+        run(self.db, "CREATE TABLE public.whole (time timestamptz, k text, v int, w int) WITH (tsdb.hypertable)")
+        self.write(fill(value="n"))
+
+    def write(self, statement):
+        run(self.db, statement, statement.replace(" t ", " public.whole "))
+
+    def create(self, name, query, options="timescaledb.continuous"):
+        verb = "CREATE OR REPLACE" if name in self.queries else "CREATE"
+        run(self.db, f"{verb} MATERIALIZED VIEW {name} WITH ({options}) AS {query}")
+        self.queries[name] = query.replace(" t ", " public.whole AS t ")
+
+    def rows(self, query):
+        return self.db.execute(query, prepare=False).fetchall()
+
+    def assert_whole(self, prefix=""):
+        for name, query in self.queries.items():
+            self.assertEqual(rounded(self.rows(f"TABLE {prefix}{name}")), rounded(self.rows(query)), name)
+
+    def assert_fails(self, sqlstate, statement, db=None):
+        with self.assertRaises(psycopg.Error) as caught:
+            run(db or self.db, statement)
+        self.assertEqual(caught.exception.sqlstate, sqlstate, caught.exception)
+
+    def assert_warned(self, text):
+        self.assertIn(text, " ".join(self.db.warnings))
+        self.db.warnings.clear()
+
+    def rejects(self, view):
+        blocks = self.rows(f"SELECT content FROM _sealed_{view} WHERE kind = 'rejected'")
+        return [json.loads(line) for (block,) in blocks for line in block.splitlines()]
+
+    def client(self, program, *arguments, text=None):
+        info = self.db.info
+        address = [f"--host={info.host}", f"--port={info.port}", f"--username={info.user}", f"--dbname={info.dbname}"]
+        done = subprocess.run([program, *address, *arguments], input=text, capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stdout
+
+
+class Local(Case):
+    def test_a_backfill_beside_a_policy_reaches_the_view(self):
+        self.create("daily", DAILY)
+        run(self.db, POLICY)
+        eventually(lambda: count(self.db), 5)
+        self.write(fill(days="51, 60"))
+        self.assert_whole()
+        eventually(lambda: count(self.db), 5)
+        run(self.db, "REFRESH MATERIALIZED VIEW daily")
+        self.assert_whole()
+
+    def test_the_rows_of_an_outage_within_a_chunk_are_merged(self):
+        self.create("daily", DAILY)
+        run(self.db, "SELECT set_chunk_time_interval('t', INTERVAL '7 days')", DROP)
+        self.write(fill(days="21, 39, 2"))
+        self.assert_whole()
+
+    def test_a_row_that_is_written_beside_a_drop_is_not_missed(self):
+        self.create("daily", DAILY)
+        other = self.nodes[0].connect(options=SESSION)
+        run(other, "BEGIN", DROP)
+        self.write(fill(days="15, 15"))
+        self.assert_fails("40001", "COMMIT", other)
+        run(self.db, DROP)
+        self.assert_whole()
+
+    def test_a_row_that_is_sent_again_is_skipped_or_refused_or_merged(self):
+        self.create("daily", DAILY)
+        again = fill(days="20, 20")
+        run(self.db, DROP, again)
+        self.assert_warned("leaves out late rows")
+        self.assert_whole()
+        run(self.db, DROP, "ALTER MATERIALIZED VIEW daily SET (late_rows = 'refuse')")
+        self.assertEqual(self.rows("SELECT row_count FROM _sealed_daily WHERE kind = 'skipped'"), [(1,)])
+        self.assert_fails("22008", again)
+        self.write(fill("other", "20, 20"))
+        run(self.db, "ALTER MATERIALIZED VIEW daily SET (late_rows = 'merge')")
+        self.write(again)
+        self.assert_whole()
+
+    def test_a_median_stays_right_in_cut_windows_and_its_late_rows_are_kept(self):
+        self.write(fill(days="3, 41, 2", value="n * n"))
+        self.create("medians", f"SELECT {SHIFTED} AS day, k, {MEDIAN} FROM t GROUP BY 1, 2")
+        run(self.db, DROP.replace("11", "20"), fill(days="35, 35", value=777))
+        self.write(fill("other", "35, 35"))
+        self.assert_whole()
+        run(self.db, DROP)
+        self.assert_whole()
+        self.assertEqual([row["v"] for row in self.rejects("medians")], ["777"])
+
+    def test_a_history_keeps_its_rows_and_takes_a_backfill(self):
+        (until,) = self.rows("SELECT date_trunc('day', now() - INTERVAL '11 days')::text")[0]
+        options = f"tsdb.hypertable, tsdb.stored_until = '{until}'"
+        run(self.db, f"CREATE TABLE _history_daily (day timestamptz NOT NULL, n bigint, top int) WITH ({options})")
+        run(self.db, f"INSERT INTO _history_daily SELECT * FROM ({DAILY}) d WHERE day < '{until}'", DROP)
+        self.create("daily", DAILY)
+        self.write(fill(days="51, 52"))
+        run(self.db, fill("late", "20, 20"), DROP.replace("11", "5"))
+        self.assert_whole()
+        self.assertEqual([row["k"] for row in self.rejects("daily")], ["late"])
+        self.create("daily", DAILY.replace(" FROM", ", min(w) AS low FROM"))
+        self.assertEqual(self.rows("SELECT count(*), count(low) FROM daily"), [(22, 2)])
+
+    def test_each_level_of_a_cascade_has_its_own_retention(self):
+        self.create("daily", DAILY)
+        self.create("weekly", "SELECT time_bucket('7 days', day) AS week, sum(n) AS n, avg(top) FROM daily GROUP BY 1")
+        self.create("monthly", "SELECT time_bucket('28 days', week), median(n) FROM weekly GROUP BY 1")
+        before = [self.rows(f"TABLE {view} ORDER BY 1") for view in ("weekly", "monthly")]
+        run(self.db, DROP, POLICY.replace("'t'", "'daily'").replace("11", "15"))
+        eventually(lambda: count(self.db, "daily"), 7)
+        self.assertEqual(self.rows("TABLE weekly ORDER BY 1"), before[0])
+        run(self.db, DROP.replace("'t'", "'weekly'"))
+        self.assertLess(count(self.db, "weekly"), len(before[0]))
+        self.assertEqual(self.rows("TABLE monthly ORDER BY 1"), before[1])
+
+    def test_views_with_a_ttl_outlive_the_ttl_of_their_database(self):
+        self.create("daily", DAILY)
+        self.create("spread", f"SELECT {SHIFTED}, stddev(v) FROM t WHERE w > 0 GROUP BY 1", "ttl = '10y'")
+        run(self.db, f"CREATE MATERIALIZED VIEW brief AS {DAILY.replace('max', 'stddev')}", DROP.replace("11", "33"))
+        run(self.db, "ALTER MATERIALIZED VIEW daily SET (ttl = '10y')", "ALTER DATABASE d SET TTL '5d'")
+        self.assertEqual(count(self.db, "brief"), 2)
+        for step in "SELECT 1", "COMPACT DATABASE d", "ALTER DATABASE d SET TTL 'INF'":
+            run(self.db, step)
+            self.assert_whole()
+        self.assertLessEqual(count(self.db), 10)
+
+    def test_a_view_that_fails_holds_back_expiry(self):
+        self.create("broken", "SELECT time_bucket('1 day', time), sum(1 / (v - 40)) FROM t GROUP BY 1", "ttl = 'INF'")
+        self.assert_fails("22012", DROP)
+        run(self.db, "ALTER DATABASE d SET TTL '1d'", "COMPACT DATABASE d", "ALTER DATABASE d SET TTL 'INF'")
+        self.assert_warned("22012")
+        self.assertEqual(count(self.db), 20)
+
+    def test_sealed_windows_follow_wider_types_and_refuse_a_narrower_one(self):
+        run(self.db, "SET cnosdb.dialect = 'postgresql'")
+        self.create("daily", DAILY.replace(" FROM", ", avg(v), sum(v) FROM"))
+        for form, value in ("bigint", 5_000_000_000), ("float8", 123456789.125):
+            run(self.db, DROP)
+            self.write(f"ALTER TABLE t ALTER v TYPE {form} USING v + 0")
+            self.write(fill(form, "20, 21", value))
+        run(self.db, DROP)
+        self.assert_fails("0A000", "ALTER TABLE t ALTER v TYPE real")
+        self.assert_whole()
+
+    def test_a_further_aggregate_is_null_in_sealed_windows(self):
+        self.create("daily", DAILY)
+        run(self.db, DROP)
+        self.create("daily", wider := DAILY.replace(" FROM", ", count(w) AS further, max(v + 1) FROM"))
+        run(self.db, fill("late", "20, 20"), DROP.replace("11", "5"))
+        self.assertEqual(self.rows("SELECT sum(n), count(top), count(further), count(max) FROM daily"), [(21, 20, 5, 5)])
+        self.assertEqual(count(self.db, "daily WHERE further IS NULL"), 15)
+        for old, new in ("GROUP", "WHERE v > 1 GROUP"), ("max(v)", "max(2 * v)"):
+            self.assert_fails("0A000", f"CREATE OR REPLACE MATERIALIZED VIEW daily AS {wider.replace(old, new)}")
+
+    def test_sealed_windows_survive_renames_a_backup_and_a_dump_in_their_zone(self):
+        run(self.db, "SET timezone = 'Asia/Kolkata'")
+        self.create("days", "SELECT date_trunc('day', time), k, sum(w) AS w, avg(v) FROM t GROUP BY 1, 2")
+        run(self.db, "RESET timezone", "SELECT drop_chunks('t', newer_than => INTERVAL '21 days')", fill(days="20, 20"))
+        self.assert_fails("55000", "TABLE days")
+        run(self.db, "ALTER TABLE t RENAME v TO value", "ALTER MATERIALIZED VIEW days RENAME TO local_days")
+        self.queries = {"local_days": self.queries["days"]}
+        run(self.db, "BACKUP DATABASE d TO 'backups'", "RESTORE DATABASE d AS e FROM 'backups'")
+        dump = self.client("pg_dump", "--no-owner", "--schema=d")
+        run(self.db, "DROP DATABASE d")
+        self.client("psql", "-qX", "-vON_ERROR_STOP=1", text=dump)
+        run(self.db, DROP, "SET timezone = 'Asia/Kolkata'")
+        self.assert_whole()
+        self.assert_whole("e.")
+
+    def test_states_in_another_database_are_closed_to_those_who_may_not_read_the_rows(self):
+        run(self.db, "CREATE DATABASE e", "CREATE ROLE r", "CREATE USER u", "GRANT r TO u", "GRANT ALL ON DATABASE e TO r")
+        self.create("e.daily", DAILY)
+        self.assert_fails("0A000", DROP)
+        run(self.db, "REVOKE ALL ON DATABASE e FROM r", "GRANT READ ON DATABASE e TO r", DROP)
+        self.assert_whole()
+        self.assert_fails("42501", "TABLE e._sealed_daily", self.nodes[-1].connect(user="u"))
+
+    def test_states_that_are_damaged_or_of_another_query_give_an_error(self):
+        self.create("daily", DAILY)
+        run(self.db, DROP, "CREATE TABLE _sealed_other AS TABLE _sealed_daily")
+        self.create("other", DAILY.replace("max", "min"))
+        self.assert_fails("55000", "TABLE other")
+        run(self.db, "UPDATE _sealed_daily SET content = '\\x01ffffffff', row_count = 0 WHERE kind = 'states'")
+        self.assert_fails("XX001", "TABLE daily")
+
+    def test_the_states_of_version_1_give_the_results_of_their_rows(self):
+        self.client("psql", "-qX", "-vON_ERROR_STOP=1", f"--file={FIXTURE}")
+        for view in "own", "pg", "medians":
+            self.assertEqual(rounded(self.rows(f"TABLE e.{view}")), rounded(self.rows(f"TABLE e.{view}_whole")))
+
+
+class ThreeNodes(Local):
+    node_count = 3
+
+    def test_each_kind_of_state_merges_in_both_dialects(self):
+        for dialect, key, days in ("cnosdb", "b", "13, 29, 4"), ("postgresql", "c", "15, 31, 4"):
+            run(self.db, f"SET cnosdb.dialect = '{dialect}'", "TRUNCATE t, public.whole")
+            self.write(fill(value="n"))
+            self.create("windows", f"SELECT {SHIFTED} AS day, {MERGING_LIST} FROM t GROUP BY 1")
+            self.create("total", f"SELECT {MERGING_LIST} FROM t WHERE w = 1")
+            before = self.rows(old := "SELECT * FROM windows ORDER BY day LIMIT 5")
+            run(self.db, DROP)
+            self.assertEqual(self.rows(old), before)
+            self.write(fill(key, days, "n % 7"))
+            self.assert_whole()
+            run(self.db, "DROP MATERIALIZED VIEW windows, total")
+
+
+class Backlog(Case):
+    def test_states_that_exceed_a_transaction_are_sealed_in_several(self):
+        run(self.db, "CREATE TABLE noise (id int PRIMARY KEY, text text)")
+        run(self.db, "INSERT INTO noise SELECT n / 10000, string_agg(md5(n::text), '') FROM generate_series(0, 1199999) g(n) GROUP BY 1")
+        self.create("large", "SELECT time_bucket('1 day', time), id, max(text) FROM t, noise GROUP BY 1, 2")
+        self.assertEqual((len(self.rows(DROP)), count(self.db), count(self.db, "large")), (15, 5, 2400))
+
+
+if __name__ == "__main__":
+    feed_kit.main()
