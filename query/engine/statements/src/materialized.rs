@@ -462,6 +462,10 @@ pub(crate) fn loss_of_column(
             set.tags.contains(&id) || set.fields.iter().any(|field| field.0 == id)
         })
     };
+    let is_sealed = catalog
+        .views_with_sets(table.id)
+        .filter(reads)
+        .any(|view| catalog.sealed_of(view).is_some());
     let views = catalog.views_with_sets(table.id).filter(reads);
     let views: Vec<String> = views.map(|view| format!("\"{}\"", view.name)).collect();
     let is_downsampled =
@@ -469,6 +473,10 @@ pub(crate) fn loss_of_column(
     let what = match views.as_slice() {
         [] if !is_downsampled => return None,
         [] => "its downsampled history goes with it".to_owned(),
+        _ if is_sealed => format!(
+            "{KIND} {} fails until it is added again: a new view would lack the sealed windows",
+            views.join(", ")
+        ),
         _ => format!(
             "its history in {KIND} {} goes with it. Such a view fails until it is replaced: create the new one before you drop the old one, so that the other columns keep their history",
             views.join(", ")

@@ -75,9 +75,10 @@ pub(crate) fn seal<'a>(
     removal: Removal,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let (_zone, aggregate) =
-            (in_zone_of(session, view), Aggregate::sealing(session, view, None).await?);
+        let _zone = in_zone_of(session, view);
         let work = async {
+            // The analysis decides whose privileges its functions have, so it is part of the work.
+            let aggregate = Aggregate::sealing(session, view, None).await?;
             let (frozen, now) =
                 (frozen_windows(session, view).await?, aggregate.now(session).await?);
             let keeps_rows = removal == Removal::WithBucket;
@@ -106,9 +107,10 @@ pub(crate) async fn drop_windows(
                 upper.ended_by(session, range.max.saturating_add(1)).await?.saturating_sub(1);
         }
     }
-    remove_windows(session, view, range, &above).await
+    session.computing_view(view, Box::pin(remove_windows(session, view, range, &above))).await
 }
 
+/// It may compute the view below, so it runs within [`Session::computing_view`].
 async fn remove_windows(
     session: &Arc<Session>,
     view: &View,
@@ -119,7 +121,7 @@ async fn remove_windows(
     let mut windows = own.sealed.windows(range).await?;
     let Some((&min, &max)) = windows.first().zip(windows.last()) else { return Ok(windows) };
     watch(session, &own.table()?, own.sealed.table_times(TimeRange { min, max })).await?;
-    let ranges = session.computing_view(view, Box::pin(own.sealed.removable(&windows))).await?;
+    let ranges = own.sealed.removable(&windows).await?;
     let edit = own.sealed.remove(&ranges).await?;
     for range in &ranges {
         for upper in above {

@@ -315,7 +315,9 @@ impl Aggregate {
 
 /// Adds to an error of a view that expiry waits for it.
 pub fn unsealed(view: &View, mut error: Error) -> Error {
-    error.message = format!("{}: {}", view.unsealed_reason(), error.message);
+    if !error.message.starts_with(&view.unsealed_reason()) {
+        error.message = format!("{}: {}", view.unsealed_reason(), error.message);
+    }
     error
 }
 

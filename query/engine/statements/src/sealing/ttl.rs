@@ -139,7 +139,9 @@ fn expire<'a>(
                 let work = atomically(&session, database.id, || {
                     Box::pin(remove_old(&session, view, horizon.windows))
                 });
-                supervision(&session, view)?.run(None, work).await?;
+                supervision(&session, view)?
+                    .run(None, Box::pin(session.computing_view(view, work)))
+                    .await?;
                 removed.insert(view.id, horizon);
             }
         }
@@ -153,7 +155,7 @@ async fn remove_old(session: &Arc<Session>, view: &View, end: Option<i64>) -> Re
         remove_windows(session, view, TimeRange { max, ..TimeRange::ALL }, &[]).await?;
     }
     let Some(own) = Aggregate::open(session, view).await? else { return Ok(()) };
-    let edit = session.computing_view(view, Box::pin(own.sealed.forget_removed_rows())).await?;
+    let edit = own.sealed.forget_removed_rows().await?;
     write(session, &own, edit).await
 }
 
@@ -187,8 +189,7 @@ async fn seal_bucket(
     let command = match outcome.clone() {
         Ok(()) => ExpiryCommand::Sealed(bucket.id, view.id, database.options.ttl),
         Err(error) => {
-            let is_named = error.message.starts_with(&view.unsealed_reason());
-            let reason = if is_named { error.message } else { unsealed(view, error).message };
+            let reason = unsealed(view, error).message;
             let since_ns = match database.expired.hold(None) {
                 Some(hold) if hold.reason == reason => return outcome,
                 hold => hold.map_or(runtime.now_ns(), |hold| hold.since_ns),
