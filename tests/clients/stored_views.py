@@ -48,7 +48,7 @@ class Stores(Beside):
         return self.status("computed_windows", name) - before
 
     def test_a_late_row_beside_a_new_one_computes_two_windows_of_each_level(self):
-        self.view(HOURS)
+        self.view(f"{HOURS} ORDER BY 1")
         self.view("SELECT date_trunc('day', w) AS day, max(s), count(*) FROM v GROUP BY 1", "days")
         self.assertEqual(self.change(f"{LATE}, ('2025-10-29Z', 1, 1)", name="days"), 2)
         self.assertEqual(self.status("computed_windows"), 96 + 2)
@@ -98,7 +98,7 @@ class Stores(Beside):
         self.view(HOURS)
         self.view(f"SELECT {HOUR}, sum(x + 1) FROM t WHERE extract(hour FROM ts) < 6 GROUP BY 1", "nights")
         self.both("SET TIME ZONE 'Asia/Tokyo'", "SELECT * FROM nights ORDER BY 1", "SELECT w::text, k, s FROM v ORDER BY 1, 2")
-        self.assertEqual((self.scan()[1], self.scan("SELECT * FROM nights")), (0, (0, 1)))
+        self.assertEqual(self.scan()[1], 0)
 
     def test_a_replaced_function_changes_all_windows(self):
         function = "CREATE OR REPLACE FUNCTION scaled(n int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT n * {}'"

@@ -179,6 +179,7 @@ pub(crate) fn is_row_wise(node: &LogicalPlan, input: usize) -> bool {
         | LogicalPlan::Filter(_)
         | LogicalPlan::SubqueryAlias(_)
         | LogicalPlan::Unnest(_) => true,
+        LogicalPlan::Sort(sort) => sort.fetch.is_none(),
         LogicalPlan::Join(Join { join_type: JoinType::Inner | JoinType::Left, .. })
             if input == 0 =>
         {

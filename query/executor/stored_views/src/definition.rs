@@ -49,6 +49,8 @@ type ReadsTables<'a> = &'a dyn Fn(&Routine) -> bool;
 #[derive(Clone, Debug)]
 pub struct Definition {
     pub(crate) fingerprint: u128,
+    /// Whether the zone of the session is part of it.
+    pub follows_zone: bool,
     /// The series table at the bottom, below any other views.
     pub(crate) table: TskvTable,
     /// Those of the views below come first.
@@ -116,7 +118,12 @@ impl Definition {
         }
         sealed.as_ref().map(|rows| rows.table().id).hash(&mut survey);
         sides.extend(sealed.map(Side::sealed));
-        Ok(Self { fingerprint: XxHash3_128::oneshot(&survey.hashed), table, sides })
+        Ok(Self {
+            fingerprint: XxHash3_128::oneshot(&survey.hashed),
+            follows_zone: survey.follows_zone,
+            table,
+            sides,
+        })
     }
 
     /// The reason for a view without an aggregation by time.
@@ -142,10 +149,11 @@ impl Survey {
             return Ok((table, Vec::new()));
         }
         let lower = ViewRows::of_scan(source).and_then(|lower| lower.definition.clone().ok());
-        let Definition { fingerprint, table, sides } = lower.ok_or_else(|| {
+        let Definition { fingerprint, follows_zone, table, sides } = lower.ok_or_else(|| {
             format!("it reads \"{}\", which stores nothing", source.table_name.table())
         })?;
         fingerprint.hash(self);
+        self.follows_zone |= follows_zone;
         Ok((table, sides.into_iter().map(Side::seen_from_above).collect()))
     }
 

@@ -152,7 +152,9 @@ impl ViewRows {
             });
         let changed = changes.windows.with(hidden);
         let changed: Ranges = changed.iter().filter(|range| range.overlaps(&wanted)).collect();
-        let changed = changed.at_most(COMPUTED_RANGES_MAX);
+        // Each range would compare the sides of a lower view again.
+        let is_costly = self.lower.is_some() && !changes.sides.is_empty();
+        let changed = changed.at_most(if is_costly { 1 } else { COMPUTED_RANGES_MAX });
         let windows = changed.iter().fold(all, |rest, range| rest.without(range));
         let mut stored = Stored::new(store, entries, windows, extension(reading.config)?);
         stored.narrow(self, filters);

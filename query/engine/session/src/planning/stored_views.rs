@@ -18,6 +18,7 @@ use sql::ast::select_all;
 use sql::statement::Statement;
 use stored_views::{Aggregation, Definition, Refresh, Store, ViewRows};
 use values::error::{Error, Result};
+use values::time_zone::Zone;
 
 use crate::planning::relations::Relations;
 use crate::planning::views::is_still;
@@ -120,12 +121,17 @@ impl Session {
         // A commit may have to check the rows of the joined tables.
         let may_store = needs_store(&catalog, view)
             && catalog.uses_formats(Formats::HISTORIES)
+            && definition.as_ref().is_ok_and(|own| !own.follows_zone || self.is_in_zone_of(view))
             && self.settings.lock().optimizes()
             && state
                 .config()
                 .get_extension::<RowScans>()
                 .is_some_and(|scans| scans.are_unchecked());
         Ok(Some(ViewRows::new(Arc::clone(view), aggregation, sealed, definition, may_store)))
+    }
+
+    fn is_in_zone_of(&self, view: &View) -> bool {
+        Zone::named(zone_of(view)).is_none_or(|zone| zone.arrow() == self.zone().arrow())
     }
 
     fn names_relation(&self, text: &str) -> bool {
