@@ -53,6 +53,11 @@ class Stores(Beside):
         self.assertEqual(self.change(f"{LATE}, ('2025-10-29Z', 1, 1)", name="days"), 2)
         self.assertEqual(self.status("computed_windows"), 96 + 2)
 
+    def test_a_view_on_a_window_set_has_a_store(self):
+        self.view(f"SELECT {HOUR} AS w, k, max(x) FROM t GROUP BY 1, 2")
+        self.view("SELECT w::date, min(max), count(*) FROM v GROUP BY 1", "days")
+        self.assertEqual(self.change(LATE, name="days"), 1)
+
     def test_a_restart_changes_no_window(self):
         self.view(HOURS)
         self.ours.execute("COMPACT DATABASE public")

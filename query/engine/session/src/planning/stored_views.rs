@@ -27,10 +27,14 @@ use crate::state::routines::mentions;
 use crate::write::expired::ReadingExpired;
 
 /// Returns whether a view is to store its results. One that a window set serves needs none,
-/// until it has sealed states.
+/// unless it has sealed states or reads another materialized view.
 pub fn needs_store(catalog: &Catalog, view: &View) -> bool {
+    let is_lower =
+        |id| id != view.id && catalog.view_by_id(id).is_some_and(|one| one.materialized.is_some());
     view.materialized.is_some()
-        && (view.window_set().is_none() || catalog.sealed_of(view).is_some())
+        && (view.window_set().is_none()
+            || catalog.sealed_of(view).is_some()
+            || read_through(catalog, view.id).into_iter().any(is_lower))
         && !catalog.is_read_only()
 }
 
