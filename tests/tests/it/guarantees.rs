@@ -86,7 +86,7 @@ fn each_place_holds_what_a_model_of_the_life_of_data_says() {
 
 #[test]
 fn random_views_equal_their_query_over_all_rows_ever_kept() {
-    run_script("random_views.py", &["2", "2", "--events=9"]);
+    run_script("random_views.py", &["1", "2", "--events=9"]);
 }
 
 #[test]
