@@ -174,6 +174,13 @@ class Local(Case):
             self.assert_whole()
         self.assertLessEqual(count(self.db), 10)
 
+    def test_a_drop_that_meets_a_limit_commits_in_parts(self):
+        body = "BEGIN IF nextval('d.calls') IN (1, 2) THEN RAISE SQLSTATE '54000'; END IF; RETURN v; END"
+        run(self.db, "CREATE SEQUENCE calls", f"CREATE FUNCTION f(v int) RETURNS int LANGUAGE plpgsql AS $${body}$$")
+        self.create("daily", DAILY.replace("max(v)", "max(f(v))"))
+        self.assertEqual((len(self.rows(DROP)), count(self.db), count(self.db, "_sealed_daily WHERE kind = 'states'")), (15, 5, 3))
+        self.assert_whole()
+
     def test_a_view_that_fails_holds_back_expiry(self):
         self.create("broken", "SELECT time_bucket('1 day', time), sum(1 / (v - 40)) FROM t GROUP BY 1", "ttl = 'INF'")
         self.assert_fails("22012", DROP)
@@ -255,13 +262,12 @@ class ThreeNodes(Local):
             self.assert_whole()
             run(self.db, "DROP MATERIALIZED VIEW windows, total")
 
-
-class Backlog(Case):
-    def test_states_that_exceed_a_transaction_are_sealed_in_several(self):
-        run(self.db, "CREATE TABLE noise (id int PRIMARY KEY, text text)")
-        run(self.db, "INSERT INTO noise SELECT n / 10000, string_agg(md5(n::text), '') FROM generate_series(0, 1199999) g(n) GROUP BY 1")
-        self.create("large", "SELECT time_bucket('1 day', time), id, max(text) FROM t, noise GROUP BY 1, 2")
-        self.assertEqual((len(self.rows(DROP)), count(self.db), count(self.db, "large")), (15, 5, 2400))
+    def test_a_value_that_exceeds_a_row_is_sealed_in_parts(self):
+        noise = "SELECT string_agg(md5(n::text), '' ORDER BY n) AS text FROM generate_series(1, 300000) g(n)"
+        self.create("large", f"SELECT time_bucket('1 day', time), md5(max(text)) FROM t CROSS JOIN ({noise}) s WHERE v = 40 GROUP BY 1")
+        run(self.db, DROP)
+        self.assertGreater(count(self.db, "_sealed_large WHERE kind = 'more'"), 0)
+        self.assert_whole()
 
 
 if __name__ == "__main__":

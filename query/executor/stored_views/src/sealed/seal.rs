@@ -100,16 +100,17 @@ impl Sealed {
     ) -> Result<()> {
         let row_count = pieces.num_rows();
         let Some(last) = row_count.checked_sub(1) else { return Ok(()) };
-        let content = (row_count <= block::ROWS_MAX).then(|| block::encode(pieces)).transpose()?;
-        let Some(content) = content.filter(|content| content.len() <= CONTENT_BYTES || last == 0)
-        else {
-            self.add_block(edit, &pieces.slice(0, row_count / 2), times)?;
-            return self.add_block(
-                edit,
-                &pieces.slice(row_count / 2, row_count.div_ceil(2)),
-                times,
-            );
-        };
+        let content =
+            if row_count <= block::ROWS_MAX { block::encode(pieces)? } else { Bytes::new() };
+        let parts_count =
+            row_count.div_ceil(block::ROWS_MAX).max(content.len().div_ceil(CONTENT_BYTES));
+        let length = row_count.div_ceil(parts_count);
+        if length < row_count {
+            let mut parts = (0..row_count)
+                .step_by(length)
+                .map(|start| pieces.slice(start, length.min(row_count - start)));
+            return parts.try_for_each(|part| self.add_block(edit, &part, times));
+        }
         let keys = self.window().map(|window| numbers(pieces.column(window.key))).transpose()?;
         let windows = keys
             .map_or(TimeRange::ALL, |keys| TimeRange { min: keys.value(0), max: keys.value(last) });
