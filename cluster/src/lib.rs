@@ -66,6 +66,7 @@ use maintenance::disk_space;
 use maintenance::disk_space::DiskSpace;
 pub use maintenance::disk_space::make_room_to_start;
 pub use maintenance::end_bucket::EndedBucket;
+pub use maintenance::expiry::history_age;
 pub use maintenance::metrics::{GroupTotals, StorageMemory};
 use maintenance::retention_clock::KnownTime;
 pub use maintenance::stopped_log::StoppedLog;

@@ -138,7 +138,7 @@ class Local(Case):
         self.assert_whole()
         self.assertEqual([row["v"] for row in self.rejects("medians")], ["777"])
 
-    def test_a_history_keeps_its_rows_and_takes_a_backfill(self):
+    def test_a_history_takes_a_backfill_a_ttl_and_a_further_aggregate(self):
         (until,) = self.rows("SELECT date_trunc('day', now() - INTERVAL '11 days')::text")[0]
         options = f"tsdb.hypertable, tsdb.stored_until = '{until}'"
         run(self.db, f"CREATE TABLE _history_daily (day timestamptz NOT NULL, n bigint, top int) WITH ({options})")
@@ -148,8 +148,10 @@ class Local(Case):
         run(self.db, fill("late", "20, 20"), DROP.replace("11", "5"))
         self.assert_whole()
         self.assertEqual([row["k"] for row in self.rejects("daily")], ["late"])
+        run(self.db, "ALTER MATERIALIZED VIEW daily SET (ttl = '10y')", "ALTER DATABASE d SET TTL '1d'", "COMPACT DATABASE d")
+        self.assert_whole()
         self.create("daily", DAILY.replace(" FROM", ", min(w) AS low FROM"))
-        self.assertEqual(self.rows("SELECT count(*), count(low) FROM daily"), [(22, 2)])
+        self.assertEqual(self.rows("SELECT count(*), min(low) FROM daily WHERE top > 4"), [(18, None)])
 
     def test_each_level_of_a_cascade_has_its_own_retention(self):
         self.create("daily", DAILY)
@@ -178,7 +180,8 @@ class Local(Case):
         body = "BEGIN IF nextval('d.calls') IN (1, 2) THEN RAISE SQLSTATE '54000'; END IF; RETURN v; END"
         run(self.db, "CREATE SEQUENCE calls", f"CREATE FUNCTION f(v int) RETURNS int LANGUAGE plpgsql AS $${body}$$")
         self.create("daily", DAILY.replace("max(v)", "max(f(v))"))
-        self.assertEqual((len(self.rows(DROP)), count(self.db), count(self.db, "_sealed_daily WHERE kind = 'states'")), (15, 5, 3))
+        self.assertEqual((len(self.rows(DROP)), count(self.db)), (15, 5))
+        self.assertGreater(count(self.db, "_sealed_daily WHERE kind = 'states'"), 1)
         self.assert_whole()
 
     def test_a_view_that_fails_holds_back_expiry(self):

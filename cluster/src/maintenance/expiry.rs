@@ -6,12 +6,13 @@
 
 use std::collections::HashMap;
 
+use chrono::{NaiveDate, NaiveTime};
 use meta::{
-    Bucket, Catalog, Command, Database, ExpiringRows, Expiry, Formats, ReplicaSet, Schedule,
+    Bucket, Catalog, Command, Database, ExpiringRows, Expiry, Formats, ReplicaSet, Schedule, View,
 };
 use model::time::{DAY_NS, Span};
 use model::windows::{KeptStates, window_of};
-use model::{DatabaseId, TimeRange, VnodeId};
+use model::{DatabaseId, TableSchema, TimeRange, VnodeId};
 use parking_lot::Mutex;
 
 use crate::Cluster;
@@ -50,6 +51,9 @@ impl Cluster {
         for bucket in catalog.buckets(database, old) {
             let Some(expiry) = catalog.expiry(&bucket, now) else { continue };
             if found.is_recoverable(&bucket, now) && !ends_grace(&bucket) {
+                continue;
+            }
+            if bucket.thin.is_none() && may_have_kept_history(&catalog, &bucket, now) {
                 continue;
             }
             let rows = ExpiringRows { database, table: None, before_ns: bucket.times.max + 1 };
@@ -148,6 +152,35 @@ impl Cluster {
         let id = self.vnodes.next_write(set.1.id);
         Box::pin(self.propose(set, tskv::encode_close(id, self.clock.now_ns(), kept))).await
     }
+}
+
+/// Returns the age up to which a table outlives the TTL, because it is the history of a view with a `ttl`.
+pub fn history_age(catalog: &Catalog, table: &TableSchema) -> Option<Span> {
+    let age = catalog.view_kept_in(table)?.materialized.as_ref()?.ttl?;
+    (age > catalog.database_by_id(table.database)?.options.ttl).then_some(age)
+}
+
+/// Returns whether a bucket must stay for such a history. A history does not grow, so later buckets expire.
+fn may_have_kept_history(catalog: &Catalog, bucket: &Bucket, now: i64) -> bool {
+    let kept_times = |view: &View| {
+        let history = catalog.history_of(view)?;
+        let min = match history_age(catalog, history)? {
+            Span::Ns(age) => now.saturating_sub(age),
+            Span::Infinite => i64::MIN,
+        };
+        let until = history
+            .hypertable()?
+            .options
+            .get(View::STORED_UNTIL)
+            .filter(|until| !until.is_empty())?;
+        let day = NaiveDate::parse_and_remainder(until, "%Y-%m-%d").ok();
+        let day_ns =
+            day.and_then(|(day, _)| day.and_time(NaiveTime::MIN).and_utc().timestamp_nanos_opt());
+        // That day has ended by then in any zone.
+        Some(TimeRange { min, max: day_ns.map_or(i64::MAX, |day| day.saturating_add(2 * DAY_NS)) })
+    };
+    let mut kept = catalog.views(bucket.database).filter_map(|view| kept_times(view));
+    kept.any(|times| !times.intersect(&bucket.times).is_empty())
 }
 
 /// Returns which copy must still read a bucket past the TTL: that of a job, or one in Iceberg.

@@ -39,12 +39,15 @@ impl DatabaseSchema {
                 check(&catalog, self.catalogs.identity, Need::Read(object))?;
                 let schema = in_zone(&values::declared::schema(table), &self.catalogs.zone);
                 let cluster = Arc::clone(self.catalogs.database.cluster());
-                return Ok(Some(Arc::new(TskvTable::new(
+                let rows = TskvTable::new(
                     (Arc::clone(&self.database), Arc::clone(table)),
                     schema,
                     cluster,
                     self.catalogs.bound.clone(),
-                )) as Arc<dyn TableProvider>));
+                );
+                let outlives_ttl = cluster::history_age(&catalog, table).is_some();
+                let rows = if outlives_ttl { rows.with_hidden_rows() } else { rows };
+                return Ok(Some(Arc::new(rows) as Arc<dyn TableProvider>));
             }
             if let Some(relation) = found {
                 if let Some(rows) = ordinary_rows(&self.catalogs, relation)? {

@@ -15,7 +15,7 @@ use model::{DatabaseId, TableId, TableSchema, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
-use session::planning::views::{query_of, stored_until};
+use session::planning::views::query_of;
 use session::state::notice::Notice;
 use session::state::transaction::compound::tables_read;
 use session::timescale::aggregates::{Aggregate, in_zone_of, warn_of_stopped_retention};
@@ -367,7 +367,7 @@ async fn changed_options(
     Ok(new)
 }
 
-/// Tells of a `ttl` that makes no difference, or does not reach all windows.
+/// Tells of a `ttl` that makes no difference.
 fn tell_of_ttl(session: &Session, view: &View, ttl: Option<Span>) {
     let (Some(ttl), name) = (ttl, &view.name) else { return };
     if ttl <= ttl_of_rows(session, view.database) {
@@ -375,15 +375,6 @@ fn tell_of_ttl(session: &Session, view: &View, ttl: Option<Span>) {
             "the ttl of {KIND} \"{name}\" has no effect until the TTL of its database is shorter"
         );
         session.notice(Notice::plain(message));
-    }
-    if let Some(history) =
-        session.catalog().history_of(view).filter(|history| stored_until(history).is_some())
-    {
-        let message = format!(
-            "the windows in \"{}\" expire by the TTL of their database, whatever the ttl of their view is",
-            history.name
-        );
-        session.notice(Notice::warning(sqlstate::WARNING, message));
     }
 }
 
