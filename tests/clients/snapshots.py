@@ -74,7 +74,7 @@ class Alone(unittest.TestCase):
             self.assertEqual(len(rows(self.db, "SHOW SCHEDULES")), count)
         self.run_all("ALTER TABLE t ALTER n TYPE float8")
         self.assertEqual(answer(self.db, "REFRESH MATERIALIZED VIEW r"), "42804")
-        self.run_all("DROP TABLE t CASCADE")
+        self.run_all("ALTER MATERIALIZED VIEW r ALTER sum TYPE float8", "REFRESH MATERIALIZED VIEW r", "DROP TABLE t CASCADE")
         self.assertEqual(rows(self.db, "SHOW SCHEDULES"), [])
 
     def test_the_query_has_the_privileges_of_the_owner_and_readers_need_only_the_view(self):
@@ -90,6 +90,10 @@ class Alone(unittest.TestCase):
         self.assertEqual(answer(self.db, f"{refresh} own.s"), "42501")
         self.run_all("GRANT READ ON TABLE t TO clerk", f"{refresh} own.s")
         self.assertEqual((one(ann, "TABLE own.s"), answer(self.db, f"DELETE FROM t; {refresh} own.s")), (3, "25001"))
+        self.run_all("CREATE MATERIALIZED VIEW own.c AS TABLE t", "ALTER MATERIALIZED VIEW own.c ADD PRIMARY KEY (id)")
+        self.assertEqual([ann.execute("SELECT n FROM own._sent_c").rowcount for _ in range(3)], [3] * 3)
+        self.run_all("REVOKE READ ON TABLE t FROM clerk")
+        self.assertEqual(answer(ann, "SELECT n FROM own._sent_c"), "42501")
 
     def test_dumps_restore_it_here_and_in_postgresql(self):
         self.run_all(DIALECT, "CREATE SCHEMA d; SET search_path = d", TABLE, "CREATE MATERIALIZED VIEW s (a) WITH (refresh = '1h') AS TABLE t")

@@ -167,13 +167,7 @@ fn ordinary_rows(
     let owner = relation.sequence().and_then(|sequence| sequence.owner);
     let object = Object::table(relation.database, owner.map_or(relation.id, |(table, _)| table));
     check(&catalogs.system.catalog(), catalogs.identity, Need::Read(object))?;
-    // Sealed states tell of rows that a grant on their database does not open.
-    let catalog = catalogs.system.catalog();
-    let sources =
-        catalog.view_kept_in(relation).map(|view| crate::uses::read_through(&catalog, view.id));
-    for table in sources.iter().flatten().filter_map(|id| catalog.table_by_id(*id)) {
-        check(&catalog, catalogs.identity, Need::Read(Object::table(table.database, table.id)))?;
-    }
+    crate::uses::check_sources(&catalogs.system.catalog(), catalogs.identity, relation)?;
     Ok(relation.ordinary().map(|table| {
         let schema = in_zone(&values::column_types::schema(table), &catalogs.zone);
         let cluster = Arc::clone(catalogs.database.cluster());

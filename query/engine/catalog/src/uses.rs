@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use meta::{Catalog, Command, Database, Dependent, StoredText, Used, Uses, UsesCommand};
 use model::routine::TRIGGER;
-use model::{DatabaseId, TableId, TenantId};
+use model::{DatabaseId, TableId, TableSchema, TenantId};
+use runtime::access::{Identity, Need, Object, check};
 use sql::view_sources::{followed, prefers_names};
 use values::error::Result;
 
@@ -42,6 +43,16 @@ pub fn read_by(catalog: &Catalog, view: TableId) -> Vec<TableId> {
 /// Returns a view and the relations that it reads, also through others. Each comes after those it reads.
 pub fn read_through(catalog: &Catalog, view: TableId) -> Vec<TableId> {
     in_order(vec![view], &|id| read_by(catalog, id))
+}
+
+/// Refuses the sealed states or the sent rows of a view to a user who may not read its tables,
+/// which a grant on the view's database does not open.
+pub fn check_sources(catalog: &Catalog, who: Identity, table: &TableSchema) -> Result<()> {
+    let view =
+        table.ordinary().and_then(|_| catalog.view_kept_in(table).or(catalog.sent_view(table)));
+    let sources = view.into_iter().flat_map(|view| read_through(catalog, view.id));
+    let mut tables = sources.filter_map(|id| catalog.table_by_id(id));
+    tables.try_for_each(|one| check(catalog, who, Need::Read(Object::table(one.database, one.id))))
 }
 
 /// Returns some items and all that they need, each once and, unless in a circle, after what it needs.

@@ -64,6 +64,7 @@ fn holds(kept: &CachedQuery, session: &Session) -> bool {
             && same_database
             && found.is_some_and(|found| Arc::ptr_eq(found, table))
             && check(&catalog, identity, need).is_ok()
+            && catalog::uses::check_sources(&catalog, identity, table).is_ok()
     })
 }
 

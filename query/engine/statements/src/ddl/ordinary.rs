@@ -147,8 +147,12 @@ async fn takes_index(session: &Arc<Session>, index: &NewIndex) -> Result<bool> {
         }
     }
     // PostgreSQL's views have a unique index for the sake of REFRESH CONCURRENTLY.
-    let is_needed = index.is_unique && !(is_view && super::restore::is_restoring(session));
-    if is_needed || !(is_view || series.is_some()) {
+    if is_view && index.is_unique && !super::restore::is_restoring(session) {
+        let message = format!("\"{}\" is not a table", index.table.join("."));
+        let hint = "it is always up to date; a view WITH (refresh = 'manual') takes unique indexes";
+        return Err(Error::new(sqlstate::WRONG_OBJECT_TYPE, message).hint(hint));
+    }
+    if !is_view && (index.is_unique || series.is_none()) {
         return Ok(true);
     }
     let name = index.table.join(".");

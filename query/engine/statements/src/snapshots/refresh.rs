@@ -108,8 +108,9 @@ fn check_types(table: &TableSchema, found: &[NewColumn]) -> Result<()> {
             let message = format!(
                 "column \"{column}\" of materialized view \"{view}\" is of type {old}, but its query now gives {new}"
             );
-            return Err(Error::new(sqlstate::DATATYPE_MISMATCH, message)
-                .hint("drop the view, and create it again"));
+            return Err(Error::new(sqlstate::DATATYPE_MISMATCH, message).hint(format!(
+                "give it that type by ALTER MATERIALIZED VIEW \"{view}\" ALTER … TYPE"
+            )));
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ pub(super) fn check(catalog: &Catalog, ddl: &Ddl, plan: &Plan) -> Result<()> {
     let Some(view) = found.filter(|_| !is_allowed(ddl)) else { return Ok(()) };
     let hint = match ddl {
         Ddl::Drop { .. } => "use DROP MATERIALIZED VIEW",
-        _ => "a materialized view takes only indexes, a primary key and new names",
+        _ => "a materialized view takes only indexes, a primary key, and new names and types",
     };
     Err(Error::new(WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", view.name)).hint(hint))
 }
@@ -25,6 +25,9 @@ fn is_allowed(ddl: &Ddl) -> bool {
         Ddl::AlterTable { action: TableAction::AddConstraint(new), .. } => {
             matches!(new.rule, Rule::PrimaryKey(_))
         }
+        Ddl::AlterTable {
+            action: TableAction::AlterColumn(_, ColumnAction::Type(new)), ..
+        } => new.using.is_none(),
         Ddl::AlterTable { action, .. } => matches!(
             action,
             TableAction::Rename(_)

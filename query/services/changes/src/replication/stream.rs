@@ -243,6 +243,7 @@ impl Decoder {
         let schema = now.unwrap_or(&table.schema);
         let Err(error) =
             access::check(&catalog, who, Need::Read(Object::table(schema.database, schema.id)))
+                .and_then(|()| catalog::uses::check_sources(&catalog, who, schema))
         else {
             return Ok(true);
         };
