@@ -184,6 +184,19 @@ class Local(Case):
         self.assertGreater(count(self.db, "_sealed_daily WHERE kind = 'states'"), 1)
         self.assert_whole()
 
+    def test_a_repeatable_read_misses_no_rows_that_are_sealed_meanwhile(self):
+        self.create("daily", DAILY)
+        run(self.db, DROP.replace("11", "30"), "BEGIN ISOLATION LEVEL REPEATABLE READ", "TABLE daily")
+        run(self.nodes[0].connect(options=SESSION), DROP)
+        self.assert_whole()
+
+    def test_an_enum_keeps_the_order_that_a_view_has_sealed(self):
+        run(self.db, "CREATE TYPE level AS ENUM ('low', 'a')")
+        self.create("daily", DAILY.replace("max(v)", "max(k::level)"))
+        run(self.db, DROP, "ALTER TYPE level ADD VALUE 'top'")
+        self.assert_fails("0A000", "ALTER TYPE level ADD VALUE 'middle' BEFORE 'a'")
+        self.assert_whole()
+
     def test_a_view_that_fails_holds_back_expiry(self):
         self.create("broken", "SELECT time_bucket('1 day', time), sum(1 / (v - 40)) FROM t GROUP BY 1", "ttl = 'INF'")
         self.assert_fails("22012", DROP)

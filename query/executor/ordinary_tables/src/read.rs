@@ -125,6 +125,12 @@ impl RowScans {
         Self { changes, protects, moment: None, locker: None, snapshots, opened: Mutex::default() }
     }
 
+    /// Returns unchecked scans of the same statement, which share no snapshot with earlier ones.
+    #[must_use]
+    pub fn renewed(&self) -> Self {
+        Self::new(self.changes.clone(), Protects::Nothing).at(self.moment.clone())
+    }
+
     /// Returns whether no commit depends on what the scans read.
     pub fn are_unchecked(&self) -> bool {
         self.protects == Protects::Nothing

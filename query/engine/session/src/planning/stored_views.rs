@@ -104,7 +104,14 @@ impl Session {
                     .hint("it must aggregate the rows of its source, and read that once"));
             }
         };
-        if catalog.sealed_age(view).is_some() {
+        // Without a TTL, only dropped chunks are hidden, and the view outlives those.
+        let source = aggregation.source_id().and_then(|id| catalog.table_by_id(id));
+        let ttl = source
+            .and_then(|table| catalog.database_by_id(table.database))
+            .map(|one| one.options.ttl);
+        if catalog.sealed_age(view).is_some()
+            || (sealed.is_some() && ttl == Some(model::time::Span::Infinite))
+        {
             aggregation = aggregation.with_hidden_rows()?;
         }
         let read =

@@ -36,6 +36,11 @@ pub(super) async fn define(
         let what = "a type while some nodes run an older version";
         return Err(Error::unsupported(what).hint("upgrade all nodes"));
     }
+    if let Some(Command::DefineEnum { name, old: Some(old), new: Some(new), .. }) = commands.first()
+        && !new.starts_with(old)
+    {
+        Box::pin(crate::sealing::followers::check_new_order(session, name)).await?;
+    }
     match (action, commands.first()) {
         (EnumAction::Drop { cascade, .. }, _) => {
             drop_objects(session, commands, DropMode::of(*cascade)).await?

@@ -15,7 +15,9 @@ use session::timescale::aggregates::Aggregate;
 use stored_views::ViewRows;
 use stored_views::sealed::Change;
 use table_definitions::define::{RowsChange, Step};
-use values::error::Result;
+use values::error::{Error, Result};
+
+use crate::outdated_indexes::session_for;
 
 /// The plans that some views had before a change.
 #[derive(Default)]
@@ -75,6 +77,28 @@ impl Followers {
             Ok(())
         })
     }
+}
+
+/// Refuses to move the labels of an enum while a view has sealed their places.
+pub(crate) async fn check_new_order(session: &Session, enum_name: &str) -> Result<()> {
+    let catalog = session.catalog();
+    let mut views = Vec::from_iter(catalog.views_of_tenant(session.identity().tenant));
+    views.retain(|view| catalog.sealed_of(view).is_some());
+    for view in views {
+        // The owner of a type need not be allowed to read the views.
+        let reader = session_for(session.database(), view.database)?;
+        if let Some(found) = Aggregate::open(&reader, view).await?
+            && found.sealed.has_ranks_of(enum_name)?
+        {
+            let message = format!(
+                "materialized view \"{}\" has sealed the order of \"{enum_name}\"",
+                view.name
+            );
+            return Err(Error::new(sqlstate::FEATURE_NOT_SUPPORTED, message)
+                .hint("add the label at the end"));
+        }
+    }
+    Ok(())
 }
 
 fn has_new_type(old: &TableSchema, new: &TableSchema) -> bool {

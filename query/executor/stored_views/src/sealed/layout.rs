@@ -15,6 +15,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, ident};
+use expressions::functions::enums::RANK;
 use expressions::functions::keys::FIRST_OF_EQUAL;
 use expressions::walk::{Walk, WalkPlan};
 use model::time::{DAY_NS, SECOND_NS};
@@ -212,6 +213,23 @@ impl Sealed {
     /// Returns whether the groups may depend on the zone, though there are no windows to compare.
     pub fn has_local_groups(&self) -> bool {
         self.window().is_none() && follows_zone(&self.rows.aggregation)
+    }
+
+    /// Returns whether a measure may hold the places of an enum's labels, as `max` does.
+    ///
+    /// # Errors
+    /// None that is known.
+    pub fn has_ranks_of(&self, enum_name: &str) -> Result<bool> {
+        for call in &self.measures.calls {
+            for argument in &call.params.args {
+                let text = traced(argument.clone(), &[self.rows.aggregation.node.input.as_ref()])?
+                    .to_string();
+                if text.contains(RANK) && text.contains(enum_name) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     fn zone(&self) -> String {

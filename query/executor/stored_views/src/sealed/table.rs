@@ -4,6 +4,7 @@
 // FORMAT: docs/formats/sealed.md, v1
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::array::AsArray;
@@ -16,7 +17,7 @@ use datafusion::logical_expr::{Expr, ident, lit};
 use datafusion::physical_plan::execute_stream;
 use futures::TryStreamExt;
 use model::{TimeRange, sqlstate};
-use ordinary_tables::read::OrdinaryRows;
+use ordinary_tables::read::{OrdinaryRows, RowScans};
 use values::error::{Error, Result};
 
 use crate::block;
@@ -153,6 +154,13 @@ impl Table {
     pub(super) async fn open(view: &ViewRows, state: &SessionState) -> Result<Self> {
         let (name, rows) = (view.view.sealed_name(), view.sealed.clone());
         let mut table = Self { name, state: state.clone(), rows, entries: Vec::new() };
+        // REPEATABLE READ keeps its first snapshot of ordinary tables, but the states must agree
+        // with the present rows of the series.
+        if let Some(scans) =
+            state.config().get_extension::<RowScans>().filter(|scans| !scans.are_unchecked())
+        {
+            table.state.config_mut().set_extension(Arc::new(scans.renewed()));
+        }
         let mut all = Vec::new();
         for rows in table.read((ID..CONTENT).collect(), &[]).await? {
             for at in 0..rows.num_rows() {
