@@ -15,7 +15,10 @@
 //! | `fill`       | what the existing rows get for a new column                                  |
 //! | `rewrite`    | rows copied into a new definition, beside writers                            |
 //! | `refresh`    | the result of a snapshot's query into its table                              |
-//! | `expired`    | hidden rows: copies take them along, and late rows show them again           |
+//! | `expired`    | late rows show hidden ones again                                             |
+//! | `aggregates` | materialized views that outlive their rows                                   |
+//! | `late_rows`  | new rows that such a view leaves out                                         |
+//! | `bounds`     | times and ages as a time column stores them                                  |
 //! | `conflict`   | INSERTs that must see the stored rows: their locks                           |
 //! | `grouped`    | small INSERTs that look for their keys, and commit with other sessions       |
 //! | `ordinary`   | writes that need a transaction, and the session as the writer sees it        |
@@ -23,6 +26,8 @@
 //! | `commit`     | COMMIT: locks, checks of what was read, and changes to the cluster           |
 //! | `returned`   | RETURNING: expressions over the rows that a statement changed                |
 
+pub mod aggregates;
+pub(crate) mod bounds;
 pub mod change;
 pub mod commit;
 mod conflict;
@@ -36,6 +41,7 @@ mod grouped;
 pub mod hypertable;
 pub mod import;
 pub mod insert;
+mod late_rows;
 pub mod lines;
 pub(crate) mod new_buckets;
 pub mod ordinary;

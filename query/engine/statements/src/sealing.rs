@@ -15,10 +15,8 @@ use meta::{Command, ExpiryCommand, View, ViewChange};
 use model::{TableSchema, TimeRange, sqlstate};
 use runtime::access::Need;
 use session::state::notice::Notice;
-use session::timescale::aggregates::{
-    Aggregate, aggregates_of, frozen_windows, in_zone_of, unsealed,
-};
 use session::timescale::drops::watch;
+use session::write::aggregates::{Aggregate, aggregates_of, frozen_windows, in_zone_of, unsealed};
 use session::write::ordinary::change;
 use session::{Session, planning};
 use sql::fragment::Fragment;

@@ -3,8 +3,8 @@
 
 use meta::{Catalog, Removals};
 use model::TimeRange;
+use session::state::hidden_rows::hidden_times;
 use session::timescale::chunks::retained_from;
-use session::write::expired::hidden_times;
 
 use crate::change::Table;
 

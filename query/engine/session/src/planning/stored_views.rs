@@ -23,8 +23,8 @@ use values::time_zone::Zone;
 use crate::planning::relations::Relations;
 use crate::planning::views::is_still;
 use crate::state::Session;
+use crate::state::hidden_rows::ReadingExpired;
 use crate::state::routines::mentions;
-use crate::write::expired::ReadingExpired;
 
 /// Returns whether a view is to store its results. One that a window set serves needs none,
 /// unless it has sealed states or reads another materialized view.

@@ -17,7 +17,7 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
-use crate::timescale::aggregates::create_history;
+use crate::write::aggregates::create_history;
 
 /// The arguments that were given and are not NULL.
 pub struct Arguments(Vec<(&'static str, String)>);

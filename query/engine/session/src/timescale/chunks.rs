@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::timescale::{Chunk, RETENTION, chunk, chunks};
-use datafusion::common::ScalarValue;
 use meta::{ScheduleDefinition, ScheduleKind, View};
 use model::hypertable::INTEGER_NOW;
 use model::routine::Volatility;
@@ -18,9 +17,9 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
-use crate::timescale::aggregates::{Aggregate, time_in};
 use crate::timescale::arguments::Arguments;
-use crate::write::points::time_value;
+use crate::write::aggregates::Aggregate;
+use crate::write::bounds::{bound_in, integer_bound, time_in};
 
 /// How often the retention policies of a database are applied.
 const RETENTION_PERIOD_NS: i64 = HOUR_NS;
@@ -221,48 +220,6 @@ pub async fn integer_now(session: &Arc<Session>, name: &[String]) -> Result<i64>
         if rows.schema().field(0).data_type().is_integer() { time_in(rows).await } else { Ok(None) }
     };
     session.serving_calls(Box::pin(now)).await?.ok_or_else(invalid)
-}
-
-/// Returns a bound as the time column of a table stores it.
-pub(super) async fn bound_in(
-    session: &Arc<Session>,
-    table: &TableSchema,
-    bound: &str,
-) -> Result<i64> {
-    match time_value(table, 0) {
-        ScalarValue::Int64(_) => integer_bound(bound),
-        time => {
-            time_of(session, bound, matches!(time, ScalarValue::TimestampNanosecond(_, Some(_))))
-                .await
-        }
-    }
-}
-
-fn integer_bound(text: &str) -> Result<i64> {
-    text.trim().parse().map_err(|_| {
-        let message = format!("\"{text}\" is no bound for an integer time");
-        Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint("give an integer")
-    })
-}
-
-/// Returns a time, or the present less an interval, as the time column stores it.
-pub(super) async fn time_of(session: &Arc<Session>, bound: &str, has_zone: bool) -> Result<i64> {
-    if bound.trim().parse::<f64>().is_ok() {
-        let message = format!("{bound} is neither a time nor an interval");
-        return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message)
-            .hint("write it as INTERVAL '30 days'"));
-    }
-    let is_time =
-        values::time_zone::parse_zoned_timestamp(bound, &session.zone(), session.now_ns())
-            .is_some();
-    let time = Fragment::text(bound).clause(match (is_time, has_zone) {
-        (true, true) => "SELECT CAST({0} AS timestamptz)",
-        (true, false) => "SELECT CAST({0} AS timestamp)",
-        (false, true) => "SELECT now() - CAST({0} AS interval)",
-        (false, false) => "SELECT CAST(now() AS timestamp) - CAST({0} AS interval)",
-    });
-    let time = time_in(planning::query(session, &time.statement()?, &[]).await?).await?;
-    time.ok_or_else(|| Error::internal("a bound is a time"))
 }
 
 /// Has the retention policies of a database applied at least so often, by default each hour.

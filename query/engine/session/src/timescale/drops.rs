@@ -16,8 +16,8 @@ use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
-use crate::timescale::aggregates::aggregates_of;
 use crate::timescale::chunks::Selection;
+use crate::write::aggregates::aggregates_of;
 
 /// Chunks that are about to be dropped.
 pub struct ChunkDrop {

@@ -1,4 +1,4 @@
-//! Reads and writes at times that have expired.
+//! Writes at times that have expired.
 //!
 //! Rows past the TTL, and dropped chunks that wait to be downsampled, are stored but hidden. Copies
 //! of a table take them along. Invariant: a row that is written after a drop is visible, or refused.
@@ -9,42 +9,14 @@ use datafusion::arrow::compute::min;
 use datafusion::arrow::datatypes::TimestampNanosecondType;
 use datafusion::arrow::record_batch::RecordBatch;
 use expressions::functions::stored::to_stored;
-use meta::{Catalog, Command, ExpiryCommand, Tenant};
+use meta::{Command, ExpiryCommand, Tenant};
 use model::schema::time_type;
-use model::{ColumnKind, Points, TableSchema, TimeRange, sqlstate};
+use model::{ColumnKind, Points, sqlstate};
 use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::write::points::Target;
-
-/// While it lives, the session's queries see hidden rows, and hypertables take rows past the TTL.
-pub struct ReadingExpired<'a> {
-    session: &'a Session,
-    before: bool,
-}
-
-impl<'a> ReadingExpired<'a> {
-    /// Begins that.
-    pub fn begin(session: &'a Session) -> Self {
-        let before = std::mem::replace(&mut session.settings.lock().reads_expired, true);
-        Self { session, before }
-    }
-}
-
-impl Drop for ReadingExpired<'_> {
-    fn drop(&mut self) {
-        self.session.settings.lock().reads_expired = self.before;
-    }
-}
-
-/// Returns the times at which a table may store hidden rows; `None` if no bucket has any.
-pub fn hidden_times(catalog: &Catalog, table: &TableSchema, now_ns: i64) -> Option<TimeRange> {
-    let database = catalog.database_by_id(table.database).filter(|_| table.is_series())?;
-    let max = database.visible_from(table.id, now_ns).checked_sub(1)?;
-    Some(TimeRange { min: i64::MIN, max })
-        .filter(|times| !catalog.buckets(database.id, *times).is_empty())
-}
 
 /// Returns whether some rows lie at times at which earlier ones have expired.
 pub fn are_late(database: &meta::Database, rows: &Points) -> bool {

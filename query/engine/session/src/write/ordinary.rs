@@ -120,7 +120,7 @@ pub async fn check_points(
     table: &TableSchema,
     points: &[Points],
 ) -> Result<()> {
-    crate::timescale::late_rows::check(session, table, points).await?;
+    crate::write::late_rows::check(session, table, points).await?;
     if table.checks().is_empty() {
         return Ok(());
     }

@@ -233,7 +233,7 @@ pub(super) async fn new_points(
     let points = points_of(target, rows, &|_| true)?;
     if !session.settings.lock().reads_expired {
         points.iter().try_for_each(|rows| target.check_alive(&rows.times, session.now_ns()))?;
-        crate::timescale::late_rows::check(session, &target.table, &points).await?;
+        crate::write::late_rows::check(session, &target.table, &points).await?;
     }
     if rows.num_rows() > UNWAITED_ROWS_MAX {
         make_buckets(session.database(), target, &points).await?;

@@ -29,10 +29,10 @@ use crate::{copy, output};
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
+use session::state::hidden_rows::hidden_times;
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
 use session::state::transaction::definitions::Preview;
-use session::write::expired::hidden_times;
 use session::write::first_row::has_rows;
 
 /// Returns the undecided table that a statement writes without `time` or changes by `ctid`, and its name.

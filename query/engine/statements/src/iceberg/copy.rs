@@ -16,8 +16,8 @@ use model::{BucketId, ColumnId, ReplicaSetId, TableSchema, TimeRange, sqlstate};
 use runtime::database::running::CopyProgress;
 use serde::{Deserialize, Serialize};
 use session::Session;
+use session::state::hidden_rows::ReadingExpired;
 use session::state::notice::Notice;
-use session::write::expired::ReadingExpired;
 use values::declared::check_instants;
 use values::error::{Error, Result};
 

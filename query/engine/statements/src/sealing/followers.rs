@@ -11,7 +11,7 @@ use model::{TableId, TableSchema, sqlstate};
 use session::Session;
 use session::planning::views::stored_until;
 use session::state::notice::Notice;
-use session::timescale::aggregates::Aggregate;
+use session::write::aggregates::Aggregate;
 use stored_views::ViewRows;
 use stored_views::sealed::Change;
 use table_definitions::define::{RowsChange, Step};

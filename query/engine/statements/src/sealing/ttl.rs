@@ -19,8 +19,8 @@ use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
 use session::state::notice::Notice;
-use session::timescale::aggregates::{Aggregate, unsealed};
 use session::timescale::drops::watch;
+use session::write::aggregates::{Aggregate, unsealed};
 use session::write::ordinary::atomically;
 use values::error::Result;
 

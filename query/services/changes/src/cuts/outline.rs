@@ -8,8 +8,8 @@ use datafusion::arrow::array::UInt32Array;
 use datafusion::arrow::compute::take;
 use model::points::PointsColumn;
 use model::{ColumnId, Points, ReplicaSetId, TableId, TimeRange, series_key};
+use session::state::hidden_rows::hidden_times;
 use session::write::change::keys;
-use session::write::expired::hidden_times;
 use values::error::Result;
 
 use super::tables::CutTables;

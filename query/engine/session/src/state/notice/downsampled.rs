@@ -5,8 +5,8 @@ use model::{TableSchema, TimeRange};
 use runtime::access::{Need, Object};
 
 use crate::state::Session;
+use crate::state::hidden_rows::hidden_times;
 use crate::state::notice::Notice;
-use crate::write::expired::hidden_times;
 
 /// The most databases that a dump is warned of.
 const NAMED_MAX: usize = 10;

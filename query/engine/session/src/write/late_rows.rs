@@ -14,7 +14,7 @@ use stored_views::NodeViews;
 use values::error::{Error, Result};
 
 use crate::state::Session;
-use crate::timescale::aggregates::{Aggregate, frozen_windows};
+use crate::write::aggregates::{Aggregate, frozen_windows};
 use crate::write::expired::are_late;
 use crate::write::returned::rows_of;
 

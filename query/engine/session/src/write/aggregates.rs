@@ -6,12 +6,9 @@
 use std::sync::Arc;
 
 use catalog::uses::{in_order, read_by, read_through};
-use datafusion::arrow::datatypes::{DataType, TimeUnit};
-use datafusion::common::ScalarValue;
-use datafusion::execution::SendableRecordBatchStream;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::LogicalPlan;
 use execution::plan_template::is_immutable;
-use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{Catalog, Command, View};
 use model::hypertable::{Hypertable, INTEGER_NOW};
@@ -30,7 +27,7 @@ use crate::planning;
 use crate::planning::views::{query_of, stored_until};
 use crate::state::Session;
 use crate::state::notice::Notice;
-use crate::timescale::chunks::{bound_in, time_of};
+use crate::write::bounds::{bound_in, time_in, time_of};
 use crate::write::ordinary::ImposedSettings;
 
 /// The time column of a history that only carries a retention policy.
@@ -125,24 +122,6 @@ pub async fn frozen_windows(session: &Arc<Session>, view: &View) -> Result<TimeR
             time_in(planning::query(session, &first, &[]).await?).await?.unwrap_or(i64::MIN);
     }
     Ok(frozen)
-}
-
-/// Returns the one time of a result, as a time column stores it.
-pub(super) async fn time_in(rows: SendableRecordBatchStream) -> Result<Option<i64>> {
-    let rows: Vec<_> = rows.try_collect().await?;
-    let row = rows.iter().find(|rows| rows.num_rows() > 0);
-    let row = row.ok_or_else(|| Error::internal("a time was computed"))?;
-    let time = match ScalarValue::try_from_array(row.column(0), 0)? {
-        day @ ScalarValue::Date32(_) => {
-            day.cast_to(&DataType::Timestamp(TimeUnit::Nanosecond, None))?
-        }
-        number if number.data_type().is_integer() => number.cast_to(&DataType::Int64)?,
-        time => time,
-    };
-    match time {
-        ScalarValue::TimestampNanosecond(time, _) | ScalarValue::Int64(time) => Ok(time),
-        _ => Err(Error::internal("a window begins at a time")),
-    }
 }
 
 impl Aggregate {
@@ -278,7 +257,7 @@ impl Aggregate {
 
     /// Returns an empty history, which gives the sealed windows their chunks and their retention
     /// policy. It has the id of the view until it is created. A view without windows has none.
-    pub(super) fn new_history(&self) -> Result<Option<TableSchema>> {
+    pub(crate) fn new_history(&self) -> Result<Option<TableSchema>> {
         let (Some(window), source) = (self.sealed.window(), self.table()?) else { return Ok(None) };
         let key = self.sealed.rows().aggregation.node.schema.field(window.key);
         let start = OrdinaryColumn {
@@ -322,7 +301,7 @@ pub fn unsealed(view: &View, mut error: Error) -> Error {
 }
 
 /// Creates the history of a materialized view, if it has windows and no history.
-pub(super) async fn create_history(session: &Session, view: &View) -> Result<()> {
+pub(crate) async fn create_history(session: &Session, view: &View) -> Result<()> {
     if session.catalog().history_of(view).is_some() {
         return Ok(());
     }
