@@ -165,8 +165,9 @@ class Story(random.Random):
         time = self.time(second)
         tests = [f"bool_or({v.window.format('time')} = {v.window.format(time)})" for v in self.views if not v.merges]
         if self.key:
-            own = f"FILTER (WHERE k = '{k}' AND time >= {self.time(second // DAY * DAY)} AND time < {self.time(second // DAY * DAY + DAY)})"
-            tests.append(f"{time} BETWEEN min(time) {own} AND max(time) {own}")
+            # Only a pause of more than a chunk surely lies outside the sealed times of a series.
+            before, after = (f"FILTER (WHERE k = '{k}' AND time {op} {time})" for op in ("<=", ">="))
+            tests.append(f"min(time) {after} - max(time) {before} <= {self.time(DAY)} - {self.time(0)}")
         return None if tests and any(self.pg.execute(f"SELECT {', '.join(tests)} FROM expired").fetchone()) else second
 
     def insert(self, start, end, count):
