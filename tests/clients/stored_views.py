@@ -136,7 +136,7 @@ class Stores(Beside):
 
     def test_the_ttl_hides_stored_windows_until_it_is_taken_back(self):
         self.both("TRUNCATE t")
-        self.ours.execute("INSERT INTO t SELECT now() - i * interval '1 hour', 1, 1 FROM generate_series(0, 99) i")
+        self.ours.execute("INSERT INTO t SELECT now() - (2 * i + 1) * interval '30 minutes', 1, 1 FROM generate_series(0, 99) i")
         self.view("SELECT date_trunc('day', ts), sum(x + 0) AS n FROM t GROUP BY 1")
         for ttl, count in ("2d", 48), ("INF", 100):
             self.ours.execute(f"ALTER DATABASE public SET TTL '{ttl}'")
