@@ -98,7 +98,7 @@ async fn rebuild_all(runtime: &Arc<QueryRuntime>, failures: &mut Failures) -> Ve
         return problems;
     }
     for index in all {
-        let Ok(session) = session_for(runtime, index.database) else { continue };
+        let Ok(session) = Session::of_administrator(runtime, index.database) else { continue };
         let name = [session.database_name(), index.name];
         let (tenant, shown) = (session.tenant_name(), name.join("."));
         let rebuilt = rebuild(&session, &name).await;
@@ -132,24 +132,6 @@ async fn rebuild_all(runtime: &Arc<QueryRuntime>, failures: &mut Failures) -> Ve
         problems.push(problem);
     }
     problems
-}
-
-/// Opens a session of an administrator, with the default zone and styles.
-pub(crate) fn session_for(
-    runtime: &Arc<QueryRuntime>,
-    database: DatabaseId,
-) -> Result<Arc<Session>> {
-    let catalog = runtime.catalog();
-    let open = || {
-        let database = catalog.database_by_id(database)?;
-        let (user, tenant) =
-            (catalog.users().find(|user| user.admin)?, catalog.tenant_by_id(database.tenant)?);
-        Some(Session::of_owner(runtime, user, tenant, &database.name))
-    };
-    let session = open().ok_or_else(|| Error::internal("the database was dropped"))??;
-    session.set("statement_timeout", Some("0"))?;
-    session.set(model::Dialect::SETTING, Some(model::Dialect::Cnosdb.name()))?;
-    Ok(Arc::new(session))
 }
 
 /// Rebuilds an index. Returns the first key that rows share, if it is unique and there is one.

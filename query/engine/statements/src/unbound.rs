@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use runtime::database::supervisor::{Attempt, Place, Task};
+use session::Session;
 use session::planning::uses::record;
 use values::error::{Error, Result};
-
-use crate::outdated_indexes::session_for;
 
 /// The pause between two rounds. Each analyzes the broken views again.
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
@@ -37,7 +36,7 @@ impl Task for BindTask {
                     && attempt.runtime.cluster().enable_formats(meta::Formats::USES).await;
                 for dependent in if is_due { all } else { Vec::new() } {
                     if let Some(home) = catalog.home_of(dependent)
-                        && let Ok(session) = session_for(&attempt.runtime, home.id)
+                        && let Ok(session) = Session::of_administrator(&attempt.runtime, home.id)
                         && let Some(command) = record(&session, &session.catalog(), dependent).await
                     {
                         session.submit_all(vec![command]).await?;

@@ -25,7 +25,6 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 use values::error::{Error, Result};
 
-use crate::outdated_indexes::session_for;
 use crate::supervision::Supervision;
 
 /// How often the task takes its hints. A view runs once its tables have had no write for one such round.
@@ -203,7 +202,7 @@ async fn run(
     times: TimeRange,
     if_busy: IfBusy,
 ) -> Result<bool> {
-    let (session, view) = (session_for(runtime, view.database)?, Arc::clone(view));
+    let (session, view) = (Session::of_administrator(runtime, view.database)?, Arc::clone(view));
     session.set("TimeZone", Some(zone_of(&view)))?;
     session.set(
         model::Dialect::SETTING,

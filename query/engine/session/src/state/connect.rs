@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use meta::{Catalog, Tenant, User};
+use model::{DatabaseId, Dialect};
 use values::error::{Error, Result};
 
 use crate::state::{Entry, Session};
@@ -45,6 +46,24 @@ impl Session {
         database: &str,
     ) -> Result<Self> {
         Self::open(shared, &owner.name, database, Some(&tenant.name), Opener::Server)
+    }
+
+    /// Opens a session for the server's own work in a database, with the default zone and styles.
+    ///
+    /// # Errors
+    /// The database was dropped.
+    pub fn of_administrator(shared: &Arc<QueryRuntime>, database: DatabaseId) -> Result<Arc<Self>> {
+        let catalog = shared.catalog();
+        let open = || {
+            let database = catalog.database_by_id(database)?;
+            let (user, tenant) =
+                (catalog.users().find(|user| user.admin)?, catalog.tenant_by_id(database.tenant)?);
+            Some(Self::of_owner(shared, user, tenant, &database.name))
+        };
+        let session = open().ok_or_else(|| Error::internal("the database was dropped"))??;
+        session.set("statement_timeout", Some("0"))?;
+        session.set(Dialect::SETTING, Some(Dialect::Cnosdb.name()))?;
+        Ok(Arc::new(session))
     }
 
     fn open(

@@ -70,16 +70,7 @@ fn count_left_out<'a>(
     points: &'a [Points],
 ) -> BoxFuture<'a, Result<usize>> {
     Box::pin(async move {
-        let catalog = writer.database().catalog();
-        let both = catalog
-            .users()
-            .find(|user| user.admin)
-            .zip(catalog.tenant_by_id(writer.identity().tenant));
-        let Some(((user, tenant), database)) = both.zip(catalog.database_by_id(view.database))
-        else {
-            return Ok(0);
-        };
-        let session = Arc::new(Session::of_owner(writer.database(), user, tenant, &database.name)?);
+        let session = Session::of_administrator(writer.database(), view.database)?;
         let found = Aggregate::open(&session, view).await?;
         let Some(found) = found.filter(|one| one.table().is_ok_and(|own| own.id == table.id))
         else {

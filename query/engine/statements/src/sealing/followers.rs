@@ -17,8 +17,6 @@ use stored_views::sealed::Change;
 use table_definitions::define::{RowsChange, Step};
 use values::error::{Error, Result};
 
-use crate::outdated_indexes::session_for;
-
 /// The plans that some views had before a change.
 #[derive(Default)]
 pub(crate) struct Followers(Vec<(Arc<ViewRows>, Change)>);
@@ -86,7 +84,7 @@ pub(crate) async fn check_new_order(session: &Session, enum_name: &str) -> Resul
     views.retain(|view| catalog.sealed_of(view).is_some());
     for view in views {
         // The owner of a type need not be allowed to read the views.
-        let reader = session_for(session.database(), view.database)?;
+        let reader = Session::of_administrator(session.database(), view.database)?;
         if let Some(found) = Aggregate::open(&reader, view).await?
             && found.sealed.has_ranks_of(enum_name)?
         {

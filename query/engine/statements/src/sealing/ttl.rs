@@ -25,7 +25,6 @@ use session::write::ordinary::atomically;
 use values::error::Result;
 
 use super::{Removal, Slices, remove_windows, seal, write};
-use crate::outdated_indexes::session_for;
 use crate::supervision::Supervision;
 
 const ROUND: Duration = Duration::from_secs(30);
@@ -135,7 +134,7 @@ fn expire<'a>(
                 && catalog.sealed_of(view).is_some()
                 && removed.get(&view.id) != Some(&horizon)
             {
-                let session = session_for(runtime, database.id)?;
+                let session = Session::of_administrator(runtime, database.id)?;
                 let work = atomically(&session, database.id, || {
                     Box::pin(remove_old(&session, view, horizon.windows))
                 });
@@ -182,7 +181,7 @@ async fn seal_bucket(
     bucket: &Bucket,
     view: &View,
 ) -> Result<()> {
-    let session = &session_for(runtime, database.id)?;
+    let session = &Session::of_administrator(runtime, database.id)?;
     let outcome = supervision(session, view)?
         .run(None, Box::pin(seal_times(session, view, bucket.times)))
         .await;
