@@ -138,6 +138,25 @@ class Local(Case):
         self.assert_whole()
         self.assertEqual([row["v"] for row in self.rejects("medians")], ["777"])
 
+    def test_each_change_in_the_rest_of_a_sealed_window_is_reported(self):
+        self.write("INSERT INTO t VALUES ('2000-01-01 20:00Z', 'a', 1, 1), ('2000-01-02 10:00Z', 'a', 2, 1), ('2000-01-02 11:00Z', 'b', 3, 1)")
+        self.create("medians", f"SELECT {SHIFTED} AS day, {MEDIAN} FROM t GROUP BY 1")
+        run(self.db, "SELECT drop_chunks('t', older_than => timestamptz '2000-01-02Z', newer_than => timestamptz '1999-01-01Z')")
+        self.write("UPDATE t SET v = v + 1 WHERE time > '2001-01-01Z'")
+        self.assertEqual(self.db.warnings, [])
+        for change in "UPDATE t SET v = -1 WHERE time < '2001-01-01Z'", "DELETE FROM t WHERE k = 'b'", "DELETE FROM t WHERE v < 0":
+            run(self.db, change)
+            self.assert_warned("does not follow")
+        run(self.db, "INSERT INTO t VALUES ('2000-01-04Z', 'c', 4, 1)")
+        self.assert_warned("leaves out late rows")
+        self.assert_whole()
+
+    def test_a_row_that_moves_into_sealed_times_is_late(self):
+        self.create("daily", DAILY, "late_rows = 'refuse'")
+        run(self.db, DROP)
+        self.assert_fails("22008", "UPDATE t SET time = time - INTERVAL '20 days'")
+        self.assert_whole()
+
     def test_a_history_takes_a_backfill_a_ttl_and_a_further_aggregate(self):
         (until,) = self.rows("SELECT date_trunc('day', now() - INTERVAL '11 days')::text")[0]
         options = f"tsdb.hypertable, tsdb.stored_until = '{until}'"

@@ -36,6 +36,8 @@ pub enum ExpiryCommand {
     Sealed(BucketId, TableId, Span),
     /// Counts a change of a table of sealed states. It fails unless the count is still this one.
     CountEdit(TableId, u64),
+    /// Notes that a view has sealed a table up to a time, ahead of the removal of its rows.
+    SealAhead(TableId, i64),
 }
 
 pub(super) fn apply(
@@ -76,6 +78,9 @@ pub(super) fn apply(
                 });
             }
         }
+        ExpiryCommand::SealAhead(table, last) => edit_table(catalog, table, changes, |entry| {
+            entry.sealed_ahead_ns = entry.sealed_ahead_ns.max(Some(last));
+        })?,
         ExpiryCommand::CountEdit(table, expected) => {
             let mut found = None;
             edit_table(catalog, table, changes, |entry| {

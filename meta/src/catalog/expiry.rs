@@ -45,6 +45,9 @@ pub struct TableExpiry {
     /// How many commits have changed it, if it has the sealed states of a view.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub edits_count: Option<u64>,
+    /// The last time that a view has sealed ahead of the removal of its rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) sealed_ahead_ns: Option<i64>,
     pub(crate) hold: Option<ExpiryHold>,
     pub(crate) former: Vec<FormerTable>,
 }
@@ -104,6 +107,11 @@ impl ExpiryLedger {
     /// Returns the time before which the dropped rows of a table wait to be downsampled.
     pub fn hidden_before(&self, table: TableId) -> Option<i64> {
         self.table(table)?.hidden_before_ns
+    }
+
+    /// Returns a range with the times of a table that are sealed, though their rows may exist.
+    pub fn sealed_ahead(&self, table: TableId) -> Option<TimeRange> {
+        Some(TimeRange { min: i64::MIN, max: self.table(table)?.sealed_ahead_ns? })
     }
 
     /// Returns what holds back the retention policy of a table, or else the TTL.

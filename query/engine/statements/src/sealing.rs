@@ -82,6 +82,10 @@ pub(crate) fn seal<'a>(
             let keeps_rows = removal == Removal::WithBucket;
             let edit = aggregate.sealed.seal(Expiring { times, keeps_rows, frozen, now }).await?;
             report_late_rows(session, view, &edit);
+            if let (None, Some(last)) = (&aggregate.sealed.rows().lower, edit.last_time_ahead()) {
+                let note = ExpiryCommand::SealAhead(aggregate.table()?.id, last);
+                session.submit_all(vec![Command::Expiry(note)]).await?;
+            }
             write(session, &aggregate, edit).await
         };
         session.computing_view(view, Box::pin(work)).await.map_err(|error| unsealed(view, error))

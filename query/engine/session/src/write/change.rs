@@ -38,6 +38,7 @@ use crate::write::change::downsampled::History;
 use crate::write::dispatch::{name_of, table_of};
 use crate::write::hypertable::has_row_constraints;
 use crate::write::insert::{convert, in_column};
+use crate::write::late_rows::warn_of_change;
 use crate::write::ordinary::{Writing, atomically};
 use crate::write::points::Target;
 use crate::write::returned::ChangedRows;
@@ -153,18 +154,11 @@ pub(super) fn compute_unlocked<'a>(
                 && let Some(tombstone) = change.tombstone(&change.plan().await?)
                 && !published::names_rows(session, table, &tombstone, count).await?
             {
-                return Ok(Computed::of_tombstone(tombstone, count));
+                return change.delete_by(tombstone, count).await;
             }
         }
         change.compute().await
     })
-}
-
-impl Computed {
-    fn of_tombstone(tombstone: UncommittedChange, count: u64) -> Self {
-        let changes = if count > 0 { vec![tombstone] } else { Vec::new() };
-        Self { changes, rows: ChangedRows::counted(count), matched: Matched::Count(count) }
-    }
 }
 
 impl<'a> Change<'a> {
@@ -218,7 +212,15 @@ impl<'a> Change<'a> {
                 named => return named,
             }
         }
-        Ok(Computed::of_tombstone(tombstone, count))
+        self.delete_by(tombstone, count).await
+    }
+
+    async fn delete_by(&self, tombstone: UncommittedChange, count: u64) -> Result<Computed> {
+        if let (RowChange::DeleteMatching { times, .. }, 1..) = (&tombstone.change, count) {
+            warn_of_change(self.session, &self.target.table, || Ok(*times)).await?;
+        }
+        let changes = if count > 0 { vec![tombstone] } else { Vec::new() };
+        Ok(Computed { changes, rows: ChangedRows::counted(count), matched: Matched::Count(count) })
     }
 
     /// Has the writer read the matching rows, and returns the changes that name them.
@@ -289,6 +291,7 @@ impl Session {
             };
             self.check(Need::Write(Object::table(database.id, table.id)))?;
             published::warn_of_truncate(self, &database, &table);
+            warn_of_change(self, &table, || Ok(TimeRange::ALL)).await?;
             changes.extend(Box::pin(published::late_deletes(self, &table)).await?);
             let (filter, times) = (SeriesFilter::default(), TimeRange::ALL);
             let change = RowChange::DeleteMatching { table: table.id, filter, times };

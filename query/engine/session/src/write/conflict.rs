@@ -13,7 +13,7 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
-use model::{Points, TimeRange};
+use model::Points;
 use ordinary_tables::key::series_keys;
 use runtime::database::row_changes::points_of;
 use sql::statement::Statement;
@@ -26,7 +26,7 @@ use crate::state::transaction::checks::{Expected, Reading, ReadingLeaders};
 use crate::state::transaction::held::{check_unaltered, shrunk};
 use crate::write::change::Computed;
 use crate::write::ordinary::{Writing, atomically};
-use crate::write::points::{Target, size};
+use crate::write::points::{Target, size, times_of};
 use crate::write::returned::rows_of;
 use crate::write::series::{Buffer, stored_key};
 
@@ -73,10 +73,7 @@ impl<'a> Proposal<'a> {
             };
             if target.intake.holder.is_none() {
                 let _leaders = ReadingLeaders::begin(session);
-                let times = self
-                    .points
-                    .iter()
-                    .fold(TimeRange::EMPTY, |all, rows| all.hull(&rows.time_range()));
+                let times = times_of(&self.points);
                 let lock = session.lock((database, &target.table), times).await?;
                 let Computed { changes, rows, .. } = compute.await?;
                 session.commit_statement(changes, lock).await?;

@@ -1,21 +1,21 @@
-//! Tells a writer of the rows that a materialized view will leave out, or refuses them.
+//! Tells a writer of the changes that a materialized view will leave out, or refuses them.
 //!
-//! No answer depends on this check: queries and expiry decide for themselves. A write pays for it
-//! only at the times of dropped chunks.
+//! No answer depends on these checks: queries and expiry decide for themselves. A write pays for
+//! them only at the times of dropped chunks, and at those that are sealed ahead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use catalog::uses::read_through;
 use futures::future::BoxFuture;
-use meta::{LateRows, View};
+use meta::{Catalog, LateRows, View};
 use model::{Points, TableSchema, TimeRange, sqlstate};
 use stored_views::NodeViews;
 use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::write::aggregates::{Aggregate, frozen_windows};
-use crate::write::expired::are_late;
+use crate::write::points::times_of;
 use crate::write::returned::rows_of;
 
 /// Checks new rows of a table.
@@ -24,18 +24,13 @@ use crate::write::returned::rows_of;
 /// 22008 if a view with `late_rows = 'refuse'` would leave one out.
 pub(crate) async fn check(session: &Session, table: &TableSchema, points: &[Points]) -> Result<()> {
     let catalog = session.catalog();
-    let database = catalog
-        .database_by_id(table.database)
-        .filter(|one| !one.expired.dropped(table.id).is_empty());
-    if !database.is_some_and(|database| points.iter().any(|rows| are_late(database, rows))) {
+    let Some(database) = catalog.database_by_id(table.database) else { return Ok(()) };
+    let dropped = database.expired.dropped(table.id).iter().map(|one| one.times);
+    let mut sealed = dropped.chain(database.expired.sealed_ahead(table.id));
+    if !sealed.any(|times| points.iter().any(|rows| times.overlaps(&rows.time_range()))) {
         return Ok(());
     }
-    let mut views = Vec::from_iter(catalog.views_of_tenant(session.identity().tenant));
-    views.retain(|view| {
-        catalog.sealed_of(view).or_else(|| catalog.history_of(view)).is_some()
-            && read_through(&catalog, view.id).contains(&table.id)
-    });
-    for view in views {
+    for view in outliving_views(session, &catalog, table) {
         let refuses =
             view.materialized.as_ref().is_some_and(|own| own.late_rows == Some(LateRows::Refuse));
         let count = match count_left_out(session, view, table, points).await {
@@ -62,6 +57,50 @@ pub(crate) async fn check(session: &Session, table: &TableSchema, points: &[Poin
     Ok(())
 }
 
+/// Warns if an UPDATE or a DELETE meets rows that a view has sealed ahead of their removal. The times
+/// of its rows are asked for only if the table has any such.
+pub(crate) async fn warn_of_change(
+    writer: &Session,
+    table: &TableSchema,
+    times: impl FnOnce() -> Result<TimeRange>,
+) -> Result<()> {
+    let catalog = writer.catalog();
+    let database = catalog.database_by_id(table.database);
+    let Some(ahead) = database.and_then(|one| one.expired.sealed_ahead(table.id)) else {
+        return Ok(());
+    };
+    let times = ahead.intersect(&times()?);
+    if times.is_empty() {
+        return Ok(());
+    }
+    for view in outliving_views(writer, &catalog, table) {
+        let session = Session::of_administrator(writer.database(), view.database)?;
+        if let Ok(Some(Aggregate { sealed, .. })) = Aggregate::open(&session, view).await
+            && sealed.rows().aggregation.source_id() == Some(table.id)
+            && sealed.has_rows_ahead(times)
+        {
+            writer.warn_once(format!(
+                "materialized view \"{}\" does not follow changes of the oldest rows of \"{}\", which it has sealed",
+                view.name, table.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the views over a table that have sealed states or a history.
+fn outliving_views<'a>(
+    session: &Session,
+    catalog: &'a Catalog,
+    table: &TableSchema,
+) -> Vec<&'a Arc<View>> {
+    let outlives = |view: &&Arc<View>| {
+        catalog.sealed_of(view).or_else(|| catalog.history_of(view)).is_some()
+            && read_through(catalog, view.id).contains(&table.id)
+    };
+    catalog.views_of_tenant(session.identity().tenant).filter(outlives).collect()
+}
+
 /// It asks in a session of its own, because a writer need not be allowed to read.
 fn count_left_out<'a>(
     writer: &'a Session,
@@ -76,8 +115,7 @@ fn count_left_out<'a>(
         else {
             return Ok(0);
         };
-        let times = points.iter().fold(TimeRange::EMPTY, |all, rows| all.hull(&rows.time_range()));
         let frozen = frozen_windows(&session, view).await?;
-        found.sealed.count_left_out(&rows_of(table, points)?, times, frozen).await
+        found.sealed.count_left_out(&rows_of(table, points)?, times_of(points), frozen).await
     })
 }

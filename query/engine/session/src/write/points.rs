@@ -21,7 +21,7 @@ use model::ordinary::ColumnType;
 use model::points::{POINTS_ROWS_MAX, PointsColumn, array_bytes};
 use model::schema::TIME_ZONE;
 use model::time::{DAY_NS, Span};
-use model::{Column, ColumnKind, Points, TableSchema};
+use model::{Column, ColumnKind, Points, TableSchema, TimeRange};
 use runtime::database::row_changes::points_bytes;
 use values::error::{Error, Result, nearest};
 use values::floats::with_one_nan;
@@ -288,6 +288,11 @@ pub(crate) fn size(points: &Points) -> (u64, u64) {
     let fields: usize = points.fields.iter().map(|field| array_bytes(&field.values)).sum();
     let keys: usize = points.series.iter().map(|key| key.len()).sum();
     (points.rows() as u64, (fields + keys + points.rows() * 8) as u64)
+}
+
+/// Returns a range with the times of some rows.
+pub(super) fn times_of(points: &[Points]) -> TimeRange {
+    points.iter().fold(TimeRange::EMPTY, |all, rows| all.hull(&rows.time_range()))
 }
 
 /// Refuses NULL in fields that have none.

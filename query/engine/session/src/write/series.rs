@@ -30,8 +30,9 @@ use crate::state::transaction::checks::{Expected, KeyQuery, Matched, NewKeys, Re
 use crate::state::transaction::held::{check_unaltered, deletes, writes};
 use crate::write::change::Computed;
 use crate::write::expired::{check_visible, reopen_chunks};
+use crate::write::late_rows;
 use crate::write::new_buckets::make_buckets;
-use crate::write::points::{Target, WriteContext, admit, store};
+use crate::write::points::{Target, WriteContext, admit, store, times_of};
 use crate::write::returned::rows_of;
 
 /// A write of more rows is a load, which waits for new buckets.
@@ -233,7 +234,7 @@ pub(super) async fn new_points(
     let points = points_of(target, rows, &|_| true)?;
     if !session.settings.lock().reads_expired {
         points.iter().try_for_each(|rows| target.check_alive(&rows.times, session.now_ns()))?;
-        crate::write::late_rows::check(session, &target.table, &points).await?;
+        late_rows::check(session, &target.table, &points).await?;
     }
     if rows.num_rows() > UNWAITED_ROWS_MAX {
         make_buckets(session.database(), target, &points).await?;
@@ -316,8 +317,16 @@ async fn changes_of(
         new.iter().try_for_each(|rows| target.check_alive(&rows.times, session.now_ns()))?;
         new.iter().try_for_each(|rows| check_visible(database, rows))?;
     }
+    // Programs assign keys their own values too.
+    let differs = |Column { name, .. }: &Column| {
+        rows.new.as_ref().is_some_and(|new| new.column_by_name(name) != old.column_by_name(name))
+    };
+    if moves && table.columns.iter().filter(|column| is_key(column)).any(differs) {
+        late_rows::check(session, table, &new).await?;
+    }
+    let old_times = || Ok(times_of(&points_of(target, old, &|_| false)?));
+    late_rows::warn_of_change(session, table, old_times).await?;
     // Deletes come first: a row may move to where another one was.
-
     let (mut changes, matched) = match &rows.new {
         _ if table.keyless => {
             let in_place = if has_time { Vec::new() } else { std::mem::take(&mut new) };

@@ -96,6 +96,11 @@ impl Sealed {
         Ok(guards.merging(&RecordBatch::try_from_iter(columns)?)?.false_count())
     }
 
+    /// Returns whether it has sealed rows of some times ahead of their removal.
+    pub fn has_rows_ahead(&self, times: TimeRange) -> bool {
+        self.guard_entries(times).iter().any(|entry| entry.kind == Kind::Ahead)
+    }
+
     /// Returns the rows of the source that are stored within some times. It never reads downsampled
     /// states, because their rows are sealed.
     pub(super) fn source(&self, times: TimeRange) -> Result<LogicalPlan> {

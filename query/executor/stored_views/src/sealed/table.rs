@@ -105,6 +105,13 @@ impl Edit {
         self.added.is_empty() && self.removed.is_empty()
     }
 
+    /// Returns the last time of the whole windows, and of the rows that stay, which it seals.
+    pub fn last_time_ahead(&self) -> Option<i64> {
+        let guards =
+            self.added.iter().filter(|one| matches!(one.kind, Kind::Windows | Kind::Ahead));
+        guards.map(|entry| entry.times.max).max()
+    }
+
     /// Returns the values of the rows to insert. Their ids come from the clock, so that two
     /// transactions do not wait for the same key.
     pub fn into_rows(self, now_ns: i64) -> Vec<Vec<ScalarValue>> {
