@@ -80,12 +80,18 @@ class Case(unittest.TestCase):
         blocks = self.rows(f"SELECT content FROM _sealed_{view} WHERE kind = 'rejected'")
         return [json.loads(line) for (block,) in blocks for line in block.splitlines()]
 
-    def client(self, program, *arguments, text=None):
+    def address(self):
         info = self.db.info
-        address = [f"--host={info.host}", f"--port={info.port}", f"--username={info.user}", f"--dbname={info.dbname}"]
-        done = subprocess.run([program, *address, *arguments], input=text, capture_output=True, text=True, check=False)
+        return [f"--host={info.host}", f"--port={info.port}", f"--username={info.user}", f"--dbname={info.dbname}"]
+
+    def client(self, program, *arguments, text=None):
+        done = subprocess.run([program, *self.address(), *arguments], input=text, capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout
+
+    def restore(self, dump):
+        run(self.db, "DROP DATABASE d")
+        self.client("psql", "-qX", "-vON_ERROR_STOP=1", text=dump)
 
 
 class Local(Case):
@@ -252,12 +258,32 @@ class Local(Case):
         run(self.db, "ALTER TABLE t RENAME v TO value", "ALTER MATERIALIZED VIEW days RENAME TO local_days")
         self.queries = {"local_days": self.queries["days"]}
         run(self.db, "BACKUP DATABASE d TO 'backups'", "RESTORE DATABASE d AS e FROM 'backups'")
-        dump = self.client("pg_dump", "--no-owner", "--schema=d")
-        run(self.db, "DROP DATABASE d")
-        self.client("psql", "-qX", "-vON_ERROR_STOP=1", text=dump)
+        self.restore(self.client("pg_dump", "--no-owner", "--schema=d"))
         run(self.db, DROP, "SET timezone = 'Asia/Kolkata'")
         self.assert_whole()
         self.assert_whole("e.")
+
+    def test_a_drop_waits_for_a_dump(self):
+        self.create("daily", DAILY)
+        # It is dumped between the states and the rows, and fills the pipe.
+        run(self.db, DROP.replace("11", "30"), "CREATE TABLE padding AS SELECT repeat('x', 2000000)")
+        other = self.nodes[0].connect(options=SESSION)
+        with subprocess.Popen(["pg_dump", *self.address(), "--no-owner", "--schema=d"], stdout=subprocess.PIPE, text=True) as dump:
+            start = dump.stdout.read(100_000)
+            self.assert_fails("55P03", f"SET LOCAL lock_timeout = 50; {DROP}", other)
+            rest = dump.stdout.read()
+        run(other, DROP)
+        self.assertEqual((dump.returncode, count(self.db)), (0, 5))
+        self.restore(start + rest)
+        self.assert_whole()
+
+    def test_a_dump_has_the_rows_past_the_ttl_that_a_view_needs(self):
+        self.create("spread", f"SELECT {SHIFTED}, stddev(v) FROM t WHERE w > 0 GROUP BY 1", "ttl = '10y'")
+        run(self.db, "ALTER DATABASE d SET TTL '21d'", "COMPACT DATABASE d", "ALTER DATABASE d SET TTL '5d'")
+        self.restore(self.client("pg_dump", "--no-owner", "--schema=d"))
+        run(self.db, "ALTER DATABASE d SET TTL '5d'", "COMPACT DATABASE d")
+        self.assertEqual(count(self.db), 2)
+        self.assert_whole()
 
     def test_states_in_another_database_are_closed_to_those_who_may_not_read_the_rows(self):
         run(self.db, "CREATE DATABASE e", "CREATE ROLE r", "CREATE USER u", "GRANT r TO u", "GRANT ALL ON DATABASE e TO r")

@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use model::{NodeId, TenantId};
+use model::{NodeId, TableId, TenantId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -22,6 +22,8 @@ pub enum LockKey {
     Pair(i32, i32),
     /// The hash of a key of an ordinary table. No function of SQL names one.
     Row(u64),
+    /// A materialized view: any number of dumps hold it in one mode, or of seals in the other.
+    View(TableId),
 }
 
 /// How a key is locked.
@@ -154,7 +156,11 @@ impl LockTable {
 
     fn blockers(&self, claim: Claim) -> impl Iterator<Item = LockOwner> {
         let conflicts = move |held: &&Claim| {
-            held.owner != claim.owner && [held.mode, claim.mode].contains(&LockMode::Exclusive)
+            let are_opposed = match claim.key {
+                LockKey::View(_) => held.mode != claim.mode,
+                _ => [held.mode, claim.mode].contains(&LockMode::Exclusive),
+            };
+            held.owner != claim.owner && are_opposed
         };
         let holders = self.held.get(&claim.tenant).and_then(|keys| keys.get(&claim.key));
         holders.into_iter().flatten().filter(conflicts).map(|held| held.owner)

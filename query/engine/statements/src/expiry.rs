@@ -19,11 +19,13 @@ use session::Session;
 use session::state::notice::Notice;
 use session::timescale::chunks::{Selection, retained_from};
 use session::timescale::drops::{ChunkDrop, outliving_states, watch};
+use session::write::aggregates::views_over;
 use session::write::ordinary::atomically;
 use tokio::time::Instant;
 use values::error::{Error, Result};
 
 use crate::iceberg;
+use crate::sealing::dumps::exclude_dumps;
 use crate::sealing::{Removal, Slices, drop_windows, is_too_large, seal};
 
 /// How long a call waits for a subscription, and how often it looks.
@@ -166,6 +168,7 @@ async fn apply_policy(
             match expire(session, &chosen, Duration::ZERO).await {
                 Ok(Outcome::Dropped(_)) => None,
                 Ok(Outcome::Held(reason)) => Some(reason),
+                Err(error) if error.sqlstate == sqlstate::LOCK_NOT_AVAILABLE => Some(error.message),
                 Err(error) => {
                     log.note_hold(database.id, table.id, Some(error.message.clone()))
                         .await
@@ -209,12 +212,22 @@ async fn expire_until(
 ) -> Result<Outcome> {
     let (attempts, is_in_block) = (AtomicU32::new(0), session.is_in_block());
     let work = || -> BoxFuture<'_, _> {
-        let late = match attempts.fetch_add(1, Ordering::Relaxed) + 1 {
+        let attempt = attempts.fetch_add(1, Ordering::Relaxed) + 1;
+        let late = match attempt {
             _ if is_in_block => LateRows::Conflict,
             LOCKED_ATTEMPT => LateRows::Wait,
             _ => LateRows::Expire,
         };
         Box::pin(async move {
+            // Only a call waits for a whole dump, and only while it holds no writer back.
+            if attempt == 1 && !wait.is_zero() {
+                let source = chosen.view().map_or(chosen.table().id, |view| view.id);
+                let limit = session.settings.lock().lock_timeout();
+                for view in views_over(session, source) {
+                    exclude_dumps(session, &view, limit).await?;
+                }
+                session.confirm_catalog().await?;
+            }
             let (slice, mut dropped) = (TimeRange { max, ..TimeRange::ALL }, BTreeSet::new());
             if chosen.has_table()
                 && let Some(mut chunks) = Box::pin(ChunkDrop::plan(session, chosen.clone())).await?

@@ -1,14 +1,16 @@
 //! Writes the sealed states of materialized views, in the open transaction.
 //!
-//! `ttl` seals the buckets that the TTL is about to remove, and `followers` takes states along when
-//! a type or a query changes. Invariant: of two transactions that change the states of one view, or
-//! its states and its query, only one commits.
+//! `ttl` seals the buckets that the TTL is about to remove, `followers` takes states along when a
+//! type or a query changes, and `dumps` waits for `pg_dump`. Invariant: of two transactions that
+//! change the states of one view, or its states and its query, only one commits.
 
+pub(crate) mod dumps;
 pub(crate) mod followers;
 pub mod ttl;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meta::{Command, ExpiryCommand, View, ViewChange};
@@ -29,6 +31,8 @@ use crate::ddl::ordinary::apply_ddl_needing;
 
 /// How often the times of one drop are halved. The next run goes on from there.
 const HALVINGS_MAX: usize = 64;
+/// How long a seal waits for a dump. It may hold writers back meanwhile.
+const DUMP_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// When sealed rows leave their table.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,6 +77,7 @@ pub(crate) fn seal<'a>(
     removal: Removal,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
+        dumps::exclude_dumps(session, view, Some(DUMP_WAIT_MAX)).await?;
         let _zone = in_zone_of(session, view);
         let work = async {
             // The analysis decides whose privileges its functions have, so it is part of the work.

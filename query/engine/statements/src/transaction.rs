@@ -13,6 +13,7 @@ use values::error::{Error, Result};
 
 use crate::execute;
 use crate::output::Output;
+use crate::sealing::dumps::begin_dump;
 use session::Session;
 use session::state::notice::Notice;
 use session::state::transaction::TransactionState::{Explicit, Failed, Idle, Implicit};
@@ -169,6 +170,7 @@ pub(crate) fn control<'a>(
                 }
                 settings_of(*modes, Modes::SETTINGS.map(|(own, _)| own))
                     .try_for_each(|(name, value)| set_local(session, name, Some(value)))?;
+                begin_dump(session).await?;
                 "SET"
             }
             Statement::SetTransactionDefaults(modes) => {

@@ -26,7 +26,7 @@ pub(super) async fn locks(system: &SystemCatalog) -> Result<MemTable> {
         let (high, low, count) = match claim.key {
             LockKey::One(key) => ((key >> 32) as i32, key as i32, 1_i32),
             LockKey::Pair(first, second) => (first, second, 2),
-            LockKey::Row(_) => continue,
+            LockKey::Row(_) | LockKey::View(_) => continue,
         };
         let mode = match claim.mode {
             LockMode::Exclusive => "ExclusiveLock",

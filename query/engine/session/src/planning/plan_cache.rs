@@ -264,7 +264,8 @@ impl Session {
 
     fn asked<'a>(&self, query: &DfStatement, params: &'a [ScalarValue]) -> Option<CacheLookup<'a>> {
         let is_array = |param: &ScalarValue| matches!(param.data_type(), DataType::List(_));
-        if params.iter().any(is_array) || !self.settings.lock().caches_plans() {
+        let is_dump = self.transaction.lock().is_dump;
+        if is_dump || params.iter().any(is_array) || !self.settings.lock().caches_plans() {
             return None;
         }
         let taken = normalize(query)?;

@@ -14,6 +14,7 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
+use execution::table::TskvTable;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meta::View;
@@ -203,6 +204,11 @@ impl<'a> Relations<'a> {
             && let Some(ordinary) = rows.downcast_ref::<OrdinaryRows>()
         {
             rows = Arc::new(ordinary.clone().with_ctid());
+        }
+        if let Some(series) = rows.downcast_ref::<TskvTable>()
+            && session.dumps_hidden_rows(series.definition())
+        {
+            rows = Arc::new(series.clone().with_hidden_rows());
         }
         let key =
             rows.downcast_ref::<OrdinaryRows>().map(OrdinaryRows::primary_key).unwrap_or_default();

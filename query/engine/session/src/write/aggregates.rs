@@ -46,7 +46,7 @@ pub struct Aggregate {
 }
 
 /// Returns the materialized views that read a table or another one, but not through a third.
-fn views_over(session: &Session, source: TableId) -> Vec<Arc<View>> {
+pub fn views_over(session: &Session, source: TableId) -> Vec<Arc<View>> {
     let catalog = session.catalog();
     let views = catalog.views_of_tenant(session.identity().tenant);
     views.filter(|view| view.id != source && reads(&catalog, view, source)).cloned().collect()

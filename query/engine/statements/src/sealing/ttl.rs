@@ -24,7 +24,8 @@ use session::write::aggregates::{Aggregate, unsealed};
 use session::write::ordinary::atomically;
 use values::error::Result;
 
-use super::{Removal, Slices, remove_windows, seal, write};
+use super::dumps::exclude_dumps;
+use super::{DUMP_WAIT_MAX, Removal, Slices, remove_windows, seal, write};
 use crate::supervision::Supervision;
 
 const ROUND: Duration = Duration::from_secs(30);
@@ -91,8 +92,10 @@ impl Task for SealTask {
 pub(crate) async fn seal_now(session: &Session, database: DatabaseId) -> bool {
     let outcome = expire(session.database(), database, Grace::Ended, &mut BTreeMap::new()).await;
     let Err(error) = outcome else { return true };
-    let message =
-        format!("expired rows stay, because a materialized view fails ({})", error.sqlstate);
+    let message = match error.sqlstate {
+        sqlstate::LOCK_NOT_AVAILABLE => "expired rows stay while pg_dump reads them".to_owned(),
+        other => format!("expired rows stay, because a materialized view fails ({other})"),
+    };
     session.notice(Notice::warning(sqlstate::WARNING, message));
     false
 }
@@ -155,6 +158,10 @@ async fn remove_old(session: &Arc<Session>, view: &View, end: Option<i64>) -> Re
     }
     let Some(own) = Aggregate::open(session, view).await? else { return Ok(()) };
     let edit = own.sealed.forget_removed_rows().await?;
+    if !edit.is_empty() {
+        // A dump may have these rows already, and then needs their spans.
+        exclude_dumps(session, view, Some(DUMP_WAIT_MAX)).await?;
+    }
     write(session, &own, edit).await
 }
 

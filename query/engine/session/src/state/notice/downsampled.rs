@@ -40,21 +40,8 @@ impl Session {
                         && self.last_downsampled_time(table, TimeRange::ALL).is_some()
                 })
         };
-        let reads_hidden = |view: &&std::sync::Arc<meta::View>| {
-            let mut tables = catalog.tables(view.database);
-            catalog.sealed_age(view).is_some()
-                && self.check(Need::Read(Object::database(view.database))).is_ok()
-                && tables.any(|table| {
-                    hidden_times(&catalog, table, self.database().old_by_ns()).is_some()
-                })
-        };
-        for view in
-            catalog.views_of_tenant(self.identity().tenant).filter(reads_hidden).take(NAMED_MAX)
-        {
-            let message = format!(
-                "materialized view \"{}\" reads rows past the TTL, which a dump does not hold: BACKUP DATABASE saves them",
-                view.name
-            );
+        let views = catalog.views_of_tenant(self.identity().tenant);
+        for message in views.filter_map(|view| self.warning_of_dumped(view)).take(NAMED_MAX) {
             self.notice(Notice::warning("01000", message));
         }
         for database in
@@ -66,5 +53,21 @@ impl Session {
             );
             self.notice(Notice::warning("01000", message));
         }
+    }
+
+    fn warning_of_dumped(&self, view: &meta::View) -> Option<String> {
+        let (catalog, name) = (self.catalog(), &view.name);
+        self.check(Need::Read(Object::database(view.database))).ok()?;
+        if catalog.is_read_only() && catalog.sealed_of(view).is_some() {
+            return Some(format!(
+                "a dump of a standby misses the rows that materialized view \"{name}\" seals meanwhile: BACKUP DATABASE does not"
+            ));
+        }
+        catalog.sealed_age(view)?;
+        let mut tables = catalog.tables(view.database);
+        tables.find_map(|table| hidden_times(&catalog, table, self.database().old_by_ns()))?;
+        Some(format!(
+            "the dump has expired rows that materialized view \"{name}\" needs: restore it with TTL 'INF', and set the TTL afterwards"
+        ))
     }
 }
