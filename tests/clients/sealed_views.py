@@ -250,6 +250,14 @@ class Local(Case):
         for old, new in ("GROUP", "WHERE v > 1 GROUP"), ("max(v)", "max(2 * v)"):
             self.assert_fails("0A000", f"CREATE OR REPLACE MATERIALIZED VIEW daily AS {wider.replace(old, new)}")
 
+    def test_a_plain_view_below_sealed_windows_is_replaced_only_if_they_fit(self):
+        below = "CREATE OR REPLACE VIEW scaled AS SELECT time, {} AS v FROM t {}"
+        run(self.db, below.format("v", ""), f"CREATE MATERIALIZED VIEW daily AS {DAILY.replace(' t ', ' scaled ')}", DROP)
+        self.assert_fails("0A000", below.format("v", "LIMIT 100"))
+        self.assert_fails("0A000", below.format("k", ""))
+        run(self.db, below.format("v * 100", "WHERE v = 2"))
+        self.assertEqual(self.rows("SELECT count(*), min(top), max(top) FROM daily"), [(16, 12, 200)])
+
     def test_sealed_windows_survive_renames_a_backup_and_a_dump_in_their_zone(self):
         run(self.db, "SET timezone = 'Asia/Kolkata'")
         self.create("days", "SELECT date_trunc('day', time), k, sum(w) AS w, avg(v) FROM t GROUP BY 1, 2")

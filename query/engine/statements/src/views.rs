@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast;
+use futures::future::BoxFuture;
 use meta::{Command, NewColumn, TEMPORARY_SCHEMA};
 use model::DeclaredType;
 use model::{Codec, ColumnKind, ValueType};
@@ -32,6 +33,7 @@ use crate::ddl::ordinary::in_transaction;
 use crate::ddl::{skip, undecided};
 use crate::output::Output;
 use crate::prepare;
+use crate::sealing::followers::Followers;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning::uses::record;
@@ -186,7 +188,20 @@ pub(crate) async fn create_view(
     if session.dialect() == model::Dialect::Postgresql && early_views::selects_all(&query.body) {
         Box::pin(decide_tables(session, query)).await?;
     }
-    submit_view(session, view_commands(session, (name, columns), replace, query).await?).await?;
+    let commands = &view_commands(session, (name, columns), replace, query).await?;
+    match session.view_named(name).filter(|old| replace && Followers::exist(session, old.id)) {
+        None => submit_view(session, commands.clone()).await?,
+        Some(old) => {
+            let work = || -> BoxFuture<'_, _> {
+                Box::pin(async {
+                    let followers = Followers::of(session, old.id).await?;
+                    submit_view(session, commands.clone()).await?;
+                    followers.follow(session).await
+                })
+            };
+            in_transaction(session, name, work).await?;
+        }
+    }
     Ok(Output::Done("CREATE VIEW"))
 }
 

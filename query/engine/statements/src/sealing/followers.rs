@@ -42,23 +42,21 @@ impl Followers {
         Ok(all)
     }
 
+    /// Returns whether a table or a view has any.
+    pub(crate) fn exist(session: &Session, changed: TableId) -> bool {
+        !following(session, changed).is_empty()
+    }
+
     /// Returns those of a table or a view that is about to change.
     pub(crate) async fn of(session: &Session, changed: TableId) -> Result<Self> {
-        let (catalog, mut all) = (session.catalog(), Vec::new());
-        let has_history = |view: &View| {
-            catalog.history_of(view).is_some_and(|history| stored_until(history).is_some())
-        };
-        let mut views = Vec::from_iter(catalog.views_of_tenant(session.identity().tenant));
-        views.retain(|view| {
-            (catalog.sealed_of(view).is_some() || (view.id == changed && has_history(view)))
-                && read_through(&catalog, view.id).contains(&changed)
-        });
-        for view in views {
+        let mut all = Vec::new();
+        for view in &following(session, changed) {
             let change = if view.id == changed { Change::Query } else { Change::Types };
             match Aggregate::open(session, view).await {
                 Ok(found) => all.extend(found.map(|one| (Arc::clone(one.sealed.rows()), change))),
+                Err(error) if error.is_transient() || error.sqlstate == sqlstate::INSUFFICIENT_PRIVILEGE => return Err(error),
                 // The change may repair it. Its layout is checked whenever it is read.
-                Err(error) if change == Change::Types && !error.is_transient() && error.sqlstate != sqlstate::INSUFFICIENT_PRIVILEGE => {}
+                Err(_) if change == Change::Types => {}
                 Err(error) => return Err(error.hint("a view with sealed windows must work before it is changed: add a dropped column again")),
             }
         }
@@ -69,12 +67,31 @@ impl Followers {
     pub(crate) fn follow(self, session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             for (old, change) in self.0 {
-                let new = Aggregate::sealing(session, &old.view, None).await?;
+                let new = Aggregate::sealing(session, &old.view, None).await;
+                // Readers would get this error, but here it is the change that is refused.
+                let new = new.map_err(|mut error| {
+                    if error.sqlstate == sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE {
+                        error.sqlstate = sqlstate::FEATURE_NOT_SUPPORTED;
+                    }
+                    error
+                })?;
                 super::write(session, &new, new.sealed.take_over(old, change).await?).await?;
             }
             Ok(())
         })
     }
+}
+
+fn following(session: &Session, changed: TableId) -> Vec<Arc<View>> {
+    let catalog = session.catalog();
+    let has_history = |view: &View| {
+        catalog.history_of(view).is_some_and(|history| stored_until(history).is_some())
+    };
+    let follows = |view: &&Arc<View>| {
+        (catalog.sealed_of(view).is_some() || (view.id == changed && has_history(view)))
+            && read_through(&catalog, view.id).contains(&changed)
+    };
+    catalog.views_of_tenant(session.identity().tenant).filter(follows).cloned().collect()
 }
 
 /// Refuses to move the labels of an enum while a view has sealed their places.

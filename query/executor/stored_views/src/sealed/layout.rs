@@ -53,7 +53,7 @@ pub(super) struct Layout {
 /// Why the plan of a view is another one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Change {
-    /// A column that it reads has a new type.
+    /// A column that it reads has a new type, or a view below it a new query.
     Types,
     /// It has a new query.
     Query,
