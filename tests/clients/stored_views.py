@@ -118,6 +118,7 @@ class Stores(Beside):
         totals = "SELECT w, count(*), sum(s) FROM {} GROUP BY 1 ORDER BY 1"
         self.change("DELETE FROM t WHERE ts BETWEEN '2025-11-01 07:00Z' AND '2025-11-01 19:00Z' AND k = 5", query=totals)
         self.change("DELETE FROM t WHERE ts BETWEEN '2025-11-01 03:00Z' AND '2025-11-01 22:00Z'", query=totals)
+        self.change(LATE, "UPDATE t SET x = 1 WHERE k = 1 AND x > 22000", query="SELECT * FROM {} WHERE k = 1 ORDER BY 1")
         self.assertEqual((self.status("stored_rows"),), self.judge.execute("SELECT count(*) FROM v").fetchone())
 
     def test_cached_plans_and_subqueries_see_each_change(self):

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray, UInt32Array, make_comparator};
-use datafusion::arrow::compute::{SortOptions, sort_to_indices, take_arrays};
+use datafusion::arrow::array::{ArrayRef, AsArray, make_comparator};
+use datafusion::arrow::compute::{SortOptions, interleave, sort_to_indices};
 use datafusion::arrow::datatypes::{SchemaRef, UInt32Type};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
@@ -20,6 +20,8 @@ use crate::window::{numbers, slice};
 
 /// A group key is taken to have so many values.
 const KEY_VALUES: usize = 200;
+/// The rows that one value has in so many blocks make one batch.
+const GATHERED_BLOCKS: usize = 32;
 
 #[derive(Clone, Debug)]
 pub(super) struct Stored {
@@ -72,12 +74,13 @@ impl Stored {
         schema: SchemaRef,
     ) -> BoxStream<'static, Result<RecordBatch>> {
         let entries = std::mem::take(&mut self.entries);
+        let count = if self.lookup.is_some() { GATHERED_BLOCKS } else { 1 };
         let shared = Arc::new((self, request, schema));
-        let blocks = stream::iter(entries).then(move |entry| {
+        let blocks = stream::iter(entries).chunks(count).then(move |entries| {
             let shared = Arc::clone(&shared);
             async move {
                 let (stored, request, schema) = shared.as_ref();
-                stored.read(&entry, request, schema).await
+                stored.read(&entries, request, schema).await
             }
         });
         blocks.map_ok(|parts| stream::iter(parts).map(Ok)).try_flatten().boxed()
@@ -85,33 +88,44 @@ impl Stored {
 
     async fn read(
         &self,
-        entry: &Entry,
+        entries: &[Entry],
         request: &Request,
         schema: &SchemaRef,
     ) -> Result<Vec<RecordBatch>> {
-        let mut places = [request.columns.as_slice(), &[request.view.storable()?.1.key]].concat();
-        places.extend(self.lookup.as_ref().map(|(place, _)| place));
-        let mut columns = self.columns(entry, &places).await?;
-        if let Some((place, value)) = &self.lookup
-            && let Some(keys) = columns.pop()
-        {
-            // Indexes are cached as further columns.
-            let index = ColumnKey::of_block(entry.id, request.view.schema.fields().len() + place);
-            columns = take_arrays(&columns, &self.rows_with(value, &keys, index)?, None)?;
-        }
+        let places = [request.columns.as_slice(), &[request.view.storable()?.1.key]].concat();
+        let columns = match &self.lookup {
+            Some(lookup) => self.gather(entries, &places, lookup, &request.view).await?,
+            None => self.columns(&entries[0], &places).await?,
+        };
         let windows = numbers(&columns[request.columns.len()])?;
         let rows = in_schema(schema, &columns, windows.len())?;
         let parts = self.windows.iter().map(|range| slice(&rows, &windows, range));
         Ok(parts.filter(|rows| rows.num_rows() > 0).collect())
     }
 
-    /// Returns the places of a value in a column, in order.
-    fn rows_with(
+    /// Returns some columns of the rows with one value of a key, in the order of their windows.
+    async fn gather(
         &self,
-        value: &ArrayRef,
-        keys: &ArrayRef,
-        index: ColumnKey,
-    ) -> Result<UInt32Array> {
+        entries: &[Entry],
+        places: &[usize],
+        (key, value): &(usize, ArrayRef),
+        view: &ViewRows,
+    ) -> Result<Vec<ArrayRef>> {
+        let (read, mut blocks, mut rows) = ([places, &[*key]].concat(), Vec::new(), Vec::new());
+        for (block, entry) in entries.iter().enumerate() {
+            let columns = self.columns(entry, &read).await?;
+            // Indexes are cached as further columns.
+            let index = ColumnKey::of_block(entry.id, view.schema.fields().len() + key);
+            let found = self.rows_with(value, &columns[places.len()], index)?;
+            rows.extend(found.into_iter().map(|row| (block, row as usize)));
+            blocks.push(columns);
+        }
+        let column = |at: usize| Vec::from_iter(blocks.iter().map(|block| block[at].as_ref()));
+        (0..places.len()).map(|at| Ok(interleave(&column(at), &rows)?)).collect()
+    }
+
+    /// Returns the places of a value in a column, in order.
+    fn rows_with(&self, value: &ArrayRef, keys: &ArrayRef, index: ColumnKey) -> Result<Vec<u32>> {
         let order =
             match self.cache.columns(std::slice::from_ref(&index)).and_then(|mut one| one.pop()) {
                 Some(order) => order,
@@ -127,7 +141,7 @@ impl Stored {
         let mut rows: Vec<_> =
             rest.iter().copied().take_while(|row| compare(*row as usize, 0).is_eq()).collect();
         rows.sort_unstable();
-        Ok(rows.into())
+        Ok(rows)
     }
 
     async fn columns(&self, entry: &Entry, places: &[usize]) -> Result<Vec<ArrayRef>> {
