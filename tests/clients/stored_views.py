@@ -128,6 +128,17 @@ class Stores(Beside):
             self.both(f"SELECT w, s FROM v WHERE k = {k} AND w >= '2025-10-2{4 + k}Z' ORDER BY 1")
             self.both("SELECT id, (SELECT w FROM v WHERE k = id ORDER BY s DESC, w LIMIT 1) FROM d ORDER BY 1")
 
+    def test_the_cached_plan_of_a_changed_window_takes_other_constants_and_rows(self):
+        self.view(f"SELECT {HOUR} AS w, k, site, sum(x) AS s FROM t JOIN d ON id = k GROUP BY 1, 2, 3")
+        self.view("SELECT w::date, k, site, max(s) FROM v GROUP BY 1, 2, 3", "days")
+        # No store catches up with the rows of an open transaction.
+        self.both("BEGIN")
+        for step in range(12):
+            self.both(f"INSERT INTO t VALUES ('2025-10-25 03:{step:02}Z', {step % 3}, {500 + step})")
+            for part in f"k = {step % 4}", f"site = '{'ab'[step % 2]}' AND w >= '2025-10-2{4 + step % 3}'":
+                self.both(*(f"SELECT * FROM {name} WHERE {part} ORDER BY 1, 2" for name in ("v", "days")))
+        self.both("ROLLBACK")
+
     def test_an_exact_percentile_stores_its_value(self):
         self.both("INSERT INTO t SELECT '2025-10-25Z', 1, i * 7919 % 100003 FROM generate_series(1, 5000) i")
         both = "percentile_cont(0.5) WITHIN GROUP (ORDER BY x), percentile_disc(0.9) WITHIN GROUP (ORDER BY x DESC) FILTER (WHERE k = 9)"

@@ -316,7 +316,7 @@ impl Session {
                 continue;
             }
             self.tell_of_scans(&scans);
-            if !plan_cache::reads_little(&plan) {
+            if !::stored_views::reads_little(&plan) {
                 leave_connection_thread().await;
             }
             return Ok((

@@ -35,5 +35,6 @@ pub use definition::Definition;
 pub use node::NodeViews;
 pub use refresh::Refresh;
 pub use rows::ViewRows;
-pub use scan::{Reading, ViewScanExec};
+pub use scan::changed::{ChangedWindows, WindowPlans};
+pub use scan::{Reading, ViewScanExec, reads_little};
 pub use store::{Status, Store};

@@ -186,6 +186,7 @@ impl ViewRows {
             let columns =
                 projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
             let request = Arc::new(Request {
+                id: rand::random(),
                 view,
                 columns,
                 filters: filters.to_vec(),
@@ -193,7 +194,7 @@ impl ViewRows {
             });
             let (make_state, values) = (|| Ok(state.clone()), table.bound_values());
             let reading = Reading::of(state, &make_state)?;
-            Ok(Arc::new(ViewScanExec::open(request, &reading, values).await?) as _)
+            Ok(Arc::new(ViewScanExec::open(request, &reading, values, None).await?) as _)
         })
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Those plans are no children of it. So the plan around it is the same whatever has changed, and can be cached.
 
+pub(crate) mod changed;
 mod computed;
 mod stored;
 
@@ -30,8 +31,9 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use model::TimeRange;
-use ordinary_tables::read::{RowScans, in_schema};
+use ordinary_tables::read::{RowScanExec, RowScans, in_schema};
 
+use self::changed::{ChangedWindows, WindowPlans};
 use self::computed::Computed;
 use self::stored::Stored;
 use crate::aggregation::column_at;
@@ -99,11 +101,21 @@ impl<'a> Reading<'a> {
 /// What a query wants of a view.
 #[derive(Debug)]
 pub(crate) struct Request {
+    /// Random, so that caches can know it by this alone.
+    pub(crate) id: u128,
     pub(crate) view: Arc<ViewRows>,
     pub(crate) columns: Vec<usize>,
     pub(crate) filters: Vec<Expr>,
     /// In a subquery, the values of the outer row that filters may compare with.
     pub(crate) outer: Option<Arc<OuterValues>>,
+}
+
+impl Request {
+    /// Returns the wanted columns of some rows of the view.
+    fn projected(&self, rows: LogicalPlan) -> Result<LogicalPlan> {
+        let list = self.columns.iter().map(|at| column_at(&rows, *at)).collect();
+        Ok(LogicalPlan::Projection(Projection::try_new(list, Arc::new(rows))?))
+    }
 }
 
 /// Reads a materialized view.
@@ -167,6 +179,7 @@ impl ViewScanExec {
         request: Arc<Request>,
         reading: &Reading<'_>,
         values: &[ScalarValue],
+        cache: Option<&dyn WindowPlans>,
     ) -> Result<Self> {
         let Request { view, columns, filters, .. } = request.as_ref();
         let filters = filters
@@ -177,10 +190,15 @@ impl ViewScanExec {
         let (stored, changed) = view.divide(&filters, reading).await?;
         let mut computed = Computed::default();
         for windows in Vec::from_iter(changed.iter()) {
-            let rows = Arc::new(view.computing(windows, &filters, reading.state()?).await?);
-            let list = columns.iter().map(|at| column_at(&rows, *at)).collect();
-            let plan = LogicalPlan::Projection(Projection::try_new(list, rows)?);
-            computed.add(&plan, reading).await?;
+            if let Some(cache) = cache
+                && let Some(changed) = ChangedWindows::of(&request, windows, reading).await?
+                && let Some(plan) = cache.plan(changed).await
+            {
+                computed.add_cached(plan)?;
+            } else {
+                let rows = view.computing(windows, &filters, reading.state()?).await?;
+                computed.add(&request.projected(rows)?, reading).await?;
+            }
         }
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(Arc::new(view.schema.project(columns)?)),
@@ -199,8 +217,9 @@ impl ViewScanExec {
         &self,
         reading: &'a Reading<'a>,
         values: &'a [ScalarValue],
+        cache: &'a dyn WindowPlans,
     ) -> BoxFuture<'a, Result<Self>> {
-        Box::pin(Self::open(Arc::clone(&self.request), reading, values))
+        Box::pin(Self::open(Arc::clone(&self.request), reading, values, Some(cache)))
     }
 
     /// Returns the scan without its snapshots, to be cached.
@@ -224,7 +243,7 @@ impl ViewScanExec {
 
     /// Returns whether it is soon done.
     pub fn reads_little(&self) -> bool {
-        self.computed.plans().len() == 0 && self.rows_stored() <= 2 * block::ROWS_MAX
+        self.computed.reads_little() && self.rows_stored() <= 2 * block::ROWS_MAX
     }
 
     fn rows_stored(&self) -> usize {
@@ -244,6 +263,15 @@ impl ViewScanExec {
         }
         Some(stored.rows(Arc::clone(&self.request), self.schema()))
     }
+}
+
+/// Returns whether a plan is soon done: it reads few rows, of this node, and few row groups for them.
+pub fn reads_little(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    let scan = plan.downcast_ref::<TskvScanExec>();
+    scan.is_none_or(TskvScanExec::reads_little)
+        && plan.downcast_ref::<RowScanExec>().is_none_or(RowScanExec::reads_little)
+        && plan.downcast_ref::<ViewScanExec>().is_none_or(ViewScanExec::reads_little)
+        && plan.children().into_iter().all(reads_little)
 }
 
 /// Returns about how many rows the scans of series and of views in a plan decode.

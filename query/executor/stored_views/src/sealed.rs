@@ -86,6 +86,11 @@ impl Sealed {
         self.rows.below(BOTTOM, windows)
     }
 
+    /// Returns whether it has pieces of some windows, or may leave out rows of these.
+    pub(crate) fn reaches(&self, windows: TimeRange) -> bool {
+        !(self.blocks(windows).is_empty() && self.guard_entries(self.times_of(windows)).is_empty())
+    }
+
     fn state(&self) -> &SessionState {
         &self.table.state
     }

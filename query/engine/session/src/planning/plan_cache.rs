@@ -9,30 +9,31 @@
 //! names and zone; each table is the very same and may be read; and its scan has the layout that the plan was
 //! made for. Whatever does not fit, or fails, is planned as ever.
 
+mod reuse;
+
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 
 use analyzer::{Analyzed, Parameter, Parameters, SlotCheck};
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::{ScalarValue, TableReference};
 use datafusion::execution::{SessionState, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::sql::parser::Statement as DfStatement;
-use execution::plan_template::{self, leaves, with_leaves};
-use execution::scan::TskvScanExec;
-use execution::table::key_filter::JoinKeys;
-use ordinary_tables::STORED_SCHEMA;
-use stored_views::{Reading, ViewScanExec};
-
+use execution::plan_template;
+use execution::table::BoundValues;
 use execution::table::context::ScanContext;
-use execution::table::{BoundValues, ReadOptions};
-use ordinary_tables::read::{RowScanExec, RowScans, Selection, join_keys};
+use futures::future::BoxFuture;
+use ordinary_tables::STORED_SCHEMA;
+use ordinary_tables::read::{Selection, join_keys};
 use parking_lot::Mutex;
 use sql::normalize::{Constant, NormalizedQuery, is_moving, normalize};
 use values::error::Result;
 use values::types::sql_type;
 
+use self::reuse::Reuse;
 use crate::planning::Ready;
 use crate::planning::relations::Relations;
 use crate::planning::{files, origins, views};
@@ -41,7 +42,6 @@ use runtime::access::{Need, Object, check};
 use runtime::database::plans::{
     CacheEntry, CachedPlan, CachedQuery, Description, NamedTable, PlanScans, QueryKind,
 };
-use runtime::database::threads::leave_connection_thread;
 
 /// A longer text is not kept.
 const TEXT_BYTES_MAX: usize = 16 << 10;
@@ -74,30 +74,6 @@ struct Sources {
     tables: Vec<NamedTable>,
     /// The catalog, if any part of it may change what a name means, as for a view.
     catalog: Option<Weak<meta::Catalog>>,
-}
-
-/// Opens the scans of ordinary tables in a kept plan.
-async fn reopened_rows(
-    plan: &Arc<dyn ExecutionPlan>,
-    scans: &RowScans,
-    context: &ScanContext,
-    values: &[ScalarValue],
-    keys: &JoinKeys,
-) -> Option<Vec<RowScanExec>> {
-    let mut opened = Vec::new();
-    for scan in leaves::<RowScanExec>(plan) {
-        opened.push(scan.reopened(scans, context, values, keys).await.ok()?);
-    }
-    Some(opened)
-}
-
-/// Returns whether a plan is soon done: it reads few rows, of this node, and few row groups for them.
-pub(crate) fn reads_little(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    let scan = plan.downcast_ref::<TskvScanExec>();
-    scan.is_none_or(TskvScanExec::reads_little)
-        && plan.downcast_ref::<RowScanExec>().is_none_or(RowScanExec::reads_little)
-        && plan.downcast_ref::<ViewScanExec>().is_none_or(ViewScanExec::reads_little)
-        && plan.children().into_iter().all(reads_little)
 }
 
 /// A query to be planned: of which kind it is, and what it has of its own.
@@ -183,6 +159,21 @@ impl CacheLookup<'_> {
 /// A query that was planned with slots, and its plan for the constants it came with.
 type Planned = (CachedQuery, Arc<dyn ExecutionPlan>);
 
+/// Makes the plan with slots of an analyzed query, and fills it with these values.
+async fn template_of(
+    plan: &LogicalPlan,
+    state: &SessionState,
+    Sources { tables, catalog }: Sources,
+    (types, values): (Vec<Parameter>, &[ScalarValue]),
+    columns: SchemaRef,
+) -> Result<Option<Planned>> {
+    let narrowed = join_keys::physical_plan(state, plan, Some(values)).await?;
+    let Some(kept) = CachedPlan::of(&narrowed) else { return Ok(None) };
+    let plans = Mutex::new(vec![Arc::new(kept)]);
+    let kept = CachedQuery { tables, catalog, types, columns, described: OnceLock::new(), plans };
+    Ok(Some((kept, PlanScans::of(&narrowed.plan).fill(&narrowed.plan, values)?)))
+}
+
 /// Returns what is known of a kind of query whose plan is kept, or else what `describe` finds out. Where the
 /// text does not tell all that a client declared of the parameters, nothing is known.
 pub async fn description(
@@ -227,14 +218,19 @@ impl Session {
             asked = verbatim;
         }
         if let Some(CacheEntry::Cached(kept)) = &known
-            && let Some(plan) = self.plan_again(&asked, kept).await
+            && let Some(values) = asked.values(&kept.types, self)
+            && let Some(plan) = Reuse::new(self, &asked.kind, &values, scans)?.fill(kept).await
         {
             cache.hits.fetch_add(1, Ordering::Relaxed);
             return Some((plan, Arc::clone(&kept.columns)));
         }
         cache.misses.fetch_add(1, Ordering::Relaxed);
         scans.notices.take();
-        self.plan_newly(&asked, known).await
+        // Another layout is worth another plan; other types of constants are not.
+        if let Some(CacheEntry::Cached(kept)) = &known {
+            asked.values(&kept.types, self)?;
+        }
+        self.plan_newly(&asked.kind, known, Box::pin(self.plan_with_slots(&asked))).await
     }
 
     /// Returns what is known of a kind of query; nothing where its tables are no more what they were.
@@ -298,85 +294,34 @@ impl Session {
     /// be kept now may be another time: it is tried the second, third, fifth, ninth … time.
     async fn plan_newly(
         &self,
-        asked: &CacheLookup<'_>,
+        kind: &Arc<QueryKind>,
         known: Option<CacheEntry>,
+        planning: BoxFuture<'_, Result<Option<Planned>>>,
     ) -> Option<Ready> {
         let cache = self.database().plans();
         let (times, kept) = match known {
             None => (0, None),
             Some(CacheEntry::Seen(times)) => (times, None),
-            Some(CacheEntry::Cached(kept)) => {
-                // Another layout is worth another plan; other types of constants are not.
-                if !kept.has_room() || asked.values(&kept.types, self).is_none() {
-                    return None;
-                }
-                (1, Some(kept))
-            }
+            Some(CacheEntry::Cached(kept)) if kept.has_room() => (1, Some(kept)),
+            Some(CacheEntry::Cached(_)) => return None,
         };
         let planned = match times.is_power_of_two() {
-            true => self.plan_with_slots(asked).await.ok().flatten(),
+            true => planning.await.ok().flatten(),
             false => None,
         };
         let plan =
             planned.as_ref().map(|(kept, plan)| (Arc::clone(plan), Arc::clone(&kept.columns)));
         let planned = planned.map(|(kept, _)| kept);
         match (planned, kept) {
-            (None, None) => cache.put(&asked.kind, CacheEntry::Seen(times.saturating_add(1))),
+            (None, None) => cache.put(kind, CacheEntry::Seen(times.saturating_add(1))),
             (None, Some(_)) => {}
-            (Some(planned), None) => cache.put(&asked.kind, CacheEntry::Cached(Arc::new(planned))),
+            (Some(planned), None) => cache.put(kind, CacheEntry::Cached(Arc::new(planned))),
             (Some(planned), Some(kept)) => {
                 kept.add(planned);
-                cache.put(&asked.kind, CacheEntry::Cached(kept));
+                cache.put(kind, CacheEntry::Cached(kept));
             }
         }
         plan
-    }
-
-    /// Fills the plan of a kind of query whose scans have the layout that these constants give them.
-    async fn plan_again(
-        &self,
-        asked: &CacheLookup<'_>,
-        kept: &CachedQuery,
-    ) -> Option<Arc<dyn ExecutionPlan>> {
-        let values = asked.values(&kept.types, self)?;
-        let any = kept.any_plan()?;
-        if !any.is_small {
-            leave_connection_thread().await;
-        }
-        let (context, mut keys, mut rows) = (asked.scans.as_ref()?, Vec::new(), Vec::new());
-        let (options, mut views) = (self.read_options(context).ok()?, Vec::new());
-        let kept_views = leaves::<ViewScanExec>(&any.plan);
-        if !kept_views.is_empty() || !leaves::<RowScanExec>(&any.plan).is_empty() {
-            let scans = Some(self.row_scans()).filter(|scans| scans.are_unchecked())?;
-            let make_state = || Ok(self.state_to_run(&BoundValues::default())?);
-            let reading = Reading::new(
-                self.database().template().config(),
-                options.clone(),
-                Arc::clone(&scans),
-                &make_state,
-            );
-            for view in kept_views {
-                views.push(view.reopened(&reading, &values).await.ok()?);
-            }
-            for query in &any.key_queries {
-                let rows = reopened_rows(query, &scans, context, &values, &keys).await?;
-                let query = with_leaves(Arc::clone(query), rows).ok()?;
-                if !reads_little(&query) {
-                    leave_connection_thread().await;
-                }
-                keys.push(
-                    join_keys::read_keys(&query, Some(&values), self.context_to_run())
-                        .await
-                        .ok()?,
-                );
-            }
-            rows = reopened_rows(&any.plan, &scans, context, &values, &keys).await?;
-        }
-        let series = self.open_again(&any, &values, &keys, &options).await.ok()??;
-        let scans =
-            Some(PlanScans { series, rows, views }).filter(|scans| !scans.need_own_plan())?;
-        let found = kept.plan_for(&scans)?;
-        scans.fill(&found.plan, &values).ok()
     }
 
     /// Returns whether a plan is kept for queries of this kind.
@@ -389,41 +334,6 @@ impl Session {
         })
     }
 
-    fn read_options(&self, context: &Arc<ScanContext>) -> Result<ReadOptions> {
-        let stage_rows_min = self.stage_rows_min()?.unwrap_or(usize::MAX);
-        Ok(ReadOptions {
-            context: Some(Arc::clone(context)),
-            from: self.settings.lock().read_from(),
-            partitions_wanted: self.database().template().config().target_partitions(),
-            stage_rows_min,
-        })
-    }
-
-    /// Opens the scans of a kept plan with other constants; `None` where storage cannot answer a filter with
-    /// them, or other nodes had better do a part.
-    async fn open_again(
-        &self,
-        kept: &CachedPlan,
-        values: &[ScalarValue],
-        keys: &JoinKeys,
-        options: &ReadOptions,
-    ) -> Result<Option<Vec<TskvScanExec>>> {
-        let mut scans = Vec::new();
-        for scan in plan_template::scans(&kept.plan) {
-            let Some(read) = scan.reopening() else { return Ok(None) };
-            let opened =
-                read.with_keys(keys).open(self.database().cluster(), options, values).await?;
-            let Some(opened) = opened.and_then(|opened| scan.like(opened)) else {
-                return Ok(None);
-            };
-            if opened.rows_elsewhere() >= options.stage_rows_min {
-                return Ok(None);
-            }
-            scans.push(opened);
-        }
-        Ok(Some(scans))
-    }
-
     /// Plans a query with slots. `None` where its plan cannot be kept: what it computes is not the same at all
     /// times, or has nodes with a state of their own; or its constants, or the rows as they are now, tell too
     /// much.
@@ -433,12 +343,12 @@ impl Session {
         if let Some(scans) = &asked.scans {
             state.config_mut().set_extension(Arc::clone(scans));
         }
-        let Some(Sources { tables, catalog }) = self.sources(&state, &asked.query)? else {
+        let Some(sources) = self.sources(&state, &asked.query)? else {
             return Ok(None);
         };
         // Scans of ordinary tables lock their rows when they are planned.
-        let may_lock =
-            catalog.is_some() || tables.iter().any(|named| named.table.ordinary().is_some());
+        let may_lock = sources.catalog.is_some()
+            || sources.tables.iter().any(|named| named.table.ordinary().is_some());
         if may_lock && !self.row_scans().are_unchecked() {
             return Ok(None);
         }
@@ -452,13 +362,7 @@ impl Session {
         let Some(values) = asked.values(&types, self) else { return Ok(None) };
         bound.set(values.clone());
         let columns = origins::with_modifiers(self, &plan, &columns);
-        let narrowed = join_keys::physical_plan(&state, &plan, Some(&values)).await?;
-        let Some(kept) = CachedPlan::of(&narrowed) else { return Ok(None) };
-        let plans = Mutex::new(vec![Arc::new(kept)]);
-        let kept =
-            CachedQuery { tables, catalog, types, columns, described: OnceLock::new(), plans };
-        let plan = PlanScans::of(&narrowed.plan).fill(&narrowed.plan, &values)?;
-        Ok(Some((kept, plan)))
+        template_of(&plan, &state, sources, (types, &values), columns).await
     }
 
     /// Finds what a query names; `None` if one is a file, or no table or view of the tenant.

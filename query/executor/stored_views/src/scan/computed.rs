@@ -8,6 +8,7 @@ use datafusion::common::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::streaming::StreamingTableExec;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use execution::cancellation::interruptible;
 use execution::plan_template::{filled, leaves, scans};
@@ -16,10 +17,10 @@ use execution::stages;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use model::points::batch_bytes;
-use ordinary_tables::read::join_keys;
+use ordinary_tables::read::{join_keys, with_build_keys};
 use tokio::sync::OnceCell;
 
-use super::Reading;
+use super::{Reading, reads_little};
 use crate::rows::physical_plan;
 
 type Batches = BoxStream<'static, Result<RecordBatch>>;
@@ -53,6 +54,16 @@ impl Computed {
         }
         self.ranges.push(Range { plan, staged });
         Ok(())
+    }
+
+    pub(super) fn add_cached(&mut self, plan: Arc<dyn ExecutionPlan>) -> Result<()> {
+        self.ranges.push(Range { plan: interruptible(with_build_keys(plan)?)?, staged: None });
+        Ok(())
+    }
+
+    /// Returns whether it is soon done. Sealed states are no scan, and may be many.
+    pub(super) fn reads_little(&self) -> bool {
+        self.plans().all(|plan| reads_little(plan) && leaves::<StreamingTableExec>(plan).is_empty())
     }
 
     pub(super) fn plans(&self) -> impl ExactSizeIterator<Item = &Arc<dyn ExecutionPlan>> {

@@ -1,0 +1,157 @@
+//! Opens the scans of a cached plan for another query, and fills its slots.
+//!
+//! The changed windows of its materialized views are kinds of queries too, with the same constants.
+//! Invariant: all these plans read the same snapshots.
+
+use std::sync::{Arc, OnceLock};
+
+use datafusion::common::ScalarValue;
+use datafusion::physical_plan::ExecutionPlan;
+use execution::plan_template::{self, leaves, with_leaves};
+use execution::scan::TskvScanExec;
+use execution::table::context::ScanContext;
+use execution::table::key_filter::JoinKeys;
+use execution::table::{BoundValues, ReadOptions};
+use futures::future::BoxFuture;
+use ordinary_tables::read::{RowScanExec, RowScans, join_keys};
+use runtime::database::plans::{CacheEntry, CachedQuery, PlanScans, QueryKind};
+use runtime::database::threads::leave_connection_thread;
+use stored_views::{ChangedWindows, Reading, ViewScanExec, WindowPlans, reads_little};
+use values::error::Result;
+
+use super::{Planned, Sources, template_of};
+use crate::state::Session;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// One query that runs by cached plans. Its methods return `None` if it must be planned after all.
+pub(super) struct Reuse<'a> {
+    session: &'a Session,
+    kind: &'a QueryKind,
+    values: &'a [ScalarValue],
+    context: &'a Arc<ScanContext>,
+    options: ReadOptions,
+    row_scans: OnceLock<Arc<RowScans>>,
+}
+
+impl<'a> Reuse<'a> {
+    pub(super) fn new(
+        session: &'a Session,
+        kind: &'a QueryKind,
+        values: &'a [ScalarValue],
+        context: &'a Arc<ScanContext>,
+    ) -> Option<Self> {
+        let stage_rows_min = session.stage_rows_min().ok()?.unwrap_or(usize::MAX);
+        let options = ReadOptions {
+            context: Some(Arc::clone(context)),
+            from: session.settings.lock().read_from(),
+            partitions_wanted: session.database().template().config().target_partitions(),
+            stage_rows_min,
+        };
+        Some(Self { session, kind, values, context, options, row_scans: OnceLock::new() })
+    }
+
+    /// Fills the plan whose scans have the layout that these constants give them.
+    pub(super) async fn fill(&self, kept: &CachedQuery) -> Option<Plan> {
+        let any = kept.any_plan()?;
+        if !any.is_small {
+            leave_connection_thread().await;
+        }
+        let (views, mut keys) = (self.open_views(&any.plan).await?, Vec::new());
+        for query in &any.key_queries {
+            let query = with_leaves(Arc::clone(query), self.open_rows(query, &keys).await?).ok()?;
+            if !reads_little(&query) {
+                leave_connection_thread().await;
+            }
+            let context = self.session.context_to_run();
+            keys.push(join_keys::read_keys(&query, Some(self.values), context).await.ok()?);
+        }
+        let rows = self.open_rows(&any.plan, &keys).await?;
+        let series = self.open_series(&any.plan, &keys).await?;
+        let scans =
+            Some(PlanScans { series, rows, views }).filter(|scans| !scans.need_own_plan())?;
+        let found = kept.plan_for(&scans)?;
+        scans.fill(&found.plan, self.values).ok()
+    }
+
+    /// Scans of ordinary tables lock their rows only when they are planned.
+    fn row_scans(&self) -> Option<&Arc<RowScans>> {
+        Some(self.row_scans.get_or_init(|| self.session.row_scans()))
+            .filter(|all| all.are_unchecked())
+    }
+
+    async fn open_views(&self, plan: &Plan) -> Option<Vec<ViewScanExec>> {
+        let (views, mut opened) = (leaves::<ViewScanExec>(plan), Vec::new());
+        if views.is_empty() {
+            return Some(opened);
+        }
+        let make_state = || Ok(self.session.state_to_run(&BoundValues::default())?);
+        let (config, rows) = (self.session.database().template().config(), self.row_scans()?);
+        let reading = Reading::new(config, self.options.clone(), Arc::clone(rows), &make_state);
+        for view in views {
+            opened.push(view.reopened(&reading, self.values, self).await.ok()?);
+        }
+        Some(opened)
+    }
+
+    async fn open_rows(&self, plan: &Plan, keys: &JoinKeys) -> Option<Vec<RowScanExec>> {
+        let mut opened = Vec::new();
+        for scan in leaves::<RowScanExec>(plan) {
+            opened.push(
+                scan.reopened(self.row_scans()?, self.context, self.values, keys).await.ok()?,
+            );
+        }
+        Some(opened)
+    }
+
+    /// Storage may not answer a filter with these constants, or other nodes had better do a part.
+    async fn open_series(&self, plan: &Plan, keys: &JoinKeys) -> Option<Vec<TskvScanExec>> {
+        let (cluster, mut all) = (self.session.database().cluster(), Vec::new());
+        for scan in plan_template::scans(plan) {
+            let read = scan.reopening()?.with_keys(keys);
+            let opened = scan.like(read.open(cluster, &self.options, self.values).await.ok()??);
+            all.push(opened.filter(|one| one.rows_elsewhere() < self.options.stage_rows_min)?);
+        }
+        Some(all)
+    }
+
+    /// The view is analyzed again, because its tables must know the constants of this query.
+    async fn plan_windows(&self, changed: ChangedWindows<'_>) -> Result<Option<Planned>> {
+        let Some(row_scans) = self.row_scans() else { return Ok(None) };
+        let bound = BoundValues::default();
+        let mut state = self.session.state_to_run(&bound)?;
+        state.config_mut().set_extension(Arc::clone(self.context));
+        state.config_mut().set_extension(Arc::clone(row_scans));
+        let Some(rows) = self.session.view_rows(changed.view(), &state).await? else {
+            return Ok(None);
+        };
+        bound.set(self.values.to_vec());
+        let Some(query) = changed.query(rows, &state).await? else { return Ok(None) };
+        // Its name belongs to the plan around it, so it holds as long as that does.
+        let (sources, columns) = (Sources::default(), Arc::clone(query.schema().inner()));
+        template_of(&query, &state, sources, (Vec::new(), self.values), columns).await
+    }
+}
+
+impl WindowPlans for Reuse<'_> {
+    fn plan<'a>(&'a self, changed: ChangedWindows<'a>) -> BoxFuture<'a, Option<Plan>> {
+        Box::pin(async move {
+            let kind = Arc::new(QueryKind { text: changed.name(), ..self.kind.clone() });
+            let known = self.session.known(&kind);
+            if let Some(CacheEntry::Cached(kept)) = &known
+                && let Some(plan) = self.fill(kept).await
+            {
+                return Some(plan);
+            }
+            leave_connection_thread().await;
+            let planning = Box::pin(self.plan_windows(changed));
+            let was_cached = matches!(known, Some(CacheEntry::Cached(_)));
+            let planned = self.session.plan_newly(&kind, known, planning).await;
+            if was_cached && planned.is_none() {
+                // The windows have outgrown their plans, so further attempts become rare.
+                self.session.database().plans().put(&kind, CacheEntry::Seen(1));
+            }
+            Some(planned?.0)
+        })
+    }
+}
