@@ -88,6 +88,21 @@ class Distance(PodTest):
         self.assertLess(max(lone, in_a_row, crowded), 1.5 * round_trip + 0.03)
         self.assertLess(failover, 4 + 20 * round_trip)
 
+    def test_a_follower_reads_all_acknowledged_rows_in_two_round_trips(self):
+        pods, round_trip = self.pods(3, f"round_trip_ms = {ROUND_TRIP_MS}"), ROUND_TRIP_MS / 1_000
+        for pod in pods:
+            pod.put_behind_link(round_trip)
+        start(*pods)
+        leader, follower, _ = lead_of_new_table(pods)
+        writer, reader, times = leader.connect(), follower.connect(options="-c read_from=any"), []
+        for value in range(1, 10):
+            writer.execute("INSERT INTO t VALUES (clock_timestamp(), %s)", [value])
+            begun = time.monotonic()
+            self.assertEqual(reader.execute("SELECT max(v) FROM t").fetchone(), (value,))
+            times.append(time.monotonic() - begun)
+        print(f"{ROUND_TRIP_MS} ms: a read of a follower {statistics.median(times):.3f} s")
+        self.assertLess(statistics.median(times), 2.5 * round_trip + 0.03)
+
     def test_one_distant_replica_keeps_up_and_slows_no_write(self):
         zones, round_trip = ["paris/a", "lyon/a", "sydney/a"], ROUND_TRIP_MS / 1_000
         pods = paris, lyon, sydney = self.pods(3, f"round_trip_ms = {ROUND_TRIP_MS}", zones)
