@@ -205,6 +205,16 @@ class ToPostgres(Publisher):
         self.db.execute("UPDATE h SET v = 0; REFRESH MATERIALIZED VIEW _sent_days")
         self.assert_arrives(["days"])
 
+    def test_the_first_copy_of_a_view_has_the_columns_and_types_that_are_sent(self):
+        view = "CREATE OR REPLACE MATERIALIZED VIEW totals AS SELECT time_bucket('1 day', at) AS day, sum(v::bigint){} FROM h GROUP BY 1"
+        self.db.execute(f"SET cnosdb.dialect = postgresql; {DAILY}; {view.format('')}")
+        self.db.execute("CREATE PUBLICATION early FOR TABLE totals")
+        self.db.execute(view.format(", min(v)"))
+        self.pg.execute("CREATE TABLE totals (day timestamptz, sum numeric, min int)")
+        self.subscribe("FOR TABLE totals")
+        self.wait_for_copies()
+        self.assertEqual(self.pg.execute("SELECT sum(sum), count(min) FROM totals").fetchone(), (6, 0))
+
 
 if __name__ == "__main__":
     main()

@@ -34,6 +34,7 @@ use runtime::database::slots::{Lsn, PLUGIN};
 use session::Session;
 use session::state::transaction::TransactionState;
 use session::write::copy::CopyOut;
+use sql::ast::quoted;
 use sql::statement::Statement;
 use statements::output::Output;
 use values::error::{Error, Result};
@@ -194,15 +195,22 @@ pub fn copy_from_snapshot<'a>(
             statements::execute::execute(session, &statement, &[]).await
         }));
     }
-    let (statement, filter) = keys::split_filter(statement);
+    let (mut statement, filter) = keys::split_filter(statement);
     if filter
         .as_ref()
         .is_some_and(|it| feeds::published_parts::tested_columns(session, it).is_err())
     {
         return None;
     }
-    let table = feeds::publications::sent_table(session, &keys::copied_table(&statement)?)
+    let name = keys::copied_table(&mut statement)?;
+    let table = feeds::publications::sent_table(session, &sql::ast::parts(name).ok()?)
         .filter(|table| table.sequence().is_none() && !table.id.is_temporary())?;
+    // The snapshot that is sent for a view has columns and types of its own.
+    let catalog = session.catalog();
+    if catalog.sent_view(&table).is_some() {
+        let database = catalog.database_by_id(table.database)?;
+        *name = vec![quoted(&database.name), quoted(&table.name)].into();
+    }
     let (shape, statement) = (TableShape::of(&table), Box::new(keys::without_rows(&statement)));
     Some(Box::pin(async move {
         // It chooses the columns and the format.

@@ -7,6 +7,7 @@ use datafusion::catalog::MemTable;
 use deparser::Style;
 use execution::storage_error::storage_error;
 use meta::{Catalog, Operation, Publication, PublishedPart, ReaderKind, ReaderState};
+use model::TableSchema;
 use model::series_key::hash_bytes;
 use runtime::database::slots::{Lsn, PLUGIN, SlotNote, lock_key};
 use values::error::{Error, Result};
@@ -59,14 +60,15 @@ pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &Arc<System
                 for (one, table) in published.filter(|(_, it)| publication.tables.contains(&it.id))
                 {
                     let part = publication.listed_part(table.id);
-                    let list = part.filter(|part| !part.columns.is_empty());
-                    let numbers = listed_columns(one, part).map(|(number, _)| number);
+                    let numbers = || listed_columns(one, table, part).map(|(number, _)| number);
+                    let has_list = part.is_some_and(|part| !part.columns.is_empty())
+                        || numbers().count() < one.columns.len();
                     rows.add([
                         ("oid", oid_of(name, one.oid).into()),
                         ("prpubid", oid.into()),
                         ("prrelid", one.oid.into()),
                         ("prqual", part.and_then(stored_filter).into()),
-                        ("prattrs", list.map_or(Cell::NULL, |_| Cell::vector(numbers))),
+                        ("prattrs", if has_list { Cell::vector(numbers()) } else { Cell::NULL }),
                     ]);
                 }
             }
@@ -81,7 +83,7 @@ pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &Arc<System
                     ("tablename", (&one.name).into()),
                     (
                         "attnames",
-                        text_array(listed_columns(one, part).map(|(_, name)| name)).into(),
+                        text_array(listed_columns(one, table, part).map(|(_, name)| name)).into(),
                     ),
                     ("rowfilter", filter.into()),
                 ]);
@@ -105,14 +107,16 @@ fn add_publication(rows: &mut Rows<'_>, catalog: &Catalog, name: &str, publicati
     ));
 }
 
-/// Returns the number and the name of each published column.
+/// Returns the number and the name of each published column. A view may have more than the table that is sent for it.
 fn listed_columns<'a>(
-    table: &'a Relation,
+    shown: &'a Relation,
+    sent: &'a TableSchema,
     part: Option<&'a PublishedPart>,
 ) -> impl Iterator<Item = (usize, &'a String)> {
-    let all = (1..).zip(table.columns.iter().map(|column| &column.name));
+    let all = (1..).zip(shown.columns.iter().map(|column| &column.name));
     all.filter(move |(_, name)| {
         part.is_none_or(|it| it.columns.is_empty() || it.columns.contains(name))
+            && sent.ordinary().is_none_or(|own| own.column(name).is_some())
     })
 }
 

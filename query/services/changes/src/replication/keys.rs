@@ -98,29 +98,31 @@ pub(super) fn split_filter(statement: &Statement) -> (Statement, Option<Arc<Expr
 }
 
 /// Returns the table of `COPY table TO`, or of a query that only lists columns of it.
-pub(super) fn copied_table(statement: &Statement) -> Option<Vec<String>> {
+pub(super) fn copied_table(statement: &mut Statement) -> Option<&mut ast::ObjectName> {
     let query = match statement {
-        Statement::Copy(copy) if copy.to => match &copy.source {
-            CopySource::Table { table_name, .. } => return sql::ast::parts(table_name).ok(),
+        Statement::Copy(copy) if copy.to => match &mut copy.source {
+            CopySource::Table { table_name, .. } => return Some(table_name),
             CopySource::Query(query) => query,
         },
         Statement::Query(query) => {
-            let DfStatement::Statement(statement) = query.as_ref() else { return None };
-            let ast::Statement::Query(query) = statement.as_ref() else { return None };
+            let DfStatement::Statement(statement) = query.as_mut() else { return None };
+            let ast::Statement::Query(query) = statement.as_mut() else { return None };
             query
         }
         _ => return None,
     };
-    let select = query.body.as_select()?;
-    let TableFactor::Table { name, .. } = &select.from.first()?.relation else { return None };
+    let text = query.to_string();
+    let ast::SetExpr::Select(select) = query.body.as_mut() else { return None };
+    let TableFactor::Table { name, .. } = &mut select.from.first_mut()?.relation else {
+        return None;
+    };
     let items = select.projection.iter().map(|item| match item {
         SelectItem::UnnamedExpr(Expr::Identifier(name)) => name.to_string(),
         _ => "*".to_owned(),
     });
     // Any other clause would show in its text.
-    let is_plain =
-        query.to_string() == format!("SELECT {} FROM {name}", items.collect::<Vec<_>>().join(", "));
-    sql::ast::parts(name).ok().filter(|_| is_plain)
+    let is_plain = text == format!("SELECT {} FROM {name}", items.collect::<Vec<_>>().join(", "));
+    is_plain.then_some(name)
 }
 
 /// Returns such a query with `WHERE false`, so that it opens no scan.
