@@ -333,6 +333,9 @@ async fn until_ok<T, F: Future<Output = cluster::Result<T>>>(attempt: impl Fn() 
     }
 }
 
+/// The simulated time after which a run hangs. The longest pauses for 250 s, and may wait for 24 stalls of 6 s.
+const RUN_TIME_MAX: Duration = Duration::from_secs(600);
+
 fn simulate<T>(seed: u64, work: impl Future<Output = T>) -> T {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     // With equal seeds, vnodes opened on different threads would share their salt in the series cache.
@@ -340,7 +343,7 @@ fn simulate<T>(seed: u64, work: impl Future<Output = T>) -> T {
     runtime.on_thread_start(move || crate::entropy::seed(threads.fetch_add(1, Ordering::Relaxed)));
     let (runtime, work) =
         (runtime.enable_time().start_paused(true).build().unwrap(), Box::pin(work));
-    runtime.block_on(async { timeout(Duration::from_secs(300), work).await }).unwrap()
+    runtime.block_on(async { timeout(RUN_TIME_MAX, work).await }).unwrap()
 }
 
 #[test]

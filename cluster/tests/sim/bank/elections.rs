@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster::{Error, ReadOptions, Transaction};
 use meta::{Command, Formats, ObjectLimits, Rates, Reply};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::nodes::{ALL, Nodes};
 use super::{Bank, simulate, value, write};
@@ -47,7 +47,7 @@ fn a_locked_commit_knows_its_outcome_whenever_its_leader_stalls() {
             // One of the two other nodes may lead the row's replica set, so each is stalled in turn.
             let (writer, stalled) =
                 (bank.nodes.get(ALL[step % 3]).unwrap().0, ALL[(step + 1 + step / 3 % 2) % 3]);
-            let tag = format!("row{step}");
+            let (tag, began) = (format!("row{step}"), Instant::now());
             let changes = vec![write(&[(&tag, 0)], 1)];
             let lock = writer.lock_for_commit(&[], &changes, Duration::from_secs(9)).await.unwrap();
             let stall = async {
@@ -57,6 +57,7 @@ fn a_locked_commit_knows_its_outcome_whenever_its_leader_stalls() {
             let commit =
                 writer.commit(Transaction { changes, lock: Some(lock), ..Transaction::default() });
             let (outcome, ()) = tokio::join!(commit, stall);
+            println!("step {step}: {outcome:?} after {} ms", began.elapsed().as_millis());
             assert!(matches!(outcome, Ok(()) | Err(Error::LockLost)), "{step}: {outcome:?}");
             outcomes.push((tag, outcome.is_ok()));
         }
