@@ -308,6 +308,9 @@ class SlowLinks(ThreeNodes):
 
     def test_a_write_that_takes_many_heartbeats_to_arrive_is_sent_once(self):
         db, size = self.nodes[0].connect(), (LARGE_WRITE_MIB or 3) << 20
+        # The links are threads of this process, and stand still meanwhile. So the replica set must not exist yet.
+        text = base64.b64encode(random.Random(1).randbytes(size * 3 // 4))
+        many = b"\n".join(b't,k=many%d s="%s"' % (at, text[at : at + 50_000]) for at in range(0, size, 50_000))
         post(self.nodes[0], b't,k=first s=""', "d")
 
         def terms():
@@ -321,8 +324,6 @@ class SlowLinks(ThreeNodes):
         until(is_settled)
         leader = self.leader_of_rows()
         follower = next(node for node in self.nodes if node is not leader)
-        text = base64.b64encode(random.Random(1).randbytes(size * 3 // 4))
-        many = b"\n".join(b't,k=many%d s="%s"' % (at, text[at : at + 50_000]) for at in range(0, size, 50_000))
         writes = {
             "one row": lambda: leader.connect().execute(b"INSERT INTO d.t (time, k, s) VALUES (now(), 'one', '%s')" % text),
             "many lines": lambda: post(follower, many, "d"),
