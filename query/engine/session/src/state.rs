@@ -9,6 +9,7 @@ pub mod hidden_rows;
 mod identifiers;
 mod lookup;
 pub mod notice;
+pub(crate) mod outliving_views;
 pub mod prepared;
 pub mod routines;
 pub mod transaction;

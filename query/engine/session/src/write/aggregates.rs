@@ -27,6 +27,7 @@ use crate::planning;
 use crate::planning::views::{query_of, stored_until};
 use crate::state::Session;
 use crate::state::notice::Notice;
+use crate::state::outliving_views::edits_count;
 use crate::write::bounds::{bound_in, time_in, time_of};
 use crate::write::ordinary::ImposedSettings;
 
@@ -60,6 +61,10 @@ fn reads(catalog: &Catalog, view: &View, source: TableId) -> bool {
     view.materialized.is_some() && in_order(vec![view.id], &below).contains(&source)
 }
 
+fn table_or_history(catalog: &Catalog, relation: TableId) -> Option<&Arc<TableSchema>> {
+    catalog.table_by_id(relation).or_else(|| catalog.history_of(catalog.view_by_id(relation)?))
+}
+
 /// Opens the materialized views that must seal the expiring rows of a table or of another view.
 ///
 /// # Errors
@@ -76,9 +81,8 @@ pub async fn aggregates_of(session: &Session, source: TableId) -> Result<Vec<Agg
 pub async fn warn_of_stopped_retention(session: &Session, view: &Arc<View>) {
     let catalog = session.catalog();
     for id in read_through(&catalog, view.id) {
-        let table = catalog.table_by_id(id).or_else(|| catalog.history_of(catalog.view_by_id(id)?));
         if let Some((_, name)) = catalog.relation_name(id)
-            && table.is_some_and(|table| table.drop_after().is_some())
+            && table_or_history(&catalog, id).is_some_and(|table| table.drop_after().is_some())
             && id != view.id
             && reads(&catalog, view, id)
             && let Err(error) = Aggregate::sealing(session, view, Some(id)).await
@@ -131,15 +135,13 @@ impl Aggregate {
     /// Those of a query that reads it.
     pub fn open<'a>(session: &'a Session, view: &'a View) -> BoxFuture<'a, Result<Option<Self>>> {
         Box::pin(async move {
-            let (catalog, _zone) = (session.catalog(), in_zone_of(session, view));
-            let both = catalog.database_by_id(view.database).zip(catalog.sealed_of(view));
-            let edits_count =
-                both.and_then(|(database, table)| database.expired.table(table.id)?.edits_count);
+            let (edits_count, _zone) =
+                (edits_count(&session.catalog(), view), in_zone_of(session, view));
             let mut state = session.state()?;
             state.config_mut().set_extension(session.scan_context(session.transaction_scans()));
             let Some(rows) = session.view_rows(view, &state).await? else { return Ok(None) };
             let (view, sealed) = (Arc::clone(&rows.view), Sealed::open(rows, &state).await?);
-            Ok(Some(Self { view, sealed, edits_count: edits_count.unwrap_or(0) }))
+            Ok(Some(Self { view, sealed, edits_count }))
         })
     }
 
@@ -156,9 +158,7 @@ impl Aggregate {
                     && (source.is_none() || source == own.source_id())
             });
         let catalog = session.catalog();
-        let history = source.and_then(|id| {
-            catalog.table_by_id(id).or_else(|| catalog.history_of(catalog.view_by_id(id)?))
-        });
+        let history = source.and_then(|id| table_or_history(&catalog, id));
         let is_history = history.is_some_and(|table| stored_until(table).is_some());
         let reason = match found.map(|one| (one.obstacle(session), one)) {
             Some((None, found)) => return found.check_zone(session).await.map(|()| found),

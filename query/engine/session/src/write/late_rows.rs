@@ -3,12 +3,10 @@
 //! No answer depends on these checks: queries and expiry decide for themselves. A write pays for
 //! them only at the times of dropped chunks, and at those that are sealed ahead.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use catalog::uses::read_through;
 use futures::future::BoxFuture;
-use meta::{Catalog, LateRows, View};
+use meta::{LateRows, View};
 use model::{Points, TableSchema, TimeRange, sqlstate};
 use stored_views::NodeViews;
 use values::error::{Error, Result};
@@ -30,7 +28,7 @@ pub(crate) async fn check(session: &Session, table: &TableSchema, points: &[Poin
     if !sealed.any(|times| points.iter().any(|rows| times.overlaps(&rows.time_range()))) {
         return Ok(());
     }
-    for view in outliving_views(session, &catalog, table) {
+    for view in &session.outliving_views(table.id) {
         let refuses =
             view.materialized.as_ref().is_some_and(|own| own.late_rows == Some(LateRows::Refuse));
         let count = match count_left_out(session, view, table, points).await {
@@ -73,7 +71,7 @@ pub(crate) async fn warn_of_change(
     if times.is_empty() {
         return Ok(());
     }
-    for view in outliving_views(writer, &catalog, table) {
+    for view in &writer.outliving_views(table.id) {
         let session = Session::of_administrator(writer.database(), view.database)?;
         if let Ok(Some(Aggregate { sealed, .. })) = Aggregate::open(&session, view).await
             && sealed.rows().aggregation.source_id() == Some(table.id)
@@ -86,19 +84,6 @@ pub(crate) async fn warn_of_change(
         }
     }
     Ok(())
-}
-
-/// Returns the views over a table that have sealed states or a history.
-fn outliving_views<'a>(
-    session: &Session,
-    catalog: &'a Catalog,
-    table: &TableSchema,
-) -> Vec<&'a Arc<View>> {
-    let outlives = |view: &&Arc<View>| {
-        catalog.sealed_of(view).or_else(|| catalog.history_of(view)).is_some()
-            && read_through(catalog, view.id).contains(&table.id)
-    };
-    catalog.views_of_tenant(session.identity().tenant).filter(outlives).collect()
 }
 
 /// It asks in a session of its own, because a writer need not be allowed to read.

@@ -291,8 +291,8 @@ pub(crate) fn size(points: &Points) -> (u64, u64) {
 }
 
 /// Returns a range with the times of some rows.
-pub(super) fn times_of(points: &[Points]) -> TimeRange {
-    points.iter().fold(TimeRange::EMPTY, |all, rows| all.hull(&rows.time_range()))
+pub(super) fn times_of<'a>(points: impl IntoIterator<Item = &'a Points>) -> TimeRange {
+    points.into_iter().fold(TimeRange::EMPTY, |all, rows| all.hull(&rows.time_range()))
 }
 
 /// Refuses NULL in fields that have none.

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use catalog::uses::read_through;
 use futures::future::BoxFuture;
 use meta::View;
 use model::{TableId, TableSchema, sqlstate};
@@ -87,11 +86,11 @@ fn following(session: &Session, changed: TableId) -> Vec<Arc<View>> {
     let has_history = |view: &View| {
         catalog.history_of(view).is_some_and(|history| stored_until(history).is_some())
     };
-    let follows = |view: &&Arc<View>| {
-        (catalog.sealed_of(view).is_some() || (view.id == changed && has_history(view)))
-            && read_through(&catalog, view.id).contains(&changed)
-    };
-    catalog.views_of_tenant(session.identity().tenant).filter(follows).cloned().collect()
+    let mut views = session.outliving_views(changed);
+    views.retain(|view| {
+        catalog.sealed_of(view).is_some() || (view.id == changed && has_history(view))
+    });
+    views
 }
 
 /// Refuses to move the labels of an enum while a view has sealed their places.

@@ -28,6 +28,7 @@ use crate::state::transaction::digest::Digest;
 use crate::write::change::{Computed, compute_unlocked, keys};
 use crate::write::conflict::Proposal;
 use crate::write::insert;
+use crate::write::points::times_of;
 use crate::write::series::changes_if_unchanged;
 use catalog::deferred::catalog_conflict;
 
@@ -262,7 +263,7 @@ fn decisive_scans(check: &Check, held: &[UncommittedChange]) -> Vec<OpenedScan> 
         && !check.is_strict
         && rows.first().is_some_and(|first| first.table == scan.table)
     {
-        let changed = rows.iter().fold(TimeRange::EMPTY, |all, rows| all.hull(&rows.time_range()));
+        let changed = times_of(rows);
         if scan.times.covers(&changed) {
             scan.times = changed;
         }

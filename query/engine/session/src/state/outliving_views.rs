@@ -1,0 +1,27 @@
+//! What the catalog says of the materialized views that outlive their rows.
+
+use std::sync::Arc;
+
+use catalog::uses::read_through;
+use meta::{Catalog, View};
+use model::TableId;
+
+use crate::state::Session;
+
+impl Session {
+    /// Returns the views with sealed states or a history that read a relation, or are that relation.
+    pub fn outliving_views(&self, relation: TableId) -> Vec<Arc<View>> {
+        let catalog = self.catalog();
+        let outlives = |view: &&Arc<View>| {
+            catalog.sealed_of(view).or_else(|| catalog.history_of(view)).is_some()
+                && read_through(&catalog, view.id).contains(&relation)
+        };
+        catalog.views_of_tenant(self.identity().tenant).filter(outlives).cloned().collect()
+    }
+}
+
+/// Returns how many commits have changed the sealed states of a view.
+pub(crate) fn edits_count(catalog: &Catalog, view: &View) -> u64 {
+    let both = catalog.database_by_id(view.database).zip(catalog.sealed_of(view));
+    both.and_then(|(database, table)| database.expired.table(table.id)?.edits_count).unwrap_or(0)
+}
