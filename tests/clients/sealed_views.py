@@ -1,9 +1,10 @@
 """Materialized views outlive their rows, and go on taking late ones: sealed_views.py CNOSDB_BINARY [TEST…]
 
 A view of `t` is compared with its query over `whole`, which gets the same rows and never loses one.
-`make test` runs the class Local.
+`make test` runs the classes Local and Standby.
 """
 
+import contextlib
 import json
 import pathlib
 import subprocess
@@ -15,6 +16,7 @@ import feed_kit
 import psycopg
 from expiry import CHUNKS, DROP, KEYED, POLICY, count, fill, run
 from feed_kit import SESSION, eventually
+from log_kit import archive
 
 # A dump of views with sealed states of version 1, beside a table with all their rows.
 FIXTURE = pathlib.Path(__file__).parent / "fixtures" / "sealed_views.sql"
@@ -23,6 +25,8 @@ DAILY = "SELECT time_bucket('1 day', time) AS day, count(*) AS n, max(v) AS top 
 MEDIAN = "percentile_cont(0.5) WITHIN GROUP (ORDER BY v) AS middle, count(DISTINCT v) AS kinds"
 # Each chunk ends within a window, and each window has two times of a series.
 SHIFTED = "time_bucket('4 days', time, timestamptz '2000-01-01 18:00Z')"
+# It is dumped between the states and the rows, and fills the pipe.
+PADDING = "CREATE TABLE padding AS SELECT repeat('x', 2000000)"
 MERGING = [
     "count(*)", "sum(v)", "sum(v * 2)", "avg(v)", "avg(v::float8)", "avg(v::numeric(8, 2))", "avg(v * INTERVAL '1 hour')",
     "avg(v) FILTER (WHERE k = 'none')", "stddev(v)", "var_pop(v::float8)", "corr(v, v * v)", "covar_pop(v, v)",
@@ -41,8 +45,8 @@ class Case(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.cluster = cls.enterClassContext(clusters.Cluster(sys.argv[1]))
-        store = f'[stores.backups]\nurl = "{cls.cluster.folder}/backups"\n'
-        cls.nodes = [cls.cluster.add(settings=store) for _ in range(cls.node_count)]
+        cls.stores = "".join(f'[stores.{name}]\nurl = "{cls.cluster.folder}/{name}"\n' for name in ("backups", "archive"))
+        cls.nodes = [cls.cluster.add(settings=cls.stores) for _ in range(cls.node_count)]
 
     def setUp(self):
         self.db, self.queries = self.nodes[-1].connect(options=SESSION), {}
@@ -80,14 +84,23 @@ class Case(unittest.TestCase):
         blocks = self.rows(f"SELECT content FROM _sealed_{view} WHERE kind = 'rejected'")
         return [json.loads(line) for (block,) in blocks for line in block.splitlines()]
 
-    def address(self):
-        info = self.db.info
+    def address(self, db=None):
+        info = (db or self.db).info
         return [f"--host={info.host}", f"--port={info.port}", f"--username={info.user}", f"--dbname={info.dbname}"]
 
     def client(self, program, *arguments, text=None):
         done = subprocess.run([program, *self.address(), *arguments], input=text, capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout
+
+    @contextlib.contextmanager
+    def paused_dump(self, db=None):
+        """Runs the body while pg_dump is at PADDING. Afterwards the process has its `text` and `errors`."""
+        command = ["pg_dump", *self.address(db), "--no-owner", "--schema=d"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as dump:
+            start = dump.stdout.read(100_000)
+            yield dump
+            dump.text, dump.errors = start + dump.stdout.read(), dump.stderr.read()
 
     def restore(self, dump):
         run(self.db, "DROP DATABASE d")
@@ -273,16 +286,14 @@ class Local(Case):
 
     def test_a_drop_waits_for_a_dump(self):
         self.create("daily", DAILY)
-        # It is dumped between the states and the rows, and fills the pipe.
-        run(self.db, DROP.replace("11", "30"), "CREATE TABLE padding AS SELECT repeat('x', 2000000)")
+        run(self.db, done := DROP.replace("11", "30"), PADDING)
         other = self.nodes[0].connect(options=SESSION)
-        with subprocess.Popen(["pg_dump", *self.address(), "--no-owner", "--schema=d"], stdout=subprocess.PIPE, text=True) as dump:
-            start = dump.stdout.read(100_000)
+        with self.paused_dump() as dump:
+            run(other, f"SET LOCAL lock_timeout = 50; {done}")
             self.assert_fails("55P03", f"SET LOCAL lock_timeout = 50; {DROP}", other)
-            rest = dump.stdout.read()
         run(other, DROP)
         self.assertEqual((dump.returncode, count(self.db)), (0, 5))
-        self.restore(start + rest)
+        self.restore(dump.text)
         self.assert_whole()
 
     def test_a_dump_has_the_rows_past_the_ttl_that_a_view_needs(self):
@@ -313,6 +324,24 @@ class Local(Case):
         self.client("psql", "-qX", "-vON_ERROR_STOP=1", f"--file={FIXTURE}")
         for view in "own", "pg", "medians":
             self.assertEqual(rounded(self.rows(f"TABLE e.{view}")), rounded(self.rows(f"TABLE e.{view}_whole")))
+
+
+class Standby(Case):
+    def test_a_dump_fails_rather_than_miss_what_the_primary_seals(self):
+        self.create("daily", DAILY)
+        run(self.db, PADDING)
+        archive(self.db)
+        standby = self.enterContext(clusters.Cluster(sys.argv[1])).add(settings=self.stores).connect(options=SESSION)
+        run(standby, "RESTORE ALL FROM 'archive' FOLLOW")
+        for drop in DROP.replace("11", "30"), DROP:
+            with self.paused_dump(standby) as dump:
+                run(self.db, drop)
+                eventually(lambda: count(standby), count(self.db))
+            self.assertIn('"daily" has sealed rows since the dump began', dump.errors)
+        with self.paused_dump(standby) as dump:
+            self.assertIsNone(dump.poll())
+        self.restore(dump.text)
+        self.assert_whole()
 
 
 class ThreeNodes(Local):

@@ -332,7 +332,7 @@ fn expiry_loses_nothing_that_windows_and_copies_must_keep() {
 #[test]
 fn materialized_views_outlive_their_rows() {
     let is_long = std::env::var_os("CNOSDB_FEED_KILLS").is_some();
-    run_script("sealed_views.py", if is_long { &[] } else { &["Local"] });
+    run_script("sealed_views.py", if is_long { &[] } else { &["Local", "Standby"] });
 }
 
 #[test]

@@ -382,6 +382,7 @@ impl Session {
             opened.notices.take();
             let plan = self.physical_plan_in(state, query, params).await?;
             if scans.view.confirm().await.map_err(storage_error)? {
+                self.check_dump(query)?;
                 self.tell_of_scans(&opened);
                 return Ok(plan);
             }

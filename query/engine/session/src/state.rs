@@ -5,6 +5,7 @@ mod backend;
 mod confirmed_catalog;
 pub(crate) mod connect;
 pub mod cursor;
+mod dump;
 pub mod hidden_rows;
 mod identifiers;
 mod lookup;

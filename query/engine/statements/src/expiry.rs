@@ -221,12 +221,7 @@ async fn expire_until(
         Box::pin(async move {
             // Only a call waits for a whole dump, and only while it holds no writer back.
             if attempt == 1 && !wait.is_zero() {
-                let source = chosen.view().map_or(chosen.table().id, |view| view.id);
-                let limit = session.settings.lock().lock_timeout();
-                for view in views_over(session, source) {
-                    exclude_dumps(session, &view, limit).await?;
-                }
-                session.confirm_catalog().await?;
+                Box::pin(wait_for_dumps(session, chosen)).await?;
             }
             let (slice, mut dropped) = (TimeRange { max, ..TimeRange::ALL }, BTreeSet::new());
             if chosen.has_table()
@@ -248,6 +243,19 @@ async fn expire_until(
         })
     };
     atomically(session, chosen.table().database, work).await
+}
+
+/// Waits for the dumps of the views that would seal some chunks, if any of those has rows.
+async fn wait_for_dumps(session: &Session, chosen: &Selection) -> Result<()> {
+    let views = views_over(session, chosen.view().map_or(chosen.table().id, |view| view.id));
+    if views.is_empty() || chosen.occupied(session).await?.is_empty() {
+        return Ok(());
+    }
+    let limit = session.settings.lock().lock_timeout();
+    for view in &views {
+        exclude_dumps(session, view, limit).await?;
+    }
+    session.confirm_catalog().await
 }
 
 /// Removes the rows of chunks in the open transaction. Returns the reason if they must stay.

@@ -260,7 +260,7 @@ impl Session {
 
     fn asked<'a>(&self, query: &DfStatement, params: &'a [ScalarValue]) -> Option<CacheLookup<'a>> {
         let is_array = |param: &ScalarValue| matches!(param.data_type(), DataType::List(_));
-        let is_dump = self.transaction.lock().is_dump;
+        let is_dump = self.transaction.lock().dump_catalog.is_some();
         if is_dump || params.iter().any(is_array) || !self.settings.lock().caches_plans() {
             return None;
         }

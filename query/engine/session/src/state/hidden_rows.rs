@@ -1,6 +1,5 @@
 //! Reading the expired rows that are still stored, as copies, dumps and the stores of views do.
 
-use catalog::uses::read_through;
 use meta::Catalog;
 use model::{TableSchema, TimeRange};
 
@@ -23,20 +22,6 @@ impl<'a> ReadingExpired<'a> {
 impl Drop for ReadingExpired<'_> {
     fn drop(&mut self) {
         self.session.settings.lock().reads_expired = self.before;
-    }
-}
-
-impl Session {
-    /// Returns whether this is a dump, and a view needs the hidden rows of a table until it seals them.
-    pub(crate) fn dumps_hidden_rows(&self, table: &TableSchema) -> bool {
-        if !self.transaction.lock().is_dump {
-            return false;
-        }
-        let catalog = self.catalog();
-        catalog.views(table.database).any(|view| {
-            catalog.sealed_age(view).is_some()
-                && read_through(&catalog, view.id).contains(&table.id)
-        })
     }
 }
 

@@ -62,8 +62,8 @@ pub struct Transaction {
     pub state: TransactionState,
     /// The snapshot of a replication slot, which all its queries read.
     pub snapshot: Option<Arc<cluster::ReadView>>,
-    /// Whether it is that of `pg_dump`.
-    pub is_dump: bool,
+    /// The catalog at its start, if it is that of `pg_dump`.
+    pub dump_catalog: Option<Arc<meta::Catalog>>,
     /// `None` until the first statement that writes.
     pub(crate) held: Option<Arc<WriteSet>>,
     /// The same for ordinary tables, or until a query whose rows COMMIT checks.

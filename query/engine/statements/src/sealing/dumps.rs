@@ -3,6 +3,7 @@
 //!
 //! Invariant: a dump has its locks before it lists the tables, because a first seal creates one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::pg_catalog::ShownSettings;
@@ -23,8 +24,8 @@ pub(crate) async fn begin_dump(session: &Session) -> Result<()> {
     {
         return Ok(());
     }
-    session.transaction.lock().is_dump = true;
     let catalog = session.catalog();
+    session.transaction.lock().dump_catalog.get_or_insert_with(|| Arc::clone(&catalog));
     let is_dumped = |id| {
         let table = catalog.table_by_id(id).filter(|table| table.is_series());
         table.is_some_and(|one| session.check(Need::Read(Object::table(one.database, id))).is_ok())
@@ -61,7 +62,7 @@ async fn lock(
     mode: LockMode,
     limit: Option<Duration>,
 ) -> Result<()> {
-    // A standby seals nothing, and neither does a cluster with older nodes.
+    // A standby cannot hold its primary back, and a cluster with older nodes seals nothing.
     if session.catalog().is_read_only() {
         return Ok(());
     }

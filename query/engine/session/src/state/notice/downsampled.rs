@@ -58,11 +58,6 @@ impl Session {
     fn warning_of_dumped(&self, view: &meta::View) -> Option<String> {
         let (catalog, name) = (self.catalog(), &view.name);
         self.check(Need::Read(Object::database(view.database))).ok()?;
-        if catalog.is_read_only() && catalog.sealed_of(view).is_some() {
-            return Some(format!(
-                "a dump of a standby misses the rows that materialized view \"{name}\" seals meanwhile: BACKUP DATABASE does not"
-            ));
-        }
         catalog.sealed_age(view)?;
         let mut tables = catalog.tables(view.database);
         tables.find_map(|table| hidden_times(&catalog, table, self.database().old_by_ns()))?;
