@@ -52,14 +52,14 @@ struct Row {
 enum Part {
     /// Rows that meet no others.
     Whole(Piece),
-    /// Rows of one series out of several runs: the answer takes one of each group of equal times,
-    /// the newest last.
+    /// Rows of one series with a key out of several runs: the answer takes one of each group of
+    /// equal times, the newest last.
     Met { series: u32, rows: Vec<Row> },
 }
 
-/// Returns the rows of each key, or each row by itself where there is no key.
-fn by_key(rows: &[Row], keyless: bool) -> impl Iterator<Item = &[Row]> {
-    rows.chunk_by(move |a, b| !keyless && a.time == b.time)
+/// Returns the rows of each key.
+fn by_key(rows: &[Row]) -> impl Iterator<Item = &[Row]> {
+    rows.chunk_by(|a, b| a.time == b.time)
 }
 
 fn are_keyless(runs: &[&Run]) -> bool {
@@ -88,10 +88,10 @@ pub fn merge_pieces(
     wanted: &[(ColumnId, ValueType)],
 ) -> Vec<Run> {
     let parts = parts(runs, pieces);
-    let mut merged = Vec::new();
+    let (mut merged, mut together) = (Vec::new(), Vec::new());
     let (mut start, mut at) = (0, 0);
     while at < parts.len() {
-        let together = lying_together(&parts[at..]);
+        find_together(&parts[at..], &mut together);
         let next = at + together.len().max(1);
         if together.iter().map(Piece::rows).sum::<usize>() >= SHARED_ROWS_MIN {
             if start < at {
@@ -133,10 +133,13 @@ pub fn chain(runs: &[Run], wanted: &[(ColumnId, ValueType)]) -> Vec<Run> {
 
 /// Puts pieces in order, and tells which of them meet.
 fn parts(runs: &[&Run], pieces: Vec<Piece>) -> Vec<Part> {
-    let first = |piece: &Piece| runs[piece.run].times[piece.start];
-    let last = |piece: &Piece| runs[piece.run].times[piece.end - 1];
+    let keyless = are_keyless(runs);
+    // Without a key, a run may go on with the time at which an older one ends, as row groups do.
+    let place = |run: usize, row: usize| (runs[run].times[row], if keyless { run } else { 0 });
+    let first = |piece: &Piece| place(piece.run, piece.start);
+    let last = |piece: &Piece| place(piece.run, piece.end - 1);
     let mut pieces = pieces;
-    pieces.sort_by_key(|piece| (piece.series, first(piece), piece.run));
+    pieces.sort_by_key(|piece| (piece.series, first(piece).0, piece.run));
     let mut parts = Vec::with_capacity(pieces.len());
     let mut start = 0;
     while start < pieces.len() {
@@ -146,18 +149,21 @@ fn parts(runs: &[&Run], pieces: Vec<Piece>) -> Vec<Part> {
             latest = latest.max(last(&pieces[end]));
             end += 1;
         }
-        parts.push(match &pieces[start..end] {
-            [alone] => Part::Whole(*alone),
-            met => met_rows(runs, met),
-        });
+        match &pieces[start..end] {
+            [alone] => parts.push(Part::Whole(*alone)),
+            met if keyless => {
+                parts.extend(pieces_of(series, &met_rows(runs, met)).map(Part::Whole))
+            }
+            met => parts.push(Part::Met { series, rows: met_rows(runs, met) }),
+        }
         start = end;
     }
     parts
 }
 
-/// Returns the pieces, from the first part on, that lie together in one run; none where the first part meets others.
-fn lying_together(parts: &[Part]) -> Vec<Piece> {
-    let mut together: Vec<Piece> = Vec::new();
+/// Finds the pieces, from the first part on, that lie together in one run; none where the first part meets others.
+fn find_together(parts: &[Part], together: &mut Vec<Piece>) {
+    together.clear();
     for part in parts {
         let Part::Whole(piece) = part else { break };
         if together.last().is_some_and(|last| (last.run, last.end) != (piece.run, piece.start)) {
@@ -165,7 +171,6 @@ fn lying_together(parts: &[Part]) -> Vec<Piece> {
         }
         together.push(*piece);
     }
-    together
 }
 
 /// Makes a run of pieces that lie together, which shares its columns.
@@ -180,7 +185,7 @@ fn shared(runs: &[&Run], pieces: &[Piece], wanted: &[(ColumnId, ValueType)]) -> 
     Run { series: series.into(), times: rows.times, columns, keyless: rows.keyless }
 }
 
-fn met_rows(runs: &[&Run], pieces: &[Piece]) -> Part {
+fn met_rows(runs: &[&Run], pieces: &[Piece]) -> Vec<Row> {
     let mut pieces = pieces.to_vec();
     pieces.sort_by_key(|piece| piece.run);
     let mut rows = Vec::with_capacity(pieces.iter().map(Piece::rows).sum());
@@ -191,7 +196,14 @@ fn met_rows(runs: &[&Run], pieces: &[Piece]) -> Part {
     }
     // Stable: rows of one time stay in the order of their runs, and sorted runs merge in linear time.
     rows.sort_by_key(|row| row.time);
-    Part::Met { series: pieces[0].series, rows }
+    rows
+}
+
+/// Joins the rows that follow one another in their run.
+fn pieces_of(series: u32, rows: &[Row]) -> impl Iterator<Item = Piece> {
+    rows.chunk_by(|one, next| (one.run, one.row + 1) == (next.run, next.row)).map(move |rows| {
+        Piece { series, run: rows[0].run, start: rows[0].row, end: rows[0].row + rows.len() }
+    })
 }
 
 fn wanted_columns(runs: &[&Run], columns: &Columns<'_>) -> Vec<(ColumnId, ValueType)> {
@@ -222,7 +234,7 @@ fn assemble(runs: &[&Run], parts: &[Part], wanted: &[(ColumnId, ValueType)]) -> 
                 series.resize(times.len(), piece.series);
             }
             Part::Met { series: number, rows } => {
-                times.extend(by_key(rows, keyless).map(|same| same[0].time));
+                times.extend(by_key(rows).map(|same| same[0].time));
                 series.resize(times.len(), *number);
             }
         }
@@ -283,7 +295,6 @@ fn assemble_column(
         written: BooleanBufferBuilder::new(rows),
         pending: None,
     };
-    let keyless = are_keyless(runs);
     let wrote = |run: usize, row: usize| {
         columns[run].is_some_and(|column| column.written.as_ref().is_none_or(|w| w.value(row)))
     };
@@ -301,7 +312,7 @@ fn assemble_column(
                 }
             }
             Part::Met { rows, .. } => {
-                for same in by_key(rows, keyless) {
+                for same in by_key(rows) {
                     let newest = same.iter().rev().find(|row| wrote(row.run, row.row));
                     picked.written.append(newest.is_some());
                     match newest {
@@ -423,6 +434,43 @@ mod tests {
         let again = merge(&[&merged, &Run::default()], &Columns::All);
         let written = again.column(ColumnId(2)).unwrap().written.clone().unwrap();
         assert_eq!((written.value(0), written.value(1)), (false, true));
+    }
+
+    fn keyless(times: Vec<i64>, first_value: i64) -> Run {
+        let (series, values) = (vec![0; times.len()], (first_value..).take(times.len()).map(Some));
+        let unique = (0..).take(times.len()).collect();
+        Run {
+            times: times.into(),
+            keyless: true,
+            ..Run::sort(series, unique, &[column(1, values.collect())])
+        }
+    }
+
+    #[test]
+    fn rows_without_a_key_come_by_time_and_then_by_age() {
+        let choices = [[1, 1], [1, 2], [1, 3], [2, 2], [2, 3], [3, 3]];
+        for number in 0..choices.len().pow(3) {
+            let times = [number % 6, number / 6 % 6, number / 36].map(|at| choices[at]);
+            let runs = [0, 1, 2].map(|at| keyless(times[at].to_vec(), 2 * at as i64));
+            let mut expected = Vec::from_iter(times.concat().into_iter().zip((0..).map(Some)));
+            expected.sort_unstable();
+            let merged = merge(&runs.each_ref(), &Columns::All);
+            assert_eq!(
+                Vec::from_iter(merged.times.iter().copied().zip(cells(&merged, 1))),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn runs_without_a_key_are_not_copied_for_a_common_time_or_a_late_row() {
+        let long = |from: i64| keyless((from..from + 9_050).map(|row| row / 100).collect(), from);
+        let runs = [long(0), long(9_050), keyless(vec![135], -1)];
+        let pieces = (0..3).map(|run| Piece { series: 0, run, start: 0, end: runs[run].rows() });
+        let parts =
+            merge_pieces(&runs.each_ref(), pieces.collect(), &[(ColumnId(1), ValueType::I64)]);
+        assert_eq!(Vec::from_iter(parts.iter().map(Run::rows)), [9_050, 4_550, 1, 4_500]);
+        assert_eq!(parts[1].times.as_ptr(), runs[1].times.as_ptr());
     }
 
     #[test]
