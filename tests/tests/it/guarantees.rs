@@ -186,6 +186,11 @@ fn range_joins_answer_as_postgresql_does() {
 }
 
 #[test]
+fn joins_that_hand_down_their_keys_answer_as_postgresql_does() {
+    run_script("build_keys.py", &["Keys"]);
+}
+
+#[test]
 fn windows_bars_and_ranks_answer_as_postgresql_does() {
     run_script("series_operators.py", &["Operators"]);
 }

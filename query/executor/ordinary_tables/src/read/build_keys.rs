@@ -1,11 +1,12 @@
-//! Hands the integer keys of a hash join's build side to large scans of ordinary tables on its
-//! probe side. These then skip segments, and drop rows before the joins in between see them.
+//! Hands the integer keys of a hash join's build side to large scans and aggregations on its
+//! probe side. These drop rows before the nodes in between see them; ordinary tables skip segments.
 //!
 //! Unlike a key query this reads nothing twice, so the keys may come from series too.
 //! Invariant: the keys belong to one run of a plan, and a scan that begins before they are
 //! complete does without them.
 
 mod exec;
+mod probe;
 
 use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
@@ -19,19 +20,21 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::common::{JoinType, NullEquality, Result};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column};
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::PartitionMode;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
 use execution::plan_nodes::passes_all_rows;
-use execution::plan_template::leaves;
 use execution::range_join::as_hash_join;
 use execution::rules::false_orders::AnyOrderExec;
+use execution::scan::TskvScanExec;
 use expressions::walk::Walk;
 
 use crate::read::RowScanExec;
 use crate::read::build_keys::exec::BuildKeysExec;
+use crate::read::build_keys::probe::ProbeKeysExec;
 
 /// The size of a filter in bits. Keys that are further apart may share one.
 const BITS_MAX: u64 = 1 << 21;
@@ -58,7 +61,7 @@ pub(super) struct BuildKeys {
 /// # Errors
 /// None that planning has not shown before.
 pub fn with_build_keys(plan: Plan) -> Result<Plan> {
-    if leaves::<RowScanExec>(&plan).iter().all(|scan| scan.rows_read().is_some()) {
+    if !reads_much(&plan) {
         return Ok(plan);
     }
     let connect = |node: Plan| {
@@ -69,6 +72,12 @@ pub fn with_build_keys(plan: Plan) -> Result<Plan> {
         Ok(connected(&node).map_or_else(|| Transformed::no(node), Transformed::yes))
     };
     plan.transform_down(connect).data()
+}
+
+fn reads_much(plan: &Plan) -> bool {
+    plan.downcast_ref::<RowScanExec>().is_some_and(|scan| scan.rows_read().is_none())
+        || plan.downcast_ref::<TskvScanExec>().is_some_and(|scan| !scan.is_small())
+        || plan.children().into_iter().any(reads_much)
 }
 
 impl KeySet {
@@ -89,15 +98,17 @@ impl KeySet {
 impl BuildKeys {
     /// Drops the rows that have no partner, if these are so many that the copy pays.
     pub(super) fn filter(&self, rows: RecordBatch) -> Result<RecordBatch> {
+        let half = rows.num_rows() / 2;
+        self.filter_to(rows, half)
+    }
+
+    /// Drops the rows that have no partner, if at most so many are left.
+    fn filter_to(&self, rows: RecordBatch, left_max: usize) -> Result<RecordBatch> {
         let Some(keys) = self.keys.get() else { return Ok(rows) };
         let values = cast(rows.column(self.column), &DataType::Int64)?;
         let passes =
             BooleanArray::from_unary(values.as_primitive::<Int64Type>(), |key| keys.may_have(key));
-        Ok(if passes.true_count() * 2 > rows.num_rows() {
-            rows
-        } else {
-            filter_record_batch(&rows, &passes)?
-        })
+        Ok(if passes.true_count() > left_max { rows } else { filter_record_batch(&rows, &passes)? })
     }
 }
 
@@ -128,11 +139,15 @@ fn integer_column(expr: &Arc<dyn PhysicalExpr>, input: &Plan) -> Option<usize> {
     }
 }
 
-/// Gives keys to the scans that a column comes from; `None` if there is no large one.
+/// Gives keys to the scans or aggregations that a column comes from; `None` if there is no large one.
 fn narrowed(node: &Plan, column: usize, keys: &Arc<OnceLock<KeySet>>) -> Option<Plan> {
+    let own = || reads_much(node).then(|| BuildKeys { column, keys: Arc::clone(keys) });
     if let Some(scan) = node.downcast_ref::<RowScanExec>() {
-        let keys = BuildKeys { column, keys: Arc::clone(keys) };
-        return scan.rows_read().is_none().then(|| Arc::new(scan.joined_with(keys)) as Plan);
+        return Some(Arc::new(scan.joined_with(own()?)));
+    } else if node.is::<TskvScanExec>() {
+        return Some(Arc::new(ProbeKeysExec::of_rows(Arc::clone(node), own()?)));
+    } else if node.is::<AggregateExec>() {
+        return with_fewer_groups(node, own()?);
     }
     let (mut children, mut is_narrowed): (Vec<Plan>, _) =
         (node.children().into_iter().cloned().collect(), false);
@@ -144,6 +159,23 @@ fn narrowed(node: &Plan, column: usize, keys: &Arc<OnceLock<KeySet>>) -> Option<
     is_narrowed.then(|| with_children(node, children))?
 }
 
+/// Drops the rows of whole groups below the first phase of an aggregation.
+fn with_fewer_groups(node: &Plan, mut keys: BuildKeys) -> Option<Plan> {
+    let input = *node.children().first()?;
+    if !passes_all_rows(node) {
+        let groups = node.downcast_ref::<AggregateExec>()?;
+        if !groups.group_expr().is_single() || groups.limit_options().is_some() {
+            return None;
+        }
+        keys.column = integer_column(&groups.group_expr().expr().get(keys.column)?.0, input)?;
+        if groups.mode().input_mode() == AggregateInputMode::Raw {
+            let input = ProbeKeysExec::of_groups(Arc::clone(input), keys);
+            return with_children(node, vec![Arc::new(input)]);
+        }
+    }
+    with_children(node, vec![with_fewer_groups(input, keys)?])
+}
+
 /// Returns, for each input of a node, the column that has the values of one of its own.
 fn columns_below(node: &Plan, column: usize) -> Option<[Option<usize>; 2]> {
     let projected = |kept: Option<&[usize]>| kept.map_or(column, |kept| kept[column]);
@@ -153,7 +185,7 @@ fn columns_below(node: &Plan, column: usize) -> Option<[Option<usize>; 2]> {
         return Some([integer_column(&projection.expr()[column].expr, projection.input()), None]);
     } else if let Some(filter) = node.downcast_ref::<FilterExec>() {
         return Some([Some(projected(filter.projection().as_deref())), None]);
-    } else if passes_all_rows(node) || node.is::<AnyOrderExec>() {
+    } else if passes_all_rows(node) || node.is::<AnyOrderExec>() || node.is::<ProbeKeysExec>() {
         return Some([Some(column), None]);
     }
     let join = as_hash_join(node).filter(|join| join.join_type == JoinType::Inner)?;
