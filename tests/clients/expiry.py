@@ -87,6 +87,15 @@ class Local(unittest.TestCase):
         run(self.db, "SELECT remove_retention_policy('t')", "ALTER DATABASE d SET DOWNSAMPLE 'off'", DROP, fill("late", "19, 19"))
         self.assertEqual(count(self.db), 6)
 
+    def test_a_drop_keeps_the_days_that_a_policy_has_hidden_and_a_restored_table_lacks_their_rows(self):
+        run(self.db, *DOWNSAMPLE, POLICY)
+        eventually(lambda: count(self.db), 5)
+        run(self.db, "SELECT remove_retention_policy('t')", "DROP SCHEDULE IF EXISTS retention", POLICY.replace("1 second", "1 day"))
+        run(self.db, fill("late", "19, 19"), DROP.replace("11", "9"))
+        self.assertEqual((count(self.db), len(self.days())), (4, 20))
+        run(self.db, "BACKUP DATABASE d TO 'backups'", "RESTORE TABLE d.t AS d.u FROM 'backups'")
+        self.assertEqual(count(self.db, "u"), 4)
+
     def test_the_policy_of_a_series_table_spares_its_view_and_other_tables(self):
         run(self.db, SERIES, fill(), "CREATE TABLE other AS SELECT * FROM t", VIEW, POLICY)
         eventually(lambda: count(self.db), 5)
@@ -193,7 +202,7 @@ class Local(unittest.TestCase):
 
     def test_an_iceberg_copy_keeps_hidden_chunks_once(self):
         run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS}", fill(), VIEW, KEEP, *DOWNSAMPLE, DROP, KEEP)
-        run(self.db, fill("late", "14, 14"), KEEP, DROP, "TRUNCATE t", fill("later", "16, 16"), KEEP)
+        run(self.db, "ALTER TABLE t ADD z int", fill("late", "14, 14"), KEEP, DROP, "TRUNCATE t", fill("later", "16, 16"), KEEP)
         self.assertEqual(self.copied(), (17, 17))
 
     def test_a_day_of_an_iceberg_copy_goes_on_changing_after_a_part_is_dropped(self):

@@ -63,39 +63,48 @@ impl Run {
         let new = files.iter().filter(|file| file.version == self.version && !file.is_expired());
         let late: Vec<_> =
             new.filter(|new| files.iter().any(|old| is_late_for(new, old))).cloned().collect();
-        for file in late {
-            let mut keys = HashSet::new();
-            for batch in self.read(&file).await? {
-                keys.extend(self.keys_of(&batch?, key)?.into_iter().flatten());
-                if keys.len() >= KEYS_MAX {
-                    self.remove_keys(&file, key, &std::mem::take(&mut keys)).await?;
-                }
+        for late in late {
+            let met =
+                Vec::from_iter(self.state.files.extract_if(.., |old| is_late_for(&late, old)));
+            for old in met {
+                let kept = self.without_rows_of(old, &late, key).await?;
+                self.state.files.extend(kept);
             }
-            self.remove_keys(&file, key, &keys).await?;
         }
         Ok(())
     }
 
-    async fn remove_keys(
-        &mut self,
+    async fn without_rows_of(
+        &self,
+        mut old: DataFile,
         late: &DataFile,
         key: &[usize],
-        keys: &HashSet<Box<[u8]>>,
-    ) -> Result<()> {
-        let met: Vec<_> = self.state.files.extract_if(.., |old| is_late_for(late, old)).collect();
-        for old in met {
+    ) -> Result<Option<DataFile>> {
+        let (is_row, mut key) = (key.len() == self.schema.fields().len(), key.to_vec());
+        if is_row {
+            // A row is the same one with a column that was added since.
+            let fields = RecordBatch::new_empty(self.read(&old).await?.schema());
+            key.retain(|at| column_of(&fields, self.fields[*at].id).is_some());
+        }
+        let (mut batches, mut keys) = (self.read(late).await?.peekable(), HashSet::new());
+        while let Some(batch) = batches.next() {
+            keys.extend(self.keys_of(&batch?, &key, is_row)?.into_iter().flatten());
+            if keys.len() < KEYS_MAX && batches.peek().is_some() {
+                continue;
+            }
+            let keys = std::mem::take(&mut keys);
             let stays = |own: Key| Some(own.is_none_or(|own| !keys.contains(&own)));
             let staying = |rows: &RecordBatch, _: &[i64]| {
-                Ok(self.keys_of(rows, key)?.into_iter().map(stays).collect())
+                Ok(self.keys_of(rows, &key, is_row)?.into_iter().map(stays).collect())
             };
-            let kept = self.filtered(old, &staying).await?;
-            self.state.files.extend(kept);
+            let Some(kept) = self.filtered(old, &staying).await? else { return Ok(None) };
+            old = kept;
         }
-        Ok(())
+        Ok(Some(old))
     }
 
     /// Returns the keys of the rows of a file, in the present types of their fields.
-    fn keys_of(&self, rows: &RecordBatch, key: &[usize]) -> Result<Vec<Key>> {
+    fn keys_of(&self, rows: &RecordBatch, key: &[usize], is_row: bool) -> Result<Vec<Key>> {
         let mut columns = Vec::new();
         for at in key {
             let Some(values) = column_of(rows, self.fields[*at].id) else {
@@ -105,10 +114,7 @@ impl Run {
         }
         let types = columns.iter().map(|values| SortField::new(values.data_type().clone()));
         let keys = RowConverter::new(types.collect())?.convert_columns(&columns)?;
-        let is_whole = |row: usize| {
-            key.len() == self.schema.fields().len()
-                || columns.iter().all(|values| values.is_valid(row))
-        };
+        let is_whole = |row: usize| is_row || columns.iter().all(|values| values.is_valid(row));
         Ok((0..rows.num_rows())
             .map(|row| is_whole(row).then(|| keys.row(row).as_ref().into()))
             .collect())

@@ -138,10 +138,16 @@ impl Fetching<'_> {
         if let Span::Ns(ttl) = database.options.ttl {
             times.min = cluster.old_by_ns().saturating_sub(ttl);
         }
+        let source =
+            self.backup.contents.catalog.databases.iter().find(|one| one.id == old.database);
+        // Dropped chunks that waited to be downsampled.
+        let hidden_before = source.and_then(|one| one.expired.hidden_before(old.id));
+        times.min = times.min.max(hidden_before.unwrap_or(i64::MIN));
         let copied = async {
             for image in images {
                 let (vnode, request) = (self.open(image).await?, scan_of(old, times));
-                if vnode.kept_states().is_some() && notices.is_empty() {
+                if (vnode.kept_states().is_some() || hidden_before.is_some()) && notices.is_empty()
+                {
                     let notice =
                         "downsampled windows are not restored with a table: restore its database";
                     notices.push(notice.to_owned());

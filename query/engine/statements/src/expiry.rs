@@ -81,17 +81,23 @@ pub(crate) async fn drop_chunks(
     session: &Arc<Session>,
     chosen: &Selection,
 ) -> Result<BTreeSet<i64>> {
-    match expire(session, chosen, CALL_WAIT_MAX).await? {
-        Outcome::Dropped(times) => Ok(times),
-        Outcome::Held(reason) => {
-            let table = &chosen.table().name;
-            let message = format!(
-                "no chunk of \"{table}\" is dropped, because {reason}. DELETE does not wait"
-            );
-            session.notice(Notice::warning(sqlstate::WARNING, message));
-            Ok(BTreeSet::new())
+    let (hidden, mut dropped) =
+        (Box::pin(chosen.hidden_by_policy(session)).await?, BTreeSet::new());
+    for part in hidden.iter().chain([chosen]) {
+        match expire(session, part, CALL_WAIT_MAX).await? {
+            Outcome::Dropped(times) => dropped.extend(times),
+            Outcome::Held(reason) => {
+                let (table, further) =
+                    (&chosen.table().name, if dropped.is_empty() { "" } else { "further " });
+                let message = format!(
+                    "no {further}chunk of \"{table}\" is dropped, because {reason}. DELETE does not wait"
+                );
+                session.notice(Notice::warning(sqlstate::WARNING, message));
+                break;
+            }
         }
     }
+    Ok(dropped)
 }
 
 /// Ends the grace period and the hold of a retention policy that is set or removed.
