@@ -163,6 +163,7 @@ class Local(Case):
         run(self.db, "SELECT drop_chunks('t', older_than => timestamptz '2000-01-02Z', newer_than => timestamptz '1999-01-01Z')")
         self.write("UPDATE t SET v = v + 1 WHERE time > '2001-01-01Z'")
         self.assertEqual(self.db.warnings, [])
+        self.assert_fails("22008", "UPDATE t SET time = time + INTERVAL '9 days' WHERE k = 'b'")
         for change in "UPDATE t SET v = -1 WHERE time < '2001-01-01Z'", "DELETE FROM t WHERE k = 'b'", "DELETE FROM t WHERE v < 0":
             run(self.db, change)
             self.assert_warned("does not follow")
@@ -302,6 +303,25 @@ class Local(Case):
         self.restore(self.client("pg_dump", "--no-owner", "--schema=d"))
         run(self.db, "ALTER DATABASE d SET TTL '5d'", "COMPACT DATABASE d")
         self.assertEqual(count(self.db), 2)
+        self.assert_whole()
+
+    def test_a_new_definition_must_fit_the_hidden_rows_that_a_view_needs(self):
+        self.create("spread", f"SELECT {SHIFTED}, stddev(v) FROM t WHERE w > 0 GROUP BY 1", "ttl = '10y'")
+        run(self.db, "ALTER DATABASE d SET TTL '11d'")
+        self.assert_fails("23514", "ALTER TABLE t ADD CHECK (v < 15)")
+        self.assert_fails("22003", "ALTER TABLE t ALTER w TYPE smallint USING v * 1000")
+        run(self.db, "BEGIN", "ALTER TABLE t ADD id uuid NOT NULL DEFAULT gen_random_uuid()")
+        # COMMIT then computes the defaults again.
+        run(self.nodes[0].connect(options=SESSION), fill("b", "2, 2", "NULL"))
+        run(self.db, "COMMIT")
+        self.restore(self.client("pg_dump", "--no-owner", "--schema=d"))
+        self.assert_whole()
+
+    def test_a_table_with_sealed_rows_does_not_become_ordinary(self):
+        run(self.db, "DROP TABLE t", "CREATE TABLE t (time timestamptz NOT NULL, k text, v bigint, w bigint)", fill(value="n"))
+        self.create("daily", DAILY.replace("GROUP", "WHERE w > 0 GROUP"))
+        run(self.db, DROP)
+        self.assert_fails("0A000", "ALTER TABLE t ADD PRIMARY KEY (v)")
         self.assert_whole()
 
     def test_states_in_another_database_are_closed_to_those_who_may_not_read_the_rows(self):

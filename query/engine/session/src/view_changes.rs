@@ -246,9 +246,12 @@ impl Session {
                         if catalog.table_by_id(*table).is_some_and(|table| table.name == left.new))
                 };
                 if prefers_names(view) && !commands.iter().any(is_renamed_back) {
-                    let (view, left) = (&view.name, &left.new);
-                    let text =
-                        format!("view \"{view}\" now reads \"{name}\" instead of \"{left}\"");
+                    let (own, left) = (&view.name, &left.new);
+                    let mut text =
+                        format!("view \"{own}\" now reads \"{name}\" instead of \"{left}\"");
+                    if catalog.sealed_of(view).is_some() || catalog.sealed_age(view).is_some() {
+                        text += ". It keeps only the expired rows that it has sealed, and may count those again unless it has late_rows = 'skip'";
+                    }
                     warnings.push(Notice::warning("01000", text));
                 }
             }

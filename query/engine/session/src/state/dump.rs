@@ -2,7 +2,6 @@
 //!
 //! Invariant: a dump that succeeds has each row once, in its table or in the sealed states.
 
-use catalog::uses::read_through;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
 use meta::View;
@@ -14,16 +13,10 @@ use crate::state::outliving_views::edits_count;
 use crate::state::transaction::compound::tables_read;
 
 impl Session {
-    /// Returns whether this is a dump, and a view needs the hidden rows of a table until it seals them.
+    /// Returns whether this is a dump, and a view needs the hidden rows of a table.
     pub(crate) fn dumps_hidden_rows(&self, table: &TableSchema) -> bool {
-        if self.transaction.lock().dump_catalog.is_none() {
-            return false;
-        }
-        let catalog = self.catalog();
-        catalog.views(table.database).any(|view| {
-            catalog.sealed_age(view).is_some()
-                && read_through(&catalog, view.id).contains(&table.id)
-        })
+        let is_dump = self.transaction.lock().dump_catalog.is_some();
+        is_dump && self.needs_hidden_rows(table)
     }
 
     /// Fails the query of a dump if a view that the dump could not lock has sealed rows of its tables.

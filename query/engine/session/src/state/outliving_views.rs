@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::uses::read_through;
 use meta::{Catalog, View};
-use model::TableId;
+use model::{TableId, TableSchema};
 
 use crate::state::Session;
 
@@ -17,6 +17,15 @@ impl Session {
                 && read_through(&catalog, view.id).contains(&relation)
         };
         catalog.views_of_tenant(self.identity().tenant).filter(outlives).cloned().collect()
+    }
+
+    /// Returns whether a view with a longer `ttl` reads the hidden rows of a table until it seals them.
+    pub fn needs_hidden_rows(&self, table: &TableSchema) -> bool {
+        let catalog = self.catalog();
+        catalog.views(table.database).any(|view| {
+            catalog.sealed_age(view).is_some()
+                && read_through(&catalog, view.id).contains(&table.id)
+        })
     }
 }
 

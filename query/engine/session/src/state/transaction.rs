@@ -112,6 +112,8 @@ impl Drop for Aside<'_> {
 /// What gives a statement its meaning, apart from stored rows.
 #[derive(Clone, Debug)]
 pub struct Scope {
+    /// Entering the scope leaves this as it is: only `ReadingExpired` sets it.
+    pub(crate) reads_expired: bool,
     settings: SavedSettings,
     temporary: SavedTemporary,
     held_rows: SavedRows,
@@ -320,7 +322,9 @@ impl Session {
 
     pub(crate) fn scope(&self) -> Scope {
         let settings = self.settings.lock().save();
+        let reads_expired = self.settings.lock().reads_expired;
         Scope {
+            reads_expired,
             settings,
             temporary: self.temporary.save(),
             held_rows: self.held_rows.save(),

@@ -38,7 +38,7 @@ use crate::write::change::downsampled::History;
 use crate::write::dispatch::{name_of, table_of};
 use crate::write::hypertable::has_row_constraints;
 use crate::write::insert::{convert, in_column};
-use crate::write::late_rows::warn_of_change;
+use crate::write::late_rows::check_change;
 use crate::write::ordinary::{Writing, atomically};
 use crate::write::points::Target;
 use crate::write::returned::ChangedRows;
@@ -217,7 +217,7 @@ impl<'a> Change<'a> {
 
     async fn delete_by(&self, tombstone: UncommittedChange, count: u64) -> Result<Computed> {
         if let (RowChange::DeleteMatching { times, .. }, 1..) = (&tombstone.change, count) {
-            warn_of_change(self.session, &self.target.table, || Ok(*times)).await?;
+            check_change(self.session, &self.target.table, false, || Ok(*times)).await?;
         }
         let changes = if count > 0 { vec![tombstone] } else { Vec::new() };
         Ok(Computed { changes, rows: ChangedRows::counted(count), matched: Matched::Count(count) })
@@ -291,7 +291,7 @@ impl Session {
             };
             self.check(Need::Write(Object::table(database.id, table.id)))?;
             published::warn_of_truncate(self, &database, &table);
-            warn_of_change(self, &table, || Ok(TimeRange::ALL)).await?;
+            check_change(self, &table, false, || Ok(TimeRange::ALL)).await?;
             changes.extend(Box::pin(published::late_deletes(self, &table)).await?);
             let (filter, times) = (SeriesFilter::default(), TimeRange::ALL);
             let change = RowChange::DeleteMatching { table: table.id, filter, times };

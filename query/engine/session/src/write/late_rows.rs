@@ -57,9 +57,13 @@ pub(crate) async fn check(session: &Session, table: &TableSchema, points: &[Poin
 
 /// Warns if an UPDATE or a DELETE meets rows that a view has sealed ahead of their removal. The times
 /// of its rows are asked for only if the table has any such.
-pub(crate) async fn warn_of_change(
+///
+/// # Errors
+/// 22008 if it `moves` them to other times or tags, where the view would count them again.
+pub(crate) async fn check_change(
     writer: &Session,
     table: &TableSchema,
+    moves: bool,
     times: impl FnOnce() -> Result<TimeRange>,
 ) -> Result<()> {
     let catalog = writer.catalog();
@@ -77,10 +81,15 @@ pub(crate) async fn warn_of_change(
             && sealed.rows().aggregation.source_id() == Some(table.id)
             && sealed.has_rows_ahead(times)
         {
-            writer.warn_once(format!(
+            let message = format!(
                 "materialized view \"{}\" does not follow changes of the oldest rows of \"{}\", which it has sealed",
                 view.name, table.name
-            ));
+            );
+            if moves {
+                return Err(Error::new(sqlstate::DATETIME_FIELD_OVERFLOW, message)
+                    .hint("it would count them twice: change only later rows, or drop the oldest chunks first"));
+            }
+            writer.warn_once(message);
         }
     }
     Ok(())

@@ -321,11 +321,12 @@ async fn changes_of(
     let differs = |Column { name, .. }: &Column| {
         rows.new.as_ref().is_some_and(|new| new.column_by_name(name) != old.column_by_name(name))
     };
-    if moves && table.columns.iter().filter(|column| is_key(column)).any(differs) {
+    let has_new_keys = moves && table.columns.iter().filter(|column| is_key(column)).any(differs);
+    if has_new_keys {
         late_rows::check(session, table, &new).await?;
     }
     let old_times = || Ok(times_of(&points_of(target, old, &|_| false)?));
-    late_rows::warn_of_change(session, table, old_times).await?;
+    late_rows::check_change(session, table, has_new_keys, old_times).await?;
     // Deletes come first: a row may move to where another one was.
     let (mut changes, matched) = match &rows.new {
         _ if table.keyless => {

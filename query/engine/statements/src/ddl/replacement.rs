@@ -29,6 +29,10 @@ use values::error::{Error, Result};
 use super::comments;
 use super::undecided::checked_rows;
 
+/// The hint for a row that breaks a new definition, and that its user may not see.
+pub(super) const EXPIRED_ROWS_COUNT: &str =
+    "expired rows count until they are downsampled or sealed and removed: a longer TTL shows them";
+
 /// Returns whether a table may have more than a copy of its rows would: window sets, or times past the TTL that are
 /// downsampled or wait for it.
 pub(super) fn outlives_rows(session: &Session, table: &TableSchema) -> bool {
@@ -123,10 +127,8 @@ async fn copy_with_hidden_rows(
     if !is_of_row || !has_hidden {
         return Err(error);
     }
-    if !outliving_states(&catalog, old).is_empty() {
-        return Err(
-            error.hint("expired rows count until they are downsampled: a longer TTL shows them")
-        );
+    if !outliving_states(&catalog, old).is_empty() || session.needs_hidden_rows(old) {
+        return Err(error.hint(EXPIRED_ROWS_COUNT));
     }
     session.start_again(&savepoint).await;
     let copied = Box::pin(copy(session, rewrite)).await?;

@@ -15,6 +15,7 @@ use model::ordinary::{OrdinaryColumn, Relation};
 use model::{Column, ColumnId, ColumnKind, DatabaseId, TableSchema};
 use runtime::access::{Need, Object};
 use session::Session;
+use session::state::hidden_rows::ReadingExpired;
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
 use session::timescale::chunks::schedule_retention;
@@ -29,7 +30,7 @@ use table_definitions::define::{RowsChange, Step, define_as, keeps_fields};
 use values::error::{Error, Result};
 use writer::hypertable::{keys_query, violations_of};
 
-use super::replacement::{self, name_of, outlives_rows};
+use super::replacement::{self, EXPIRED_ROWS_COUNT, name_of, outlives_rows};
 use super::undecided::{checked_rows, count_checked, refuse_nanoseconds};
 use crate::nodes::require_formats;
 use crate::{expiry, materialized};
@@ -185,10 +186,16 @@ async fn updates_many(session: &Arc<Session>, old: &TableSchema) -> Result<bool>
     if old.is_plain_series() || outlives_rows(session, old) {
         return Ok(false);
     }
+    let _hidden = with_needed_rows(session, old);
     let parts = [&name_of(session, old)?, &Fragment::integer(UPDATED_ROWS_MAX)];
     let beyond = Fragment::fill("SELECT 1 FROM {0} LIMIT 1 OFFSET {1}", &parts).statement()?;
     let rows: Vec<_> = session::planning::query(session, &beyond, &[]).await?.try_collect().await?;
     Ok(rows.iter().any(|batch| batch.num_rows() > 0))
+}
+
+/// Shows the hidden rows that a view needs. They are dumped and copied, so they must fit a new definition.
+fn with_needed_rows<'a>(session: &'a Session, table: &TableSchema) -> Option<ReadingExpired<'a>> {
+    session.needs_hidden_rows(table).then(|| ReadingExpired::begin(session))
 }
 
 /// Changes the catalog, gives new columns their defaults, and checks new constraints.
@@ -213,6 +220,11 @@ async fn alter_in_place(
     if added.is_some() || !violations.is_empty() {
         require_transactions(session, "ALTER TABLE with a default or NOT NULL")?;
     }
+    let hidden = with_needed_rows(session, old);
+    let explained = |error: Error| match hidden.is_some() && error.sqlstate.starts_with("23") {
+        true => error.hint(EXPIRED_ROWS_COUNT),
+        false => error,
+    };
     session.submit_all(commands).await?;
     loss.into_iter().for_each(|warning| session.notice(warning));
     if let Some(fill) = fill {
@@ -227,14 +239,14 @@ async fn alter_in_place(
     for violation in violations {
         let _imposed = session.impose(violation.dialect);
         if count_checked(session, new, &violation.query).await? > 0 {
-            return Err(violation.error);
+            return Err(explained(violation.error));
         }
     }
     let Some((before, definition)) = old.definition().zip(new.definition()) else { return Ok(()) };
     for key in definition.foreign_keys.iter().filter(|key| definition.validates(before, key.id)) {
         let _leaders = ReadingLeaders::begin(session);
         let keys = checked_rows(session, new, &keys_query(&name, new, key)?).await?;
-        check_foreign_key(session, new, key, keys).await?;
+        check_foreign_key(session, new, key, keys).await.map_err(explained)?;
     }
     Ok(())
 }

@@ -120,9 +120,11 @@ pub(crate) async fn decide(
     apply_step(session, step, &[]).await.map(|()| true)
 }
 
-/// Refuses to make a table ordinary that would lose downsampled times.
+/// Refuses to make a table ordinary that would lose downsampled times, or the windows of a view.
 fn check_only_rows(session: &Session, table: &TableSchema) -> Result<()> {
-    if !undecided::lacks_time(table) && outlives_rows(session, table) {
+    let has_views =
+        session.needs_hidden_rows(table) || !session.outliving_views(table.id).is_empty();
+    if !undecided::lacks_time(table) && (has_views || outlives_rows(session, table)) {
         let what = "making a table ordinary that may have downsampled times or a materialized view";
         return Err(Error::unsupported(what).hint("create it with USING heap"));
     }

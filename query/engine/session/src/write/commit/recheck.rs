@@ -21,6 +21,7 @@ use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
+use crate::state::hidden_rows::ReadingExpired;
 use crate::state::notice::Notice;
 use crate::state::transaction::TransactionState;
 use crate::state::transaction::checks::{Check, Expected, Matched, Reading};
@@ -123,6 +124,7 @@ impl Session {
             taken = check.changes.end;
             let old = &held[check.changes.clone()];
             self.enter_scope(&check.scope);
+            let _hidden = check.scope.reads_expired.then(|| ReadingExpired::begin(self));
             let reading = Reading::at(self, Arc::clone(&changes), check.now_ns);
             let again = self.run_again(&check, old, !revised.is_empty()).await;
             let again = again.map_err(|error| {
