@@ -87,6 +87,8 @@ class Shop:
             for counter in range(EVENTS_OF_ORDER):
                 at += datetime.timedelta(microseconds=self.random.randrange(1, 20_000_000_000))
                 payload = {"terminal": self.random.choice(CITIES), "status": self.random.sample(STATES, self.random.randrange(3))}
+                # As in real events, no two documents are equal.
+                payload["tracking"] = f"{self.random.getrandbits(48):012x}"
                 backup = self.random.choice([r"\N", r"\N", "", self.random.choice(PEOPLE)])
                 step, satisfaction = steps[counter * len(steps) // EVENTS_OF_ORDER], self.random.randrange(51) / 10
                 yield n, counter, at, step, satisfaction, self.random.choice(PEOPLE), backup, json.dumps(payload, ensure_ascii=False)

@@ -4,7 +4,8 @@
     bench/workloads.py historian|meters CNOSDB_BINARY… [--scale 1] [--timescaledb URL]
 
 The URL names an empty database with that extension. Without it a PostgreSQL is started, with TimescaleDB's indexes.
-Each time is the best of five runs, and each ratio is to the faster peer. All answers are compared with that server's.
+Each time is the best of five runs, and each ratio is to the faster peer. All answers are compared with that server's, or
+with DuckDB's if the server takes more than two seconds.
 """
 
 import argparse
@@ -14,6 +15,7 @@ import functools
 import itertools
 import math
 import pathlib
+import re
 import statistics
 import sys
 import tempfile
@@ -34,8 +36,11 @@ START = "timestamptz '2024-01-01'"
 class Workload:
     # The columns of each table, and the query by which DuckDB makes its rows. The first is the hypertable.
     tables: dict[str, tuple[str, str]]
-    series: str
+    series: str | None
     queries: dict[str, str]
+    time: str = "ts"
+    # Further options of the hypertable, each after a comma.
+    options: str = ""
 
     def generate(self) -> None:
         duckdb.execute("SET TimeZone = 'UTC'")
@@ -109,19 +114,20 @@ def meters(scale: float) -> Workload:
 
 def create(db: Connection, workload: Workload, has_hypertables: bool) -> None:
     run(db, "SET TIME ZONE 'UTC'; SET work_mem = '50MB'")
+    series, time = workload.series, workload.time
     for at, (table, (columns, _)) in enumerate(workload.tables.items()):
-        options = f"WITH (tsdb.hypertable, tsdb.partition_column = 'ts', tsdb.segmentby = '{workload.series}')"
+        options = f"WITH (tsdb.hypertable, tsdb.partition_column = '{time}', tsdb.segmentby = '{series or ''}'{workload.options})"
         run(db, f"CREATE TABLE {table} ({columns}) {options if has_hypertables and at == 0 else ''}")
-        if "KEY" not in columns:
-            run(db, f"CREATE INDEX ON {table} ({workload.series}, ts DESC)")
+        if series and "KEY" not in columns:
+            run(db, f"CREATE INDEX ON {table} ({series}, {time} DESC)")
         if not has_hypertables and at == 0:
-            run(db, f"CREATE INDEX ON {table} (ts DESC)")
+            run(db, f"CREATE INDEX ON {table} ({time} DESC)")
 
 
 def fill(db: Connection, table: str) -> float:
     """Copies a table of DuckDB. Returns the seconds that the server took."""
     with tempfile.NamedTemporaryFile() as file:
-        duckdb.table(table).to_csv(file.name, sep="\t", header=False, use_tmp_file=False)
+        duckdb.table(table).to_csv(file.name, sep="\t", na_rep=r"\N", quotechar="", header=False, use_tmp_file=False)
         parts = iter(lambda: b"".join(itertools.islice(file.file, ROWS_OF_COPY)), b"")
         return sum(seconds(copy, db, table, lines) for lines in parts)
 
@@ -138,33 +144,51 @@ def best_ms(ask: Callable[[str], object], query: str) -> float:
     return 1e3 * (first if first > 1 else min(seconds(ask, query) for _ in range(RUNS)))
 
 
+def is_same(ours: object, theirs: object) -> bool:
+    if isinstance(ours, float | Decimal) and isinstance(theirs, float | Decimal) and float in (type(ours), type(theirs)):
+        return math.isclose(ours, theirs)
+    return ours == theirs
+
+
 def agree(ours: list[Row], theirs: list[Row]) -> bool:
     pairs = zip(itertools.chain(*ours), itertools.chain(*theirs), strict=True)
-    return len(ours) == len(theirs) and all(a == b or (isinstance(a, float) and isinstance(b, float | Decimal) and math.isclose(a, b)) for a, b in pairs)
+    return len(ours) == len(theirs) and all(itertools.starmap(is_same, pairs))
+
+
+def without_ties(query: str) -> str:
+    """Makes all columns the last keys of its order, so that it has only one right answer."""
+    body, limit, _ = re.split(r"(?i)((?:\sLIMIT \d+(?: OFFSET \d+)?)?)$", query, maxsplit=1)
+    is_ordered = re.search(r"(?i)ORDER BY([^()]|\([^()]*\))*$", body)
+    columns = ", ".join(str(at) for at, _ in enumerate(duckdb.sql(query).columns, 1))
+    return f"{body}{',' if is_ordered else ' ORDER BY'} {columns}{limit}"
 
 
 def compare(ours: list[Connection], judge: Connection, queries: dict[str, str]) -> None:
     print(f"{'ms':26}{'server':>9}{'DuckDB':>9}" + f"{'CnosDB':>9}{'ratio':>7}" * len(ours))
     ratios = []
+    run(judge, "SET statement_timeout = '2s'")
     for name, query in queries.items():
-        expected = run(judge, query).fetchall()
-        assert expected and all(agree(run(db, query).fetchall(), expected) for db in ours), f"another answer: {query}"
-        peers = best_ms(functools.partial(run, judge), query), best_ms(lambda text: duckdb.execute(text).to_arrow_table(), query)
+        checked = without_ties(query)
+        try:
+            expected, theirs = run(judge, checked).fetchall(), best_ms(functools.partial(run, judge), query)
+        except psycopg.errors.QueryCanceled:
+            expected, theirs = duckdb.execute(checked).fetchall(), math.inf
+        assert expected and all(agree(run(db, checked).fetchall(), expected) for db in ours), f"another answer: {checked}"
+        peers = theirs, best_ms(lambda text: duckdb.execute(text).to_arrow_table(), query)
         times = [best_ms(functools.partial(run, db), query) for db in ours]
         ratios.append([one / min(peers) for one in times])
         print(f"{name:26}{peers[0]:9.1f}{peers[1]:9.1f}" + "".join(f"{one:9.1f}{one / min(peers):7.2f}" for one in times), flush=True)
     print(f"{'geometric mean':44}" + "".join(f"{statistics.geometric_mean(one):16.2f}" for one in zip(*ratios, strict=True)))
 
 
-def main() -> None:
-    workloads = {"historian": historian, "meters": meters}
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("workload", choices=workloads)
+def arguments(parser: argparse.ArgumentParser) -> argparse.Namespace:
     parser.add_argument("binaries", nargs="+")
     parser.add_argument("--scale", type=float, default=1)
     parser.add_argument("--timescaledb")
-    wanted = parser.parse_args()
-    workload = workloads[wanted.workload](wanted.scale)
+    return parser.parse_args()
+
+
+def measure(workload: Workload, wanted: argparse.Namespace) -> None:
     workload.generate()
     with contextlib.ExitStack() as stack:
         urls = [wanted.timescaledb or stack.enter_context(servers.postgres(fsync="on"))]
@@ -179,6 +203,14 @@ def main() -> None:
             print(f"COPY at {theirs / load(db, workload, True):.2f} times the server's rate", flush=True)
             run(db, "COMPACT DATABASE public")
         compare(ours, judge, workload.queries)
+
+
+def main() -> None:
+    workloads = {"historian": historian, "meters": meters}
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("workload", choices=workloads)
+    wanted = arguments(parser)
+    measure(workloads[wanted.workload](wanted.scale), wanted)
 
 
 if __name__ == "__main__":
