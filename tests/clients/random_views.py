@@ -1,7 +1,8 @@
 """Random materialized views equal their query in a PostgreSQL that forgets nothing.
 
 There, expiry only sets a row aside. No change reaches it afterwards, and it keeps the device that it had then.
-The one exception is the manual's: a late row is not written if a view would leave it out.
+The exceptions are the manual's: a late row is not written if a view would leave it out, and a view that cannot merge
+sets all rows of a window aside with the first that expires.
 """
 
 import argparse
@@ -150,7 +151,12 @@ class Story(random.Random):
         query = f"SELECT {', '.join(listed)} FROM {source} GROUP BY {', '.join('123'[: len(keys) + 1])}"
         query += self.choice(["", "", "", " HAVING count(*) > 1"])
         self.run(f"CREATE MATERIALIZED VIEW {name} WITH (timescaledb.continuous) AS {query}")
-        self.pg.execute(f"CREATE VIEW {name} AS {in_postgres(query)}")
+        query = in_postgres(query)
+        if not view.merges:
+            self.pg.execute(f"""CREATE TABLE {name}_sealed (LIKE live);
+                CREATE VIEW {name}_open AS SELECT * FROM joined WHERE {window} NOT IN (SELECT {window} FROM {name}_sealed)""")
+            query = f"WITH joined AS (TABLE {name}_sealed UNION ALL TABLE {name}_open) {query}"
+        self.pg.execute(f"CREATE VIEW {name} AS {query}")
         self.views.append(view)
 
     def new_second(self, k, start, end):
@@ -199,7 +205,10 @@ class Story(random.Random):
     def move(self):
         found = self.pg.execute("SELECT time, k FROM t ORDER BY 1").fetchall()
         time, k = self.choice(found or [(0, "")])
-        if found and (second := self.new_second(k, FIRST, self.now)):
+        sealed = (f"SELECT FROM {view.name}_sealed WHERE time >= '{time}'" for view in self.views if not view.merges)
+        if not found or any(self.pg.execute(query).rowcount for query in sealed):
+            return
+        if second := self.new_second(k, FIRST, self.now):
             self.both(f"UPDATE t SET time = {self.time(second)} WHERE time = '{time}'")
 
     def delete(self):
@@ -235,6 +244,8 @@ class Story(random.Random):
         gone = f"WHERE time < {self.time(end)} AND time <> ALL(%s)"
         self.pg.execute(f"INSERT INTO expired SELECT * FROM live {gone}", [left])
         self.pg.execute(f"DELETE FROM t {gone}", [left])
+        for name, window in ((view.name, view.window.format("time")) for view in self.views if not view.merges):
+            self.pg.execute(f"INSERT INTO {name}_sealed SELECT * FROM {name}_open WHERE {window} IN (SELECT {window} FROM expired)")
 
     def drop_windows(self):
         """The views above keep what this one forgets."""
