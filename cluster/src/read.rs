@@ -386,6 +386,12 @@ impl Cluster {
         view: &ReadView,
     ) -> Result<Option<Scans>> {
         let (shared, mut buckets) = (view.shared(), wanted.buckets());
+        shared.check_repeatable(
+            &wanted.catalog,
+            wanted.database,
+            wanted.request.table,
+            wanted.request.times,
+        )?;
         let has_several_sets = buckets.iter().flat_map(|bucket| &bucket.replica_sets).count() > 1;
         let is_read = |set: &ReplicaSet| shared.moments.has(set.id, wanted.request.table);
         let is_needed = |set: &ReplicaSet| is_read(set) || wanted.held.contains_key(&set.id);

@@ -2,12 +2,14 @@
 //! Each module below holds what concerns one kind of object; `nodes` the vnodes on them too.
 //! Invariant: either all changes of a command are returned, or a refusal and none.
 
+mod acls;
 mod buckets;
 mod cold;
 mod comments;
 mod databases;
 mod enums;
 pub(crate) mod expiry;
+mod instances;
 mod integer_times;
 pub(crate) mod jobs;
 pub(crate) mod moves;
@@ -34,7 +36,7 @@ use std::collections::BTreeMap;
 use model::schema::NAME_BYTES_MAX;
 use model::{ErrorKind, Reason};
 
-use crate::catalog::{Catalog, Change, Counters, Entity, Key, LoginMethod};
+use crate::catalog::{Catalog, Change, Counters, Entity, Key};
 use crate::command::{COMMANDS_MAX, Command, NewUser, Reply};
 use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
@@ -42,6 +44,7 @@ pub use buckets::pause_before_bucket;
 use buckets::{begin_end, create_bucket, create_table_set, end_bucket, reset_replica_set};
 pub use databases::{SHARDS_MAX, SYSTEM_DATABASES};
 use databases::{define_database, new_database, options_within};
+pub use instances::POSTGRES;
 use model::time::MINUTE_NS;
 pub use nodes::cluster_number;
 use nodes::{
@@ -80,6 +83,12 @@ impl Changes {
     fn delete(&mut self, key: Key) {
         self.list.push(Change::Delete(key));
     }
+
+    fn applied_to(&self, before: &Catalog) -> Catalog {
+        let mut after = before.clone();
+        self.list.iter().for_each(|change| after.absorb(change));
+        after
+    }
 }
 
 /// Returns what `command` does to `catalog`.
@@ -94,6 +103,7 @@ pub(crate) fn apply(catalog: &Catalog, command: Command) -> Result<(Vec<Change>,
     integer_times::check(catalog, &changes.list)?;
     if !keeps_records {
         uses::unbind(catalog, &mut changes);
+        acls::forget_dropped(catalog, &mut changes);
     }
     if changes.counters != catalog.counters {
         changes.put(Entity::Counters(changes.counters));
@@ -143,6 +153,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::ExpectBuckets { database, newest } => expect_buckets(catalog, database, newest)?,
         Command::CopyGrants { from, to } => {
             roles::copy_grants(catalog, (from, to), changes);
+            acls::copy(catalog, from, to, changes);
             expiry::pass_on(catalog, from, Some(to), changes);
         }
         Command::Expiry(command) => expiry::apply(catalog, command, changes)?,
@@ -151,6 +162,8 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::Cold(command) => cold::apply(catalog, command, changes)?,
         Command::Job(command) => jobs::apply(catalog, command, changes)?,
         Command::Uses(command) => uses::apply(catalog, command, changes)?,
+        Command::Acl(object, command) => acls::apply(catalog, &object, command, changes)?,
+        Command::Instance(command) => instances::apply(catalog, command, changes)?,
         Command::NewSession => return Ok(new_session(changes)),
         Command::CreateTenant { .. }
         | Command::AlterTenant { .. }
@@ -359,10 +372,7 @@ fn bootstrap(catalog: &Catalog, verifier: Option<String>, changes: &mut Changes)
             verifier,
             admin: true,
             comment,
-            must_change_password: false,
-            replication: false,
-            rsa_public_key: None,
-            login: LoginMethod::Password,
+            ..NewUser::default()
         },
         changes,
     )
@@ -471,10 +481,7 @@ mod tests {
             verifier: None,
             admin: false,
             comment: name(),
-            must_change_password: false,
-            replication: false,
-            rsa_public_key: None,
-            login: LoginMethod::Password,
+            ..NewUser::default()
         };
         let rename = UserChange::Rename("other".to_owned());
         let drop_role = TenantChange::DropRole("no role".to_owned());

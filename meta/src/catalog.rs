@@ -1,20 +1,24 @@
 //! The whole catalog, in memory. A reader holds an immutable snapshot of it.
 
+mod acl;
 mod bucket_index;
 mod cold;
 mod counters;
 mod credentials;
 mod downsampling;
 mod expiry;
+mod instances;
 mod jobs;
 mod log_state;
 mod logged_rows;
 mod nodes;
 mod ownership;
+mod privileges;
 mod publications;
 mod retention;
 mod rows;
 mod schedules;
+mod securables;
 mod snapshots;
 mod ttl_grace;
 pub(crate) mod uses;
@@ -33,21 +37,28 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{ObjectLimits, Rates};
+pub use acl::{Acl, AclChange, AclItem, AclRefusal};
 pub use cold::{Base, BaseContents, BaseState, ColdOptions};
 pub(crate) use counters::Counters;
 pub use credentials::{ApiToken, LoginMethod};
 pub use downsampling::{Downsample, Expiry, Retained, States, Tier};
 pub use expiry::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry};
+pub use instances::{
+    DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, PostgresMode,
+    PredefinedRole, StoredSettings,
+};
 pub use jobs::{Job, JobKind, JobPhase, JobProgress};
 pub(crate) use log_state::LogState;
 pub use log_state::{ClusterRole, LogScope, Standby};
 pub use logged_rows::CatalogRow;
 pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms};
 pub use ownership::DataDirectory;
+pub use privileges::{Privileges, SecurableKind};
 pub use publications::{Operation, Publication, PublicationChange, PublishedPart};
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
 pub(crate) use rows::{Change, Entity, Key};
 pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};
+pub use securables::{Securable, SecurableName};
 pub use snapshots::{Snapshot, TableRole};
 pub(crate) use ttl_grace::TtlGrace;
 pub use views::{LateRows, Materialized, Renamed, View};
@@ -93,6 +104,9 @@ pub struct Tenant {
     /// The last tables that were rewritten, each with the table that took its place.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replacements: Vec<(TableId, TableId)>,
+    /// Present in PostgreSQL mode, where it takes the place of `members` and `roles`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub postgres: Option<Box<PostgresMode>>,
 }
 
 /// What a member of a tenant may do.
@@ -219,6 +233,12 @@ pub struct User {
     /// Whether it may use replication slots.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replication: bool,
+    /// `NOLOGIN`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_login: bool,
+    /// When its password expires, in microseconds since the epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid_until_us: Option<i64>,
 }
 
 /// The unit that integer times of INSERT are in.
@@ -447,6 +467,7 @@ pub struct Catalog {
     schedules: OrdMap<ScheduleId, Arc<Schedule>>,
     jobs: OrdMap<TableId, Arc<Job>>,
     pub(crate) uses: uses::UseIndex,
+    pub(crate) acls: OrdMap<Securable, Arc<Acl>>,
     bases: OrdMap<BaseId, Arc<Base>>,
     set_bases: OrdSet<(ReplicaSetId, BaseId)>,
     database_names: OrdMap<(TenantId, String), DatabaseId>,

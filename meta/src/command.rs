@@ -3,20 +3,22 @@
 mod cold;
 mod formats;
 mod nodes;
+mod postgres;
+mod tenants;
 mod users;
 mod views;
 
 use bytes::Bytes;
 use model::ordinary::{OrdinaryTable, Relation};
 use model::{
-    BucketId, Codec, ColumnKind, DatabaseId, Dialect, NodeId, PolicyId, ReplicaSetId, ScheduleId,
-    Shape, TableId, TenantId, TransactionId, UserId, VnodeId,
+    BucketId, Codec, ColumnKind, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, Shape,
+    TableId, TenantId, TransactionId, UserId, VnodeId,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{
-    DatabaseOptions, Downsample, GrantObject, Level, Materialized, PlacementTerms, Progress, Role,
-    ScheduleDefinition, SystemRole, TtlGrace,
+    DatabaseOptions, Downsample, Materialized, PlacementTerms, Progress, ScheduleDefinition,
+    TtlGrace,
 };
 use crate::commits::Commit;
 use crate::error::{Error, Result};
@@ -25,6 +27,8 @@ use crate::receipts::Ticket;
 pub use cold::ColdCommand;
 pub use formats::Formats;
 pub use nodes::{NewNode, NodeChange};
+pub use postgres::{AclCommand, InstanceCommand, ModeChange, RoleChange, SettingChange};
+pub use tenants::{GrantChange, TenantChange};
 pub use users::{NewUser, UserChange};
 pub use views::ViewChange;
 
@@ -399,6 +403,10 @@ pub enum Command {
     Uses(crate::UsesCommand),
     /// Changes the ledger of expiry. Needs [`Formats::EXPIRY`].
     Expiry(crate::ExpiryCommand),
+    /// Changes the owner or the grants of an object. Needs [`Formats::POSTGRES_MODE`].
+    Acl(crate::SecurableName, AclCommand),
+    /// Changes the databases or the roles of an instance. Needs [`Formats::POSTGRES_MODE`].
+    Instance(InstanceCommand),
     /// Makes a placement policy.
     CreatePolicy {
         /// Its name.
@@ -535,56 +543,6 @@ impl Command {
                 | Self::RemoveVnode { .. }
         )
     }
-}
-
-/// A change of a tenant.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TenantChange {
-    /// Other options; what is `None` stays.
-    Options {
-        /// What people say of it.
-        comment: Option<String>,
-        /// How long it is kept once it is dropped, nanoseconds.
-        drop_after_ns: Option<i64>,
-        /// Whether it is not kept any more.
-        unset_drop_after: bool,
-        /// What it may have at most.
-        limits: Option<ObjectLimits>,
-        /// Set beside those there are; an empty map takes all away.
-        #[serde(default)]
-        rates: Option<Rates>,
-    },
-    /// Another comment.
-    Comment(String),
-    /// A new member; an old one gets the role.
-    AddMember(UserId, Role),
-    /// One member less.
-    RemoveMember(UserId),
-    /// One role more, and what it inherits.
-    AddRole(String, SystemRole),
-    /// One role less; nobody may have it.
-    DropRole(String),
-    /// What a role may do.
-    Grant(String, GrantChange),
-    /// Another default dialect, or none. Needs [`Formats::DIALECTS`].
-    Dialect(Option<Dialect>),
-    /// Whether it has the extension `timescaledb`.
-    Timescale(bool),
-    /// Another state of a publication.
-    Publication(Box<crate::PublicationChange>),
-    /// Lists another extension, or no longer does.
-    Extension(String, bool),
-}
-
-/// A change of what a role may do with an object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GrantChange {
-    /// With what.
-    pub object: GrantObject,
-    /// What is granted, or taken.
-    pub level: Level,
-    /// Whether it is taken.
-    pub revoke: bool,
 }
 
 /// A change of a database's options.

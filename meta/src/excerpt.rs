@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::ordinary::{ColumnDefault, Relation};
-use model::{DatabaseId, NodeId, TableId};
+use model::{DatabaseId, NodeId, TableId, UserId};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{
-    Bucket, Catalog, Database, GrantObject, PlacementPolicy, Schedule, Table, Tenant, User, View,
-    VnodePlace, VnodeState,
+    Acl, Bucket, Catalog, Database, GrantObject, PlacementPolicy, Schedule, Securable, Table,
+    Tenant, User, View, VnodePlace, VnodeState,
 };
 use crate::error::{Error, Result};
 use crate::placement::choose;
@@ -36,6 +36,12 @@ pub struct Excerpt {
     pub buckets: Vec<Bucket>,
     /// Schedules.
     pub schedules: Vec<Schedule>,
+    /// The owners and grants of PostgreSQL mode.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub acls: Vec<(Securable, Acl)>,
+    /// The names of the roles in these.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub role_names: BTreeMap<UserId, String>,
     /// The highest id of a table that was handed out.
     pub last_table: u32,
     /// No id of an ordinary table's row begins with a higher number.
@@ -49,12 +55,14 @@ fn cloned<'a, T: Clone + 'a>(rows: impl Iterator<Item = &'a Arc<T>>) -> Vec<T> {
 impl Catalog {
     /// Returns everything but the nodes.
     pub fn excerpt(&self) -> Excerpt {
+        let mut all = self.excerpt_of(cloned(self.all_databases()));
+        all.acls.extend(self.stored_acls(self.tenants().map(|one| Securable::Database(one.id))));
         Excerpt {
             users: cloned(self.users()),
             tenants: cloned(self.tenants()),
             policies: cloned(self.policies()),
             schedules: cloned(self.schedules().filter(|one| !one.is_local())),
-            ..self.excerpt_of(cloned(self.all_databases()))
+            ..all
         }
     }
 
@@ -70,6 +78,10 @@ impl Catalog {
         self.counters.row_sessions_skipped.saturating_add(session)
     }
 
+    fn stored_acls(&self, objects: impl Iterator<Item = Securable>) -> Vec<(Securable, Acl)> {
+        objects.filter_map(|object| Some((object, Acl::clone(self.acls.get(&object)?)))).collect()
+    }
+
     fn excerpt_of(&self, databases: Vec<Database>) -> Excerpt {
         let ids = || databases.iter().map(|database| database.id);
         let is_used = |policy: &&Arc<PlacementPolicy>| {
@@ -80,8 +92,12 @@ impl Catalog {
                 && schedule.definition.database.is_some_and(|of| ids().any(|id| id == of))
         };
         let buckets: Vec<_> = ids().flat_map(|id| self.database_buckets(id)).collect();
+        let acls = self.stored_acls(databases.iter().flat_map(|one| self.securables(one)));
+        let roles = acls.iter().flat_map(|(_, acl)| acl.roles());
         Excerpt {
             policies: cloned(self.policies().filter(is_used)),
+            role_names: roles.filter_map(|id| Some((id, self.role_name(id)?.to_owned()))).collect(),
+            acls,
             tables: cloned(ids().flat_map(|id| self.relations(id))),
             views: cloned(ids().flat_map(|id| self.views_and_snapshots(id))),
             buckets: cloned(buckets.iter()),
@@ -150,6 +166,10 @@ impl Excerpt {
         }
         self.databases.iter_mut().for_each(|database| database.expired.renumber(ids));
         self.views.iter_mut().try_for_each(|view| renumber(&mut view.id))?;
+        self.acls.retain_mut(|(object, _)| match object {
+            Securable::Relation(id) => renumber(id).is_ok(),
+            _ => true,
+        });
         let sets = self.views.iter_mut().filter_map(|view| view.materialized.as_mut());
         for materialized in sets {
             // Its table may have been dropped.

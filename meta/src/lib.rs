@@ -61,12 +61,16 @@ pub use apply::ownership::OwnershipCommand;
 pub use apply::standby::RoleCommand;
 pub use apply::uses::UsesCommand;
 pub use apply::{
-    FIRST_DATABASE, FIRST_TENANT, FIRST_USER, SHARDS_MAX, cluster_number, pause_before_bucket,
+    FIRST_DATABASE, FIRST_TENANT, FIRST_USER, POSTGRES, SHARDS_MAX, cluster_number,
+    pause_before_bucket,
 };
 pub use apply::{SYSTEM_DATABASES, TEMPORARY_SCHEMA, TemporaryObjects};
 pub use backup::{dump, restore};
 pub use catalog::uses::texts::{StoredText, TextForm};
 pub use catalog::uses::{Dependent, Part, Used, Uses};
+pub use catalog::{
+    Acl, AclChange, AclItem, AclRefusal, Privileges, Securable, SecurableKind, SecurableName,
+};
 pub use catalog::{ApiToken, Base, BaseContents, BaseState, ColdOptions, LoginMethod};
 pub use catalog::{
     Bucket, Catalog, CustomRole, Database, DatabaseOptions, Grant, GrantObject, Level, Node,
@@ -75,12 +79,17 @@ pub use catalog::{
     TableRole, Tenant, User, View, VnodePlace, VnodeState,
 };
 pub use catalog::{CatalogRow, ClusterRole, DataDirectory, LogScope, Standby};
+pub use catalog::{
+    DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, PostgresMode,
+    PredefinedRole, StoredSettings,
+};
 pub use catalog::{Downsample, Expiry, LateRows, Materialized, Renamed, Retained, States, Tier};
 pub use catalog::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use catalog::{Job, JobKind, JobPhase, JobProgress};
 pub use catalog::{Operation, Publication, PublicationChange, PublishedPart};
 pub use client::MetaClient;
+pub use command::{AclCommand, InstanceCommand, ModeChange, RoleChange, SettingChange};
 pub use command::{
     AlterTable, COMMANDS_MAX, ColdCommand, Command, DatabaseChange, Formats, GrantChange,
     NewColumn, NewNode, NewUser, NodeChange, Reply, TenantChange, UserChange, ViewChange,

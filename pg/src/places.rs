@@ -41,7 +41,7 @@ impl Places {
         if is_admin {
             return Ok(Place { _shared: shared, _of_tenant: None });
         }
-        let Some(of_tenant) = take(&self.tenants.of(who.tenant)) else {
+        let Some(of_tenant) = take(&self.tenants.of(session.quota_id())) else {
             let message = format!("too many connections for tenant \"{}\"", session.tenant_name());
             let hint = "close some, or raise [pg] tenant_connections_max";
             return Err(Error::new(TOO_MANY_CONNECTIONS, message).hint(hint));

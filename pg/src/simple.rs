@@ -147,6 +147,7 @@ pub(crate) fn tag_of_rows(session: &Session, statement: &Statement, sent: usize)
     match executed.as_deref().unwrap_or(statement) {
         Statement::Prepare(_, _, inner, _) => tag_of_rows(session, inner, sent),
         Statement::Show(_) => Tag::new("SHOW"),
+        Statement::Routine(call) => Tag::new(call.tag()),
         Statement::Backup(backup) => Tag::new(backup.action.tag()),
         statement if statement.generates_token() => Tag::new("CREATE TOKEN"),
         statement if statement.is_explain() => Tag::new("EXPLAIN"),

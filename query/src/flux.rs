@@ -77,7 +77,7 @@ impl ScriptThreads {
             session.check(Need::See)?;
             let supervision = Supervision::begin(session, KIND, script.text.clone())?;
             let thread = async {
-                let own = self.tenants.of(session.identity().tenant).acquire_owned().await;
+                let own = self.tenants.of(session.quota_id()).acquire_owned().await;
                 let shared = Arc::clone(&self.all).acquire_owned().await;
                 Ok([own.map_err(Error::internal)?, shared.map_err(Error::internal)?])
             };

@@ -41,6 +41,12 @@ pub(crate) struct Flags {
     /// File of SQL that is run once for a cluster.
     #[arg(long, env = "CNOSDB_INIT_SQL")]
     init_sql: Option<String>,
+    /// Founds a new cluster in PostgreSQL mode, with the administrator and the database `postgres`.
+    #[arg(long, env = "CNOSDB_POSTGRES")]
+    postgres: bool,
+    /// Another name of that administrator.
+    #[arg(long, env = "CNOSDB_POSTGRES_USER")]
+    postgres_user: Option<String>,
     #[command(flatten)]
     cluster: ClusterFlags,
     /// Log filter, such as `info` or `info,cluster=debug`.
@@ -80,6 +86,8 @@ struct ClusterFlags {
 pub(crate) struct Config {
     pub(crate) data_dir: PathBuf,
     pub(crate) init_sql: String,
+    pub(crate) postgres: bool,
+    pub(crate) postgres_user: String,
     pub(crate) pg: Pg,
     pub(crate) http: Http,
     pub(crate) opentsdb: Opentsdb,
@@ -434,6 +442,10 @@ pub(crate) fn load(flags: &Flags) -> Result<Config, String> {
     }
     if let Some(file) = &flags.init_sql {
         config.init_sql.clone_from(file);
+    }
+    config.postgres |= flags.postgres;
+    if let Some(name) = &flags.postgres_user {
+        config.postgres_user.clone_from(name);
     }
     config.cluster.take(&flags.cluster);
     if let Some(filter) = &flags.log {

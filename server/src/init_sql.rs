@@ -1,4 +1,5 @@
 //! Runs the statements of `init_sql` once for a cluster, as `root`, on the node that founded it.
+//! With `--postgres` they run in the database `postgres`, as its administrator.
 //!
 //! The data directory records how many statements are done, so a start that was interrupted goes on
 //! with the next one. Invariant: the record never points into a transaction block.
@@ -30,6 +31,7 @@ pub(crate) struct InitSql {
     file: String,
     statements: Vec<Statement>,
     progress: PathBuf,
+    postgres_user: Option<String>,
 }
 
 impl InitSql {
@@ -42,9 +44,15 @@ impl InitSql {
         if file.is_empty() {
             return Ok(None);
         }
-        let statements =
-            parse(Path::new(&file)).map_err(|error| format!("init_sql: {file}: {error}"))?;
-        Ok(Some(Self { file, statements, progress: config.data_dir.join(PROGRESS_FILE) }))
+        let statements = parse(Path::new(&file), config.postgres)
+            .map_err(|error| format!("init_sql: {file}: {error}"))?;
+        let postgres_user = config.postgres.then(|| config.postgres_user.clone());
+        Ok(Some(Self {
+            file,
+            statements,
+            postgres_user,
+            progress: config.data_dir.join(PROGRESS_FILE),
+        }))
     }
 
     /// Runs the statements that have not run yet.
@@ -58,7 +66,11 @@ impl InitSql {
         }
         let deadline = Instant::now() + NODES_TIMEOUT;
         while let Some(done) = self.read_progress()? {
-            let session = Session::connect(&database, "root", meta::FIRST_TENANT, None);
+            let (user, tenant) = self
+                .postgres_user
+                .as_deref()
+                .map_or((meta::FIRST_USER, meta::FIRST_TENANT), |user| (user, meta::POSTGRES));
+            let session = Session::connect(&database, user, tenant, None);
             let session = Arc::new(session.map_err(|error| format!("init_sql: {error}"))?);
             let outcome = self.run_from(&session, done).await;
             session.close().await;
@@ -125,9 +137,15 @@ impl InitSql {
     }
 }
 
-fn parse(file: &Path) -> Result<Vec<Statement>, Box<dyn std::error::Error>> {
+fn parse(
+    file: &Path,
+    is_postgres_mode: bool,
+) -> Result<Vec<Statement>, Box<dyn std::error::Error>> {
     let bytes = std::fs::read(file)?;
-    let statements = query::parse_without_session(query::utf8(&query::clean_text(&bytes)?)?)?;
+    let grammar =
+        if is_postgres_mode { query::Grammar::PostgresMode } else { query::Grammar::Cnosdb };
+    let statements =
+        query::parse_without_session(query::utf8(&query::clean_text(&bytes)?)?, grammar)?;
     if statements.iter().any(|statement| matches!(statement, Statement::Copy(_))) {
         return Err("COPY needs a client; use INSERT or COPY INTO".into());
     }

@@ -92,7 +92,7 @@ impl Membership {
         let meta = MetaNode::open_alone(&config.data_dir.join(FOLDER), node).await;
         let meta = meta.map_err(|error| error.to_string())?;
         let client = meta.client();
-        bootstrap(&client).await?;
+        bootstrap(&client, config).await?;
         let roles = NodeRoles { meta: true, data: true, query: true };
         submit(&client, Command::RegisterNode(new_node(config, &identity, FIRST, roles, "")))
             .await?;
@@ -271,11 +271,13 @@ async fn submit(client: &MetaClient, command: Command) -> Result<(), String> {
     client.submit(&command).await.map(drop).map_err(|error| error.to_string())
 }
 
-async fn bootstrap(client: &MetaClient) -> Result<(), String> {
+async fn bootstrap(client: &MetaClient, config: &Config) -> Result<(), String> {
     if client.catalog().tenants().next().is_some() {
         return Ok(());
     }
     let verifier = crate::config::root_password()?.as_deref().map(query::make_verifier).transpose();
     let verifier = verifier.map_err(|error| error.to_string())?;
-    submit(client, Command::Bootstrap { verifier }).await
+    let first = Command::Bootstrap { verifier };
+    let mode = Command::Instance(meta::InstanceCommand::Found(config.postgres_user.clone()));
+    submit(client, if config.postgres { Command::All(vec![first, mode]) } else { first }).await
 }

@@ -91,6 +91,7 @@ impl Node {
         check_client_addresses(&config)?;
         let init_sql = InitSql::read(&config)?;
         crate::console::check(&config.http.console)?;
+        refuse_directory_of_postgresql(&*disk, &config.data_dir)?;
         let lock = claim(&*disk, &config.data_dir)?;
         cluster::make_room_to_start(&*disk, &config.data_dir);
         let health = Arc::new(Health::new(certificates.clone()));
@@ -118,6 +119,11 @@ impl Node {
         let database = database.map_err(|error| error.to_string())?;
         database.backends().set_default_dialect(config.query.dialect);
         membership.mount_stages(&database);
+        if config.postgres && database.catalog().tenants().all(|one| one.postgres.is_none()) {
+            tracing::warn!(
+                "--postgres only founds a cluster: here, CREATE TENANT postgres WITH mode = 'postgresql'"
+            );
+        }
         if let Some(init_sql) = init_sql {
             health.set_starting("running init_sql");
             init_sql.run(Arc::clone(&database)).await?;
@@ -537,4 +543,15 @@ fn cluster_config(
             },
         },
     }
+}
+
+fn refuse_directory_of_postgresql(disk: &dyn Disk, directory: &Path) -> Result<(), String> {
+    let has = |name| read_file(disk, &directory.join(name)).is_ok();
+    if !has("PG_VERSION") || has("format") {
+        return Ok(());
+    }
+    Err(format!(
+        "{} is a data directory of PostgreSQL: start in an empty one, and see docs/moving-in.md",
+        directory.display()
+    ))
 }

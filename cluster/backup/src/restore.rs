@@ -250,6 +250,11 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
         (Formats::ALERTS, kinds.any(|kind| kind == meta::ScheduleKind::Alert)),
         (Formats::VIEW_CHANGES, views.iter().any(|view| view.owner.is_some())),
         (Formats::VIEW_CHANGES, views.iter().any(|view| !view.renamed.is_empty())),
+        (Formats::POSTGRES_MODE, !excerpt.acls.is_empty()),
+        (
+            Formats::POSTGRES_MODE,
+            databases.iter().flat_map(|one| &one.routines).any(|one| one.is_newer()),
+        ),
         (Formats::SNAPSHOTS, views.iter().any(|view| view.snapshot.is_some())),
         (
             Formats::SNAPSHOTS,

@@ -24,6 +24,8 @@ pub enum LockKey {
     Row(u64),
     /// A materialized view: any number of dumps hold it in one mode, or of seals in the other.
     View(TableId),
+    /// A table, by LOCK TABLE.
+    Table(TableId),
 }
 
 /// How a key is locked.

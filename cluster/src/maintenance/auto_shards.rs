@@ -45,7 +45,7 @@ fn full_buckets<'a>(cluster: &Cluster, catalog: &'a Catalog) -> Vec<&'a Bucket> 
 
 /// Returns the shards of the buckets after a full one; `None` if a limit allows no more.
 fn doubled(catalog: &Catalog, bucket: &Bucket) -> Option<u32> {
-    let tenant = catalog.tenant_by_id(catalog.database_by_id(bucket.database)?.tenant)?;
+    let tenant = catalog.quota_tenant(catalog.database_by_id(bucket.database)?.tenant)?;
     let shards = u32::try_from(bucket.replica_sets.len()).ok()?;
     let wanted = (2 * shards).min(SHARDS_MAX).min(tenant.limits.shards.unwrap_or(u32::MAX));
     (wanted > shards).then_some(wanted)

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use meta::Catalog;
-use model::{DatabaseId, ErrorKind, NodeId, TableId, TimeRange};
+use model::{DatabaseId, ErrorKind, NodeId, TableId, TenantId, TimeRange};
 use parking_lot::Mutex;
 use rowstore::CONTROL_TABLE;
 use tokio::runtime::Handle;
@@ -78,6 +78,29 @@ impl Shared {
 
     pub(crate) fn fixed(&self, database: DatabaseId) -> Option<&TableSnapshot> {
         self.fixed.get()?.iter().find(|(id, _)| *id == database).map(|(_, tables)| tables)
+    }
+
+    /// Refuses a scan that would miss rows which the view of a transaction has: they are in a newer table, or their bucket has expired.
+    pub(crate) fn check_repeatable(
+        &self,
+        now: &Catalog,
+        database: DatabaseId,
+        table: TableId,
+        times: TimeRange,
+    ) -> Result<()> {
+        let Some(tables) = self.fixed.get().and(self.whole_tables.get()) else { return Ok(()) };
+        let stays =
+            |old: &Arc<meta::Bucket>| now.bucket(old.id).is_some_and(|new| new.thin == old.thin);
+        if tables.contains(&table) && self.catalog.buckets(database, times).iter().all(stays) {
+            return Ok(());
+        }
+        let name = now.table_by_id(table).map_or("", |one| &one.name);
+        Err(Error::of_kind(
+            ErrorKind::Conflict,
+            format!(
+                "table \"{name}\" was created, rewritten or expired after the snapshot was taken: run the transaction again"
+            ),
+        ))
     }
 
     /// Returns whether all moments of a table are known to agree.
@@ -212,6 +235,23 @@ impl ReadView {
                 return Ok((view, snapshots));
             }
         }
+    }
+
+    /// Returns a view of all tables of a tenant, for all queries of a transaction.
+    ///
+    /// # Errors
+    /// As [`Self::of_tables`].
+    pub async fn of_tenant(cluster: &Cluster, tenant: TenantId) -> Result<Self> {
+        let catalog = cluster.meta.catalog();
+        let databases: Vec<_> = catalog.databases(tenant).map(|one| one.id).collect();
+        let series: Vec<_> = databases
+            .iter()
+            .flat_map(|id| catalog.tables(*id))
+            .map(|one| (one.database, one.id))
+            .collect();
+        let (view, snapshots) = Self::of_tables(cluster, &series, &databases).await?;
+        view.shared().fixed.get_or_init(|| snapshots);
+        Ok(view)
     }
 
     /// Returns whether the scans opened so far see the same transactions. If not, all must be opened again.

@@ -73,7 +73,7 @@ impl Cluster {
         let vnode = hosted.replica.vnode.id();
         let Some((bucket, _)) = catalog.replica_set_of(vnode) else { return Ok(None) };
         let (bucket, database) = (bucket.id, catalog.database_by_id(bucket.database));
-        let tenant = database.and_then(|database| catalog.tenant_by_id(database.tenant));
+        let tenant = database.and_then(|database| catalog.quota_tenant(database.tenant));
         let Some(tenant) = tenant else { return Ok(None) };
         // A standby may have fewer nodes than the primary that admitted these rows.
         let Some(max) = tenant.limits.series.filter(|_| catalog.standby().is_none()) else {
@@ -112,7 +112,7 @@ impl Cluster {
         let mut of_written = None;
         for bucket in catalog.all_buckets() {
             let database = catalog.database_by_id(bucket.database);
-            if database.is_none_or(|database| database.tenant != tenant) {
+            if database.is_none_or(|database| catalog.quota_id(database.tenant) != tenant) {
                 continue;
             }
             let mut count = 0;

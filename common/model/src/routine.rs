@@ -26,6 +26,21 @@ pub struct Routine {
     pub is_strict: bool,
     /// Its source.
     pub body: String,
+    /// Whether CALL runs it, instead of an expression.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_procedure: bool,
+    /// Whether its last input is an array of any number of arguments.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_variadic: bool,
+    /// Whether it runs with the privileges of its owner.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_security_definer: bool,
+    /// The settings that it runs with.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<(String, String)>,
+    /// What COMMENT ON has said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 /// The result of a function that has none.
@@ -119,6 +134,20 @@ pub enum Event {
 }
 
 impl Routine {
+    /// Returns whether it has a field that version 5 of the catalog lacks.
+    pub fn is_newer(&self) -> bool {
+        self.is_procedure
+            || self.is_variadic
+            || self.is_security_definer
+            || !self.settings.is_empty()
+            || self.comment.is_some()
+    }
+
+    /// Returns `function` or `procedure`.
+    pub fn kind(&self) -> &'static str {
+        if self.is_procedure { "procedure" } else { "function" }
+    }
+
     /// Returns the arguments that a call gives.
     pub fn inputs(&self) -> impl Iterator<Item = &Argument> {
         self.arguments.iter().filter(|one| one.is_input())

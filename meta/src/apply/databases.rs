@@ -43,9 +43,9 @@ pub(super) fn define_database(
             }
             let named = catalog.named_database(tenant.id, &name);
             check_free("database", &name, named.map(|one| one.drop_at))?;
-            let count = catalog.named_databases(tenant.id).count();
-            check_limit("max_databases", tenant.limits.databases, count + 1)?;
-            check_limits(tenant, &options, None)?;
+            let first = tenant_of(catalog, tenant.first())?;
+            check_count(catalog, first)?;
+            check_limits(first, &options, None)?;
             options.placement.map(|policy| policy_of(catalog, policy)).transpose()?;
             new_database(tenant.id, name, options, changes);
         }
@@ -74,6 +74,12 @@ pub(super) fn define_database(
         _ => {}
     }
     Ok(())
+}
+
+/// Refuses one more database, if a tenant and those that share its limits have enough.
+pub(super) fn check_count(catalog: &Catalog, first: &Tenant) -> Result<()> {
+    let all = catalog.tenants_beside(first.id).flat_map(|one| catalog.named_databases(one.id));
+    check_limit("max_databases", first.limits.databases, all.count() + 1)
 }
 
 /// Checks the name of a new database. With a slash it names a retention policy of a database that exists.
@@ -256,7 +262,11 @@ fn alter_database(
     }
     check_options(options)?;
     let before = database_of(catalog, id)?.options;
-    check_limits(tenant_of(catalog, database.tenant)?, &database.options, Some(&before))?;
+    check_limits(
+        tenant_of(catalog, catalog.quota_id(database.tenant))?,
+        &database.options,
+        Some(&before),
+    )?;
     changes.put(Entity::Database(database));
     Ok(())
 }
@@ -273,7 +283,7 @@ fn check_retention(catalog: &Catalog, database: &Database, retention: &Retention
 
 fn droppable_database(catalog: &Catalog, id: DatabaseId) -> Result<&Database> {
     let database = database_of(catalog, id)?;
-    if database.name == FIRST_DATABASE {
+    if database.name == FIRST_DATABASE && catalog.instance(database.tenant).is_none() {
         let message = format!("database \"{FIRST_DATABASE}\" cannot be dropped");
         return Err(Error::refused(ErrorKind::Conflict, message));
     }
@@ -288,6 +298,7 @@ fn drop_database(catalog: &Catalog, id: DatabaseId, changes: &mut Changes) -> Re
         dropped.push(GrantObject::Database(one.id));
     }
     forget_objects(catalog, &dropped, changes);
+    super::instances::forget_schemas(catalog, database.tenant, changes);
     Ok(())
 }
 

@@ -3,6 +3,8 @@
 //! Tables and vnodes arrive under reserved ids, because files that name them are staged before. All other ids are
 //! given here.
 
+mod owners;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
@@ -53,13 +55,17 @@ pub(super) fn restore(
     if let Some(id) = excerpt.table_ids().into_iter().find(|id| is_taken(*id)) {
         return Err(Error::refused(ErrorKind::Conflict, format!("table id {id} is not reserved")));
     }
-    for table in excerpt.tables {
+    for table in std::mem::take(&mut excerpt.tables) {
         changes.put(Entity::Table(Table { database: databases[&table.database], ..table }));
     }
-    for view in excerpt.views {
+    for view in std::mem::take(&mut excerpt.views) {
         // A database comes without its users.
         let owner = view.owner.filter(|_| into.is_none()).map(|id| restored_user(catalog, id));
         changes.put(Entity::View(View { database: databases[&view.database], owner, ..view }));
+    }
+    match into {
+        Some(tenant) => owners::restore_by_names(catalog, tenant, &excerpt, &databases, changes),
+        None => owners::restore_all(catalog, &excerpt, &databases, changes),
     }
     for bucket in excerpt.buckets {
         let database = databases[&bucket.database];
@@ -129,7 +135,7 @@ fn restore_databases(
         match catalog.named_database(tenant, &name) {
             Some(found) if is_empty(catalog, found) => {
                 check_options(&options)?;
-                check_limits(tenant_of(catalog, tenant)?, &options, None)?;
+                check_limits(tenant_of(catalog, catalog.quota_id(tenant))?, &options, None)?;
             }
             // It is refused exactly if it could not be created.
             _ => {
@@ -189,7 +195,15 @@ fn shift(id: u32, last: u32) -> u32 {
 }
 
 fn restored_user(catalog: &Catalog, id: UserId) -> UserId {
-    UserId(shift(id.0, catalog.counters.user))
+    if crate::PredefinedRole::of(id).is_some() {
+        id
+    } else {
+        UserId(shift(id.0, catalog.counters.user))
+    }
+}
+
+fn restored_tenant(catalog: &Catalog, id: TenantId) -> TenantId {
+    TenantId(shift(id.0, catalog.counters.tenant))
 }
 
 fn restore_cluster(
@@ -200,7 +214,7 @@ fn restore_cluster(
     check_cluster_is_empty(catalog)?;
     let before = catalog.counters;
     let user_id = |id: UserId| restored_user(catalog, id);
-    let tenant_id = |id: TenantId| TenantId(shift(id.0, before.tenant));
+    let tenant_id = |id: TenantId| restored_tenant(catalog, id);
     let policy_id = |id: PolicyId| PolicyId(id.0.saturating_add(before.policy));
     for user in &excerpt.users {
         let id = user_id(user.id);
@@ -233,6 +247,12 @@ fn restore_cluster(
                 GrantObject::Database(id) => ids.get(id).map(|new| *id = *new).is_some(),
                 GrantObject::Table(_) => true,
             });
+        }
+        if let Some(mode) = &mut tenant.postgres {
+            owners::restore_mode(catalog, mode, &ids);
+            mode.schema_options
+                .iter_mut()
+                .for_each(|one| one.placement = one.placement.map(policy_id));
         }
         for publication in tenant.publications.values_mut() {
             publication.owner = user_id(publication.owner);

@@ -55,5 +55,11 @@ fn bytes_of(routine: &Routine) -> usize {
         .arguments
         .iter()
         .flat_map(|one| one.default.iter().chain([&one.name, &one.type_name]));
-    arguments.chain([&routine.body, &routine.returns]).map(String::len).sum()
+    let settings = routine.settings.iter().flat_map(|(name, value)| [name, value]);
+    arguments
+        .chain([&routine.body, &routine.returns])
+        .chain(settings)
+        .chain(&routine.comment)
+        .map(String::len)
+        .sum()
 }

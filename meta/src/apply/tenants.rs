@@ -75,6 +75,7 @@ pub(super) fn new_tenant(
         publications: Default::default(),
         replacements: Vec::new(),
         extensions: Vec::new(),
+        postgres: None,
     }));
     id
 }
@@ -108,6 +109,13 @@ fn alter_tenant(
 ) -> Result<()> {
     let mut tenant = tenant_of(catalog, id)?.clone();
     match change {
+        TenantChange::AddMember(..) | TenantChange::AddRole(..) | TenantChange::Dialect(_)
+            if tenant.postgres.is_some() =>
+        {
+            let message =
+                format!("tenant \"{}\" has the roles and the dialect of PostgreSQL", tenant.name);
+            return Err(Error::refused(ErrorKind::InvalidInput, message));
+        }
         TenantChange::Comment(comment) => tenant.comment = comment,
         TenantChange::Extension(name, is_created) => {
             tenant.extensions.retain(|other| *other != name);
@@ -117,11 +125,15 @@ fn alter_tenant(
         TenantChange::Timescale(is_created) => tenant.has_timescale = is_created,
         TenantChange::Dialect(dialect) => tenant.dialect = dialect,
         TenantChange::Options { comment, drop_after_ns, unset_drop_after, limits, rates } => {
-            if tenant.name == FIRST_TENANT
+            if (tenant.name == FIRST_TENANT || tenant.first() != id)
                 && (limits.is_some_and(|one| one != ObjectLimits::default())
                     || rates.as_ref().is_some_and(|rates| !rates.is_empty()))
             {
-                let message = format!("tenant \"{FIRST_TENANT}\" cannot be limited");
+                let first = &tenant_of(catalog, tenant.first())?.name;
+                let message = match tenant.postgres {
+                    Some(_) => format!("this database shares the limits of tenant \"{first}\""),
+                    None => format!("tenant \"{FIRST_TENANT}\" cannot be limited"),
+                };
                 return Err(Error::refused(ErrorKind::Conflict, message));
             }
             tenant.comment = comment.unwrap_or(tenant.comment);
@@ -163,6 +175,13 @@ fn droppable_tenant(catalog: &Catalog, id: TenantId) -> Result<&Tenant> {
     let tenant = tenant_of(catalog, id)?;
     if tenant.name == FIRST_TENANT {
         let message = format!("tenant \"{FIRST_TENANT}\" cannot be dropped");
+        return Err(Error::refused(ErrorKind::Conflict, message));
+    }
+    if let Some(other) = catalog.tenants().find(|other| other.id != id && other.first() == id) {
+        let message = format!(
+            "\"{}\" has the roles of database \"{}\": drop that first",
+            tenant.name, other.name
+        );
         return Err(Error::refused(ErrorKind::Conflict, message));
     }
     Ok(tenant)

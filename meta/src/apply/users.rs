@@ -28,6 +28,7 @@ pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Change
         rsa_public_key,
         login,
         replication,
+        no_login,
     } = user;
     let user = User {
         id,
@@ -41,6 +42,8 @@ pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Change
         login,
         tokens: Vec::new(),
         replication,
+        no_login,
+        valid_until_us: None,
     };
     changes.put(Entity::User(user));
     Ok(())
@@ -70,7 +73,17 @@ pub(super) fn alter_user(
             }
             user.name = name;
         }
-        UserChange::Verifier(verifier) => user.verifier = verifier,
+        UserChange::Verifier(verifier) => {
+            if let Some(other) = unprotected_founder(catalog, &user) {
+                changes.put(Entity::User(User { verifier: verifier.clone(), ..other.clone() }));
+            }
+            user.verifier = verifier;
+        }
+        UserChange::NoLogin(true) | UserChange::ValidUntil(Some(_)) if is_first => {
+            return Err(protected());
+        }
+        UserChange::NoLogin(no_login) => user.no_login = no_login,
+        UserChange::ValidUntil(end_us) => user.valid_until_us = end_us,
         UserChange::Admin(_) if is_first => return Err(protected()),
         UserChange::Admin(admin) => user.admin = admin,
         UserChange::Replication(may) => user.replication = may,
@@ -89,6 +102,16 @@ pub(super) fn alter_user(
     }
     changes.put(Entity::User(user));
     Ok(())
+}
+
+/// Returns the other of the two administrators that a cluster in PostgreSQL mode begins with, while
+/// neither has a password. Who knows only one of them must not leave the other open.
+fn unprotected_founder<'a>(catalog: &'a Catalog, user: &User) -> Option<&'a User> {
+    let founder = catalog.tenants().find_map(|one| one.postgres.as_ref()?.founder)?;
+    let both = [crate::FIRST_USER_ID, founder];
+    let other = catalog.user_by_id(both.into_iter().find(|id| *id != user.id)?)?;
+    let is_open = |one: &User| one.admin && one.verifier.is_none() && one.rsa_public_key.is_none();
+    (both.contains(&user.id) && is_open(user) && is_open(other)).then_some(other)
 }
 
 fn check_new_token(catalog: &Catalog, user: &User, token: &ApiToken) -> Result<()> {
@@ -117,10 +140,20 @@ pub(super) fn drop_user(catalog: &Catalog, id: UserId, changes: &mut Changes) ->
         return Err(protected());
     }
     check_owns_no_schedule(catalog, user_of(catalog, id)?)?;
-    for tenant in catalog.tenants().filter(|tenant| tenant.members.contains_key(&id)) {
-        let mut tenant = Tenant::clone(tenant);
+    if let Some(dependent) = catalog.dependent_of_role(id) {
+        let message =
+            format!("role \"{}\" cannot be dropped: {dependent}", user_of(catalog, id)?.name);
+        return Err(Error::refused(ErrorKind::Conflict, message));
+    }
+    for old in
+        catalog.tenants().filter(|one| one.members.contains_key(&id) || one.postgres.is_some())
+    {
+        let mut tenant = Tenant::clone(old);
         tenant.members.remove(&id);
-        changes.put(Entity::Tenant(tenant));
+        super::instances::forget_role(&mut tenant, id);
+        if tenant != **old {
+            changes.put(Entity::Tenant(tenant));
+        }
     }
     changes.delete(Key::User(id));
     Ok(())

@@ -90,8 +90,7 @@ pub(super) fn unbind(before: &Catalog, changes: &mut Changes) {
     if changed.is_empty() && doubted.is_empty() {
         return;
     }
-    let mut after = before.clone();
-    changes.list.iter().for_each(|change| after.absorb(change));
+    let after = changes.applied_to(before);
     for &dependent in changed.union(&doubted) {
         let Some(uses) = before.uses(dependent) else { continue };
         let texts = |catalog: &Catalog| {

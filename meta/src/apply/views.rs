@@ -211,7 +211,10 @@ pub(super) fn materialize(
         }
     }
     if let Some(ttl) = materialized.ttl {
-        check_age(tenant_of(catalog, database_of(catalog, database)?.tenant)?, ttl)?;
+        check_age(
+            tenant_of(catalog, catalog.quota_id(database_of(catalog, database)?.tenant))?,
+            ttl,
+        )?;
     }
     changes.put(Entity::View(View { materialized: Some(materialized), ..View::clone(view) }));
     Ok(())

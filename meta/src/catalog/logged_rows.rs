@@ -116,6 +116,7 @@ impl Catalog {
             .chain(self.buckets.keys().copied().map(Key::Bucket))
             .chain(self.views.keys().copied().map(Key::View))
             .chain(self.uses.records.keys().copied().map(Key::Uses))
+            .chain(self.acls.keys().copied().map(Key::Acl))
             .chain(self.policies.keys().copied().map(Key::Policy))
             .chain(self.schedules.keys().copied().map(Key::Schedule).filter(|key| key.is_logged()))
     }
@@ -134,6 +135,7 @@ impl Catalog {
             Key::Bucket(id) => owned(self.buckets.get(&id)).map(Entity::Bucket),
             Key::View(id) => owned(self.views.get(&id)).map(Entity::View),
             Key::Uses(of) => owned(self.uses(of)).map(|uses| Entity::Uses(of, uses)),
+            Key::Acl(of) => owned(self.acls.get(&of)).map(|acl| Entity::Acl(of, acl)),
             Key::Policy(id) => owned(self.policies.get(&id)).map(Entity::Policy),
             Key::Schedule(id) => owned(self.schedules.get(&id)).map(Entity::Schedule),
             Key::Node(_)
@@ -153,6 +155,7 @@ impl Catalog {
             Key::Table(id) => Some(self.tables.get(&id)?.database),
             Key::Bucket(id) => Some(self.buckets.get(&id)?.database),
             Key::View(id) => Some(self.views.get(&id)?.database),
+            Key::Acl(object) => self.schema_of(object),
             Key::Uses(dependent) => Some(self.home_of(dependent)?.id),
             Key::Schedule(id) => self.schedules.get(&id)?.definition.database,
             _ => None,

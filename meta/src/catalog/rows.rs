@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::uses::{Dependent, Uses};
 use super::{
-    Base, Bucket, Catalog, Counters, Database, Job, LogState, Node, PlacementPolicy, Schedule,
-    Table, Tenant, User, View,
+    Acl, Base, Bucket, Catalog, Counters, Database, Job, LogState, Node, PlacementPolicy, Schedule,
+    Securable, Table, Tenant, User, View,
 };
 use crate::commits::SessionCommits;
 use crate::journal::{JournalKey, JournalRow};
@@ -34,6 +34,7 @@ pub(crate) enum Entity {
     Log(LogState),
     Job(Job),
     Uses(Dependent, Uses),
+    Acl(Securable, Acl),
     /// Stored with the catalog, but not part of `Catalog`.
     Commits(SessionCommits),
     /// The same.
@@ -62,6 +63,7 @@ pub(crate) enum Key {
     Job(TableId),
     Receipt(u64),
     Uses(Dependent),
+    Acl(Securable),
 }
 
 /// A change of the catalog.
@@ -97,6 +99,7 @@ impl Entity {
             Self::Base(base) => Key::Base(base.id),
             Self::Log(_) => Key::Log,
             Self::Job(job) => Key::Job(job.id),
+            Self::Acl(object, _) => Key::Acl(*object),
             Self::Uses(dependent, _) => Key::Uses(*dependent),
             Self::Journal(row) => Key::Journal(row.key()),
             Self::Commits(commits) => Key::Commits(commits.session),
@@ -125,6 +128,7 @@ impl Key {
             Self::Log => (12, 0),
             Self::Journal(key) => return key.bytes(),
             Self::Job(id) => (14, id.0),
+            Self::Acl(object) => return object.bytes(),
             Self::Uses(Dependent::Relation(id)) => (16, id.0),
             Self::Uses(Dependent::Functions(id)) => (17, id.0),
             Self::Uses(Dependent::Schedule(id)) => (18, id.0),
@@ -138,6 +142,9 @@ impl Key {
     /// Reads what [`Self::bytes`] wrote for a row that can be deleted.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (kind, id) = bytes.split_first()?;
+        if *kind == Securable::KIND {
+            return Securable::from_bytes(bytes).map(Self::Acl);
+        }
         let id = u32::from_be_bytes(id.try_into().ok()?);
         Some(match kind {
             0 => Self::Counters,
@@ -200,6 +207,7 @@ impl Catalog {
             }
             Entity::Job(job) => drop(self.jobs.insert(job.id, Arc::new(job))),
             Entity::Uses(dependent, uses) => self.uses.put(dependent, uses),
+            Entity::Acl(object, acl) => drop(self.acls.insert(object, Arc::new(acl))),
             Entity::Base(base) => self.put_base(base),
             Entity::Bucket(bucket) => self.put_bucket(bucket),
             Entity::Node(node) => {
@@ -249,6 +257,7 @@ impl Catalog {
             }
             Key::Job(id) => drop(self.jobs.remove(&id)),
             Key::Uses(dependent) => self.uses.delete(dependent),
+            Key::Acl(object) => drop(self.acls.remove(&object)),
             Key::Base(id) => self.delete_base(id),
             Key::Bucket(id) => self.delete_bucket(id),
             Key::Node(id) => drop(self.nodes.remove(&id)),

@@ -95,6 +95,8 @@ impl Formats {
     pub const INTEGER_TIMES: u32 = 6;
     /// The first version with snapshots, and with new names for the columns of views.
     pub const SNAPSHOTS: u32 = 6;
+    /// The first version with PostgreSQL mode, procedures, and the settings of functions.
+    pub const POSTGRES_MODE: u32 = 6;
     /// The first version with jobs.
     pub const JOBS: u32 = 6;
     /// The first version that records what definitions use, and renames databases.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::{ApiToken, LoginMethod};
 
 /// A user to be made.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewUser {
     /// Its name.
     pub name: String,
@@ -28,6 +28,9 @@ pub struct NewUser {
     /// Whether it may use replication slots.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replication: bool,
+    /// `NOLOGIN`. Needs [`crate::Formats::POSTGRES_MODE`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_login: bool,
 }
 
 /// A change of a user.
@@ -55,4 +58,8 @@ pub enum UserChange {
     DropToken(String),
     /// Whether it may use replication slots.
     Replication(bool),
+    /// `NOLOGIN`. Needs [`crate::Formats::POSTGRES_MODE`], as does the next.
+    NoLogin(bool),
+    /// When its password expires, in microseconds since the epoch.
+    ValidUntil(Option<i64>),
 }

@@ -290,6 +290,7 @@ fn schedules_pause_and_go_with_their_database_and_tenant() {
 fn bad_schedules_older_nodes_and_dropping_an_owner_are_refused() {
     let mut leader = Leader::of([rule("r", 10)]);
     leader.apply(&Command::CreateUser(NewUser {
+        no_login: false,
         name: "ann".to_owned(),
         verifier: None,
         admin: false,

@@ -54,7 +54,9 @@ pub fn delete<'a>(
             if tables.is_empty() {
                 session.check(Need::Write(Object::database(database.id)))?;
             }
-            tables.iter().try_for_each(|table| session.check(Need::Write(table.object())))?;
+            tables.iter().try_for_each(|table| {
+                session.check(Need::Hold(table.object(), meta::Privileges::DELETE))
+            })?;
             refuse_fields(&tables, &tags)?;
             for table in &tables {
                 if let Some(condition) = condition(table, &tags, times) {

@@ -29,7 +29,7 @@ pub(super) async fn rows(
 ) -> Result<()> {
     let tables = tables(session, database, sources)?;
     for table in &tables {
-        session.check(Need::Write(table.object()))?;
+        session.check(Need::Hold(table.object(), meta::Privileges::DELETE))?;
         refuse_fields(session, table, clause)?;
     }
     let condition = condition(session, clause)?;

@@ -42,7 +42,7 @@ pub(super) async fn write(
     let database = policies::resolve(session, &target.database, Some(&target.policy))?;
     if !target.name.is_empty() {
         let table = session.catalog().table(database.id, &target.name).map(|table| table.id);
-        session.check(Need::Write(Object { database: database.id, table }))?;
+        session.check(Need::insert(Object { database: database.id, table }))?;
     }
     let written = write_to(session, &database, &target.name, result).await?;
     Ok(listing("result", &["time", "written"], [vec![Value::Time(0), Value::Unsigned(written)]]))

@@ -183,7 +183,7 @@ impl Joiner<'_> {
             let replicas = self.config.cluster.default_replicas;
             submit(client, Command::SetDefaultReplicas(replicas)).await?;
         }
-        bootstrap(client).await
+        bootstrap(client, self.config).await
     }
 
     async fn register_here(&self, client: &MetaClient, node: NodeId) -> Result<(), Failure> {

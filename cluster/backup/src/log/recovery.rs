@@ -168,6 +168,10 @@ impl Recovery {
         let read = recovery.read_catalog(range, target).await;
         read.map_err(|error| with_reach(error, &start, recovery.point))?;
         let mut excerpt = recovery.catalog.excerpt();
+        // The log of one database has no users.
+        for (id, name) in &recovery.backup.contents.catalog.role_names {
+            excerpt.role_names.entry(*id).or_insert_with(|| name.clone());
+        }
         // The replica sets of a restore refuse no times, and no writer has an older catalog.
         excerpt.buckets.iter_mut().for_each(|bucket| bucket.ending = None);
         excerpt.check().map_err(|error| Error::LogDamaged(error.to_string()))?;

@@ -17,7 +17,7 @@ use values::time_zone::Zone;
 use crate::SessionCatalogs;
 use crate::external::ExternalTable;
 use crate::views::ViewShape;
-use runtime::access::{Identity, Need, Object, check};
+use runtime::access::{Identity, Need, Object, check, check_sequence};
 
 /// A database, as a schema.
 #[derive(Debug)]
@@ -119,7 +119,7 @@ pub fn read_by(schema: Arc<dyn SchemaProvider>, reader: Option<UserId>) -> Arc<d
         return schema;
     };
     let mut catalogs = own.catalogs.clone();
-    catalogs.identity = Identity::of(user, catalogs.identity.tenant);
+    catalogs.identity = Identity::of_view(user, catalogs.identity.tenant);
     Arc::new(DatabaseSchema { catalogs, database: Arc::clone(&own.database) })
 }
 
@@ -164,10 +164,12 @@ fn ordinary_rows(
     catalogs: &SessionCatalogs,
     relation: &Arc<TableSchema>,
 ) -> Result<Option<OrdinaryRows>> {
-    let owner = relation.sequence().and_then(|sequence| sequence.owner);
-    let object = Object::table(relation.database, owner.map_or(relation.id, |(table, _)| table));
-    check(&catalogs.system.catalog(), catalogs.identity, Need::Read(object))?;
-    crate::uses::check_sources(&catalogs.system.catalog(), catalogs.identity, relation)?;
+    let (catalog, who) = (catalogs.system.catalog(), catalogs.identity);
+    match relation.sequence() {
+        Some(_) => check_sequence(&catalog, who, relation, meta::Privileges::SELECT)?,
+        None => check(&catalog, who, Need::Read(Object::table(relation.database, relation.id)))?,
+    }
+    crate::uses::check_sources(&catalog, who, relation)?;
     Ok(relation.ordinary().map(|table| {
         let schema = in_zone(&values::column_types::schema(table), &catalogs.zone);
         let cluster = Arc::clone(catalogs.database.cluster());

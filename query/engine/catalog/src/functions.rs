@@ -26,7 +26,7 @@ use datafusion::logical_expr::{
 };
 use parking_lot::Mutex;
 
-use crate::settings::{SERVER_VERSION, Settings};
+use crate::settings::Settings;
 
 pub use lookups::SessionContext;
 
@@ -82,8 +82,8 @@ pub fn register_functions(state: &mut SessionState, names: &SessionNames) -> Res
     if let Some(style) = names.settings.lock().interval_style() {
         state.config_mut().options_mut().extensions.insert(style);
     }
-    let version = format!("PostgreSQL {SERVER_VERSION}");
-    let role = names.settings.lock().role().unwrap_or(&names.user).to_owned();
+    let version = format!("PostgreSQL {}", names.settings.lock().get("server_version")?);
+    let role = names.settings.lock().current_user();
     let constants = [
         ("current_database", &names.tenant),
         ("current_catalog", &names.tenant),

@@ -9,6 +9,7 @@
 //! | `definitions` | ordinary tables and sequences as relations                             |
 //! | `dumped_types` | the types of columns with the comments that `pg_dump` gets            |
 //! | `acl`       | roles and their grants, as access control lists                          |
+//! | `instance`  | the roles, databases and default privileges of PostgreSQL mode           |
 //! | `rows`      | rows of system tables, and how they become columns                       |
 //! | `relations` | the tenant's rows of `pg_class`, `pg_attribute` …                        |
 //! | `dependencies` | those of `pg_depend`                                                |
@@ -35,6 +36,7 @@ mod dependencies;
 mod dumped_types;
 pub mod enums;
 pub mod exported;
+pub(crate) mod instance;
 pub mod listings;
 pub mod names;
 pub mod objects;
@@ -73,9 +75,9 @@ use crate::pg_catalog::rows::Rows;
 use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::texts::on_demand::{OnDemand, text_columns};
 use crate::search_path::SearchPath;
-use crate::settings::role::CurrentRole;
+use crate::settings::role::{CurrentRole, Loan};
 use crate::temporary::Temporary;
-use runtime::access::{Identity, may_enter};
+use runtime::access::{Identity, Need, check, may_enter};
 use runtime::database::QueryRuntime;
 use runtime::database::session_memory::SessionMemory;
 use runtime::database::transaction_ids::CurrentTransaction;
@@ -113,7 +115,9 @@ pub struct SystemCatalog {
     pub temporary: Arc<Temporary>,
     /// Counts what the session keeps.
     pub memory: SessionMemory,
-    pub(crate) role: CurrentRole,
+    /// Whether the tenant is in PostgreSQL mode.
+    pub is_postgres_mode: bool,
+    pub(crate) role: Mutex<CurrentRole>,
     pub prepared: prepared::PreparedTexts,
     pub transaction: Mutex<CurrentTransaction>,
     pub(crate) settings: Arc<dyn ShownSettings>,
@@ -133,12 +137,13 @@ impl SystemCatalog {
     ) -> Self {
         Self {
             memory: SessionMemory::new(&database, identity.tenant),
+            is_postgres_mode: database.catalog().instance(identity.tenant).is_some(),
             database,
             identity,
             name,
             alias: OnceLock::new(),
             temporary: Arc::new(Temporary::new(identity.tenant)),
-            role: CurrentRole::default(),
+            role: Mutex::default(),
             prepared: prepared::PreparedTexts::default(),
             settings,
             transaction: Mutex::default(),
@@ -156,7 +161,20 @@ impl SystemCatalog {
 
     /// Returns the user with the role that it has assumed.
     pub fn acting(&self) -> Identity {
-        Identity { role: self.role.get(), ..self.identity }
+        self.role.lock().applied_to(self.identity)
+    }
+
+    /// Returns who asks to see other sessions. Outside of PostgreSQL mode, SET ROLE hides none.
+    pub fn watcher(&self) -> Identity {
+        Identity { role: None, ..self.acting() }
+    }
+
+    pub fn loan(&self) -> Loan {
+        self.role.lock().loan
+    }
+
+    pub fn set_loan(&self, loan: Loan) {
+        self.role.lock().loan = loan;
     }
 
     /// Returns what hands out the numbers of a sequence.
@@ -191,13 +209,17 @@ impl SystemCatalog {
         found.filter(|table| !table.is_copy() || self.copies.lock().contains(&table.id))
     }
 
-    /// Returns the search path. A list has only the schemas that exist.
+    /// Returns the search path. A list has only the schemas that exist and may be used.
     pub fn search_path(&self) -> SearchPath {
         let mut path = self.settings.search_path();
         if let SearchPath::List(names) = &mut path {
             let catalog = self.lasting_catalog();
+            let is_usable = |schema: &Arc<meta::Database>| {
+                let need = Need::Use(meta::Securable::Schema(schema.id), meta::Privileges::USAGE);
+                !self.is_postgres_mode || check(&catalog, self.acting(), need).is_ok()
+            };
             names.retain(|name| {
-                catalog.database(self.identity.tenant, name).is_some()
+                catalog.database(self.identity.tenant, name).is_some_and(is_usable)
                     || crate::SYSTEM_SCHEMAS.contains(&name.as_str())
                     || [meta::TEMPORARY_SCHEMA, crate::timescale::SCHEMA].contains(&name.as_str())
             });
@@ -232,7 +254,8 @@ impl SystemCatalog {
         let catalog = self.catalog();
         let tenant = catalog.tenant_by_id(self.identity.tenant);
         let users = catalog.users();
-        let users = users.filter(|user| tenant.is_some_and(|tenant| may_enter(user, tenant)));
+        let users =
+            users.filter(|user| tenant.is_some_and(|tenant| may_enter(&catalog, user, tenant)));
         users.map(|user| (user_oid(user.id), user.name.clone(), user.admin)).collect()
     }
 
@@ -287,7 +310,7 @@ impl SystemCatalog {
             Ok(Arc::new(rows) as Arc<dyn TableProvider>)
         };
         let mut rows = Rows::new(table);
-        if server::add(&mut rows, name, self, exported) {
+        if instance::add(&mut rows, name, self)? || server::add(&mut rows, name, self, exported) {
             return batches(None, rows.finish()?).map(Some);
         }
         let make = |objects: &Objects| {

@@ -31,6 +31,7 @@ pub type TextRow = Vec<Option<String>>;
 #[derive(Debug)]
 pub struct Callee {
     pub routine: Routine,
+    pub database: DatabaseId,
     pub columns: Vec<(String, String)>,
 }
 
@@ -96,7 +97,7 @@ impl Callee {
                 if routine.returns == VOID { "text" } else { &routine.returns }.to_owned(),
             ));
         }
-        Self { routine: routine.clone(), columns }
+        Self { routine: routine.clone(), database, columns }
     }
 }
 
@@ -193,7 +194,9 @@ impl Function {
 
 impl PartialEq for Function {
     fn eq(&self, other: &Self) -> bool {
-        self.callee.routine == other.callee.routine && self.as_rows == other.as_rows
+        self.callee.database == other.callee.database
+            && self.callee.routine == other.callee.routine
+            && self.as_rows == other.as_rows
     }
 }
 

@@ -3,8 +3,9 @@
 
 pub mod definition;
 mod memory;
-pub(crate) mod role;
+pub mod role;
 mod rows;
+pub mod stored;
 mod stored_with_indexes;
 pub mod texts;
 
@@ -83,6 +84,8 @@ pub struct Settings {
     initial: Values,
     /// The values that a local `set_config` replaced outside of a block.
     statement_local: Replaced,
+    /// The users that names meant when the session was allowed to become them.
+    role_ids: BTreeMap<String, model::UserId>,
     system: Weak<crate::SystemCatalog>,
     memory: memory::Counted,
 }
@@ -222,9 +225,15 @@ impl Settings {
         };
         known.check_changes()?;
         let checked = match value {
+            _ if [SESSION_USER, ROLE].contains(&known.name) => {
+                self.checked_role(known.name, value)?
+            }
             Some(value) => self.checked(&known, value)?,
             None => self.reset_value(&key),
         };
+        if key == SESSION_USER && !self.role_ids.is_empty() {
+            self.changed.remove(ROLE);
+        }
         match checked {
             None => drop(self.changed.remove(&key)),
             Some(value) => drop(self.changed.insert(key, value)),
@@ -254,19 +263,7 @@ impl Settings {
         {
             return Ok(Some(zone.posix_name()));
         }
-        if [SESSION_USER, ROLE].contains(&known.name) {
-            if (known.name == ROLE && value == known.default)
-                || self.facts.get(SESSION_USER).is_some_and(|own| own == value)
-            {
-                return Ok(None);
-            }
-            if known.name == ROLE {
-                return self.check_role(value).map(|()| Some(value.to_owned()));
-            }
-            let message =
-                format!("permission denied to set {} \"{value}\"", known.name.replace('_', " "));
-            return Err(Error::new("42501", message).hint("connect as that user"));
-        }
+
         checked(known, value).map(Some)
     }
 
@@ -474,9 +471,11 @@ impl Settings {
         self.changed.retain(|name, _| {
             *name == SEARCH_PATH
                 || *name == ROLE
+                || *name == SESSION_USER
                 || (in_block && Modes::SETTINGS.iter().any(|mode| mode.0 == name))
         });
-        let initial = self.initial.iter().filter(|(name, _)| *name != ROLE);
+        let initial =
+            self.initial.iter().filter(|(name, _)| *name != ROLE && *name != SESSION_USER);
         self.changed.extend(initial.map(|(name, value)| (name.clone(), value.clone())));
         if let Some(path) = path.or_else(|| self.reset_value(SEARCH_PATH)) {
             self.changed.insert(SEARCH_PATH.into(), path);
@@ -497,8 +496,7 @@ impl Settings {
         if !self.is_postgresql() {
             return SearchPath::Single(self.first_database());
         }
-        let user = || self.facts.get(SESSION_USER).map(String::as_str);
-        SearchPath::list(self.path_text(), self.role().or_else(user).unwrap_or_default())
+        SearchPath::list(self.path_text(), &self.current_user())
     }
 
     fn path_text(&self) -> &str {

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use model::sqlstate;
 use session::state::notice::Notice;
 use sql::fragment::Fragment;
-use sql::statement::routines::read_type;
+use sql::statement::routines::{RoutineStatement, read_type};
 use values::error::{Error, Result};
 
 use crate::conditions::{self, catches, sqlstate_of};
@@ -14,7 +14,7 @@ use crate::frame::Frame;
 use crate::invoke::with_stack;
 use crate::program::{
     Block, Declaration, Declared, Destination, Label, ROW_COUNT, Raise, Repetition, SUBJECT,
-    Source, Step,
+    Source, Step, Target,
 };
 use crate::variables::{Content, Fields, Value, Variables, fields_of, no_field};
 
@@ -60,10 +60,12 @@ impl Frame<'_> {
         self.session.begin_for_routine();
         let (savepoint, count, labels_count) =
             (self.session.savepoint(), self.variables.all.len(), self.variables.labels.len());
+        let atomic = self.session.routines.nest(|own| own.may_commit = false);
         let error = match self.steps(&block.body).await {
             Ok(flow) => return Ok(flow),
             Err(error) => error,
         };
+        drop(atomic);
         let found = block
             .handlers
             .iter()
@@ -111,6 +113,7 @@ impl Frame<'_> {
                 record(self.row_type(&name).await?)
             }
             Declared::Type(ty) => Content::Scalar(Value::null(Some(ty.clone()))),
+            Declared::Alias(of) => return self.variables.add_alias(&declaration.name, of),
             Declared::Record => record(Vec::new()),
             Declared::RowOf(table) => record(self.row_type(table).await?),
             Declared::TypeOf(name) => Content::Scalar(self.null_like(name).await?),
@@ -257,6 +260,9 @@ impl Frame<'_> {
             self.variables.set("found", Value::boolean(count > 0));
             is_write = !matches!(**statement, Ok(sql::statement::Statement::Query(_)));
         }
+        if let (Some(rows), Some(targets)) = (&outcome.rows, self.outputs_of_call(source)) {
+            return self.assign_row(&targets?, Some(fields_of(rows, 0))).await;
+        }
         match destination {
             Destination::Missing if outcome.rows.is_some() => {
                 Err(Error::syntax("query has no destination for result data")
@@ -277,6 +283,38 @@ impl Frame<'_> {
                 .await
             }
         }
+    }
+
+    /// Returns the variables that a CALL gives for the outputs of its procedure; `None` for any other statement.
+    fn outputs_of_call(&self, source: &Source) -> Option<Result<Vec<Target>>> {
+        let Source::Written(statement) = source else { return None };
+        let Ok(sql::statement::Statement::Routine(call)) = &**statement else { return None };
+        let RoutineStatement::Call { name, query } = &**call else { return None };
+        let ast::TableFactor::Table { args: Some(given), .. } =
+            &query.body.as_select()?.from.first()?.relation
+        else {
+            return None;
+        };
+        let mut all = self
+            .session
+            .routines_named(name)
+            .into_iter()
+            .map(|(_, one)| one)
+            .filter(|one| one.is_procedure && one.outputs().next().is_some());
+        let (Some(procedure), None) = (all.next(), all.next()) else {
+            return Some(Err(Error::unsupported("outputs of an overloaded procedure in a body")));
+        };
+        let outputs = procedure
+            .arguments
+            .iter()
+            .enumerate()
+            .filter(|(_, one)| one.mode != model::routine::Mode::In);
+        let targets: Option<_> = outputs
+            .map(|(at, _)| crate::variables::name_of(sql::ast::plain(given.args.get(at)?)?))
+            .collect();
+        Some(targets.ok_or_else(|| {
+            Error::syntax("each output of a procedure needs a variable at its position")
+        }))
     }
 
     async fn repeat(

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use meta::{Command, Database};
 use model::routine::{Argument, Language, RECORD, Routine, TRIGGER};
-use model::sqlstate;
+use model::{DatabaseId, sqlstate};
 use runtime::access::{Need, Object};
 use session::state::notice::Notice;
 use session::{Session, planning};
 use sql::ast::{cast_to, select_values};
-use sql::statement::routines::{Signature, read_type};
+use sql::statement::routines::{Signature, is_polymorphic, read_type};
 use values::error::{Error, Result};
 
 use crate::conditions::{DUPLICATE_FUNCTION, INVALID_FUNCTION_DEFINITION};
@@ -24,7 +24,7 @@ pub async fn create(
     may_replace: bool,
 ) -> Result<Command> {
     let database = session.schema(&session.split_table(name)?.0)?;
-    session.check(Need::Define(Object::database(database.id)))?;
+    session.check(Need::Create(database.id))?;
     let invalid = |message: &str| Err(Error::new(INVALID_FUNCTION_DEFINITION, message));
     if new.returns == TRIGGER && (new.language == Language::Sql || !new.arguments.is_empty()) {
         return invalid("a trigger function is written in PL/pgSQL, and has no arguments");
@@ -34,10 +34,20 @@ pub async fn create(
             Error::unsupported("RETURNS record without OUT arguments").hint("use RETURNS TABLE")
         );
     }
-    Body::of(session, new)?;
+    let mut new = new.clone();
+    check_options(session, &database, &mut new)?;
+    if is_polymorphic(&new.returns) && !new.inputs().any(|one| is_polymorphic(&one.type_name)) {
+        return invalid("a polymorphic result needs a polymorphic input");
+    }
+    Body::of(session, &new)?;
     let null =
         |one: &Argument| Ok(cast_to(Expr::value(ast::Value::Null), read_type(&one.type_name)?));
-    let nulls = new.arguments.iter().map(null).collect::<Result<Vec<_>>>()?;
+    let nulls = new
+        .arguments
+        .iter()
+        .filter(|one| !is_polymorphic(&one.type_name))
+        .map(null)
+        .collect::<Result<Vec<_>>>()?;
     if !nulls.is_empty() {
         planning::physical_plan(session, &select_values(&nulls), Vec::new()).await?;
     }
@@ -52,30 +62,80 @@ pub async fn create(
                 format!("function \"{}\" already exists with same argument types", new.name),
             ));
         }
+        session.check(owning(&database, old))?;
+        new.comment.clone_from(&old.comment);
+        if old.is_procedure != new.is_procedure {
+            return Err(Error::new(
+                sqlstate::WRONG_OBJECT_TYPE,
+                format!("\"{}\" is a {}", old.name, old.kind()),
+            ));
+        }
         if (&old.returns, old.returns_set) != (&new.returns, new.returns_set)
             || !old.outputs().eq(new.outputs())
         {
             return invalid("cannot change return type of existing function");
         }
     }
-    if typing::has_function(&new.name)
-        || session.database().template().scalar_functions().contains_key(&new.name)
-    {
+    warn_if_hidden(session, &database, &new);
+    Ok(Command::DefineRoutine {
+        database: database.id,
+        old: old.cloned().map(Box::new),
+        new: Some(Box::new(new)),
+    })
+}
+
+fn warn_if_hidden(session: &Session, database: &Database, new: &Routine) {
+    let is_built_in = typing::has_function(&new.name)
+        || session.database().template().scalar_functions().contains_key(&new.name);
+    if is_built_in && !new.is_procedure {
         let message = format!(
             "the built-in function {0} comes first: call this one as {1}.{0}",
             new.name, database.name
         );
         session.notice(Notice::warning(sqlstate::WARNING, message));
     }
-    Ok(Command::DefineRoutine {
-        database: database.id,
-        old: old.cloned().map(Box::new),
-        new: Some(Box::new(new.clone())),
-    })
+}
+
+/// Checks SECURITY DEFINER and SET, and spells the settings as they are stored.
+pub fn check_options(session: &Session, database: &Database, routine: &mut Routine) -> Result<()> {
+    if routine.is_security_definer
+        && (!session.is_postgres_mode() || database.id == DatabaseId::TEMPORARY)
+    {
+        return Err(no_owner());
+    }
+    for (name, value) in &mut routine.settings {
+        let (key, stored) = session.settings.lock().storable(name, Some(value))?;
+        if key == "role" {
+            return Err(Error::unsupported("SET role in a function").hint("use SECURITY DEFINER"));
+        }
+        (*name, *value) = (key, stored.unwrap_or_default());
+    }
+    Ok(())
+}
+
+pub(crate) fn no_owner() -> Error {
+    Error::unsupported("SECURITY DEFINER for a function without an owner")
+        .hint("lasting functions have owners in PostgreSQL mode")
+}
+
+fn owning(database: &Database, routine: &Routine) -> Need {
+    Need::Own(database.id, meta::Securable::Function(database.id, routine.number))
 }
 
 /// Finds a function that the user may change.
 pub fn find(session: &Session, signature: &Signature) -> Result<(Arc<Database>, Routine)> {
+    let (database, routine) = named(session, signature)?;
+    session.check(owning(&database, &routine)).map(|()| (database, routine))
+}
+
+/// Finds a function that the user may drop.
+pub fn droppable(session: &Session, signature: &Signature) -> Result<(Arc<Database>, Routine)> {
+    let (database, routine) = named(session, signature)?;
+    session.check_drop(owning(&database, &routine), database.id).map(|()| (database, routine))
+}
+
+/// Finds a function. Outside of PostgreSQL mode, that takes ALL on its database.
+pub fn named(session: &Session, signature: &Signature) -> Result<(Arc<Database>, Routine)> {
     let (mut found, name) = (session.routines_named(&signature.name), signature.name.join("."));
     found.retain(|(_, one)| {
         signature.inputs.as_ref().is_none_or(|types| *types == one.input_types())
@@ -84,7 +144,9 @@ pub fn find(session: &Session, signature: &Signature) -> Result<(Arc<Database>, 
         Some((database, _)) => database.id,
         None => session.schema(&session.locate(&signature.name)?.0)?.id,
     };
-    session.check(Need::Define(Object::database(database)))?;
+    if !session.is_postgres_mode() {
+        session.check(Need::Define(Object::database(database)))?;
+    }
     match <[_; 1]>::try_from(found) {
         Ok([only]) => Ok(only),
         Err(none) if none.is_empty() => {

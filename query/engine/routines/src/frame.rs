@@ -20,6 +20,8 @@ use session::Session;
 use session::write::returned::by_formulas;
 use sql::ast::{cast_to, select_values};
 use sql::statement::Statement;
+use sql::statement::routines::RoutineStatement;
+use sql::statement::timescale::Timescale;
 use values::error::{Error, Result};
 use writer::texts;
 
@@ -145,6 +147,20 @@ impl<'a> Frame<'a> {
             Statement::Compound(query) => variables.bind(query.as_mut(), true)?,
             Statement::Update(update) => variables.bind(update.as_mut(), true)?,
             Statement::Delete(delete) => variables.bind(delete.as_mut(), true)?,
+            Statement::Routine(own) => match own.as_mut() {
+                RoutineStatement::Call { query, .. } => variables.bind(query, false)?,
+                _ => Vec::new(),
+            },
+            Statement::Timescale(own) => match own.as_mut() {
+                Timescale::Call(call) => {
+                    let (names, mut values): (Vec<_>, Vec<_>) =
+                        std::mem::take(&mut call.arguments).into_iter().unzip();
+                    let params = variables.bind(&mut values, false)?;
+                    call.arguments = names.into_iter().zip(values).collect();
+                    params
+                }
+                _ => Vec::new(),
+            },
             _ => Vec::new(),
         };
         self.run_bound(&statement, &params, rows_max).await
@@ -167,8 +183,14 @@ impl<'a> Frame<'a> {
             Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "query string argument of EXECUTE is null")
         })?;
         let mut given = Variables { numbered: (0..using.len()).collect(), ..Variables::default() };
-        for expression in using {
-            given.add_value("", self.value(expression, None).await?);
+        for (expression, number) in using.iter().zip(1..) {
+            match self.variables.record(expression) {
+                Some((fields, is_null)) => given.add(
+                    &format!("${number}"),
+                    Content::Record { fields: fields.clone(), is_null, is_typed: true },
+                ),
+                None => given.add_value("", self.value(expression, None).await?),
+            }
         }
         let mut last = Outcome { rows: None, count: None, _memory: self.rows_memory.new_empty() };
         for statement in self.session.parse(&text)? {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use catalog::routines::{Answer, Callee, Invocation, TextRow, row_bytes};
+use catalog::settings::role::Loan;
 use datafusion::arrow::array::{ArrayRef, ListBuilder, StringBuilder};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -19,6 +20,7 @@ use writer::Firing;
 
 use crate::conditions::NO_RETURN;
 use crate::control::{Flow, no_rows};
+use crate::environment::Environment;
 use crate::frame::{Executor, Frame};
 use crate::parser::{self, only_expression};
 use crate::program::Block;
@@ -37,9 +39,7 @@ impl Body {
     pub(crate) fn of(session: &Session, routine: &Routine) -> Result<Self> {
         match routine.language {
             Language::Sql => session.parse(&routine.body).map(Self::Sql),
-            Language::Plpgsql => {
-                session.tokens(&routine.body).and_then(parser::parse).map(Self::Plpgsql)
-            }
+            Language::Plpgsql => parser::parse(session, &routine.body).map(Self::Plpgsql),
         }
         .map_err(without_place)
     }
@@ -61,6 +61,11 @@ fn without_place(mut error: Error) -> Error {
     error
 }
 
+/// Returns whether the body of DO has COMMIT, ROLLBACK or the CALL of a procedure.
+pub fn may_end_transaction(session: &Session, body: &str) -> bool {
+    parser::parse(session, body).is_ok_and(|block| block.may_end_transaction)
+}
+
 /// Runs the body of DO in the open transaction.
 pub fn run_block<'a>(
     session: &'a Arc<Session>,
@@ -68,7 +73,7 @@ pub fn run_block<'a>(
     body: &'a str,
 ) -> BoxFuture<'a, Result<()>> {
     with_stack(Box::pin(async move {
-        let block = session.tokens(body).and_then(parser::parse).map_err(without_place)?;
+        let block = parser::parse(session, body).map_err(without_place)?;
         Frame::new(session, execute, None).block(&block).await.map(drop).map_err(without_place)
     }))
 }
@@ -82,9 +87,14 @@ pub fn invoke<'a>(
     with_stack(Box::pin(async move {
         match invocation {
             Invocation::Calls(callee, arguments) => {
+                let _environment = Environment::enter(session, callee.database, &callee.routine)?;
                 calls(session, execute, callee, arguments).await.map(Answer::Results)
             }
-            Invocation::Trigger(firing) => fire(session, execute, firing).await.map(Answer::Row),
+            Invocation::Trigger(firing) => {
+                let _closed =
+                    session.borrow_privileges(Loan { target: None, ..session.system.loan() });
+                fire(session, execute, firing).await.map(Answer::Row)
+            }
         }
         .map_err(without_place)
     }))
@@ -118,7 +128,8 @@ async fn calls(
             results.push(Vec::new());
             continue;
         }
-        let mut frame = Frame::new(session, execute, Some(routine.volatility));
+        let mut frame =
+            Frame::new(session, execute, (!routine.is_procedure).then_some(routine.volatility));
         (frame.columns, frame.returns_set) = (columns.clone(), routine.returns_set);
         frame.variables.prefers_columns = routine.language == Language::Sql;
         let mut inputs = arguments[1..].iter();
@@ -249,9 +260,8 @@ async fn fire(
         Value::integer(trigger.arguments.len().try_into().unwrap_or(i32::MAX)),
     );
     frame.volatility = Some(routine.volatility);
-    let Flow::Return(row) =
-        frame.block(&session.tokens(&routine.body).and_then(parser::parse)?).await?
-    else {
+    let _environment = Environment::enter(session, database.id, routine)?;
+    let Flow::Return(row) = frame.block(&parser::parse(session, &routine.body)?).await? else {
         return Err(no_return());
     };
     Ok(row.map(|row| row.into_iter().map(|(_, value)| value.array).collect()))

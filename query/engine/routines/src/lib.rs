@@ -17,6 +17,7 @@
 mod conditions;
 mod control;
 pub mod define;
+mod environment;
 mod frame;
 mod invoke;
 mod parser;
@@ -25,4 +26,4 @@ mod variables;
 
 pub use conditions::DUPLICATE_FUNCTION;
 pub use frame::{Executed, Executor};
-pub use invoke::{invoke, run_block};
+pub use invoke::{invoke, may_end_transaction, run_block};

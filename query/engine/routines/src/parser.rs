@@ -4,9 +4,10 @@ use datafusion::sql::sqlparser::ast::{self, Expr};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use model::sqlstate;
+use session::Session;
 use sql::ast::quoted;
 use sql::dialect::Postgres;
-use sql::parser::{fold, parse_tokens};
+use sql::parser::{Grammar, fold, parse_tokens};
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
@@ -27,14 +28,18 @@ struct Reader {
     depth: usize,
     /// The blocks and loops around the present place, and whether each is a loop.
     labels: Vec<(Label, bool)>,
+    grammar: Grammar,
+    may_end_transaction: bool,
 }
 
-pub(crate) fn parse(tokens: Vec<TokenWithSpan>) -> Result<Block> {
-    let tokens = tokens.into_iter().map(|one| one.token).collect();
+pub(crate) fn parse(session: &Session, body: &str) -> Result<Block> {
+    let tokens = session.tokens(body)?.into_iter().map(|one| one.token).collect();
     let mut reader = Reader {
         p: Parser::new(&Postgres).with_tokens(with_ranges(tokens)),
         depth: 0,
         labels: Vec::new(),
+        grammar: session.grammar(),
+        may_end_transaction: false,
     };
     let label = reader.label()?;
     let block = reader.block(label)?;
@@ -97,12 +102,12 @@ fn between(before: &'static str, tokens: Tokens, after: &'static str) -> Tokens 
     of(before).chain(tokens).chain(of(after)).collect()
 }
 
-fn statement(tokens: Tokens) -> Result<Statement> {
-    parse_tokens(tokens, "")?.pop().ok_or_else(|| Error::syntax("a statement is missing"))
+fn statement(tokens: Tokens, grammar: Grammar) -> Result<Statement> {
+    parse_tokens(tokens, "", grammar)?.pop().ok_or_else(|| Error::syntax("a statement is missing"))
 }
 
-fn written(tokens: Tokens) -> Result<Source> {
-    match statement(tokens) {
+fn written(tokens: Tokens, grammar: Grammar) -> Result<Source> {
+    match statement(tokens, grammar) {
         Err(error) if error.sqlstate != sqlstate::FEATURE_NOT_SUPPORTED => Err(error),
         other => Ok(Source::Written(Box::new(other))),
     }
@@ -111,8 +116,8 @@ fn written(tokens: Tokens) -> Result<Source> {
 /// Reads what could follow SELECT.
 fn expression(tokens: Tokens) -> Result<Box<Expr>> {
     // Without parentheses, a leading `NEW.*` would be read as a select list.
-    let statement = statement(between("SELECT (", tokens.clone(), ")"))
-        .or_else(|_| statement(between("SELECT ", tokens, "")))?;
+    let statement = statement(between("SELECT (", tokens.clone(), ")"), Grammar::Cnosdb)
+        .or_else(|_| statement(between("SELECT ", tokens, ""), Grammar::Cnosdb))?;
     let query =
         sql::locking::tree(&statement).ok_or_else(|| Error::syntax("an expression is expected"))?;
     Ok(Box::new(
@@ -256,7 +261,13 @@ impl Reader {
         }
         self.expect("end")?;
         self.end_label();
-        Ok(Block { label, declarations, body, handlers })
+        Ok(Block {
+            label,
+            declarations,
+            body,
+            handlers,
+            may_end_transaction: self.may_end_transaction,
+        })
     }
 
     fn condition(&mut self) -> Result<&'static str> {
@@ -266,11 +277,18 @@ impl Reader {
 
     fn declaration(&mut self) -> Result<Declaration> {
         let (name, is_constant) = (self.name()?, self.take("constant"));
-        if ["alias", "cursor", "refcursor"].contains(&self.peek(0).as_str()) {
+        if ["cursor", "refcursor"].contains(&self.peek(0).as_str()) {
             return Err(Error::unsupported(format!("DECLARE … {}", self.peek(0).to_uppercase()))
-                .hint("name the arguments, and read rows with FOR"));
+                .hint("read rows with FOR"));
         }
-        let declared = if self.after_name() == "%" {
+        let declared = if self.take("alias") {
+            self.expect("for")?;
+            Declared::Alias(if self.peek(0).starts_with('$') {
+                self.p.next_token().to_string()
+            } else {
+                self.name()?
+            })
+        } else if self.after_name() == "%" {
             let of = self.target()?;
             self.expect("%")?;
             if self.take("rowtype") {
@@ -366,7 +384,7 @@ impl Reader {
             "raise" => self.raise().map(Step::Raise),
             "assert" => self.assertion(),
             "perform" => Ok(Step::Run(
-                written(between("SELECT ", self.until(&[]), ""))?,
+                written(between("SELECT ", self.until(&[]), ""), self.grammar)?,
                 Destination::Discarded,
             )),
             "execute" => {
@@ -382,14 +400,22 @@ impl Reader {
             }
             _ => {
                 self.p.prev_token();
-                let (before, into, after) =
-                    (self.until(&["into"]), self.destination()?, self.until(&[]));
-                Ok(Step::Run(
-                    written([before, after].concat())?,
-                    into.unwrap_or(Destination::Missing),
-                ))
+                self.sql()
             }
         }
+    }
+
+    fn sql(&mut self) -> Result<Step> {
+        let (before, into, after) = (self.until(&["into"]), self.destination()?, self.until(&[]));
+        let source = written([before, after].concat(), self.grammar)?;
+        if let Source::Written(statement) = &source
+            && let Ok(statement) = &**statement
+        {
+            self.may_end_transaction |=
+                matches!(statement, Statement::Commit | Statement::Rollback)
+                    || matches!(statement, Statement::Routine(one) if one.tag() == "CALL");
+        }
+        Ok(Step::Run(source, into.unwrap_or(Destination::Missing)))
     }
 
     fn assertion(&mut self) -> Result<Step> {
@@ -418,7 +444,7 @@ impl Reader {
     fn source(&mut self) -> Result<Source> {
         match self.expression_after("execute", &["using", "loop"])? {
             Some(text) => Ok(Source::Computed(text, self.expressions_after("using")?)),
-            None => written(self.until(&["loop"])),
+            None => written(self.until(&["loop"]), self.grammar),
         }
     }
 
@@ -463,7 +489,10 @@ impl Reader {
                     self.expect("array")?;
                     Repetition::Rows(
                         targets,
-                        written(between("SELECT unnest(", self.until(&["loop"]), ")"))?,
+                        written(
+                            between("SELECT unnest(", self.until(&["loop"]), ")"),
+                            self.grammar,
+                        )?,
                     )
                 } else if self.peek(0) == "execute" {
                     Repetition::Rows(targets, self.source()?)
@@ -477,7 +506,7 @@ impl Reader {
                             by: self.expression_after("by", &["loop"])?,
                             is_reverse,
                         },
-                        None => Repetition::Rows(targets, written(first)?),
+                        None => Repetition::Rows(targets, written(first, self.grammar)?),
                     }
                 }
             }

@@ -13,6 +13,8 @@ pub(crate) struct Block {
     pub label: Label,
     pub declarations: Vec<Declaration>,
     pub body: Vec<Step>,
+    /// Whether COMMIT, ROLLBACK or CALL comes before its end.
+    pub may_end_transaction: bool,
     /// Each with the SQLSTATEs that it catches; an empty one is OTHERS.
     pub handlers: Vec<(Vec<&'static str>, Vec<Step>)>,
 }
@@ -32,6 +34,8 @@ pub(crate) enum Declared {
     RowOf(Vec<String>),
     /// `table.column%TYPE` or `variable%TYPE`.
     TypeOf(Vec<String>),
+    /// `ALIAS FOR`, with a name or `$1`.
+    Alias(String),
 }
 
 pub(crate) enum Step {

@@ -51,6 +51,8 @@ pub(crate) struct Variable {
     pub content: Content,
     pub is_constant: bool,
     pub not_null: bool,
+    /// The position of the variable that it is another name for.
+    pub alias_of: Option<usize>,
 }
 
 /// The variables that a place sees, the innermost last.
@@ -186,11 +188,30 @@ impl Variables {
             content,
             is_constant: false,
             not_null: false,
+            alias_of: None,
         });
     }
 
     pub(crate) fn add_value(&mut self, name: &str, value: Value) {
         self.add(name, Content::Scalar(value));
+    }
+
+    /// Adds another name for a variable or for `$1`.
+    pub(crate) fn add_alias(&mut self, name: &str, of: &String) -> Result<()> {
+        let numbered = values::parameter::placeholder(of)
+            .and_then(|number| self.numbered.get(number - 1).copied());
+        let at = numbered.or_else(|| Some(self.find(std::slice::from_ref(of))?.0));
+        let at = at.ok_or_else(|| {
+            Error::new(sqlstate::UNDEFINED_OBJECT, format!("variable \"{of}\" does not exist"))
+        })?;
+        self.all.push(Variable {
+            name: name.to_owned(),
+            content: Content::Scalar(Value::null(None)),
+            is_constant: false,
+            not_null: false,
+            alias_of: Some(at),
+        });
+        Ok(())
     }
 
     /// Changes one of the variables that every body has.
@@ -204,6 +225,7 @@ impl Variables {
     pub(crate) fn find<'n>(&self, name: &'n [String]) -> Option<(usize, Option<&'n String>)> {
         let before = |end: usize, name: &'n [String]| {
             let at = self.all[..end].iter().rposition(|one| Some(&one.name) == name.first())?;
+            let at = self.all[at].alias_of.unwrap_or(at);
             let is_record = matches!(self.all[at].content, Content::Record { .. });
             (name.len() <= 1 + usize::from(is_record)).then_some((at, name.get(1)))
         };
@@ -226,6 +248,9 @@ impl Variables {
                 records.into_iter().min_by_key(|(_, is_null)| *is_null)
             }
             Expr::QualifiedWildcard(name, _) => self.record_named(&parts(name).ok()?),
+            Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => {
+                self.record_named(std::slice::from_ref(name))
+            }
             other => self.record_named(&name_of(other)?),
         }
     }
@@ -252,7 +277,7 @@ impl Variables {
     }
 }
 
-fn name_of(expression: &Expr) -> Option<Vec<String>> {
+pub(crate) fn name_of(expression: &Expr) -> Option<Vec<String>> {
     match expression {
         Expr::Identifier(name) => Some(vec![fold(name)]),
         Expr::CompoundIdentifier(names) => Some(names.iter().map(fold).collect()),
@@ -421,6 +446,15 @@ impl Binding<'_> {
                     ) => {
                         **root = Expr::CompoundIdentifier(vec![record.clone(), field.clone()]);
                         access_chain.remove(0);
+                    }
+                    (
+                        Expr::Value(ast::ValueWithSpan {
+                            value: ast::Value::Placeholder(name),
+                            ..
+                        }),
+                        [ast::AccessExpr::Dot(Expr::Identifier(field))],
+                    ) if self.variables.record_named(std::slice::from_ref(name)).is_some() => {
+                        *expression = Expr::CompoundIdentifier(vec![quoted(name), field.clone()]);
                     }
                     // Its subscripts begin at 0.
                     (

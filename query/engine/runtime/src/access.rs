@@ -2,6 +2,7 @@
 //!
 //! An administrator may do everything. In a tenant an owner may do everything, a member may enter and see
 //! what there is; a role of the tenant may do what it inherits and what was granted to it.
+//! A tenant in PostgreSQL mode has the rules of [`postgres`] instead.
 
 pub mod api_token;
 pub mod assumed_role;
@@ -9,12 +10,16 @@ pub mod client_certificate;
 pub mod jwt;
 pub(crate) mod login_delay;
 pub mod oidc;
+pub mod postgres;
 pub mod profile;
 pub mod public_key;
 pub mod scram;
 
-use meta::{Catalog, CustomRole, GrantObject, Level, Role, SystemRole, Tenant, User, View};
-use model::{DatabaseId, TableId, TenantId, UserId};
+use meta::{
+    Catalog, CustomRole, GrantObject, Level, PredefinedRole, Privileges, Role, Securable,
+    SystemRole, Tenant, User, View,
+};
+use model::{DatabaseId, TableId, TableSchema, TenantId, UserId};
 use values::error::{Error, Result};
 
 use crate::access::assumed_role::{RoleKey, Standing, standing};
@@ -28,21 +33,30 @@ pub struct Identity {
     pub role: Option<RoleKey>,
     /// Whether the user has logged in. If not, a view or a schedule only uses its privileges.
     pub is_client: bool,
+    /// Whether a view reads with it. That takes no USAGE on schemas.
+    pub is_view: bool,
+    /// A table that the statement may read and write as it needs, because its clauses were checked before.
+    pub target: Option<TableId>,
 }
 
 impl Identity {
     /// Returns a user with its own privileges.
     pub fn of(user: UserId, tenant: TenantId) -> Self {
-        Self { user, tenant, role: None, is_client: false }
+        Self { user, tenant, role: None, is_client: false, is_view: false, target: None }
+    }
+
+    /// Returns the user whose privileges a view reads with.
+    pub fn of_view(user: UserId, tenant: TenantId) -> Self {
+        Self { is_view: true, ..Self::of(user, tenant) }
     }
 }
 
-/// What is asked for.
+/// What is asked for. The needs after `See` are those that only PostgreSQL mode tells apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Need {
     /// To change users, tenants and nodes.
     Administer,
-    /// To change members and roles of the tenant, and to make databases.
+    /// To change members and roles of the tenant, and to use its files.
     Govern,
     /// To change an object itself.
     Define(Object),
@@ -52,6 +66,49 @@ pub enum Need {
     Read(Object),
     /// To see what there is in the tenant.
     See,
+    /// To add a database, an extension or a publication to the tenant.
+    Extend,
+    /// To add an object to a database.
+    Create(DatabaseId),
+    /// To change one object of a database, or the name or the comment of that database.
+    Own(DatabaseId, Securable),
+    /// To do with a table what all of some privileges allow.
+    Hold(Object, Privileges),
+    /// To have any of some privileges that all members of other tenants have, such as EXECUTE.
+    Use(Securable, Privileges),
+}
+
+impl Need {
+    /// Returns the need of adding rows.
+    pub fn insert(object: Object) -> Self {
+        Self::Hold(object, Privileges::INSERT)
+    }
+
+    /// Returns the need of changing a view.
+    pub fn own_view(view: &View) -> Self {
+        Self::Own(view.database, Securable::Relation(view.id))
+    }
+
+    /// Returns the need of renaming or dropping a database, or of dropping any object in it.
+    pub fn own_schema(id: DatabaseId) -> Self {
+        Self::Own(id, Securable::Schema(id))
+    }
+
+    /// Returns the grant that it takes outside of PostgreSQL mode.
+    fn level(self) -> Option<(Object, Level)> {
+        Some(match self {
+            Self::Administer | Self::Govern | Self::Extend | Self::See | Self::Use(..) => {
+                return None;
+            }
+            Self::Create(id) | Self::Own(id, _) => (Object::database(id), Level::All),
+            Self::Define(object)
+            | Self::Hold(object, Privileges::REFERENCES | Privileges::TRIGGER) => {
+                (object, Level::All)
+            }
+            Self::Read(object) | Self::Hold(object, Privileges::SELECT) => (object, Level::Read),
+            Self::Write(object) | Self::Hold(object, _) => (object, Level::Write),
+        })
+    }
 }
 
 /// A database, or a table of it.
@@ -82,7 +139,7 @@ pub fn check(catalog: &Catalog, who: Identity, need: Need) -> Result<()> {
     if hidden && need != Need::Administer {
         return Err(Error::new("3D000", "the tenant of this session was dropped"));
     }
-    if let Need::Write(Object { table: Some(id), .. }) = need
+    if let Some((Object { table: Some(id), .. }, Level::Write)) = need.level()
         && let Some(view) = catalog.snapshot(id)
     {
         let message = format!("cannot change materialized view \"{}\"", view.name);
@@ -93,22 +150,24 @@ pub fn check(catalog: &Catalog, who: Identity, need: Need) -> Result<()> {
     if is_admin {
         return Ok(());
     }
+    let is_temporary =
+        need.level().is_some_and(|(object, _)| object.database == DatabaseId::TEMPORARY);
+    let need = if is_temporary { Need::See } else { need };
+    if let Some(instance) = catalog.instance(who.tenant).filter(|one| one.has(user))
+        && need != Need::Administer
+    {
+        return postgres::Actor::of(instance, who.user).check(who, need);
+    }
     let role = catalog
         .tenant_by_id(who.tenant)
         .filter(|tenant| tenant.drop_at.is_none())
         .zip(role.as_deref());
     let allowed = match (role, need) {
         (_, Need::Administer) | (None, _) => false,
-        (Some((_, Role::Owner)), _) | (Some(_), Need::See) => true,
-        (_, Need::Define(object) | Need::Write(object) | Need::Read(object))
-            if object.database == DatabaseId::TEMPORARY =>
-        {
-            true
-        }
+        (Some((_, Role::Owner)), _) | (Some(_), Need::See | Need::Use(..)) => true,
         (Some((_, Role::Member)), _) => false,
         (Some((tenant, Role::Custom(name))), need) => {
-            role_may(tenant, name, need)
-                || on_parent(catalog, need).is_some_and(|need| role_may(tenant, name, need))
+            tenant.roles.get(name).is_some_and(|role| role_may(catalog, role, need))
         }
     };
     if allowed { Ok(()) } else { Err(denied(catalog, need)) }
@@ -135,30 +194,16 @@ pub fn was_granted(catalog: &Catalog, who: Identity, table: TableId) -> bool {
     role.is_some_and(|role| role.dropped_tables.contains(&table))
 }
 
-/// Returns the same need for the database of a retention policy: what is granted there covers its policies.
-fn on_parent(catalog: &Catalog, need: Need) -> Option<Need> {
-    let parent = |object: Object| {
-        let policy = catalog.database_by_id(object.database)?;
-        Some(Object::database(catalog.parent_database(policy)?.id))
-    };
-    match need {
-        Need::Define(object) => parent(object).map(Need::Define),
-        Need::Write(object) => parent(object).map(Need::Write),
-        Need::Read(object) => parent(object).map(Need::Read),
-        Need::Administer | Need::Govern | Need::See => None,
-    }
-}
-
-fn role_may(tenant: &Tenant, name: &str, need: Need) -> bool {
-    let Some(role) = tenant.roles.get(name) else { return false };
+fn role_may(catalog: &Catalog, role: &CustomRole, need: Need) -> bool {
     role.inherits == SystemRole::Owner
-        || match need {
-            Need::Administer | Need::Govern => false,
-            Need::See => true,
-            Need::Define(object) => granted(role, object) >= Some(Level::All),
-            Need::Write(object) => granted(role, object) >= Some(Level::Write),
-            Need::Read(object) => granted(role, object) >= Some(Level::Read),
-        }
+        || need.level().is_some_and(|(object, level)| {
+            // What is granted on a database covers its retention policies.
+            let parent = catalog
+                .database_by_id(object.database)
+                .and_then(|one| catalog.parent_database(one));
+            let on_parent = || granted(role, Object::database(parent?.id));
+            granted(role, object) >= Some(level) || on_parent() >= Some(level)
+        })
 }
 
 /// Returns the most that was granted on an object, or on the database it is in.
@@ -199,24 +244,15 @@ fn denied(catalog: &Catalog, need: Need) -> Error {
             None => "this object".to_owned(),
         },
     };
-    let message = match need {
-        Need::Administer => "permission denied to administer users, tenants and nodes".to_owned(),
-        Need::Govern => "permission denied to change this tenant".to_owned(),
-        Need::See => "permission denied to see this tenant".to_owned(),
-        Need::Define(object) | Need::Write(object) | Need::Read(object) => {
-            format!("permission denied for {}", name(object))
-        }
+    let error = |what: &str| {
+        Error::new(model::sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied {what}"))
     };
-    let hint = match need {
-        Need::Define(_) => Some("this takes ALL on it"),
-        Need::Write(_) => Some("this takes WRITE on it"),
-        Need::Read(_) => Some("this takes READ on it"),
-        _ => None,
-    };
-    let error = Error::new("42501", message);
-    match hint {
-        Some(hint) => error.hint(hint),
-        None => error,
+    match (need, need.level()) {
+        (_, Some((object, level))) => error(&format!("for {}", name(object)))
+            .hint(format!("this takes {} on it", level.sql())),
+        (Need::Administer, _) => error("to administer users, tenants and nodes"),
+        (Need::Govern | Need::Extend, _) => error("to change this tenant"),
+        _ => error("to see this tenant"),
     }
 }
 
@@ -234,8 +270,64 @@ pub fn check_replicates(catalog: &Catalog, who: Identity) -> Result<()> {
 }
 
 /// Returns whether a user may enter a tenant at all.
-pub fn may_enter(user: &User, tenant: &Tenant) -> bool {
-    user.admin || tenant.members.contains_key(&user.id)
+pub fn may_enter(catalog: &Catalog, user: &User, tenant: &Tenant) -> bool {
+    match catalog.instance(tenant.id) {
+        Some(instance) => instance.has(user),
+        None => user.admin || tenant.members.contains_key(&user.id),
+    }
+}
+
+/// Refuses who has none of some privileges on a sequence. Outside of PostgreSQL mode, that of a
+/// column has the privileges of its table.
+pub fn check_sequence(
+    catalog: &Catalog,
+    who: Identity,
+    sequence: &TableSchema,
+    any_of: Privileges,
+) -> Result<()> {
+    if catalog.instance(who.tenant).is_some() && !sequence.id.is_temporary() {
+        if !who.is_view {
+            check(
+                catalog,
+                who,
+                Need::Use(Securable::Schema(sequence.database), Privileges::USAGE),
+            )?;
+        }
+        return check(catalog, who, Need::Use(Securable::Relation(sequence.id), any_of));
+    }
+    let object =
+        Object::table(sequence.database, catalog.owned_with(sequence.id).unwrap_or(sequence.id));
+    check(
+        catalog,
+        who,
+        if any_of.contains(Privileges::SELECT) { Need::Read(object) } else { Need::Write(object) },
+    )
+}
+
+/// Returns whether a user may see the session of another, with its statements.
+pub(crate) fn may_watch(catalog: &Catalog, who: Identity, other: Identity) -> bool {
+    match catalog.instance(who.tenant) {
+        Some(instance) => {
+            postgres::Actor::of(instance, who.user).reaches(other, PredefinedRole::ReadAllStats)
+        }
+        None => {
+            other.tenant == who.tenant
+                && (other.user == who.user || check(catalog, who, Need::Govern).is_ok())
+        }
+    }
+}
+
+/// Returns whether a user may end the session of another. Only administrators may end those of administrators.
+pub(crate) fn may_signal(catalog: &Catalog, who: Identity, other: Identity) -> bool {
+    if catalog.user_by_id(other.user).is_some_and(|user| user.admin) {
+        return check(catalog, who, Need::Administer).is_ok();
+    }
+    match catalog.instance(who.tenant) {
+        Some(instance) => {
+            postgres::Actor::of(instance, who.user).reaches(other, PredefinedRole::SignalBackend)
+        }
+        None => may_watch(catalog, who, other),
+    }
 }
 
 #[cfg(test)]
@@ -315,6 +407,7 @@ mod tests {
             Definition::DropRole { .. } => "drop role",
             Definition::Grant(_) => "grant",
             Definition::Membership(_) => "membership",
+            Definition::Postgres(_) => "of PostgreSQL mode",
             Definition::CreateDatabase { .. } => "create database",
             Definition::AlterDatabase { .. } => "alter database",
             Definition::DropDatabase { .. } => "drop database",
@@ -335,7 +428,7 @@ mod tests {
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 93;
+    const KINDS: usize = 94;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {

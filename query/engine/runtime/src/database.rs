@@ -387,6 +387,8 @@ impl QueryRuntime {
         let has_other_proof = user.rsa_public_key.is_some() || !user.login.is_password();
         let verifier = user.verifier.as_deref().filter(|_| user.login.is_password());
         let verifier = verifier.or(has_other_proof.then_some(""));
+        let has_expired = user.valid_until_us.is_some_and(|end_us| end_us < self.now_ns() / 1_000);
+        let verifier = if has_expired { Some("") } else { verifier };
         Some(verifier.map(|text| {
             // One that cannot be read lets nobody in.
             let unusable = || Verifier {

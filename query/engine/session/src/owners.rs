@@ -1,6 +1,7 @@
 //! Who owns what a session creates. A view, a schedule or a publication works with the privileges of its owner.
 
-use model::{UserId, sqlstate};
+use meta::{AclCommand, Command, Securable};
+use model::{TableId, UserId, sqlstate};
 use runtime::access::Need;
 use values::error::{Error, Result};
 
@@ -10,6 +11,28 @@ use crate::state::Session;
 pub const OWNER_SETTING: &str = "cnosdb.owner";
 
 impl Session {
+    /// In PostgreSQL mode, follows each command that creates an object by one that gives it its owner.
+    pub(crate) fn with_owners(&self, commands: Vec<Command>) -> Result<Vec<Command>> {
+        if !self.is_postgres_mode() {
+            return Ok(commands);
+        }
+        let mut all = Vec::with_capacity(commands.len());
+        for command in commands {
+            let created = command.created();
+            all.push(command);
+            if let Some(object) = created {
+                all.push(Command::Acl(object, AclCommand::Adopt(self.new_owner()?)));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the owner of a relation, if the tenant is in PostgreSQL mode.
+    pub fn owner_of(&self, relation: TableId) -> Option<UserId> {
+        (self.is_postgres_mode() && !relation.is_temporary())
+            .then(|| self.catalog().acl(Securable::Relation(relation)).owner)
+    }
+
     /// Returns the owner of an object that the session creates now.
     ///
     /// # Errors
@@ -20,6 +43,10 @@ impl Session {
             return Ok(own);
         };
         let named = self.catalog().user(&name).map(|user| user.id);
+        if self.is_postgres_mode() {
+            return Err(Error::unsupported(format!("{OWNER_SETTING} in PostgreSQL mode"))
+                .hint("use SET ROLE"));
+        }
         if named != Some(own) {
             self.check(Need::Administer)?;
         }

@@ -161,7 +161,7 @@ pub(crate) fn padded_query<'a>(
     unchecked_query(session, query, params)
 }
 
-fn unchecked_query<'a>(
+pub fn unchecked_query<'a>(
     session: &'a Arc<Session>,
     query: &'a Statement,
     params: &'a [ScalarValue],

@@ -8,6 +8,7 @@ pub mod cursor;
 mod dump;
 pub mod hidden_rows;
 mod identifiers;
+pub mod loans;
 mod lookup;
 pub mod notice;
 pub(crate) mod outliving_views;
@@ -108,7 +109,11 @@ impl Session {
         let is_admin = database.catalog().user_by_id(identity.user).is_some_and(|user| user.admin);
         let mut settings = Settings::of(&user, is_admin);
         settings.set_hot_standby(database.catalog().is_read_only());
-        settings.set("search_path", Some(&values::quoting::name(&schema)))?;
+        let is_usual = database.catalog().instance(identity.tenant).is_some()
+            && schema == meta::FIRST_DATABASE;
+        let path =
+            if is_usual { "\"$user\", public".to_owned() } else { values::quoting::name(&schema) };
+        settings.set("search_path", Some(&path))?;
         settings.keep_initial_path();
         let settings = Arc::new(Mutex::new(settings));
         let (shared, shown) = (Arc::clone(&database), Arc::clone(&settings));
@@ -248,7 +253,7 @@ impl Session {
 
     /// Asks in the name of the tenant for what its limits let it have.
     pub fn admission(&self) -> Admission {
-        Admission::new(&self.database, self.identity.tenant)
+        Admission::new(&self.database, self.quota_id())
     }
 
     /// Returns true once: programs that count time from 0 would get a notice for every row.
@@ -332,9 +337,37 @@ impl Session {
     }
 
     pub fn check(&self, need: Need) -> Result<()> {
-        check(&self.catalog(), self.identity(), need)?;
-        self.transaction.lock().note_need(need);
+        let who = self.identity();
+        check(&self.catalog(), who, need)?;
+        if matches!(need, Need::Create(_) | Need::Extend) {
+            self.check_is_no_stand_in()?;
+        }
+        // In PostgreSQL mode, a privilege on an object is checked once, and may come from the transaction itself.
+        if !self.is_postgres_mode() || need == Need::Administer {
+            self.transaction.lock().note_need(Identity { role: None, ..who }, need);
+        }
         Ok(())
+    }
+
+    /// Checks the need of dropping an object. The owner of its database may do that too.
+    pub fn check_drop(&self, need: Need, database: model::DatabaseId) -> Result<()> {
+        self.check(need).or_else(|error| self.check(Need::own_schema(database)).map_err(|_| error))
+    }
+
+    pub fn is_postgres_mode(&self) -> bool {
+        self.system.is_postgres_mode
+    }
+
+    /// Returns the tenant whose limits hold for the session.
+    pub fn quota_id(&self) -> model::TenantId {
+        self.database.catalog().quota_id(self.identity.tenant)
+    }
+
+    /// Returns the tenant that a connection of the settings must be open to. Others of its instance choose their own names.
+    pub fn configured_tenant(&self) -> String {
+        let catalog = self.catalog();
+        let first = catalog.quota_tenant(self.identity.tenant).filter(|_| self.is_postgres_mode());
+        first.map_or(&self.tenant, |first| &first.name).clone()
     }
 
     /// Prepares the session for a definition of a temporary object.
@@ -361,7 +394,7 @@ impl Session {
     /// Returns what queries run in, with the tenant's share of memory.
     pub fn runtime(&self) -> Arc<RuntimeEnv> {
         let shared = self.database.template().runtime_env();
-        match self.catalog().tenant_by_id(self.identity.tenant) {
+        match self.catalog().quota_tenant(self.identity.tenant) {
             Some(tenant) => self.database.quotas().runtime(shared, tenant),
             None => Arc::clone(shared),
         }
@@ -449,10 +482,11 @@ impl Session {
                 .with_catalog_list(catalogs)
                 .build()
         };
+        let user = self.settings.lock().session_user().to_owned();
         let names = SessionNames {
             tenant: self.tenant.clone(),
             schema: self.system.search_path().current().map(str::to_owned),
-            user: self.user.clone(),
+            user,
             settings: Arc::clone(&self.settings),
         };
         register_functions(&mut state, &names)?;

@@ -199,7 +199,8 @@ impl Session {
     /// Who may read the whole tenant need not be noted where that would lock older versions out: the first grantor, who
     /// then becomes the owner, may read as much.
     pub async fn ownership(&self, database: DatabaseId, name: &str) -> Result<Option<Command>> {
-        let owner = self.new_owner()?;
+        let replaced = self.catalog().view(database, name).and_then(|old| self.owner_of(old.id));
+        let owner = replaced.map_or_else(|| self.new_owner(), Ok)?;
         let is_needed = owner != self.identity().user || self.check(Need::Govern).is_err();
         let is_noted = self.catalog().uses_formats(Formats::VIEW_CHANGES)
             || (is_needed && self.can_change_views().await);

@@ -46,6 +46,7 @@ pub mod lines;
 pub(crate) mod new_buckets;
 pub mod ordinary;
 pub mod points;
+pub mod privileges;
 pub mod refresh;
 pub mod returned;
 pub mod rewrite;

@@ -91,6 +91,7 @@ fn defined(definition: &Definition) -> String {
         }
         Definition::CreateRole { name: role, .. } => format!("CREATE ROLE {}", name(role)),
         Definition::DropRole { name: role, .. } => format!("DROP ROLE {}", name(role)),
+        Definition::Postgres(own) => own.summary.clone(),
         Definition::Grant(grant) => granted(grant),
         Definition::Membership(change) => {
             let (verb, to) = if change.revoke { ("REVOKE", "FROM") } else { ("GRANT", "TO") };
@@ -98,6 +99,15 @@ fn defined(definition: &Definition) -> String {
         }
         other => of_data(other),
     }
+}
+
+fn of_comment(on: &CommentedOn) -> String {
+    let object = match on {
+        CommentedOn::Database(of) | CommentedOn::Extension(of) => quoting::name(of).to_string(),
+        CommentedOn::Index(of) | CommentedOn::Relation(of, _) => dotted(of),
+        CommentedOn::Function(signature) => dotted(&signature.name),
+    };
+    format!("COMMENT ON {object}")
 }
 
 /// Writes definitions of databases and what is in them.
@@ -147,16 +157,7 @@ fn of_data(definition: &Definition) -> String {
             format!("{} {} SET SCHEMA {}", it.tag(), dotted(&it.name), name(&it.schema))
         }
         Definition::Enum { names, action } => format!("{} {}", action.tag(), listed(names)),
-        Definition::Comment {
-            on: CommentedOn::Database(of) | CommentedOn::Extension(of), ..
-        } => {
-            format!("COMMENT ON {}", name(of))
-        }
-        Definition::Comment {
-            on: CommentedOn::Index(of) | CommentedOn::Relation(of, _), ..
-        } => {
-            format!("COMMENT ON {}", dotted(of))
-        }
+        Definition::Comment { on, .. } => of_comment(on),
         Definition::Owner { object, user } => {
             let object = match object {
                 GrantedOn::Table(table) => format!("TABLE {}", dotted(table)),

@@ -122,7 +122,10 @@ async fn merge(
     params: &[ScalarValue],
 ) -> Result<ChangedRows> {
     let (name, table) = merge_target(session, query)?;
-    session.check(Need::Write(Object::table(table.database, table.id)))?;
+    session.check(Need::Hold(
+        Object::table(table.database, table.id),
+        session::write::privileges::of_merge(statement)?,
+    ))?;
     if lacks_time(&table) {
         Box::pin(decide(session, &name, &table)).await?;
     }

@@ -82,7 +82,7 @@ pub(crate) async fn copy(
             format!("binary COPY into the field \"{}\" of type {}", column.name, column.sql());
         return Err(Error::unsupported(what).hint("use text or CSV, or a hypertable"));
     }
-    session.check(Need::Write(target.object()))?;
+    session.check(Need::insert(target.object()))?;
     let defaults = Defaults::of(session, &target.database, &target.table).await?;
     let target = target.with_defaults(defaults)?;
     let decoder = options.decoder(session, target.columns.clone(), target.calendar())?;

@@ -79,7 +79,7 @@ pub(crate) async fn import(
         Some(found) => (session.schema(&session.locate(table)?.0)?, Arc::clone(found)),
         None => session.user_table(table)?,
     };
-    session.check(Need::Write(Object::table(database.id, table.id)))?;
+    session.check(Need::insert(Object::table(database.id, table.id)))?;
     if uploaded.is_none() {
         session.check(Need::Govern)?;
     }

@@ -14,7 +14,7 @@ pub(crate) mod restore;
 pub mod retention;
 mod series;
 pub(crate) mod tables;
-mod tenants;
+pub(crate) mod tenants;
 pub(crate) mod undecided;
 
 use std::sync::Arc;
@@ -52,6 +52,7 @@ pub fn define<'a>(
     Box::pin(run_definition(session, definition))
 }
 
+#[allow(clippy::too_many_lines, reason = "one exhaustive match, with an arm for each definition")]
 async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Result<Output> {
     use Definition as Def;
     match definition {
@@ -93,6 +94,7 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
         Def::ApplyRejects(apply) => crate::received::rejects::apply(session, apply).await,
         Def::Feed(feed) => Box::pin(snapshots::sent::define_feed(session, feed)).await,
         Def::Materialized(view) => Box::pin(snapshots::define(session, view)).await,
+        Def::Postgres(own) => crate::postgres::define(session, own).await,
         Def::Grant(statement) => roles::grant(session, statement).await,
         Def::Membership(membership) => roles::change_membership(session, membership).await,
         Def::CreateDatabase { .. }
@@ -201,6 +203,7 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
             }
             let user = NewUser {
                 replication,
+                no_login: false,
                 name: name.clone(),
                 verifier,
                 admin: options.admin.unwrap_or(false),
@@ -213,7 +216,7 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
         }
         Definition::AlterUser { name, action } => {
             let user = catalog.user(name).ok_or_else(|| missing("user", name));
-            let own = user.as_ref().is_ok_and(|user| user.id == session.identity().user);
+            let own = user.as_ref().is_ok_and(|user| user.id == session.system.identity.user);
             // Everyone may change their own password, key and dialect, and nothing else.
             let is_personal = matches!(action, UserAction::Set(options)
                 if options.admin.is_none()
@@ -248,7 +251,11 @@ fn dialect_in_create(kind: &str) -> Error {
         .hint(format!("set it afterwards with ALTER {kind}"))
 }
 
-async fn alter_user(session: &Session, user: &Arc<User>, action: &UserAction) -> Result<Output> {
+pub(crate) async fn alter_user(
+    session: &Session,
+    user: &Arc<User>,
+    action: &UserAction,
+) -> Result<Output> {
     let mut changes = Vec::new();
     match action {
         UserAction::Rename(name) => changes.push(UserChange::Rename(name.clone())),

@@ -34,8 +34,24 @@ pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<V
     if let Some(unknown) = tenants.iter().find(|name| catalog.tenant(name).is_none()) {
         return Err(Error::new("3D000", format!("tenant \"{unknown}\" does not exist")));
     }
-    let mut lines: Vec<String> = catalog.users().map(|user| user_line(user)).collect();
-    lines.extend(catalog.users().flat_map(|user| api_tokens::dump_lines(user)));
+    if let Some(other) = catalog
+        .tenants()
+        .find(|one| one.postgres.is_some() && (tenants.is_empty() || tenants.contains(&one.name)))
+    {
+        let error = Error::unsupported(format!(
+            "SHOW DDL of \"{}\", which is in PostgreSQL mode,",
+            other.name
+        ));
+        return Err(error.hint("use pg_dumpall or BACKUP ALL for it, and name the other tenants"));
+    }
+    // Their options of PostgreSQL mode would be lost, and would let them in.
+    let users = || {
+        catalog.users().filter(|user| {
+            !user.no_login && user.valid_until_us.is_none() && user.verifier.as_deref() != Some("")
+        })
+    };
+    let mut lines: Vec<String> = users().map(|user| user_line(user)).collect();
+    lines.extend(users().flat_map(|user| api_tokens::dump_lines(user)));
     lines.extend(catalog.policies().map(|policy| policy_line(policy)));
     let wanted = |tenant: &&Tenant| tenants.is_empty() || tenants.contains(&tenant.name);
     let all: Vec<&Tenant> = catalog.tenants().map(AsRef::as_ref).collect();
@@ -175,7 +191,11 @@ fn object_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         database_lines(catalog, database, lines);
         lines.extend(enums::statements(database));
     }
-    lines.extend(databases().flat_map(|one| functions(one)).map(|one| one.statement()));
+    lines.extend(
+        databases()
+            .flat_map(|one| functions(one))
+            .flat_map(|one| [one.statement()].into_iter().chain(one.comment_statement())),
+    );
     let needs = |id| {
         let tables = catalog.relations(id).filter(|one| catalog.snapshot(one.id).is_none());
         let relations = tables.flat_map(|one| used(one.id));

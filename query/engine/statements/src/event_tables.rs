@@ -42,7 +42,7 @@ impl EventTable {
             let name = [name.to_owned()];
             let found = session.relation_named(&name);
             let table = found.as_ref().map(|table| table.id);
-            session.check(Need::Write(Object { database: database.id, table }))?;
+            session.check(Need::insert(Object { database: database.id, table }))?;
             if let Some(table) = found {
                 return self.check(&table);
             }

@@ -7,7 +7,6 @@ use datafusion::common::ScalarValue;
 use futures::future::{BoxFuture, FutureExt};
 use sql::parser::DISCARD_TEMP;
 use sql::statement::definition::{Definition, UserAction};
-use sql::statement::routines::RoutineStatement;
 use sql::statement::{Show, Statement};
 use values::error::Result;
 
@@ -153,6 +152,7 @@ pub fn run_refreshed<'a>(
             (
                 session.held().map_or(0, |held| held.additions()),
                 session.deferred().map(|deferred| deferred.commands_count()),
+                session.routines.ends_count.load(std::sync::atomic::Ordering::Relaxed),
             )
         };
         let before = progress();
@@ -196,7 +196,8 @@ pub(crate) async fn run(
         transaction::admit(session, statement).await?;
     }
     let of_table = views::write_of_table(session, statement)?;
-    let statement = of_table.as_ref().unwrap_or(statement);
+    let (written, statement) = (statement, of_table.as_ref().unwrap_or(statement));
+    let permit = write::privileges::permit(session, written, statement)?;
     transaction::check_read_only(session, statement)?;
     cursors::note_write(session, statement);
     let listed = match statement {
@@ -209,7 +210,12 @@ pub(crate) async fn run(
     if let Some((name, _)) = undecided::undecided_target(session, statement) {
         return undecided::write_undecided(session, &name, statement, params).await;
     }
-    run_by_kind(session, statement, params).await
+    run_by_kind(session, statement, params).await.map_err(|mut error| {
+        if let Some(details) = error.details.as_mut().filter(|_| permit.hides_rows) {
+            details.text = None;
+        }
+        error
+    })
 }
 
 async fn run_by_kind(
@@ -238,11 +244,11 @@ async fn run_by_kind(
         Statement::Timescale(statement) => {
             Box::pin(timescale::run(session, statement, params)).await
         }
-        Statement::Routine(statement) => functions::run(session, statement).await,
+        Statement::Routine(statement) => functions::run(session, statement, params).await,
         Statement::Backup(statement) => backups::run(session, statement).await,
         Statement::Compact(what) => show::compact(session, what).await,
         Statement::ExplainExecute(asked) => Box::pin(explain::explain(session, asked)).await,
-        Statement::Lock(names) => lock::lock(session, names),
+        Statement::Lock(asked) => Box::pin(lock::lock(session, asked)).await,
         Statement::Maintain(tag, names) => lock::maintain(session, tag, names),
         Statement::Kill(id, None) => running::kill(session, *id),
         Statement::Kill(id, Some(node)) => Box::pin(running::kill_on(session, *id, *node)).await,
@@ -291,6 +297,7 @@ fn discard_all(session: &Session) -> Result<Output> {
     session.settings.lock().reset();
     session.temporary.clear();
     session.sequences.discard();
+    session.set("session_authorization", None)?;
     session.set("role", None)?;
     session.actor.mailbox.unlisten(None);
     session.actor.owner.unlock_all(Until::SessionEnds);
@@ -302,6 +309,7 @@ fn check_password_changed(session: &Session, statement: &Statement) -> Result<()
     let own_password = |definition: &Definition| {
         matches!(definition, Definition::AlterUser { name, action: UserAction::Set(options) }
             if *name == session.user && options.password.is_some())
+            || matches!(definition, Definition::Postgres(own) if crate::postgres::sets_own_password(session, own))
     };
     match statement {
         Statement::Definition(definition) if own_password(definition) => Ok(()),
@@ -356,9 +364,7 @@ fn counted(statement: &Statement) -> Option<Counted> {
         | Statement::ExplainExecute(_)
         | Statement::Declare(..)
         | Statement::CreateTemporary(_) => Some(Counted::Queries),
-        Statement::Routine(routine) if matches!(**routine, RoutineStatement::Do(_)) => {
-            Some(Counted::Queries)
-        }
+        Statement::Routine(routine) if routine.runs_body() => Some(Counted::Queries),
         Statement::Insert(_)
         | Statement::Delete(_)
         | Statement::Update(_)

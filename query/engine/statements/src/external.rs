@@ -61,7 +61,7 @@ pub(crate) async fn create_external(session: &Session, new: &NewExternal) -> Res
 /// Returns what drops an external table, if there is one.
 pub(crate) fn drop_external(session: &Session, name: &[String]) -> Result<Option<Command>> {
     let Some((database, view)) = session.external(name) else { return Ok(None) };
-    session.check(Need::Define(Object::database(database.id)))?;
+    session.check_drop(Need::own_view(&view), database.id)?;
     Ok(Some(Command::DropView { view: view.id }))
 }
 

@@ -1,13 +1,15 @@
-//! DO, the definitions of functions and extensions, and the statements that run within a function.
+//! DO and CALL, the definitions of functions and extensions, and the statements that run within a function.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use catalog::routines::{Answer, Invocation};
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{Command, Formats, TenantChange};
@@ -17,10 +19,14 @@ use routines::{Executed, define};
 use runtime::access::Need;
 use session::Session;
 use session::planning::uses::{keep_overloads, submit_record};
+use session::state::notice::Notice;
+use session::state::prepared::Prepared;
+use session::state::routines::Caller;
+use session::state::transaction::TransactionState;
 use session::write::copy::CopyOut;
 use sql::statement::Statement;
 use sql::statement::definition::{Definition, MaterializedView};
-use sql::statement::routines::{RoutineStatement, Signature};
+use sql::statement::routines::{CALLED, INDEX_EXTENSIONS, RoutineStatement, Signature};
 use values::error::{Error, Result};
 
 use crate::ddl::dependents::{DropMode, drop_objects};
@@ -47,6 +53,8 @@ pub(crate) async fn run_outermost(
     session.system.transaction.lock().begin_statement(session.is_in_block());
     let may_begin = matches!(statement, Statement::Query(_)) && !session.is_in_block();
     session.routines.may_begin.store(may_begin, Ordering::Relaxed);
+    let may_commit = session.transaction_state() != TransactionState::Explicit;
+    let _nested = session.routines.nest(|own| own.may_commit = may_commit);
     let output = run_with_calls(session, statement, params).await?;
     if may_begin && session.is_in_block() {
         run_with_calls(session, &Statement::Commit, &[]).await?;
@@ -60,6 +68,11 @@ async fn run_with_calls(
     statement: &Statement,
     params: &[ScalarValue],
 ) -> Result<Output> {
+    let _nested = session.routines.nest(|own| {
+        own.may_commit &= matches!(statement, Statement::Routine(one) if one.runs_body());
+        own.caller =
+            if matches!(statement, Statement::Query(_)) { Caller::Query } else { Caller::Other };
+    });
     session
         .serving_calls(Box::pin(async move {
             let mut output = run_refreshed(session, statement, params).await?;
@@ -101,8 +114,18 @@ fn run_nested<'a>(
     volatility: Option<Volatility>,
 ) -> BoxFuture<'a, Result<Executed>> {
     Box::pin(async move {
+        if matches!(statement, Statement::Commit | Statement::Rollback) {
+            return Box::pin(end_transaction(session, statement)).await.map(|()| Executed::Done);
+        }
         admit_nested(session, statement, volatility)?;
+        let commands_count = session.deferred().map_or(0, |all| all.commands_count());
         let output = run_with_calls(session, statement, params).await;
+        if output.is_ok()
+            && is_definition(statement)
+            && !matches!(statement, Statement::Definition(one) if is_refresh(session, one))
+        {
+            check_unused(session, commands_count)?;
+        }
         audit::audit(session, statement, &output);
         Ok(match output? {
             Output::Rows(rows) | Output::Returned(_, rows) => Executed::Rows(rows),
@@ -110,6 +133,47 @@ fn run_nested<'a>(
             _ => Executed::Done,
         })
     })
+}
+
+/// Runs the COMMIT or ROLLBACK of a procedure or a DO block, and begins the next transaction.
+async fn end_transaction(session: &Arc<Session>, statement: &Statement) -> Result<()> {
+    if !session.routines.nesting().may_commit {
+        return Err(Error::new(sqlstate::INVALID_TRANSACTION_TERMINATION, "invalid transaction termination")
+.hint("only CALL and DO can end a transaction: outside of BEGIN, handlers, SECURITY DEFINER and SET"));
+    }
+    session.routines.ends_count.fetch_add(1, Ordering::Relaxed);
+    run_with_calls(session, statement, &[]).await?;
+    session.allow_cancel();
+    session.begin_implicit();
+    Ok(())
+}
+
+/// Refuses a change of a table that a running write may rely on, among the deferred commands after the first so many.
+fn check_unused(session: &Session, known_count: usize) -> Result<()> {
+    let Some((in_use, deferred)) = session.routines.nesting().in_use.zip(session.deferred()) else {
+        return Ok(());
+    };
+    let changed =
+        deferred.commands().into_iter().skip(known_count).find_map(|command| match command {
+            Command::AlterTable { table, .. } | Command::DropTable { table } => {
+                in_use.table_by_id(table)
+            }
+            Command::DropDatabase { database } => in_use.relations(database).next(),
+            _ => None,
+        });
+    let Some(table) = changed else { return Ok(()) };
+    let message = format!("cannot change \"{}\" within a statement that writes rows", table.name);
+    Err(Error::new(sqlstate::OBJECT_IN_USE, message).hint("run the function by SELECT or CALL"))
+}
+
+fn is_definition(statement: &Statement) -> bool {
+    matches!(
+        statement,
+        Statement::Definition(_)
+            | Statement::Routine(_)
+            | Statement::Timescale(_)
+            | Statement::CreateTableAs(_)
+    )
 }
 
 /// Returns whether a statement creates or drops temporary tables, and nothing else.
@@ -128,7 +192,7 @@ fn defines_temporary(session: &Session, statement: &Statement) -> bool {
     })
 }
 
-/// A function changes no lasting definitions: its statement relies on them, and its author may have fewer privileges than its caller.
+/// Outside of PostgreSQL mode a function changes no lasting definitions, because its author may have fewer privileges than its caller.
 fn admit_nested(
     session: &Session,
     statement: &Statement,
@@ -142,9 +206,25 @@ fn admit_nested(
         statement,
         Sql::Insert(_) | Sql::Update(_) | Sql::Compound(_) | Sql::Delete(_) | Sql::Channel(_)
     );
+    let is_utility = (is_definition(statement)
+        || matches!(
+            statement,
+            Sql::Set(..)
+                | Sql::SetLocal(..)
+                | Sql::SetConstraints { .. }
+                | Sql::Lock(..)
+                | Sql::Maintain(..)
+        ))
+        && !transaction::commits_by_itself(session, statement);
     match statement {
         Sql::Query(_) | Sql::Show(_) => Ok(()),
-        _ if is_write || truncates || refreshes || defines_temporary(session, statement) => {
+        _ if is_utility && volatility.is_none() => Ok(()),
+        _ if is_write
+            || truncates
+            || refreshes
+            || (is_utility && session.is_postgres_mode())
+            || defines_temporary(session, statement) =>
+        {
             if volatility.is_some_and(|one| one != Volatility::Volatile) {
                 return Err(Error::unsupported("a write in a function that is not VOLATILE"));
             }
@@ -164,23 +244,11 @@ fn admit_nested(
                 )
             })
         }
-        Sql::Definition(_)
-        | Sql::Routine(_)
-        | Sql::Timescale(_)
-        | Sql::CreateTableAs(_)
-        | Sql::Set(..)
-        | Sql::SetLocal(..)
-        | Sql::SetConstraints { .. }
-        | Sql::Lock(_)
-        | Sql::Maintain(..)
-            if volatility.is_none() && !transaction::commits_by_itself(session, statement) =>
-        {
-            Ok(())
-        }
+
         _ => Err(Error::unsupported(if volatility.is_some() {
             "this statement in a function"
         } else {
-            "this statement in DO"
+            "this statement in DO or a procedure"
         })
         .hint("run it by itself")),
     }
@@ -195,24 +263,99 @@ fn is_refresh(session: &Session, definition: &Definition) -> bool {
 pub(crate) fn run<'a>(
     session: &'a Arc<Session>,
     statement: &'a RoutineStatement,
+    params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<Output>> {
     Box::pin(async move {
         session.check(Need::See)?;
-        let work = || -> BoxFuture<'a, _> { Box::pin(apply(session, statement)) };
-        in_transaction(session, &[String::new()], work)
-            .await
-            .map(|()| Output::Done(statement.tag()))
+        let work = || -> BoxFuture<'a, _> {
+            match statement {
+                RoutineStatement::Call { query, .. } => Box::pin(call(session, query, params)),
+                _ => Box::pin(async {
+                    apply(session, statement).await.map(|()| Output::Done(statement.tag()))
+                }),
+            }
+        };
+        let may_end = match statement {
+            RoutineStatement::Do(body) => routines::may_end_transaction(session, body),
+            other => other.runs_body(),
+        };
+        if !may_end {
+            let _atomic = session.routines.nest(|own| own.may_commit = false);
+            return in_transaction(session, &[String::new()], work).await;
+        }
+        // It is not started again after a conflict, because a part may be committed.
+        let was_idle = !session.is_in_block();
+        session.begin_implicit();
+        let output = work().await?;
+        if was_idle {
+            transaction::control(session, &Statement::Commit).await?;
+        }
+        Ok(output)
     })
 }
 
+async fn call(
+    session: &Arc<Session>,
+    query: &ast::Query,
+    params: &[ScalarValue],
+) -> Result<Output> {
+    let query = &sql::ast::of_query(Box::new(query.clone()));
+    let _nested = session.routines.nest(|own| own.caller = Caller::Call);
+    let rows = session
+        .serving_calls(Box::pin(async {
+            let mut rows = session::planning::unchecked_query(session, query, params).await?;
+            compute_calls(session, &mut rows).await.map(|()| rows)
+        }))
+        .await?;
+    Ok(if has_outputs(&rows.schema()) {
+        Output::Returned("CALL", rows)
+    } else {
+        Output::Done("CALL")
+    })
+}
+
+/// Finds out the parameters and the outputs of a CALL.
+pub(crate) async fn prepare_call(
+    session: &Session,
+    mut call: RoutineStatement,
+    declared: &[Option<DataType>],
+) -> Result<Prepared> {
+    let RoutineStatement::Call { query, .. } = &mut call else {
+        return Err(Error::internal("a CALL was expected"));
+    };
+    let prepared =
+        crate::prepare::prepare_statement(session, sql::ast::of_query(query.clone()), declared)
+            .await?;
+    if let Some(typed) = prepared.statement.as_deref().and_then(sql::locking::tree) {
+        **query = typed.clone();
+    }
+    let columns = prepared.columns.filter(|all| has_outputs(all));
+    Ok(Prepared {
+        statement: Some(Arc::new(Statement::Routine(Box::new(call)))),
+        columns,
+        ..prepared
+    })
+}
+
+fn has_outputs(columns: &Schema) -> bool {
+    columns.field_with_name(CALLED).is_err()
+}
+
 async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<()> {
-    let command = match statement {
-        RoutineStatement::Do(body) => return routines::run_block(session, run_nested, body).await,
-        RoutineStatement::Owner(function) => return define::find(session, function).map(drop),
-        RoutineStatement::Create { name, routine, may_replace } => {
-            return Box::pin(create_function(session, name, routine, *may_replace)).await;
+    match statement {
+        RoutineStatement::Do(body) => routines::run_block(session, run_nested, body).await,
+        RoutineStatement::Call { .. } => Err(Error::internal("a CALL has a result")),
+        RoutineStatement::Alter(function, options) => {
+            Box::pin(alter(session, function, |routine| {
+                options.iter().for_each(|one| one.apply(routine))
+            }))
+            .await
         }
-        RoutineStatement::Drop { functions, if_exists, cascade } => {
+        RoutineStatement::Owner(function) => define::find(session, function).map(drop),
+        RoutineStatement::Create { name, routine, may_replace } => {
+            Box::pin(create_function(session, name, routine, *may_replace)).await
+        }
+        RoutineStatement::Drop { functions, if_exists, cascade, .. } => {
             for function in functions {
                 match drop_function(session, function, *cascade).await {
                     Err(error)
@@ -225,39 +368,76 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
                     other => other?,
                 }
             }
-            return Ok(());
+            Ok(())
         }
         RoutineStatement::Extension { name, is_created, may_skip } => {
-            let tenant = session.identity().tenant;
-            let exists = name == "plpgsql"
-                || session
-                    .catalog()
-                    .tenant_by_id(tenant)
-                    .is_some_and(|one| one.extensions.contains(name));
-            let (sqlstate, state) = if exists {
-                (sqlstate::DUPLICATE_OBJECT, "already exists")
-            } else {
-                (sqlstate::UNDEFINED_OBJECT, "does not exist")
-            };
-            match (exists == *is_created, may_skip) {
-                (true, false) => {
-                    return Err(Error::new(sqlstate, format!("extension \"{name}\" {state}")));
-                }
-                (true, true) => {
-                    skip(session, "extension", name, state, "");
-                    return Ok(());
-                }
-                _ if name == "plpgsql" => return Err(Error::unsupported("dropping plpgsql")),
-                _ => session.check(Need::Govern)?,
-            }
-            Command::AlterTenant {
-                tenant,
-                change: TenantChange::Extension(name.clone(), *is_created),
-            }
+            change_extension(session, name, *is_created, *may_skip).await
         }
+    }
+}
+
+async fn change_extension(
+    session: &Session,
+    name: &String,
+    is_created: bool,
+    may_skip: bool,
+) -> Result<()> {
+    let tenant = session.identity().tenant;
+    let exists = name == "plpgsql"
+        || session.catalog().tenant_by_id(tenant).is_some_and(|one| one.extensions.contains(name));
+    let (sqlstate, state) = if exists {
+        (sqlstate::DUPLICATE_OBJECT, "already exists")
+    } else {
+        (sqlstate::UNDEFINED_OBJECT, "does not exist")
     };
-    require_formats(session, Formats::HYPERTABLES, statement.tag()).await?;
-    session.submit_all(vec![command]).await
+    match (exists == is_created, may_skip) {
+        (true, false) => {
+            return Err(Error::new(sqlstate, format!("extension \"{name}\" {state}")));
+        }
+        (true, true) => {
+            skip(session, "extension", name, state, "");
+            return Ok(());
+        }
+        _ if name == "plpgsql" => return Err(Error::unsupported("dropping plpgsql")),
+        _ => session.check(Need::Extend)?,
+    }
+    if is_created && INDEX_EXTENSIONS.contains(&name.as_str()) {
+        session.notice(Notice::plain(format!(
+            "extension \"{name}\" adds nothing: all indexes are ordered ones"
+        )));
+    }
+    require_formats(
+        session,
+        Formats::HYPERTABLES,
+        if is_created { "CREATE EXTENSION" } else { "DROP EXTENSION" },
+    )
+    .await?;
+    session
+        .submit_all(vec![Command::AlterTenant {
+            tenant,
+            change: TenantChange::Extension(name.clone(), is_created),
+        }])
+        .await
+}
+
+/// Changes the options or the comment of a function.
+pub(crate) async fn alter(
+    session: &Arc<Session>,
+    function: &Signature,
+    change: impl FnOnce(&mut Routine),
+) -> Result<()> {
+    let (database, old) = define::find(session, function)?;
+    let mut new = old.clone();
+    change(&mut new);
+    define::check_options(session, &database, &mut new)?;
+    require_formats(session, Formats::POSTGRES_MODE, "this change of a function").await?;
+    session
+        .submit_all(vec![Command::DefineRoutine {
+            database: database.id,
+            old: Some(Box::new(old)),
+            new: Some(Box::new(new)),
+        }])
+        .await
 }
 
 async fn create_function(
@@ -269,7 +449,8 @@ async fn create_function(
     let command = define::create(session, name, routine, may_replace).await?;
     let database = session.schema(&session.split_table(name)?.0)?;
     if !command.is_temporary() {
-        require_formats(session, Formats::HYPERTABLES, "CREATE FUNCTION").await?;
+        let needed = if routine.is_newer() { Formats::POSTGRES_MODE } else { Formats::HYPERTABLES };
+        require_formats(session, needed, "CREATE FUNCTION").await?;
     }
     if matches!(command, Command::DefineRoutine { old: None, .. }) {
         keep_overloads(session, &database, &routine.name).await?;
@@ -279,7 +460,7 @@ async fn create_function(
 }
 
 async fn drop_function(session: &Arc<Session>, function: &Signature, cascade: bool) -> Result<()> {
-    let (database, routine) = define::find(session, function)?;
+    let (database, routine) = define::droppable(session, function)?;
     let (database, old) = (database.id, Some(Box::new(routine)));
     let drop = Command::DefineRoutine { database, old, new: None };
     drop_objects(session, vec![drop], DropMode::of(cascade)).await

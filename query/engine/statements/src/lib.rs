@@ -51,6 +51,7 @@ pub mod output;
 pub mod parameters;
 pub mod parsing;
 mod policies;
+mod postgres;
 pub mod prepare;
 pub mod prepared;
 pub mod promql;

@@ -12,7 +12,7 @@ use meta::{Command, Formats, LateRows, Materialized, States, View, ViewChange};
 use model::time::{Span, exact_span};
 use model::windows::WindowSet;
 use model::{DatabaseId, TableId, TableSchema, sqlstate};
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::Session;
 use session::planning;
 use session::planning::views::query_of;
@@ -493,7 +493,7 @@ fn note_up_to_date(session: &Session, name: &str) {
 fn place<'a>(session: &Session, name: &'a [String]) -> Result<(DatabaseId, &'a str)> {
     let (database, own) = session.split_table(name)?;
     let database = session.user_database(&database)?.id;
-    session.check(Need::Define(Object::database(database)))?;
+    session.check(Need::Create(database))?;
     Ok((database, own))
 }
 
@@ -508,8 +508,14 @@ fn find(
     let (schema, own) = session.locate(name)?;
     if !if_exists || session.schema(&schema).is_ok() {
         let database = session.schema(&schema)?.id;
-        session.check(Need::Define(Object::database(database)))?;
         let view = catalog.view(database, own);
+        match view {
+            Some(view) if tag.starts_with("DROP") => {
+                session.check_drop(Need::own_view(view), database)?
+            }
+            Some(view) => session.check(Need::own_view(view))?,
+            None => session.check(Need::Create(database))?,
+        }
         if let Some(view) = view.filter(|view| view.materialized.is_some()) {
             return Ok(Some(Arc::clone(view)));
         }

@@ -12,6 +12,7 @@ use model::TableSchema;
 use sql::parameters::{Place, cast_selected, declared_by_place, places, with_types};
 use sql::statement::Statement;
 use sql::statement::backups::Promotion;
+use sql::statement::routines::RoutineStatement;
 use values::error::Result;
 use values::types::NUMERIC;
 use writer::describe;
@@ -92,7 +93,10 @@ pub(crate) async fn prepare_statement(
     statement: Statement,
     declared: &[Option<DataType>],
 ) -> Result<Prepared> {
-    if let Some(of_table) = crate::views::write_of_table(session, &statement)? {
+    let of_table = crate::views::write_of_table(session, &statement)?;
+    let _permit =
+        write::privileges::permit(session, &statement, of_table.as_ref().unwrap_or(&statement))?;
+    if let Some(of_table) = of_table {
         let prepared = Box::pin(prepare_statement(session, of_table, declared)).await?;
         return Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared });
     }
@@ -124,6 +128,9 @@ pub(crate) async fn prepare_statement(
                 _ => Box::pin(complete(session, describe(&table, &statement, declared)?)).await?,
             };
             Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared })
+        }
+        Statement::Routine(call) if matches!(*call, RoutineStatement::Call { .. }) => {
+            Box::pin(crate::functions::prepare_call(session, *call, declared)).await
         }
         Statement::Compound(query) => crate::compound::prepare(session, query, declared).await,
         Statement::Timescale(statement) => {

@@ -67,7 +67,7 @@ pub(crate) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             let _owner = NotedOwner::begin(session, owner.as_deref())?;
             let _imposed = dialect.map(|dialect| session.impose(dialect));
             let (database, own) = session.split_table(name)?;
-            session.check(Need::Define(Object::database(session.user_database(&database)?.id)))?;
+            session.check(Need::Create(session.user_database(&database)?.id))?;
             if *if_not_exists && session.has_relation(&database, own) {
                 return Ok(skip(session, "relation", own, "already exists", CREATE));
             }
@@ -133,6 +133,9 @@ pub fn run_scheduled<'a>(
 fn is_snapshot(session: &Session, options: &ViewOptions, query: &ast::Query) -> Result<bool> {
     if options.refresh.is_some() {
         return Ok(true);
+    }
+    if session.is_postgres_mode() {
+        return Ok(!options.is_continuous && options.ttl.is_none() && options.late_rows.is_none());
     }
     Ok(session.dialect() == Dialect::Postgresql
         && !is_restoring(session)

@@ -54,7 +54,7 @@ pub fn error(error: connectors::Error) -> Error {
 
 /// Returns a connection that is open to the session's tenant. Administrators may use all.
 pub fn connection(session: &Session, name: &str) -> Result<Arc<Connection>> {
-    let tenant = session.tenant_name();
+    let tenant = session.configured_tenant();
     let is_allowed =
         |it: &&Arc<Connection>| it.is_open_to(&tenant) || session.check(Need::Administer).is_ok();
     session.database().sources().connection(name).filter(is_allowed).cloned().ok_or_else(|| {

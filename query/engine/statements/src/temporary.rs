@@ -23,7 +23,10 @@ use crate::output::Output;
 use crate::views;
 
 pub(crate) async fn create(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
-    session.check(Need::See)?;
+    session.check(Need::Use(
+        meta::Securable::Database(session.identity().tenant),
+        meta::Privileges::TEMPORARY,
+    ))?;
     if new.if_not_exists && session.relation_named(&new.name).is_some() {
         return Ok(skip(session, "relation", &new.name[1], "already exists", "CREATE TABLE"));
     }

@@ -107,7 +107,7 @@ async fn create_extension(session: &Session, if_not_exists: bool) -> Result<Outp
             ));
         }
         // Migrations begin with it, and need nothing of it.
-        false if if_not_exists && session.check(Need::Govern).is_err() => {
+        false if if_not_exists && session.check(Need::Extend).is_err() => {
             let reason = "works without it, and only an owner of the tenant can list it";
             return Ok(skip(session, "extension", "timescaledb", reason, TAG));
         }
@@ -131,7 +131,7 @@ async fn drop_extension(session: &Session, if_exists: bool) -> Result<Output> {
 }
 
 async fn set_extension(session: &Session, is_created: bool) -> Result<()> {
-    session.check(Need::Govern)?;
+    session.check(Need::Extend)?;
     require_formats(session, Formats::HYPERTABLES, "the extension timescaledb").await?;
     let (tenant, change) = (session.identity().tenant, TenantChange::Timescale(is_created));
     session.submit_all(vec![Command::AlterTenant { tenant, change }]).await

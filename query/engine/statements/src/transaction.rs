@@ -119,6 +119,8 @@ pub(crate) fn commits_by_itself(session: &Session, statement: &Statement) -> boo
             | Definition::DropTenant { .. }
             | Definition::RecoverTenant { .. } => true,
             Definition::ApplyRejects(_) => true,
+            Definition::Postgres(own) => crate::postgres::divides_message(session, &own.statement),
+            Definition::CreateTenant { options, .. } => options.is_postgres_mode,
             Definition::Feed(feed) => feed.changes_readers(),
             Definition::Source(source) => matches!(source.action, SourceAction::Drop { .. }),
             // Its name is free only once the DROP USER before it is committed.
@@ -291,11 +293,12 @@ fn change(statement: &Statement) -> Option<&'static str> {
         Statement::Copy(copy) if !copy.to => "COPY FROM",
         Statement::Definition(_) => "a change of the catalog",
         Statement::Timescale(call) if !call.only_reads() => "this function of TimescaleDB",
-        Statement::Routine(statement) if statement.tag() != "DO" => statement.tag(),
+        Statement::Routine(statement) if !statement.runs_body() => statement.tag(),
         Statement::CreateTableAs(_) => "CREATE TABLE AS",
         Statement::CreateTemporary(_) => "CREATE TABLE",
         Statement::Backup(backup) if !backup.action.only_reads() => backup.action.tag(),
         Statement::Compact(_) => "COMPACT",
+        Statement::Lock(lock) if lock.level > sql::statement::LockLevel::Writer => "LOCK TABLE",
         Statement::Show(sql::statement::Show::Slot(_)) => "a change of a replication slot",
         Statement::Nodes(_) => "a change of nodes",
         _ => return None,

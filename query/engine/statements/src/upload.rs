@@ -63,16 +63,14 @@ impl Upload {
         table: Option<&str>,
     ) -> Result<Self> {
         session.check(match table {
-            None => {
-                Need::Define(Object::database(session.user_database(&session.database_name())?.id))
-            }
+            None => Need::Create(session.user_database(&session.database_name())?.id),
             Some(table) => {
                 let name = [table.to_owned()];
                 let table = match table_named(session, &name) {
                     Some(table) => table,
                     None => session.user_table(&name)?.1,
                 };
-                Need::Write(Object::table(table.database, table.id))
+                Need::insert(Object::table(table.database, table.id))
             }
         })?;
         FileForm::of(&options, name)?;

@@ -48,7 +48,7 @@ fn exists(name: &str) -> Error {
 pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> Result<Output> {
     let (database, name) = session.split_table(&table.name)?;
     let database = session.user_database(&database)?;
-    session.check(Need::Define(Object::database(database.id)))?;
+    session.check(Need::Create(database.id))?;
     if session.catalog().relation(database.id, name).is_some() {
         if table.if_not_exists {
             return Ok(skip(session, "relation", name, "already exists", "CREATE TABLE AS"));
@@ -62,7 +62,9 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     let table = &table;
     let keyless = table.tags.is_empty();
     let is_series =
-        table.kind.map_or(!keyless || has_time(&schema), |kind| kind == TableKind::Series);
+        table.kind.map_or(!keyless || (has_time(&schema) && !session.is_postgres_mode()), |kind| {
+            kind == TableKind::Series
+        });
     if !is_series {
         return in_transaction(session, &table.name, || Box::pin(fill(session, table, &schema)))
             .await;
@@ -248,7 +250,10 @@ pub(super) async fn view_commands(
     let (database, name) = session.split_table(name)?;
     let is_temporary = database == TEMPORARY_SCHEMA;
     let database = session.schema(&database)?.id;
-    session.check(Need::Define(Object::database(database)))?;
+    session.check(Need::Create(database))?;
+    if let Some(old) = session.catalog().view(database, name).filter(|_| replace) {
+        session.check(Need::own_view(old))?;
+    }
     session::planning::files::refuse_in_view(query)?;
     let mut query = query.clone();
     if qualify(session, &mut query, None)? && !is_temporary {
@@ -357,7 +362,7 @@ pub(crate) async fn drop_views(
                 return Err(error.hint("DROP MATERIALIZED VIEW"));
             }
             Some(view) => {
-                session.check(Need::Define(Object::database(view.database)))?;
+                session.check_drop(Need::own_view(&view), view.database)?;
                 commands.push(Command::DropView { view: view.id });
             }
             None if crate::snapshots::is_named(session, parts) => {

@@ -343,6 +343,7 @@ impl Writer<'_> {
         keys: &[ArrayRef],
     ) -> Result<Vec<usize>> {
         self.access.get(&marks(foreign_key, keys)?).await?;
+        let _open = self.ctx.host.open(child.schema);
         let (name, columns) = (self.name_of(child)?, child.names(&foreign_key.columns)?);
         let (count, mut found) = (keys.first().map_or(0, Array::len), HashSet::default());
         for start in (0..count).step_by(KEYS_AT_ONCE) {
@@ -374,6 +375,7 @@ impl Writer<'_> {
         new_keys: Option<&[ArrayRef]>,
     ) -> Result<()> {
         let used = self.keys_in_use(child, foreign_key, keys).await?;
+        let _open = self.ctx.host.open(child.schema);
         let (name, columns) = (self.name_of(child)?, child.names(&foreign_key.columns)?);
         let pairs = |value: &dyn Fn(usize) -> Fragment| {
             let pair = |(at, column)| Fragment::fill("{0} = {1}", &[column, &value(at)]);

@@ -90,6 +90,7 @@ pub use describe::{Description, describe, describe_merge};
 pub use insert::{insert_rows, propose};
 pub use merge::merge;
 pub use postponed::{Postponed, PostponedPosition, check_postponed, set_constraints};
+pub use redefine::pause::pause_writers;
 pub use redefine::redefine;
 pub use redefine::refill::{Refill, RefillOutcome, RowSource, refill};
 use series::SeriesStore;
@@ -193,6 +194,9 @@ pub trait Host: Send + Sync {
 
     /// Begins a job that ends with the transaction.
     fn begin_job<'a>(&'a self, table: &'a TableSchema) -> BoxFuture<'a, Result<Arc<RunningJob>>>;
+
+    /// Lets a foreign key read and change a table whatever the user's privileges, until the result is dropped.
+    fn open(&self, table: &TableSchema) -> Box<dyn Send + '_>;
 
     /// Commits writes at once that no query sees before the transaction commits.
     fn commit_ahead(&self, rows: Vec<(DatabaseId, RowChanges)>) -> BoxFuture<'_, Result<()>>;

@@ -27,6 +27,19 @@ pub trait Catalog {
         Vec::new()
     }
 
+    /// Returns what runs a chosen function, whose polymorphic types may have been replaced.
+    ///
+    /// # Errors
+    /// The user may not call it.
+    fn admit(&self, chosen: Callable, _is_in_from: bool, _is_in_view: bool) -> Result<Callable> {
+        Ok(chosen)
+    }
+
+    /// Returns whether the tenant is in PostgreSQL mode.
+    fn is_postgres_mode(&self) -> bool {
+        false
+    }
+
     /// Returns whether an object has a name that PostgreSQL would truncate.
     fn has_long_name(&self, _name: &str) -> bool {
         false
@@ -82,6 +95,7 @@ pub enum Mention {
 /// A user's function.
 pub struct Callable {
     pub routine: model::routine::Routine,
+    pub database: model::DatabaseId,
     /// The name, which may be empty, and the type of each column of its result.
     pub columns: Vec<(String, String)>,
     /// Takes a value that is NULL for rows which do not reach it, then the inputs. In FROM it returns an

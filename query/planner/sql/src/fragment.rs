@@ -132,7 +132,11 @@ impl Fragment {
                 Piece::Text(text) => tokens.push(Token::SingleQuotedString(text.clone())),
             }
         }
-        let statements = parse_tokens(tokens.into_iter().map(TokenWithSpan::wrap).collect(), "")?;
+        let statements = parse_tokens(
+            tokens.into_iter().map(TokenWithSpan::wrap).collect(),
+            "",
+            crate::parser::Grammar::Cnosdb,
+        )?;
         let [statement] = <[Statement; 1]>::try_from(statements)
             .map_err(|_| Error::internal("a generated statement is not one statement"))?;
         Ok(statement)

@@ -21,6 +21,7 @@ mod materialized;
 pub mod merge;
 mod nodes;
 mod ordinary;
+mod postgres;
 mod prepared;
 mod qualified;
 mod rewrites;
@@ -64,11 +65,27 @@ pub(crate) const RECURSION_MAX: usize = 200;
 /// # Errors
 /// 42601 with its position, 54000 and 54001 for what is too large.
 pub fn parse(text: &str) -> Result<Vec<Statement>> {
-    parse_tokens(tokens(text)?, text)
+    parse_by(text, Grammar::Cnosdb)
+}
+
+/// The same by a grammar.
+pub fn parse_by(text: &str, grammar: Grammar) -> Result<Vec<Statement>> {
+    parse_tokens(tokens(text)?, text, grammar)
+}
+
+/// What the statements about roles, grants, owners and databases mean.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grammar {
+    Cnosdb,
+    PostgresMode,
 }
 
 /// Reads all statements of some tokens. Errors point into `text`.
-pub fn parse_tokens(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Statement>> {
+pub fn parse_tokens(
+    tokens: Vec<TokenWithSpan>,
+    text: &str,
+    grammar: Grammar,
+) -> Result<Vec<Statement>> {
     let tokens = rewrites::rewritten(tokens, text)?;
     let parser = DFParserBuilder::new(tokens).with_dialect(&DIALECT);
     let mut parser = parser.with_recursion_limit(RECURSION_MAX).build().map_err(Error::from)?;
@@ -78,7 +95,10 @@ pub fn parse_tokens(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Statem
         if parser.parser.peek_token_ref().token == Token::EOF {
             break;
         }
-        let statement = statement(&mut parser);
+        let of_mode =
+            (grammar == Grammar::PostgresMode).then(|| postgres::statement(&mut parser.parser));
+        let statement =
+            of_mode.and_then(Parsed::transpose).unwrap_or_else(|| statement(&mut parser));
         let statement = statement.map_err(|failure| failure.into_error(text))?;
         from_items::check_target(&statement)?;
         statements.push(statement);
@@ -178,6 +198,23 @@ fn word(parser: &Parser<'_>, n: usize) -> String {
     }
 }
 
+/// Returns the tokens up to the end of the statement, without blanks.
+fn rest<'p>(p: &'p Parser<'_>) -> impl Iterator<Item = &'p Token> {
+    let tokens = (p.index()..).map(|at| &p.token_at(at).token);
+    let tokens = tokens.take_while(|token| !matches!(token, Token::EOF | Token::SemiColon));
+    tokens.filter(|token| !matches!(token, Token::Whitespace(_)))
+}
+
+/// Returns whether an ALTER ends with two words and a name.
+fn ends_with_name_after(p: &Parser<'_>, [first, second]: [&str; 2]) -> bool {
+    let count = rest(p).count();
+    // In `RENAME [COLUMN] owner TO name`, the first word is a name.
+    count > 5
+        && word(p, count - 3) == first
+        && word(p, count - 2) == second
+        && !["RENAME", "COLUMN", "CONSTRAINT"].contains(&word(p, count - 4).as_str())
+}
+
 /// Takes the next word if it is `wanted`.
 fn take(parser: &mut Parser<'_>, wanted: &str) -> bool {
     let found = word(parser, 0) == wanted;
@@ -260,7 +297,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
     let p = &mut parser.parser;
     let (first, second) = (word(p, 0), word(p, 1));
     match (first.as_str(), second.as_str()) {
-        ("ALTER", _) if set_schema::is_next(p) => set_schema::statement(p),
+        ("ALTER", _) if ends_with_name_after(p, ["SET", "SCHEMA"]) => set_schema::statement(p),
         ("DO" | "CREATE" | "ALTER" | "DROP", _) if routines::is_next(p) => routines::statement(p),
         _ if feeds::is_next(p, &first, &second) => feeds::statement(p),
         _ if materialized::is_next(p, &first, &second) => materialized::statement(p),
@@ -275,6 +312,9 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("SHOW", "RESTORE") if word(p, 2) == "POINTS" => backups::statement(p),
         ("SELECT", "PG_PROMOTE") if nodes::is_call(p) => nodes::promote_call(p),
         ("SHOW", "BACKUPS") | ("DROP", "BACKUP") => backups::statement(p),
+        ("CREATE", "DATABASE") => {
+            postgres::database_with_owner(p).map_or_else(|| definition::create(p), Ok)
+        }
         ("CREATE", _) => definition::create(p),
         ("ALTER", "NODE" | "SYSTEM") => nodes::alter(p),
         ("REMOVE", _) => nodes::remove(p),
@@ -315,6 +355,7 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
             Ok(Statement::Deallocate(prepared::name_or_all(p)?))
         }
         ("RESET", _) => settings::reset(p),
+        ("SET", "SCHEMA") if word(p, 2).is_empty() => settings::schema(p),
         ("SET", "CONSTRAINTS") => set_constraints(p),
         ("UNLISTEN" | "LISTEN" | "NOTIFY", _) => channels::channel(p, &first),
         ("ABORT", _) => Ok(transactions::abort(p)),
@@ -378,6 +419,7 @@ fn standard(statement: ast::Statement) -> Parsed<Statement> {
         Sql::Insert(insert) => Statement::Insert(Box::new(insert)),
         Sql::Delete(delete) => Statement::Delete(Box::new(delete)),
         Sql::Update(update) => Statement::Update(Box::new(update)),
+        Sql::Call(call) => routines::call(call)?,
         Sql::Merge(_) => merge::statement(statement),
         Sql::Truncate(truncate) => Statement::Truncate(Box::new(truncate)),
         Sql::Prepare { name, data_types, statement } => {

@@ -4,6 +4,7 @@ pub mod backups;
 pub mod definition;
 pub mod feeds;
 pub mod ordinary;
+pub mod postgres;
 pub mod routines;
 pub mod sources;
 pub mod timescale;
@@ -120,14 +121,35 @@ pub enum Statement {
     DiscardAll,
     /// EXPLAIN of a prepared statement.
     ExplainExecute(Box<ExplainExecute>),
-    /// LOCK TABLE … IN ACCESS SHARE MODE.
-    Lock(Vec<Vec<String>>),
+    /// LOCK TABLE.
+    Lock(TableLock),
     /// VACUUM or ANALYZE: its tag, and the tables that it names.
     Maintain(&'static str, Vec<Vec<String>>),
     /// LISTEN, UNLISTEN, NOTIFY.
     Channel(ChannelAction),
     /// DISCARD TEMP and the like: its tag.
     Discard(&'static str),
+}
+
+/// LOCK TABLE.
+#[derive(Clone, Debug)]
+pub struct TableLock {
+    pub tables: Vec<Vec<String>>,
+    pub level: LockLevel,
+    pub is_nowait: bool,
+}
+
+/// What a mode of LOCK TABLE keeps out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LockLevel {
+    /// ACCESS SHARE: nothing.
+    Reader,
+    /// ROW SHARE and ROW EXCLUSIVE: those who would keep out writers.
+    Writer,
+    /// SHARE UPDATE EXCLUSIVE: also others of this level.
+    Maintainer,
+    /// SHARE and above: all writers.
+    Exclusive,
 }
 
 /// What is done with a channel of notifications.

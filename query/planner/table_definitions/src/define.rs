@@ -86,6 +86,8 @@ pub struct Scope<'a> {
     pub bind: &'a dyn Fn(&mut ast::Expr) -> Result<()>,
     /// Refuses a change of a relation, or a new one in a database.
     pub allow: &'a dyn Fn(DatabaseId, Option<TableId>) -> Result<()>,
+    /// Refuses a table that the user's foreign keys may not refer to.
+    pub allow_reference: &'a dyn Fn(DatabaseId, TableId) -> Result<()>,
 }
 
 /// What a statement does.

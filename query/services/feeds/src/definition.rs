@@ -207,7 +207,7 @@ impl Format {
 fn connection(session: &Session, name: &str) -> Result<Arc<Connection>> {
     let is_admin = session.check(Need::Administer);
     if !name.contains([':', '=']) {
-        let (tenant, runtime) = (session.tenant_name(), session.database());
+        let (tenant, runtime) = (session.configured_tenant(), session.database());
         let found = runtime
             .sources()
             .connection(name)

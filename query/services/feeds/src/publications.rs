@@ -20,8 +20,8 @@ pub(crate) async fn create(
     objects: &[PublishedObject],
     options: &[(String, String)],
 ) -> Result<()> {
-    if objects.is_empty() {
-        session.check(Need::Govern)?;
+    if objects.is_empty() || session.is_postgres_mode() {
+        session.check(Need::Extend)?;
     }
     let mut new = Publication {
         created_ns: session.database().now_ns(),

@@ -72,7 +72,7 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_indexam_has_property", (2, 2), BOOL, index_method_property),
     Lookup::new("pg_describe_object", (3, 3), TEXT, describe_object),
     Lookup::new("obj_description", (1, 2), TEXT, object_description),
-    Lookup::new("shobj_description", (2, 2), TEXT, |_| Ok(None)),
+    Lookup::new("shobj_description", (2, 2), TEXT, shared_description),
     Lookup::new("col_description", (2, 2), TEXT, |call| {
         description(call, call.number(1).unwrap_or_default(), "pg_class")
     }),
@@ -350,4 +350,16 @@ fn index_method_property(call: &Call<'_>) -> Answer {
     const BTREE: i32 = 403;
     let known = ["can_order", "can_unique", "can_multi_col", "can_exclude", "can_include"];
     Ok((call.number(0) == Some(BTREE) && known.contains(&&*call.text(1))).then(|| truth(true)))
+}
+
+fn shared_description(call: &Call<'_>) -> Answer {
+    let system = &call.session.names.system;
+    let (catalog, table) = (system.catalog(), call.relation(1).ok());
+    let mut all = catalog
+        .instance(system.identity.tenant)
+        .into_iter()
+        .flat_map(crate::pg_catalog::instance::comments);
+    Ok(all
+        .find(|one| (Some(one.0), Some(one.1)) == (call.number(0), table))
+        .map(|one| one.2.clone()))
 }

@@ -1,11 +1,15 @@
 //! `has_table_privilege` and the like: whether a user may do something, by the rules of `access`.
 
+use meta::{Privileges, Securable, SecurableKind};
+use runtime::access::postgres::Actor;
 use values::error::{Error, Result};
+use values::named::ObjectNames;
 use values::pg_type::{ACLITEM_ARRAY, BOOL, TEXT_ARRAY};
 
 use crate::functions::catalog::truth;
 use crate::functions::lookups::{Answer, Call, Lookup};
 use crate::pg_catalog::acl;
+use crate::pg_catalog::objects::tenant_oid;
 use crate::pg_catalog::rows::text_array;
 use runtime::access::{Identity, Need, Object, check};
 
@@ -15,7 +19,7 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("has_column_privilege", (3, 4), BOOL, |call| of_relation(call, 2)),
     Lookup::new("has_schema_privilege", (2, 3), BOOL, of_schema),
     Lookup::new("has_database_privilege", (2, 3), BOOL, of_database),
-    Lookup::new("has_function_privilege", (2, 3), BOOL, of_own),
+    Lookup::new("has_function_privilege", (2, 3), BOOL, of_function),
     Lookup::new("has_language_privilege", (2, 3), BOOL, of_own),
     Lookup::new("has_sequence_privilege", (2, 3), BOOL, of_sequence),
     Lookup::new("has_tablespace_privilege", (2, 3), BOOL, of_own),
@@ -37,25 +41,51 @@ fn who(call: &Call<'_>, rest: usize) -> Result<(Identity, usize)> {
         None => call.text(0).into_owned(),
     };
     let catalog = system.catalog();
-    // As far as who asks may know of users.
-    let known = system.role_named(&name).and_then(|_| catalog.user(&name));
+    let known = match catalog.instance(asked.tenant) {
+        Some(_) if name == "public" => Some(meta::PUBLIC_ROLE),
+        Some(instance) => instance.role_named(&name),
+        // As far as who asks may know of users.
+        None => system.role_named(&name).and_then(|_| catalog.user(&name)).map(|user| user.id),
+    };
     let missing = || Error::new("42704", format!("role \"{name}\" does not exist"));
-    Ok((Identity::of(known.ok_or_else(missing)?.id, asked.tenant), 1))
+    Ok((Identity::of(known.ok_or_else(missing)?, asked.tenant), 1))
+}
+
+/// Answers by the list of an object, if the tenant is in PostgreSQL mode.
+fn by_acl(call: &Call<'_>, who: Identity, object: Securable) -> Option<Answer> {
+    let catalog = call.session.names.system.catalog();
+    let actor = Actor::of(catalog.instance(who.tenant)?, who.user);
+    let is_temporary = catalog.schema_of(object) == Some(model::DatabaseId::TEMPORARY);
+    let of_tables = matches!(object, Securable::Relation(_)).then_some(SecurableKind::Table);
+    let valid: Privileges =
+        of_tables.into_iter().chain([catalog.kind_of(object)]).map(SecurableKind::all).collect();
+    Some(any_named(call, |name, with_option| {
+        let wanted = Privileges::named(name).filter(|one| valid.contains(*one))?;
+        let own = if with_option { actor.grantable(object) } else { actor.held(object) };
+        Some(is_temporary || actor.is_admin || own.contains(wanted))
+    }))
+}
+
+/// Returns whether one of the privileges in the last argument is held. `has` is told whether an option is asked for.
+fn any_named(call: &Call<'_>, has: impl Fn(&str, bool) -> Option<bool>) -> Answer {
+    let mut held = false;
+    for one in call.text(call.count() - 1).to_ascii_uppercase().split(',').map(str::trim) {
+        let bare = one
+            .trim_end_matches("WITH GRANT OPTION")
+            .trim_end_matches("WITH ADMIN OPTION")
+            .trim_end();
+        let unknown = || {
+            Error::new("22023", format!("unrecognized privilege type: \"{}\"", bare.to_lowercase()))
+        };
+        held |= has(bare, bare != one).ok_or_else(unknown)?;
+    }
+    Ok(Some(truth(held)))
 }
 
 /// Returns whether one of the privileges named is held, which `need` tells the need of; `None` is no privilege at all.
 fn holds(call: &Call<'_>, who: Identity, need: impl Fn(&str) -> Option<Need>) -> Answer {
     let catalog = call.session.names.system.catalog();
-    let named = call.text(call.count() - 1).to_ascii_uppercase();
-    let mut held = false;
-    for one in named.split(',') {
-        let one = one.trim().trim_end_matches("WITH GRANT OPTION").trim_end();
-        let unknown = || {
-            Error::new("22023", format!("unrecognized privilege type: \"{}\"", one.to_lowercase()))
-        };
-        held |= check(&catalog, who, need(one).ok_or_else(unknown)?).is_ok();
-    }
-    Ok(Some(truth(held)))
+    any_named(call, |one, _| Some(check(&catalog, who, need(one)?).is_ok()))
 }
 
 fn of_relation(call: &Call<'_>, rest: usize) -> Answer {
@@ -68,6 +98,9 @@ fn of_relation(call: &Call<'_>, rest: usize) -> Answer {
         let reads = |one: &str| Some(if one == "SELECT" { Need::See } else { Need::Administer });
         return if is_system { holds(call, who, reads) } else { Ok(None) };
     };
+    if let Some(answer) = by_acl(call, who, found.securable()) {
+        return answer;
+    }
     holds(call, who, |one| match one {
         "SELECT" => Some(found.object.map_or(Need::See, Need::Read)),
         "INSERT" | "UPDATE" | "DELETE" | "TRUNCATE" => {
@@ -87,6 +120,9 @@ fn of_sequence(call: &Call<'_>) -> Answer {
         let Some((_, name)) = names.relation_name(oid) else { return Ok(None) };
         return Err(Error::new("42809", format!("\"{name}\" is not a sequence")));
     };
+    if let Some(answer) = found.and_then(|found| by_acl(call, who, found.securable())) {
+        return answer;
+    }
     holds(call, who, |one| match one {
         "SELECT" => Some(Need::Read(object)),
         "USAGE" | "UPDATE" => Some(Need::Write(object)),
@@ -109,6 +145,9 @@ fn of_schema(call: &Call<'_>) -> Answer {
     };
     let objects = system.objects();
     let own = objects.namespaces.iter().find(|one| one.oid == *oid);
+    if let Some(answer) = own.and_then(|own| by_acl(call, who, Securable::Schema(own.database?))) {
+        return answer;
+    }
     holds(call, who, |one| match one {
         "USAGE" => Some(Need::See),
         "CREATE" => Some(match own {
@@ -122,6 +161,14 @@ fn of_schema(call: &Call<'_>) -> Answer {
 fn of_database(call: &Call<'_>) -> Answer {
     let (who, at) = who(call, 1)?;
     let name = call.text(at);
+    let (catalog, oid) =
+        (call.session.names.system.catalog(), call.number(at).filter(|_| !call.is_text(at)));
+    let found = catalog
+        .tenants_beside(who.tenant)
+        .find(|one| oid.map_or(one.name == name, |oid| oid == tenant_oid(one.id)));
+    if let Some(answer) = found.and_then(|one| by_acl(call, who, Securable::Database(one.id))) {
+        return answer;
+    }
     if call.is_text(at) && !call.session.names.system.is_named(&name) {
         return Err(Error::new("3D000", format!("database \"{name}\" does not exist")));
     }
@@ -130,6 +177,26 @@ fn of_database(call: &Call<'_>) -> Answer {
         "CREATE" => Some(Need::Govern),
         _ => None,
     })
+}
+
+fn of_function(call: &Call<'_>) -> Answer {
+    let ((who, at), names) = (who(call, 1)?, &call.session.names);
+    if !names.system.is_postgres_mode {
+        return of_own(call);
+    }
+    let oid = if call.is_text(at) {
+        names.oid(values::pg_type::REGPROCEDURE, &call.text(at))?
+    } else {
+        call.number(at)
+    };
+    let found = names
+        .system
+        .objects()
+        .functions
+        .iter()
+        .find(|one| Some(one.oid) == oid)
+        .map(|one| one.object);
+    found.and_then(|object| by_acl(call, who, object)).unwrap_or_else(|| of_own(call))
 }
 
 /// PostgreSQL's own functions, types and the like may be used by all.
@@ -154,6 +221,16 @@ fn of_role(call: &Call<'_>) -> Answer {
     let missing = || Error::new("42704", format!("role \"{name}\" does not exist"));
     let role = role.ok_or_else(missing)?;
     let catalog = system.catalog();
+    if let Some(instance) = catalog.instance(who.tenant) {
+        let (actor, role) =
+            (Actor::of(instance, who.user), instance.role_named(&role).ok_or_else(missing)?);
+        return any_named(call, |name, with_option| match name {
+            "MEMBER" | "SET" | "USAGE" if with_option => Some(actor.administers(role)),
+            "MEMBER" | "SET" => Some(actor.is_member(role)),
+            "USAGE" => Some(actor.inherits(role)),
+            _ => None,
+        });
+    }
     let user = catalog.user_by_id(who.user);
     let own = catalog.tenant_by_id(who.tenant).and_then(|tenant| tenant.members.get(&who.user));
     let is_member = matches!(own, Some(meta::Role::Custom(own)) if *own == role);
@@ -167,7 +244,7 @@ fn default_acl(call: &Call<'_>) -> Answer {
     Ok(Some(text_array(acl::default_of(&kind, &owner).ok_or_else(unknown)?)))
 }
 
-/// Returns "grantor grantee privilege" for each privilege of an ACL: the rows of `aclexplode`.
+/// Returns "grantor grantee privilege is_grantable" for each privilege of an ACL: the rows of `aclexplode`.
 fn privileges_of_acl(call: &Call<'_>) -> Answer {
     let item = call.text(0);
     let invalid =
@@ -184,8 +261,10 @@ fn privileges_of_acl(call: &Call<'_>) -> Answer {
     let mut rows = Vec::new();
     for [grantee, letters, grantor] in acl::parse_items(&item).ok_or_else(invalid)? {
         let (grantor, grantee) = (oid(&grantor)?, oid(&grantee)?);
-        let held = acl::PRIVILEGES.iter().filter(|(letter, _)| letters.contains(*letter));
-        rows.extend(held.map(|(_, name)| format!("{grantor} {grantee} {name}")));
+        let held = Privileges::NAMES.iter().filter(|(letter, _)| letters.contains(*letter));
+        rows.extend(held.map(|(letter, name)| {
+            format!("{grantor} {grantee} {name} {}", letters.contains(&format!("{letter}*")))
+        }));
     }
     Ok(Some(text_array(rows)))
 }

@@ -15,6 +15,7 @@ use datafusion::logical_expr::{
     Volatility,
 };
 use futures::future::BoxFuture;
+use meta::Privileges;
 use model::{TableId, TableSchema};
 use parking_lot::Mutex;
 use values::error::{Error, Result};
@@ -25,7 +26,7 @@ use crate::SystemCatalog;
 use crate::functions::SessionContext;
 use crate::pg_catalog::objects::relation_oid;
 use crate::settings::Settings;
-use runtime::access::{Need, Object, check};
+use runtime::access::{Identity, check_sequence};
 
 /// The sequences of one session.
 #[derive(Debug)]
@@ -88,7 +89,13 @@ impl SessionSequences {
         ];
         for (name, action, arguments) in all {
             let signature = Signature::one_of(arguments, Volatility::Volatile);
-            let function = Function { name, action, signature, sequences: Arc::clone(self) };
+            let function = Function {
+                name,
+                action,
+                signature,
+                sequences: Arc::clone(self),
+                who: self.system.acting(),
+            };
             state.register_udf(Arc::new(match action {
                 Action::Last => ScalarUDF::from(function),
                 // `currval` too, so that it comes after a `nextval` to its left.
@@ -116,18 +123,16 @@ impl SessionSequences {
         let Some(found) = all.find(|relation| Some(relation_oid(relation.id)) == oid) else {
             return Err(Error::new("42P01", format!("relation \"{name}\" does not exist")));
         };
-        let Some(sequence) = found.sequence() else {
+        if found.sequence().is_none() {
             return Err(Error::new("42809", format!("\"{}\" is not a sequence", found.name)));
-        };
-        // A column's sequence has the privileges of its table.
-        let object =
-            Object::table(found.database, sequence.owner.map_or(found.id, |(table, _)| table));
+        }
         let is_read = function.action == Action::Current;
-        check(
-            &catalog,
-            self.system.acting(),
-            if is_read { Need::Read(object) } else { Need::Write(object) },
-        )?;
+        let any_of = match function.action {
+            Action::Next => Privileges::USAGE | Privileges::UPDATE,
+            Action::Set => Privileges::UPDATE,
+            Action::Current | Action::Last => Privileges::USAGE | Privileges::SELECT,
+        };
+        check_sequence(&catalog, function.who, found, any_of)?;
         if !is_read && !found.id.is_temporary() && self.settings.lock().is_read_only() {
             let message = format!("cannot execute {}() in a read-only transaction", function.name);
             return Err(Error::new("25006", message));
@@ -142,6 +147,8 @@ struct Function {
     action: Action,
     signature: Signature,
     sequences: Arc<SessionSequences>,
+    /// Who planned the call. A function of another user may run beside it.
+    who: Identity,
 }
 
 impl PartialEq for Function {

@@ -29,9 +29,10 @@ pub(super) const LOOKUPS: &[Lookup] = &[
         Ok(call.session.names.system.transaction.lock().id.map(|id| id.to_string()))
     }),
     Lookup::new("pg_current_xact_id", (0, 0), XID8, transaction_id),
-    // For `pg_dump --jobs`. SET TRANSACTION SNAPSHOT warns that it has no effect.
+    // For `pg_dump --jobs`. If there is none, SET TRANSACTION SNAPSHOT warns that it has no effect.
     Lookup::new("pg_export_snapshot", (0, 0), TEXT, |call| {
-        Ok(Some(format!("{:08X}-{:08X}-1", call.session.pid, version(call))))
+        let own = call.session.names.system.transaction.lock().snapshot.clone();
+        Ok(own.or_else(|| Some(format!("{:08X}-{:08X}-1", call.session.pid, version(call)))))
     }),
     Lookup::new("xid_age", (1, 1), INT4, |call| {
         let since = i64::from(call.number(0).unwrap_or_default());

@@ -20,7 +20,7 @@ impl Source<'_> {
                 ("routine_catalog", (&self.system.name).into()),
                 ("routine_schema", (&one.schema_name).into()),
                 ("routine_name", (&defined.name).into()),
-                ("routine_type", "FUNCTION".into()),
+                ("routine_type", one.defined.kind().to_uppercase().into()),
                 ("routine_body", if language == "SQL" { "SQL" } else { "EXTERNAL" }.into()),
                 ("routine_definition", (&defined.body).into()),
                 ("external_language", language.into()),

@@ -1,6 +1,7 @@
 //! The views of information_schema that the SQL standard defines, with PostgreSQL's columns. They tell of relations that
 //! who asks may read, and of nothing else.
 
+use runtime::access::postgres::Actor;
 use typing::TypeModifier;
 use values::pg_type as pg;
 
@@ -79,8 +80,15 @@ impl Source<'_> {
     pub(super) fn readable_with_sequences(&self) -> impl Iterator<Item = &Relation> {
         let catalog = self.system.catalog();
         let who: Identity = self.system.acting();
-        let reads = move |one: &&Relation| {
-            check(&catalog, who, one.object.map_or(Need::See, Need::Read)).is_ok()
+        let reads = move |one: &&Relation| match catalog
+            .instance(who.tenant)
+            .filter(|_| !one.is_temporary())
+        {
+            Some(instance) => {
+                let actor = Actor::of(instance, who.user);
+                !(actor.held(one.securable()) | actor.grantable(one.securable())).is_empty()
+            }
+            None => check(&catalog, who, one.object.map_or(Need::See, Need::Read)).is_ok(),
         };
         self.objects.relations.iter().filter(reads)
     }
@@ -96,10 +104,11 @@ impl Source<'_> {
 
     fn schemata(&self, rows: &mut Rows<'_>) {
         for (_, name) in self.system.schemas().into_iter().filter(|(_, name)| name != "pg_toast") {
+            let own = self.objects.namespaces.iter().find(|one| one.name == name);
             rows.add([
                 ("catalog_name", (&self.system.name).into()),
                 ("schema_name", name.into()),
-                ("schema_owner", OWNER.into()),
+                ("schema_owner", own.map_or(OWNER, |own| &own.ownership.name).into()),
             ]);
         }
     }
@@ -285,29 +294,53 @@ impl Source<'_> {
         crate::views::simple(&catalog, catalog.view_by_id(one.object?.table?)?)
     }
 
-    /// Returns what who asks may do with a relation.
-    fn allowed(&self, one: &Relation) -> impl Iterator<Item = &'static str> {
-        let catalog = self.system.catalog();
-        let writes = one.takes_rows()
-            && check(&catalog, self.system.acting(), one.object.map_or(Need::See, Need::Write))
-                .is_ok();
-        PRIVILEGES.into_iter().filter(move |privilege| writes || *privilege == "SELECT")
-    }
-
-    fn grant<'a>(&'a self, privilege: &'a str) -> [Named<'a>; 4] {
-        [
-            ("grantor", OWNER.into()),
-            ("grantee", self.user.into()),
-            ("privilege_type", privilege.into()),
-            ("is_grantable", "NO".into()),
-        ]
+    /// Returns the grants on a relation from or to who asks, each with the name of its privilege.
+    fn grants<'a>(&'a self, one: &Relation) -> Vec<(&'static str, [Named<'a>; 4])> {
+        let (catalog, who) = (self.system.catalog(), self.system.acting());
+        let grant = |grantor: &str, grantee: &str, privilege: &'static str, is_grantable| {
+            (
+                privilege,
+                [
+                    ("grantor", grantor.to_owned().into()),
+                    ("grantee", grantee.to_owned().into()),
+                    ("privilege_type", privilege.into()),
+                    ("is_grantable", yes_or_no(is_grantable)),
+                ],
+            )
+        };
+        let Some(instance) = catalog.instance(who.tenant) else {
+            let writes = one.takes_rows()
+                && check(&catalog, who, one.object.map_or(Need::See, Need::Write)).is_ok();
+            let held = PRIVILEGES.into_iter().filter(|privilege| writes || *privilege == "SELECT");
+            return held.map(|privilege| grant(OWNER, self.user, privilege, false)).collect();
+        };
+        let (actor, acl, mut all) =
+            (Actor::of(instance, who.user), catalog.acl(one.securable()), Vec::new());
+        let name = |role| catalog.role_name(role).unwrap_or("PUBLIC");
+        for item in &acl.items {
+            if item.grantee == meta::PUBLIC_ROLE
+                || actor.inherits(item.grantee)
+                || actor.inherits(item.grantor)
+            {
+                for (own, _, privilege) in item.privileges.each() {
+                    let is_grantable = item.grantee == acl.owner || item.options.contains(own);
+                    all.push(grant(
+                        name(item.grantor),
+                        name(item.grantee),
+                        privilege,
+                        is_grantable,
+                    ));
+                }
+            }
+        }
+        all
     }
 
     fn table_privileges(&self, rows: &mut Rows<'_>) {
         for one in self.readable() {
-            for privilege in self.allowed(one) {
+            for (privilege, grant) in self.grants(one) {
                 let below = if privilege == "SELECT" { "YES" } else { "NO" };
-                let names = self.grant(privilege).into_iter().chain(self.named(one));
+                let names = grant.into_iter().chain(self.named(one));
                 rows.add(names.chain([("with_hierarchy", below.into())]));
             }
         }
@@ -316,8 +349,12 @@ impl Source<'_> {
     fn column_privileges(&self, rows: &mut Rows<'_>) {
         for one in self.readable() {
             for column in &one.columns {
-                for privilege in self.allowed(one).filter(|privilege| *privilege != "DELETE") {
-                    let names = self.grant(privilege).into_iter().chain(self.named(one));
+                for (_, grant) in self
+                    .grants(one)
+                    .into_iter()
+                    .filter(|(privilege, _)| !["DELETE", "TRUNCATE", "TRIGGER"].contains(privilege))
+                {
+                    let names = grant.into_iter().chain(self.named(one));
                     rows.add(names.chain([("column_name", (&column.name).into())]));
                 }
             }

@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use meta::{Catalog, CustomRole, GrantObject, Level};
+use meta::{Acl, Catalog, CustomRole, GrantObject, Level, PredefinedRole, Securable};
 
 use crate::pg_catalog::listings::OWNER;
 use crate::pg_catalog::objects::{PUBLIC, user_oid};
@@ -16,23 +16,40 @@ const ROLE_OIDS: i32 = 1_000_000_000;
 const ALL_ON_TABLE: &str = "arwdDxt";
 const ALL_ON_SCHEMA: &str = "UC";
 
-/// The letters of privileges.
-pub const PRIVILEGES: [(char, &str); 14] = [
-    ('a', "INSERT"),
-    ('r', "SELECT"),
-    ('w', "UPDATE"),
-    ('d', "DELETE"),
-    ('D', "TRUNCATE"),
-    ('x', "REFERENCES"),
-    ('t', "TRIGGER"),
-    ('X', "EXECUTE"),
-    ('U', "USAGE"),
-    ('C', "CREATE"),
-    ('T', "TEMPORARY"),
-    ('c', "CONNECT"),
-    ('s', "SET"),
-    ('A', "ALTER_SYSTEM"),
-];
+/// The owner and the list of an object.
+#[derive(Clone, Debug)]
+pub struct Ownership {
+    pub oid: i32,
+    pub name: String,
+    /// `None` if it is the usual one.
+    pub acl: Option<Vec<String>>,
+}
+
+impl Ownership {
+    /// Outside of PostgreSQL mode, all objects belong to the first user and have no list of their own.
+    pub(crate) fn of(catalog: &Catalog, object: Securable) -> Self {
+        let acl = catalog.acl(object);
+        let is_usual = *acl == Acl::new(catalog.kind_of(object), acl.owner);
+        Self {
+            oid: user_oid(acl.owner),
+            name: catalog.role_name(acl.owner).unwrap_or(OWNER).to_owned(),
+            acl: (!is_usual).then(|| items_of(catalog, &acl)),
+        }
+    }
+}
+
+/// Writes the items of a list.
+pub(super) fn items_of(catalog: &Catalog, acl: &Acl) -> Vec<String> {
+    let name = |role| catalog.role_name(role).unwrap_or_default();
+    let written = |one: &meta::AclItem| {
+        let letters = one
+            .privileges
+            .each()
+            .flat_map(|(own, letter, _)| [Some(letter), one.options.contains(own).then_some('*')]);
+        item(name(one.grantee), &letters.flatten().collect::<String>(), name(one.grantor))
+    };
+    acl.items.iter().map(written).collect()
+}
 
 /// A role of the tenant.
 #[derive(Debug)]
@@ -47,6 +64,20 @@ pub struct Role {
 /// Returns the roles that a user may see.
 pub(super) fn roles(catalog: &Catalog, who: Identity) -> Vec<Role> {
     let Some(tenant) = catalog.tenant_by_id(who.tenant) else { return Vec::new() };
+    if tenant.postgres.is_some() {
+        let definition = CustomRole {
+            inherits: meta::SystemRole::Member,
+            grants: Vec::new(),
+            dropped_tables: Vec::new(),
+        };
+        let role = |(role, name): (PredefinedRole, &str)| Role {
+            oid: user_oid(role.id()),
+            name: name.to_owned(),
+            members: Vec::new(),
+            definition: definition.clone(),
+        };
+        return PredefinedRole::ALL.map(role).into();
+    }
     let sees_all = check(catalog, who, Need::Govern).is_ok();
     let (mut roles, mut taken) = (Vec::new(), HashSet::new());
     for (name, definition) in &tenant.roles {

@@ -11,6 +11,8 @@ use crate::pg_catalog::relations::{PG_CLASS, PG_CONSTRAINT, PG_NAMESPACE};
 /// Comments by the OID of their object, the place of a column or 0, and the OID of the object's system table.
 pub(crate) type Descriptions = BTreeMap<(i32, i32, i32), String>;
 
+const PG_PROC: i32 = 1_255;
+
 pub(super) fn descriptions(catalog: &Catalog, objects: &Objects) -> Descriptions {
     let mut all = Descriptions::new();
     for schema in &objects.namespaces {
@@ -29,6 +31,9 @@ pub(super) fn descriptions(catalog: &Catalog, objects: &Objects) -> Descriptions
                 all.extend(key.map(|key| (key, text.clone())));
             }
         }
+    }
+    for one in &objects.functions {
+        all.extend(one.defined.comment.clone().map(|text| ((one.oid, 0, PG_PROC), text)));
     }
     all
 }

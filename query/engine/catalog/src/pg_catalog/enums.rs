@@ -3,7 +3,7 @@
 use model::DatabaseId;
 use model::ordinary::{ColumnType, EnumType};
 
-use crate::pg_catalog::objects::{Attribute, OWNER_OID, schema_oid};
+use crate::pg_catalog::objects::{Attribute, schema_oid};
 use crate::pg_catalog::rows::Rows;
 
 /// Where their OIDs begin, between those of relations and those of defaults.
@@ -18,6 +18,7 @@ pub(crate) struct Enum {
     pub(crate) schema: i32,
     pub(crate) schema_name: String,
     pub(crate) defined: EnumType,
+    object: meta::Securable,
 }
 
 /// Returns the default of a column if that is a bare label of its enum.
@@ -48,6 +49,7 @@ pub(super) fn enums(database: &meta::Database) -> impl Iterator<Item = Enum> {
         oid: enum_oid(database.id, &defined) + offset,
         schema: schema_oid(database.id),
         schema_name: database.name.clone(),
+        object: meta::Securable::Type(database.id, defined.number),
         defined,
     };
     database.enums.iter().flat_map(move |own| {
@@ -62,8 +64,9 @@ pub(super) fn enums(database: &meta::Database) -> impl Iterator<Item = Enum> {
     })
 }
 
-pub(super) fn types(rows: &mut Rows<'_>, enums: &[Enum]) {
+pub(super) fn types(rows: &mut Rows<'_>, enums: &[Enum], catalog: &meta::Catalog) {
     for one in enums {
+        let ownership = super::acl::Ownership::of(catalog, one.object);
         let is_array = is_array(one.oid);
         // array_in, array_out, array_recv and array_send, or those of enums.
         let [input, output, receive, send] =
@@ -75,7 +78,8 @@ pub(super) fn types(rows: &mut Rows<'_>, enums: &[Enum]) {
             ("oid", one.oid.into()),
             ("typname", (&one.defined.name).into()),
             ("typnamespace", one.schema.into()),
-            ("typowner", OWNER_OID.into()),
+            ("typowner", ownership.oid.into()),
+            ("typacl", super::rows::Cell::texts(ownership.acl.as_deref().filter(|_| !is_array))),
             ("typlen", length.into()),
             ("typbyval", (!is_array).into()),
             ("typtype", kind.into()),

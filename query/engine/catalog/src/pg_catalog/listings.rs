@@ -21,14 +21,15 @@ pub(super) fn add(
     texts: &Texts<'_>,
 ) -> bool {
     let tables = || objects.relations.iter().filter(|one| one.letter() == "r");
+    let catalog = &texts.names.system.catalog();
     match name {
         "pg_tables" => {
             for one in tables() {
                 let has = [!one.parts.indexes.is_empty(), one.parts.has_references];
-                table(rows, [&one.schema_name, &one.name], has);
+                table(rows, [&one.schema_name, &one.name, &one.ownership(catalog).name], has);
             }
             for one in exported.relations().iter().filter(|one| one.kind == "r") {
-                table(rows, [schema_of(one), &one.name], [one.has_index, false]);
+                table(rows, [schema_of(one), &one.name, OWNER], [one.has_index, false]);
             }
         }
         "pg_views" => {
@@ -36,7 +37,7 @@ pub(super) fn add(
                 rows.add([
                     ("schemaname", (&one.schema_name).into()),
                     ("viewname", (&one.name).into()),
-                    ("viewowner", OWNER.into()),
+                    ("viewowner", one.ownership(catalog).name.into()),
                     ("definition", texts.listed_view(one).into()),
                 ]);
             }
@@ -46,7 +47,7 @@ pub(super) fn add(
                 rows.add([
                     ("schemaname", (&one.schema_name).into()),
                     ("matviewname", (&one.name).into()),
-                    ("matviewowner", OWNER.into()),
+                    ("matviewowner", one.ownership(catalog).name.into()),
                     ("hasindexes", (!one.parts.indexes.is_empty()).into()),
                     ("ispopulated", one.is_populated().into()),
                     ("definition", texts.listed_view(one).into()),
@@ -75,11 +76,15 @@ pub(crate) fn schema_of(one: &RelationRow) -> &'static str {
     if one.schema == PG_CATALOG_OID { PG_CATALOG } else { INFORMATION_SCHEMA }
 }
 
-fn table(rows: &mut Rows<'_>, [schema, name]: [&str; 2], [has_index, has_triggers]: [bool; 2]) {
+fn table(
+    rows: &mut Rows<'_>,
+    [schema, name, owner]: [&str; 3],
+    [has_index, has_triggers]: [bool; 2],
+) {
     let names = [("schemaname", schema.into()), ("tablename", name.into())];
     let flags = ["hasrules", "rowsecurity"].map(|flag| (flag, false.into()));
     let rest = [
-        ("tableowner", OWNER.into()),
+        ("tableowner", owner.into()),
         ("hasindexes", has_index.into()),
         ("hastriggers", has_triggers.into()),
     ];

@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
 use datafusion::arrow::datatypes::{DataType, Schema};
-use meta::{Catalog, TextForm};
+use meta::{Catalog, Securable, TextForm};
 use model::{ColumnKind, DatabaseId, TableId, TenantId, UserId};
 use sql::column_names::names;
 use sql::dialect_marks;
@@ -34,7 +34,7 @@ pub const TEMPORARY_OID: i32 = 2_000_000_000;
 pub const ALIAS_OID: i32 = i32::MAX;
 /// The database that PostgreSQL's tools expect to exist.
 pub(super) const PUBLIC: &str = "public";
-/// The owner of everything: the first user.
+/// The first user, who owns everything outside of PostgreSQL mode.
 pub(crate) const OWNER_OID: i32 = 10;
 
 /// Returns the OID of a table, a view or an external table.
@@ -57,7 +57,15 @@ pub fn tenant_oid(id: TenantId) -> i32 {
 
 /// Returns the OID of a user, which is a role to clients.
 pub(crate) fn user_oid(id: UserId) -> i32 {
-    oid(i64::from(id.0) + i64::from(OWNER_OID) - 1)
+    let own = i64::from(id.0) + i64::from(OWNER_OID) - 1;
+    match meta::PredefinedRole::of(id) {
+        Some((role, _)) => role as i32,
+        // These numbers are those of predefined roles.
+        None if meta::PredefinedRole::ALL.iter().any(|(role, _)| *role as i64 == own) => {
+            oid(own + (1 << 29))
+        }
+        None => oid(own),
+    }
 }
 
 fn oid(number: i64) -> i32 {
@@ -128,6 +136,14 @@ impl Attribute {
 }
 
 impl Relation {
+    pub(crate) fn securable(&self) -> Securable {
+        Securable::Relation(self.object.and_then(|one| one.table).unwrap_or_default())
+    }
+
+    pub(crate) fn ownership(&self, catalog: &Catalog) -> acl::Ownership {
+        acl::Ownership::of(catalog, self.securable())
+    }
+
     pub(crate) fn row_type(&self) -> i32 {
         self.oid + 1
     }
@@ -186,7 +202,7 @@ pub struct Namespace {
     pub oid: i32,
     pub name: String,
     pub database: Option<DatabaseId>,
-    pub acl: Option<Vec<String>>,
+    pub ownership: acl::Ownership,
 }
 
 /// What a tenant has.
@@ -195,6 +211,7 @@ pub struct Objects {
     pub namespaces: Vec<Namespace>,
     pub relations: Vec<Relation>,
     pub roles: Vec<acl::Role>,
+    pub(crate) is_postgres_mode: bool,
     pub(crate) descriptions: Descriptions,
     pub(crate) enums: Vec<Enum>,
     pub(crate) functions: Vec<routines::Function>,
@@ -211,13 +228,19 @@ pub struct Objects {
 
 impl Objects {
     pub fn of(catalog: &Catalog, who: Identity) -> Self {
-        let mut made = Self { roles: acl::roles(catalog, who), ..Self::default() };
+        let is_postgres_mode = catalog.instance(who.tenant).is_some();
+        let mut made =
+            Self { roles: acl::roles(catalog, who), is_postgres_mode, ..Self::default() };
         for database in catalog.schemas(who.tenant) {
+            let mut ownership = acl::Ownership::of(catalog, Securable::Schema(database.id));
+            if !is_postgres_mode {
+                ownership.acl = acl::of_schema(&made.roles, database);
+            }
             made.namespaces.push(Namespace {
                 oid: schema_oid(database.id),
                 name: database.name.clone(),
                 database: Some(database.id),
-                acl: acl::of_schema(&made.roles, database),
+                ownership,
             });
             // That of temporary objects has borrowed them.
             if database.id != DatabaseId::TEMPORARY {

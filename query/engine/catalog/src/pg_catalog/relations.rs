@@ -42,23 +42,21 @@ pub(super) fn add(
     texts: &Texts<'_>,
 ) -> Result<bool> {
     let dumped = texts.names.system.dumped_types();
-    let is_dump = dumped.is_some();
+    let (is_dump, catalog) = (dumped.is_some(), &texts.names.system.catalog());
     match name {
         "pg_namespace" => {
             for one in &objects.namespaces {
-                let owner = ("nspowner", OWNER_OID.into());
+                let owner = ("nspowner", one.ownership.oid.into());
                 rows.add([
                     ("oid", one.oid.into()),
                     ("nspname", (&one.name).into()),
                     owner,
-                    ("nspacl", Cell::texts(one.acl.as_deref())),
+                    ("nspacl", Cell::texts(one.ownership.acl.as_deref())),
                 ]);
             }
         }
         "pg_class" => {
-            let catalog = texts.names.system.catalog();
-            let dump = is_dump.then_some(catalog.as_ref());
-            objects.relations.iter().for_each(|one| classes(rows, one, objects, dump));
+            objects.relations.iter().for_each(|one| classes(rows, one, objects, catalog, is_dump));
         }
         "pg_attribute" => {
             let layouts = layouts(exported);
@@ -67,10 +65,10 @@ pub(super) fn add(
             });
         }
         "pg_type" => {
-            objects.relations.iter().for_each(|one| row_type(rows, one));
-            enums::types(rows, &objects.enums);
+            objects.relations.iter().for_each(|one| row_type(rows, one, catalog));
+            enums::types(rows, &objects.enums, catalog);
         }
-        "pg_proc" => super::routines::add_functions(rows, objects, exported),
+        "pg_proc" => super::routines::add_functions(rows, objects, exported, catalog),
         "pg_trigger" => super::routines::add_triggers(rows, objects),
         "pg_enum" => enums::labels(rows, &objects.enums),
         "pg_attrdef" => objects.relations.iter().for_each(|one| defaults(rows, one)),
@@ -80,7 +78,7 @@ pub(super) fn add(
             objects.relations.iter().for_each(|one| constraints::constraints(rows, one))
         }
         "pg_rewrite" => objects.relations.iter().for_each(|one| rule(rows, one)),
-        "pg_depend" => super::dependencies::add(rows, &texts.names.system.catalog(), objects),
+        "pg_depend" => super::dependencies::add(rows, catalog, objects),
         "pg_description" => {
             for ((oid, column, table), text) in &objects.descriptions {
                 rows.add([
@@ -104,14 +102,21 @@ pub(super) fn add(
     Ok(true)
 }
 
-/// Adds a relation and its indexes. `dump` is the catalog if the client is `pg_dump`.
-fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects, dump: Option<&Catalog>) {
+/// Adds a relation and its indexes.
+fn classes(
+    rows: &mut Rows<'_>,
+    one: &Relation,
+    objects: &Objects,
+    catalog: &Catalog,
+    is_dump: bool,
+) {
+    let ownership = one.ownership(catalog);
     let common = |oid: i32, name| {
         [
             ("oid", oid.into()),
             ("relname", name),
             ("relnamespace", one.schema.into()),
-            ("relowner", OWNER_OID.into()),
+            ("relowner", ownership.oid.into()),
             ("relfilenode", oid.into()),
             ("reltuples", (-1_i32).into()),
             ("relpersistence", if one.is_temporary() { "t" } else { "p" }.into()),
@@ -121,18 +126,17 @@ fn classes(rows: &mut Rows<'_>, one: &Relation, objects: &Objects, dump: Option<
     let is_view = one.definition.is_some();
     let (is_table, parts) = (one.letter() == "r" || one.kind == RelationKind::Snapshot, &one.parts);
     // A restored grant would lend the privileges of whoever restores it.
-    let is_orphan =
-        dump.zip(one.view.as_ref()).is_some_and(|(all, view)| has_lost_owner(all, view));
+    let is_orphan = is_dump && one.view.as_ref().is_some_and(|view| has_lost_owner(catalog, view));
     let acl = one.object.filter(|_| (is_table || is_view) && !is_orphan);
-    let acl = acl.and_then(|table| acl::of_table(&objects.roles, table, !is_table));
-    let has_time = parts.is_ordinary && one.columns.iter().any(|column| column.name == "time");
+    let acl =
+        acl.and_then(|table| acl::of_table(&objects.roles, table, !is_table)).or(ownership.acl);
+    let has_time = parts.is_ordinary
+        && !objects.is_postgres_mode
+        && one.columns.iter().any(|column| column.name == "time");
     let checks = parts.constraints.iter().filter(|constraint| constraint.condition().is_some());
     let options = match one.kind {
         // PostgreSQL would refuse those of a hypertable, so a dump has them in a note.
-        kind if kind != RelationKind::MaterializedView
-            && !parts.options.is_empty()
-            && dump.is_some() =>
-        {
+        kind if kind != RelationKind::MaterializedView && !parts.options.is_empty() && is_dump => {
             Cell::NULL
         }
         _ if !parts.options.is_empty() => {
@@ -262,7 +266,7 @@ pub(super) fn collation(type_oid: i32) -> i32 {
     if texts.contains(&type_oid) { DEFAULT_COLLATION } else { 0 }
 }
 
-fn row_type(rows: &mut Rows<'_>, one: &Relation) {
+fn row_type(rows: &mut Rows<'_>, one: &Relation, catalog: &Catalog) {
     if one.parts.sequence.is_some() {
         return;
     }
@@ -272,7 +276,7 @@ fn row_type(rows: &mut Rows<'_>, one: &Relation) {
         ("oid", one.row_type().into()),
         ("typname", (&one.name).into()),
         ("typnamespace", one.schema.into()),
-        ("typowner", OWNER_OID.into()),
+        ("typowner", one.ownership(catalog).oid.into()),
         ("typlen", (-1_i32).into()),
         ("typtype", "c".into()),
         ("typcategory", "C".into()),

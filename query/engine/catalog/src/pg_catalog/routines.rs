@@ -6,7 +6,7 @@ use values::quoting;
 
 use crate::pg_catalog::exported::Exported;
 use crate::pg_catalog::names::{is_plain, quoted};
-use crate::pg_catalog::objects::{OWNER_OID, Objects, place, relation_oid, schema_oid};
+use crate::pg_catalog::objects::{Objects, place, relation_oid, schema_oid};
 use crate::pg_catalog::rows::{Cell, Rows, text_array};
 use crate::pg_catalog::types;
 
@@ -20,6 +20,7 @@ pub struct Function {
     schema: i32,
     pub(crate) schema_name: String,
     pub(crate) defined: Routine,
+    pub(crate) object: meta::Securable,
 }
 
 /// A trigger of a tenant.
@@ -47,6 +48,7 @@ pub fn functions(database: &meta::Database) -> impl Iterator<Item = Function> {
         oid: function_oid(database, one),
         schema: schema_oid(database.id),
         schema_name: database.name.clone(),
+        object: meta::Securable::Function(database.id, one.number),
         defined: one.clone(),
     })
 }
@@ -84,12 +86,19 @@ pub(super) fn triggers(catalog: &meta::Catalog, database: &meta::Database) -> Ve
     all
 }
 
+fn is_variadic(routine: &Routine, argument: &Argument) -> bool {
+    routine.is_variadic && routine.inputs().last().is_some_and(|last| std::ptr::eq(last, argument))
+}
+
 fn listed<'a>(
+    routine: &Routine,
     arguments: impl Iterator<Item = &'a Argument>,
     default: impl Fn(&Argument) -> Option<String>,
 ) -> String {
     let written = |one: &Argument| {
         let mode = match one.mode {
+            _ if is_variadic(routine, one) => "VARIADIC ",
+            Mode::In if routine.is_procedure => "IN ",
             Mode::Out => "OUT ",
             Mode::InOut => "INOUT ",
             Mode::In | Mode::Table => "",
@@ -104,12 +113,19 @@ fn listed<'a>(
 impl Function {
     /// Writes its arguments, each with the default that a function gives.
     pub(crate) fn arguments(&self, default: impl Fn(&Argument) -> Option<String>) -> String {
-        listed(self.defined.arguments.iter().filter(|one| one.mode != Mode::Table), default)
+        listed(
+            &self.defined,
+            self.defined.arguments.iter().filter(|one| one.mode != Mode::Table),
+            default,
+        )
     }
 
     pub(crate) fn result(&self) -> String {
-        let columns =
-            listed(self.defined.arguments.iter().filter(|one| one.mode == Mode::Table), |_| None);
+        let columns = listed(
+            &self.defined,
+            self.defined.arguments.iter().filter(|one| one.mode == Mode::Table),
+            |_| None,
+        );
         if !columns.is_empty() {
             return format!("TABLE({columns})");
         }
@@ -119,17 +135,49 @@ impl Function {
     /// Returns the statement that creates it.
     pub fn statement(&self) -> String {
         let name = format!("{}.{}", quoted(&self.schema_name), quoted(&self.defined.name));
-        let (strict, body) = (
-            if self.defined.is_strict { " STRICT" } else { "" },
-            quoting::text(&self.defined.body),
+        let own = &self.defined;
+        let mut clauses = match own.is_procedure {
+            true => format!("LANGUAGE {}", self.language()),
+            false => format!(
+                "RETURNS {} LANGUAGE {} {}",
+                self.result(),
+                self.language(),
+                self.volatility()
+            ),
+        };
+        clauses.extend(
+            own.is_strict
+                .then_some(" STRICT")
+                .into_iter()
+                .chain(own.is_security_definer.then_some(" SECURITY DEFINER")),
         );
+        for (name, value) in &own.settings {
+            let values = crate::search_path::names(value)
+                .filter(|all| name == "search_path" && !all.is_empty());
+            let values: Vec<_> = values
+                .unwrap_or_else(|| vec![value.clone()])
+                .iter()
+                .map(|one| quoting::text(one))
+                .collect();
+            clauses = format!("{clauses} SET {} TO {}", quoted(name), values.join(", "));
+        }
+        let (kind, arguments) =
+            (own.kind().to_uppercase(), self.arguments(|one| one.default.clone()));
         format!(
-            "CREATE OR REPLACE FUNCTION {name}({}) RETURNS {} LANGUAGE {} {}{strict} AS {body}",
-            self.arguments(|one| one.default.clone()),
-            self.result(),
-            self.language(),
-            self.volatility()
+            "CREATE OR REPLACE {kind} {name}({arguments}) {clauses} AS {}",
+            quoting::text(&own.body)
         )
+    }
+
+    /// Returns the statement that gives it its comment.
+    pub fn comment_statement(&self) -> Option<String> {
+        let (schema, name, text) =
+            (quoted(&self.schema_name), quoted(&self.defined.name), self.defined.comment.as_ref()?);
+        Some(format!(
+            "COMMENT ON ROUTINE {schema}.{name}({}) IS {}",
+            self.arguments(|_| None),
+            quoting::text(text)
+        ))
     }
 
     pub(crate) fn language(&self) -> &'static str {
@@ -145,7 +193,12 @@ impl Function {
     }
 }
 
-pub(super) fn add_functions(rows: &mut Rows<'_>, objects: &Objects, exported: &Exported) {
+pub(super) fn add_functions(
+    rows: &mut Rows<'_>,
+    objects: &Objects,
+    exported: &Exported,
+    catalog: &meta::Catalog,
+) {
     let type_oid = |name: &str| types::find(exported, name).unwrap_or(values::pg_type::TEXT);
     for one in &objects.functions {
         let (defined, language) = (
@@ -153,11 +206,22 @@ pub(super) fn add_functions(rows: &mut Rows<'_>, objects: &Objects, exported: &E
             exported.fields("pg_language", [0, 1]).find(|[_, name]| name == one.language()),
         );
         let all = || defined.arguments.iter();
+        let ownership = super::acl::Ownership::of(catalog, one.object);
+        let settings = defined.settings.iter().map(|(name, value)| format!("{name}={value}"));
+        let variadic = all()
+            .find(|one| is_variadic(defined, one))
+            .map_or(0, |one| type_oid(one.type_name.trim_end_matches("[]")));
         let names =
             all().any(|one| !one.name.is_empty()).then(|| text_array(all().map(|one| &one.name)));
-        let with_outputs =
-            |cell| if defined.outputs().next().is_some() { cell } else { Cell::NULL };
+        let with_outputs = |cell| {
+            if defined.outputs().next().is_some() || defined.is_variadic {
+                cell
+            } else {
+                Cell::NULL
+            }
+        };
         let modes = all().map(|one| match one.mode {
+            _ if is_variadic(defined, one) => 'v',
             Mode::In => 'i',
             Mode::Out => 'o',
             Mode::InOut => 'b',
@@ -167,11 +231,15 @@ pub(super) fn add_functions(rows: &mut Rows<'_>, objects: &Objects, exported: &E
             ("oid", one.oid.into()),
             ("proname", (&defined.name).into()),
             ("pronamespace", one.schema.into()),
-            ("proowner", OWNER_OID.into()),
+            ("proowner", ownership.oid.into()),
+            ("proacl", Cell::texts(ownership.acl.as_deref())),
+            ("prosecdef", defined.is_security_definer.into()),
+            ("provariadic", variadic.into()),
+            ("proconfig", (!defined.settings.is_empty()).then(|| text_array(settings)).into()),
             ("prolang", language.and_then(|[oid, _]| oid.parse::<i32>().ok()).unwrap_or(0).into()),
             ("procost", 100_i32.into()),
             ("prorows", (1_000 * i32::from(defined.returns_set)).into()),
-            ("prokind", "f".into()),
+            ("prokind", defined.kind()[..1].into()),
             ("proisstrict", defined.is_strict.into()),
             ("proretset", defined.returns_set.into()),
             ("provolatile", one.volatility()[..1].into()),

@@ -7,7 +7,7 @@ use values::error::{Error, Result};
 
 use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
-use crate::pg_catalog::listings::OWNER;
+
 use crate::pg_catalog::objects::Relation;
 use crate::pg_catalog::rows::Rows;
 use runtime::access::{Need, check};
@@ -49,7 +49,7 @@ pub(super) async fn listed(system: &SystemCatalog) -> Result<MemTable> {
         rows.add([
             ("schemaname", (&one.schema_name).into()),
             ("sequencename", (&one.name).into()),
-            ("sequenceowner", OWNER.into()),
+            ("sequenceowner", one.ownership(&catalog).name.into()),
             ("data_type", sequence.type_oid.into()),
             ("start_value", options.start.into()),
             ("min_value", options.min.into()),

@@ -20,9 +20,14 @@ const TIMESCALE_OID: i32 = 16_000;
 /// Where the OIDs of other extensions begin, which pg_dump writes.
 const EXTENSIONS_OID: i32 = 1 << 27;
 
-/// The tablespace of everything.
-const PG_DEFAULT: i32 = 1_663;
-const UTF8: i32 = 6;
+/// What `pg_database` says of all databases: UTF-8, the order of bytes, the tablespace `pg_default`.
+pub(super) const DATABASE_FACTS: [(&str, &str); 5] = [
+    ("encoding", "6"),
+    ("datlocprovider", "c"),
+    ("dattablespace", "1663"),
+    ("datcollate", "C.UTF-8"),
+    ("datctype", "C.UTF-8"),
+];
 
 /// Adds the rows of one of these tables as they are now. Returns whether it is one of them.
 pub(super) fn add(
@@ -127,18 +132,14 @@ fn databases(rows: &mut Rows<'_>, system: &SystemCatalog) {
     let own = (tenant_oid(system.identity.tenant), &system.name);
     for (oid, name) in std::iter::once(own).chain(system.alias.get().map(|name| (ALIAS_OID, name)))
     {
-        rows.add([
+        let own = [
             ("oid", oid.into()),
             ("datname", name.into()),
             ("datdba", OWNER_OID.into()),
-            ("encoding", UTF8.into()),
-            ("datlocprovider", "c".into()),
             ("datallowconn", true.into()),
             ("datconnlimit", (-1_i32).into()),
-            ("dattablespace", PG_DEFAULT.into()),
-            ("datcollate", "C.UTF-8".into()),
-            ("datctype", "C.UTF-8".into()),
-        ]);
+        ];
+        rows.add(own.into_iter().chain(DATABASE_FACTS.map(|(name, value)| (name, value.into()))));
     }
 }
 
@@ -185,14 +186,13 @@ fn users(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) {
 
 /// The statements that run, as far as who is here may see them.
 fn activity(rows: &mut Rows<'_>, system: &SystemCatalog) {
-    let tenant = tenant_oid(system.identity.tenant);
-    let active = running::visible(&system.database, system.identity);
+    let active = running::visible(&system.database, system.watcher());
     super::sessions::idle(rows, system, &active.iter().map(|one| one.pid).collect());
     for one in active {
         let since = i64::try_from(one.since.elapsed().as_nanos()).unwrap_or(i64::MAX);
         let began = instant(system.database.now_ns().saturating_sub(since));
         rows.add([
-            ("datid", tenant.into()),
+            ("datid", tenant_oid(one.who.tenant).into()),
             ("datname", (&one.tenant).into()),
             ("pid", one.pid.into()),
             ("usesysid", user_oid(one.who.user).into()),

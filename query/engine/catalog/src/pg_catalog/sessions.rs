@@ -26,7 +26,7 @@ pub(super) async fn locks(system: &SystemCatalog) -> Result<MemTable> {
         let (high, low, count) = match claim.key {
             LockKey::One(key) => ((key >> 32) as i32, key as i32, 1_i32),
             LockKey::Pair(first, second) => (first, second, 2),
-            LockKey::Row(_) | LockKey::View(_) => continue,
+            LockKey::Row(_) | LockKey::View(_) | LockKey::Table(_) => continue,
         };
         let mode = match claim.mode {
             LockMode::Exclusive => "ExclusiveLock",
@@ -50,12 +50,14 @@ pub(super) async fn locks(system: &SystemCatalog) -> Result<MemTable> {
 /// Adds to `pg_stat_activity` this node's connections that are not `active`.
 pub(super) fn idle(rows: &mut Rows<'_>, system: &SystemCatalog, active: &BTreeSet<i32>) {
     let catalog = system.database.catalog();
-    let visible = system.database.backends().visible(&catalog, system.identity);
+    let visible = system.database.backends().visible(&catalog, system.watcher());
     for backend in visible.iter().filter(|backend| !active.contains(&backend.pid())) {
         let user = catalog.user_by_id(backend.who.user).map_or("", |user| &user.name);
+        let tenant =
+            catalog.instance(backend.who.tenant).map_or(&system.name, |one| &one.tenant.name);
         rows.add([
             ("datid", tenant_oid(backend.who.tenant).into()),
-            ("datname", (&system.name).into()),
+            ("datname", tenant.into()),
             ("pid", backend.pid().into()),
             ("usesysid", user_oid(backend.who.user).into()),
             ("usename", user.into()),

@@ -291,9 +291,13 @@ impl<'a> Texts<'a> {
             None => text,
         };
         let owner = owner.filter(|_| self.dump.is_some()).and_then(|id| catalog.user_by_id(id));
-        Some(match owner.filter(|owner| owner.name != meta::FIRST_USER) {
-            Some(owner) => format!("{} {text}", Note::Owner.written(&owner.name)),
-            None => text,
-        })
+        Some(
+            match owner.filter(|owner| {
+                owner.name != meta::FIRST_USER && !self.names.system.is_postgres_mode
+            }) {
+                Some(owner) => format!("{} {text}", Note::Owner.written(&owner.name)),
+                None => text,
+            },
+        )
     }
 }

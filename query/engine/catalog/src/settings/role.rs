@@ -1,26 +1,44 @@
-//! The setting `role`, which privileges are checked by without a lock on the settings.
+//! The settings `role` and `session_authorization`, which privileges are checked by without a lock on the settings.
+//!
+//! In PostgreSQL mode they make the session another user. Elsewhere a role only narrows what its user may do.
 
-use std::num::NonZeroU64;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use model::sqlstate::{INSUFFICIENT_PRIVILEGE, INVALID_PARAMETER_VALUE};
+use model::{TableId, UserId};
 use runtime::access::Identity;
 use runtime::access::assumed_role::{RoleKey, acts_as_admin, check_may_assume};
+use runtime::access::postgres::{Actor, denied};
 use values::error::{Error, Result};
 
+use super::{SESSION_USER, Settings};
 use crate::SystemCatalog;
-use crate::settings::Settings;
 
 pub(super) const ROLE: &str = "role";
 pub(super) const IS_SUPERUSER: &str = "is_superuser";
 
-/// The role that a session has assumed.
-#[derive(Debug, Default)]
-pub(crate) struct CurrentRole(AtomicU64);
+/// Whose privileges a session has now, if not those of its login.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CurrentRole {
+    key: Option<RoleKey>,
+    user: Option<UserId>,
+    pub(crate) loan: Loan,
+}
+
+/// The privileges that a part of a statement borrows in PostgreSQL mode. No rollback brings them back.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Loan {
+    /// The owner of the SECURITY DEFINER function that runs.
+    pub definer: Option<UserId>,
+    /// See [`Identity::target`].
+    pub target: Option<TableId>,
+}
 
 impl CurrentRole {
-    pub(crate) fn get(&self) -> Option<RoleKey> {
-        NonZeroU64::new(self.0.load(Ordering::Acquire)).map(RoleKey)
+    pub(crate) fn applied_to(self, login: Identity) -> Identity {
+        let user = self.loan.definer.or(self.user).unwrap_or(login.user);
+        let is_client = login.is_client && user == login.user;
+        Identity { user, role: self.key, target: self.loan.target, is_client, ..login }
     }
 }
 
@@ -30,33 +48,90 @@ impl Settings {
         self.system = Arc::downgrade(system);
     }
 
-    /// Returns the name that SET ROLE has chosen.
-    pub fn role(&self) -> Option<&str> {
-        self.changed.get(ROLE).map(String::as_str)
+    /// Returns what `session_user` does.
+    pub fn session_user(&self) -> &str {
+        self.changed
+            .get(SESSION_USER)
+            .or_else(|| self.facts.get(SESSION_USER))
+            .map_or("", String::as_str)
+    }
+
+    /// Returns what `current_user` does.
+    pub fn current_user(&self) -> String {
+        let definer = self.system.upgrade().and_then(|system| {
+            let definer = system.loan().definer?;
+            system.catalog().role_name(definer).map(str::to_owned)
+        });
+        definer
+            .or_else(|| self.changed.get(ROLE).cloned())
+            .unwrap_or_else(|| self.session_user().to_owned())
+    }
+
+    fn chosen(&self) -> Option<&String> {
+        self.changed.get(ROLE).or_else(|| self.changed.get(SESSION_USER))
     }
 
     /// Returns the value of `is_superuser` after SET ROLE.
     pub(super) fn superuser_of_role(&self) -> Option<&'static str> {
-        let (role, system) = (Some(RoleKey::of(self.role()?)), self.system.upgrade()?);
-        let is_admin = acts_as_admin(&system.catalog(), Identity { role, ..system.identity });
-        Some(if is_admin { "on" } else { "off" })
+        let system = self.chosen().and_then(|_| self.system.upgrade())?;
+        Some(if acts_as_admin(&system.catalog(), system.acting()) { "on" } else { "off" })
     }
 
-    pub(super) fn check_role(&self, name: &str) -> Result<()> {
-        let system = self
-            .system
-            .upgrade()
-            .ok_or_else(|| Error::new("42501", "permission denied to set role"))?;
-        check_may_assume(&system.catalog(), system.identity, name)
+    /// Checks a change of one of the two settings. Returns the value to be kept.
+    pub(super) fn checked_role(
+        &mut self,
+        setting: &str,
+        name: Option<&str>,
+    ) -> Result<Option<String>> {
+        let system = self.system.upgrade();
+        if system.as_ref().is_some_and(|system| system.loan().definer.is_some()) {
+            let message =
+                format!("cannot set parameter \"{setting}\" within security-definer function");
+            return Err(Error::new(INSUFFICIENT_PRIVILEGE, message));
+        }
+        let Some(name) = name else { return Ok(self.reset_value(setting)) };
+        let is_role = setting == ROLE;
+        let is_own = if is_role {
+            ["none", self.session_user()].contains(&name)
+        } else {
+            self.facts.get(SESSION_USER).is_some_and(|own| own == name)
+        };
+        if is_own {
+            return Ok(None);
+        }
+        let refusal = || denied(format_args!("to set {} \"{name}\"", setting.replace('_', " ")));
+        let system = system.ok_or_else(refusal)?;
+        let (catalog, login) = (system.catalog(), system.identity);
+        let Some(instance) = catalog.instance(login.tenant) else {
+            return match is_role {
+                true => check_may_assume(&catalog, login, name).map(|()| Some(name.to_owned())),
+                false => Err(refusal().hint("connect as that user")),
+            };
+        };
+        runtime::access::check_password(&catalog, login)?;
+        let missing =
+            || Error::new(INVALID_PARAMETER_VALUE, format!("role \"{name}\" does not exist"));
+        let id = instance.role_named(name).ok_or_else(missing)?;
+        catalog
+            .user_by_id(id)
+            .ok_or_else(|| Error::unsupported("SET ROLE to a predefined role"))?;
+        let session_user = self.changed.get(SESSION_USER).and_then(|own| self.role_ids.get(own));
+        let actor =
+            Actor::of(instance, session_user.copied().filter(|_| is_role).unwrap_or(login.user));
+        if !(actor.is_admin || (is_role && actor.is_member(id))) {
+            return Err(refusal());
+        }
+        self.role_ids.insert(name.to_owned(), id);
+        Ok(Some(name.to_owned()))
     }
 
-    /// Must follow whatever may change the setting.
+    /// Must follow whatever may change the settings.
     pub(super) fn publish_role(&self) {
         if let Some(system) = Weak::upgrade(&self.system) {
-            system
-                .role
-                .0
-                .store(self.role().map_or(0, |name| RoleKey::of(name).0.get()), Ordering::Release);
+            let mut current = system.role.lock();
+            current.user = self.chosen().and_then(|name| self.role_ids.get(name)).copied();
+            current.key =
+                self.chosen().filter(|_| current.user.is_none()).map(|name| RoleKey::of(name));
         }
     }
 }

@@ -29,7 +29,8 @@ impl Profile {
     /// Returns the profile of a user, if there is one of that name.
     pub fn of(catalog: &Catalog, user: &str) -> Option<Self> {
         let user = catalog.user(user)?;
-        let tenants = catalog.tenants().filter(|one| one.drop_at.is_none() && may_enter(user, one));
+        let tenants =
+            catalog.tenants().filter(|one| one.drop_at.is_none() && may_enter(catalog, user, one));
         Some(Self {
             name: user.name.clone(),
             is_admin: user.admin,
@@ -50,6 +51,15 @@ impl TenantProfile {
         };
         let has_grant =
             role.is_some_and(|role| role.grants.iter().any(|grant| grant.level >= Level::Write));
+        let takes_rows = |schema: &std::sync::Arc<meta::Database>| {
+            let mut tables = catalog.relations(schema.id).map(|one| Some(one.id)).chain([None]);
+            tables.any(|table| {
+                check(catalog, who, Need::insert(super::Object { database: schema.id, table }))
+                    .is_ok()
+            })
+        };
+        let has_grant = has_grant
+            || (tenant.postgres.is_some() && catalog.databases(tenant.id).any(takes_rows));
         Self { name: tenant.name.clone(), is_owner, may_write: is_owner || has_grant }
     }
 }

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use values::error::{Error, Result};
 use values::token::StatementToken;
 
-use crate::access::{Identity, Need, check};
+use crate::access::{Identity, may_signal, may_watch};
 
 /// How many process ids each node has, and after how many node ids their ranges repeat.
 const PIDS_OF_NODE: i32 = 1 << 20;
@@ -146,24 +146,27 @@ impl Backends {
         Ok(*pid)
     }
 
-    /// Returns the connections that a user may see: an owner of the tenant all of it, others their own.
+    /// Returns the connections that a user may see.
     pub fn visible(&self, catalog: &Catalog, who: Identity) -> Vec<Arc<Backend>> {
-        // Filtered outside of the lock, which a backend takes when it is dropped.
-        let mut all: Vec<_> = self.0.lock().by_pid.values().filter_map(Weak::upgrade).collect();
-        let governs = check(catalog, who, Need::Govern).is_ok();
-        all.retain(|one| one.who == who || (governs && one.who.tenant == who.tenant));
+        let mut all = self.all();
+        all.retain(|one| may_watch(catalog, who, one.who));
         all
     }
 
-    /// Signals a connection of the sender's tenant. Only administrators may signal those of administrators.
+    /// Returns all connections. The caller filters them outside of the lock, which a backend takes when it is dropped.
+    pub fn all(&self) -> Vec<Arc<Backend>> {
+        self.0.lock().by_pid.values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Signals a connection of the sender's tenant, or of its instance.
     pub fn signal(&self, catalog: &Catalog, from: Identity, pid: i32, signal: Signal) -> Signalled {
         let found = self.0.lock().by_pid.get(&pid).and_then(Weak::upgrade);
-        let Some(backend) = found.filter(|found| found.who.tenant == from.tenant) else {
+        let Some(backend) = found
+            .filter(|found| catalog.quota_id(found.who.tenant) == catalog.quota_id(from.tenant))
+        else {
             return Signalled::NotFound;
         };
-        let is_admin = catalog.user_by_id(backend.who.user).is_some_and(|user| user.admin);
-        let need = if is_admin { Need::Administer } else { Need::Govern };
-        if backend.who != from && check(catalog, from, need).is_err() {
+        if !may_signal(catalog, from, backend.who) {
             return Signalled::Denied;
         }
         match signal {

@@ -33,6 +33,10 @@ enum Message {
         pid: i32,
         signal: Signal,
     },
+    /// Is answered with the process ids of the tenant's connections.
+    ListConnections {
+        tenant: TenantId,
+    },
     /// Is answered with the rows of SHOW QUERIES.
     ListQueries {
         tenant: TenantId,
@@ -65,7 +69,7 @@ pub(super) fn receive(
                 let catalog = Arc::clone(&catalog.borrow());
                 return encode(&backends.signal(&catalog, Identity::of(user, tenant), pid, signal));
             }
-            Ok(Message::ListQueries { tenant, user }) => {
+            Ok(Message::ListConnections { tenant }) => { let own = backends.all().into_iter().filter(|one| one.who.tenant == tenant); return encode(&own.map(|one| one.pid()).collect::<Vec<_>>()); } Ok(Message::ListQueries { tenant, user }) => {
                 let catalog = Arc::clone(&catalog.borrow());
                 return encode(&running.lines(&catalog, Identity::of(user, tenant)));
             }
@@ -110,6 +114,14 @@ pub async fn signal(
             Err(error.hint("owners of the tenant may signal other users, administrators everyone"))
         }
     }
+}
+
+/// Returns the process ids of a tenant's connections, on all nodes that answer.
+pub async fn connections(database: &QueryRuntime, tenant: TenantId) -> Vec<i32> {
+    let (catalog, message) = (database.catalog(), Message::ListConnections { tenant });
+    let asked: Vec<_> =
+        catalog.nodes().map(|node| ask::<Vec<i32>>(database, node.id, &message)).collect();
+    futures::future::join_all(asked).await.into_iter().flatten().flatten().collect()
 }
 
 /// Lists the statements that a user may see on a node.

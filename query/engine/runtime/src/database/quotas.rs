@@ -200,7 +200,7 @@ impl Admission {
         let tenant = catalog.tenant_by_id(self.tenant);
         if let Some(tenant) = tenant
             && let Some(most) = tenant.limits.statements
-            && self.database.running().count_before(running) >= most as usize
+            && self.database.running().count_before(&catalog, running) >= most as usize
         {
             let message = format!("tenant \"{}\" runs {most} statements already", tenant.name);
             return Err(Error::new("53400", message).hint("this is its max_running_statements"));

@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meta::Catalog;
-use model::{TenantId, UserId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use values::error::Result;
 use values::token::StatementToken;
 
-use crate::access::{Identity, Need, check};
+use crate::access::{Identity, may_signal, may_watch};
 use crate::database::QueryRuntime;
 
 /// A statement that took so long is kept in the history.
@@ -133,8 +132,9 @@ impl AllRunning {
     }
 
     /// Returns how many of a statement's tenant began before it that read or write rows.
-    pub(crate) fn count_before(&self, running: &Running) -> usize {
-        let others = self.of(running.who.tenant, None);
+    pub(crate) fn count_before(&self, catalog: &Catalog, running: &Running) -> usize {
+        let others =
+            self.of(|other| catalog.quota_id(other.tenant) == catalog.quota_id(running.who.tenant));
         let is_counted = |kind| kind != "OTHER" && kind != "DEFINITION";
         others.iter().filter(|one| one.id < running.id && is_counted(one.kind)).count()
     }
@@ -150,8 +150,7 @@ impl AllRunning {
     }
 
     fn visible(&self, catalog: &Catalog, who: Identity) -> Vec<Arc<Running>> {
-        let governs = check(catalog, who, Need::Govern).is_ok();
-        self.of(who.tenant, (!governs).then_some(who.user))
+        self.of(|other| may_watch(catalog, who, other))
     }
 
     /// Lists the statements that a user may see.
@@ -171,18 +170,19 @@ impl AllRunning {
     /// Cancels a statement that a user may see. Returns whether there is one with that id.
     pub fn kill(&self, catalog: &Catalog, who: Identity, id: u64) -> bool {
         let found = self.visible(catalog, who).into_iter().find(|one| one.id == id);
+        // In PostgreSQL mode, a monitor sees statements that it may not cancel.
+        let found = found.filter(|one| {
+            catalog.instance(who.tenant).is_none() || may_signal(catalog, who, one.who)
+        });
         found.inspect(|one| one.token.cancel()).is_some()
     }
 
-    /// Returns those of a tenant, the oldest first.
-    fn of(&self, tenant: TenantId, user: Option<UserId>) -> Vec<Arc<Running>> {
+    /// Returns those of some users, the oldest first.
+    fn of(&self, is_wanted: impl Fn(Identity) -> bool) -> Vec<Arc<Running>> {
         // Upgraded all at once: one that ends here must not be dropped under the lock it then takes.
         let all: Vec<Arc<Running>> =
             self.statements.lock().values().filter_map(Weak::upgrade).collect();
-        let own = |one: &Arc<Running>| {
-            one.who.tenant == tenant && user.is_none_or(|user| one.who.user == user)
-        };
-        all.into_iter().filter(own).collect()
+        all.into_iter().filter(|one| is_wanted(one.who)).collect()
     }
 }
 

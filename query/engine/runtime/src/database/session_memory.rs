@@ -96,7 +96,7 @@ impl SessionMemory {
 
     fn pools(&self) -> [Arc<dyn MemoryPool>; 2] {
         let (shared, catalog) = (self.runtime.template().runtime_env(), self.runtime.catalog());
-        let own = match catalog.tenant_by_id(self.tenant) {
+        let own = match catalog.quota_tenant(self.tenant) {
             Some(tenant) => self.runtime.quotas().runtime(shared, tenant),
             None => Arc::clone(shared),
         };

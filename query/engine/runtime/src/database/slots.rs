@@ -107,7 +107,7 @@ impl ExportedSnapshots {
     pub fn import(&self, tenant: TenantId, number: u64) -> Result<Arc<ReadView>> {
         self.0.lock().get(&(tenant, number)).and_then(Weak::upgrade).ok_or_else(|| {
             Error::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid snapshot identifier: \"SLOT-{number:016X}\""))
-                .hint("import it on the node that created the slot, before that connection's next command")
+                .hint("import it on the node that exported it, while its transaction lasts or before a slot's next command")
         })
     }
 }

@@ -30,6 +30,8 @@ impl TransactionIds {
 #[derive(Debug, Default)]
 pub struct CurrentTransaction {
     pub id: Option<i64>,
+    /// The name under which other sessions can import its snapshot.
+    pub snapshot: Option<String>,
     was_in_block: bool,
 }
 

@@ -52,7 +52,12 @@ fn folder_of(tenant: &Tenant) -> String {
     if tenant.name == meta::FIRST_TENANT {
         return tenant.name.clone();
     }
-    format!("{}.{}", tenant.name, tenant.id)
+    // A database of PostgreSQL mode can be renamed.
+    format!(
+        "{}.{}",
+        if tenant.postgres.is_some() { meta::POSTGRES } else { &tenant.name },
+        tenant.id
+    )
 }
 
 /// Returns a store of the settings.

@@ -10,7 +10,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use execution::table::context::ScanObserver;
 use futures::future::BoxFuture;
 use futures::{TryStreamExt, stream};
-use meta::Catalog;
+use meta::{Catalog, Privileges};
 use model::{Dialect, TableSchema};
 use ordinary_tables::read::Locker;
 use runtime::access::{Identity, Need, Object, check};
@@ -64,7 +64,8 @@ impl Drop for Locking<'_> {
 
 /// Returns whether a user's locks on the rows of a table may hold up its writers.
 pub(super) fn may_hold_rows(catalog: &Catalog, who: Identity, table: &TableSchema) -> bool {
-    check(catalog, who, Need::Write(Object::table(table.database, table.id))).is_ok()
+    check(catalog, who, Need::Hold(Object::table(table.database, table.id), Privileges::UPDATE))
+        .is_ok()
 }
 
 /// Refuses, in the dialect `postgresql`, a locking clause for a relation that the user may not write.
@@ -76,7 +77,8 @@ pub(super) fn check_may_lock(session: &Session, query: &Statement) -> Result<()>
     for name in locked_relations(query) {
         let view = session.view_named(&name).map(|view| Object::table(view.database, view.id));
         let table = || session.relation_named(&name).map(|one| Object::table(one.database, one.id));
-        view.or_else(table).map_or(Ok(()), |object| session.check(Need::Write(object)))?;
+        view.or_else(table)
+            .map_or(Ok(()), |object| session.check(Need::Hold(object, Privileges::UPDATE)))?;
     }
     Ok(())
 }
@@ -90,7 +92,14 @@ pub(super) fn query<'a>(
     Box::pin(async move {
         let (is_strict, locks) = (session.settings.lock().is_serializable(), locks_rows(query));
         let is_part_of_check = session.fixed_now_ns().is_some();
+        session.take_snapshot().await?;
         if is_part_of_check || query.is_explain() || !(is_strict || locks) {
+            return unchecked_query(session, query, params).await;
+        }
+        // A transaction that cannot write has nothing for COMMIT to check.
+        let has_snapshot =
+            session.is_postgres_mode() && session.transaction.lock().snapshot.is_some();
+        if has_snapshot && !locks && session.settings.lock().is_read_only() {
             return unchecked_query(session, query, params).await;
         }
         if !locks && session.transaction.lock().checks.all.len() >= REPEATABLE_MAX {

@@ -271,10 +271,11 @@ impl Session {
         let text = sql::written::query_text(&taken.query)?;
         let zone = self.zone();
         let keeps_order = self.transaction.lock().keeps_order;
+        let user = self.settings.lock().session_user().to_owned();
         let kind = QueryKind {
             keeps_order,
             identity: self.identity(),
-            user: self.user_name().to_owned(),
+            user,
             tenant: self.tenant_name(),
             search_path: self.system.search_path().named().to_vec(),
             zone: zone.name().to_owned(),

@@ -18,8 +18,9 @@ use execution::table::TskvTable;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meta::View;
-use model::UserId;
+use model::routine::Routine;
 use model::sqlstate::{INVALID_CATALOG_NAME, INVALID_SCHEMA_NAME, UNDEFINED_TABLE};
+use model::{DatabaseId, UserId};
 use ordinary_tables::read::OrdinaryRows;
 use parking_lot::Mutex;
 use runtime::access::{Identity, Need, Object, check, owner_reading_for};
@@ -157,6 +158,31 @@ impl<'a> Relations<'a> {
         Ok(found)
     }
 
+    /// Returns whose privileges the query of a view reads with. `reader` is that of the query which names it.
+    fn reader_within(&self, view: &View, reader: Option<UserId>) -> Result<Option<UserId>> {
+        let (catalog, own) = (self.session.catalog(), self.session.identity());
+        let asking = reader.map_or(own, |user| Identity::of_view(user, own.tenant));
+        if let Some(owner) = self.session.owner_of(view.id) {
+            if self.report.is_none() {
+                check(&catalog, asking, Need::Read(Object::table(view.database, view.id)))?;
+            }
+            return Ok(Some(owner));
+        }
+        let lent = || reader.and_then(|lender| rights_passed_on(&catalog, own, lender, view));
+        Ok(owner_reading_for(&catalog, asking, view).or_else(lent))
+    }
+
+    fn callable(&self, database: DatabaseId, routine: Routine, is_in_from: bool) -> Callable {
+        let callee = Callee::of(&self.session.catalog(), database, &routine);
+        let columns = callee.columns.clone();
+        Callable {
+            routine,
+            database,
+            columns,
+            function: self.session.routines.calls.function(callee, is_in_from),
+        }
+    }
+
     fn named(&self, written: &[String], reader: Option<UserId>) -> Result<Relation> {
         let session = self.session;
         let parts = match written {
@@ -183,10 +209,7 @@ impl<'a> Relations<'a> {
             }
         };
         if let Some(view) = session.view_named(&parts) {
-            let (catalog, own) = (session.catalog(), session.identity());
-            let asking = reader.map_or(own, |user| Identity::of(user, own.tenant));
-            let lent = || reader.and_then(|lender| rights_passed_on(&catalog, own, lender, &view));
-            let reader = owner_reading_for(&catalog, asking, &view).or_else(lent);
+            let (catalog, reader) = (session.catalog(), self.reader_within(&view, reader)?);
             if let Some(history) = catalog.history_of(&view) {
                 self.histories.lock().push([
                     path[0].clone(),
@@ -283,19 +306,20 @@ impl Catalog for Relations<'_> {
     }
 
     fn routines(&self, name: &[String], is_in_from: bool) -> Vec<Callable> {
-        let (session, catalog) = (self.session, self.session.catalog());
-        session
-            .routines_named(name)
-            .into_iter()
-            .map(|(database, routine)| {
-                let callee = Callee::of(&catalog, database.id, &routine);
-                Callable {
-                    routine,
-                    columns: callee.columns.clone(),
-                    function: session.routines.calls.function(callee, is_in_from),
-                }
-            })
-            .collect()
+        let found = self.session.routines_named(name).into_iter();
+        found.map(|(database, routine)| self.callable(database.id, routine, is_in_from)).collect()
+    }
+
+    fn admit(&self, chosen: Callable, is_in_from: bool, is_in_view: bool) -> Result<Callable> {
+        let Callable { database, routine, .. } = chosen;
+        if self.report.is_none() {
+            self.session.check_execute(database, &routine, !is_in_view)?;
+        }
+        Ok(self.callable(database, routine, is_in_from))
+    }
+
+    fn is_postgres_mode(&self) -> bool {
+        self.session.is_postgres_mode()
     }
 
     fn time_steps(&self, steps: TimeSteps) -> Found {

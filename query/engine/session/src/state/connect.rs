@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use meta::{Catalog, Tenant, User};
+use meta::{Catalog, Instance, PUBLIC_ROLE, Tenant, User};
 use model::{DatabaseId, Dialect};
+use runtime::access::postgres::Actor;
 use values::error::{Error, Result};
 
+use crate::state::notice::Notice;
 use crate::state::{Entry, Session};
 use runtime::access::{Identity, may_enter};
 use runtime::database::QueryRuntime;
@@ -13,6 +15,8 @@ use runtime::database::QueryRuntime;
 /// The tenant and the database that everyone starts with.
 const DEFAULT_TENANT: &str = "cnosdb";
 const DEFAULT_DATABASE: &str = "public";
+/// Where `createdb` and the scripts of `pg_dumpall` connect.
+const MAINTENANCE_DATABASES: [&str; 2] = [meta::POSTGRES, "template1"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Opener {
@@ -77,12 +81,18 @@ impl Session {
         let Some(user) = catalog.user(user) else {
             return Err(Error::new("28000", format!("role \"{user}\" does not exist")));
         };
+        if user.no_login && opener == Opener::Client {
+            return Err(Error::new(
+                "28000",
+                format!("role \"{}\" is not permitted to log in", user.name),
+            ));
+        }
         let found = match tenant {
             Some(tenant) => enter(&catalog, user, tenant).map(|found| {
                 let named = catalog.database(found.id, name).map(|database| database.name.clone());
                 (found, tenant.to_owned(), named.unwrap_or_else(|| DEFAULT_DATABASE.to_owned()))
             }),
-            None => resolve(&catalog, user, name),
+            None => resolve(&catalog, user, name).or_else(|| stand_in(&catalog, user, name)),
         };
         let Some((tenant, entered_as, database)) = found else {
             return Err(Error::new("3D000", format!("database \"{name}\" does not exist")));
@@ -91,18 +101,72 @@ impl Session {
             Identity { is_client: opener == Opener::Client, ..Identity::of(user.id, tenant.id) };
         let entry = Entry { identity, user: user.name.clone(), tenant: entered_as, database };
         let session = Self::new(Arc::clone(shared), entry)?;
-        let dialect = user.dialect.or(tenant.dialect);
+        let dialect = session
+            .is_postgres_mode()
+            .then_some(Dialect::Postgresql)
+            .or(user.dialect)
+            .or(tenant.dialect);
         let dialect = dialect.unwrap_or_else(|| shared.backends().default_dialect());
         session.settings.lock().set_default_dialect(dialect);
         if name != session.tenant {
             session.system.alias.get_or_init(|| name.to_owned());
         }
+        if let Some(instance) = catalog.instance(tenant.id).filter(|_| opener == Opener::Client) {
+            Actor::of(instance, user.id).check_connects()?;
+            session.take_stored_settings(instance);
+        }
         Ok(session)
+    }
+
+    /// Applies the settings of the database, then those of the role, then those of the role in the database.
+    fn take_stored_settings(&self, instance: Instance<'_>) {
+        let (user, stored) = (self.identity.user, &instance.mode.settings);
+        let all = [
+            stored.get(&PUBLIC_ROLE),
+            instance.roles.get(&user).map(|role| &role.settings),
+            stored.get(&user),
+        ];
+        let names_schema = self.settings.lock().first_database() != DEFAULT_DATABASE;
+        for (name, value) in all
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter(|(name, _)| !(names_schema && *name == "search_path"))
+        {
+            let outcome = self.settings.lock().set_stored(name, value);
+            if let Err(error) = outcome {
+                self.notice(Notice::warning(error.sqlstate, error.message));
+            }
+        }
+    }
+
+    /// Refuses a new object in a database that only stands in for another.
+    pub(super) fn check_is_no_stand_in(&self) -> Result<()> {
+        if !self.is_postgres_mode()
+            || !MAINTENANCE_DATABASES.contains(&self.tenant.as_str())
+            || self.tenant_names().len() == 1
+        {
+            return Ok(());
+        }
+        Err(Error::unsupported(format!("a new object in \"{}\"", self.tenant))
+            .hint("connect to the database that needs it"))
     }
 }
 
+/// Lets PostgreSQL's tools reach the first database of the user's instance by a name that they expect.
+fn stand_in<'a>(
+    catalog: &'a Catalog,
+    user: &User,
+    name: &str,
+) -> Option<(&'a Tenant, String, String)> {
+    let mut all = catalog.tenants().filter(|one| one.postgres.is_some() && one.drop_at.is_none());
+    let first =
+        all.find(|one| MAINTENANCE_DATABASES.contains(&name) && may_enter(catalog, user, one))?;
+    Some((first, name.to_owned(), DEFAULT_DATABASE.to_owned()))
+}
+
 fn enter<'a>(catalog: &'a Catalog, user: &User, name: &str) -> Option<&'a Tenant> {
-    catalog.tenant(name).map(AsRef::as_ref).filter(|tenant| may_enter(user, tenant))
+    catalog.tenant(name).map(AsRef::as_ref).filter(|tenant| may_enter(catalog, user, tenant))
 }
 
 /// Resolves the name of a connection, in the order of docs/clients.md: a tenant;

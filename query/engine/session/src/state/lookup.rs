@@ -1,5 +1,4 @@
-//! Finds the objects that dotted names mean, along the search path. It checks no privilege, so a
-//! name means the same object for every user.
+//! Finds the objects that dotted names mean, along the search path. It checks no privilege on them.
 
 use std::sync::Arc;
 
@@ -107,7 +106,13 @@ impl Session {
         if let Some(found) = catalog.database(self.identity.tenant, name) {
             return Ok(Arc::clone(found));
         }
-        let error = Error::new("3F000", format!("database \"{name}\" does not exist"));
+        let error = Error::new(
+            "3F000",
+            format!(
+                "{} \"{name}\" does not exist",
+                if self.is_postgres_mode() { "schema" } else { "database" }
+            ),
+        );
         let names = catalog.databases(self.identity.tenant).map(|one| one.name.as_str());
         Err(match nearest(name, names) {
             Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),

@@ -1,14 +1,18 @@
 //! Lets a statement run the users' functions that its plans call. The interpreter is in a higher crate.
 
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use catalog::routines::{Answer, Calls, Invocation};
 use datafusion::sql::sqlparser::ast::Expr;
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use meta::{Privileges, Securable};
+use model::DatabaseId;
 use model::routine::{Routine, Volatility};
+use parking_lot::Mutex;
+use runtime::access::Need;
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -24,6 +28,50 @@ pub struct Routines {
     pub calls: Calls,
     /// Whether the client's statement is a query, which commits the transaction that a function begins.
     pub may_begin: AtomicBool,
+    /// How many transactions procedures and DO blocks have ended. After one, their statement must not start again.
+    pub ends_count: AtomicUsize,
+    nesting: Mutex<Nesting>,
+}
+
+/// What the running statements allow to the routines within them.
+#[derive(Clone, Debug, Default)]
+pub struct Nesting {
+    pub caller: Caller,
+    /// Whether all of them are CALL or DO, outside of a transaction block.
+    pub may_commit: bool,
+    /// The tables that a write among them relies on.
+    pub in_use: Option<Arc<meta::Catalog>>,
+}
+
+/// The kind of the innermost statement.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Caller {
+    Query,
+    Call,
+    #[default]
+    Other,
+}
+
+/// Brings the nesting of before back when it is dropped.
+#[must_use]
+pub struct NestingGuard<'a>(&'a Routines, Nesting);
+
+impl Drop for NestingGuard<'_> {
+    fn drop(&mut self) {
+        *self.0.nesting.lock() = std::mem::take(&mut self.1);
+    }
+}
+
+impl Routines {
+    pub fn nesting(&self) -> Nesting {
+        self.nesting.lock().clone()
+    }
+
+    pub fn nest(&self, change: impl FnOnce(&mut Nesting)) -> NestingGuard<'_> {
+        let before = self.nesting();
+        change(&mut self.nesting.lock());
+        NestingGuard(self, before)
+    }
 }
 
 impl Session {
@@ -134,6 +182,22 @@ impl Session {
             );
         }
         false
+    }
+
+    /// Refuses a function that the user may not run. One that the user names takes USAGE on its schema too.
+    pub fn check_execute(
+        &self,
+        database: DatabaseId,
+        routine: &Routine,
+        is_named: bool,
+    ) -> Result<()> {
+        if !self.is_postgres_mode() || database == DatabaseId::TEMPORARY {
+            return Ok(());
+        }
+        if is_named {
+            self.check(Need::Use(Securable::Schema(database), Privileges::USAGE))?;
+        }
+        self.check(Need::Use(Securable::Function(database, routine.number), Privileges::EXECUTE))
     }
 
     /// Opens a transaction for what a function writes, if its statement allows it.

@@ -20,7 +20,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use catalog::settings::role::Loan;
 use cluster::ChangeLock;
+use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use ordinary_tables::changes::Changes;
 use ordinary_tables::read::{Locker, Protects, RowScans};
@@ -37,7 +39,7 @@ use catalog::deferred::{Deferred, catalog_conflict};
 use catalog::held_rows::SavedRows;
 use catalog::settings::SavedSettings;
 use catalog::temporary::SavedTemporary;
-use runtime::access::{Need, check};
+use runtime::access::{Identity, Need, check};
 use runtime::database::advisory_locks::Until;
 
 /// The most savepoints of a transaction.
@@ -60,7 +62,7 @@ pub enum TransactionState {
 #[derive(Debug, Default)]
 pub struct Transaction {
     pub state: TransactionState,
-    /// The snapshot of a replication slot, which all its queries read.
+    /// What all its queries read: an imported snapshot, or its own until it writes.
     pub snapshot: Option<Arc<cluster::ReadView>>,
     /// The catalog at its start, if it is that of `pg_dump`.
     pub dump_catalog: Option<Arc<meta::Catalog>>,
@@ -92,7 +94,7 @@ pub struct Transaction {
     savepoints: Vec<(String, Savepoint)>,
     created: Vec<Created>,
     /// The privileges that its changes took.
-    needs: HashSet<Need>,
+    needs: HashSet<(Identity, Need)>,
     /// The users that it alters, as they were committed then.
     altered_users: Vec<Arc<meta::User>>,
 }
@@ -114,6 +116,8 @@ impl Drop for Aside<'_> {
 pub struct Scope {
     /// Entering the scope leaves this as it is: only `ReadingExpired` sets it.
     pub(crate) reads_expired: bool,
+    /// The same: only `Borrowing` sets it.
+    pub(crate) loan: Loan,
     settings: SavedSettings,
     temporary: SavedTemporary,
     held_rows: SavedRows,
@@ -189,7 +193,26 @@ impl Session {
             let message = "a snapshot needs a transaction that has written nothing";
             return Err(Error::new(model::sqlstate::INVALID_TRANSACTION_STATE, message));
         }
+        self.system.transaction.lock().snapshot = None;
         self.transaction.lock().snapshot = Some(snapshot);
+        Ok(())
+    }
+
+    /// In PostgreSQL mode, takes the snapshot of a REPEATABLE READ block before its first query.
+    pub(crate) async fn take_snapshot(&self) -> Result<()> {
+        let is_wanted = self.is_postgres_mode() && self.settings.lock().is_serializable();
+        let is_first = |own: &Transaction| {
+            own.state == TransactionState::Explicit && own.snapshot.is_none() && own.held.is_none()
+        };
+        if !is_wanted || !is_first(&self.transaction.lock()) {
+            return Ok(());
+        }
+        let view =
+            Box::pin(cluster::ReadView::of_tenant(self.database.cluster(), self.identity.tenant));
+        let view = Arc::new(view.await.map_err(storage_error)?);
+        self.system.transaction.lock().snapshot =
+            Some(self.database.exported_snapshots().export(self.identity.tenant, &view));
+        self.transaction.lock().snapshot = Some(view);
         Ok(())
     }
 
@@ -277,8 +300,12 @@ impl Session {
 
     /// Prepares the transaction for a statement that writes.
     pub async fn start_holding(&self) -> Result<()> {
+        // Changes need the newest rows. COMMIT checks that the queries so far still give the same.
+        if self.system.transaction.lock().snapshot.take().is_some() {
+            self.transaction.lock().snapshot = None;
+        }
         if self.transaction.lock().snapshot.is_some() {
-            let message = "a transaction that reads the snapshot of a slot cannot write";
+            let message = "a transaction that reads the snapshot of a slot or of another session cannot write";
             return Err(Error::new(model::sqlstate::READ_ONLY_SQL_TRANSACTION, message));
         }
         if self.held().is_some() {
@@ -311,7 +338,7 @@ impl Session {
     /// one, a deferred grant would outlive a revocation.
     pub fn check_still_allowed(&self) -> Result<()> {
         let (shared, transaction) = (self.database.catalog(), self.transaction.lock());
-        transaction.needs.iter().try_for_each(|need| check(&shared, self.identity, *need))?;
+        transaction.needs.iter().try_for_each(|(who, need)| check(&shared, *who, *need))?;
         for user in &transaction.altered_users {
             if shared.user_by_id(user.id).is_none_or(|now| now != user) {
                 return Err(catalog_conflict(format!("user \"{}\" was altered", user.name)));
@@ -325,6 +352,7 @@ impl Session {
         let reads_expired = self.settings.lock().reads_expired;
         Scope {
             reads_expired,
+            loan: self.system.loan(),
             settings,
             temporary: self.temporary.save(),
             held_rows: self.held_rows.save(),
@@ -391,6 +419,7 @@ impl Session {
         self.settings.lock().end_block();
         self.kept.end_block();
         self.system.transaction.lock().id = None;
+        self.system.transaction.lock().snapshot = None;
         self.temporary.end_transaction();
         self.actor.owner.unlock_all(Until::BlockEnds);
         if let Err(error) = self.actor.mailbox.end_block(true) {
@@ -464,9 +493,9 @@ impl Session {
 }
 
 impl Transaction {
-    pub(super) fn note_need(&mut self, need: Need) {
+    pub(super) fn note_need(&mut self, who: Identity, need: Need) {
         if self.held.is_some() && !matches!(need, Need::Read(_) | Need::See) {
-            self.needs.insert(need);
+            self.needs.insert((who, need));
         }
     }
 

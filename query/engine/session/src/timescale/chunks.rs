@@ -72,7 +72,8 @@ impl Selection {
         let bound = match function {
             Some(function) => {
                 // Others than the schedule's user may define the function, so it must change nothing.
-                let user = session.catalog().user_by_id(session.identity().user).cloned();
+                let user = session.owner_of(table.id).unwrap_or(session.identity().user);
+                let user = session.catalog().user_by_id(user).cloned();
                 let user = user.ok_or_else(|| Error::internal("a session has its user"))?;
                 let reader = session.for_functions_of(&user)?;
                 let now =
@@ -244,12 +245,15 @@ pub async fn integer_now(session: &Arc<Session>, name: &[String]) -> Result<i64>
 ///
 /// # Errors
 /// 42501 unless the user may define objects in the whole database, because the schedule runs as that user.
+/// In PostgreSQL mode its tables have several owners, so it runs as the first user.
 pub async fn schedule_retention(
     session: &Session,
     database: DatabaseId,
     every_ns: Option<i64>,
 ) -> Result<()> {
-    session.check(Need::Define(Object::database(database)))?;
+    if !session.is_postgres_mode() {
+        session.check(Need::Define(Object::database(database)))?;
+    }
     let (who, kind) = (session.identity(), ScheduleKind::Retention);
     let every_ns = every_ns.unwrap_or(i64::MAX).min(RETENTION_PERIOD_NS);
     if let Some(known) = session.catalog().schedule(who.tenant, Some(database), kind, RETENTION) {
@@ -263,7 +267,11 @@ pub async fn schedule_retention(
             name: RETENTION.to_owned(),
             tenant: who.tenant,
             database: Some(database),
-            owner: session.new_owner()?,
+            owner: if session.is_postgres_mode() {
+                meta::FIRST_USER_ID
+            } else {
+                session.new_owner()?
+            },
             kind,
             text: "the retention policies of hypertables".to_owned(),
             every_ns,

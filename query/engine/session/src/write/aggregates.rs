@@ -311,7 +311,7 @@ pub(crate) async fn create_history(session: &Session, view: &View) -> Result<()>
     if session.catalog().history_of(view).is_some() {
         return Ok(());
     }
-    session.check(Need::Define(Object::database(view.database)))?;
+    session.check(Need::own_view(view))?;
     let history = Aggregate::sealing(session, view, None).await?.new_history()?;
     let Some(TableSchema { database, name, relation: Some(relation), .. }) = history else {
         return Ok(());

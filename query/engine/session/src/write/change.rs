@@ -169,7 +169,7 @@ impl<'a> Change<'a> {
     ) -> Result<Self> {
         let (database, table) = session.user_table(&name_of(statement)?)?;
         let target = Target::whole(database, table);
-        session.check(Need::Write(target.object()))?;
+        session.check(Need::Hold(target.object(), super::privileges::of_statement(statement)))?;
         let matching = Matching::of(&TableDefinition::of(&target.table)?, statement)?;
         Ok(Self { session, statement, params, target, matching })
     }
@@ -289,7 +289,10 @@ impl Session {
                 }
                 found => found?,
             };
-            self.check(Need::Write(Object::table(database.id, table.id)))?;
+            self.check(Need::Hold(
+                Object::table(database.id, table.id),
+                meta::Privileges::TRUNCATE,
+            ))?;
             published::warn_of_truncate(self, &database, &table);
             check_change(self, &table, false, || Ok(TimeRange::ALL)).await?;
             changes.extend(Box::pin(published::late_deletes(self, &table)).await?);

@@ -40,7 +40,9 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
         Box::pin(check_deferred(session)).await?;
         session.temporary.commit(|| session.catalog())?;
         let Some(held) = session.held().filter(|_| session.has_changes()) else {
-            session.warn_of_unrepeatable_reads().await;
+            if session.transaction.lock().snapshot.is_none() {
+                session.warn_of_unrepeatable_reads().await;
+            }
             return Ok(());
         };
         let mut attempts = 1;
@@ -109,7 +111,7 @@ impl Session {
         self.running_now().upgrade().map_or(Ok(()), |running| running.begin_to_apply())
     }
 
-    pub(crate) fn allow_cancel(&self) {
+    pub fn allow_cancel(&self) {
         if let Some(running) = self.running_now().upgrade() {
             running.token.set_applies(false);
         }

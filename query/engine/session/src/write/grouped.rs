@@ -90,7 +90,7 @@ fn may_join(session: &Session, insert: &ast::Insert, target: &Target, proposed: 
         && target.intake.consistency == Consistency::Quorum
         && has_no_checks(session)
         && !session.row_changes().is_some_and(is_elsewhere)
-        && session.check(Need::Read(target.object())).is_ok()
+        && (session.is_postgres_mode() || session.check(Need::Read(target.object())).is_ok())
         // They would not see the rows of earlier members.
         && visit_expressions(&insert.on, is_subquery).is_continue()
         && visit_expressions(&insert.returning, is_subquery).is_continue()

@@ -221,7 +221,7 @@ pub(super) async fn writable_target(session: &Session, insert: &ast::Insert) -> 
         return whole_target(session, &table);
     }
     let target = target(session, insert)?;
-    session.check(Need::Write(target.object()))?;
+    session.check(Need::insert(target.object()))?;
     let defaults = Defaults::of(session, &target.database, &target.table).await?;
     target.with_defaults(defaults)
 }

@@ -47,10 +47,10 @@ use crate::state::notice::Notice;
 use crate::state::transaction::checks::ReadingLeaders;
 use crate::state::transaction::compound::Compound;
 use crate::write::commit::commit;
-use crate::write::hypertable;
 use crate::write::points::WriteContext;
 use crate::write::returned::{ChangedRows, by_formulas, rows_of};
 use crate::write::series::InTransaction;
+use crate::write::{hypertable, privileges};
 use model::sqlstate;
 use runtime::access::{Need, Object};
 
@@ -177,7 +177,10 @@ pub fn change<'a>(
     let work = move || -> BoxFuture<'a, _> {
         Box::pin(async move {
             let (writing, table) = (Writing { is_alone, ..Writing::of(session) }, table()?);
-            session.check(Need::Write(Object::table(table.database, table.id)))?;
+            session.check(Need::Hold(
+                Object::table(table.database, table.id),
+                privileges::of_statement(statement),
+            ))?;
             let ctx = writing.context()?;
             let cast = lenient::with_casts(&table, statement);
             let statement = cast.as_deref().unwrap_or(statement);
@@ -316,6 +319,19 @@ pub async fn fire_for_truncate(
             .await?;
     }
     Ok(())
+}
+
+/// Makes the other writers of an ordinary table wait until the open transaction ends.
+pub async fn pause_writers(session: &Arc<Session>, table: &TableSchema) -> Result<()> {
+    let work = || -> BoxFuture<'_, _> {
+        Box::pin(async {
+            let writing = Writing::of(session);
+            // It may have been altered while the lock was waited for.
+            let table = writing.catalog.table_by_id(table.id).map_or(table, AsRef::as_ref);
+            writer::pause_writers(&writing.context()?, table).await
+        })
+    };
+    atomically(session, table.database, work).await
 }
 
 /// Pauses the writers of a large ordinary table, and returns its rows.
@@ -534,7 +550,14 @@ impl Host for Writing<'_> {
         sequence: &'a TableSchema,
         count: usize,
     ) -> BoxFuture<'a, Result<Vec<i64>>> {
-        Box::pin(self.session.sequences.next(sequence, count))
+        Box::pin(async move {
+            privileges::check_numbers(self.session, sequence)?;
+            self.session.sequences.next(sequence, count).await
+        })
+    }
+
+    fn open(&self, table: &TableSchema) -> Box<dyn Send + '_> {
+        Box::new(self.session.open_table(table.id))
     }
 
     fn lock<'a>(

@@ -121,7 +121,7 @@ pub(crate) fn dump_lines(user: &User) -> impl Iterator<Item = String> {
 
 /// Returns the named user, or the session's. Only administrators may name another one.
 fn owner<'a>(session: &Session, catalog: &'a Catalog, name: Option<&str>) -> Result<&'a User> {
-    let own = session.identity().user;
+    let own = session.system.identity.user;
     let user = name.map_or_else(|| catalog.user_by_id(own), |name| catalog.user(name));
     if user.is_none_or(|user| user.id != own) {
         session.check(Need::Administer)?;

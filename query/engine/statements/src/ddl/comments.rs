@@ -13,12 +13,17 @@ use runtime::access::{Need, Object};
 use session::Session;
 
 pub(super) async fn comment(
-    session: &Session,
+    session: &std::sync::Arc<Session>,
     on: &CommentedOn,
     text: Option<String>,
 ) -> Result<Output> {
     let (object, relation) = match on {
         CommentedOn::Database(name) => (Object::database(session.user_database(name)?.id), None),
+        CommentedOn::Function(function) => {
+            return crate::functions::alter(session, function, |routine| routine.comment = text)
+                .await
+                .map(|()| Output::Done("COMMENT"));
+        }
         CommentedOn::Extension(name) => {
             return Ok(super::skip(session, "extension", name, "keeps no comment", "COMMENT"));
         }
@@ -35,7 +40,11 @@ pub(super) async fn comment(
             (relation_object(session, name)?, Some(relation))
         }
     };
-    session.check(Need::Define(object))?;
+    session.check(if relation.is_some() {
+        Need::Define(object)
+    } else {
+        Need::own_schema(object.database)
+    })?;
     session.check_all_read(|reads| reads.catalog >= Formats::COMMENTS).await?;
     let command = Command::Comment { database: object.database, relation, text };
     session.submit_all(vec![command]).await.map(|()| Output::Done("COMMENT"))

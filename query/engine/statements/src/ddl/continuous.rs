@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::deferred::catalog_conflict;
 use meta::{Formats, View, ViewChange};
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::Session;
 use session::view_changes::SourceChange;
 use sql::statement::ordinary::{Ddl, Rule, TableAction};
@@ -38,7 +38,7 @@ pub(super) async fn alter(
 
 async fn apply(session: &Arc<Session>, name: &[String], action: &TableAction) -> Result<()> {
     let view = session.view_named(name).ok_or_else(|| catalog_conflict("the view was dropped"))?;
-    session.check(Need::Define(Object::database(view.database)))?;
+    session.check(Need::own_view(&view))?;
     require_formats(session, Formats::SNAPSHOTS, "this change of a materialized view").await?;
     let (catalog, database) = (session.catalog(), session.locate(name)?.0);
     let mut tables =

@@ -25,7 +25,7 @@ use crate::output::Output;
 use crate::policies::policy_of;
 use model::time::DAY_NS;
 use model::time::HOUR_NS;
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::Session;
 use session::state::notice::Notice;
 
@@ -44,7 +44,7 @@ pub(super) async fn define_database(
     let tenant = session.identity().tenant;
     match definition {
         Definition::CreateDatabase { name, if_not_exists, options } => {
-            session.check(Need::Govern)?;
+            session.check(Need::Extend)?;
             if *if_not_exists && catalog.database(tenant, name).is_some() {
                 return Ok(skip(session, "database", name, "already exists", "CREATE DATABASE"));
             }
@@ -68,7 +68,7 @@ pub(super) async fn define_database(
             match named.filter(|one| one.drop_at.is_some()) {
                 Some(database) => {
                     let database = database.id;
-                    session.check(Need::Define(Object::database(database)))?;
+                    session.check(Need::own_schema(database))?;
                     submit(session, Command::RecoverDatabase { database }, "RECOVER DATABASE").await
                 }
                 None if *if_exists => {
@@ -85,7 +85,7 @@ pub(super) async fn define_database(
         Definition::DropDatabase { name, if_exists, spelling, after } => {
             match session.user_database(name) {
                 Ok(database) => {
-                    session.check(Need::Define(Object::database(database.id)))?;
+                    session.check(Need::own_schema(database.id))?;
                     restore::check_restricted_drop(session, &database, *spelling)?;
                     drop_database(session, database.id, *spelling, *after).await
                 }
@@ -126,7 +126,7 @@ async fn alter_database(
     let catalog = session.catalog();
     let found = session.user_database(name)?;
     let database = found.id;
-    session.check(Need::Define(Object::database(database)))?;
+    session.check(Need::own_schema(database))?;
     let change = match *option {
         AlterDatabaseOption::RetentionPolicy(ref policy) => {
             let name = policy.as_ref().or(found.retention.name.as_ref()).cloned();
@@ -248,7 +248,7 @@ fn fixed(option: &str) -> Error {
     Error::new("0A000", format!("{option} is fixed when a database is created"))
 }
 
-fn check_replicas(replicas: u32, catalog: &Catalog) -> Result<()> {
+pub(crate) fn check_replicas(replicas: u32, catalog: &Catalog) -> Result<()> {
     let nodes = catalog.nodes().filter(|node| node.roles.data).count();
     if replicas as usize <= nodes {
         return Ok(());
@@ -264,23 +264,7 @@ pub(crate) fn options_of(
     catalog: &Catalog,
     tenant: TenantId,
 ) -> Result<DatabaseOptions> {
-    let limits = catalog.tenant_by_id(tenant).map(|tenant| tenant.limits).unwrap_or_default();
-    let mut read = DatabaseOptions {
-        ttl: Span::Infinite,
-        shards: 1,
-        auto_shards: false,
-        vnode_duration_ns: 0,
-        replicas: catalog.default_replicas_within(&limits),
-        precision: Precision::Ns,
-        strict_write: false,
-        max_memcache_bytes: None,
-        memcache_partitions: None,
-        wal_max_file_bytes: None,
-        max_cache_readers: None,
-        placement: None,
-        windows_off: false,
-        downsample: Downsample::default(),
-    };
+    let mut read = default_options(options, catalog, tenant);
     for (at, option) in options.iter().enumerate() {
         let same = |other: &AlterDatabaseOption| {
             std::mem::discriminant(other) == std::mem::discriminant(option)
@@ -320,6 +304,39 @@ pub(crate) fn options_of(
         read.vnode_duration_ns = default_duration_ns(&read, options);
     }
     Ok(read)
+}
+
+/// Returns what a new database has where `options` say nothing. A duration of 0 is still to be chosen.
+fn default_options(
+    options: &[AlterDatabaseOption],
+    catalog: &Catalog,
+    tenant: TenantId,
+) -> DatabaseOptions {
+    let limits = catalog.quota_tenant(tenant).map(|tenant| tenant.limits).unwrap_or_default();
+    let mut read = DatabaseOptions {
+        ttl: Span::Infinite,
+        shards: 1,
+        auto_shards: false,
+        vnode_duration_ns: 0,
+        replicas: catalog.default_replicas_within(&limits),
+        precision: Precision::Ns,
+        strict_write: false,
+        max_memcache_bytes: None,
+        memcache_partitions: None,
+        wal_max_file_bytes: None,
+        max_cache_readers: None,
+        placement: None,
+        windows_off: false,
+        downsample: Downsample::default(),
+    };
+    if let Some(defaults) = catalog.instance(tenant).and_then(|one| one.mode.schema_options) {
+        let has_ttl = options.iter().any(|one| matches!(one, AlterDatabaseOption::Ttl(_)));
+        read = DatabaseOptions {
+            vnode_duration_ns: if has_ttl { 0 } else { defaults.vnode_duration_ns },
+            ..defaults
+        };
+    }
+    read
 }
 
 fn default_duration_ns(read: &DatabaseOptions, written: &[AlterDatabaseOption]) -> i64 {

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use meta::{Catalog, Command, Dependent, Part, Used, UsesCommand};
 use model::routine::TRIGGER;
 use model::{DatabaseId, Dialect, TableSchema, sqlstate};
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::Session;
 use session::planning::uses::{bind, has_records};
 use session::state::notice::Notice;
@@ -214,7 +214,10 @@ impl Cascade {
             }
             (Dependent::Relation(view), Part::Whole) => Command::DropView { view },
             (Dependent::Functions(database), Part::Function(number)) => {
-                session.check(Need::Define(Object::database(database)))?;
+                session.check_drop(
+                    Need::Own(database, meta::Securable::Function(database, number)),
+                    database,
+                )?;
                 let old = catalog.function(database, number).cloned().map(Box::new);
                 Command::DefineRoutine { database, old, new: None }
             }

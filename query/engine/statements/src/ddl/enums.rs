@@ -18,7 +18,7 @@ use crate::output::Output;
 use catalog::deferred::catalog_conflict;
 use catalog::pg_catalog::exported::exported;
 use catalog::pg_catalog::types;
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::Session;
 use session::write::ordinary::atomically;
 
@@ -71,8 +71,16 @@ fn command(session: &Session, name: &[String], action: &EnumAction) -> Result<Op
         (_, None) => session.user_database(&session.split_table(name)?.0)?,
     };
     let name = name.last().map_or("", String::as_str);
-    session.check(Need::Define(Object::database(database.id)))?;
-    let old = database.enums.iter().find(|one| one.name == name).map(|one| one.labels.clone());
+    let old = database.enums.iter().find(|one| one.name == name);
+    match (
+        action,
+        old.map(|old| Need::Own(database.id, meta::Securable::Type(database.id, old.number))),
+    ) {
+        (EnumAction::Create { .. }, _) | (_, None) => session.check(Need::Create(database.id))?,
+        (EnumAction::Drop { .. }, Some(need)) => session.check_drop(need, database.id)?,
+        (_, Some(need)) => session.check(need)?,
+    }
+    let old = old.map(|one| one.labels.clone());
     let skipped = |what, name, because| {
         drop(skip(session, what, name, because, action.tag()));
         Ok(None)

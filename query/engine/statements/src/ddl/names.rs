@@ -12,7 +12,8 @@ use catalog::uses::names::{NameKind, in_database, renamed};
 use catalog::uses::{self, Binding};
 use futures::future::BoxFuture;
 use meta::{
-    Catalog, Command, Database, DatabaseChange, Dependent, Formats, Used, UsesCommand, ViewChange,
+    Catalog, Command, Database, DatabaseChange, Dependent, Formats, Securable, Used, UsesCommand,
+    ViewChange,
 };
 use model::{DatabaseId, sqlstate};
 use runtime::access::{Need, Object};
@@ -29,9 +30,10 @@ use crate::output::Output;
 
 /// Runs ALTER DATABASE or ALTER SCHEMA … RENAME TO.
 pub(super) async fn rename_database(session: &Session, old: &str, new: &str) -> Result<()> {
-    session.check(Need::Govern)?;
+    session.check(Need::Extend)?;
     require_formats(session, Formats::USES, "the renaming of a database").await?;
     let (catalog, database) = (session.catalog(), session.user_database(old)?);
+    session.check(Need::own_schema(database.id))?;
     let objects = catalog.objects_in(&database);
     let known = uses::dependents(&catalog, database.tenant, &objects);
     let change = DatabaseChange::Name(new.to_owned());
@@ -68,6 +70,7 @@ pub(super) async fn set_schema(session: &Arc<Session>, statement: &SetSchema) ->
     // Before the lookup, which would tell what a database of others has.
     if let (Ok(named), [_, _, ..]) = (&database, statement.name.as_slice())
         && *named != DatabaseId::TEMPORARY
+        && !session.is_postgres_mode()
     {
         session.check(Need::Define(Object::database(*named)))?;
     }
@@ -192,9 +195,7 @@ async fn move_object(session: &Arc<Session>, object: Used, to: &Database) -> Res
     if [from.id, to.id].contains(&DatabaseId::TEMPORARY) {
         return Err(Error::unsupported("a move into or out of pg_temp").hint("create it there"));
     }
-    [from.id, to.id]
-        .into_iter()
-        .try_for_each(|id| session.check(Need::Define(Object::database(id))))?;
+    check_move(session, object, from.id, to.id)?;
     if from.id == to.id {
         return Ok(());
     }
@@ -252,6 +253,27 @@ async fn move_object(session: &Arc<Session>, object: Used, to: &Database) -> Res
         }
     };
     let followers = Followers::of(session, objects).await?;
-    session.submit_all(commands).await?;
+    session.submit_all(with_grants(session, object, commands)).await?;
     followers.follow(session, &to.name, None).await
+}
+
+fn securable(object: Used) -> Securable {
+    match object {
+        Used::Enum(database, number) => Securable::Type(database, number),
+        Used::Function(database, number) => Securable::Function(database, number),
+        _ => Securable::Relation(object.relation().unwrap_or_default()),
+    }
+}
+
+fn check_move(session: &Session, object: Used, from: DatabaseId, to: DatabaseId) -> Result<()> {
+    session.check(Need::Own(from, securable(object)))?;
+    session.check(Need::Create(to))
+}
+
+/// Lets a function or a type that some commands create again keep its owner and its grants.
+fn with_grants(session: &Session, object: Used, mut commands: Vec<Command>) -> Vec<Command> {
+    let moved = commands.iter().find_map(Command::created).filter(|_| session.is_postgres_mode());
+    let acl = || meta::Acl::clone(&session.catalog().acl(securable(object)));
+    commands.extend(moved.map(|name| Command::Acl(name, meta::AclCommand::Restore(acl()))));
+    commands
 }

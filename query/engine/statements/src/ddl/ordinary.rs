@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use meta::Privileges;
 use model::ordinary::ColumnType;
 use model::{DatabaseId, TableId};
 use sql::ast::parts;
@@ -85,7 +86,9 @@ pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result
                 return Ok(());
             }
             apply_ddl(session, ddl).await?;
-            suggest_hypertable(session, ddl);
+            if !session.is_postgres_mode() {
+                suggest_hypertable(session, ddl);
+            }
             Ok(())
         })
     };
@@ -229,7 +232,13 @@ pub(crate) async fn truncate_tables(
 
 /// Applies a statement in the open transaction.
 pub(crate) fn apply_ddl<'a>(session: &'a Arc<Session>, ddl: &'a Ddl) -> BoxFuture<'a, Result<()>> {
-    let need = if matches!(ddl, Ddl::Truncate { .. }) { Need::Write } else { Need::Define };
+    let need: fn(Object) -> Need = match ddl {
+        Ddl::Truncate { .. } => |table| Need::Hold(table, Privileges::TRUNCATE),
+        Ddl::AlterTable { action: TableAction::Trigger(TriggerAction::Create { .. }), .. } => {
+            |table| Need::Hold(table, Privileges::TRIGGER)
+        }
+        _ => Need::Define,
+    };
     apply_ddl_needing(session, ddl, need)
 }
 
@@ -332,9 +341,32 @@ fn plan_ddl(
     let resolve_function = |name: &[String]| {
         let mut found = session.routines_named(name).into_iter();
         let found = found.find(|(_, one)| one.arguments.is_empty());
-        found.map_or_else(|| resolve(name), |(database, one)| Ok((database.id, one.name)))
+        found.map_or_else(
+            || resolve(name),
+            |(database, one)| {
+                session.check_execute(database.id, &one, true).map(|()| (database.id, one.name))
+            },
+        )
     };
-    let allow = |database, table| session.check(need(Object { database, table }));
+    let allow = |database, table| match (ddl, need(Object { database, table })) {
+        (_, Need::Define(Object { table: None, .. })) => session.check(Need::Create(database)),
+        // The statement is creating it.
+        _ if table.is_some_and(|id| catalog.table_by_id(id).is_none()) && is_new(ddl) => Ok(()),
+        (Ddl::Drop { .. }, need) => session.check_drop(need, database),
+        (Ddl::CreateIndex(_) | Ddl::AlterTable { action: TableAction::Rename(_), .. }, need)
+            if session.is_postgres_mode() =>
+        {
+            session.check(need).and_then(|()| session.check(Need::Create(database)))
+        }
+        (_, need) => session.check(need),
+    };
+    let allow_reference = |database, table| match catalog.table_by_id(table) {
+        Some(_) => {
+            session.check(Need::Hold(Object::table(database, table), Privileges::REFERENCES))
+        }
+        // A new table refers to itself.
+        None => Ok(()),
+    };
     let settings = session.settings.lock().for_keys();
     let state = &session.state()?;
     plan(
@@ -349,6 +381,7 @@ fn plan_ddl(
             resolve_function: &resolve_function,
             bind: &|default| planning::binding::bind_default(session, default),
             allow: &allow,
+            allow_reference: &allow_reference,
         },
         ddl,
         first_id,

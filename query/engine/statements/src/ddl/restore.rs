@@ -26,7 +26,8 @@ pub(crate) struct NotedOwner<'a>(&'a Session, SavedSettings);
 impl<'a> NotedOwner<'a> {
     /// If the session cannot give objects to that user, it only warns: the dump may go to another installation.
     pub(crate) fn begin(session: &'a Session, name: Option<&str>) -> Result<Option<Self>> {
-        let Some(name) = name else { return Ok(None) };
+        // In PostgreSQL mode, OWNER TO follows.
+        let Some(name) = name.filter(|_| !session.is_postgres_mode()) else { return Ok(None) };
         let noted = Self(session, session.settings.lock().save());
         session.set(OWNER_SETTING, Some(name))?;
         let Err(error) = session.new_owner() else { return Ok(Some(noted)) };

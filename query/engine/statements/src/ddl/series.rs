@@ -13,7 +13,7 @@ use meta::{Command, Formats};
 use model::hypertable::{Hypertable, INTEGER_NOW};
 use model::ordinary::{OrdinaryColumn, Relation};
 use model::{Column, ColumnId, ColumnKind, DatabaseId, TableSchema};
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::Session;
 use session::state::hidden_rows::ReadingExpired;
 use session::state::notice::Notice;
@@ -258,7 +258,7 @@ async fn replace(
     new: &TableSchema,
     using: &[(ColumnId, ast::Expr)],
 ) -> Result<()> {
-    session.check(Need::Define(Object::database(old.database)))?;
+    session.check(Need::Own(old.database, meta::Securable::Relation(old.id)))?;
     if new.is_plain_series() {
         if !using.is_empty() {
             require_formats(session, Formats::TABLE_RULES, "another type in a series table")
@@ -285,8 +285,8 @@ async fn check_integer_time(
     new: &TableSchema,
 ) -> Result<()> {
     let function = |table: &TableSchema| table.hypertable()?.options.get(INTEGER_NOW).cloned();
-    // The schedule of retention calls it with the privileges of its own user.
-    if function(new) != old.and_then(function) {
+    // The schedule of retention calls it with the privileges of its own user, unless tables have owners.
+    if function(new) != old.and_then(function) && !session.is_postgres_mode() {
         session.check(Need::Govern)?;
     }
     require_formats(session, Formats::INTEGER_TIMES, "an integer as the time").await

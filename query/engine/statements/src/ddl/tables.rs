@@ -9,7 +9,7 @@ use meta::{AlterTable, Command, Formats, View, ViewChange};
 use model::ColumnKind;
 use sql::statement::definition::TableLike;
 use sql::statement::ordinary::{CreateTable, Ddl, TableAction};
-use table_definitions::define::storage::{self, NewSeries, Storage};
+use table_definitions::define::storage::{self, KindRule, NewSeries, Storage};
 use table_definitions::define::{
     alterations, bare_additions, fills_or_converts, key_name, like_ordinary, like_series, undecided,
 };
@@ -36,7 +36,14 @@ const ALTER: &str = "ALTER TABLE";
 
 /// Makes a table of the kind that its definition asks for.
 pub(super) async fn create_table(session: &Arc<Session>, create: &CreateTable) -> Result<Output> {
-    match storage::choose(create, is_restoring(session))? {
+    let rule = if session.is_postgres_mode() {
+        KindRule::Ordinary
+    } else if is_restoring(session) {
+        KindRule::OfDump
+    } else {
+        KindRule::ByColumns
+    };
+    match storage::choose(create, rule)? {
         Storage::Defined(ddl) => define_ordinary(session, &ddl).await,
         Storage::Series(new) => {
             create_series(session, (&create.table.name, create.table.if_not_exists), &new).await
@@ -51,7 +58,7 @@ async fn create_series(
 ) -> Result<Output> {
     let (database, table) = session.split_table(name)?;
     let database = session.user_database(&database)?;
-    session.check(Need::Define(Object::database(database.id)))?;
+    session.check(Need::Create(database.id))?;
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async {
             if if_not_exists && session.catalog().relation(database.id, table).is_some() {
@@ -156,7 +163,8 @@ pub(super) async fn drop_tables(
         }
         match session.user_table(name) {
             Ok((database, table)) => {
-                session.check(Need::Define(Object::table(database.id, table.id)))?;
+                session
+                    .check_drop(Need::Define(Object::table(database.id, table.id)), database.id)?;
                 for view in session.catalog().views_with_sets(table.id) {
                     let dependent = format!("materialized view {}", view.name);
                     if !cascade {
@@ -250,7 +258,7 @@ pub(crate) fn stored_view(session: &Session, name: &[String]) -> Result<Option<A
 }
 
 pub(super) async fn rename_view(session: &Session, view: &View, to: &str) -> Result<Output> {
-    session.check(Need::Define(Object::database(view.database)))?;
+    session.check(Need::own_view(view))?;
     let consequences = session.consequences(view.id, &[SourceChange::Rename(to)])?;
     if session.catalog().uses_formats(Formats::VIEW_CHANGES) {
         let renamed = view.altered(ViewChange::Name(to.to_owned()));

@@ -25,10 +25,7 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
             if *if_not_exists && session.catalog().tenant(name).is_some() {
                 return Ok(skip(session, "tenant", name, "already exists", "CREATE TENANT"));
             }
-            if name.contains(char::is_control) {
-                let message = format!("the name of tenant {name:?} has a control character");
-                return Err(Error::new("42602", message).hint("leave out line breaks and tabs"));
-            }
+            check_name(name)?;
             let create = Command::CreateTenant {
                 name: name.clone(),
                 comment: options.comment.clone().unwrap_or_default(),
@@ -36,6 +33,9 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
                 limits: options.limits.unwrap_or_default(),
                 rates: options.rates.clone().unwrap_or_default(),
             };
+            if options.is_postgres_mode {
+                return crate::postgres::create_tenant(session, name, create).await;
+            }
             submit(session, create, "CREATE TENANT").await
         }
         Definition::AlterTenant { name, action } => alter_tenant(session, name, action).await,
@@ -49,6 +49,14 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
     }
 }
 
+pub(crate) fn check_name(name: &str) -> Result<()> {
+    if name.contains(char::is_control) {
+        let message = format!("the name of tenant {name:?} has a control character");
+        return Err(Error::new("42602", message).hint("leave out line breaks and tabs"));
+    }
+    Ok(())
+}
+
 async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> Result<Output> {
     let catalog = session.catalog();
     let own = catalog.tenant(name).filter(|tenant| tenant.id == session.identity().tenant);
@@ -58,7 +66,7 @@ async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> R
             options.limits.is_none() && options.rates.is_none() && options.drop_after.is_none()
         }
         TenantAction::UnsetLimits | TenantAction::UnsetDropAfter => false,
-        TenantAction::AddUser(..) | TenantAction::RemoveUser(_) => true,
+        TenantAction::AddUser(..) | TenantAction::RemoveUser(_) => !session.is_postgres_mode(),
     };
     session.check(if own.is_some() && by_owner { Need::Govern } else { Need::Administer })?;
     let tenant = catalog.tenant(name).ok_or_else(|| missing("tenant", name))?;
@@ -70,6 +78,22 @@ async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> R
         rates: options.rates,
     };
     let change = match action {
+        TenantAction::Set(set) if set.is_postgres_mode => {
+            return Err(Error::unsupported("a change of a tenant's mode")
+                .hint("create another tenant, and copy with pg_dump"));
+        }
+        TenantAction::AddUser(user, role) if tenant.postgres.is_some() => {
+            return crate::postgres::change_member(
+                session,
+                tenant,
+                user,
+                Some(role_named(tenant, role)?),
+            )
+            .await;
+        }
+        TenantAction::RemoveUser(user) if tenant.postgres.is_some() => {
+            return crate::postgres::change_member(session, tenant, user, None).await;
+        }
         TenantAction::Set(set) => options(set.clone(), false),
         TenantAction::UnsetLimits => {
             let limits = Some(ObjectLimits::default());
@@ -100,23 +124,30 @@ async fn drop_tenant(
 ) -> Result<Output> {
     session.check(Need::Administer)?;
     match session.catalog().tenant(name) {
-        Some(tenant) => {
-            let (tenant, after) = (tenant.id, after.or(tenant.drop_after_ns));
-            let command = match after {
-                None => {
-                    wait_for_archives(session, |one| one.tenant == tenant).await;
-                    Command::DropTenant { tenant }
-                }
-                Some(after) => {
-                    let drop_at = session.database().old_by_ns().saturating_add(after);
-                    Command::HideTenant { tenant, drop_at }
-                }
-            };
-            submit(session, command, "DROP TENANT").await
-        }
+        Some(tenant) => remove(session, tenant, after).await,
         None if if_exists => Ok(skip(session, "tenant", name, "does not exist", "DROP TENANT")),
         None => Err(missing("tenant", name)),
     }
+}
+
+/// Drops a tenant, or hides it for a while. The caller checks privileges.
+pub(crate) async fn remove(
+    session: &Session,
+    tenant: &meta::Tenant,
+    after: Option<i64>,
+) -> Result<Output> {
+    let (tenant, after) = (tenant.id, after.or(tenant.drop_after_ns));
+    let command = match after {
+        None => {
+            wait_for_archives(session, |one| one.tenant == tenant).await;
+            Command::DropTenant { tenant }
+        }
+        Some(after) => {
+            let drop_at = session.database().old_by_ns().saturating_add(after);
+            Command::HideTenant { tenant, drop_at }
+        }
+    };
+    submit(session, command, "DROP TENANT").await
 }
 
 async fn recover_tenant(session: &Session, name: &str, if_exists: bool) -> Result<Output> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use meta::{Command, View};
 use model::time::{MINUTE_NS, Span};
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::Session;
 use session::state::notice::Notice;
 use sql::fragment::Fragment;
@@ -46,7 +46,7 @@ pub(crate) async fn provide(session: &Arc<Session>, name: &[String]) -> Result<O
             && session.catalog().sent_table(view.database, &view.name).is_none()
     });
     let Some(view) = view else { return Ok(None) };
-    session.check(Need::Define(Object::database(view.database)))?;
+    session.check(Need::own_view(&view))?;
     let database = session.locate(name)?.0;
     let query = Fragment::dotted([&database, &view.name]).clause("SELECT * FROM {0}").query()?;
     let options = &ViewOptions { refresh: Some(Span::Ns(MINUTE_NS)), ..ViewOptions::default() };

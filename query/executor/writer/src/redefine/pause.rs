@@ -104,6 +104,16 @@ impl Pause {
     }
 }
 
+/// Pauses an ordinary table of any size, for LOCK TABLE.
+///
+/// # Errors
+/// 40001 if it was altered meanwhile.
+pub async fn pause_writers(ctx: &Context<'_>, schema: &model::TableSchema) -> Result<()> {
+    let table = Table::of(schema)?;
+    Writer::open(ctx, schema.database).await?.enter(&table).await?;
+    Pause::begin(ctx, &table).await.map(drop)
+}
+
 impl Writer<'_> {
     /// Waits for the transaction that has paused a table, and ends the pause if that has not.
     pub(crate) async fn end_pause(&self, table: &Table<'_>) -> Result<()> {

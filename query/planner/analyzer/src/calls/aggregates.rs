@@ -363,6 +363,7 @@ impl Analyzer<'_> {
 
     /// `last(time, value)`, and TimescaleDB's `last(value, time)`. The second argument orders the rows if it alone is a
     /// timestamp, or else alone a date. Beside a hypertable it does unless the first alone is a timestamp.
+    /// In PostgreSQL mode it always does.
     fn first_or_last(
         &mut self,
         name: &str,
@@ -379,6 +380,7 @@ impl Analyzer<'_> {
         let has_dates = self.context.order_rule == OrderRule::TimesAndDates;
         let is_date = |value: &Typed| has_dates && value.ty.form == DataType::Date32;
         let is_second = match (is_time(&arguments[0]), is_time(&arguments[1])) {
+            _ if self.is_postgresql() && self.catalog.is_postgres_mode() => true,
             _ if self.context.order_rule == OrderRule::Never => false,
             (true, false) => false,
             (false, true) => self.reads_hypertable || !is_called_time,

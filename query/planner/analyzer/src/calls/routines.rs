@@ -3,10 +3,12 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast;
-use model::routine::{Language, RECORD, TRIGGER, Volatility};
-use model::sqlstate::{AMBIGUOUS_COLUMN, AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION};
+use model::routine::{Language, RECORD, Routine, TRIGGER, Volatility};
+use model::sqlstate::{
+    AMBIGUOUS_COLUMN, AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION, WRONG_OBJECT_TYPE,
+};
 use sql::ast::parts;
-use sql::statement::routines::{UNLESS_COLUMN, VARIABLE, read_type};
+use sql::statement::routines::{CALLED, POLYMORPHIC, UNLESS_COLUMN, VARIABLE, read_type};
 use sql::written::read_expression;
 use typing::common_type;
 use values::error::{Error, Result};
@@ -21,6 +23,16 @@ use crate::typed::Typed;
 
 /// An argument, with its name if one is written.
 type Given = (Option<String>, Typed);
+
+/// A function that takes the arguments of a call.
+struct Fit {
+    /// The least is chosen: by distance, then one that is neither variadic nor polymorphic.
+    rank: (usize, bool),
+    callable: Callable,
+    /// The function without polymorphic types.
+    typed: Routine,
+    given: Vec<Given>,
+}
 
 impl Analyzer<'_> {
     /// Analyzes a variable, or a call of a user's function; `None` for any other call.
@@ -122,18 +134,20 @@ impl Analyzer<'_> {
         list: &[ast::FunctionArg],
         is_in_from: bool,
     ) -> Result<Option<(Callable, Expr)>> {
-        let path = parts(name)?;
+        let mut path = parts(name)?;
+        let is_call = path.len() > 1 && path[0] == CALLED;
+        path.drain(..usize::from(is_call));
         if self.context.arguments.is_some()
-            || matches!(path.as_slice(), [name] if crate::is_built_in(self.state, name))
+            || matches!(path.as_slice(), [name] if !is_call && crate::is_built_in(self.state, name))
         {
             return Ok(None);
         }
         let candidates = self.candidates(&path, is_in_from);
-        if candidates.is_empty() {
+        if candidates.is_empty() && !is_call {
             return Ok(None);
         }
         self.is_specific = true;
-        let (mut given, mut fitting) = (Vec::new(), Vec::new());
+        let mut given = Vec::new();
         for argument in list {
             let (name, tree) = name_and_value(argument)?;
             given.push((
@@ -141,33 +155,19 @@ impl Analyzer<'_> {
                 self.expr(tree.map_err(|_| Error::unsupported("a row as an argument"))?)?,
             ));
         }
-        for candidate in candidates {
-            fitting
-                .extend(self.distance(&candidate, &given)?.map(|distance| (distance, candidate)));
-        }
-        fitting.sort_by_key(|(distance, _)| *distance);
-        let failure = |sqlstate, what: &str| {
-            let types: Vec<String> = given.iter().map(|(_, value)| value.ty.name()).collect();
-            Err(Error::new(
-                sqlstate,
-                format!("function {}({}) {what}", path.join("."), types.join(", ")),
-            ))
-        };
-        let chosen = match fitting.as_slice() {
-            [] => return failure(UNDEFINED_FUNCTION, "does not exist"),
-            [best, next, ..] if best.0 == next.0 => {
-                return failure(AMBIGUOUS_FUNCTION, "is not unique");
-            }
-            _ => fitting.swap_remove(0).1,
-        };
-        refuse(&[(chosen.routine.returns == TRIGGER, "a call of a trigger function")])?;
-        let casts = self.implicit_casts(&chosen, &given)?;
+        let Fit { mut callable, typed, given, .. } =
+            self.best_fit(&path, candidates, &given, is_call)?;
+        refuse(&[(typed.returns == TRIGGER, "a call of a trigger function")])?;
+        let mut casts = self.implicit_casts(&typed, &given)?;
+        casts.resize(list.len(), None);
         self.report(&Resolved::Call {
-            routine: &chosen.routine,
+            routine: &callable.routine,
             name,
             arguments: list,
             casts: &casts,
         });
+        callable.routine = typed;
+        let chosen = self.catalog.admit(callable, is_in_from, self.context.reader.is_some())?;
         // Equal calls share one result.
         let mut arguments = vec![lit(if chosen.routine.volatility == Volatility::Volatile {
             self.unique_name("?call")
@@ -187,6 +187,72 @@ impl Analyzer<'_> {
         Ok(Some((chosen, call)))
     }
 
+    fn best_fit(
+        &mut self,
+        path: &[String],
+        candidates: Vec<Callable>,
+        given: &[Given],
+        is_call: bool,
+    ) -> Result<Fit> {
+        let mut fitting = Vec::new();
+        for callable in candidates {
+            let Some(given) = self.inputs_among(&callable.routine, given)? else { continue };
+            let Some(typed) = with_types(&callable.routine, &given) else { continue };
+            let is_general = typed.is_variadic || typed.arguments != callable.routine.arguments;
+            let Some(distance) = self.distance(&typed, &given)? else { continue };
+            fitting.push(Fit { rank: (distance, is_general), callable, typed, given });
+        }
+        fitting.sort_by_key(|fit| fit.rank);
+        let types: Vec<String> = given.iter().map(|(_, value)| value.ty.name()).collect();
+        let (kind, call) = (
+            if is_call { "procedure" } else { "function" },
+            format!("{}({})", path.join("."), types.join(", ")),
+        );
+        match fitting.as_slice() {
+            [] => Err(Error::new(UNDEFINED_FUNCTION, format!("{kind} {call} does not exist"))),
+            [best, next, ..] if best.rank == next.rank => {
+                Err(Error::new(AMBIGUOUS_FUNCTION, format!("{kind} {call} is not unique")))
+            }
+            [best, ..] if best.typed.is_procedure != is_call => {
+                Err(Error::new(WRONG_OBJECT_TYPE, format!("{call} is a {}", best.typed.kind()))
+                    .hint("CALL runs procedures, and SELECT runs functions"))
+            }
+            _ => Ok(fitting.swap_remove(0)),
+        }
+    }
+
+    /// Returns the arguments without those for the outputs of a procedure, and with the variadic ones in an array.
+    fn inputs_among(&mut self, routine: &Routine, given: &[Given]) -> Result<Option<Vec<Given>>> {
+        let is_output = |at: usize, name: Option<&String>| {
+            let mut all = routine.arguments.iter().enumerate();
+            routine.is_procedure
+                && all.any(|(own, one)| {
+                    !one.is_input() && name.map_or(own == at, |name| *name == one.name)
+                })
+        };
+        let inputs =
+            given.iter().enumerate().filter(|(at, (name, _))| !is_output(*at, name.as_ref()));
+        let mut given: Vec<Given> = inputs.map(|(_, one)| one.clone()).collect();
+        let Some((at, last)) = routine
+            .inputs()
+            .enumerate()
+            .last()
+            .filter(|(at, _)| routine.is_variadic && *at < given.len())
+        else {
+            return Ok(Some(given));
+        };
+        let (element, mut items) = (read_type(last.type_name.trim_end_matches("[]"))?, Vec::new());
+        for (name, value) in given.split_off(at) {
+            if name.is_some() || self.cast_distance(&value, &element)?.is_none() {
+                return Ok(None);
+            }
+            items.push(self.cast(value, &element)?);
+        }
+        let array = self.implementation("make_array", items)?;
+        given.push((None, self.cast(array, &read_type(&last.type_name)?)?));
+        Ok(Some(given))
+    }
+
     fn candidates(&self, path: &[String], is_in_from: bool) -> Vec<Callable> {
         let all = self.catalog.routines(path, is_in_from).into_iter();
         let (bound, others): (Vec<_>, _) =
@@ -197,12 +263,12 @@ impl Analyzer<'_> {
     /// Returns the type to which each argument is cast, unless it has that type.
     fn implicit_casts(
         &mut self,
-        chosen: &Callable,
+        chosen: &Routine,
         given: &[Given],
     ) -> Result<Vec<Option<ast::DataType>>> {
         let mut casts = Vec::new();
         for (at, (name, value)) in given.iter().enumerate() {
-            let mut inputs = chosen.routine.inputs().enumerate();
+            let mut inputs = chosen.inputs().enumerate();
             let input =
                 inputs.find(|(own, it)| name.as_ref().map_or(*own == at, |name| *name == it.name));
             let to = read_type(input.map_or("text", |(_, input)| &input.type_name))?;
@@ -213,37 +279,44 @@ impl Analyzer<'_> {
     }
 
     /// Returns how far the arguments are from a function's inputs; `None` if it does not take them.
-    fn distance(&mut self, candidate: &Callable, given: &[Given]) -> Result<Option<usize>> {
+    fn distance(&mut self, candidate: &Routine, given: &[Given]) -> Result<Option<usize>> {
         let (mut distance, mut taken) = (0, 0);
-        for (at, input) in candidate.routine.inputs().enumerate() {
+        for (at, input) in candidate.inputs().enumerate() {
             let Some(value) = given_for(given, at, &input.name) else {
                 if input.default.is_none() {
                     return Ok(None);
                 }
                 continue;
             };
-            let wanted = self.cast(Typed::null(), &read_type(&input.type_name)?)?.ty;
-            let (from, to) = (value.ty.oid(), wanted.oid());
-            distance += if from == to {
-                0
-            } else if value.ty.is_unknown() {
-                usize::from(to != pg::TEXT)
-            } else if common_type(&[to, from]) == Ok(to) {
-                if [pg::TEXT, pg::FLOAT8, pg::TIMESTAMPTZ].contains(&to) { 2 } else { 3 }
-            }
-            // The dialect `cnosdb` widens numbers, and has strings for JSON.
-            else if (!self.is_postgresql() || value.is_parameter())
-                && (value.ty.form == wanted.form
-                    || (from, to) == (pg::INT8, pg::INT4)
-                    || (from, to) == (pg::FLOAT8, pg::NUMERIC))
-            {
-                4
-            } else {
+            let Some(own) = self.cast_distance(value, &read_type(&input.type_name)?)? else {
                 return Ok(None);
             };
-            taken += 1;
+            (distance, taken) = (distance + own, taken + 1);
         }
         Ok((taken == given.len()).then_some(distance))
+    }
+
+    /// Returns the same for one argument.
+    fn cast_distance(&mut self, value: &Typed, to: &ast::DataType) -> Result<Option<usize>> {
+        let wanted = self.cast(Typed::null(), to)?.ty;
+        let (from, to) = (value.ty.oid(), wanted.oid());
+        Ok(Some(if from == to {
+            0
+        } else if value.ty.is_unknown() {
+            usize::from(to != pg::TEXT)
+        } else if common_type(&[to, from]) == Ok(to) {
+            if [pg::TEXT, pg::FLOAT8, pg::TIMESTAMPTZ].contains(&to) { 2 } else { 3 }
+        }
+        // The dialect `cnosdb` widens numbers, and has strings for JSON.
+        else if (!self.is_postgresql() || value.is_parameter())
+            && (value.ty.form == wanted.form
+                || (from, to) == (pg::INT8, pg::INT4)
+                || (from, to) == (pg::FLOAT8, pg::NUMERIC))
+        {
+            4
+        } else {
+            return Ok(None);
+        }))
     }
 }
 
@@ -256,4 +329,32 @@ fn given_for<'g>(given: &'g [Given], at: usize, name: &str) -> Option<&'g Typed>
 
 fn rows_of_texts(call: Expr) -> Typed {
     Typed::of_form(call, DataType::new_list(DataType::new_list(DataType::Utf8, true), true))
+}
+
+/// Replaces the polymorphic types of a function by those of its arguments; `None` if they tell none.
+fn with_types(routine: &Routine, given: &[Given]) -> Option<Routine> {
+    let mut typed = routine.clone();
+    for (element, array) in POLYMORPHIC {
+        let told = routine.inputs().enumerate().filter_map(|(at, input)| {
+            let ty = &given_for(given, at, &input.name).filter(|value| !value.ty.is_unknown())?.ty;
+            if input.type_name == array && ty.is_array() {
+                Some(ty.element())
+            } else {
+                (input.type_name == element).then(|| ty.clone())
+            }
+        });
+        let widest = told.reduce(|one, other| {
+            if common_type(&[one.oid(), other.oid()]) == Ok(other.oid()) { other } else { one }
+        });
+        let names =
+            typed.arguments.iter_mut().map(|one| &mut one.type_name).chain([&mut typed.returns]);
+        for name in names.filter(|name| **name == element || **name == array) {
+            // The name `character` would mean one character.
+            let own = widest
+                .as_ref()
+                .map(|ty| if ty.oid() == pg::BPCHAR { "text".to_owned() } else { ty.name() })?;
+            *name = if *name == array { own + "[]" } else { own };
+        }
+    }
+    Some(typed)
 }

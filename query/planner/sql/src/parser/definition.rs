@@ -144,31 +144,36 @@ fn user_options(p: &mut Parser<'_>) -> Parsed<UserOptions> {
             skip(p, &Token::Comma);
             continue;
         }
-        let option = word(p, 0);
-        p.advance_token();
-        let has_value = p.consume_token(&Token::Eq)
-            || matches!(p.peek_token_ref().token, Token::SingleQuotedString(_));
-        match option.as_str() {
-            "PASSWORD" if take(p, "NULL") => {
-                return Err(Error::unsupported("PASSWORD NULL").into());
-            }
-            "PASSWORD" => options.password = Some(p.parse_literal_string()?),
-            "HASH_PASSWORD" => options.verifier = Some(p.parse_literal_string()?),
-            "RSA_PUBLIC_KEY" => options.rsa_public_key = Some(p.parse_literal_string()?),
-            "MUST_CHANGE_PASSWORD" => options.must_change_password = Some(boolean(p)?),
-            "LOGIN" if has_value => options.login = Some(super::api_tokens::login_method(p)?),
-            "ENCRYPTED" | "LOGIN" => {}
-            "COMMENT" => options.comment = Some(p.parse_literal_string()?),
-            "SUPERUSER" => options.admin = Some(true),
-            "NOSUPERUSER" => options.admin = Some(false),
-            "REPLICATION" => options.replication = Some(!has_value || boolean(p)?),
-            "NOREPLICATION" => options.replication = Some(false),
-            "GRANTED_ADMIN" => options.admin = Some(boolean(p)?),
-            other => return Err(Error::unsupported(format!("user option {other}")).into()),
-        }
+        user_option(p, &mut options)?;
         skip(p, &Token::Comma);
     }
     Ok(options)
+}
+
+pub(super) fn user_option(p: &mut Parser<'_>, options: &mut UserOptions) -> Parsed<()> {
+    let option = word(p, 0);
+    p.advance_token();
+    let has_value = p.consume_token(&Token::Eq)
+        || matches!(p.peek_token_ref().token, Token::SingleQuotedString(_));
+    match option.as_str() {
+        "PASSWORD" if take(p, "NULL") => {
+            return Err(Error::unsupported("PASSWORD NULL").into());
+        }
+        "PASSWORD" => options.password = Some(p.parse_literal_string()?),
+        "HASH_PASSWORD" => options.verifier = Some(p.parse_literal_string()?),
+        "RSA_PUBLIC_KEY" => options.rsa_public_key = Some(p.parse_literal_string()?),
+        "MUST_CHANGE_PASSWORD" => options.must_change_password = Some(boolean(p)?),
+        "LOGIN" if has_value => options.login = Some(super::api_tokens::login_method(p)?),
+        "ENCRYPTED" | "LOGIN" => {}
+        "COMMENT" => options.comment = Some(p.parse_literal_string()?),
+        "SUPERUSER" => options.admin = Some(true),
+        "NOSUPERUSER" => options.admin = Some(false),
+        "REPLICATION" => options.replication = Some(!has_value || boolean(p)?),
+        "NOREPLICATION" => options.replication = Some(false),
+        "GRANTED_ADMIN" => options.admin = Some(boolean(p)?),
+        other => return Err(Error::unsupported(format!("user option {other}")).into()),
+    }
+    Ok(())
 }
 
 /// Takes the name `cnosdb.dialect` if it is next. It may be quoted as a whole, as in PostgreSQL's dumps.
@@ -221,7 +226,7 @@ fn reset_setting(p: &mut Parser<'_>) -> Parsed<()> {
     Err(Error::unsupported(what).hint(hint).into())
 }
 
-fn boolean(p: &mut Parser<'_>) -> Parsed<bool> {
+pub(super) fn boolean(p: &mut Parser<'_>) -> Parsed<bool> {
     let found = p.next_token();
     match found.token.to_string().to_ascii_lowercase().trim_matches('\'') {
         "true" => Ok(true),
@@ -258,7 +263,7 @@ fn takes_template(p: &mut Parser<'_>) -> Parsed<bool> {
     }
 }
 
-fn database_options(p: &mut Parser<'_>) -> Parsed<Vec<AlterDatabaseOption>> {
+pub(super) fn database_options(p: &mut Parser<'_>) -> Parsed<Vec<AlterDatabaseOption>> {
     let mut options = Vec::new();
     if take(p, "WITH") {
         while !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
@@ -272,7 +277,7 @@ fn database_options(p: &mut Parser<'_>) -> Parsed<Vec<AlterDatabaseOption>> {
     Ok(options)
 }
 
-const DATABASE_OPTIONS: [&str; 17] = [
+pub(super) const DATABASE_OPTIONS: [&str; 17] = [
     "TTL",
     "SHARD",
     "VNODE_DURATION",
@@ -292,7 +297,7 @@ const DATABASE_OPTIONS: [&str; 17] = [
     "COLD_STORE",
 ];
 
-fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
+pub(super) fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
     let found = p.next_token();
     let option = found.token.to_string().to_ascii_uppercase();
     skip(p, &Token::Eq);

@@ -1,6 +1,6 @@
 //! Reads DO, and the statements about functions, triggers and PostgreSQL's own extensions.
 
-use datafusion::sql::sqlparser::ast::DataType;
+use datafusion::sql::sqlparser::ast::{self, DataType};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use model::ordinary::ColumnType;
@@ -14,19 +14,16 @@ use crate::parser::ordinary::refused;
 use crate::parser::ordinary::types::converted;
 use crate::parser::{Parsed, expect, name, object_name, take, take_all, word};
 use crate::statement::ordinary::{Ddl, TableAction};
-use crate::statement::routines::{RoutineStatement, Signature, TriggerAction};
+use crate::statement::routines::{
+    CALLED, INDEX_EXTENSIONS, RoutineOption, RoutineStatement, Signature, TriggerAction,
+    is_polymorphic,
+};
 use crate::statement::{Definition, Statement};
 use crate::written::written_expression;
 
 /// The extensions whose functions are built in.
 const EXTENSIONS: [&str; 3] = ["plpgsql", "pgcrypto", "uuid-ossp"];
-/// Clauses of CREATE FUNCTION.
-const WITHOUT_EFFECT: [&[&str]; 4] = [
-    &["CALLED", "ON", "NULL", "INPUT"],
-    &["SECURITY", "INVOKER"],
-    &["NOT", "LEAKPROOF"],
-    &["LEAKPROOF"],
-];
+
 const VOLATILITIES: [(&str, Volatility); 3] = [
     ("IMMUTABLE", Volatility::Immutable),
     ("STABLE", Volatility::Stable),
@@ -34,9 +31,11 @@ const VOLATILITIES: [(&str, Volatility); 3] = [
 ];
 
 pub(super) fn is_next(p: &Parser<'_>) -> bool {
-    let is_extension = |at| matches!(&p.peek_nth_token_ref(at).token, Token::Word(word) if EXTENSIONS.contains(&word.value.to_lowercase().as_str()));
+    let is_extension = |at| matches!(&p.peek_nth_token_ref(at).token, Token::Word(word) if EXTENSIONS.iter().chain(&INDEX_EXTENSIONS).any(|one| word.value.eq_ignore_ascii_case(one)));
     match (word(p, 0).as_str(), word(p, if word(p, 1) == "OR" { 3 } else { 1 }).as_str()) {
-        ("DO", _) | (_, "FUNCTION") | ("CREATE" | "DROP", "TRIGGER") => true,
+        ("DO", _) | (_, "FUNCTION" | "PROCEDURE" | "ROUTINE") | ("CREATE" | "DROP", "TRIGGER") => {
+            true
+        }
         ("CREATE" | "DROP", "EXTENSION") => (2..)
             .find(|at| !["IF", "NOT", "EXISTS"].contains(&word(p, *at).as_str()))
             .is_some_and(is_extension),
@@ -74,27 +73,65 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
         ("create", _) => {
             let name = object_name(p)?;
             RoutineStatement::Create {
-                routine: function(p, name.last().cloned().unwrap_or_default())?,
+                routine: function(
+                    p,
+                    name.last().cloned().unwrap_or_default(),
+                    object == "procedure",
+                )?,
                 name,
                 may_replace,
             }
         }
         ("drop", _) => RoutineStatement::Drop {
+            tag: if object == "procedure" { "DROP PROCEDURE" } else { "DROP FUNCTION" },
             if_exists: if_exists(p),
             functions: list(p, signature)?,
             cascade: cascade(p),
         },
-        _ => {
-            let function = signature(p)?;
-            if !take_all(p, &["OWNER", "TO"]) {
-                return Err(refused("this ALTER FUNCTION", "use CREATE OR REPLACE FUNCTION"));
-            }
-            name(p).map(|_| RoutineStatement::Owner(function))?
-        }
+        _ => alter(p)?,
     })))
 }
 
-fn list<T>(p: &mut Parser<'_>, item: fn(&mut Parser<'_>) -> Parsed<T>) -> Parsed<Vec<T>> {
+fn alter(p: &mut Parser<'_>) -> Parsed<RoutineStatement> {
+    let function = signature(p)?;
+    if take_all(p, &["OWNER", "TO"]) {
+        return name(p).map(|_| RoutineStatement::Owner(function));
+    }
+    let options: Vec<_> = std::iter::from_fn(|| option(p).transpose()).collect::<Parsed<_>>()?;
+    if options.is_empty() {
+        return Err(refused("this ALTER FUNCTION", "use CREATE OR REPLACE FUNCTION"));
+    }
+    Ok(RoutineStatement::Alter(function, options))
+}
+
+pub(super) fn call(call: ast::Function) -> Parsed<Statement> {
+    let ast::FunctionArguments::List(list) = call.args else {
+        return Err(Error::syntax("CALL needs parentheses after the name").into());
+    };
+    let name = crate::ast::parts(&call.name)?;
+    let marked: Vec<_> = [CALLED]
+        .into_iter()
+        .chain(name.iter().map(String::as_str))
+        .map(crate::ast::quoted)
+        .collect();
+    let mut from = crate::ast::table(marked.into());
+    if let ast::TableFactor::Table { args, alias, .. } = &mut from.relation {
+        // A procedure without outputs has one column, which gets this name.
+        *alias = Some(crate::ast::alias_of(CALLED));
+        *args = Some(ast::TableFunctionArgs { args: list.args, settings: None });
+    }
+    let mut query = Box::new(crate::ast::template());
+    if let ast::SetExpr::Select(select) = query.body.as_mut() {
+        (select.projection, select.from) =
+            (vec![ast::SelectItem::Wildcard(Default::default())], vec![from]);
+    }
+    Ok(Statement::Routine(Box::new(RoutineStatement::Call { name, query })))
+}
+
+pub(super) fn list<T>(
+    p: &mut Parser<'_>,
+    item: fn(&mut Parser<'_>) -> Parsed<T>,
+) -> Parsed<Vec<T>> {
     let mut items = vec![item(p)?];
     while p.consume_token(&Token::Comma) {
         items.push(item(p)?);
@@ -110,7 +147,7 @@ fn in_parentheses<T>(p: &mut Parser<'_>, item: fn(&mut Parser<'_>) -> Parsed<T>)
 }
 
 /// Reads a string, a number or a name as a string.
-fn string(p: &mut Parser<'_>) -> Parsed<String> {
+pub(super) fn string(p: &mut Parser<'_>) -> Parsed<String> {
     if matches!(p.peek_token_ref().token, Token::Word(_)) {
         return name(p);
     }
@@ -138,16 +175,15 @@ fn type_name(written: &DataType) -> Parsed<String> {
             other => other,
         }
     }
-    if *written == DataType::Regclass {
-        return Ok("regclass".to_owned());
+    let bare_name = written.to_string().to_lowercase();
+    if *written == DataType::Regclass || is_polymorphic(&bare_name) {
+        return Ok(bare_name);
     }
     Ok(bare(converted(written)?).sql())
 }
 
 fn argument(p: &mut Parser<'_>) -> Parsed<Argument> {
-    if take(p, "VARIADIC") {
-        return Err(refused("VARIADIC", "take an array"));
-    }
+    take(p, "VARIADIC");
     let modes = [("IN", Mode::In), ("OUT", Mode::Out), ("INOUT", Mode::InOut)];
     let mode = modes.into_iter().find(|(word, _)| take(p, word)).map_or(Mode::In, |(_, mode)| mode);
     let unnamed = p.maybe_parse(|p| {
@@ -178,21 +214,59 @@ pub(super) fn signature(p: &mut Parser<'_>) -> Parsed<Signature> {
     })
 }
 
-fn function(p: &mut Parser<'_>, name: String) -> Parsed<Routine> {
-    let mut arguments = in_parentheses(p, argument)?;
-    let (mut returns, mut written_in, mut body) = (None, None, None);
-    let (mut returns_set, mut is_strict, mut volatility) = (false, false, Volatility::Volatile);
+fn option(p: &mut Parser<'_>) -> Parsed<Option<RoutineOption>> {
+    take(p, "EXTERNAL");
+    Ok(Some(if take(p, "STRICT") || take_all(p, &["RETURNS", "NULL", "ON", "NULL", "INPUT"]) {
+        RoutineOption::Strict(true)
+    } else if take_all(p, &["CALLED", "ON", "NULL", "INPUT"]) {
+        RoutineOption::Strict(false)
+    } else if take_all(p, &["SECURITY", "DEFINER"]) {
+        RoutineOption::SecurityDefiner(true)
+    } else if take_all(p, &["SECURITY", "INVOKER"]) {
+        RoutineOption::SecurityDefiner(false)
+    } else if let Some((_, found)) = VOLATILITIES.iter().find(|(word, _)| take(p, word)) {
+        RoutineOption::Volatility(*found)
+    } else if super::settings::is_clause(p) {
+        RoutineOption::Setting(super::settings::clause(p)?)
+    } else if take(p, "PARALLEL") || take(p, "COST") || take(p, "ROWS") {
+        p.advance_token();
+        RoutineOption::Advice
+    } else if take_all(p, &["NOT", "LEAKPROOF"]) || take(p, "LEAKPROOF") {
+        RoutineOption::Advice
+    } else {
+        return Ok(None);
+    }))
+}
+
+/// Reads the arguments of a new function, and whether its last input is VARIADIC.
+fn arguments(p: &mut Parser<'_>) -> Parsed<(Vec<Argument>, bool)> {
+    let all = in_parentheses(p, |p| Ok((word(p, 0) == "VARIADIC", argument(p)?)))?;
+    let variadic = all.iter().position(|(is_variadic, _)| *is_variadic);
+    let all: Vec<_> = all.into_iter().map(|(_, one)| one).collect();
+    if variadic.is_some_and(|at| {
+        Some(at) != all.iter().rposition(Argument::is_input) || !all[at].type_name.ends_with("[]")
+    }) {
+        return Err(Error::new(
+            "42P13",
+            "VARIADIC must be the last input, and an array of a named type",
+        )
+        .into());
+    }
+    Ok((all, variadic.is_some()))
+}
+
+fn function(p: &mut Parser<'_>, name: String, is_procedure: bool) -> Parsed<Routine> {
+    let ((mut arguments, is_variadic), mut options) = (arguments(p)?, Vec::new());
+    let (mut returns, mut returns_set) = (is_procedure.then(|| VOID.to_owned()), false);
+    let (mut written_in, mut body) = (None, None);
     while !word(p, 0).is_empty() {
-        if take(p, "STRICT") || take_all(p, &["RETURNS", "NULL", "ON", "NULL", "INPUT"]) {
-            is_strict = true;
-        } else if take_all(p, &["RETURNS", "TABLE"]) {
-            arguments.extend(
-                in_parentheses(p, argument)?
-                    .into_iter()
-                    .map(|one| Argument { mode: Mode::Table, ..one }),
-            );
+        if let Some(option) = option(p)? {
+            options.push(option);
+        } else if !is_procedure && take_all(p, &["RETURNS", "TABLE"]) {
+            let columns = in_parentheses(p, argument)?.into_iter();
+            arguments.extend(columns.map(|one| Argument { mode: Mode::Table, ..one }));
             returns_set = true;
-        } else if take(p, "RETURNS") {
+        } else if !is_procedure && take(p, "RETURNS") {
             returns_set = take(p, "SETOF");
             let special =
                 [VOID, TRIGGER, RECORD].into_iter().find(|one| take(p, &one.to_uppercase()));
@@ -205,18 +279,11 @@ fn function(p: &mut Parser<'_>, name: String) -> Parsed<Routine> {
         } else if take(p, "AS") {
             body = Some(string(p)?);
         } else if take(p, "RETURN") {
-            (written_in, body) = (
-                Some(Language::Sql),
-                Some(format!("SELECT {}", written_expression(&p.parse_expr()?)?)),
-            );
-        } else if let Some((_, found)) = VOLATILITIES.iter().find(|(word, _)| take(p, word)) {
-            volatility = *found;
-        } else if take(p, "PARALLEL") || take(p, "COST") || take(p, "ROWS") {
-            p.advance_token();
-        } else if !WITHOUT_EFFECT.iter().any(|words| take_all(p, words)) {
-            let hint =
-                "give the body with AS; it runs with the privileges and settings of its caller";
-            return Err(refused(format!("{} {} in CREATE FUNCTION", word(p, 0), word(p, 1)), hint));
+            written_in = Some(Language::Sql);
+            body = Some(format!("SELECT {}", written_expression(&p.parse_expr()?)?));
+        } else {
+            let what = format!("{} {} in CREATE FUNCTION", word(p, 0), word(p, 1));
+            return Err(refused(what, "give the body with AS"));
         }
     }
     let returns =
@@ -228,17 +295,24 @@ fn function(p: &mut Parser<'_>, name: String) -> Parsed<Routine> {
     let (Some(returns), Some(language), Some(body)) = (returns, written_in, body) else {
         return Err(Error::new("42P13", "a function needs RETURNS, LANGUAGE and AS").into());
     };
-    Ok(Routine {
+    let mut routine = Routine {
         name,
         number: 0,
         arguments,
         returns,
         returns_set,
         language,
-        volatility,
-        is_strict,
+        volatility: Volatility::Volatile,
+        is_strict: false,
         body,
-    })
+        is_procedure,
+        is_variadic,
+        is_security_definer: false,
+        settings: Vec::new(),
+        comment: None,
+    };
+    options.iter().for_each(|option| option.apply(&mut routine));
+    Ok(routine)
 }
 
 fn create_trigger(p: &mut Parser<'_>, may_replace: bool) -> Parsed<Statement> {

@@ -1,21 +1,12 @@
 //! Reads ALTER … SET SCHEMA, for every kind of object.
 
 use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::Token;
 
 use crate::parser::definition::{definition, if_exists};
 use crate::parser::routines::signature;
-use crate::parser::{Parsed, expect, name, take, word};
+use crate::parser::{Parsed, expect, name, take};
 use crate::statement::Statement;
 use crate::statement::definition::{Definition, Moved, SetSchema};
-
-/// Returns whether the statement ends with `SET SCHEMA name`.
-pub(super) fn is_next(p: &Parser<'_>) -> bool {
-    let tokens = (p.index()..).map(|at| &p.token_at(at).token);
-    let tokens = tokens.take_while(|token| !matches!(token, Token::EOF | Token::SemiColon));
-    let count = tokens.filter(|token| !matches!(token, Token::Whitespace(_))).count();
-    count > 5 && word(p, count - 3) == "SET" && word(p, count - 2) == "SCHEMA"
-}
 
 pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
     expect(p, "ALTER")?;
@@ -24,7 +15,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
     take(p, "ONLY");
     let named = signature(p)?;
     let kind = match (what.as_str(), named.inputs) {
-        ("function", inputs) => Moved::Function(inputs),
+        ("function" | "procedure" | "routine", inputs) => Moved::Function(inputs),
         ("table", None) => Moved::Table,
         ("view", None) => Moved::View,
         ("sequence", None) => Moved::Sequence,

@@ -2,10 +2,12 @@
 
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+use meta::SettingChange;
 use values::error::Error;
 use values::quoting;
 
-use super::{Parsed, fold, object_name, take, take_all};
+use super::{Parsed, fold, object_name, take, take_all, word};
 use crate::ast::literal_text;
 use crate::statement::{ISOLATION, READ_ONLY, Statement};
 
@@ -88,4 +90,39 @@ pub(super) fn setting(set: ast::Set) -> Parsed<Statement> {
         }
         other => return Err(Error::unsupported(other).into()),
     })
+}
+
+/// Reads `SET SCHEMA 'name'`.
+pub(super) fn schema(p: &mut Parser<'_>) -> Parsed<Statement> {
+    take_all(p, &["SET", "SCHEMA"]);
+    Ok(Statement::Set("search_path".to_owned(), Some(quoting::name(&p.parse_literal_string()?))))
+}
+
+/// Returns whether [`clause`] comes next.
+pub(super) fn is_clause(p: &Parser<'_>) -> bool {
+    ["SET", "RESET"].contains(&word(p, 0).as_str())
+}
+
+/// Reads the SET or RESET of a role, a database or a function.
+pub(super) fn clause(p: &mut Parser<'_>) -> Parsed<SettingChange> {
+    let statement = match word(p, 0).as_str() {
+        "RESET" => reset(p)?,
+        "SET" if word(p, 2) == "FROM" => {
+            return Err(Error::unsupported("SET … FROM CURRENT").hint("write the value").into());
+        }
+        "SET" if word(p, 1) == "ROLE" => {
+            take_all(p, &["SET", "ROLE"]);
+            take(p, "TO");
+            super::skip(p, &Token::Eq);
+            Statement::Set("role".to_owned(), Some(super::routines::string(p)?))
+        }
+        _ => super::standard(p.parse_statement()?)?,
+    };
+    match statement {
+        Statement::Set(name, value) | Statement::SetLocal(name, value) => {
+            Ok(SettingChange::One(name, value))
+        }
+        Statement::ResetAll => Ok(SettingChange::Reset),
+        _ => Err(Error::syntax("SET or RESET is expected").into()),
+    }
 }

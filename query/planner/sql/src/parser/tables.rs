@@ -13,7 +13,20 @@ use crate::parser::ordinary::{self, refused, storage};
 use crate::parser::{Parsed, attempt, expect, name, object_name, take, take_all, temporary, word};
 use crate::statement::definition::{Definition, GrantedOn, TableLike};
 use crate::statement::ordinary::{CreateTable, NewTable, TableKind};
-use crate::statement::{NewTemporary, OnCommit, Statement, TableAs, TemporaryContents};
+use crate::statement::{
+    LockLevel, NewTemporary, OnCommit, Statement, TableAs, TableLock, TemporaryContents,
+};
+
+const LOCK_MODES: [(&[&str], LockLevel); 8] = [
+    (&["ACCESS", "SHARE"], LockLevel::Reader),
+    (&["ROW", "SHARE"], LockLevel::Writer),
+    (&["ROW", "EXCLUSIVE"], LockLevel::Writer),
+    (&["SHARE", "UPDATE", "EXCLUSIVE"], LockLevel::Maintainer),
+    (&["SHARE", "ROW", "EXCLUSIVE"], LockLevel::Exclusive),
+    (&["SHARE"], LockLevel::Exclusive),
+    (&["EXCLUSIVE"], LockLevel::Exclusive),
+    (&["ACCESS", "EXCLUSIVE"], LockLevel::Exclusive),
+];
 
 /// Reads what stands behind CREATE TABLE.
 pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
@@ -209,7 +222,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     definition(Definition::AlterTable { name, if_exists, actions: ordinary::actions(p)? })
 }
 
-/// Reads `LOCK [TABLE] name, … IN ACCESS SHARE MODE [NOWAIT]`.
+/// Reads `LOCK [TABLE] name, … [IN mode MODE] [NOWAIT]`.
 pub(super) fn lock(p: &mut Parser<'_>) -> Parsed<Statement> {
     p.advance_token();
     take(p, "TABLE");
@@ -217,10 +230,11 @@ pub(super) fn lock(p: &mut Parser<'_>) -> Parsed<Statement> {
     while p.consume_token(&Token::Comma) {
         names.push(object_name(p)?);
     }
-    if !take_all(p, &["IN", "ACCESS", "SHARE", "MODE"]) {
-        let error = Error::unsupported("LOCK in another mode than ACCESS SHARE");
-        return Err(error.hint("use pg_advisory_xact_lock").into());
+    let mut level = LockLevel::Exclusive;
+    if take(p, "IN") {
+        let mode = LOCK_MODES.iter().find(|(words, _)| take_all(p, words));
+        level = mode.ok_or_else(|| Error::syntax("a lock mode is expected after IN"))?.1;
+        expect(p, "MODE")?;
     }
-    take(p, "NOWAIT");
-    Ok(Statement::Lock(names))
+    Ok(Statement::Lock(TableLock { tables: names, level, is_nowait: take(p, "NOWAIT") }))
 }

@@ -34,6 +34,14 @@ pub(super) fn options(p: &mut Parser<'_>) -> Parsed<TenantOptions> {
         skip(p, &Token::Eq);
         match option.as_str() {
             Dialect::SETTING => options.dialect = Some(dialect_value(p)?),
+            "mode" => match p.parse_literal_string()?.to_ascii_lowercase().as_str() {
+                "postgresql" => options.is_postgres_mode = true,
+                other => {
+                    return Err(Error::unsupported(format!("the mode \"{other}\""))
+                        .hint("write mode = 'postgresql', or leave it out")
+                        .into());
+                }
+            },
             "comment" => options.comment = Some(p.parse_literal_string()?),
             "drop_after" => match span(&p.parse_literal_string()?)? {
                 Span::Ns(ns) => options.drop_after = Some(ns),

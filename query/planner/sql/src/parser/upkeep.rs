@@ -21,6 +21,9 @@ pub(super) fn comment(p: &mut Parser<'_>) -> Parsed<Statement> {
     let on = match kind.as_str() {
         "SCHEMA" | "DATABASE" => CommentedOn::Database(name(p)?),
         "EXTENSION" => CommentedOn::Extension(name(p)?),
+        "FUNCTION" | "PROCEDURE" | "ROUTINE" => {
+            CommentedOn::Function(super::routines::signature(p)?)
+        }
         "INDEX" => CommentedOn::Index(object_name(p)?),
         "TABLE" | "VIEW" | "SEQUENCE" => CommentedOn::Relation(object_name(p)?, Commented::Itself),
         "COLUMN" => {
@@ -35,11 +38,15 @@ pub(super) fn comment(p: &mut Parser<'_>) -> Parsed<Statement> {
             CommentedOn::Relation(object_name(p)?, constraint)
         }
         other => {
-            let hint =
-                "schemas, tables, views, sequences, columns, indexes and constraints have comments";
+            let hint = "schemas, tables, views, sequences, columns, indexes, constraints and functions have comments";
             return Err(Error::unsupported(format!("COMMENT ON {other}")).hint(hint).into());
         }
     };
+    definition(Definition::Comment { on, text: comment_text(p)? })
+}
+
+/// Reads `IS 'text' | NULL`.
+pub(super) fn comment_text(p: &mut Parser<'_>) -> Parsed<Option<String>> {
     expect(p, "IS")?;
     let text = match p.next_token() {
         found if found.to_string().eq_ignore_ascii_case("null") => String::new(),
@@ -49,7 +56,7 @@ pub(super) fn comment(p: &mut Parser<'_>) -> Parsed<Statement> {
             _ => return Err(p.expected::<()>("a text or NULL", found).into()),
         },
     };
-    definition(Definition::Comment { on, text: Some(text).filter(|text| !text.is_empty()) })
+    Ok(Some(text).filter(|text| !text.is_empty()))
 }
 
 /// Reads `VACUUM | ANALYZE [options] [table [(column, …)], …]`.

@@ -95,6 +95,7 @@ pub enum Definition {
     Materialized(MaterializedView),
     Grant(GrantStatement),
     Membership(Membership),
+    Postgres(Box<super::postgres::PostgresDefinition>),
     CreateDatabase {
         name: String,
         if_not_exists: bool,
@@ -229,6 +230,7 @@ pub enum CommentedOn {
     /// Dumps have these. They are not stored.
     Extension(String),
     Database(String),
+    Function(super::routines::Signature),
     Index(Vec<String>),
     /// A table, a view or a sequence, or a part of it.
     Relation(Vec<String>, model::comments::Commented),
@@ -306,6 +308,8 @@ pub struct TenantOptions {
     pub limits: Option<meta::ObjectLimits>,
     /// Rates to be set beside those there are; an empty map takes all away.
     pub rates: Option<meta::Rates>,
+    /// `mode = 'postgresql'`.
+    pub is_postgres_mode: bool,
     /// The default of `cnosdb.dialect`; `Some(None)` removes it.
     pub dialect: Option<Option<model::Dialect>>,
 }

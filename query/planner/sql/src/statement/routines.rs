@@ -13,10 +13,24 @@ pub const VARIABLE: &str = "?variable";
 /// The same, but such a column comes first.
 pub const UNLESS_COLUMN: &str = "?unless_column";
 
-/// DO, or a change of functions or extensions.
+/// Stands before the name of a procedure in the query that CALL becomes.
+pub const CALLED: &str = "?call";
+/// The types that follow those of a call's arguments, each with that of its arrays.
+pub const POLYMORPHIC: [(&str, &str); 2] =
+    [("anyelement", "anyarray"), ("anycompatible", "anycompatiblearray")];
+/// The extensions that only add kinds of indexes.
+pub const INDEX_EXTENSIONS: [&str; 3] = ["btree_gin", "btree_gist", "bloom"];
+
+/// DO, CALL, or a change of functions or extensions.
 #[derive(Clone, Debug)]
 pub enum RoutineStatement {
     Do(String),
+    /// The query selects the outputs of the procedure.
+    Call {
+        name: Vec<String>,
+        query: Box<ast::Query>,
+    },
+    Alter(Signature, Vec<RoutineOption>),
     Create {
         name: Vec<String>,
         routine: Routine,
@@ -24,6 +38,7 @@ pub enum RoutineStatement {
     },
     Drop {
         functions: Vec<Signature>,
+        tag: &'static str,
         if_exists: bool,
         cascade: bool,
     },
@@ -37,8 +52,40 @@ pub enum RoutineStatement {
     },
 }
 
-/// A function, as DROP names it.
+/// An option that CREATE FUNCTION and ALTER FUNCTION share.
 #[derive(Clone, Debug)]
+pub enum RoutineOption {
+    Strict(bool),
+    Volatility(model::routine::Volatility),
+    SecurityDefiner(bool),
+    Setting(meta::SettingChange),
+    /// One that only advises PostgreSQL's planner.
+    Advice,
+}
+
+impl RoutineOption {
+    pub fn apply(&self, routine: &mut Routine) {
+        match self {
+            Self::Strict(is_strict) => routine.is_strict = *is_strict,
+            Self::Volatility(volatility) => routine.volatility = *volatility,
+            Self::SecurityDefiner(is_definer) => routine.is_security_definer = *is_definer,
+            Self::Setting(meta::SettingChange::Reset) => routine.settings.clear(),
+            Self::Setting(meta::SettingChange::One(name, value)) => {
+                routine.settings.retain(|(own, _)| !own.eq_ignore_ascii_case(name));
+                routine.settings.extend(value.clone().map(|value| (name.clone(), value)));
+            }
+            Self::Advice => {}
+        }
+    }
+}
+
+/// Returns whether a stored name of a type is among [`POLYMORPHIC`].
+pub fn is_polymorphic(name: &str) -> bool {
+    POLYMORPHIC.iter().any(|(element, array)| name == *element || name == *array)
+}
+
+/// A function, as DROP names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Signature {
     pub name: Vec<String>,
     pub inputs: Option<Vec<String>>,
@@ -68,13 +115,20 @@ pub enum TriggerAction {
 }
 
 impl RoutineStatement {
+    /// Returns whether it is DO or CALL.
+    pub fn runs_body(&self) -> bool {
+        matches!(self, Self::Do(_) | Self::Call { .. })
+    }
+
     /// Returns the command tag.
     pub fn tag(&self) -> &'static str {
         match self {
             Self::Do(_) => "DO",
+            Self::Call { .. } => "CALL",
+            Self::Create { routine, .. } if routine.is_procedure => "CREATE PROCEDURE",
             Self::Create { .. } => "CREATE FUNCTION",
-            Self::Drop { .. } => "DROP FUNCTION",
-            Self::Owner(_) => "ALTER FUNCTION",
+            Self::Drop { tag, .. } => tag,
+            Self::Owner(_) | Self::Alter(..) => "ALTER FUNCTION",
             Self::Extension { is_created: true, .. } => "CREATE EXTENSION",
             Self::Extension { .. } => "DROP EXTENSION",
         }
@@ -84,7 +138,10 @@ impl RoutineStatement {
     pub fn summary(&self) -> String {
         let object = match self {
             Self::Do(_) => "…".to_owned(),
-            Self::Create { name, .. } | Self::Owner(Signature { name, .. }) => dotted(name),
+            Self::Create { name, .. }
+            | Self::Call { name, .. }
+            | Self::Alter(Signature { name, .. }, _)
+            | Self::Owner(Signature { name, .. }) => dotted(name),
             Self::Drop { functions, .. } => {
                 functions.iter().map(|one| dotted(&one.name)).collect::<Vec<_>>().join(", ")
             }

@@ -219,7 +219,7 @@ impl Draft<'_> {
         name: Option<String>,
         reference: &Reference,
     ) -> Result<()> {
-        let parent = self.table(self.allowed_table(&reference.parent)?)?;
+        let parent = self.table(self.referenced_table(&reference.parent)?)?;
         if parent.database != table.database
             && [parent.database, table.database].contains(&DatabaseId::TEMPORARY)
         {

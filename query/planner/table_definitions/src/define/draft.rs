@@ -158,6 +158,17 @@ impl<'a> Draft<'a> {
     pub(super) fn allowed_table(&self, name: &[String]) -> Result<TableId> {
         let found = self.find(ObjectKind::Table, name)?;
         (self.scope.allow)(found.database, Some(found.id))?;
+        Self::id_if_defined(found)
+    }
+
+    /// Finds one that the user's foreign keys may refer to.
+    pub(super) fn referenced_table(&self, name: &[String]) -> Result<TableId> {
+        let found = self.find(ObjectKind::Table, name)?;
+        (self.scope.allow_reference)(found.database, found.id)?;
+        Self::id_if_defined(found)
+    }
+
+    fn id_if_defined(found: &TableSchema) -> Result<TableId> {
         if found.definition().is_none() {
             let message = format!(
                 "\"{}\" is a series table without unique indexes, sequences or foreign keys",

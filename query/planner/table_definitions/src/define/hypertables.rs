@@ -29,6 +29,7 @@ impl Draft<'_> {
     ) -> Result<()> {
         let found = self.find(ObjectKind::Table, name)?.clone();
         (self.scope.allow)(found.database, None)?;
+        (self.scope.allow)(found.database, Some(found.id))?;
         if found.definition().is_none() {
             let declared = found.declared().filter(|table| table.column("time").is_some());
             let mut declared = declared.cloned().map_or_else(|| definition_of(&found), Ok)?;

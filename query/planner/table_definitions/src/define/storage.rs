@@ -35,11 +35,21 @@ pub struct NewSeries {
     pub notices: Vec<String>,
 }
 
-/// Returns what a statement creates. A dump that `is_restored` lists `time` for each series table.
+/// How the kind of a table is chosen if its definition does not say it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KindRule {
+    ByColumns,
+    /// The same, but a dump lists `time` for each series table.
+    OfDump,
+    /// As in PostgreSQL mode.
+    Ordinary,
+}
+
+/// Returns what a statement creates.
 ///
 /// # Errors
 /// Columns, constraints or options that the chosen kind of table cannot have.
-pub fn choose(create: &CreateTable, is_restored: bool) -> Result<Storage> {
+pub fn choose(create: &CreateTable, rule: KindRule) -> Result<Storage> {
     let table = &create.table;
     let hypertable = |options| Ok(Storage::Defined(Ddl::CreateHypertable(table.clone(), options)));
     let ordinary = || match create.retention {
@@ -59,13 +69,17 @@ pub fn choose(create: &CreateTable, is_restored: bool) -> Result<Storage> {
     if let Some(refusal) = table.columns.iter().find_map(NewColumn::refusal) {
         return series.map(Storage::Series).map_err(|_| refusal);
     }
+    if rule == KindRule::Ordinary {
+        return ordinary();
+    }
     let is_neutral = table.constraints.iter().all(is_plain_key)
         && table.columns.iter().all(|column| column.spelling == Spelling::Neutral);
     let has_only = |fits: fn(&Column) -> bool| {
         is_neutral && series.as_ref().is_ok_and(|series| series.columns.iter().all(fits))
     };
     let kind = kind_of(table, has_only(is_plain));
-    let is_dumped_heap = is_restored && !create.is_auto && table.name.len() > 1 && !has_time(table);
+    let is_dumped_heap =
+        rule == KindRule::OfDump && !create.is_auto && table.name.len() > 1 && !has_time(table);
     if kind.map_or(is_dumped_heap, |kind| kind == TableKind::Ordinary) {
         return ordinary();
     }

@@ -324,6 +324,7 @@ impl Drop for ReadingLeaders<'_> {
 /// The query of the stored rows that may have some keys.
 #[derive(Debug)]
 pub(crate) struct KeyQuery {
+    pub(crate) table: TableId,
     pub(crate) query: Statement,
     pub(crate) params: Vec<ScalarValue>,
 }

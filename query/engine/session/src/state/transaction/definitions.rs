@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
-use meta::{Catalog, Command, Reply};
+use meta::{Catalog, Command, InstanceCommand, Reply};
 use model::ordinary::{OrdinaryTable, Relation};
 use model::{DatabaseId, TableId, TableSchema, TenantId, UserId};
 use values::error::{Error, Result};
@@ -46,6 +46,7 @@ impl Session {
     pub fn preview(&self, commands: Vec<Command>) -> Result<Preview<'_>> {
         let (own, commands): (Vec<_>, Vec<_>) =
             commands.into_iter().partition(Command::is_temporary);
+        let commands = self.with_owners(commands)?;
         let temporary = (!own.is_empty()).then(|| self.temporary.save());
         let preview = Preview { session: self, before: self.deferred(), temporary };
         let shown =
@@ -76,14 +77,20 @@ impl Session {
                 self.check_all_read(|reads| reads.catalog >= needed).await?;
             }
             let warnings = self.warnings_of_views(&commands);
+            let is_alone = commands.len() == 1;
+            let commands = self.with_owners(commands)?;
             match commands.as_slice() {
                 [] => Ok(()),
                 _ if self.held().is_none() => {
                     self.submit_now(commands).await.map_err(storage_error)
                 }
-                [create @ (CreateDatabase { .. } | CreateTenant { .. } | CreateUser(_))] => {
-                    self.create_now(create).await
-                }
+                [
+                    create @ (CreateDatabase { .. }
+                    | CreateTenant { .. }
+                    | CreateUser(_)
+                    | Command::Instance(InstanceCommand::CreateRole { .. })),
+                    ..,
+                ] if is_alone => self.create_now(create, &commands).await,
                 _ => self.defer(commands).await,
             }?;
             warnings.into_iter().for_each(|warning| self.notice(warning));
@@ -220,14 +227,15 @@ impl Session {
         Ok(())
     }
 
-    async fn create_now(&self, create: &Command) -> Result<()> {
+    /// `commands` are `create`, and the one that gives its object an owner.
+    async fn create_now(&self, create: &Command, commands: &[Command]) -> Result<()> {
         self.catalog().with(create).map_err(storage_error)?;
         if self.deferred().is_some() && Created::find(create, &self.database.catalog()).is_some() {
             let message =
                 "a database, tenant or user cannot be dropped and created again in one transaction";
             return Err(Error::new("25001", message).hint("COMMIT after the DROP"));
         }
-        self.database.meta().submit(create).await.map_err(storage_error)?;
+        self.submit_now(commands.to_vec()).await.map_err(storage_error)?;
         self.transaction.lock().created.extend(Created::find(create, &self.database.catalog()));
         Ok(())
     }
@@ -259,6 +267,9 @@ impl Created {
                 Self::Database(catalog.database(*tenant, name)?.id)
             }
             Command::CreateTenant { name, .. } => Self::Tenant(catalog.tenant(name)?.id),
+            Command::Instance(InstanceCommand::CreateRole { name, .. }) => {
+                Self::User(catalog.user(name)?.id)
+            }
             Command::CreateUser(user) => Self::User(catalog.user(&user.name)?.id),
             _ => return None,
         })

@@ -124,6 +124,7 @@ impl Session {
             taken = check.changes.end;
             let old = &held[check.changes.clone()];
             self.enter_scope(&check.scope);
+            let _borrowed = self.borrow_privileges(check.scope.loan);
             let _hidden = check.scope.reads_expired.then(|| ReadingExpired::begin(self));
             let reading = Reading::at(self, Arc::clone(&changes), check.now_ns);
             let again = self.run_again(&check, old, !revised.is_empty()).await;

@@ -61,7 +61,7 @@ fn changes(
         let table = catalog.table(database.id, &batch.table).map(AsRef::as_ref);
         // Who may write to the database may have a table made by its rows.
         let object = Object { database: database.id, table: table.map(|table| table.id) };
-        session.check(Need::Write(object))?;
+        session.check(Need::insert(object))?;
         if table.is_none() && catalog.view(database.id, &batch.table).is_some() {
             let message =
                 format!("\"{}\" is a view or an external table, which is read only", batch.table);
@@ -78,6 +78,11 @@ fn changes(
         }
         let missing = missing.entry(&batch.table).or_default();
         add_missing(table, batch, missing)?;
+        if session.is_postgres_mode() && table.is_some() && !missing.is_empty() {
+            session
+                .check(Need::Define(object))
+                .map_err(|error| error.hint("these rows would add columns to it"))?;
+        }
         if database.options.strict_write {
             check_strict(table, missing, batch)?;
         }

@@ -91,7 +91,7 @@ impl OrdinaryCopy {
 
 impl Session {
     pub(crate) fn load(&self, table: Arc<TableSchema>) -> Result<Load> {
-        self.check(Need::Write(Object::table(table.database, table.id)))?;
+        self.check(Need::insert(Object::table(table.database, table.id)))?;
         Ok(Load::new(
             table,
             self.zone(),

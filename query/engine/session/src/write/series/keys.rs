@@ -8,6 +8,7 @@ use datafusion::arrow::compute::{cast, concat_batches, filter_record_batch, max,
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
+use datafusion::execution::SendableRecordBatchStream;
 use execution::coalesce::coalesce_batches;
 use foldhash::HashSet;
 use futures::{StreamExt, TryStreamExt};
@@ -67,7 +68,14 @@ impl KeyQuery {
         Ok(Self {
             query: Fragment::fill("SELECT {0} FROM {1} WHERE {2}", &parts).statement()?,
             params,
+            table: target.table.id,
         })
+    }
+
+    /// Runs it whether or not the user may read the table.
+    async fn run(&self, session: &Arc<Session>) -> Result<SendableRecordBatchStream> {
+        let _open = session.open_table(self.table);
+        planning::query(session, &self.query, &self.params).await
     }
 }
 
@@ -85,10 +93,9 @@ pub(super) async fn for_each_found(
     let compared: Vec<_> =
         key.iter().copied().filter(|at| is_key(&target.table.columns[*at])).collect();
     let keys_of = |rows: &RecordBatch| series_keys(rows.project(&compared)?.columns(), true);
-    let (keys, KeyQuery { query, params }) =
-        (keys_of(rows)?, KeyQuery::of(target, key, rows, true)?);
+    let (keys, query) = (keys_of(rows)?, KeyQuery::of(target, key, rows, true)?);
     let wanted: HashSet<&[u8]> = keys.iter().flatten().collect();
-    let mut stream = coalesce_batches(planning::query(session, &query, &params).await?);
+    let mut stream = coalesce_batches(query.run(session).await?);
     while let Some(found) = stream.try_next().await? {
         let found = in_schema(rows.schema_ref(), found.columns(), found.num_rows())?;
         let are_wanted = BooleanArray::from_unary(&keys_of(&found)?, |key| wanted.contains(key));
@@ -144,8 +151,7 @@ impl NewKeys {
 
     /// Returns the position of the first key that a stored row or an earlier one has.
     pub(crate) async fn first_taken(&self, session: &Arc<Session>) -> Result<Option<usize>> {
-        let KeyQuery { query, params } = &self.stored;
-        let mut stored = planning::query(session, query, params).await?.peekable();
+        let mut stored = self.stored.run(session).await?.peekable();
         // Rows that come in the order of time meet no others.
         if Pin::new(&mut stored).peek().await.is_none()
             && !self.nulls_are_equal

@@ -1,0 +1,228 @@
+//! The objects that have an owner in PostgreSQL mode, and where their lists are found.
+//!
+//! Invariant: an object without a stored list belongs to the first user, so a missing one grants nothing.
+
+use std::sync::Arc;
+
+use model::{DatabaseId, TableId, TenantId, UserId};
+use serde::{Deserialize, Serialize};
+
+use super::instances::FIRST_USER_ID;
+use super::{Acl, Catalog, Database, SecurableKind};
+
+/// An object, in PostgreSQL's terms.
+// FORMAT: docs/formats/meta.md, version 6
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Securable {
+    /// A tenant.
+    Database(TenantId),
+    /// A database of a tenant.
+    Schema(DatabaseId),
+    /// A table, a view or a sequence.
+    Relation(TableId),
+    /// A function or a procedure, by its number.
+    Function(DatabaseId, u16),
+    /// An enum, by its number.
+    Type(DatabaseId, u16),
+}
+
+/// An object as commands name it: a new one gets its id or its number only when they are applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the variants are those of `Securable`")]
+pub enum SecurableName {
+    Database(TenantId),
+    Schema(TenantId, String),
+    Relation(DatabaseId, String),
+    /// With the types of its inputs.
+    Function(DatabaseId, String, Vec<String>),
+    Type(DatabaseId, String),
+}
+
+impl SecurableName {
+    /// Names a function.
+    pub fn of_routine(database: DatabaseId, routine: &model::routine::Routine) -> Self {
+        let inputs = routine.inputs().map(|one| one.type_name.clone());
+        Self::Function(database, routine.name.clone(), inputs.collect())
+    }
+}
+
+impl Securable {
+    /// The first byte of the keys of lists.
+    pub(crate) const KIND: u8 = 19;
+
+    pub(crate) fn bytes(self) -> Vec<u8> {
+        let (tag, id, number) = match self {
+            Self::Database(id) => (0, id.0, 0),
+            Self::Schema(id) => (1, id.0, 0),
+            Self::Relation(id) => (2, id.0, 0),
+            Self::Function(id, number) => (3, id.0, number),
+            Self::Type(id, number) => (4, id.0, number),
+        };
+        [&[Self::KIND, tag][..], &id.to_be_bytes(), &number.to_be_bytes()].concat()
+    }
+
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let [Self::KIND, tag, id @ .., high, low] = bytes else { return None };
+        let (id, number) =
+            (u32::from_be_bytes(id.try_into().ok()?), u16::from_be_bytes([*high, *low]));
+        Some(match tag {
+            0 => Self::Database(TenantId(id)),
+            1 => Self::Schema(DatabaseId(id)),
+            2 => Self::Relation(TableId(id)),
+            3 => Self::Function(DatabaseId(id), number),
+            4 => Self::Type(DatabaseId(id), number),
+            _ => return None,
+        })
+    }
+}
+
+impl Database {
+    /// Returns itself, its functions and its types.
+    pub(crate) fn securables(&self) -> impl Iterator<Item = Securable> {
+        let functions = self.routines.iter().map(|one| Securable::Function(self.id, one.number));
+        let types = self.enums.iter().map(|one| Securable::Type(self.id, one.number));
+        functions.chain(types).chain([Securable::Schema(self.id)])
+    }
+}
+
+impl Catalog {
+    /// Returns the owner and the grants of an object. The copy that a job fills has those of its table.
+    pub fn acl(&self, object: Securable) -> Arc<Acl> {
+        let of_original = || {
+            let Securable::Relation(id) = object else { return None };
+            let job = self.jobs.get(&id)?;
+            self.acls.get(&Securable::Relation(self.relation(job.database, &job.table)?.id))
+        };
+        let stored = self.acls.get(&object).or_else(of_original).cloned();
+        stored.unwrap_or_else(|| Arc::new(Acl::new(self.kind_of(object), FIRST_USER_ID)))
+    }
+
+    /// Returns the kind of an object.
+    pub fn kind_of(&self, object: Securable) -> SecurableKind {
+        match object {
+            Securable::Database(_) => SecurableKind::Database,
+            Securable::Schema(_) => SecurableKind::Schema,
+            Securable::Relation(id) => match self.table_by_id(id).and_then(|one| one.sequence()) {
+                Some(_) => SecurableKind::Sequence,
+                None => SecurableKind::Table,
+            },
+            Securable::Function(..) => SecurableKind::Function,
+            Securable::Type(..) => SecurableKind::Type,
+        }
+    }
+
+    /// Returns the schema that an object is, or is in.
+    pub fn schema_of(&self, object: Securable) -> Option<DatabaseId> {
+        match object {
+            Securable::Database(_) => None,
+            Securable::Relation(id) => Some(self.relation_name(id)?.0),
+            Securable::Schema(id) | Securable::Function(id, _) | Securable::Type(id, _) => Some(id),
+        }
+    }
+
+    /// Returns the tenant that an object is, or is in.
+    pub fn tenant_of(&self, object: Securable) -> Option<TenantId> {
+        match object {
+            Securable::Database(id) => Some(id),
+            _ => Some(self.database_by_id(self.schema_of(object)?)?.tenant),
+        }
+    }
+
+    /// Returns a schema and all objects in it.
+    pub fn securables<'a>(&'a self, schema: &'a Database) -> impl Iterator<Item = Securable> {
+        let tables = self.relations(schema.id).map(|one| one.id);
+        let relations = tables.chain(self.views(schema.id).map(|one| one.id));
+        relations.map(Securable::Relation).chain(schema.securables())
+    }
+
+    /// Finds an object by its name.
+    pub fn securable(&self, name: &SecurableName) -> Option<Securable> {
+        Some(match name {
+            SecurableName::Database(id) => Securable::Database(self.tenant_by_id(*id)?.id),
+            SecurableName::Schema(tenant, name) => {
+                Securable::Schema(self.named_database(*tenant, name)?.id)
+            }
+            SecurableName::Relation(schema, name) => {
+                let table = self.relation_or_copy(*schema, name).map(|one| one.id);
+                Securable::Relation(table.or_else(|| Some(self.view(*schema, name)?.id))?)
+            }
+            SecurableName::Function(schema, name, inputs) => {
+                let mut all = self.database_by_id(*schema)?.routines.iter();
+                Securable::Function(
+                    *schema,
+                    all.find(|one| one.name == *name && one.input_types() == *inputs)?.number,
+                )
+            }
+            SecurableName::Type(schema, name) => {
+                let mut all = self.database_by_id(*schema)?.enums.iter();
+                Securable::Type(*schema, all.find(|one| one.name == *name)?.number)
+            }
+        })
+    }
+
+    /// Returns the name of an object, if that exists.
+    pub fn name_of(&self, object: Securable) -> Option<SecurableName> {
+        Some(match object {
+            Securable::Database(id) => SecurableName::Database(self.tenant_by_id(id)?.id),
+            Securable::Schema(id) => {
+                let schema = self.database_by_id(id)?;
+                SecurableName::Schema(schema.tenant, schema.name.clone())
+            }
+            Securable::Relation(id) => {
+                let (schema, name) = self.relation_name(id)?;
+                SecurableName::Relation(schema, name.to_owned())
+            }
+            Securable::Function(id, number) => {
+                SecurableName::of_routine(id, self.function(id, number)?)
+            }
+            Securable::Type(id, number) => {
+                SecurableName::Type(id, self.enum_type(id, number)?.name.clone())
+            }
+        })
+    }
+
+    /// Names an object as PostgreSQL's messages do: `table readings`.
+    pub fn describe_securable(&self, object: Securable) -> String {
+        use SecurableName::{Database, Function, Relation, Schema, Type};
+        let name = match self.name_of(object) {
+            Some(Database(id)) => self.tenant_by_id(id).map(|one| one.name.clone()),
+            Some(Schema(_, name) | Relation(_, name) | Function(_, name, _) | Type(_, name)) => {
+                Some(name)
+            }
+            None => None,
+        };
+        let is_view = matches!(object, Securable::Relation(id) if self.view_by_id(id).is_some());
+        format!(
+            "{} {}",
+            if is_view { "view" } else { self.kind_of(object).name() },
+            name.unwrap_or_default()
+        )
+    }
+
+    /// Returns the relation whose owner a relation has too: the table of a column's sequence, or
+    /// the view whose rows or states it holds.
+    pub fn owned_with(&self, id: TableId) -> Option<TableId> {
+        let table = self.table_by_id(id)?;
+        if let Some(sequence) = table.sequence() {
+            return Some(sequence.owner?.0);
+        }
+        self.view_kept_in(table).or_else(|| self.sent_view(table)).map(|view| view.id)
+    }
+
+    /// Returns why a role cannot be dropped.
+    pub fn dependent_of_role(&self, role: UserId) -> Option<String> {
+        let names = |acl: &Acl| acl.roles().any(|one| one == role);
+        if let Some((object, acl)) = self.acls.iter().find(|(_, acl)| names(acl)) {
+            let relation = if acl.owner == role { "owner of" } else { "privileges for" };
+            let within =
+                self.schema_of(*object).and_then(|_| self.tenant_by_id(self.tenant_of(*object)?));
+            let within = within.map(|one| format!(" in database {}", one.name)).unwrap_or_default();
+            return Some(format!("{relation} {}{within}", self.describe_securable(*object)));
+        }
+        self.tenants().find_map(|tenant| {
+            let has_defaults =
+                tenant.postgres.as_ref()?.default_privileges.iter().any(|one| names(&one.acl));
+            has_defaults.then(|| format!("default privileges in database {}", tenant.name))
+        })
+    }
+}

@@ -1,0 +1,227 @@
+//! PostgreSQL's rules of owners, grants and roles, for the tenants in its mode.
+//!
+//! A need of a whole schema, such as that of a backup or a subscription, takes the privilege on each of its tables.
+
+use meta::{Instance, InstanceRole, PredefinedRole, Privileges, Securable, User};
+use model::sqlstate::{INSUFFICIENT_PRIVILEGE, OBJECT_NOT_IN_PREREQUISITE_STATE};
+use model::{DatabaseId, UserId};
+use values::error::{Error, Result};
+
+use super::{Identity, Need, Object, may_enter};
+
+/// A role, with all whose privileges it has.
+pub struct Actor<'a> {
+    pub instance: Instance<'a>,
+    pub id: UserId,
+    pub is_admin: bool,
+    /// Itself first.
+    roles: Vec<UserId>,
+}
+
+/// Returns the error 42501.
+pub fn denied(what: impl std::fmt::Display) -> Error {
+    Error::new(INSUFFICIENT_PRIVILEGE, format!("permission denied {what}"))
+}
+
+impl<'a> Actor<'a> {
+    pub fn of(instance: Instance<'a>, id: UserId) -> Self {
+        let is_admin = instance.catalog.user_by_id(id).is_some_and(|user| user.admin);
+        Self { instance, id, is_admin, roles: instance.inherited(id) }
+    }
+
+    pub(super) fn check(&self, who: Identity, need: Need) -> Result<()> {
+        let database = Securable::Database(who.tenant);
+        let enter = |schema| match who.is_view {
+            true => Ok(()),
+            false => self.check_holds(Securable::Schema(schema), Privileges::USAGE),
+        };
+        let on_table = |object: Object, wanted: Privileges| match object.table {
+            Some(id)
+                if who.target == Some(id)
+                    && (Privileges::SELECT | Privileges::WRITE).contains(wanted) =>
+            {
+                Ok(())
+            }
+            Some(id) => enter(object.database)
+                .and_then(|()| self.check_holds(Securable::Relation(id), wanted)),
+            // The rows are about to create their table.
+            None => self.check_holds(
+                Securable::Schema(object.database),
+                Privileges::USAGE | Privileges::CREATE,
+            ),
+        };
+        match need {
+            Need::Administer => Err(denied("to administer the server")),
+            Need::See => Ok(()),
+            Need::Govern => self.check_owns(database),
+            Need::Extend => self.check_holds(database, Privileges::CREATE),
+            Need::Create(schema) => self.check_holds(Securable::Schema(schema), Privileges::CREATE),
+            Need::Own(_, schema @ Securable::Schema(_)) => self.check_owns(schema),
+            Need::Own(schema, object) => enter(schema).and_then(|()| self.check_owns(object)),
+            Need::Define(Object { database, table: Some(id) }) => {
+                self.check(who, Need::Own(database, Securable::Relation(id)))
+            }
+            Need::Define(Object { database, table: None }) => {
+                self.check_owns(Securable::Schema(database))?;
+                self.check_all_tables(database, Privileges::SELECT | Privileges::WRITE)
+            }
+            Need::Read(Object { database, table: None }) => {
+                enter(database).and_then(|()| self.check_all_tables(database, Privileges::SELECT))
+            }
+            Need::Read(object) => on_table(object, Privileges::SELECT),
+            Need::Write(object) => on_table(object, Privileges::WRITE),
+            Need::Hold(object, wanted) => on_table(object, wanted),
+            Need::Use(object, any_of) if self.held(object).intersects(any_of) => Ok(()),
+            Need::Use(object, any_of) => Err(self.lacks(object, any_of, " or ")),
+        }
+    }
+
+    /// Returns its privileges on an object.
+    pub fn held(&self, object: Securable) -> Privileges {
+        let catalog = self.instance.catalog;
+        let implied = [
+            (PredefinedRole::ReadAllData, Privileges::SELECT),
+            (PredefinedRole::WriteAllData, Privileges::WRITE),
+        ];
+        let implied = implied.into_iter().filter(|(role, _)| self.roles.contains(&role.id())).map(
+            |(_, on_rows)| match object {
+                Securable::Relation(_) => on_rows,
+                Securable::Schema(_) => Privileges::USAGE,
+                _ => Privileges::NONE,
+            },
+        );
+        if self.is_admin {
+            catalog.kind_of(object).all()
+        } else {
+            catalog.acl(object).held_by(&self.roles) | implied.collect()
+        }
+    }
+
+    /// Returns the privileges on an object that it may grant.
+    pub fn grantable(&self, object: Securable) -> Privileges {
+        let all = self.instance.catalog.kind_of(object).all();
+        if self.is_admin {
+            all
+        } else {
+            self.instance.catalog.acl(object).grantable_by(&self.roles, all)
+        }
+    }
+
+    /// Returns in whose name it grants or revokes some privileges, and those of them that it can.
+    ///
+    /// # Errors
+    /// 42501 if it has no privilege at all on the object.
+    pub fn grantor(&self, object: Securable, wanted: Privileges) -> Result<(UserId, Privileges)> {
+        let acl = self.instance.catalog.acl(object);
+        if self.is_admin {
+            return Ok((acl.owner, wanted));
+        }
+        let candidates =
+            self.roles.iter().rev().map(|role| (*role, acl.grantable_by(&[*role], wanted)));
+        let best = candidates.max_by_key(|(_, options)| options.each().count());
+        best.filter(|(_, options)| !(options.is_empty() && self.held(object).is_empty()))
+            .ok_or_else(|| self.lacks(object, wanted, " and "))
+    }
+
+    /// Returns whether it has the privileges of a role.
+    pub fn inherits(&self, role: UserId) -> bool {
+        self.is_admin || self.roles.contains(&role)
+    }
+
+    /// Returns whether it may become a role by SET ROLE.
+    pub fn is_member(&self, role: UserId) -> bool {
+        self.is_admin || self.instance.memberships(self.id).contains(&role)
+    }
+
+    /// Returns whether it has an attribute. Those are not inherited.
+    pub fn has(&self, attribute: fn(&InstanceRole) -> bool) -> bool {
+        self.is_admin || self.instance.roles.get(&self.id).is_some_and(attribute)
+    }
+
+    /// Returns whether it may grant and revoke a role: it has created that, or has the admin option.
+    pub fn administers(&self, role: UserId) -> bool {
+        let Instance { catalog, roles, .. } = self.instance;
+        let has_option = |own: &UserId| {
+            roles.get(&role).is_some_and(|one| one.creator == Some(*own))
+                || roles.get(own).is_some_and(|one| one.member_of.get(&role) == Some(&true))
+        };
+        self.is_admin
+            || (catalog.user_by_id(role).is_none_or(|user| !user.admin)
+                && self.roles.iter().any(has_option))
+    }
+
+    /// Refuses to alter or drop a role. Its password must not be a way into another tenant.
+    pub fn check_manages(&self, role: &User, verb: &str) -> Result<()> {
+        let Instance { catalog, tenant, roles, .. } = self.instance;
+        let is_confined = || {
+            roles.get(&role.id).is_some_and(|one| one.creator.is_some())
+                && catalog.tenants().all(|other| {
+                    other.first() == tenant.first() || !may_enter(catalog, role, other)
+                })
+        };
+        if self.is_admin
+            || (self.has(|own| own.creates_roles) && self.administers(role.id) && is_confined())
+        {
+            return Ok(());
+        }
+        Err(denied(format_args!("to {verb} role \"{}\"", role.name)).hint(
+            "this takes CREATEROLE and the ADMIN option on a role that belongs to no other tenant",
+        ))
+    }
+
+    /// Refuses an object that belongs to none of its roles.
+    pub fn check_owns(&self, object: Securable) -> Result<()> {
+        let catalog = self.instance.catalog;
+        if self.inherits(catalog.acl(object).owner) {
+            return Ok(());
+        }
+        Err(Error::new(
+            INSUFFICIENT_PRIVILEGE,
+            format!("must be owner of {}", catalog.describe_securable(object)),
+        ))
+    }
+
+    /// Refuses to give anything to a role that it cannot become.
+    pub fn check_member(&self, role: UserId) -> Result<()> {
+        if self.is_member(role) {
+            return Ok(());
+        }
+        let name = self.instance.catalog.role_name(role).unwrap_or_default();
+        Err(Error::new(INSUFFICIENT_PRIVILEGE, format!("must be able to SET ROLE \"{name}\"")))
+    }
+
+    /// Refuses an object on which it lacks one of some privileges.
+    pub fn check_holds(&self, object: Securable, wanted: Privileges) -> Result<()> {
+        let missing = wanted - self.held(object);
+        if missing.is_empty() { Ok(()) } else { Err(self.lacks(object, missing, " and ")) }
+    }
+
+    /// Refuses a client's new session.
+    pub fn check_connects(&self) -> Result<()> {
+        let Instance { tenant, mode, .. } = self.instance;
+        if mode.is_closed {
+            let message =
+                format!("database \"{}\" is not currently accepting connections", tenant.name);
+            return Err(Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        self.check_holds(Securable::Database(tenant.id), Privileges::CONNECT)
+    }
+
+    /// Returns whether a session is in its instance, and that of one of its roles unless it has `for_all`.
+    pub(super) fn reaches(&self, other: Identity, for_all: PredefinedRole) -> bool {
+        self.instance.catalog.quota_id(other.tenant) == self.instance.tenant.first()
+            && (self.inherits(other.user) || self.inherits(for_all.id()))
+    }
+
+    fn check_all_tables(&self, schema: DatabaseId, wanted: Privileges) -> Result<()> {
+        let mut tables =
+            self.instance.catalog.relations(schema).filter(|one| one.sequence().is_none());
+        tables.try_for_each(|table| self.check_holds(Securable::Relation(table.id), wanted))
+    }
+
+    fn lacks(&self, object: Securable, wanted: Privileges, between: &str) -> Error {
+        let names: Vec<_> = wanted.each().map(|(.., name)| name).collect();
+        denied(format_args!("for {}", self.instance.catalog.describe_securable(object)))
+            .hint(format!("this takes {} on it", names.join(between)))
+    }
+}

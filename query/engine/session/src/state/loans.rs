@@ -1,0 +1,34 @@
+//! The privileges that a part of a statement borrows in PostgreSQL mode.
+
+use catalog::settings::role::Loan;
+use model::TableId;
+
+use crate::state::Session;
+
+/// While it lives, a session has other privileges.
+#[must_use]
+pub struct Borrowing<'a> {
+    session: &'a Session,
+    before: Loan,
+}
+
+impl Drop for Borrowing<'_> {
+    fn drop(&mut self) {
+        self.session.system.set_loan(self.before);
+    }
+}
+
+impl Session {
+    pub fn borrow_privileges(&self, loan: Loan) -> Borrowing<'_> {
+        let before = self.system.loan();
+        if self.is_postgres_mode() {
+            self.system.set_loan(loan);
+        }
+        Borrowing { session: self, before }
+    }
+
+    /// Lets the session read and write a table. No expression of the user may then see its rows.
+    pub fn open_table(&self, table: TableId) -> Borrowing<'_> {
+        self.borrow_privileges(Loan { target: Some(table), ..self.system.loan() })
+    }
+}

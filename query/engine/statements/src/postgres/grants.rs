@@ -1,0 +1,193 @@
+//! GRANT, REVOKE and ALTER DEFAULT PRIVILEGES.
+
+use meta::{
+    Acl, AclChange, AclCommand, AclItem, AclRefusal, Command, InstanceCommand, ModeChange,
+    PUBLIC_ROLE, Privileges, Securable, SecurableKind,
+};
+use model::UserId;
+use model::sqlstate::{
+    DEPENDENT_OBJECTS_STILL_EXIST, INVALID_GRANT_OPERATION, PROGRAM_LIMIT_EXCEEDED, WARNING,
+};
+use runtime::access::postgres::denied;
+use session::state::notice::Notice;
+use sql::statement::postgres::{Grant, Granted, RoleName};
+use values::error::{Error, Result};
+
+use super::Draft;
+
+impl Draft<'_> {
+    pub(super) fn grant(&mut self, objects: &Granted, grant: &Grant) -> Result<()> {
+        let (objects, grantees) = (self.objects(objects, grant)?, self.grantees(grant)?);
+        for object in objects {
+            let wanted = privileges_for(grant, self.catalog.kind_of(object))?;
+            let (grantor, able) = self.actor.grantor(object, wanted)?;
+            if able.is_empty() || (able != wanted && grant.privileges.is_some()) {
+                let (some, done) = (
+                    if able.is_empty() { "no" } else { "not all" },
+                    if grant.revoke { "could be revoked" } else { "were granted" },
+                );
+                let message = format!(
+                    "{some} privileges {done} for {}",
+                    self.catalog.describe_securable(object)
+                );
+                self.session.notice(Notice::warning(WARNING, message));
+            }
+            let changes = grantees.iter().map(|grantee| change_of(grant, grantor, *grantee, able));
+            self.change_acl(object, changes.collect::<Result<_>>()?)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn grant_by_default(
+        &mut self,
+        roles: &[RoleName],
+        schemas: &[String],
+        grant: &Grant,
+    ) -> Result<()> {
+        if grant.kind == SecurableKind::Schema && !schemas.is_empty() {
+            return Err(Error::new(
+                INVALID_GRANT_OPERATION,
+                "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS",
+            ));
+        }
+        let (grantees, privileges) = (self.grantees(grant)?, privileges_for(grant, grant.kind)?);
+        let schemas = schemas.iter().map(|name| Ok(Some(self.session.user_database(name)?.id)));
+        let mut schemas = schemas.collect::<Result<Vec<_>>>()?;
+        schemas.resize(schemas.len().max(1), None);
+        for role in if roles.is_empty() { &[RoleName::Current] } else { roles } {
+            let role = self.role(role)?;
+            if !self.actor.inherits(role) {
+                return Err(denied("to change default privileges"));
+            }
+            for (schema, grantee) in
+                schemas.iter().flat_map(|schema| grantees.iter().map(move |one| (*schema, *one)))
+            {
+                let change = ModeChange::DefaultPrivileges(
+                    schema,
+                    grant.kind,
+                    change_of(grant, role, grantee, privileges)?,
+                );
+                self.commands.push(Command::Instance(InstanceCommand::Alter(self.tenant, change)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the command for some changes, unless they change nothing.
+    pub(super) fn change_acl(&mut self, object: Securable, changes: Vec<AclChange>) -> Result<()> {
+        let old = self.catalog.acl(object);
+        let mut new = Acl::clone(&old);
+        for change in &changes {
+            new.change(*change, &|role| self.actor.instance.inherited(role)).map_err(
+                |refusal| match refusal {
+                    AclRefusal::Dependents => {
+                        Error::new(DEPENDENT_OBJECTS_STILL_EXIST, refusal.to_string())
+                            .hint("use CASCADE to revoke them too")
+                    }
+                    AclRefusal::Circle => Error::new(INVALID_GRANT_OPERATION, refusal.to_string()),
+                    AclRefusal::Full => Error::new(PROGRAM_LIMIT_EXCEEDED, refusal.to_string())
+                        .hint("grant to a role with members"),
+                },
+            )?;
+        }
+        let name = self.catalog.name_of(object).filter(|_| new != *old);
+        self.commands
+            .extend(name.map(|name| Command::Acl(name, AclCommand::Change(old.owner, changes))));
+        Ok(())
+    }
+
+    fn grantees(&mut self, grant: &Grant) -> Result<Vec<UserId>> {
+        let grantee = |role| match role {
+            &RoleName::Public => Ok(PUBLIC_ROLE),
+            _ if grant.kind == SecurableKind::Database && !grant.revoke => self.admitted(role),
+            _ => self.role(role),
+        };
+        grant.grantees.iter().map(grantee).collect()
+    }
+
+    fn objects(&self, objects: &Granted, grant: &Grant) -> Result<Vec<Securable>> {
+        let mut all = Vec::new();
+        match objects {
+            Granted::Named(names) => {
+                for one in names {
+                    if !self.is_open_to_all(&one.name, grant)? {
+                        all.push(self.find(grant.kind, one)?);
+                    }
+                }
+            }
+            Granted::InSchemas { schemas, procedures } => {
+                let is_meant = |object: &Securable| match (*object, procedures) {
+                    (Securable::Function(schema, number), Some(wanted)) => self
+                        .catalog
+                        .function(schema, number)
+                        .is_some_and(|one| one.is_procedure == *wanted),
+                    _ => self.catalog.kind_of(*object) == grant.kind,
+                };
+                for name in schemas {
+                    let schema = self.session.user_database(name)?;
+                    self.actor.check_holds(Securable::Schema(schema.id), Privileges::USAGE)?;
+                    all.extend(self.catalog.securables(&schema).filter(is_meant));
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns whether a name is that of a system object which all roles may already use as granted.
+    fn is_open_to_all(&self, name: &[String], grant: &Grant) -> Result<bool> {
+        let (schema, own, open) = match grant.kind {
+            SecurableKind::Schema => (name.concat(), "", Privileges::USAGE),
+            SecurableKind::Table => {
+                self.session.locate(name).map(|(schema, own)| (schema, own, Privileges::SELECT))?
+            }
+            _ => return Ok(false),
+        };
+        let is_system = ["pg_catalog", "information_schema"].contains(&schema.as_str());
+        if is_system
+            && (grant.revoke
+                || grant.privileges != Some(open)
+                || ["pg_authid", "pg_shadow"].contains(&own))
+        {
+            return Err(Error::unsupported(format!(
+                "a change of the privileges on {}",
+                name.join(".")
+            ))
+            .hint("a SECURITY DEFINER function can read it for others"));
+        }
+        Ok(is_system)
+    }
+}
+
+fn privileges_for(grant: &Grant, kind: SecurableKind) -> Result<Privileges> {
+    let wanted = grant.privileges.unwrap_or(kind.all());
+    // A sequence that is named as a table gets those that it has.
+    match (wanted - kind.all() - grant.kind.all()).each().next() {
+        Some((.., name)) => Err(Error::new(
+            INVALID_GRANT_OPERATION,
+            format!("invalid privilege type {name} for {}", kind.name()),
+        )),
+        None => Ok(wanted & kind.all()),
+    }
+}
+
+fn change_of(
+    grant: &Grant,
+    grantor: UserId,
+    grantee: UserId,
+    privileges: Privileges,
+) -> Result<AclChange> {
+    let both = AclItem { grantee, grantor, privileges, options: privileges };
+    let revoke = if grant.cascade { AclChange::RevokeCascade } else { AclChange::Revoke };
+    match (grant.revoke, grant.is_of_option) {
+        (true, false) if grantee == PUBLIC_ROLE && grant.kind == SecurableKind::Type => {
+            Err(Error::unsupported("revoking a type from PUBLIC"))
+        }
+        (false, true) if grantee == PUBLIC_ROLE => {
+            Err(Error::new(INVALID_GRANT_OPERATION, "grant options can only be granted to roles"))
+        }
+        (false, true) => Ok(AclChange::Grant(both)),
+        (false, false) => Ok(AclChange::Grant(AclItem { options: Privileges::NONE, ..both })),
+        (true, true) => Ok(revoke(AclItem { privileges: Privileges::NONE, ..both })),
+        (true, false) => Ok(revoke(both)),
+    }
+}
