@@ -31,6 +31,9 @@ resources:
 # Set it for Argo CD and `helm template`, which would get new random values each time.
 existingSecret: ""
 
+# Whether the cluster is founded with the administrator and the database `postgres`, in PostgreSQL mode.
+postgres: false
+
 # SQL that root runs once, when the cluster is founded.
 initSql: ""
 

@@ -1,6 +1,9 @@
 {{- range $set := include "cnosdb.sets" . | fromJsonArray }}
 {{- $arguments := list (printf "--advertised-addr=$(POD_NAME).%s:8903" (include "cnosdb.domain" $)) }}
 {{- $nodeSelector := deepCopy $.Values.nodeSelector }}
+{{- if $.Values.postgres }}
+  {{- $arguments = append $arguments "--postgres" }}
+{{- end }}
 {{- if $.Values.initSql }}
   {{- $arguments = append $arguments "--init-sql=/run/init/init.sql" }}
 {{- end }}
