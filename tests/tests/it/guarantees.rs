@@ -135,6 +135,16 @@ fn locks_logs_dumps_and_schedules_lend_no_privileges() {
 }
 
 #[test]
+fn postgresql_mode_has_its_databases_roles_snapshots_and_dumps() {
+    run_script("postgres_mode.py", &[]);
+}
+
+#[test]
+fn random_grants_allow_what_they_allow_on_postgresql() {
+    run_script("random_grants.py", &[]);
+}
+
+#[test]
 fn random_schemas_survive_both_dumps() {
     run_script("random_dumps.py", &["2", "1"]);
     run_script("random_dumps.py", &["2", "2"]);

@@ -1,0 +1,355 @@
+"""PostgreSQL mode: its databases, roles, snapshots and dumps, on every protocol and through a restore.
+
+postgres_mode.py CNOSDB_BINARY [CLASS]…
+"""
+
+import concurrent.futures
+import os
+import pathlib
+import socket
+import subprocess
+import sys
+import tempfile
+import unittest
+
+import node
+import psycopg
+import servers
+from clusters import until
+from lent_privileges import outcome
+from pods import PodTest, main, start
+
+MODE = "postgres = true\n"
+HERE = pathlib.Path(__file__).parent
+READINGS = """
+CREATE TABLE devices (id text PRIMARY KEY);
+INSERT INTO devices VALUES ('a'), ('b');
+CREATE TABLE readings (time timestamptz NOT NULL, id text REFERENCES devices ON DELETE CASCADE, v float8,
+                       PRIMARY KEY (id, time));
+SELECT create_hypertable('readings', 'time');
+INSERT INTO readings VALUES ('2020-01-01', 'a', 1)
+"""
+DAILY = """CREATE MATERIALIZED VIEW daily WITH (timescaledb.continuous) AS
+SELECT time_bucket('1 day', time) AS day, sum(v) AS v FROM readings WHERE v > 0 GROUP BY 1"""
+
+
+def tool(name, *arguments, script=None):
+    command = [os.path.join(servers.postgres_binaries(), name), *arguments]
+    done = subprocess.run(command, input=script, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+class WithApplication(unittest.TestCase):
+    """A server on which `app` owns the database `shop`, and `guest` has been granted nothing."""
+
+    def setUp(self):
+        self.store = f"[stores.safe]\nurl = '{self.enterContext(tempfile.TemporaryDirectory())}'"
+        self.node = self.enterContext(node.started(sys.argv[1], MODE + self.store))
+        where = ["-h", "127.0.0.1", "-p", str(self.node.port), "-U", "postgres"]
+        tool("createuser", *where, "app")
+        tool("createuser", *where, "guest")
+        tool("createdb", *where, "-O", "app", "-E", "UTF8", "-T", "template0", "shop")
+        self.admin, self.app, self.guest = self.connect("postgres", "postgres"), self.connect("app"), self.connect("guest")
+
+    def connect(self, user, dbname="shop", **options):
+        return self.enterContext(self.node.connect(user=user, dbname=dbname, **options))
+
+    def refuses(self, reason, *arguments, **options):
+        self.assertRaisesRegex(psycopg.OperationalError, reason, self.connect, *arguments, **options)
+
+
+class BesidePostgresql(unittest.TestCase):
+    maxDiff = None
+
+    def test_statements_have_the_same_outcomes_and_dumps_go_both_ways(self):
+        own = self.enterContext(node.started(sys.argv[1], MODE)).url.replace("/cnosdb", "/postgres")
+        judge = self.enterContext(servers.postgres()).replace("/cnosdb", "/postgres")
+        tool("psql", judge, "-c", "DROP DATABASE cnosdb")
+        lines = [line for line in (HERE / "postgres_mode.sql").read_text().splitlines() if line[:2] not in ("", "--")]
+        pairs = zip(lines, self.outcomes(own, lines), self.outcomes(judge, lines), strict=True)
+        differences = [f"{line}\n  {found}, not {wanted}" for line, found, wanted in pairs if found[0] != wanted[0]]
+        with self.subTest("outcomes"):
+            self.assertFalse(differences, "\n" + "\n".join(differences))
+
+        here = self.enterContext(node.started(sys.argv[1], MODE)).url.replace("/cnosdb", "/postgres")
+        back = self.enterContext(servers.postgres()).replace("/cnosdb", "/postgres")
+        tool("psql", "-v", "ON_ERROR_STOP=1", here, script=tool("pg_dumpall", "-d", judge))
+        script = tool("pg_dumpall", "-d", here).replace("CREATE ROLE root;", "")
+        tool("psql", "-v", "ON_ERROR_STOP=1", back, script=script)
+        self.assertEqual(self.dump(back), self.dump(judge))
+
+    @staticmethod
+    def outcomes(url, lines):
+        tool("psql", url, "-c", "CREATE DATABASE trial", "-c", "ALTER DATABASE trial SET work_mem = '8MB'")
+        with psycopg.connect(url, dbname="trial", autocommit=True) as db:
+            for line in lines:
+                try:
+                    cursor = db.execute(line)
+                    yield ((cursor.statusmessage, cursor.description and cursor.fetchall()),)
+                except psycopg.Error as error:
+                    yield error.sqlstate, str(error)
+
+    @staticmethod
+    def dump(url):
+        text = tool("pg_dump", "--create", url.removesuffix("postgres") + "trial") + tool("pg_dumpall", "-r", "-d", url)
+        return sorted(line for line in text.splitlines() if "restrict " not in line and "ROLE postgres" not in line)
+
+
+class Databases(WithApplication):
+    def test_two_databases_share_no_schema(self):
+        self.admin.execute("CREATE DATABASE trial OWNER app TTL '30d'")
+        self.app.execute("CREATE SCHEMA shop; CREATE TABLE shop.t (k int); CREATE TABLE c (k int)")
+        trial = self.connect("app", "trial")
+        self.assertEqual(outcome(trial, "SELECT * FROM public.c"), "42P01")
+        trial.execute("DROP SCHEMA IF EXISTS shop CASCADE; DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+        self.assertIn("30d", str(outcome(trial, "DESCRIBE SCHEMA public")))
+        self.assertEqual(outcome(self.app, "SELECT * FROM shop.t, c"), [])
+        self.assertEqual(outcome(self.connect("postgres", "template1"), "CREATE TABLE t (k int)"), "0A000")
+
+    def test_a_database_is_renamed_and_dropped_once_its_sessions_have_ended(self):
+        self.assertEqual(outcome(self.admin, "DROP DATABASE shop"), "55006")
+        self.admin.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'shop'")
+        self.admin.execute("ALTER DATABASE shop RENAME TO store")
+        self.connect("app", "store")
+        self.admin.execute("DROP DATABASE store WITH (FORCE)")
+        self.admin.execute("DROP ROLE app")
+        self.refuses("does not exist", "guest", "store")
+
+    def test_the_most_specific_stored_setting_wins(self):
+        self.admin.execute("""ALTER DATABASE shop SET timezone = 'Asia/Tokyo'; ALTER ROLE app SET timezone TO 'UTC';
+            ALTER ROLE app IN DATABASE shop SET TIME ZONE 'Europe/Oslo'; ALTER ROLE app SET cnosdb.server_version = '16.7'""")
+        app, guest = self.connect("app"), self.connect("guest")
+        self.assertEqual([outcome(db, "SHOW timezone") for db in (app, guest)], [[("Europe/Oslo",)], [("Asia/Tokyo",)]])
+        self.assertEqual([db.info.server_version for db in (app, guest)], [160007, 150000])
+
+    def test_first_and_last_take_the_value_first(self):
+        query = "SELECT last(at, n), first(n, -n) FROM (VALUES (timestamp '2026-01-02', 1), ('2026-01-01', 2)) t (at, n)"
+        ((at, n),) = outcome(self.app, query)
+        self.assertEqual((at.day, n), (1, 2))
+
+
+class Roles(WithApplication):
+    def test_each_option_of_a_login_keeps_its_role_out(self):
+        for change, reason in [
+            ("ALTER ROLE guest CONNECTION LIMIT 1", "too many connections for role"),
+            ("REVOKE CONNECT ON DATABASE shop FROM PUBLIC", "permission denied for database"),
+            ("ALTER ROLE guest NOLOGIN", "not permitted to log in"),
+            ("ALTER ROLE guest PASSWORD 'secret' VALID UNTIL '2020-01-01'", "authentication failed"),
+            ("ALTER ROLE guest PASSWORD NULL VALID UNTIL 'infinity'", "authentication failed"),
+        ]:
+            self.admin.execute(change)
+            self.refuses(reason, "guest", password="secret")
+
+    def test_the_first_password_protects_both_administrators(self):
+        self.admin.execute("ALTER USER postgres PASSWORD 'first'")
+        self.admin.execute("ALTER USER postgres PASSWORD 'second'")
+        self.refuses("password", "root")
+        self.connect("root", password="first")
+
+    def test_a_customer_reaches_nothing_of_another(self):
+        root = self.connect("root", "cnosdb")
+        root.execute("CREATE USER boss; CREATE USER stranger; ALTER TENANT cnosdb ADD USER stranger AS owner")
+        root.execute("CREATE DATABASE firm OWNER boss")
+        root.execute("ALTER TENANT firm SET object_config max_databases = 2")
+        self.connect("root", "firm").execute("ALTER ROLE boss CREATEDB CREATEROLE")
+        boss = self.connect("boss", "firm")
+        boss.execute("CREATE USER clerk; CREATE USER shared; CREATE DATABASE books; ALTER ROLE clerk PASSWORD 'x'")
+        self.admin.execute("GRANT CONNECT ON DATABASE shop TO shared")
+        for statement, wanted in {
+            "SELECT datname FROM pg_database ORDER BY 1": [("books",), ("firm",)],
+            "SELECT rolname FROM pg_roles WHERE rolname IN ('app', 'stranger')": [],
+            f"SELECT pg_terminate_backend({self.app.info.backend_pid})": [(False,)],
+            "ALTER ROLE app PASSWORD 'x'": "42704",
+            "ALTER ROLE shared PASSWORD 'x'": "42501",
+            "ALTER ROLE root PASSWORD 'x'": "42501",
+            "CREATE ROLE chief SUPERUSER": "42501",
+            "GRANT pg_read_all_data TO clerk": "42501",
+            "GRANT root TO boss": "42501",
+            "GRANT CONNECT ON DATABASE firm TO stranger": "42704",
+            "ALTER TENANT firm ADD USER stranger AS member": "42501",
+            "DROP DATABASE shop": "3D000",
+            "CREATE DATABASE third": "53400",
+        }.items():
+            self.assertEqual(outcome(boss, statement), wanted, statement)
+        for user, database in ("boss", "shop"), ("app", "firm"), ("stranger", "shop"), ("app", "cnosdb"):
+            self.refuses("does not exist", user, database)
+
+    def test_http_has_the_same_privileges(self):
+        def write(status, user, line):
+            self.node.post(status, "/api/v1/write?tenant=shop&db=public", line, auth=(user, ""))
+
+        def read(status):
+            self.node.post(status, "/api/v1/sql?tenant=shop&db=public", "SELECT * FROM air", auth=("guest", ""))
+
+        write(403, "guest", "air t=1")
+        self.app.execute("ALTER DEFAULT PRIVILEGES GRANT INSERT ON TABLES TO guest")
+        write(204, "app", "air t=1")
+        write(204, "guest", "air t=2")
+        write(403, "guest", "air more=2")
+        read(403)
+        self.app.execute("GRANT SELECT ON air TO guest")
+        read(200)
+
+    def test_keys_are_checked_for_a_role_that_cannot_read(self):
+        self.app.execute(READINGS + "; GRANT INSERT ON readings TO guest; GRANT DELETE ON devices TO guest")
+        with self.guest.transaction(), self.guest.cursor().copy("COPY readings FROM STDIN") as copy:
+            copy.write("2020-01-02\ta\t2\n")
+        self.guest.execute("INSERT INTO readings VALUES (now(), %s, %s)", ("b", 3))
+        self.assertEqual(outcome(self.guest, "INSERT INTO readings VALUES ('2020-01-02', 'a', 4)"), "23505")
+        self.assertEqual(outcome(self.app, "SELECT sum(v) FROM readings"), [(6,)])
+        self.guest.execute("DELETE FROM devices")
+        self.assertEqual(outcome(self.app, "SELECT * FROM readings"), [])
+
+    def test_an_owner_needs_only_create_for_hypertables_views_and_retention(self):
+        self.app.execute("GRANT CREATE ON SCHEMA public TO guest")
+        self.guest.execute(READINGS)
+        self.guest.execute(DAILY)
+        self.guest.execute("GRANT SELECT ON daily TO app")
+        self.guest.execute("SELECT add_retention_policy('readings', interval '1 day', schedule_interval => '1 second')")
+        until(lambda: outcome(self.guest, "SELECT * FROM readings") == [])
+        self.assertEqual(outcome(self.app, "SELECT v FROM daily"), [(1,)])
+        for statement in "SELECT * FROM readings", "SELECT * FROM _sealed_daily", "BACKUP DATABASE public TO 'own/'":
+            self.assertEqual(outcome(self.app, statement), "42501", statement)
+
+    def test_owners_and_grants_survive_a_rewrite_a_restart_and_restores(self):
+        def check(table):
+            guest = self.connect("guest")
+            self.assertEqual(outcome(guest, f"SELECT count(*) FROM {table}"), [(1,)], table)
+            self.assertEqual(outcome(guest, f"DELETE FROM {table}"), "42501", table)
+            self.connect("app").execute(f"COMMENT ON TABLE {table} IS 'mine'")
+
+        self.app.execute(READINGS + "; GRANT SELECT ON readings, devices TO guest; DELETE FROM devices WHERE id = 'b'")
+        self.app.execute("ALTER TABLE readings ALTER COLUMN v TYPE text")
+        self.node.stop()
+        self.node.start()
+        check("readings")
+        admin = self.connect("postgres")
+        admin.execute("BACKUP ALL TO 'safe'")
+        admin.execute("RESTORE DATABASE public AS again FROM 'safe'")
+        check("again.readings")
+        admin.execute("RESTORE TABLE public.devices AS former FROM 'safe'")
+        self.assertEqual(outcome(self.connect("guest"), "SELECT * FROM former"), "42501")
+        admin.execute("ALTER TABLE former OWNER TO app; GRANT SELECT ON former TO guest")
+        check("former")
+        self.node = self.enterContext(node.started(sys.argv[1], self.store))
+        root = self.connect("root", "cnosdb")
+        root.execute("CREATE USER shifts_ids; DROP USER shifts_ids")
+        root.execute("RESTORE ALL FROM 'safe'")
+        check("readings")
+
+
+class Transactions(WithApplication):
+    def test_repeatable_read_has_one_snapshot_that_others_can_import(self):
+        self.app.execute(READINGS)
+        self.app.execute(DAILY)
+        first, second = self.connect("app"), self.connect("app")
+        first.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        ((name,),) = outcome(first, "SELECT pg_export_snapshot()")
+        self.app.execute("""INSERT INTO devices VALUES ('c'); UPDATE readings SET v = 5;
+            INSERT INTO readings VALUES ('2020-01-02', 'c', 1), ('2030-01-01', 'c', 1)""")
+        self.app.execute("CALL refresh_continuous_aggregate('daily', NULL, NULL)")
+        second.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT '{name}'")
+        queries = "SELECT count(*) FROM devices", "SELECT sum(v) FROM readings", "SELECT sum(v) FROM daily"
+        for db in first, second:
+            self.assertEqual([outcome(db, query) for query in queries], [[(2,)], [(1,)], [(1,)]])
+
+    def test_a_write_after_an_outdated_read_cannot_commit(self):
+        self.app.execute(READINGS)
+        for time in "2020-01-02", "2030-01-01":
+            db = self.connect("app")
+            db.execute("BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT 1")
+            self.app.execute(f"INSERT INTO readings VALUES ('{time}', 'a', 1)")
+            db.execute("SELECT sum(v) FROM readings")
+            self.assertEqual(outcome(db, "INSERT INTO devices VALUES ('c'); COMMIT"), "40001", time)
+
+    def test_a_snapshot_refuses_a_table_that_was_rewritten(self):
+        self.app.execute(READINGS)
+        db = self.connect("app")
+        db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+        self.app.execute("ALTER TABLE readings ALTER COLUMN v TYPE text")
+        self.assertEqual(outcome(db, "SELECT * FROM readings"), "55006")
+
+    def test_lock_table_keeps_out_writers_and_other_lockers(self):
+        def count_up(db):
+            for _ in range(5):
+                with db.transaction():
+                    db.execute("LOCK t")
+                    ((count,),) = db.execute("SELECT count(*) FROM t")
+                    db.execute("INSERT INTO t VALUES (%s)", (count,))
+
+        self.app.execute("CREATE TABLE t (n bigint)")
+        other = self.connect("app", options="-c lock_timeout=200")
+        with self.app.transaction(force_rollback=True):
+            self.app.execute("LOCK t IN SHARE MODE")
+            self.assertEqual(outcome(other, "INSERT INTO t VALUES (0)"), "55P03")
+            self.assertEqual(outcome(other, "DO 'BEGIN LOCK t NOWAIT; END'"), "55P03")
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            list(threads.map(count_up, [self.connect("app") for _ in range(3)]))
+        self.assertEqual(outcome(other, "SELECT count(DISTINCT n) FROM t"), [(15,)])
+
+    def test_call_takes_parameters_and_commits(self):
+        self.app.execute("CREATE PROCEDURE bump(INOUT n int) LANGUAGE plpgsql AS 'BEGIN COMMIT; n := n + 1; END'")
+        self.assertEqual(self.app.execute("CALL bump(%s)", (1,), prepare=True).fetchall(), [(2,)])
+
+
+class ThreeNodes(PodTest):
+    def test_grants_snapshots_and_drops_hold_on_every_node(self):
+        pods = self.pods(3)
+        for pod in pods:
+            settings = pod.folder / "settings.toml"
+            settings.write_text(MODE + settings.read_text())
+        start(*pods)
+        admin = pods[0].connect(user="postgres", dbname="postgres")
+        admin.execute("CREATE USER app; CREATE USER guest; CREATE DATABASE shop OWNER app")
+        app, guest = pods[1].connect(user="app", dbname="shop"), pods[2].connect(user="guest", dbname="shop")
+        app.execute(READINGS + "; GRANT SELECT ON readings TO guest")
+        guest.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT 1")
+        app.execute("UPDATE readings SET v = 2")
+        self.assertEqual(outcome(guest, "SELECT v FROM readings"), [(1,)])
+        guest.execute("COMMIT")
+        app.execute("REVOKE ALL ON readings FROM guest")
+        self.assertEqual(outcome(guest, "SELECT v FROM readings"), "42501")
+        admin.execute("DROP DATABASE shop WITH (FORCE)")
+        self.assertRaises(psycopg.OperationalError, guest.execute, "SELECT 1")
+
+
+class Container(unittest.TestCase):
+    def test_the_entry_script_sets_up_once_what_the_variables_of_postgresql_name(self):
+        folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (folder / "1.sql").write_text("CREATE TABLE t (n int); INSERT INTO t VALUES (1)")
+        (folder / "2.sh").write_text('psql -U "$POSTGRES_USER" -d "$POSTGRES_DB" -c "INSERT INTO t VALUES (2)"')
+        reserved = self.enterContext(socket.socket())
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("127.0.0.1", 0))
+        port, binaries = reserved.getsockname()[1], os.path.dirname(os.path.abspath(sys.argv[1]))
+        environment = {
+            "PATH": f"{binaries}:{servers.postgres_binaries()}:{os.environ['PATH']}",
+            "POSTGRES_PASSWORD": "secret",
+            "POSTGRES_USER": "app",
+            "POSTGRES_DB": "shop",
+            "CNOSDB_INIT_DIR": folder,
+            "CNOSDB_DATA_DIR": folder / "data",
+            "CNOSDB_PG_ADDR": f"127.0.0.1:{port}",
+            "CNOSDB_HTTP_ADDR": "127.0.0.1:0",
+            "CNOSDB_LOG": "error",
+        }
+        for _ in range(2):
+            with subprocess.Popen(HERE / "../../packaging/container-start.sh", env=environment, stdout=subprocess.PIPE, text=True) as server:
+                try:
+                    next(line for line in server.stdout if line.startswith("Ready"))
+                    with psycopg.connect(f"postgresql://app:secret@127.0.0.1:{port}/shop") as db:
+                        self.assertEqual(outcome(db, "SELECT n FROM t ORDER BY n"), [(1,), (2,)])
+                finally:
+                    server.terminate()
+
+    def test_a_data_directory_of_postgresql_is_refused(self):
+        folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (folder / "data").mkdir()
+        (folder / "data/PG_VERSION").write_text("15\n")
+        (folder / "settings").write_text(MODE)
+        self.assertRaisesRegex(RuntimeError, "moving-in", node.Node(sys.argv[1], folder).start)
+
+
+if __name__ == "__main__":
+    main()
