@@ -229,7 +229,7 @@ fn put_binary(
         TypedColumn::Date(array) => {
             out.put_i32(wire_count(array.value(row).into(), array.data_type()) as i32)
         }
-        TypedColumn::Bytes(array) => out.put_slice(array.value(row)),
+        TypedColumn::Bytes(array, _) => out.put_slice(array.value(row)),
         TypedColumn::Interval(array, _) => {
             let interval = array.value(row);
             out.put_i64(interval.nanoseconds.div_euclid(1_000));

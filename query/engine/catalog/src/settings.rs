@@ -20,6 +20,7 @@ use intake::encoding::Encoding;
 use intake::options::Options;
 use model::Dialect;
 use sql::statement::{ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, READ_ONLY_DEFAULT};
+use values::bytes::ByteaOutput;
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
 use values::time_zone::{Zone, offset_hours};
@@ -391,6 +392,12 @@ impl Settings {
             zone
         };
         zone.with_interval_style(self.interval_style().unwrap_or_default())
+            .with_bytea_output(self.bytea_output().unwrap_or_default())
+    }
+
+    /// Returns the style of bytes, unless it is the default.
+    pub(crate) fn bytea_output(&self) -> Option<ByteaOutput> {
+        (self.changed.get("bytea_output")? == "escape").then_some(ByteaOutput::Escape)
     }
 
     /// Returns the style of intervals, if the session has set one.

@@ -120,12 +120,12 @@ pub fn parameter_of_text(
     }
 }
 
-/// Reads bytes in hexadecimal, or as they are where they have no backslash.
+/// Reads bytes in hexadecimal, or with escapes.
 fn bytes_of(text: &str) -> Result<Vec<u8>> {
     let malformed =
         || Error::new(INVALID_TEXT_REPRESENTATION, "invalid input syntax for type bytea");
     let Some(hex) = text.strip_prefix("\\x") else {
-        return if text.contains('\\') { Err(malformed()) } else { Ok(text.as_bytes().to_vec()) };
+        return values::bytes::parse_bytes(text);
     };
     let digit = |byte: u8| char::from(byte).to_digit(16).ok_or_else(malformed);
     let pair = |pair: &[u8]| match pair {

@@ -67,6 +67,7 @@ struct Survey {
     varying: Option<String>,
     follows_zone: bool,
     follows_styles: bool,
+    follows_bytea_output: bool,
 }
 
 impl Hasher for Survey {
@@ -105,6 +106,9 @@ impl Definition {
         survey.follows_zone.then(|| zone.arrow()).hash(&mut survey);
         let styles = (zone.date_order().name(), zone.interval_style());
         survey.follows_styles.then_some(styles).hash(&mut survey);
+        if survey.follows_bytea_output {
+            zone.bytea_output().hash(&mut survey);
+        }
         if scans.iter().filter_map(source_id).count() > 1 {
             return Err("it reads more than one series table or materialized view".to_owned());
         }
@@ -198,6 +202,8 @@ impl Survey {
             if has_any(&["time", "date", "interval"]) {
                 (self.follows_zone, self.follows_styles) = (true, true);
             }
+            self.follows_bytea_output |=
+                has_any(&["bytea", "convert_to", "decode", "digest", "sha"]);
             open.extend(unread.extract_if(.., |one| body.contains(&one.name.to_lowercase())));
         }
     }
@@ -267,6 +273,8 @@ impl Survey {
         })?;
         let has = |test| forms.iter().any(|form| holds(form, test));
         self.follows_zone |= has(|form| matches!(form, DataType::Timestamp(_, Some(_))));
+        self.follows_bytea_output |=
+            has(|form| *form == DataType::Binary) && has(DataType::is_string);
         self.follows_styles |= has(DataType::is_temporal) && has(DataType::is_string);
         Ok(())
     }

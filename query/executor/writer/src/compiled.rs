@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use sql::ast::quoted;
 use sql::dialect_marks::{read_marked, unmarked};
 use sql::fragment::Fragment;
+use values::bytes::ByteaOutput;
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
 
@@ -44,6 +45,7 @@ struct Meaning {
     styles: Styles,
     /// The zone, the order of dates and the style of intervals of the session.
     session: (String, &'static str, IntervalStyle),
+    bytea_output: ByteaOutput,
 }
 
 /// Whose settings an expression follows.
@@ -51,7 +53,7 @@ struct Meaning {
 pub enum Styles {
     /// Those of the writer.
     Session,
-    /// The default `DateStyle` and `IntervalStyle`, so that all writers compute the same values.
+    /// The default styles of dates, intervals and bytes, so that all writers compute the same values.
     Default,
     /// Those of an index, with its zone.
     Stored(KeySettings),
@@ -195,7 +197,13 @@ impl Context<'_> {
     fn meaning(&self, text: &str, columns: SchemaRef, styles: Styles) -> Meaning {
         let zone = &self.clock.zone;
         let session = (zone.name().to_owned(), zone.date_order().name(), zone.interval_style());
-        Meaning { text: text.to_owned(), columns, styles, session }
+        Meaning {
+            text: text.to_owned(),
+            columns,
+            styles,
+            session,
+            bytea_output: zone.bytea_output(),
+        }
     }
 
     /// Returns `None` if only a query can compute the expression.

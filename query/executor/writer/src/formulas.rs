@@ -24,6 +24,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReser
 use datafusion::sql::sqlparser::ast;
 use model::generations::Generations;
 use parking_lot::Mutex;
+use values::bytes::ByteaOutput;
 use values::interval_style::IntervalStyle;
 use values::time_zone::Zone;
 
@@ -80,6 +81,7 @@ struct Meaning {
     zone: String,
     date_order: &'static str,
     interval_style: IntervalStyle,
+    bytea_output: ByteaOutput,
     dialect: &'static str,
 }
 
@@ -153,6 +155,7 @@ impl Meaning {
             zone: scope.zone.name().to_owned(),
             date_order: scope.zone.date_order().name(),
             interval_style: scope.zone.interval_style(),
+            bytea_output: scope.zone.bytea_output(),
             dialect: scope.dialect.name(),
         })
     }

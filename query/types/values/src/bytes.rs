@@ -1,6 +1,41 @@
 //! Bytes as PostgreSQL reads them: `\x00ff`, or text with `\\` and three octal digits for what is none.
 
+use bytes::{BufMut, BytesMut};
+
 use crate::error::{Error, Result};
+
+/// A value of the setting `bytea_output`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum ByteaOutput {
+    #[default]
+    Hex,
+    Escape,
+}
+
+crate::session_option!(ByteaOutput, "bytea_output");
+
+impl ByteaOutput {
+    /// Writes the text of a `bytea`.
+    pub(crate) fn put(self, bytes: &[u8], out: &mut BytesMut) {
+        let digit = |bits: u8| b"0123456789abcdef"[usize::from(bits)];
+        if self == Self::Hex {
+            out.put_slice(b"\\x");
+        }
+        for &byte in bytes {
+            match (self, byte) {
+                (Self::Hex, _) => out.put_slice(&[digit(byte >> 4), digit(byte & 15)]),
+                (Self::Escape, b'\\') => out.put_slice(b"\\\\"),
+                (Self::Escape, b' '..=b'~') => out.put_u8(byte),
+                (Self::Escape, _) => out.put_slice(&[
+                    b'\\',
+                    digit(byte >> 6),
+                    digit((byte >> 3) & 7),
+                    digit(byte & 7),
+                ]),
+            }
+        }
+    }
+}
 
 /// Reads the text of a `bytea`.
 ///

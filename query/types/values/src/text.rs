@@ -22,6 +22,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use model::time::DAY_NS;
 
+use crate::bytes::ByteaOutput;
 use crate::error::Error;
 use crate::interval_style::IntervalStyle;
 use crate::moment::Moment;
@@ -44,7 +45,7 @@ pub enum TypedColumn {
     F32(Float32Array),
     F64(Float64Array),
     Text(StringArray),
-    Bytes(BinaryArray),
+    Bytes(BinaryArray, ByteaOutput),
     /// An instant is written in a zone, with its offset.
     Time(TimestampNanosecondArray, Option<Zone>),
     WideTime(TimestampMicrosecondArray, Option<Zone>),
@@ -117,9 +118,12 @@ pub fn typed_column(array: &ArrayRef, shown: &Zone) -> Result<TypedColumn, Error
             TypedColumn::Interval(primitive(wanted)?.as_primitive().clone(), shown.interval_style())
         }
         DataType::Decimal128(..) => TypedColumn::Decimal(array.as_primitive().clone()),
-        DataType::Binary => TypedColumn::Bytes(array.as_binary().clone()),
+        DataType::Binary => TypedColumn::Bytes(array.as_binary().clone(), shown.bytea_output()),
         DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => {
-            TypedColumn::Bytes(primitive(DataType::Binary)?.as_binary().clone())
+            TypedColumn::Bytes(
+                primitive(DataType::Binary)?.as_binary().clone(),
+                shown.bytea_output(),
+            )
         }
         DataType::List(_) => TypedColumn::List(array.as_list().clone(), shown.clone()),
         found if is_free(found) => {
@@ -145,7 +149,7 @@ impl TypedColumn {
             Self::F32(array) => array.is_null(row),
             Self::F64(array) => array.is_null(row),
             Self::Text(array) | Self::Numeric(array) => array.is_null(row),
-            Self::Bytes(array) => array.is_null(row),
+            Self::Bytes(array, _) => array.is_null(row),
             Self::Time(array, _) => array.is_null(row),
             Self::WideTime(array, _) => array.is_null(row),
             Self::Date(array) => array.is_null(row),
@@ -231,7 +235,7 @@ impl TypedColumn {
             Self::F32(array) => put_float(&array.value(row), f64::from(array.value(row)), 6, out),
             Self::F64(array) => put_double(array.value(row), out),
             Self::Text(array) | Self::Numeric(array) => out.put_slice(array.value(row).as_bytes()),
-            Self::Bytes(array) => put_bytes(array.value(row), out),
+            Self::Bytes(array, output) => output.put(array.value(row), out),
             Self::Time(array, None) => put_time(array.value(row), out),
             Self::Time(array, Some(zone)) => put_instant(array.value(row), zone, out),
             Self::WideTime(array, zone) => put_moment(
@@ -362,15 +366,6 @@ fn put_fractional_double(value: f64, out: &mut BytesMut) {
     }
     put_integer(millionths / 1_000_000, out);
     put_fraction((millionths % 1_000_000 * 1_000).unsigned_abs(), out);
-}
-
-/// Writes bytes in hexadecimal.
-fn put_bytes(bytes: &[u8], out: &mut BytesMut) {
-    out.put_slice(b"\\x");
-    for byte in bytes {
-        let digit = |four: u8| b"0123456789abcdef"[usize::from(four)];
-        out.put_slice(&[digit(byte >> 4), digit(byte & 15)]);
-    }
 }
 
 /// The text of a number that is written in one go, on the stack.

@@ -15,6 +15,7 @@ use model::calendar::{Calendar, DateOrder};
 use model::schema::TIME_ZONE;
 use model::time::DAY_NS;
 
+use crate::bytes::ByteaOutput;
 use crate::date_style::DateStyle;
 use crate::date_time::{self, Fault, Wanted};
 use crate::interval_style::IntervalStyle;
@@ -76,7 +77,7 @@ const ABBREVIATIONS: [(&str, &str); 47] = [
     ("WET", "+00:00"),
 ];
 
-/// A time zone, with the order in which dates are read in it and the style in which intervals are written.
+/// A time zone, with the order in which dates are read in it and the styles of intervals and bytes.
 #[derive(Clone, Debug)]
 pub struct Zone {
     /// As SHOW gives it.
@@ -87,6 +88,7 @@ pub struct Zone {
     rules: Option<Rules>,
     order: DateOrder,
     interval_style: IntervalStyle,
+    bytea_output: ByteaOutput,
     is_strict: bool,
     /// What the literal `now` means, if not the time at which it is read.
     now_ns: Option<i64>,
@@ -100,6 +102,7 @@ impl Default for Zone {
             rules: None,
             order: DateOrder::MonthFirst,
             interval_style: IntervalStyle::Postgres,
+            bytea_output: ByteaOutput::Hex,
             is_strict: false,
             now_ns: None,
         }
@@ -149,6 +152,7 @@ impl Zone {
         let style = options.extensions.get::<DateStyle>();
         let interval_style = options.extensions.get::<IntervalStyle>().copied().unwrap_or_default();
         let zone = zone.unwrap_or_default().with_interval_style(interval_style);
+        let zone = zone.with_bytea_output(options.extensions.get().copied().unwrap_or_default());
         zone.with_date_order(style.map(|style| style.0))
     }
 
@@ -156,6 +160,17 @@ impl Zone {
     #[must_use]
     pub fn with_interval_style(self, interval_style: IntervalStyle) -> Self {
         Self { interval_style, ..self }
+    }
+
+    /// Returns the zone with another style of bytes.
+    #[must_use]
+    pub fn with_bytea_output(self, bytea_output: ByteaOutput) -> Self {
+        Self { bytea_output, ..self }
+    }
+
+    /// Returns the style in which bytes are written.
+    pub fn bytea_output(&self) -> ByteaOutput {
+        self.bytea_output
     }
 
     /// Returns the zone of a session in the dialect `postgresql`.

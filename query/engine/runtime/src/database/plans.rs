@@ -124,6 +124,7 @@ pub struct QueryKind {
     pub date_order: &'static str,
     /// Casts to text have it in the plan.
     pub interval_style: values::interval_style::IntervalStyle,
+    pub bytea_output: values::bytes::ByteaOutput,
     /// The name of the dialect in which it was analyzed.
     pub dialect: &'static str,
     /// Whether rows must stay in the order of their source.

@@ -281,6 +281,7 @@ impl Session {
             zone: zone.name().to_owned(),
             date_order: zone.date_order().name(),
             interval_style: zone.interval_style(),
+            bytea_output: zone.bytea_output(),
             dialect: self.dialect().name(),
             text,
             parameters: taken.parameters,

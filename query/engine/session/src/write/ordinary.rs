@@ -36,6 +36,7 @@ use writer::series::{SeriesStore, check_rows};
 use sql::ast::{parts, select_from_all, table_as};
 use sql::dialect_marks::split_dialect;
 use sql::statement::Statement;
+use values::bytes::ByteaOutput;
 use values::date_style::{DateOrder, DateStyle};
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
@@ -510,6 +511,7 @@ impl Host for Writing<'_> {
                 let options = &mut state.config_mut().options_mut().extensions;
                 options.insert(DateStyle(DateOrder::MonthFirst));
                 options.insert(IntervalStyle::default());
+                options.insert(ByteaOutput::Hex);
             }
             let analyzed = session.analyze(&state, &query, dialect, Parameters::Values(&[]));
             let plan = Box::pin(analyzed).await?.plan;

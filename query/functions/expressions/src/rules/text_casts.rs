@@ -25,6 +25,7 @@ use crate::functions::{scalar_if, text_input};
 use crate::rules::walk::{columns_read, rewrite_expressions};
 use crate::walk::WalkPlan;
 use values::array::parse_nested;
+use values::bytes::ByteaOutput;
 use values::error::Error;
 use values::interval_style::IntervalStyle;
 use values::text::typed_column;
@@ -91,7 +92,13 @@ pub fn record_texts(value: Expr, zone: &Zone, dimensions: u64) -> Expr {
 fn written(value: Expr, zone: &Zone, dimensions: u64, as_records: bool) -> Expr {
     let (interval_style, signature) =
         (zone.interval_style(), Signature::any(2, Volatility::Immutable));
-    let function = TextOf { interval_style, dimensions, as_records, signature };
+    let function = TextOf {
+        interval_style,
+        bytea_output: zone.bytea_output(),
+        dimensions,
+        as_records,
+        signature,
+    };
     ScalarUDF::from(function).call(vec![Expr::Literal(ScalarValue::from(zone.name()), None), value])
 }
 
@@ -116,6 +123,7 @@ fn differs(from: &DataType) -> bool {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct TextOf {
     interval_style: IntervalStyle,
+    bytea_output: ByteaOutput,
     /// How many dimensions of an array stay, with texts as their elements.
     dimensions: u64,
     /// Whether records are written as in PostgreSQL, and not as `{a: 1}`.
@@ -141,7 +149,8 @@ impl ScalarUDFImpl for TextOf {
             return Err(Error::internal("a zone and a value").into());
         };
         let zone = zone.try_as_str().flatten().and_then(Zone::named).unwrap_or_default();
-        let zone = zone.with_interval_style(self.interval_style);
+        let zone =
+            zone.with_interval_style(self.interval_style).with_bytea_output(self.bytea_output);
         match value {
             ColumnarValue::Scalar(value) => {
                 let texts = texts(&value.to_array()?, &zone, self.dimensions, self.as_records)?;

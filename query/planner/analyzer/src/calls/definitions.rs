@@ -13,6 +13,7 @@ use expressions::rules::timestamps::INSTANT_OF;
 use expressions::walk::Walk;
 use model::sqlstate::WRONG_OBJECT_TYPE;
 use typing::{Reach, SqlType};
+use values::bytes::ByteaOutput;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
@@ -188,6 +189,7 @@ impl Analyzer<'_> {
         {
             *first = self.with_object_texts(first.clone())?;
         }
+        self.with_escaped_bytes(name, &mut arguments)?;
         self.with_sought_keys(name, &mut arguments)?;
         self.empty_if_null(name, &mut arguments)?;
         let is_text =
@@ -221,6 +223,18 @@ impl Analyzer<'_> {
         let arguments = self.with_documents(name, arguments)?;
         let value = self.implementation(name, arguments)?;
         Ok(like.iter().fold(value, Self::inherit))
+    }
+
+    /// Applies `bytea_output` for the functions that write their arguments themselves.
+    fn with_escaped_bytes(&mut self, name: &str, arguments: &mut [Typed]) -> Result<()> {
+        if self.zone.bytea_output() == ByteaOutput::Escape
+            && matches!(name, "format" | "quote_literal" | "quote_nullable")
+        {
+            for bytes in arguments.iter_mut().filter(|one| one.ty.base == pg::BYTEA) {
+                *bytes = self.text_of(bytes.clone())?;
+            }
+        }
+        Ok(())
     }
 
     /// Computes the functions that look at their arguments; `None` for any other.

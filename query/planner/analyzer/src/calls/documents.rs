@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast;
 use expressions::functions::json;
 use expressions::functions::keys::{ByKey, document_form};
 use typing::SqlType;
+use values::bytes::ByteaOutput;
 use values::error::Result;
 use values::interval_style::IntervalStyle;
 use values::pg_type as pg;
@@ -99,6 +100,11 @@ impl Analyzer<'_> {
         if self.is_postgresql()
             && self.zone.interval_style() != IntervalStyle::Postgres
             && let Some(styled) = replaced(&value.ty.element(), &[pg::INTERVAL], &text)
+        {
+            value = self.each_element(value, &|own, one| own.convert(one, &styled))?;
+        }
+        if self.zone.bytea_output() != ByteaOutput::Hex
+            && let Some(styled) = replaced(&value.ty.element(), &[pg::BYTEA], &text)
         {
             value = self.each_element(value, &|own, one| own.convert(one, &styled))?;
         }
