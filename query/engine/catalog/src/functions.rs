@@ -78,12 +78,15 @@ fn constant(name: &'static str, value: ScalarValue) -> ScalarUDF {
 
 /// Registers PostgreSQL's information functions for a session.
 pub fn register_functions(state: &mut SessionState, names: &SessionNames) -> Result<()> {
-    // For the function that casts intervals to text.
+    // For the function that casts intervals and bytes to text.
     if let Some(style) = names.settings.lock().interval_style() {
         state.config_mut().options_mut().extensions.insert(style);
     }
     let version = format!("PostgreSQL {}", names.settings.lock().get("server_version")?);
     let role = names.settings.lock().current_user();
+    if let Some(output) = names.settings.lock().bytea_output() {
+        state.config_mut().options_mut().extensions.insert(output);
+    }
     let constants = [
         ("current_database", &names.tenant),
         ("current_catalog", &names.tenant),

@@ -41,7 +41,7 @@ pub(super) const ROWS: [&str; 361] = [
     "block_size|integer||internal|8192|8192||8192|Preset Options",
     "bonjour|bool||postmaster||||off|Connections and Authentication / Connection Settings",
     "bonjour_name|string||postmaster|||||Connections and Authentication / Connection Settings",
-    "bytea_output|enum||user|||hex|hex|Client Connection Defaults / Statement Behavior",
+    "bytea_output|enum||user|||escape,hex|hex|Client Connection Defaults / Statement Behavior",
     "check_function_bodies|bool||user||||on|Client Connection Defaults / Statement Behavior",
     "checkpoint_completion_target|real||sighup|0|1||0.9|Write-Ahead Log / Checkpoints",
     "checkpoint_flush_after|integer|8kB|sighup|0|256||32|Write-Ahead Log / Checkpoints",

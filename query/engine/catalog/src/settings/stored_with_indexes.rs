@@ -26,6 +26,7 @@ impl Settings {
             (TIME_ZONE.into(), settings.time_zone.clone()),
             (DATE_STYLE.into(), format!("ISO, {}", settings.date_order)),
             (INTERVAL_STYLE.into(), settings.interval_style.clone()),
+            ("bytea_output".into(), "hex".to_owned()),
         ]);
         saved
     }
