@@ -5,6 +5,7 @@ mod by_row;
 mod definitions;
 mod derived;
 mod documents;
+mod extensions;
 mod finished;
 mod floats;
 mod frames;
@@ -55,10 +56,11 @@ pub(crate) struct Clauses {
     pub(crate) window: Option<windows::Window>,
 }
 
-/// Returns the name of a function without the schema of PostgreSQL's own.
+/// Returns the name of a function without the schema of PostgreSQL's own, or of an extension's.
 pub(crate) fn function_name(name: &ast::ObjectName) -> Result<String> {
     Ok(match parts(name)?.as_slice() {
         [schema, name] if schema == PG_CATALOG || schema == "information_schema" => name.clone(),
+        [schema, name] if schema == "public" && extensions::has_function(name) => name.clone(),
         path => path.join("."),
     })
 }
@@ -69,17 +71,6 @@ type Written<'t> = std::result::Result<&'t ast::Expr, &'t ast::FunctionArgExpr>;
 /// Returns the name of an argument, if it has one, and its value.
 fn name_and_value(argument: &ast::FunctionArg) -> Result<(Option<String>, Written<'_>)> {
     let (name, value) = match argument {
-        // `name := value` is read as an operator.
-        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(ast::Expr::BinaryOp {
-            left,
-            op: ast::BinaryOperator::Assignment,
-            right,
-        })) => {
-            let ast::Expr::Identifier(name) = left.as_ref() else {
-                return Err(Error::syntax("a name is expected before :="));
-            };
-            return Ok((Some(fold(name)), Ok(right)));
-        }
         ast::FunctionArg::Unnamed(value) => (None, value),
         ast::FunctionArg::Named { name, arg, operator: _ }
         | ast::FunctionArg::ExprNamed { name: ast::Expr::Identifier(name), arg, operator: _ } => {

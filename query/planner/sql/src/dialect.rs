@@ -185,6 +185,10 @@ impl Dialect for Postgres {
         false
     }
 
+    fn supports_named_fn_args_with_assignment_operator(&self) -> bool {
+        true
+    }
+
     fn supports_string_literal_concatenation_with_newline(&self) -> bool {
         true
     }
@@ -320,6 +324,9 @@ impl Dialect for Postgres {
     }
 
     fn is_column_alias(&self, word: &Keyword, parser: &mut Parser<'_>) -> bool {
+        if *word == Keyword::ON && parser.peek_keyword(Keyword::CONFLICT) {
+            return false;
+        }
         is_plain_alias(*word, parser) || Base {}.is_column_alias(word, parser)
     }
 

@@ -69,10 +69,6 @@ impl Casts<'_> {
         {
             let to = alike.iter().find_map(|one| one.types[at].as_ref());
             let (ast::FunctionArgExpr::Expr(value), Some(to)) = (arg, to) else { continue };
-            let value = match value {
-                Expr::BinaryOp { op: ast::BinaryOperator::Assignment, right, .. } => right.as_mut(),
-                other => other,
-            };
             *value = crate::ast::cast_to(value.clone(), to.clone());
         }
         ControlFlow::Continue(())

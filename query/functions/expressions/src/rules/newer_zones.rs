@@ -153,7 +153,20 @@ pub fn moved(zone: &Zone, ns: i64, span: IntervalMonthDayNano) -> Option<i64> {
 const STEPS_MAX: usize = 10_000_000;
 
 fn steps(has_last: bool) -> ScalarUDF {
-    ScalarUDF::from(Steps { has_last, signature: Signature::any(4, Volatility::Immutable) })
+    ScalarUDF::from(Steps {
+        has_last,
+        is_zone_written: false,
+        signature: Signature::any(4, Volatility::Immutable),
+    })
+}
+
+/// Returns the function behind `generate_series` with a zone, which it takes first.
+pub fn series_at_zone() -> ScalarUDF {
+    ScalarUDF::from(Steps {
+        has_last: true,
+        is_zone_written: true,
+        signature: Signature::any(4, Volatility::Immutable),
+    })
 }
 
 /// `series_in_zone(zone, first, last, step)`: an array of instants, each a step later by the zone's clocks.
@@ -161,10 +174,21 @@ fn steps(has_last: bool) -> ScalarUDF {
 struct Steps {
     /// Whether the last instant is one of them.
     has_last: bool,
+    /// Whether the zone is read as by AT TIME ZONE, instead of being that of the session.
+    is_zone_written: bool,
     signature: Signature,
 }
 
 impl Steps {
+    fn zone(&self, name: &str) -> values::error::Result<Zone> {
+        if !self.is_zone_written {
+            return Ok(Zone::named(name).unwrap_or_default());
+        }
+        let message = || format!("time zone \"{name}\" not recognized");
+        super::timestamps::zone_named(name)
+            .ok_or_else(|| Error::new(model::sqlstate::INVALID_PARAMETER_VALUE, message()))
+    }
+
     fn between(
         &self,
         zone: &Zone,
@@ -208,17 +232,17 @@ impl ScalarUDFImpl for Steps {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let ColumnarValue::Scalar(zone) = &args.args[0] else {
-            return Err(Error::unsupported("a time zone that is no constant here").into());
-        };
-        let zone = zone.try_as_str().flatten().and_then(Zone::named).unwrap_or_default();
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;
         let times = |at: usize| arrays[at].as_primitive::<TimestampNanosecondType>();
         let steps = arrays[3].as_primitive::<IntervalMonthDayNanoType>();
         let (mut found, mut lengths, mut valid) = (Vec::new(), Vec::new(), Vec::new());
-        for ((first, last), step) in times(1).iter().zip(times(2)).zip(steps) {
-            let series = match (first, last, step) {
-                (Some(first), Some(last), Some(step)) => {
+        let (names, mut known, mut zone) = (arrays[0].as_string::<i32>(), None, Zone::default());
+        for (((first, last), step), name) in times(1).iter().zip(times(2)).zip(steps).zip(names) {
+            let series = match (first, last, step, name) {
+                (Some(first), Some(last), Some(step), Some(name)) => {
+                    if known.replace(name) != Some(name) {
+                        zone = self.zone(name)?;
+                    }
                     self.between(&zone, (first, last), step)?
                 }
                 _ => Vec::new(),

@@ -31,7 +31,7 @@ use crate::typed::{Origin, Typed};
 const COPYING_COALESCES_MAX: usize = 4;
 
 /// A function with so many arguments, and the name of its implementation.
-const RENAMED: [(&str, usize, &str); 22] = [
+const RENAMED: [(&str, usize, &str); 20] = [
     ("array_remove", 2, WITHOUT),
     ("array_replace", 3, "array_replace_all"),
     ("ceiling", 1, "ceil"),
@@ -42,8 +42,6 @@ const RENAMED: [(&str, usize, &str); 22] = [
     ("exact_count", 1, "count"),
     ("gen_random_uuid", 0, "uuid"),
     ("uuid_generate_v4", 0, "uuid"),
-    ("public.uuid_generate_v4", 0, "uuid"),
-    ("public.gen_random_uuid", 0, "uuid"),
     ("log", 1, "log10"),
     ("position", 2, "strpos"),
     ("rate", 2, "counter_rate"),

@@ -5,6 +5,7 @@ use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Unnest;
 use expressions::functions::json;
 use expressions::functions::regex::ALL_MATCHES;
+use expressions::rules::newer_zones::series_at_zone;
 use expressions::walk::Walk;
 use model::sqlstate::FEATURE_NOT_SUPPORTED;
 use typing::{Reach, SqlType};
@@ -73,6 +74,9 @@ impl Analyzer<'_> {
             {
                 return Ok(None);
             }
+            ("generate_series", [_, _, _, zone]) if zone.ty.form.is_string() || zone.is_null() => {
+                self.series_at_zone(arguments)?
+            }
             ("generate_series", _) => {
                 if let Some(array) = Self::numeric_series(arguments) {
                     return self.rows_of(array, name).map(Some);
@@ -103,6 +107,20 @@ impl Analyzer<'_> {
             (rows.ty.base, rows.ty.reach) = (pg::INT4, Reach::Outermost);
         }
         Ok(Some(self.with_json_types(name, rows)))
+    }
+
+    /// Returns the array of `generate_series(first, last, step, zone)`.
+    fn series_at_zone(&mut self, arguments: &[Typed]) -> Result<Typed> {
+        if arguments.iter().any(|one| one.ty.is_number()) {
+            return Err(unfit("generate_series"));
+        }
+        let types = [pg::TIMESTAMPTZ, pg::TIMESTAMPTZ, pg::INTERVAL, pg::TEXT];
+        let mut typed = Vec::new();
+        for (value, oid) in arguments.iter().zip(types) {
+            typed.push(self.convert_exactly(value.clone(), &self.usual(oid))?);
+        }
+        typed.rotate_right(1);
+        self.scalar(&series_at_zone().into(), typed)
     }
 
     /// Tells which of the strings in the rows of a function are documents.

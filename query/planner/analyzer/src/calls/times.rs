@@ -47,8 +47,14 @@ const LONG_UNITS: [(&[&str], i64, i64); 3] = [
     (&["millennium", "millennia"], 1, 1000),
 ];
 
-const TAKE_A_ZONE: [&str; 5] =
-    ["timezone", "date_trunc", "time_bucket", TIME_BUCKET_GAPFILL, DATE_BIN_GAPFILL];
+const TAKE_A_ZONE: [&str; 6] = [
+    "timezone",
+    "generate_series",
+    "date_trunc",
+    "time_bucket",
+    TIME_BUCKET_GAPFILL,
+    DATE_BIN_GAPFILL,
+];
 
 /// The digits that `extract` has as a `numeric`.
 pub(super) const EXTRACTED_DIGITS: u8 = 24;

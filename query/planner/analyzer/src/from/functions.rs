@@ -188,7 +188,7 @@ impl Analyzer<'_> {
         let own_name = alias_name(alias).unwrap_or_else(|| called.to_owned());
         let columns = match called {
             PROMQL => return self.table_function(called, arguments),
-            "generate_series" | "range" => {
+            "generate_series" | "range" if called == "range" || arguments.len() != 4 => {
                 let is_constant =
                     !arguments.iter().any(|one| one.is_parameter() || one.expr.contains_outer());
                 let mut rows = self.series(called, arguments, is_numbered)?;

@@ -7,6 +7,8 @@
 //! | `ROWS FROM (f(), g())`           | `rows_from(f(), g())`              |
 //! | `TABLE t`, where a query begins  | `SELECT * FROM t`                  |
 
+mod extract;
+
 use std::collections::HashMap;
 
 use datafusion::sql::sqlparser::ast::{FromTable, TableFactor};
@@ -50,6 +52,7 @@ impl Joins {
 }
 
 pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let tokens = extract::rewrite(tokens);
     if !tokens.iter().any(|one| matches!(keyword(&one.token), K::JOIN | K::ROWS | K::TABLE)) {
         return tokens;
     }
