@@ -64,6 +64,9 @@ fn text_of(bytes: &[u8], sent: &Type, encoding: Encoding) -> Result<String> {
             let hex: String = array::<16>(bytes)?.iter().map(|b| format!("{b:02x}")).collect();
             uuid(&hex)?
         }
+        Type::INET | Type::CIDR | Type::MACADDR => {
+            query::address::from_binary(bytes, sent.oid().cast_signed()).ok_or_else(malformed)?
+        }
         Type::JSONB => match bytes.split_first() {
             Some((1, text)) => encoding.decode(text)?.into_owned(),
             _ => return Err(malformed()),

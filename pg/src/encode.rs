@@ -27,6 +27,8 @@ pub(crate) enum Form {
     BinaryJsonb,
     /// As its two numbers, of a text.
     BinaryTid,
+    /// As a network address of the type with this OID, of a text.
+    BinaryAddress(i32),
     /// With the OID of elements whose form does not tell it.
     BinaryArray(u32),
 }
@@ -46,6 +48,9 @@ impl Form {
     fn binary(type_oid: u32) -> Self {
         match Type::from_oid(type_oid) {
             Some(Type::TID) => Self::BinaryTid,
+            Some(Type::INET | Type::CIDR | Type::MACADDR) => {
+                Self::BinaryAddress(type_oid.cast_signed())
+            }
             Some(Type::UUID) => Self::BinaryUuid,
             Some(Type::JSONB) => Self::BinaryJsonb,
             _ => Self::Binary,
@@ -154,6 +159,13 @@ pub(crate) fn put_value(
             out.put_u32(tid.block);
             out.put_u16(tid.offset);
             return Ok((out.len() - start) as i32);
+        }
+        Form::BinaryAddress(type_oid) => {
+            column.put_text(row, out)?;
+            let bytes = query::address::to_binary(query::utf8(&out[start..])?, type_oid)?;
+            out.truncate(start);
+            out.put_slice(&bytes);
+            return Ok(bytes.len() as i32);
         }
         Form::BinaryUuid => return put_uuid(column, row, out),
         Form::BinaryJsonb => {

@@ -291,6 +291,12 @@ fn stored(
 fn named_type(name: &str) -> Option<Type> {
     Some(match name {
         "uuid" => Type::UUID,
+        "inet" => Type::INET,
+        "_inet" => Type::INET_ARRAY,
+        "cidr" => Type::CIDR,
+        "_cidr" => Type::CIDR_ARRAY,
+        "macaddr" => Type::MACADDR,
+        "_macaddr" => Type::MACADDR_ARRAY,
         "json" => Type::JSON,
         "jsonb" => Type::JSONB,
         "time" => Type::TIME,

@@ -70,6 +70,7 @@ fn length(wire: &Type) -> i16 {
         Type::REGCLASS | Type::REGTYPE | Type::REGPROC | Type::REGNAMESPACE | Type::REGROLE => 4,
         Type::INT8 | Type::FLOAT8 | Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::TIME => 8,
         Type::INTERVAL | Type::UUID => 16,
+        Type::MACADDR => 6,
         Type::NAME => 64,
         _ => -1,
     }

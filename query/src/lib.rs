@@ -81,6 +81,7 @@ pub use statements::promql;
 pub use statements::transaction::commit_implicit;
 pub use statements::upload::examine::{ColumnRole, FileColumn, FilePreview};
 pub use statements::upload::{Upload, UploadTarget};
+pub use values::address;
 pub use values::array::ELEMENTS_MAX;
 pub use values::bytes::numeric_text;
 pub use values::declared::uuid;

@@ -194,6 +194,14 @@ pub enum ColumnType {
     WideTimestamp,
     /// `timestamptz` of any year, or infinite.
     WideTimestampTz,
+    /// `inet`.
+    Inet,
+    /// `cidr`.
+    Cidr,
+    /// `macaddr`.
+    Macaddr,
+    /// `oid`, up to 2^31 - 1.
+    Oid,
 }
 
 /// What `CREATE TYPE … AS ENUM` has defined.
@@ -581,7 +589,7 @@ impl ColumnType {
         match self {
             Self::Bool => ValueType::Bool,
             Self::F32 | Self::F64 => ValueType::F64,
-            Self::I16 | Self::I32 | Self::I64 => ValueType::I64,
+            Self::I16 | Self::I32 | Self::I64 | Self::Oid => ValueType::I64,
             Self::Date | Self::Time | Self::Timestamp | Self::TimestampTz => ValueType::I64,
             Self::Numeric(Some((..=SCALED_DIGITS_MAX, _))) => ValueType::I64,
             _ => ValueType::Str,
@@ -621,6 +629,19 @@ impl ColumnType {
         matches!(self, Self::I16 | Self::I32 | Self::I64)
     }
 
+    /// Returns whether it is `inet`, `cidr` or `macaddr`.
+    pub fn is_address(&self) -> bool {
+        matches!(self, Self::Inet | Self::Cidr | Self::Macaddr)
+    }
+
+    /// Returns whether its values or their elements are addresses or OIDs, which need version 6 of the catalog.
+    pub fn has_addresses_or_oids(&self) -> bool {
+        match self {
+            Self::Array(element) => element.has_addresses_or_oids(),
+            other => other.is_address() || *other == Self::Oid,
+        }
+    }
+
     /// Returns the precision and the scale of a `numeric` that was declared with them.
     pub fn digits(&self) -> Option<(i32, i32)> {
         match *self {
@@ -633,6 +654,7 @@ impl ColumnType {
     /// Returns whether a tag of a hypertable can have it.
     pub fn fits_tag(&self) -> bool {
         self.is_integer()
+            || self.is_address()
             || matches!(
                 self,
                 Self::Text | Self::Varchar(_) | Self::Char(_) | Self::Uuid | Self::Enum(_)
@@ -666,6 +688,10 @@ impl ColumnType {
             Self::TimestampTz | Self::WideTimestampTz => "timestamp with time zone",
             Self::Interval => "interval",
             Self::Uuid => "uuid",
+            Self::Inet => "inet",
+            Self::Cidr => "cidr",
+            Self::Macaddr => "macaddr",
+            Self::Oid => "oid",
             Self::Json => "json",
             Self::Jsonb => "jsonb",
             Self::Native(DataType::UInt64) => "bigint unsigned",

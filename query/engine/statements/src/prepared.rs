@@ -163,7 +163,7 @@ fn arrow_type(sql_type: &ast::DataType) -> Result<DataType> {
         Sql::Regclass => DataType::Int32,
         Sql::Custom(name, arguments) if arguments.is_empty() => {
             match sql::ast::parts(name)?.pop().unwrap_or_default().as_str() {
-                "aclitem" | "bpchar" | "char" | "cidr" | "inet" | "name" | "pg_lsn"
+                "aclitem" | "bpchar" | "char" | "cidr" | "inet" | "macaddr" | "name" | "pg_lsn"
                 | "pg_node_tree" => DataType::Utf8,
                 object if expressions::functions::objects::cast_function(object).is_some() => {
                     DataType::Int32

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Float32Array, Int64Array, ListArray,
-    StringArray, StringBuilder, new_null_array,
+    Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Float32Array, Int32Array, Int64Array,
+    ListArray, StringArray, StringBuilder, new_null_array,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
@@ -29,6 +29,7 @@ use values::json;
 use values::moment::{self, Moment, is_wide};
 use values::numeric::Numeric;
 use values::numeric::arrays::{self as numerics, is_free};
+use values::sql_type::SqlType;
 use values::text::typed_column;
 use values::time_zone::Zone;
 use values::types::pg_name;
@@ -100,7 +101,7 @@ pub(super) fn assign_numbers(
     let to = &column.column_type;
     let as_text = || assign(&(Arc::new(digits.clone()) as ArrayRef), column, zone);
     match to {
-        ColumnType::Native(DataType::UInt64) => as_text(),
+        ColumnType::Oid | ColumnType::Native(DataType::UInt64) => as_text(),
         ColumnType::Native(form) if form.is_integer() => {
             assign(&cast(digits, &DataType::Float64)?, column, zone)
         }
@@ -188,8 +189,11 @@ fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<Arr
         (from, To::FreeNumeric(digits)) if from.is_numeric() || is_free(from) => {
             free_numerics(values, *digits)?
         }
-        (from, _) if is_free(from) && wanted.is_numeric() => numerics::cast(values, &wanted)?,
+        (from, _) if is_free(from) && wanted.is_numeric() && *to != To::Oid => {
+            numerics::cast(values, &wanted)?
+        }
         (from, To::I16 | To::I32 | To::I64) if from.is_numeric() => integers(values, to, zone)?,
+        (from, To::Oid) if from.is_integer() => read(&texts(values, zone)?, to, zone)?,
         (from, To::F32 | To::F64) if from.is_numeric() => floats(values, to, zone)?,
         (from, To::Numeric(_)) if from.is_numeric() => {
             decimals(&digits(values, zone)?, to, |_| Ok(()))?
@@ -248,6 +252,11 @@ fn read(texts: &StringArray, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
             })
         }
         ColumnType::Uuid => mapped(texts, |text| uuid(text).map(Cow::from)),
+        ColumnType::Inet | ColumnType::Cidr | ColumnType::Macaddr => {
+            let type_oid = SqlType::of_stored(to).base;
+            mapped(texts, |text| values::address::canonical(text, type_oid).map(Cow::from))
+        }
+        ColumnType::Oid => Ok(Arc::new(each::<_, Int32Array>(texts, oid)?)),
         ColumnType::Json => mapped(texts, |text| json::parse(text).map(|_| text.into())),
         ColumnType::Jsonb => mapped(texts, |text| json::canonical(text).map(Cow::from)),
         ColumnType::Bool => Ok(Arc::new(each::<_, BooleanArray>(texts, boolean)?)),
@@ -319,6 +328,9 @@ fn within(number: i128, to: &ColumnType) -> Option<i64> {
     match to {
         ColumnType::I16 => i16::try_from(number).ok().map(i64::from),
         ColumnType::I32 => i32::try_from(number).ok().map(i64::from),
+        ColumnType::Oid => {
+            within(number, &ColumnType::I32).or(u32::try_from(number).ok().map(i64::from))
+        }
         _ => i64::try_from(number).ok(),
     }
 }
@@ -331,6 +343,14 @@ fn integer(text: &str, to: &ColumnType) -> Result<i64> {
     }
     trimmed.parse::<i64>().ok().and_then(|number| within(number.into(), to)).ok_or_else(|| {
         Error::new("22003", format!("value \"{text}\" is out of range for type {}", to.sql()))
+    })
+}
+
+/// Reads an `oid`. Queries hold it with a sign, and PostgreSQL takes a negative number for a large one.
+fn oid(text: &str) -> Result<i32> {
+    let number = i32::try_from(integer(text, &ColumnType::Oid)?).ok().filter(|number| *number >= 0);
+    number.ok_or_else(|| {
+        Error::unsupported("an oid above 2147483647").hint("declare the column as bigint")
     })
 }
 

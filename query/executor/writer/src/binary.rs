@@ -4,6 +4,7 @@ use model::ordinary::ColumnType;
 use values::bytes::numeric_text;
 use values::column_types::arrow_type;
 use values::moment::{Moment, wide_form};
+use values::sql_type::SqlType;
 
 /// Returns the text of a value; `None` if the bytes are none of the type.
 pub(super) fn text_of(bytes: &[u8], column_type: &ColumnType) -> Option<String> {
@@ -24,6 +25,10 @@ pub(super) fn text_of(bytes: &[u8], column_type: &ColumnType) -> Option<String> 
         | ColumnType::Json => text(bytes)?,
         ColumnType::Jsonb => text(bytes.strip_prefix(&[1])?)?,
         ColumnType::Uuid => hex(),
+        ColumnType::Inet | ColumnType::Cidr | ColumnType::Macaddr => {
+            values::address::from_binary(bytes, SqlType::of_stored(column_type).base)?
+        }
+        ColumnType::Oid => u32::from_be_bytes(bytes.try_into().ok()?).to_string(),
         ColumnType::Bytes => format!("\\x{}", hex()),
         ColumnType::Date => time(i32::from_be_bytes(bytes.try_into().ok()?).into(), column_type),
         ColumnType::Time => {

@@ -108,7 +108,7 @@ fn compared(
     value: &Expr,
     params: &[ScalarValue],
 ) -> Option<ArrayRef> {
-    use ColumnType::{I16, I32, I64, Text, Uuid, Varchar};
+    use ColumnType::{I16, I32, I64, Inet, Macaddr, Text, Uuid, Varchar};
     let string = |text: &str| ScalarValue::from(text).to_array().ok();
     let assigned = |value: ArrayRef| assign(&value, column, &ctx.clock.zone).ok();
     let value = match (&column.column_type, ctx.given(value, column, params).ok()?) {
@@ -119,7 +119,7 @@ fn compared(
             assigned(value)?
         }
         (Text | Varchar(_), Given::Text(text)) => string(&text)?,
-        (Uuid, Given::Text(text)) => assigned(string(&text)?)?,
+        (Uuid | Inet | Macaddr, Given::Text(text)) => assigned(string(&text)?)?,
         _ => return None,
     };
     key_bytes(std::slice::from_ref(&value)).is_ok().then_some(value)

@@ -42,6 +42,7 @@
 //! | `regex`           | functions of regular expressions                                         |
 //! | `texts`           | small functions of texts and bytes; computed patterns                    |
 //! | `byte_strings`    | parts, ends and bits of a `bytea`                                        |
+//! | `addresses`       | casts, functions and operators of `inet`, `cidr` and `macaddr`           |
 //! | `degrees`         | trigonometric functions in degrees                                       |
 //! | `made_times`      | `make_date`, `make_time`, `make_timestamp`                               |
 //! | `objects`         | `regclass` and the like: OIDs of objects by their names                  |
@@ -57,6 +58,7 @@
 //!
 //! Add a function: also touch docs/sql/functions.md and sqllogictest/cases.
 
+mod addresses;
 mod array_agg;
 pub mod array_of;
 pub mod array_search;
@@ -156,6 +158,7 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(byte_strings::scalar());
     all.extend(hashes::scalar());
     all.extend(uuids::scalars());
+    all.extend(addresses::ALL.iter().map(by_row::function));
     all.extend(parts_assigned::scalar());
     all.push(stored::scalar());
     all.extend(enums::scalar());

@@ -1,5 +1,6 @@
 //! An expression of the syntax tree becomes a typed one. Each kind has its module.
 
+mod addresses;
 mod arithmetic;
 mod arrays;
 pub(crate) mod casts;

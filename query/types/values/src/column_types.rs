@@ -21,7 +21,7 @@ pub const NUMERIC_DIGITS: (u8, i8) = (38, 10);
 pub const LENGTH_MAX: u32 = 10_485_760;
 
 /// The stored type of each OID without a modifier.
-static PLAIN: [(i32, ColumnType); 18] = [
+static PLAIN: [(i32, ColumnType); 21] = [
     (pg::BOOL, ColumnType::Bool),
     (pg::INT2, ColumnType::I16),
     (pg::INT4, ColumnType::I32),
@@ -38,6 +38,9 @@ static PLAIN: [(i32, ColumnType); 18] = [
     (pg::TIMESTAMPTZ, ColumnType::TimestampTz),
     (pg::INTERVAL, ColumnType::Interval),
     (pg::UUID, ColumnType::Uuid),
+    (pg::INET, ColumnType::Inet),
+    (pg::CIDR, ColumnType::Cidr),
+    (pg::MACADDR, ColumnType::Macaddr),
     (pg::JSON, ColumnType::Json),
     (pg::JSONB, ColumnType::Jsonb),
 ];
@@ -146,6 +149,8 @@ pub fn numeric(precision: u64, scale: i64) -> Result<ColumnType> {
 fn base(stored: &ColumnType) -> i32 {
     match stored {
         ColumnType::Char(_) => pg::BPCHAR,
+        // Not among the plain types: a table that is made of a query holds an `oid` as in released versions.
+        ColumnType::Oid => pg::OID,
         ColumnType::FreeNumeric(_) => pg::NUMERIC,
         ColumnType::WideTimestamp | ColumnType::WideTimestampTz => base(&stored.narrow()),
         _ => {

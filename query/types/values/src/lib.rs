@@ -9,6 +9,7 @@
 //! | `types`, `pg_type`, `named`, `parameter`           | Arrow's types under PostgreSQL's names and OIDs  |
 //! | `column_types`, `declared`                         | the types that tables store for columns          |
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
+//! | `address`                                          | `inet`, `cidr` and `macaddr`                     |
 //! | `numeric`                                          | numerics with any number of digits               |
 //! | `patterns`                                         | times and numbers by the patterns of `to_char`   |
 //! | `strict`                                           | literals that the dialect `postgresql` refuses   |
@@ -22,6 +23,7 @@
 //!
 //! Nothing here knows functions, plans, tables or sessions.
 
+pub mod address;
 pub mod array;
 pub mod bytes;
 pub mod column_types;

@@ -9,6 +9,7 @@ use datafusion::arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use datafusion::common::utils::base_type;
 use model::schema::TIME_ZONE;
 
+use crate::address::is_address;
 use crate::export::{array_of, element_of, type_row};
 use crate::named::{is_named, is_reg, reads_otherwise};
 use crate::numeric::arrays::is_free;
@@ -35,7 +36,7 @@ oids! {
     TIME = 1083, TIMESTAMP = 1114, TIMESTAMPTZ = 1184, INTERVAL = 1186, NUMERIC = 1700, REGPROCEDURE = 2202, REGOPER = 2203,
     REGOPERATOR = 2204, REGCLASS = 2205, REGTYPE = 2206, REGCONFIG = 3734, REGDICTIONARY = 3769, REGNAMESPACE = 4089,
     REGROLE = 4096, TID = 27, UUID = 2950, JSON = 114, JSONB = 3802, REGCOLLATION = 4191, XID8 = 5069, BPCHAR = 1042,
-    TIMETZ = 1266, BIT = 1560, VARBIT = 1562, PG_LSN = 3220, JSONPATH = 4072,
+    TIMETZ = 1266, BIT = 1560, VARBIT = 1562, PG_LSN = 3220, JSONPATH = 4072, CIDR = 650, MACADDR = 829, INET = 869,
     BOOL_ARRAY = 1000, BYTEA_ARRAY = 1001, CHAR_ARRAY = 1002, NAME_ARRAY = 1003, INT2_ARRAY = 1005, INT4_ARRAY = 1007,
     REGPROC_ARRAY = 1008, TEXT_ARRAY = 1009, VARCHAR_ARRAY = 1015, INT8_ARRAY = 1016, FLOAT4_ARRAY = 1021,
     FLOAT8_ARRAY = 1022, OID_ARRAY = 1028, ACLITEM_ARRAY = 1034, TIMESTAMP_ARRAY = 1115, DATE_ARRAY = 1182,
@@ -55,6 +56,7 @@ impl ArrayOids {
     /// Finds a built-in one by the type of its elements.
     pub fn of_element(element: i32) -> Option<Self> {
         let is_untold = is_reg(element)
+            || is_address(element)
             || matches!(element, BPCHAR | JSON | JSONB | NAME | OID | TID | TIME | UUID | VARCHAR);
         Some(Self { element, array: array_of(element).filter(|_| is_untold)? })
     }
@@ -98,7 +100,8 @@ pub(crate) fn is_array_of(form: &DataType, element: i32) -> bool {
 
 /// Returns whether the values of a type are held in a form.
 pub fn is_held_in(oid: i32, form: &DataType) -> bool {
-    match ArrayOids::of_array(oid).filter(|_| reads_otherwise(oid)) {
+    match ArrayOids::of_array(oid).filter(|array| reads_otherwise(oid) || is_address(array.element))
+    {
         Some(array) => is_array_of(form, array.element),
         None => arrow_type(oid) == *form,
     }
@@ -175,7 +178,7 @@ pub(crate) fn oid_of(data_type: &DataType) -> i32 {
         DataType::List(item) | DataType::LargeList(item) => match type_oid(item) {
             // Released versions send these as texts.
             TIME | VARCHAR | BPCHAR | UUID | JSON | JSONB | TID | XID => TEXT_ARRAY,
-            element if reads_otherwise(element) => TEXT_ARRAY,
+            element if reads_otherwise(element) || is_address(element) => TEXT_ARRAY,
             element => array_of(element).unwrap_or(TEXT_ARRAY),
         },
         _ => TEXT,

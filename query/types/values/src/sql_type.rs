@@ -33,7 +33,7 @@ pub const ENUM: i32 = -1;
 const NUMERIC_FORM: DataType = DataType::Decimal128(38, 10);
 
 /// The types with values here, beside those of OIDs and arrays.
-const SUPPORTED: [i32; 23] = [
+const SUPPORTED: [i32; 26] = [
     pg::BOOL,
     pg::BYTEA,
     pg::CHAR,
@@ -54,6 +54,9 @@ const SUPPORTED: [i32; 23] = [
     pg::INTERVAL,
     pg::TID,
     pg::UUID,
+    pg::INET,
+    pg::CIDR,
+    pg::MACADDR,
     pg::JSON,
     pg::JSONB,
     ENUM,
@@ -186,6 +189,11 @@ impl SqlType {
     /// Returns whether it is an `int2vector` or an `oidvector`, whose subscripts begin at 0.
     pub fn is_vector(&self) -> bool {
         is_vector(self.base)
+    }
+
+    /// Returns whether it is one `inet` or `cidr`.
+    pub fn is_ip(&self) -> bool {
+        crate::address::is_ip(self.base) && !self.is_array()
     }
 
     /// Returns whether it is one `pg_lsn`.

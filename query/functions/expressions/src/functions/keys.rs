@@ -31,6 +31,8 @@ use crate::rules::checked_arithmetic::length;
 
 /// The hint of a document. That of an enum is its definition, and that of other strings is empty.
 pub const DOCUMENT: &str = "{}";
+/// The hint of an `inet` or a `cidr`.
+pub const ADDRESS: &str = "/";
 /// The hint of a `char(n)`, whose last blanks do not count.
 pub const BLANK_PADDED: &str = " ";
 
@@ -251,6 +253,7 @@ fn comparable(values: &ArrayRef, hints: &mut std::slice::Iter<'_, &str>) -> Resu
             };
             let key = |text: &str| match hint {
                 BLANK_PADDED => Ok(text.trim_end_matches(' ').as_bytes().to_vec()),
+                ADDRESS => Ok(values::address::Address::parse(text)?.sort_key().into_bytes()),
                 DOCUMENT => values::json::order_key(text),
                 _ => Ok(values::enums::position(hint, text)?.to_be_bytes().to_vec()),
             };

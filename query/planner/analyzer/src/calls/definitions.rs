@@ -135,6 +135,12 @@ impl Analyzer<'_> {
             return self.hypothetical(name, &arguments, clauses);
         }
         if clauses.window.is_some() || self.is_aggregate(written, arguments.len()) {
+            if matches!(name, "max" | "min" | "mode" | "percentile_disc")
+                && let [others @ .., address] = arguments.as_slice()
+                && address.ty.is_ip()
+            {
+                return self.chosen_address(name, others, address, clauses);
+            }
             let value = self.aggregate(name, arguments, clauses)?;
             return if name == "array_agg" { self.rectangular(value) } else { Ok(value) };
         }
@@ -176,6 +182,9 @@ impl Analyzer<'_> {
     }
 
     fn plain(&mut self, name: &str, mut arguments: Vec<Typed>) -> Result<Typed> {
+        if let Some(value) = self.address_call(name, &arguments)? {
+            return Ok(value);
+        }
         if let Some(value) = self.of_numerics(name, &arguments)? {
             return Ok(value);
         }
@@ -188,6 +197,7 @@ impl Analyzer<'_> {
             *first = self.with_object_texts(first.clone())?;
         }
         self.with_escaped_bytes(name, &mut arguments)?;
+        self.with_address_elements(name, &mut arguments)?;
         self.with_sought_keys(name, &mut arguments)?;
         self.empty_if_null(name, &mut arguments)?;
         let is_text =
@@ -299,6 +309,22 @@ impl Analyzer<'_> {
         Ok(Some(value))
     }
 
+    /// Computes an aggregate that chooses among addresses by their order.
+    fn chosen_address(
+        &mut self,
+        name: &str,
+        others: &[Typed],
+        address: &Typed,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        let (key, mut clauses) = (self.address_key(address.clone())?, clauses.clone());
+        if let Some(order) = clauses.within_group.last_mut() {
+            order.value = key.clone();
+        }
+        let chosen = self.aggregate(name, [others, &[key]].concat(), &clauses)?;
+        self.address_of_key(chosen, &address.ty)
+    }
+
     /// `array_fill`.
     fn filled(&mut self, value: &Typed, lengths: &Typed) -> Result<Typed> {
         let mut lengths = Self::items(lengths).ok_or_else(|| unfit("array_fill"))?;
@@ -403,6 +429,11 @@ impl Analyzer<'_> {
             let ranks = arguments.into_iter().map(rank).collect::<Result<_>>()?;
             let best = self.implementation(name, ranks)?;
             return self.label_at(best, &ty);
+        }
+        if ty.is_ip() && matches!(name, "greatest" | "least") {
+            let keys =
+                arguments.into_iter().map(|one| self.address_key(one)).collect::<Result<_>>()?;
+            return self.address_of_key(self.implementation(name, keys)?, &ty);
         }
         if ty.is_free()
             && (matches!(name, "greatest" | "least") || (name, arguments.len()) == ("nullif", 2))

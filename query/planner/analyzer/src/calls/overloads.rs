@@ -187,6 +187,8 @@ impl Analyzer<'_> {
         let declared = resolved.and_then(|resolved| {
             self.declared_type(resolved.returns, &value, &arguments.iter().collect::<Vec<_>>())
         });
+        // Released versions send `inet_client_addr()` as a text, and `max` of a `cidr` keeps its spelling.
+        let declared = declared.filter(|declared| self.is_postgresql() || !declared.is_ip());
         if let Some(declared) = declared.filter(|declared| {
             declared.oid() != value.ty.oid() && declared.is_array() == value.ty.is_array()
         }) {

@@ -135,6 +135,10 @@ impl Analyzer<'_> {
     }
 
     fn cast_to(&mut self, value: Typed, target: &Target) -> Result<Typed> {
+        if let (Modifier::Address(oid), true) = (target.modifier, value.ty.element().is_ip()) {
+            let ty = SqlType { base: oid, ..target.ty.clone() };
+            return self.cast_as(value, ty);
+        }
         // The dialect `cnosdb` sends a stored `varchar` as one, and any other as a text.
         if (value.ty.oid(), value.ty.reach) == (pg::VARCHAR, Reach::Stored)
             && (target.ty.oid(), target.modifier) == (pg::VARCHAR, Modifier::None)
@@ -270,9 +274,7 @@ impl Analyzer<'_> {
             Modifier::None if ty.is_free() && !self.is_postgresql() => {
                 Ok(super::numerics::freed(value))
             }
-            Modifier::None => self.padded(value),
-            Modifier::Address if value.is_null() => Ok(value),
-            Modifier::Address => Err(Error::unsupported("a network address").hint("use text")),
+            Modifier::None | Modifier::Address(_) => self.padded(value),
             Modifier::LogPosition => {
                 Ok(value.with_type(ty.with_detail(typing::Detail::LogPosition)))
             }

@@ -79,6 +79,9 @@ impl Analyzer<'_> {
             .ok()
             .and_then(|oid| known().find(|value| value.ty.oid() == oid));
         match &common.unwrap_or(first).ty {
+            network if network.is(pg::CIDR) && !super::addresses::are_networks(values) => {
+                self.usual(pg::INET)
+            }
             named if named.is_object() && named.base != pg::XID => self.usual(pg::OID),
             other => other.clone().with_reach(Reach::Nowhere),
         }
@@ -202,6 +205,10 @@ impl Analyzer<'_> {
 
     /// Replaces values whose forms do not compare as their types do.
     fn compared_values(&mut self, values: Vec<Typed>, is_equality: bool) -> Result<Vec<Typed>> {
+        let values = self.with_addresses(values)?;
+        if !is_equality && values.iter().all(|value| value.ty.is_ip()) {
+            return values.into_iter().map(|value| self.address_key(value)).collect();
+        }
         let values = self.with_tids(values)?;
         if values.iter().all(|value| {
             self.has_nested_keys(&value.ty) && value.ty.dimensions() == values[0].ty.dimensions()
@@ -362,6 +369,7 @@ impl Analyzer<'_> {
             None if self.has_document_order(&value) => {
                 Ok(self.implementation(json::ORDER_KEY, vec![value])?.expr)
             }
+            None if value.ty.is_ip() => Ok(self.address_key(value)?.expr),
             None if self.has_nested_keys(&value.ty) => Ok(key_of(value).expr),
             None if self.has_blanks(&value.ty) => Ok(self.trimmed(value)?.expr),
             None if value.ty.is_log_position() => {

@@ -3,6 +3,7 @@
 use datafusion::logical_expr::{Volatility, ident};
 use expressions::functions::each_element::{self, ELEMENT};
 use typing::{ENUM, RECORD, Reach, SqlType};
+use values::address::is_address;
 use values::error::Result;
 use values::named::{is_reg, reads_otherwise};
 use values::numeric::arrays::can_cast;
@@ -46,6 +47,8 @@ impl Analyzer<'_> {
             return false;
         }
         if matches!(to.base, ENUM | pg::TID)
+            || is_address(from.base)
+            || is_address(to.base)
             || (is_text && is_reg(to.base))
             || (reads_otherwise(from.base) && to.form.is_string())
         {

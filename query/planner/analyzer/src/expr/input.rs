@@ -155,6 +155,9 @@ impl Analyzer<'_> {
         let mut expr = lit(text);
         match (ty.base, &ty.labels) {
             (pg::TID, _) => expr = lit(values::tid::Tid::parse(text)?.sortable()),
+            (pg::INET | pg::CIDR | pg::MACADDR, _) => {
+                expr = lit(values::address::canonical(text, ty.base)?)
+            }
             (pg::UUID, _) => expr = lit(values::declared::uuid(text)?),
             (pg::CHAR, _) if self.is_postgresql() => expr = lit(single_byte(text)),
             (pg::JSON, _) => drop(values::json::parse(text)?),

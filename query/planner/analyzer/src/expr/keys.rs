@@ -2,7 +2,7 @@
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, lit};
-use expressions::functions::keys::{BLANK_PADDED, ByKey, DOCUMENT};
+use expressions::functions::keys::{ADDRESS, BLANK_PADDED, ByKey, DOCUMENT};
 use typing::{ENUM, RECORD, SqlType};
 use values::error::Result;
 use values::pg_type as pg;
@@ -26,6 +26,7 @@ fn add_hints(ty: &SqlType, hints: &mut Vec<Expr>) {
     if ty.form == DataType::Utf8 {
         hints.push(lit(match ty.base {
             pg::JSONB => DOCUMENT,
+            pg::INET | pg::CIDR => ADDRESS,
             pg::BPCHAR => BLANK_PADDED,
             _ => ty.labels.as_deref().unwrap_or_default(),
         }));
@@ -38,6 +39,7 @@ impl Analyzer<'_> {
     pub(crate) fn has_element_keys(&self, ty: &SqlType) -> bool {
         match ty.element().form {
             DataType::Interval(_) => true,
+            DataType::Utf8 if values::address::is_ip(ty.base) => true,
             DataType::Utf8 | DataType::Struct(_) => {
                 self.is_postgresql() && matches!(ty.base, pg::BPCHAR | pg::JSONB | ENUM | RECORD)
             }
@@ -75,6 +77,7 @@ impl Analyzer<'_> {
 
     /// Replaces values, and the elements of arrays, by what they are compared by.
     pub(crate) fn element_keys(&mut self, values: Vec<Typed>) -> Result<Vec<Typed>> {
+        let values = self.with_addresses(values)?;
         let mut values = self.with_tids(values)?;
         if values.iter().any(|value| value.ty.base == pg::BPCHAR) && self.is_postgresql() {
             let texts = |value: Typed| match value.ty.base {

@@ -240,6 +240,12 @@ impl Analyzer<'_> {
 
     /// Computes an operator; `None` if nothing takes these operands.
     fn computed(&mut self, left: Typed, symbol: &str, right: Typed) -> Result<Option<Typed>> {
+        if let Some(value) = self.address_operator(&left, symbol, &right)? {
+            return Ok(Some(value));
+        }
+        let mut operands = [left, right];
+        self.with_address_elements(symbol, &mut operands)?;
+        let [left, right] = operands;
         let has_array = left.ty.is_array() || right.ty.is_array();
         let is_text = |value: &Typed| value.ty.form.is_string() || value.ty.form.is_null();
         if let Some((_, function, gives_document)) =
@@ -350,6 +356,11 @@ impl Analyzer<'_> {
             }
             UnaryOperator::BitwiseNot => {
                 let mut value = self.expr(tree)?;
+                if value.ty.is_ip()
+                    && let Some(inverse) = self.address_call("~", std::slice::from_ref(&value))?
+                {
+                    return Ok(inverse);
+                }
                 if value.is_parameter() && value.ty.is_unknown() {
                     value = self.convert(value, &self.usual(pg::INT8))?;
                 }

@@ -16,7 +16,7 @@ use values::types::short_name;
 use crate::analyzer::Analyzer;
 
 /// Types of PostgreSQL's catalog that are plain texts here.
-const TEXTS: [&str; 5] = ["aclitem", "cidr", "inet", "jsonpath", "pg_node_tree"];
+const TEXTS: [&str; 3] = ["aclitem", "jsonpath", "pg_node_tree"];
 
 /// A type as it is written.
 pub(super) struct Target {
@@ -41,8 +41,8 @@ pub(super) enum Modifier {
     Path,
     /// None, but the text is a `pg_lsn`.
     LogPosition,
-    /// None, but the type is `inet` or `cidr`, which as a text would be compared wrongly.
-    Address,
+    /// None, but the type is `inet` or `cidr`, to which the dialect `cnosdb` casts only addresses.
+    Address(i32),
 }
 
 impl Target {
@@ -167,8 +167,10 @@ impl Analyzer<'_> {
             (None, Some(_)) if self.is_postgresql() && name == "jsonpath" => {
                 return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::Path });
             }
-            (None, Some(_)) if self.is_postgresql() && matches!(name, "cidr" | "inet") => {
-                return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::Address });
+            (None, Some(oid @ (pg::CIDR | pg::INET)))
+                if !self.is_postgresql() && !has_arguments =>
+            {
+                return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::Address(oid) });
             }
             (None, Some(_)) if name == "pg_lsn" => {
                 return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::LogPosition });

@@ -8,20 +8,23 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::parser::PG_CATALOG;
 
 /// Types that a client writes with their schema.
-const TYPES: [&str; 33] = [
+const TYPES: [&str; 36] = [
     "bool",
     "bpchar",
     "bytea",
     "char",
+    "cidr",
     "date",
     "float4",
     "float8",
+    "inet",
     "int2",
     "int4",
     "int8",
     "interval",
     "json",
     "jsonb",
+    "macaddr",
     "name",
     "numeric",
     "oid",

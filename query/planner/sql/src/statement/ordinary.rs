@@ -543,7 +543,7 @@ impl fmt::Display for ColumnAction {
 /// Returns the error of a type that no column of an ordinary table can have.
 pub fn unknown_type(name: impl fmt::Display) -> values::error::Error {
     let hint = "ordinary tables have boolean, numbers, texts, bytea, date, time, timestamp, interval, uuid, json, \
-                arrays of these, and the enums of their database";
+                inet, cidr, macaddr, oid, arrays of these, and the enums of their database";
     values::error::Error::unsupported(format!("type {name}")).hint(hint)
 }
 

@@ -87,6 +87,9 @@ impl Draft<'_> {
         written: &ColumnType,
         marked: Option<model::Dialect>,
     ) -> Result<ColumnType> {
+        let database = self.scope.catalog.database_by_id(self.get(id)?.database);
+        let written =
+            &super::conversions::built_in(written, database.map_or(&[], |own| &own.enums));
         let meant = self.in_dialect(written, marked.unwrap_or(self.scope.dialect))?;
         Ok(if self.get(id)?.hypertable().is_some() { meant.narrow() } else { meant })
     }

@@ -33,6 +33,7 @@ pub fn temporary_type(field: &Field, dialect: Dialect) -> ColumnType {
     let (form, is_postgresql) = (field.data_type(), dialect == Dialect::Postgresql);
     match (type_of(field), form) {
         (_, DataType::Null) => ColumnType::Text,
+        (Ok(address), _) if address.is_address() => address,
         (_, DataType::Int32) => ColumnType::I32,
         (_, DataType::Utf8) if !is_postgresql => ColumnType::Text,
         (Ok(usual), DataType::Timestamp(TimeUnit::Nanosecond, _)) => usual,
@@ -47,19 +48,34 @@ pub fn temporary_type(field: &Field, dialect: Dialect) -> ColumnType {
 /// of its form, and arrays and enums hold plain texts.
 pub(super) fn type_of(field: &Field) -> Result<ColumnType> {
     let form = field.data_type();
-    let stored = if let DataType::List(item) | DataType::LargeList(item) = form {
+    let exact = SqlType::of_field(field);
+    let stored = if values::address::is_address(exact.base) {
+        exact.stored(&[])
+    } else if let DataType::List(item) | DataType::LargeList(item) = form {
         let element = Some(type_of(item)?).filter(|one| !matches!(one, ColumnType::Array(_)));
         element.map(Box::new).map(ColumnType::Array)
     } else {
         let is_usual = *form == arrow_type(&ColumnType::Numeric(None));
         let modifier = if is_usual { TypeModifier::None } else { TypeModifier::of_form(form) };
-        let told = SqlType { base: type_oid(field), modifier, ..SqlType::of_field(field) };
+        let told = SqlType { base: type_oid(field), modifier, ..exact };
         told.stored(&[]).filter(|_| !told.is_array())
     };
     stored.as_ref().map(ColumnType::narrow).ok_or_else(|| {
         let what = format!("column \"{}\" of type {form}", field.name());
         Error::unsupported(what).hint("cast it to text")
     })
+}
+
+/// Resolves the built-in types whose names are no keywords. An enum of such a name goes first, as in casts.
+pub(super) fn built_in(written: &ColumnType, enums: &[EnumType]) -> ColumnType {
+    match written {
+        ColumnType::Array(element) => ColumnType::Array(Box::new(built_in(element, enums))),
+        ColumnType::Enum(named) if enums.iter().all(|own| own.name != named.name) => {
+            let all = [ColumnType::Inet, ColumnType::Cidr, ColumnType::Macaddr, ColumnType::Oid];
+            all.into_iter().find(|one| one.sql() == named.name).unwrap_or_else(|| written.clone())
+        }
+        other => other.clone(),
+    }
 }
 
 fn is_number(of: &ColumnType) -> bool {
@@ -84,7 +100,10 @@ pub(super) fn is_assignable(from: &ColumnType, to: &ColumnType) -> bool {
         (Date | Timestamp | TimestampTz, Date | Timestamp | TimestampTz)
         | (Timestamp | TimestampTz | Interval, Time)
         | (Time, Interval)
+        | (ColumnType::Inet, ColumnType::Cidr)
+        | (ColumnType::Cidr, ColumnType::Inet)
         | (Json | Jsonb, Json | Jsonb) => true,
+        (ColumnType::Oid, other) | (other, ColumnType::Oid) if other.is_integer() => true,
         _ => from == to || is_text(to) || (is_number(from) && is_number(to)),
     }
 }

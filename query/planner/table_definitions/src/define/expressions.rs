@@ -88,6 +88,7 @@ fn may_be(found: &ColumnType, wanted: &ColumnType) -> bool {
             ColumnType::Text,
             ColumnType::Uuid | ColumnType::Json | ColumnType::Jsonb | ColumnType::Enum(_),
         ) => true,
+        (ColumnType::Text, _) if wanted.is_address() || *wanted == ColumnType::Oid => true,
         (ColumnType::Array(found), ColumnType::Array(wanted)) => may_be(found, wanted),
         _ => is_assignable(found, wanted),
     }

@@ -8,6 +8,7 @@ use datafusion::arrow::datatypes::Field;
 use model::Dialect;
 
 use super::{Detail, NUMERIC_FORM, Reach, SqlType, TypeModifier, UNKNOWN, innermost, is_vector};
+use crate::address::is_address;
 use crate::enums;
 use crate::export::element_of;
 use crate::pg_type::{self as pg, ArrayOids, pg_metadata, type_oid};
@@ -39,7 +40,10 @@ impl SqlType {
     pub fn field(&self, name: &str, dialect: Dialect) -> Field {
         let (mut field, oid) = (Field::new(name, self.form.clone(), true), self.oid());
         let is_exact = dialect == Dialect::Postgresql;
-        let is_told = is_exact || self.reach != Reach::Nowhere || self.base == pg::TID;
+        let is_told = is_exact
+            || self.reach != Reach::Nowhere
+            || self.base == pg::TID
+            || is_address(self.base);
         if let Some(definition) = self.labels.as_deref() {
             field.set_metadata(enums::metadata(definition.to_owned()));
         } else if is_told
