@@ -97,6 +97,8 @@ impl Formats {
     pub const SNAPSHOTS: u32 = 6;
     /// The first version with PostgreSQL mode, procedures, and the settings of functions.
     pub const POSTGRES_MODE: u32 = 6;
+    /// The first version with columns of `inet`, `cidr`, `macaddr` and `oid`.
+    pub const ADDRESSES: u32 = 6;
     /// The first version with jobs.
     pub const JOBS: u32 = 6;
     /// The first version that records what definitions use, and renames databases.

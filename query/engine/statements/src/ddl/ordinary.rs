@@ -272,6 +272,9 @@ pub(crate) fn apply_ddl_needing<'a>(
             };
             planned = plan_ddl(session, &catalog, ddl, need, first)?;
         }
+        if !is_temporary {
+            require_types(session, &planned).await?;
+        }
         run_probes(session, &planned).await?;
         if let Some(bound) = Box::pin(bound_ddl(session, ddl, &planned)).await? {
             planned = plan_ddl(session, &catalog, &bound, need, first)?;
@@ -301,6 +304,22 @@ pub(crate) fn apply_ddl_needing<'a>(
         planned.notices.into_iter().for_each(|text| session.notice(Notice::plain(text)));
         fire_for_truncate(session, &triggered, false).await
     })
+}
+
+/// Refuses the types of columns that some node would not read.
+async fn require_types(session: &Session, planned: &Plan) -> Result<()> {
+    let is_new =
+        |column: &model::ordinary::OrdinaryColumn| column.column_type.has_addresses_or_oids();
+    let has_new = planned
+        .steps
+        .iter()
+        .filter_map(|step| step.new.as_ref()?.definition())
+        .any(|table| table.columns.iter().any(is_new));
+    if !has_new {
+        return Ok(());
+    }
+    let feature = "a column of type inet, cidr, macaddr or oid";
+    crate::nodes::require_formats(session, meta::Formats::ADDRESSES, feature).await
 }
 
 fn truncated_with_triggers(ddl: &Ddl, planned: &Plan) -> Vec<TableId> {
