@@ -43,6 +43,7 @@
 //! | `texts`           | small functions of texts and bytes; computed patterns                    |
 //! | `byte_strings`    | parts, ends and bits of a `bytea`                                        |
 //! | `addresses`       | casts, functions and operators of `inet`, `cidr` and `macaddr`           |
+//! | `digests`         | SHA-1, HMAC and UUIDs of names                                           |
 //! | `degrees`         | trigonometric functions in degrees                                       |
 //! | `made_times`      | `make_date`, `make_time`, `make_timestamp`                               |
 //! | `objects`         | `regclass` and the like: OIDs of objects by their names                  |
@@ -72,6 +73,7 @@ pub mod clock;
 mod date_part;
 mod date_trunc;
 mod degrees;
+mod digests;
 pub mod distinct;
 pub mod domains;
 pub mod each_element;
@@ -157,6 +159,7 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(texts::scalar());
     all.extend(byte_strings::scalar());
     all.extend(hashes::scalar());
+    all.extend(digests::ALL.iter().map(by_row::function));
     all.extend(uuids::scalars());
     all.extend(addresses::ALL.iter().map(by_row::function));
     all.extend(parts_assigned::scalar());

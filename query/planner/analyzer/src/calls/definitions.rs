@@ -185,6 +185,9 @@ impl Analyzer<'_> {
         if let Some(value) = self.address_call(name, &arguments)? {
             return Ok(value);
         }
+        if let Some(value) = self.of_extension(name, &arguments)? {
+            return Ok(value);
+        }
         if let Some(value) = self.of_numerics(name, &arguments)? {
             return Ok(value);
         }
