@@ -35,6 +35,9 @@ SCALARS = {
     "timestamptz(0)": ("2026-01-01 01:00:00.6", "2026-01-02"),
     "interval": ("9 days", "10 days"),
     "uuid": ("0" * 32, "f" * 32),
+    "inet": ("9.0.0.1", "10.0.0.1/8"),
+    "cidr": ("9.0.0.1", "10/8"),
+    "macaddr": ("08002b010203", "ff002b010203"),
     "json": ("9", "10"),
     "jsonb": ("9", "10"),
     "mood": ("sad", "happy"),
@@ -132,7 +135,7 @@ def observed(db):
             db.execute("DROP TABLE made")
     db.execute("CREATE TABLE copied AS SELECT * FROM v")
     seen["the copy"] = listed(db, "copied")
-    ranks = ", ".join(f"rank() OVER (ORDER BY {name})" for name, ty in COLUMNS.items() if ty in ("mood", "jsonb", "numeric"))
+    ranks = ", ".join(f"rank() OVER (ORDER BY {name})" for name, ty in COLUMNS.items() if ty in ("mood", "jsonb", "inet", "numeric"))
     seen["the order of the copy"] = answer(db, f"SELECT {ranks} FROM copied ORDER BY id")
     db.execute("CREATE VIEW positions AS SELECT p::pg_lsn FROM (VALUES ('0/10'), ('0/9')) s (p)")
     for query in POSITIONS:

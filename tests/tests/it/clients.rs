@@ -261,6 +261,11 @@ fn types_pass_queries_and_new_tables_as_in_postgresql() {
     python("type_routes.py", &[binary("cnosdb").display().to_string()]);
 }
 
+#[test]
+fn addresses_and_spellings_work_as_in_postgresql() {
+    python("addresses_and_spellings.py", &[binary("cnosdb").display().to_string()]);
+}
+
 /// Runs a part of `cargo xtask clients`.
 fn matrix(names: &str) {
     let server = binary("cnosdb").display().to_string();
