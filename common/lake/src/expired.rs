@@ -9,6 +9,7 @@ use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchRead
 use arrow::compute::{cast, filter_record_batch};
 use arrow::datatypes::{DataType, TimeUnit, TimestampNanosecondType};
 use arrow::row::{RowConverter, SortField};
+use bytes::Bytes;
 use model::TimeRange;
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
@@ -24,6 +25,20 @@ const KEYS_MAX: usize = 1 << 19;
 
 /// The bytes of a row's key; `None` if it has a NULL, which equals nothing unless the key is the whole row.
 type Key = Option<Box<[u8]>>;
+
+/// A data file in memory.
+struct FetchedFile {
+    file: DataFile,
+    content: Bytes,
+    /// Whether it has lost rows, so that the store lacks this content.
+    is_changed: bool,
+}
+
+impl FetchedFile {
+    fn batches(&self) -> Result<ParquetRecordBatchReader> {
+        Ok(ParquetRecordBatchReader::try_new(self.content.clone(), BATCH_ROWS)?)
+    }
+}
 
 impl Run {
     /// Marks the rows within some times as expired. Returns the days whose other rows must be written again.
@@ -45,8 +60,10 @@ impl Run {
             let kept = match ranges.iter().any(|one| one.covers(&times)) {
                 true => Some(file),
                 false => {
-                    self.filtered(file, &|_, times| Ok(times.iter().map(is_within).collect()))
-                        .await?
+                    let file = self.fetch(file).await?;
+                    let part =
+                        self.filtered(file, &|_, times| Ok(times.iter().map(is_within).collect()))?;
+                    self.store(part).await?
                 }
             };
             self.state.files.extend(kept);
@@ -66,27 +83,29 @@ impl Run {
         for late in late {
             let met =
                 Vec::from_iter(self.state.files.extract_if(.., |old| is_late_for(&late, old)));
+            let late = self.fetch(late).await?;
             for old in met {
-                let kept = self.without_rows_of(old, &late, key).await?;
+                let rest = self.without_rows_of(self.fetch(old).await?, &late, key)?;
+                let kept = self.store(rest).await?;
                 self.state.files.extend(kept);
             }
         }
         Ok(())
     }
 
-    async fn without_rows_of(
+    fn without_rows_of(
         &self,
-        mut old: DataFile,
-        late: &DataFile,
+        mut old: FetchedFile,
+        late: &FetchedFile,
         key: &[usize],
-    ) -> Result<Option<DataFile>> {
+    ) -> Result<Option<FetchedFile>> {
         let (is_row, mut key) = (key.len() == self.schema.fields().len(), key.to_vec());
         if is_row {
             // A row is the same one with a column that was added since.
-            let fields = RecordBatch::new_empty(self.read(&old).await?.schema());
+            let fields = RecordBatch::new_empty(old.batches()?.schema());
             key.retain(|at| column_of(&fields, self.fields[*at].id).is_some());
         }
-        let (mut batches, mut keys) = (self.read(late).await?.peekable(), HashSet::new());
+        let (mut batches, mut keys) = (late.batches()?.peekable(), HashSet::new());
         while let Some(batch) = batches.next() {
             keys.extend(self.keys_of(&batch?, &key, is_row)?.into_iter().flatten());
             if keys.len() < KEYS_MAX && batches.peek().is_some() {
@@ -97,7 +116,7 @@ impl Run {
             let staying = |rows: &RecordBatch, _: &[i64]| {
                 Ok(self.keys_of(rows, &key, is_row)?.into_iter().map(stays).collect())
             };
-            let Some(kept) = self.filtered(old, &staying).await? else { return Ok(None) };
+            let Some(kept) = self.filtered(old, &staying)? else { return Ok(None) };
             old = kept;
         }
         Ok(Some(old))
@@ -121,9 +140,9 @@ impl Run {
     }
 
     /// Returns a file with the chosen rows of another, if there are any.
-    async fn filtered(&self, file: DataFile, choose: &Choice<'_>) -> Result<Option<DataFile>> {
-        let Some((time_field, _)) = file.times else { return Ok(Some(file)) };
-        let batches = self.read(&file).await?;
+    fn filtered(&self, whole: FetchedFile, choose: &Choice<'_>) -> Result<Option<FetchedFile>> {
+        let (file, batches) = (&whole.file, whole.batches()?);
+        let Some((time_field, _)) = file.times else { return Ok(Some(whole)) };
         let (mut writer, mut rows, mut range) =
             (parquet_writer(&batches.schema())?, 0, TimeRange::EMPTY);
         for batch in batches {
@@ -140,16 +159,26 @@ impl Run {
             writer.write(&filter_record_batch(&batch, &chosen)?)?;
         }
         if rows == 0 || rows == file.rows {
-            return Ok((rows > 0).then_some(file));
+            return Ok((rows > 0).then_some(whole));
         }
-        let (content, name) = (writer.into_inner()?, self.next_file_name());
+        let content = Bytes::from(writer.into_inner()?);
         let (bytes, times) = (content.len() as u64, Some((time_field, range)));
-        self.directory.put(&name, content).await?;
-        Ok(Some(DataFile { rows, bytes, name, version: self.version, times, ..file }))
+        let file = DataFile { rows, bytes, times, ..whole.file };
+        Ok(Some(FetchedFile { file, content, is_changed: true }))
     }
 
-    async fn read(&self, file: &DataFile) -> Result<ParquetRecordBatchReader> {
-        Ok(ParquetRecordBatchReader::try_new(self.directory.get(&file.name).await?, BATCH_ROWS)?)
+    async fn fetch(&self, file: DataFile) -> Result<FetchedFile> {
+        Ok(FetchedFile { content: self.directory.get(&file.name).await?, file, is_changed: false })
+    }
+
+    /// Writes what is left of a file under a new name, unless that is all or nothing.
+    async fn store(&self, rest: Option<FetchedFile>) -> Result<Option<DataFile>> {
+        let Some(FetchedFile { mut file, content, is_changed }) = rest else { return Ok(None) };
+        if is_changed {
+            (file.name, file.version) = (self.next_file_name(), self.version);
+            self.directory.put(&file.name, content).await?;
+        }
+        Ok(Some(file))
     }
 }
 
