@@ -14,7 +14,7 @@ import unittest
 import clusters
 import feed_kit
 import psycopg
-from expiry import CHUNKS, DROP, KEYED, POLICY, count, fill, run
+from expiry import CHUNKS, COLUMNS, DROP, KEYED, POLICY, count, fill, run
 from feed_kit import SESSION, eventually
 from log_kit import archive
 
@@ -25,6 +25,12 @@ DAILY = "SELECT time_bucket('1 day', time) AS day, count(*) AS n, max(v) AS top 
 MEDIAN = "percentile_cont(0.5) WITHIN GROUP (ORDER BY v) AS middle, count(DISTINCT v) AS kinds"
 # Each chunk ends within a window, and each window has two times of a series.
 SHIFTED = "time_bucket('4 days', time, timestamptz '2000-01-01 18:00Z')"
+SPREAD = f"SELECT {SHIFTED}, stddev(v) FROM t WHERE w > 0 GROUP BY 1"
+# Only the views of this dialect read whichever table has a name.
+BY_NAME = "SET cnosdb.dialect = 'cnosdb'"
+KEYLESS = "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS}", fill(value="n")
+BACKUP = "BACKUP DATABASE d TO 'backups'"
+SWAP = "RESTORE TABLE d.t AS d.u FROM 'backups'", "ALTER TABLE t RENAME TO old", "ALTER TABLE u RENAME TO t", "DROP TABLE old"
 # It is dumped between the states and the rows, and fills the pipe.
 PADDING = "CREATE TABLE padding AS SELECT repeat('x', 2000000)"
 MERGING = [
@@ -315,6 +321,70 @@ class Local(Case):
         run(self.nodes[0].connect(options=SESSION), fill("b", "2, 2", "NULL"))
         run(self.db, "COMMIT")
         self.restore(self.client("pg_dump", "--no-owner", "--schema=d"))
+        self.assert_whole()
+
+    def test_a_view_gets_no_ttl_over_hidden_rows_that_break_a_constraint(self):
+        self.write(fill("b", "30, 30", "NULL"))
+        self.create("spread", SPREAD)
+        run(self.db, "CREATE TABLE keys (k text PRIMARY KEY)", "INSERT INTO keys VALUES ('a')", "ALTER DATABASE d SET TTL '11d'")
+        longer = "ALTER MATERIALIZED VIEW spread SET (ttl = '10y')"
+        for sqlstate, add, drop in (
+            ("23514", "ADD CONSTRAINT c CHECK (v < 15)", "DROP CONSTRAINT c"),
+            ("23502", "ALTER v SET NOT NULL", "ALTER v DROP NOT NULL"),
+            ("23503", "ADD CONSTRAINT c FOREIGN KEY (k) REFERENCES keys", "DROP CONSTRAINT c"),
+        ):
+            run(self.db, f"ALTER TABLE t {add}")
+            self.assert_fails(sqlstate, longer)
+            self.assert_fails(sqlstate, f"CREATE MATERIALIZED VIEW other WITH (ttl = 'INF') AS {SPREAD}")
+            run(self.db, f"ALTER TABLE t {drop}")
+        run(self.db, "ALTER TABLE t ADD CHECK (v < 15) NOT VALID, ADD CHECK (v > 0)", longer)
+        self.restore(self.client("pg_dump", "--no-owner", "--schema=d"))
+        self.assert_whole()
+
+    def test_no_option_of_a_database_makes_a_view_need_rows_that_break_a_constraint(self):
+        self.create("daily", DAILY, "ttl = '9d'")
+        run(self.db, DROP.replace("11", "35"), "ALTER DATABASE d SET TTL '11d'", "ALTER TABLE t ADD CHECK (v < 15)")
+        for option in "TTL '5d'", "DOWNSAMPLE '1d:10y'":
+            self.assert_fails("23514", f"ALTER DATABASE d SET {option}")
+        run(self.db, "ALTER DATABASE d SET TTL 'INF'", "DELETE FROM t WHERE v >= 15", "ALTER DATABASE d SET TTL '5d'")
+
+    def test_the_sealed_rows_of_a_restored_table_without_a_key_count_once(self):
+        run(self.db, *KEYLESS, BY_NAME, BACKUP)
+        self.create("daily", DAILY)
+        self.create("medians", f"SELECT {SHIFTED} AS day, {MEDIAN} FROM t GROUP BY 1")
+        for steps in SWAP, (SWAP[1], SWAP[3], "RESTORE TABLE d.t FROM 'backups'"):
+            run(self.db, DROP, *steps)
+            self.assertEqual(count(self.db), 20)
+            self.assert_whole()
+        run(self.db, DROP)
+        self.assert_whole()
+        self.assertEqual(self.rejects("daily"), [])
+
+    def test_the_late_rows_of_a_restored_table_without_a_key_go_on_counting(self):
+        run(self.db, *KEYLESS, BY_NAME)
+        self.create("daily", DAILY)
+        run(self.db, DROP)
+        self.write(fill(days="20, 21"))
+        run(self.db, BACKUP, *SWAP)
+        self.assert_whole()
+
+    def test_views_keep_their_windows_past_the_ttl_over_a_restored_table(self):
+        run(self.db, BY_NAME)
+        self.create("daily", DAILY, "ttl = '10y'")
+        self.create("spread", SPREAD, "ttl = '10y'")
+        run(self.db, "ALTER DATABASE d SET TTL '31d'", BACKUP, *SWAP)
+        self.assert_whole()
+        run(self.db, "ALTER DATABASE d SET TTL '1d'", "COMPACT DATABASE d")
+        self.assert_whole()
+
+    def test_no_table_takes_the_place_of_one_with_the_downsampled_windows_of_a_view(self):
+        run(self.db, *KEYLESS, BY_NAME)
+        self.create("daily", DAILY, "ttl = '10y'")
+        run(self.db, "ALTER DATABASE d SET TTL '11d'", "COMPACT DATABASE d", BACKUP, *SWAP[:2])
+        self.assert_fails("0A000", SWAP[2])
+        self.assert_fails("0A000", "RESTORE TABLE d.t FROM 'backups'")
+        eventually(lambda: self.rows("SHOW JOBS"), [])
+        run(self.db, "ALTER TABLE old RENAME TO t")
         self.assert_whole()
 
     def test_a_table_with_sealed_rows_does_not_become_ordinary(self):

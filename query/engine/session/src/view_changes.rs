@@ -251,7 +251,7 @@ impl Session {
                     let mut text =
                         format!("view \"{own}\" now reads \"{name}\" instead of \"{left}\"");
                     if catalog.sealed_of(view).is_some() || catalog.sealed_age(view).is_some() {
-                        text += ". It keeps only the expired rows that it has sealed, and may count those again unless it has late_rows = 'skip'";
+                        text += ". It keeps only the expired rows that it has sealed";
                     }
                     warnings.push(Notice::warning("01000", text));
                 }

@@ -58,7 +58,7 @@ pub(crate) fn columns(statement: &BackupStatement) -> Option<SchemaRef> {
 }
 
 pub(crate) fn run<'a>(
-    session: &'a Session,
+    session: &'a Arc<Session>,
     statement: &'a BackupStatement,
 ) -> BoxFuture<'a, Result<Output>> {
     Box::pin(async move {

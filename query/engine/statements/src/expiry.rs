@@ -25,6 +25,7 @@ use tokio::time::Instant;
 use values::error::{Error, Result};
 
 use crate::iceberg;
+use crate::sealing::constraints::check_hidden_rows_since;
 use crate::sealing::dumps::exclude_dumps;
 use crate::sealing::{Removal, Slices, drop_windows, is_too_large, seal};
 
@@ -315,8 +316,10 @@ async fn remove(
         }
         tokio::time::sleep(CALL_POLL).await;
     }
+    let before = session.catalog();
     for view in chunks.sealing_views() {
         seal(session, view, chunks.times, Removal::InCommit).await?;
     }
-    Box::pin(chunks.remove(session)).await.map(|()| None)
+    Box::pin(chunks.remove(session)).await?;
+    check_hidden_rows_since(session, table.database, &before).await.map(|()| None)
 }

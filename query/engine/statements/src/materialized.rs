@@ -32,6 +32,7 @@ use crate::ddl::restore::NotedOwner;
 use crate::ddl::skip;
 use crate::nodes::require_formats;
 use crate::output::Output;
+use crate::sealing::constraints::check_hidden_rows;
 use crate::sealing::followers::Followers;
 use crate::views::{submit_view, view_commands};
 
@@ -144,13 +145,18 @@ async fn set_of(session: &Session, database: DatabaseId, query: &ast::Query) -> 
 pub(crate) async fn move_sets(session: &Arc<Session>, old: &TableSchema) -> Result<()> {
     let catalog = session.catalog();
     for view in Vec::from_iter(catalog.views_with_sets(old.id)) {
-        let _imposed = (session.impose(unmarked(&view.definition).0), in_zone_of(session, view));
-        let set = set_of(session, view.database, &*query_of(&catalog, view)?).await?;
-        let materialized = Materialized { set, ..view.materialized.clone().unwrap_or_default() };
-        check_age_stays(session, view, &materialized)?;
-        submit(session, (view.database, &view.name), Vec::new(), materialized).await?;
+        move_set(session, view).await?;
     }
     Ok(())
+}
+
+/// Gives a view its set on the table that it reads now.
+pub(crate) async fn move_set(session: &Arc<Session>, view: &View) -> Result<()> {
+    let _imposed = (session.impose(unmarked(&view.definition).0), in_zone_of(session, view));
+    let set = set_of(session, view.database, &*query_of(&session.catalog(), view)?).await?;
+    let materialized = Materialized { set, ..view.materialized.clone().unwrap_or_default() };
+    check_age_stays(session, view, &materialized)?;
+    submit(session, (view.database, &view.name), Vec::new(), materialized).await
 }
 
 async fn with_options(
@@ -202,6 +208,7 @@ async fn submit(
 ) -> Result<()> {
     let sealed_ttl = materialized.ttl.filter(|_| materialized.set.is_none());
     commands.push(Command::Materialize { database, name: name.to_owned(), materialized });
+    check_hidden_rows(session, database, &commands).await?;
     let Some(ttl) = sealed_ttl else { return submit_view(session, commands).await };
     require_formats(session, Formats::EXPIRY, "a ttl of a view that no window set serves").await?;
     let commands = &commands;

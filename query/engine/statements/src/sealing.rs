@@ -1,11 +1,14 @@
 //! Writes the sealed states of materialized views, in the open transaction.
 //!
 //! `ttl` seals the buckets that the TTL is about to remove, `followers` takes states along when a
-//! type or a query changes, and `dumps` waits for `pg_dump`. Invariant: of two transactions that
+//! type or a query changes, `swaps` when the table does, and `dumps` waits for `pg_dump`.
+//! `constraints` checks the hidden rows that dumps will have. Invariant: of two transactions that
 //! change the states of one view, or its states and its query, only one commits.
 
+pub(crate) mod constraints;
 pub(crate) mod dumps;
 pub(crate) mod followers;
+pub(crate) mod swaps;
 pub mod ttl;
 
 use std::collections::BTreeSet;
@@ -87,11 +90,7 @@ pub(crate) fn seal<'a>(
             let keeps_rows = removal == Removal::WithBucket;
             let edit = aggregate.sealed.seal(Expiring { times, keeps_rows, frozen, now }).await?;
             report_late_rows(session, view, &edit);
-            if let (None, Some(last)) = (&aggregate.sealed.rows().lower, edit.last_time_ahead()) {
-                let note = ExpiryCommand::SealAhead(aggregate.table()?.id, last);
-                session.submit_all(vec![Command::Expiry(note)]).await?;
-            }
-            write(session, &aggregate, edit).await
+            write_ahead(session, &aggregate, edit).await
         };
         session.computing_view(view, Box::pin(work)).await.map_err(|error| unsealed(view, error))
     })
@@ -151,6 +150,15 @@ fn report_late_rows(session: &Session, view: &View, edit: &Edit) {
         tracing::warn!("{message}");
         session.notice(Notice::warning(sqlstate::WARNING, message));
     }
+}
+
+/// Applies an edit, and tells writers through the ledger which times it seals ahead.
+async fn write_ahead(session: &Arc<Session>, aggregate: &Aggregate, edit: Edit) -> Result<()> {
+    if let (None, Some(last)) = (&aggregate.sealed.rows().lower, edit.last_time_ahead()) {
+        let note = ExpiryCommand::SealAhead(aggregate.table()?.id, last);
+        session.submit_all(vec![Command::Expiry(note)]).await?;
+    }
+    write(session, aggregate, edit).await
 }
 
 /// Applies an edit, and creates the table with the first one.

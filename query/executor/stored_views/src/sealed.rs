@@ -6,7 +6,7 @@
 //!
 //! `table` has the rows of `_sealed_VIEW`, `measures` the columns of a piece, and `layout` their
 //! identity. `merge` and `from_states` answer queries. `spans` and `late` tell which rows count
-//! already. `seal` adds pieces, and `retention` removes them.
+//! already, and `returned` those of another table. `seal` adds pieces, and `retention` removes them.
 
 mod from_states;
 mod late;
@@ -14,6 +14,7 @@ mod layout;
 mod measures;
 mod merge;
 mod retention;
+mod returned;
 mod seal;
 mod spans;
 mod table;
@@ -29,6 +30,7 @@ use model::TimeRange;
 use values::error::Result;
 
 pub use self::layout::Change;
+pub use self::returned::DoubtfulRows;
 pub use self::seal::Expiring;
 pub use self::table::{CREATE_TABLE, Edit};
 

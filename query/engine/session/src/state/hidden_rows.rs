@@ -1,7 +1,10 @@
 //! Reading the expired rows that are still stored, as copies, dumps and the stores of views do.
 
+use std::collections::BTreeSet;
+
+use catalog::uses::read_through;
 use meta::Catalog;
-use model::{TableSchema, TimeRange};
+use model::{DatabaseId, TableId, TableSchema, TimeRange};
 
 use crate::state::Session;
 
@@ -23,6 +26,12 @@ impl Drop for ReadingExpired<'_> {
     fn drop(&mut self) {
         self.session.settings.lock().reads_expired = self.before;
     }
+}
+
+/// Returns the relations whose hidden rows the views of a database read until they seal them.
+pub fn relations_with_needed_rows(catalog: &Catalog, database: DatabaseId) -> BTreeSet<TableId> {
+    let views = catalog.views(database).filter(|view| catalog.sealed_age(view).is_some());
+    views.flat_map(|view| read_through(catalog, view.id)).collect()
 }
 
 /// Returns the times at which a table may store hidden rows; `None` if no bucket has any.

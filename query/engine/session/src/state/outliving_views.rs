@@ -7,6 +7,7 @@ use meta::{Catalog, View};
 use model::{TableId, TableSchema};
 
 use crate::state::Session;
+use crate::state::hidden_rows::relations_with_needed_rows;
 
 impl Session {
     /// Returns the views with sealed states or a history that read a relation, or are that relation.
@@ -21,11 +22,7 @@ impl Session {
 
     /// Returns whether a view with a longer `ttl` reads the hidden rows of a table until it seals them.
     pub fn needs_hidden_rows(&self, table: &TableSchema) -> bool {
-        let catalog = self.catalog();
-        catalog.views(table.database).any(|view| {
-            catalog.sealed_age(view).is_some()
-                && read_through(&catalog, view.id).contains(&table.id)
-        })
+        relations_with_needed_rows(&self.catalog(), table.database).contains(&table.id)
     }
 }
 

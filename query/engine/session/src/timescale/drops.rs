@@ -58,6 +58,12 @@ pub fn serves(states: &States, view: &View) -> bool {
     view.window_set().is_some_and(|(table, set)| states.cover(&States::Set(*table, set.clone())))
 }
 
+/// Returns whether a view reads windows from downsampled buckets. From its first seal on it does not.
+pub fn has_downsampled_windows(catalog: &Catalog, view: &View) -> bool {
+    catalog.sealed_of(view).is_none()
+        && downsampled_states(catalog, view.database).iter().any(|states| serves(states, view))
+}
+
 /// Makes COMMIT fail if others write to some times of a table from now on.
 ///
 /// # Errors
@@ -133,11 +139,7 @@ impl ChunkDrop {
                 first.name
             ));
         }
-        // From its first seal on, a view reads no downsampled states.
-        let thin = downsampled_states(&catalog, self.table.database);
-        let view = self.views.iter().find(|view| {
-            catalog.sealed_of(view).is_none() && thin.iter().any(|states| serves(states, view))
-        })?;
+        let view = self.views.iter().find(|view| has_downsampled_windows(&catalog, view))?;
         Some(format!(
             "materialized view \"{}\" has downsampled windows, which it cannot seal",
             view.name

@@ -1,5 +1,7 @@
 //! RESTORE: finds the backup, stages it while it can be cancelled, and commits.
 
+use std::sync::Arc;
+
 use backup::{Backup, Choice, Job, List, NewTable, Recovery, Restore, Scope, Store, Target};
 use catalog::descriptions::time_text;
 use catalog::uses::names::{in_database, renamed};
@@ -19,6 +21,7 @@ use super::{backup_error, begin, check_is_no_policy, may_use, missing, open, own
 use crate::ddl::databases::ttl;
 use crate::nodes::require_formats;
 use crate::output::Output;
+use crate::sealing::swaps::Swap;
 
 /// Where a restore reads from.
 struct Source<'a> {
@@ -31,7 +34,7 @@ struct Source<'a> {
 }
 
 pub(super) async fn restore(
-    session: &Session,
+    session: &Arc<Session>,
     statement: &BackupStatement,
     what: &Restored,
     name: Option<&str>,
@@ -88,7 +91,7 @@ pub(super) async fn restore(
         running.begin_to_apply()?;
     }
     let notices = std::mem::take(&mut staged.notices);
-    Box::pin(staged.commit()).await.map_err(backup_error)?;
+    Box::pin(commit(session, what, staged)).await?;
     let (name, time) = (&backup.list.name, time_text(backup.list.time_ns));
     session.notice(Notice::plain(format!("restored from backup \"{name}\", taken at {time}")));
     if let Some(point) = backup.point {
@@ -100,6 +103,14 @@ pub(super) async fn restore(
     warnings.for_each(|text| session.notice(Notice::warning("01000", text)));
     warn_of_lost(session, |reader| feeds.contains(&reader.id)).await;
     Ok(Output::Done("RESTORE"))
+}
+
+async fn commit(session: &Arc<Session>, what: &Restored, staged: Restore) -> Result<()> {
+    let commit = Box::pin(async { staged.commit().await.map_err(backup_error) });
+    match what {
+        Restored::Table(_, name) => Swap::around_restore(session, name, commit).await,
+        Restored::All(_) | Restored::Database(..) => commit.await,
+    }
 }
 
 impl Source<'_> {

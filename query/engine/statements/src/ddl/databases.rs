@@ -23,6 +23,7 @@ use crate::materialized::check_nodes;
 use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::policies::policy_of;
+use crate::sealing::constraints::check_hidden_rows;
 use model::time::DAY_NS;
 use model::time::HOUR_NS;
 use runtime::access::Need;
@@ -119,7 +120,7 @@ async fn drop_database(
 }
 
 async fn alter_database(
-    session: &Session,
+    session: &Arc<Session>,
     name: &str,
     option: &AlterDatabaseOption,
 ) -> Result<Output> {
@@ -182,7 +183,9 @@ async fn alter_database(
         }
         AlterDatabaseOption::MaxCacheReaders(_) => return Err(fixed("MAX_CACHE_READERS")),
     };
-    submit(session, Command::AlterDatabase { database, change }, "ALTER DATABASE").await
+    let command = Command::AlterDatabase { database, change };
+    check_hidden_rows(session, database, std::slice::from_ref(&command)).await?;
+    submit(session, command, "ALTER DATABASE").await
 }
 
 async fn define_retention(

@@ -25,6 +25,7 @@ use crate::ddl::tables;
 use crate::ddl::undecided::{decide, imply_hypertable, settle_kind};
 use crate::output::Output;
 use crate::sealing::followers::Followers;
+use crate::sealing::swaps::Swap;
 use crate::views;
 use catalog::deferred::catalog_conflict;
 use model::sqlstate;
@@ -294,9 +295,11 @@ pub(crate) fn apply_ddl_needing<'a>(
                 .map(|(old, new)| session.consequences(old.id, &SourceChange::between(old, new)))
                 .transpose()?;
             let sealed = Followers::of_step(session, &step).await?;
+            let swap = Swap::of_step(session, &step).await?;
             apply_step(session, step, &planned.restarts).await?;
             for_views.unwrap_or_default().submit(session, Vec::new()).await?;
             sealed.follow(session).await?;
+            Box::pin(swap.follow(session)).await?;
         }
         for id in changed {
             planning::uses::submit_record(session, meta::Dependent::Relation(id)).await?;

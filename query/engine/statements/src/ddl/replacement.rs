@@ -57,7 +57,7 @@ pub(crate) fn committed_table(session: &Session, table: &TableSchema) -> Option<
     ids.find_map(|id| shared.table_by_id(id).filter(|one| !one.is_copy()).cloned())
 }
 
-pub(super) fn name_of(session: &Session, table: &TableSchema) -> Result<Fragment> {
+pub(crate) fn name_of(session: &Session, table: &TableSchema) -> Result<Fragment> {
     Ok(Fragment::dotted([database_name(session, table)?.as_str(), &table.name]))
 }
 

@@ -177,7 +177,11 @@ pub async fn create_policy(
 }
 
 /// Runs ALTER RETENTION POLICY.
-pub async fn alter_policy(session: &Session, name: &str, policy: &PolicyOptions) -> Result<()> {
+pub async fn alter_policy(
+    session: &Arc<Session>,
+    name: &str,
+    policy: &PolicyOptions,
+) -> Result<()> {
     let (database, holder) =
         (database(session, name)?, resolve(session, name, Some(&policy.name))?);
     let changed = if policy.default { database.id } else { holder.id };

@@ -175,13 +175,20 @@ impl Sealed {
         })
     }
 
-    pub(super) fn guard_entries(&self, times: TimeRange) -> Vec<Entry> {
-        let option = self.rows.view.materialized.as_ref().and_then(|own| own.late_rows);
-        let has_key = TskvTable::of_scan(&self.rows.aggregation.source).is_none_or(|source| {
+    pub(super) fn late_rows_option(&self) -> Option<LateRows> {
+        self.rows.view.materialized.as_ref().and_then(|own| own.late_rows)
+    }
+
+    pub(super) fn source_has_key(&self) -> bool {
+        TskvTable::of_scan(&self.rows.aggregation.source).is_none_or(|source| {
             let table = source.definition();
             !table.keyless
                 || table.hypertable().is_some_and(|own| own.unique_indexes().next().is_some())
-        });
+        })
+    }
+
+    pub(super) fn guard_entries(&self, times: TimeRange) -> Vec<Entry> {
+        let (option, has_key) = (self.late_rows_option(), self.source_has_key());
         self.table.select(&|entry| {
             let is_guard = match entry.kind {
                 Kind::Times => option.map_or(has_key, |option| option != LateRows::Merge),
@@ -191,7 +198,12 @@ impl Sealed {
         })
     }
 
-    async fn spans(&self, entries: &[Entry], kind: Kind, naming: &Naming) -> Result<Spans> {
+    pub(super) async fn spans(
+        &self,
+        entries: &[Entry],
+        kind: Kind,
+        naming: &Naming,
+    ) -> Result<Spans> {
         let mut blocks = Vec::new();
         for entry in entries {
             if entry.kind == kind {
@@ -209,7 +221,7 @@ impl Sealed {
     }
 
     /// Returns the tags of the source. Those of a view are its group keys.
-    fn series_naming(&self) -> Naming {
+    pub(super) fn series_naming(&self) -> Naming {
         let Some(source) = TskvTable::of_scan(&self.rows.aggregation.source) else {
             let count =
                 self.rows.lower.as_ref().map_or(0, |lower| lower.aggregation.node.group_expr.len());

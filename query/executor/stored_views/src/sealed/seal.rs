@@ -91,6 +91,23 @@ impl Sealed {
         Ok(sealing.edit)
     }
 
+    pub(super) fn add_spans(&self, edit: &mut Edit, kind: Kind, spans: &SpanBuilder) -> Result<()> {
+        for (range, block) in spans.blocks()? {
+            let (windows, times) = match kind {
+                Kind::Windows => (range, self.times_of(range)),
+                _ => (self.windows_of(range), range),
+            };
+            edit.add(NewEntry {
+                kind,
+                windows,
+                times,
+                row_count: block.num_rows(),
+                content: block::encode(&block)?,
+            })?;
+        }
+        Ok(())
+    }
+
     /// Adds pieces that are in the order of their windows, and were made of rows within some times.
     pub(super) fn add_block(
         &self,
@@ -181,7 +198,7 @@ impl Sealing<'_> {
         }
         for spans in &mut staying {
             spans.forget_counts(&|series, start| has_changed(guards, &found, series, start));
-            self.add_spans(Kind::Ahead, spans)?;
+            self.sealed.add_spans(&mut self.edit, Kind::Ahead, spans)?;
         }
         Ok(found)
     }
@@ -276,27 +293,10 @@ impl Sealing<'_> {
         }
         let mut spans = std::mem::take(&mut self.spans);
         spans.join_near(self.pause_ns.unsigned_abs());
-        self.add_spans(self.guard, &spans)?;
+        self.sealed.add_spans(&mut self.edit, self.guard, &spans)?;
         std::mem::take(&mut self.ahead)
             .iter()
-            .try_for_each(|spans| self.add_spans(Kind::Ahead, spans))
-    }
-
-    fn add_spans(&mut self, kind: Kind, spans: &SpanBuilder) -> Result<()> {
-        for (range, block) in spans.blocks()? {
-            let (windows, times) = match kind {
-                Kind::Windows => (range, self.sealed.times_of(range)),
-                _ => (self.sealed.windows_of(range), range),
-            };
-            self.edit.add(NewEntry {
-                kind,
-                windows,
-                times,
-                row_count: block.num_rows(),
-                content: block::encode(&block)?,
-            })?;
-        }
-        Ok(())
+            .try_for_each(|spans| self.sealed.add_spans(&mut self.edit, Kind::Ahead, spans))
     }
 
     /// Keeps rows as lines of JSON, with each value as text.

@@ -14,6 +14,8 @@ use session::state::notice::Notice;
 use values::error::Result;
 use values::quoting;
 
+use crate::sealing::constraints::check_hidden_rows;
+
 /// The most views that one warning names.
 const VIEWS_NAMED_MAX: usize = 10;
 
@@ -25,7 +27,7 @@ pub(crate) fn set_ttl_statement(database: &Database, ttl: Span) -> String {
 /// Submits commands that give a database another TTL. A shorter one starts a grace period, and the session is told
 /// what expires and that the statement `undo` brings it back.
 pub(crate) async fn submit_with_ttl(
-    session: &Session,
+    session: &Arc<Session>,
     mut commands: Vec<Command>,
     (database, ttl): (&Database, Span),
     undo: &str,
@@ -34,6 +36,7 @@ pub(crate) async fn submit_with_ttl(
     if ttl >= database.options.ttl || catalog.buckets(database.id, TimeRange::ALL).is_empty() {
         return session.submit_all(commands).await;
     }
+    check_hidden_rows(session, database.id, &commands).await?;
     let has_grace = session.database().cluster().enable_formats(Formats::TTL_GRACE).await;
     let change = DatabaseChange::TtlGrace(database.grace_for(database.options.ttl, now));
     commands.extend(has_grace.then_some(Command::AlterDatabase { database: database.id, change }));

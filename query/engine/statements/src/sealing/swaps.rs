@@ -1,0 +1,186 @@
+//! Keeps the expired windows of materialized views when a table takes the name of their source.
+//!
+//! Invariant: they keep what the former table hid, and count no sealed row again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use catalog::uses::read_through;
+use futures::future::BoxFuture;
+use meta::{Formats, View};
+use model::{DatabaseId, TableSchema, sqlstate};
+use session::Session;
+use session::state::hidden_rows::hidden_times;
+use session::state::notice::Notice;
+use session::timescale::drops::{has_downsampled_windows, outliving_states, serves};
+use session::write::aggregates::{Aggregate, views_over};
+use session::write::ordinary::atomically;
+use sql::relations::tables_of;
+use sql::view_sources::{followed, prefers_names};
+use stored_views::sealed::DoubtfulRows;
+use table_definitions::define::Step;
+use values::error::{Error, Result};
+
+use super::{Removal, seal, write_ahead};
+use crate::materialized::move_set;
+use crate::nodes::require_formats;
+
+/// The views that are about to read another table, each with the late rows of the former one.
+#[derive(Default)]
+pub(crate) struct Swap(Vec<(Reader, DoubtfulRows)>);
+
+/// A materialized view whose query has a free name.
+#[derive(Clone)]
+struct Reader {
+    view: Arc<View>,
+    database: DatabaseId,
+    name: String,
+    /// The renamed table that it reads instead, unless that is dropped.
+    former: Option<Arc<TableSchema>>,
+}
+
+impl Swap {
+    /// Prepares for a step, if that renames a series table.
+    pub(crate) async fn of_step(session: &Arc<Session>, step: &Step) -> Result<Self> {
+        let both = step.old.as_deref().zip(step.new.as_ref());
+        let Some((old, new)) = both.filter(|(old, new)| old.name != new.name && new.is_series())
+        else {
+            return Ok(Self::default());
+        };
+        let mut readers = readers_of(session, new.database, &new.name);
+        readers.retain(|one| !read_through(&session.catalog(), one.view.id).contains(&old.id));
+        Box::pin(Self::prepare(session, &readers)).await
+    }
+
+    /// Runs the commit that gives a restored table its name. That cannot join a transaction, so the
+    /// views get one before it and one after it.
+    pub(crate) async fn around_restore(
+        session: &Arc<Session>,
+        name: &[String],
+        commit: BoxFuture<'_, Result<()>>,
+    ) -> Result<()> {
+        let (database, name) = session.split_table(name)?;
+        let database = session.user_database(&database)?.id;
+        let readers = &readers_of(session, database, name);
+        if readers.is_empty() {
+            return commit.await;
+        }
+        let swap =
+            &atomically(session, database, || Box::pin(Self::prepare(session, readers))).await?;
+        commit.await?;
+        session.database().meta().refresh().await;
+        atomically(session, database, || Box::pin(swap.follow(session))).await.map_err(
+            |mut error| {
+                error.message = format!(
+                    "table \"{name}\" is restored, but its views cannot follow: {}",
+                    error.message
+                );
+                error
+                    .hint("drop it, restore it under another name, and rename it once it fits them")
+            },
+        )
+    }
+
+    /// Adapts the views, once the new table has its name.
+    pub(crate) async fn follow(&self, session: &Arc<Session>) -> Result<()> {
+        for (Reader { view, database, name, .. }, late) in &self.0 {
+            let catalog = session.catalog();
+            let Some(view) = catalog.view_by_id(view.id) else { continue };
+            if view.materialized.as_ref().is_some_and(|own| own.set.is_some() && own.ttl.is_some())
+            {
+                Box::pin(move_set(session, view)).await?;
+            }
+            if catalog.sealed_of(view).is_none() {
+                continue;
+            }
+            let new = Aggregate::sealing(session, view, None).await?;
+            if !is_source(&new, catalog.relation(*database, name)) {
+                continue;
+            }
+            let edit = Box::pin(new.sealed.leave_out_returned(late)).await?;
+            if !edit.is_empty() {
+                let message = format!(
+                    "materialized view \"{}\" leaves out the rows of \"{name}\" at times that it has sealed",
+                    view.name
+                );
+                session.notice(Notice::warning(sqlstate::WARNING, message));
+            }
+            write_ahead(session, &new, edit).await?;
+        }
+        Ok(())
+    }
+
+    async fn prepare(session: &Arc<Session>, readers: &[Reader]) -> Result<Self> {
+        let mut all = Vec::new();
+        for reader in readers {
+            all.push((reader.clone(), Box::pin(reader.leave_former(session)).await?));
+        }
+        Ok(Self(all))
+    }
+}
+
+impl Reader {
+    /// Seals the hidden rows of the former table, and returns its late rows.
+    async fn leave_former(&self, session: &Arc<Session>) -> Result<DoubtfulRows> {
+        let Some(former) = &self.former else { return Ok(DoubtfulRows::default()) };
+        let late = match Aggregate::open(session, &self.view).await {
+            Ok(Some(old)) if is_source(&old, Some(former)) => old.sealed.doubtful_rows().await?,
+            Ok(_) => return Ok(DoubtfulRows::default()),
+            Err(error) if error.is_transient() => return Err(error),
+            // The new table may repair it, as after a dropped column.
+            Err(_) => DoubtfulRows::default(),
+        };
+        seal_hidden_rows(session, &self.view, former).await.map(|()| late)
+    }
+}
+
+/// Returns whether a view aggregates a table, and does not only join it.
+fn is_source(view: &Aggregate, table: Option<&Arc<TableSchema>>) -> bool {
+    view.sealed.rows().aggregation.source_id() == table.map(|table| table.id)
+}
+
+/// Returns the materialized views that will read the table which takes a free name.
+fn readers_of(session: &Session, database: DatabaseId, name: &str) -> Vec<Reader> {
+    let (catalog, mut all) = (session.catalog(), BTreeMap::new());
+    let Some(database) = catalog.database_by_id(database) else { return Vec::new() };
+    let has_name = |view: &&Arc<View>| {
+        !view.external
+            && prefers_names(view)
+            && tables_of(&view.definition)
+                .iter()
+                .any(|path| *path == [database.name.as_str(), name])
+    };
+    for naming in catalog.views_of_tenant(database.tenant).filter(has_name) {
+        let former = followed(&catalog, naming, (&database.name, name))
+            .and_then(|note| catalog.relation(database.id, &note.new));
+        let views = match naming.materialized {
+            Some(_) => vec![Arc::clone(naming)],
+            None => views_over(session, naming.id),
+        };
+        for view in views {
+            let (database, name) = (database.id, name.to_owned());
+            all.insert(view.id, Reader { view, database, name, former: former.cloned() });
+        }
+    }
+    all.into_values().collect()
+}
+
+/// Seals what a view shows of the expired rows of a table, because a copy of the table lacks them.
+async fn seal_hidden_rows(session: &Arc<Session>, view: &View, table: &TableSchema) -> Result<()> {
+    let catalog = session.catalog();
+    if has_downsampled_windows(&catalog, view) {
+        let message = format!(
+            "materialized view \"{}\" would lose its downsampled windows, which belong to \"{}\"",
+            view.name, table.name
+        );
+        return Err(Error::new(sqlstate::FEATURE_NOT_SUPPORTED, message)
+            .hint("copy the rows into that table instead, or drop it first to give them up"));
+    }
+    let shows_them = catalog.sealed_age(view).is_some()
+        || outliving_states(&catalog, table).iter().any(|one| serves(&one.states, view));
+    let hidden = hidden_times(&catalog, table, session.database().old_by_ns());
+    let Some(times) = hidden.filter(|_| shows_them) else { return Ok(()) };
+    require_formats(session, Formats::EXPIRY, "another table under a view with expired rows")
+        .await?;
+    seal(session, view, times, Removal::WithBucket).await
+}
