@@ -80,7 +80,8 @@ const EXPRESSIONS: [(&str, usize, &str); 22] = [
     ("pg_current_wal_lsn", 0, "(SELECT lsn::pg_lsn FROM pg_catalog.pg_current_wal_lsn)"),
     ("aclexplode", 1, "named_struct('grantor', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 1)::integer,
         'grantee', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 2)::integer,
-        'privilege_type', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 3), 'is_grantable', false)"),
+        'privilege_type', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 3),
+        'is_grantable', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 4)::boolean)"),
 ];
 
 /// Functions whose result has the values of their first argument, or of its elements.
