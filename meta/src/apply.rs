@@ -99,6 +99,9 @@ pub(crate) fn apply(catalog: &Catalog, command: Command) -> Result<(Vec<Change>,
     let mut changes = Changes { counters: catalog.counters, list: Vec::new() };
     // A standby gets the records of its primary, and a rewrite keeps the meaning.
     let keeps_records = matches!(command, Command::Role(_) | Command::Uses(_));
+    if let Command::DropDatabase { database } | Command::HideDatabase { database, .. } = &command {
+        catalog.check_no_outer_parents(*database)?;
+    }
     let reply = dispatch(catalog, command, &mut changes)?;
     integer_times::check(catalog, &changes.list)?;
     if !keeps_records {

@@ -13,6 +13,7 @@ mod log_state;
 mod logged_rows;
 mod nodes;
 mod ownership;
+mod partitions;
 mod privileges;
 mod publications;
 mod retention;

@@ -157,6 +157,11 @@ impl Excerpt {
             Ok(())
         };
         for table in &mut self.tables {
+            if let Some(own) = table.relation.as_deref_mut().and_then(Relation::definition_mut) {
+                // Without all its partitions, it becomes a plain table with all rows.
+                own.partitioning
+                    .take_if(|all| all.partitions.iter().any(|one| !ids.contains_key(&one.table)));
+            }
             let placed_as = table.placed_as.unwrap_or(table.id);
             renumber(&mut table.id)?;
             table.placed_as = Some(placed_as).filter(|id| table.is_series() && *id != table.id);
@@ -308,5 +313,11 @@ pub(crate) fn ids_named_by(relation: &mut Relation) -> Vec<&mut TableId> {
     let checks = table.checks.iter_mut().map(|check| &mut check.id);
     let keys = table.foreign_keys.iter_mut();
     let keys = keys.flat_map(|key| [&mut key.id, &mut key.parent, &mut key.parent_index]);
-    sequences.chain(indexes).chain(checks).chain(keys).collect()
+    let partitions = table.partitioning.iter_mut().flat_map(|all| &mut all.partitions);
+    sequences
+        .chain(indexes)
+        .chain(checks)
+        .chain(keys)
+        .chain(partitions.map(|one| &mut one.table))
+        .collect()
 }

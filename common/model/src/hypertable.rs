@@ -204,6 +204,7 @@ impl Hypertable {
             None => column.not_null || column.default.is_some(),
         };
         new.columns.iter().any(is_stricter)
+            || new.has_lost_partitions(before)
             || new.triggers.iter().any(|new| new.is_enabled && !before.triggers.contains(new))
             || self.unique_indexes().any(|new| old.unique_indexes().all(|old| old.id != new.id))
             || new

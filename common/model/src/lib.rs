@@ -9,6 +9,7 @@
 //! | `schema`     | columns and tables                                                |
 //! | `ordinary`   | tables without `time`, their constraints, sequences               |
 //! | `hypertable` | series tables with such a definition, and their layout            |
+//! | `partitions` | the key and the bounds of a partitioned table                     |
 //! | `codec`      | the encodings a column's pages may have                           |
 //! | `lossy`      | codecs that change values within a bound                          |
 //! | `series_key` | the canonical bytes of a series                                   |
@@ -48,6 +49,7 @@ pub mod input_error;
 pub mod labels;
 pub mod lossy;
 pub mod ordinary;
+pub mod partitions;
 pub mod placement;
 pub mod points;
 pub mod routine;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::hypertable::Hypertable;
 use crate::ids::{ColumnId, TableId};
+use crate::partitions::Partitioning;
 use crate::routine::Trigger;
 use crate::schema::ValueType;
 
@@ -70,6 +71,12 @@ pub struct OrdinaryTable {
     /// Whether changes of its rows pass foreign keys by: `DISABLE TRIGGER ALL`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_foreign_keys: bool,
+    /// Its key and its partitions, if it is partitioned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitioning: Option<Box<Partitioning>>,
+    /// Whether it is a partition, whose rows another table stores.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_partition: bool,
 }
 
 /// A column of an ordinary table.

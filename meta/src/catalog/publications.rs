@@ -109,7 +109,7 @@ impl Publication {
     /// Returns whether it sends a table of its tenant.
     pub fn sends(&self, table: &TableSchema, role: TableRole) -> bool {
         match role.is_among_all(self.skips_histories) {
-            true => self.has(table),
+            true => self.has(table) && !table.is_partition(),
             false => self.tables.contains(&table.id),
         }
     }

@@ -469,7 +469,7 @@ fn folders_of_runtime_name_lower_folders_only() {
 fn folders_of_session_name_lower_folders_only() {
     check_layers(
         "query/engine/session/src",
-        &["state", "planning", "write", "owners", "view_changes", "timescale"],
+        &["state", "partitions", "planning", "write", "owners", "view_changes", "timescale"],
     );
 }
 

@@ -48,6 +48,10 @@ impl Restore {
     ) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
             job.check_upgraded().await?;
+            if old.is_partition() {
+                let message = "a partition has no rows of its own: restore its partitioned table";
+                return Err(Error::of_cluster(ErrorKind::InvalidInput, message));
+            }
             if old.has_integer_time()
                 && !job.cluster.enable_formats(meta::Formats::INTEGER_TIMES).await
             {

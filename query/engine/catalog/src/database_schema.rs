@@ -141,6 +141,7 @@ impl StoredSchema {
     ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
         Box::pin(async move {
             let Some((table, selection)) = self.find(name) else { return Ok(None) };
+            writer::partitions::refuse_partition(&table, "SKIP LOCKED")?;
             Ok(ordinary_rows(&self.0, &table)?
                 .map(|rows| Arc::new(rows.selected(selection)) as Arc<dyn TableProvider>))
         })

@@ -14,6 +14,7 @@
 //! | `relations` | the tenant's rows of `pg_class`, `pg_attribute` …                        |
 //! | `dependencies` | those of `pg_depend`                                                |
 //! | `constraints` | the tenant's rows of `pg_index` and `pg_constraint`                    |
+//! | `partitions` | partitioned tables and their partitions                                 |
 //! | `sequences` | the rows of `pg_sequence` and `pg_sequences`                             |
 //! | `listings`  | the tenant's rows of `pg_tables`, `pg_views`, `pg_indexes` …             |
 //! | `server`    | users, settings, running statements, extensions, time zones              |
@@ -40,6 +41,7 @@ pub(crate) mod instance;
 pub mod listings;
 pub mod names;
 pub mod objects;
+pub(crate) mod partitions;
 pub mod parts;
 pub mod prepared;
 pub(crate) mod relations;

@@ -173,7 +173,8 @@ impl TimescaleSchema {
             for table in catalog.tables(database.id) {
                 let need = Need::Read(Object::table(database.id, table.id));
                 // Plain series tables have retention policies too.
-                let is_listed = table.hypertable().is_some() || view.starts_with("job");
+                let is_listed = (table.hypertable().is_some() && table.partitioning().is_none())
+                    || view.starts_with("job");
                 if is_listed && check(catalog, self.0.identity, need).is_ok() {
                     all.push(Listed { database, table });
                 }

@@ -41,6 +41,7 @@ impl<'a> Environment<'a> {
             _privileges: session.borrow_privileges(Loan {
                 definer: definer.or(session.system.loan().definer),
                 target: None,
+                partition: None,
             }),
             _nesting: session.routines.nest(|own| {
                 own.may_commit &=

@@ -91,8 +91,11 @@ pub fn invoke<'a>(
                 calls(session, execute, callee, arguments).await.map(Answer::Results)
             }
             Invocation::Trigger(firing) => {
-                let _closed =
-                    session.borrow_privileges(Loan { target: None, ..session.system.loan() });
+                let _closed = session.borrow_privileges(Loan {
+                    target: None,
+                    partition: None,
+                    ..session.system.loan()
+                });
                 fire(session, execute, firing).await.map(Answer::Row)
             }
         }

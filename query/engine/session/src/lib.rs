@@ -6,6 +6,7 @@
 //! |------------|----------------------------------------------------------------------------------------|
 //! | `timescale` | the arguments and results of TimescaleDB's functions; chunks and retention            |
 //! | `view_changes` | what renames mean to the views that read a relation; who owns a view             |
+//! | `partitions` | reads and writes of a partition go to its partitioned table                          |
 //! | `owners`   | who owns what the session creates                                                      |
 //! | `write`    | rows to points to the cluster: INSERT, COPY, UPDATE, DELETE, line protocol, files read |
 //! | `planning` | a query to its rows: the order of passes, views, the use of kept plans                 |
@@ -14,6 +15,7 @@
 //! What sessions share is in the crate `instance`. Statements are run by `query`.
 
 pub mod owners;
+pub mod partitions;
 pub mod planning;
 pub mod state;
 pub mod timescale;

@@ -267,7 +267,7 @@ impl Session {
         let has_key = || {
             let (name, compared) = sql::point_query::compared_columns(query)?;
             let relation = self.relation_named(&sql::ast::parts(name).ok()?)?;
-            let table = relation.ordinary()?;
+            let table = relation.ordinary().filter(|table| !table.is_partition)?;
             let is_compared = |at: usize| {
                 compared.iter().any(|one| one.value.eq_ignore_ascii_case(&table.columns[at].name))
             };

@@ -9,6 +9,7 @@ pub(crate) mod dependents;
 pub(crate) mod enums;
 mod names;
 pub(crate) mod ordinary;
+pub(crate) mod partitions;
 pub(crate) mod replacement;
 pub(crate) mod restore;
 pub mod retention;

@@ -78,6 +78,12 @@ pub(crate) fn create_table_lines(session: &Session, name: &[String]) -> Result<V
     let (catalog, (database, own)) = (session.catalog(), session.locate(name)?);
     let database = session.schema(&database)?;
     let relation = catalog.relation(database.id, own);
+    if relation.is_some_and(|one| one.is_partition() || one.partitioning().is_some()) {
+        return Err(Error::unsupported(format!(
+            "SHOW CREATE TABLE for the partitioning of \"{own}\""
+        ))
+        .hint("use pg_dump"));
+    }
     let mut lines = Vec::new();
     if let Some(view) = catalog.view(database.id, own).or(catalog.snapshot_named(database.id, own))
     {

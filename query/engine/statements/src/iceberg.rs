@@ -224,13 +224,18 @@ fn tables_of(session: &Session, of: &LinesOf) -> Result<(Arc<Database>, Vec<Arc<
         LinesOf::Table(name) => match table_named(session, name)
             .or_else(|| source::table_of(&session.catalog(), session.view_named(name)?.id))
         {
-            Some(table) => (session.user_database(&session.locate(name)?.0)?, vec![table]),
+            Some(table) => {
+                writer::partitions::refuse_partition(&table, "an Iceberg copy")?;
+                (session.user_database(&session.locate(name)?.0)?, vec![table])
+            }
             None => session.user_table(name).map(|(database, table)| (database, vec![table]))?,
         },
         LinesOf::Database(name) => {
             let (database, catalog) = (session.user_database(name)?, session.catalog());
             let tables = catalog.relations(database.id).filter(|table| {
-                table.sequence().is_none() && catalog.role_of(table) != TableRole::OfView
+                table.sequence().is_none()
+                    && catalog.role_of(table) != TableRole::OfView
+                    && !table.is_partition()
             });
             (database, tables.cloned().collect())
         }

@@ -46,7 +46,9 @@ pub(super) async fn lock(session: &Arc<Session>, asked: &TableLock) -> Result<Ou
 }
 
 async fn lock_table(session: &Arc<Session>, name: &[String], asked: &TableLock) -> Result<()> {
-    let table = session.relation_named(name).filter(|one| {
+    let stored =
+        |one: Arc<model::TableSchema>| session.catalog().parent_of(&one).cloned().unwrap_or(one);
+    let table = session.relation_named(name).map(stored).filter(|one| {
         one.ordinary().is_some() || (one.is_series() && asked.level != LockLevel::Exclusive)
     });
     let table = table.ok_or_else(|| {

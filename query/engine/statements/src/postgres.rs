@@ -85,6 +85,7 @@ async fn apply(session: &Arc<Session>, statement: &PostgresStatement) -> Result<
         Sql::DropRoles { names, if_exists } => {
             names.iter().try_for_each(|name| draft.drop_role(name, *if_exists))?
         }
+        Sql::Partition(own) => return crate::ddl::partitions::run(session, own).await,
         Sql::GrantRole(grant) => draft.grant_roles(grant)?,
         Sql::Setting { role, database, change } => {
             draft.store_setting(role.as_ref(), database.as_deref(), change)?

@@ -312,6 +312,9 @@ pub(crate) fn write_of_table(
     session: &Session,
     statement: &Statement,
 ) -> Result<Option<Statement>> {
+    if let Some(write) = session::partitions::redirect(session, statement)? {
+        return Ok(Some(write));
+    }
     let name =
         writer::target_name(statement).filter(|_| session.dialect() == model::Dialect::Postgresql);
     let view = name.and_then(|name| session.view_named(&sql::ast::parts(name).ok()?));

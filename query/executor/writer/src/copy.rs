@@ -45,6 +45,8 @@ pub struct Load {
     memory: MemoryReservation,
     /// The condition of the rows to store.
     pub filter: Option<Expr>,
+    /// The partition that the rows must belong to.
+    pub partition: Option<model::TableId>,
 }
 
 /// Reads the rows that a client sends.
@@ -70,7 +72,7 @@ pub struct ObjectRows {
 impl Load {
     /// Starts without rows.
     pub fn new(table: Arc<TableSchema>, zone: Zone, memory: MemoryReservation) -> Self {
-        Self { table, zone, parts: Vec::new(), count: 0, memory, filter: None }
+        Self { table, zone, parts: Vec::new(), count: 0, memory, filter: None, partition: None }
     }
 
     /// Returns how many rows it has.

@@ -10,6 +10,7 @@
 //! | `compiled`   | the expressions of a definition, ready to be evaluated                 |
 //! | `rows`       | rows and index entries; NOT NULL, CHECK and UNIQUE                     |
 //! | `series`     | the same for rows of series, which have no ids                         |
+//! | `partitions` | the bounds of a partitioned table                                      |
 //! | `references` | foreign keys and their actions                                         |
 //! | `postponed`  | deferred foreign keys, SET CONSTRAINTS                                 |
 //! | `triggers`   | when row triggers run, and for which rows                              |
@@ -42,6 +43,7 @@ mod given;
 pub mod hypertable;
 mod insert;
 mod merge;
+pub mod partitions;
 mod postponed;
 mod redefine;
 mod references;
@@ -169,6 +171,9 @@ pub trait Host: Send + Sync {
 
     /// Returns whether the functions of some triggers may read or change their table.
     fn triggers_may_read(&self, table: &TableSchema, functions: &[String]) -> bool;
+
+    /// Returns the partition by whose name the statement writes to a partitioned table.
+    fn named_partition(&self) -> Option<TableId>;
 
     /// Takes the next numbers of a sequence.
     fn numbers<'a>(

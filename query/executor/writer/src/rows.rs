@@ -149,6 +149,7 @@ impl Context<'_> {
         rows: &RecordBatch,
         is_written: &(dyn Fn(usize) -> bool + Sync),
     ) -> Result<()> {
+        self.check_partitions(table, rows)?;
         let shown = |row| Shown { columns: rows.columns(), row, zone: &self.clock.zone };
         let columns = table.definition.columns.iter().zip(rows.columns());
         let nulls =

@@ -38,6 +38,7 @@ impl<'a> TableDefinition<'a> {
     /// # Errors
     /// 42809 for a sequence.
     pub fn of(schema: &'a TableSchema) -> Result<Self> {
+        crate::partitions::refuse_partition(schema, "this kind of change")?;
         let mut definition = schema.as_defined().ok_or_else(|| is_sequence(schema))?;
         if schema.is_plain_series() {
             add_storage(definition.to_mut(), schema);

@@ -23,6 +23,7 @@
 //! | `object_names` | the functions, types and sequences that a query names                     |
 //! | `stored_expressions` | the checks, defaults and index keys within DDL                      |
 //! | `simple_view`  | writes to a view as writes to its table                                   |
+//! | `partitions`   | reads and writes of a partition as those of its table                     |
 //! | `windowed`     | queries that sum up each window of time by itself                         |
 //! | `fragment`     | statements put together from constant SQL and users' names and strings    |
 //! | `traversal`    | SEARCH and CYCLE as plain recursive queries                               |
@@ -45,6 +46,7 @@ pub mod normalize;
 pub mod object_names;
 pub mod parameters;
 pub mod parser;
+pub mod partitions;
 pub mod point_query;
 pub mod position;
 pub mod relations;

@@ -190,7 +190,7 @@ fn column_of(relation: &str, column: &str) -> Expr {
     Expr::CompoundIdentifier(vec![quoted(relation), quoted(column)])
 }
 
-fn both(first: Option<Expr>, second: Option<Expr>) -> Option<Expr> {
+pub(crate) fn both(first: Option<Expr>, second: Option<Expr>) -> Option<Expr> {
     let nested = |part| Box::new(Expr::Nested(Box::new(part)));
     first.into_iter().chain(second).reduce(|left, right| Expr::BinaryOp {
         left: nested(left),

@@ -4,6 +4,7 @@ pub mod backups;
 pub mod definition;
 pub mod feeds;
 pub mod ordinary;
+pub mod partitions;
 pub mod postgres;
 pub mod routines;
 pub mod sources;

@@ -203,8 +203,10 @@ pub fn copy_from_snapshot<'a>(
         return None;
     }
     let name = keys::copied_table(&mut statement)?;
-    let table = feeds::publications::sent_table(session, &sql::ast::parts(name).ok()?)
-        .filter(|table| table.sequence().is_none() && !table.id.is_temporary())?;
+    let table =
+        feeds::publications::sent_table(session, &sql::ast::parts(name).ok()?).filter(|table| {
+            table.sequence().is_none() && !table.id.is_temporary() && !table.is_partition()
+        })?;
     // The snapshot that is sent for a view has columns and types of its own.
     let catalog = session.catalog();
     if catalog.sent_view(&table).is_some() {

@@ -224,6 +224,10 @@ fn resolve(session: &Session, object: &PublishedObject) -> Result<Option<Object>
         Some(table) => table,
         None => session.user_table(name)?.1,
     };
+    if table.is_partition() {
+        return Err(Error::unsupported(format!("publishing the partition \"{}\"", table.name))
+            .hint("name its partitioned table"));
+    }
     if table.sequence().is_some()
         || session.database().catalog().database_by_id(table.database).is_none()
     {

@@ -14,7 +14,7 @@ use crate::pg_catalog::relations::{LABEL, NEXT_VALUE, PG_CLASS};
 use crate::pg_catalog::routines::Function;
 use crate::pg_catalog::rows::text_array;
 use crate::pg_catalog::texts::Texts;
-use crate::pg_catalog::types;
+use crate::pg_catalog::{partitions, types};
 use crate::search_path::SearchPath;
 
 /// The encoding of everything, and its number.
@@ -98,9 +98,17 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_client_encoding", (0, 0), NAME, |_| Ok(Some(ENCODING.0.to_owned()))),
     Lookup::new("current_schemas", (1, 1), NAME_ARRAY, current_schemas),
     Lookup::new("pg_partition_ancestors", (1, 1), OID, |call| call.relation(0).map(text)),
+    Lookup::new("pg_partition_root", (1, 1), REGCLASS, |call| {
+        Ok(partitions::root(&call.session.names.system.objects(), call.relation(0)?).and_then(text))
+    }),
+    Lookup::new("pg_get_partkeydef", (1, 1), TEXT, |call| {
+        Ok(partitions::key_text(&call.session.names.system, call.relation(0)?))
+    }),
+    Lookup::new("pg_get_partition_constraintdef", (1, 1), TEXT, |call| {
+        Ok(partitions::condition_text(&call.session.names.system, call.relation(0)?))
+    }),
     Lookup::new("pg_tablespace_location", (1, 1), TEXT, |_| Ok(Some(String::new()))),
     // None of these objects is here.
-    Lookup::new("pg_get_partkeydef", (1, 1), TEXT, |_| Ok(None)),
     Lookup::new("pg_get_ruledef", (1, 2), TEXT, |_| Ok(None)),
     Lookup::new("pg_get_statisticsobjdef", (1, 1), TEXT, |_| Ok(None)),
     Lookup::new("pg_get_statisticsobjdef_columns", (1, 1), TEXT, |_| Ok(None)),
@@ -215,6 +223,9 @@ fn expression(call: &Call<'_>) -> Answer {
     let (names, stored) = (&call.session.names, call.text(0));
     if let Some((oid, label)) = stored.strip_prefix(LABEL).and_then(|rest| rest.split_once(' ')) {
         return Ok(oid.parse().ok().and_then(|oid| names.label(label, oid)));
+    }
+    if let Some(oid) = stored.strip_prefix(partitions::BOUNDS) {
+        return partitions::bounds_text(&names.system, oid.parse().unwrap_or_default());
     }
     if let Some(sequence) = stored.strip_prefix(NEXT_VALUE) {
         return Ok(sequence.parse().ok().and_then(|oid| names.next_value(oid)));

@@ -35,14 +35,23 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
         let (kind, columns, parts) = if let Some(table) = one.definition() {
             let columns =
                 table.columns.iter().map(|column| attribute(database, table, column)).collect();
-            let options = one.hypertable().map(hypertable_options).unwrap_or_default();
+            let options = one
+                .hypertable()
+                .filter(|_| table.partitioning.is_none())
+                .map(hypertable_options)
+                .unwrap_or_default();
             let has_references = parents.contains(&one.id)
                 || !table.foreign_keys.is_empty()
                 || !table.triggers.is_empty();
             (
                 RelationKind::Table,
                 columns,
-                Parts { has_references, options, ..parts(catalog, table) },
+                Parts {
+                    has_references,
+                    options,
+                    is_partitioned: table.partitioning.is_some(),
+                    ..parts(catalog, table)
+                },
             )
         } else {
             let sequence = Some(numbering(catalog, one, one.sequence()?));

@@ -32,6 +32,7 @@ pub(super) fn add(rows: &mut Rows<'_>, catalog: &Catalog, objects: &Objects) {
         ]);
     };
     objects.relations.iter().for_each(|one| of_structure(one, &mut add));
+    of_partitions(objects, &mut add);
     let relations = objects.relations.iter().filter_map(|one| one.object?.table);
     let databases = objects.namespaces.iter().filter_map(|one| one.database);
     for dependent in relations.map(Dependent::Relation).chain(databases.map(Dependent::Functions)) {
@@ -51,6 +52,22 @@ pub(super) fn add(rows: &mut Rows<'_>, catalog: &Catalog, objects: &Objects) {
             {
                 add(from, (PG_CONSTRAINT, table.key_constraint(), 0), "n");
             }
+        }
+    }
+}
+
+/// Makes partitions, their indexes and their keys depend on those of their partitioned tables.
+fn of_partitions(objects: &Objects, add: &mut dyn FnMut(Address, Target, &str)) {
+    let key_of =
+        |index: i32| objects.owning(index)?.parts.constraints.iter().find(|key| key.index == index);
+    for (&own, &parent) in &objects.parents {
+        add(
+            (PG_CLASS, own),
+            (PG_CLASS, parent, 0),
+            if objects.by_oid(own).is_some() { "a" } else { "P" },
+        );
+        if let Some((own, parent)) = key_of(own).zip(key_of(parent)) {
+            add((PG_CONSTRAINT, own.oid), (PG_CONSTRAINT, parent.oid, 0), "P");
         }
     }
 }

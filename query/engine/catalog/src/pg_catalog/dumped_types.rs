@@ -106,6 +106,7 @@ fn dialect_of(column_type: &ColumnType) -> Option<Dialect> {
 fn note_of(table: &TableSchema) -> Option<String> {
     let text = match table.hypertable() {
         Some(hypertable) => hypertable_clause(hypertable),
+        None if table.partitioning().is_some() => "USING heap".to_owned(),
         None => noted_definition(table)?,
     };
     Some(format!(" {}", Note::Table.written(&text)))

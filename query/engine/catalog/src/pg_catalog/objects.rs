@@ -213,6 +213,7 @@ pub struct Objects {
     pub roles: Vec<acl::Role>,
     pub(crate) is_postgres_mode: bool,
     pub(crate) descriptions: Descriptions,
+    pub(crate) parents: super::partitions::Parents,
     pub(crate) enums: Vec<Enum>,
     pub(crate) functions: Vec<routines::Function>,
     pub(crate) triggers: Vec<routines::TableTrigger>,
@@ -277,6 +278,7 @@ impl Objects {
             made.owners.extend(one.parts.constraints.iter().map(|part| (part.oid, one.oid)));
         }
         made.descriptions = descriptions(catalog, &made);
+        made.parents = super::partitions::parents(catalog, &made);
         made
     }
 

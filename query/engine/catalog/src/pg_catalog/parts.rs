@@ -19,6 +19,7 @@ pub struct Parts {
     /// Whether it is on either side of a foreign key. Clients look for those only where `pg_class` has triggers.
     pub(crate) has_references: bool,
     pub(crate) is_ordinary: bool,
+    pub(crate) is_partitioned: bool,
     /// The options of a hypertable.
     pub(crate) options: Vec<(String, String)>,
     pub sequence: Option<Numbering>,

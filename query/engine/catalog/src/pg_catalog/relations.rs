@@ -11,7 +11,7 @@ use crate::pg_catalog::exported::{Exported, exported};
 use crate::pg_catalog::objects::{Attribute, OWNER_OID, Objects, Relation, RelationKind};
 use crate::pg_catalog::rows::{Cell, Rows};
 use crate::pg_catalog::texts::Texts;
-use crate::pg_catalog::{acl, constraints, enums, sequences};
+use crate::pg_catalog::{acl, constraints, enums, partitions, sequences};
 use meta::Catalog;
 use runtime::access::has_lost_owner;
 
@@ -70,6 +70,8 @@ pub(super) fn add(
         }
         "pg_proc" => super::routines::add_functions(rows, objects, exported, catalog),
         "pg_trigger" => super::routines::add_triggers(rows, objects),
+        "pg_inherits" => partitions::add_inherits(rows, objects),
+        "pg_partitioned_table" => partitions::add_keys(rows, objects, catalog),
         "pg_enum" => enums::labels(rows, &objects.enums),
         "pg_attrdef" => objects.relations.iter().for_each(|one| defaults(rows, one)),
         "pg_index" => constraints::indexes(rows, &objects.relations, exported, is_dump),
@@ -122,6 +124,8 @@ fn classes(
             ("relpersistence", if one.is_temporary() { "t" } else { "p" }.into()),
             ("relispopulated", (oid != one.oid || one.is_populated()).into()),
         ]
+        .into_iter()
+        .chain(partitions::class_cells(objects, one, oid))
     };
     let is_view = one.definition.is_some();
     let (is_table, parts) = (one.letter() == "r" || one.kind == RelationKind::Snapshot, &one.parts);
@@ -148,9 +152,9 @@ fn classes(
     let own = [
         ("relacl", Cell::texts(acl.as_deref())),
         ("reltype", if parts.sequence.is_some() { 0 } else { one.row_type() }.into()),
-        ("relam", if is_table { HEAP } else { 0 }.into()),
+        ("relam", if is_table && !parts.is_partitioned { HEAP } else { 0 }.into()),
         ("relhasindex", (!parts.indexes.is_empty()).into()),
-        ("relkind", one.letter().into()),
+        ("relkind", if parts.is_partitioned { "p" } else { one.letter() }.into()),
         ("relnatts", one.columns.len().into()),
         ("relchecks", checks.count().into()),
         ("relhasrules", is_view.into()),
@@ -158,15 +162,15 @@ fn classes(
         ("relreplident", if ["r", "m"].contains(&one.letter()) { "d" } else { "n" }.into()),
         ("reloptions", options),
     ];
-    rows.add(common(one.oid, (&one.name).into()).into_iter().chain(own));
+    rows.add(common(one.oid, (&one.name).into()).chain(own));
     for index in &parts.indexes {
         let own = [
             ("relam", BTREE.into()),
-            ("relkind", "i".into()),
+            ("relkind", if parts.is_partitioned { "I" } else { "i" }.into()),
             ("relnatts", index.keys.len().into()),
             ("relreplident", "n".into()),
         ];
-        rows.add(common(index.oid, (&index.name).into()).into_iter().chain(own));
+        rows.add(common(index.oid, (&index.name).into()).chain(own));
     }
 }
 

@@ -149,7 +149,9 @@ impl<'a> Texts<'a> {
         let (keys, included) = index.keys.split_at(index.keys.len() - index.included_count);
         let unique = if index.is_unique { "UNIQUE " } else { "" };
         let (name, on) = (quoted(&index.name), self.table_name(table));
-        let mut text = format!("CREATE {unique}INDEX {name} ON {on} USING btree ({})", list(keys));
+        let only = if table.parts.is_partitioned { "ONLY " } else { "" };
+        let mut text =
+            format!("CREATE {unique}INDEX {name} ON {only}{on} USING btree ({})", list(keys));
         if !included.is_empty() {
             text += &format!(" INCLUDE ({})", list(included));
         }

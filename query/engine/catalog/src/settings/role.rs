@@ -32,6 +32,8 @@ pub struct Loan {
     pub definer: Option<UserId>,
     /// See [`Identity::target`].
     pub target: Option<TableId>,
+    /// The partition that a write of a partitioned table is confined to.
+    pub partition: Option<TableId>,
 }
 
 impl CurrentRole {

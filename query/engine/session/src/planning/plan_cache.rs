@@ -392,7 +392,8 @@ impl Session {
             let is_hidden = self.temporary.contains(&table.name);
             let is_kept =
                 table.ordinary().is_some() || catalog.table(found.id, &table.name).is_some();
-            (is_kept && !is_hidden).then(|| NamedTable { database, table: Arc::clone(table) })
+            (is_kept && !is_hidden && !table.is_partition())
+                .then(|| NamedTable { database, table: Arc::clone(table) })
         };
         let mut sources = Sources::default();
         for reference in state.resolve_table_references(query)? {

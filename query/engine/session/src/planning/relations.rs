@@ -28,6 +28,7 @@ use sql::parser::{PG_CATALOG, fold};
 use stored_views::ViewRows;
 use values::error::{Error, Result, nearest};
 
+use crate::partitions;
 use crate::planning::files::FILES;
 use crate::planning::uses::Report;
 use crate::planning::views;
@@ -223,6 +224,11 @@ impl<'a> Relations<'a> {
         let is_open = self.report.is_some() || self.histories.lock().contains(&path);
         let reader = if is_open { administrator() } else { reader };
         let mut rows = self.rows(written, (path.clone(), reader))?;
+        if let Some(table) = session.relation_named(&parts).filter(|_| self.report.is_none())
+            && let Some(view) = partitions::view_of(session, &table, &path)?
+        {
+            return Ok(Relation::View(view));
+        }
         if self.has_ctid.load(Ordering::Relaxed)
             && let Some(ordinary) = rows.downcast_ref::<OrdinaryRows>()
         {
@@ -253,6 +259,9 @@ impl Catalog for Relations<'_> {
         };
         let (exact, folded): (Vec<_>, Vec<_>) =
             name.iter().map(|part| (in_ascii(part), fold(part))).unzip();
+        if name.first().is_some_and(sql::partitions::follows_only) {
+            partitions::refuse_only(self.session, &folded)?;
+        }
         match self.named(&exact, reader) {
             Err(error) if error.names_unknown() && exact != folded => self.named(&folded, reader),
             other => other,

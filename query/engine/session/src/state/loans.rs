@@ -27,6 +27,15 @@ impl Session {
         Borrowing { session: self, before }
     }
 
+    /// Does [`Self::open_table`] for a partitioned table, whose new rows must belong to one partition.
+    pub fn open_partition(&self, table: TableId, partition: TableId) -> Borrowing<'_> {
+        self.borrow_privileges(Loan {
+            target: Some(table),
+            partition: Some(partition),
+            ..self.system.loan()
+        })
+    }
+
     /// Lets the session read and write a table. No expression of the user may then see its rows.
     pub fn open_table(&self, table: TableId) -> Borrowing<'_> {
         self.borrow_privileges(Loan { target: Some(table), ..self.system.loan() })

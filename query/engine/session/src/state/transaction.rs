@@ -66,6 +66,8 @@ pub struct Transaction {
     pub snapshot: Option<Arc<cluster::ReadView>>,
     /// The catalog at its start, if it is that of `pg_dump`.
     pub dump_catalog: Option<Arc<meta::Catalog>>,
+    /// The catalog when it began to read `snapshot`.
+    pub(crate) snapshot_catalog: Option<Arc<meta::Catalog>>,
     /// `None` until the first statement that writes.
     pub(crate) held: Option<Arc<WriteSet>>,
     /// The same for ordinary tables, or until a query whose rows COMMIT checks.
@@ -195,6 +197,7 @@ impl Session {
         }
         self.system.transaction.lock().snapshot = None;
         self.transaction.lock().snapshot = Some(snapshot);
+        self.transaction.lock().snapshot_catalog = Some(self.database.catalog());
         Ok(())
     }
 
@@ -213,6 +216,7 @@ impl Session {
         self.system.transaction.lock().snapshot =
             Some(self.database.exported_snapshots().export(self.identity.tenant, &view));
         self.transaction.lock().snapshot = Some(view);
+        self.transaction.lock().snapshot_catalog = Some(self.database.catalog());
         Ok(())
     }
 

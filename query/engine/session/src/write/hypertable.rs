@@ -62,6 +62,7 @@ pub(super) async fn insert(
 pub fn has_row_constraints(table: &TableSchema) -> bool {
     table.hypertable().map(|table| &table.definition).is_some_and(|table| {
         !(table.checks.is_empty() && table.foreign_keys.is_empty() && table.triggers.is_empty())
+            || table.partitioning.is_some()
             || table.columns.iter().any(|column| column.generated().is_some())
     })
 }

@@ -201,6 +201,20 @@ pub fn change<'a>(
     Box::pin(async move { atomically(session, table()?.database, work).await })
 }
 
+/// Runs a DELETE in the open transaction, and fires no triggers. The caller checks privileges.
+pub async fn delete_without_triggers(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    delete: &Statement,
+) -> Result<()> {
+    if table.is_series() {
+        return super::change::change(session, delete, &[]).await.map(drop);
+    }
+    let (writing, definition) =
+        (Writing::of(session), TableDefinition::of(table)?.without_triggers());
+    writer::run(&writing.context()?, &definition, delete, &[]).await.map(drop)
+}
+
 /// Runs a MERGE as a part of a statement. Returns its count.
 pub fn merge<'a>(
     session: &'a Arc<Session>,
@@ -545,6 +559,10 @@ impl Host for Writing<'_> {
         let mut words =
             ["execute", &table.name].into_iter().chain(triggered.map(|one| one.name.as_str()));
         words.any(|word| self.session.may_read(functions, word))
+    }
+
+    fn named_partition(&self) -> Option<TableId> {
+        self.session.system.loan().partition
     }
 
     fn numbers<'a>(

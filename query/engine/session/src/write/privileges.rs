@@ -69,7 +69,8 @@ pub fn permit<'a>(
     let (name, object) = (name_of(written)?, Object::table(table.database, table.id));
     let view = session.relation_named(&name).is_none().then(|| session.view_named(&name)).flatten();
     let (reading, mut wanted) = (session.check(Need::Read(object)), of_statement(written));
-    if reading.is_ok() && view.is_none() {
+    let partition = session.relation_named(&name).filter(|one| one.is_partition());
+    if reading.is_ok() && view.is_none() && partition.is_none() {
         return session.check(Need::Hold(object, wanted)).map(|()| Permit::default());
     }
     let mut columns: Vec<&str> = table.columns.iter().map(|one| one.name.as_str()).collect();
@@ -86,6 +87,16 @@ pub fn permit<'a>(
         wanted = wanted | Privileges::SELECT;
     }
     let hides_rows = reading.is_err();
+    if let Some(partition) = partition {
+        session.check(Need::Hold(Object::table(partition.database, partition.id), wanted))?;
+        if hides_rows && mentions_count(session, written, table.id)? > 0 {
+            reading?;
+        }
+        return Ok(Permit {
+            _open: Some(session.open_partition(table.id, partition.id)),
+            hides_rows,
+        });
+    }
     match &view {
         Some(view) => {
             session.check(Need::Hold(Object::table(view.database, view.id), wanted))?;

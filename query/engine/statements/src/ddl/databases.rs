@@ -111,6 +111,7 @@ async fn drop_database(
         return submit(session, Command::HideDatabase { database, drop_at }, "DROP DATABASE").await;
     }
     wait_for_archives(session, |one| one.id == database).await;
+    Box::pin(super::partitions::alter::drop_across_schemas(session, database)).await?;
     let is_strict =
         spelling == DropSpelling::Cascade && session.dialect() == model::Dialect::Postgresql;
     let mode = if is_strict { DropMode::Cascade } else { DropMode::Warn };

@@ -240,6 +240,9 @@ pub(crate) fn apply_ddl<'a>(session: &'a Arc<Session>, ddl: &'a Ddl) -> BoxFutur
         }
         _ => Need::Define,
     };
+    if session.is_postgres_mode() {
+        return Box::pin(super::partitions::alter::apply(session, ddl, need));
+    }
     apply_ddl_needing(session, ddl, need)
 }
 

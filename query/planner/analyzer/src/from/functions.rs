@@ -46,9 +46,10 @@ const QUERIES: [(&str, usize, &str); 15] = [
     ("pg_lock_status", 0, "SELECT * FROM pg_catalog.pg_locks"),
     ("pg_options_to_table", 1, "SELECT split_part(o, '=', 1) AS option_name,
         CASE WHEN strpos(o, '=') > 0 THEN substr(o, strpos(o, '=') + 1) END AS option_value FROM (SELECT unnest($1) AS o) AS options"),
-    // No table has partitions, so it has no rows.
-    ("pg_partition_tree", 1, "SELECT inhrelid::regclass AS relid, inhparent::regclass AS parentrelid, true AS isleaf, 1 AS level
-        FROM pg_catalog.pg_inherits WHERE inhparent = $1::regclass"),
+    ("pg_partition_tree", 1, "SELECT c.oid::regclass AS relid, i.inhparent::regclass AS parentrelid, c.relispartition AS isleaf,
+        CASE WHEN c.oid = $1::regclass THEN 0 ELSE 1 END AS level
+        FROM pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_inherits i ON i.inhrelid = c.oid
+        WHERE (c.relispartition OR c.relkind IN ('p', 'I')) AND (c.oid = $1::regclass OR i.inhparent = $1::regclass)"),
     ("pg_prepared_statement", 0, "SELECT * FROM pg_catalog.pg_prepared_statements"),
     ("pg_show_all_settings", 0, "SELECT * FROM pg_catalog.pg_settings"),
     ("pg_timezone_abbrevs", 0, "SELECT * FROM pg_catalog.pg_timezone_abbrevs"),
@@ -75,6 +76,9 @@ const RECORDS: [(&str, &str); 4] = [
 ];
 
 const PROMQL: &str = "promql";
+const PARTITION_ANCESTORS: &str = "SELECT relid::regclass AS relid FROM (
+    SELECT oid AS relid FROM pg_catalog.pg_class WHERE oid = $1::regclass AND (relispartition OR relkind IN ('p', 'I'))
+    UNION ALL SELECT inhparent FROM pg_catalog.pg_inherits WHERE inhrelid = $1::regclass) AS ancestors";
 
 /// The alias of a function, and whether its rows are numbered.
 type Naming<'t> = (Option<&'t ast::TableAlias>, bool);
@@ -179,6 +183,10 @@ impl Analyzer<'_> {
         {
             let text = "SELECT * FROM pg_catalog.pg_available_extensions";
             return Ok(self.expand_query(text, arguments)?.into_relation());
+        }
+        // psql also numbers those of each trigger's table, which is never a partition.
+        if called == "pg_partition_ancestors" && !is_numbered && arguments.len() == 1 {
+            return Ok(self.expand_query(PARTITION_ANCESTORS, arguments)?.into_relation());
         }
         if let Some((.., text)) =
             QUERIES.iter().find(|known| (known.0, known.1) == (called, arguments.len()))

@@ -2,6 +2,7 @@
 
 mod databases;
 mod grants;
+mod partitions;
 mod roles;
 
 use datafusion::sql::sqlparser::parser::Parser;
@@ -42,6 +43,11 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Option<Statement>> {
         {
             (*tag, owner)
         }
+        ("CREATE", "TABLE" | "UNLOGGED") if partitions::is_next(p) => {
+            ("CREATE TABLE", partitions::statement)
+        }
+        ("ALTER", "TABLE") if partitions::is_next(p) => ("ALTER TABLE", partitions::statement),
+        ("ALTER", "INDEX") if partitions::is_next(p) => ("ALTER INDEX", partitions::statement),
         (_, "USER") if word(p, 2) == "MAPPING" => return Ok(None),
         ("CREATE", "ROLE" | "USER" | "GROUP") => ("CREATE ROLE", roles::create),
         ("ALTER", "ROLE" | "USER" | "GROUP") => ("ALTER ROLE", roles::alter),

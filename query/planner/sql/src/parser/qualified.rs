@@ -110,8 +110,11 @@ pub(super) fn without_only(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan>
             && bare(only).is_some_and(|word| word == "ONLY")
             && bare(before).is_some_and(|word| BEFORE.contains(&word.as_str()))
     });
-    let found: Vec<usize> = found.map(|three| three[1].0).collect();
-    found.into_iter().rev().for_each(|at| drop(tokens.remove(at)));
+    let found: Vec<_> = found.map(|three| (three[1].0, three[2].0)).collect();
+    for (only, name) in found.into_iter().rev() {
+        crate::partitions::mark_only(&mut tokens[name]);
+        tokens.remove(only);
+    }
     tokens
 }
 

@@ -57,11 +57,13 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         return definition(Definition::CreateTableLike { name, if_not_exists, like });
     }
     let table = NewTable { if_not_exists, ..ordinary::elements(p, name)? };
-    definition(Definition::CreateTable(Box::new(with_storage(p, table)?)))
+    let table = with_storage(p, table)?;
+    refuse_clauses(p)?;
+    definition(Definition::CreateTable(Box::new(table)))
 }
 
 /// Reads what follows the columns of CREATE TABLE.
-fn with_storage(p: &mut Parser<'_>, table: NewTable) -> Parsed<CreateTable> {
+pub(super) fn with_storage(p: &mut Parser<'_>, table: NewTable) -> Parsed<CreateTable> {
     let is_auto = word(p, 0) == "USING" && word(p, 1) == "AUTO";
     let (kind, mut hypertable, mut retention) = (using(p)?, None, None);
     if hypertables::follow_next_word(p) && take(p, "WITH") {
@@ -71,10 +73,20 @@ fn with_storage(p: &mut Parser<'_>, table: NewTable) -> Parsed<CreateTable> {
             hypertable = hypertables::options(p, Verb::With)?;
         }
     }
-    if let what @ ("INHERITS" | "PARTITION" | "TABLESPACE" | "WITH") = word(p, 0).as_str() {
-        return Err(refused(format!("CREATE TABLE … {what}"), "leave it out"));
-    }
     Ok(CreateTable { table, kind, is_auto, hypertable, retention })
+}
+
+/// Refuses the other clauses that may end a CREATE TABLE.
+pub(super) fn refuse_clauses(p: &Parser<'_>) -> Parsed<()> {
+    match word(p, 0).as_str() {
+        "PARTITION" => {
+            Err(refused("CREATE TABLE … PARTITION", "leave it out, or use PostgreSQL mode"))
+        }
+        what @ ("INHERITS" | "TABLESPACE" | "WITH") => {
+            Err(refused(format!("CREATE TABLE … {what}"), "leave it out"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Reads `[USING heap | series | auto] [WITH (parameter, …)]`. `fillfactor` only says that the table is ordinary:

@@ -29,6 +29,7 @@ pub enum PostgresStatement {
         if_exists: bool,
     },
     GrantRole(RoleGrant),
+    Partition(Box<super::partitions::PartitionStatement>),
     /// A stored setting of a role, of a database, or of a role in a database.
     Setting {
         role: Option<RoleName>,

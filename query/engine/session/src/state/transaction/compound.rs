@@ -150,7 +150,10 @@ pub fn tables_read(session: &Session, query: &ast::Query) -> Result<Vec<Arc<Tabl
                 names.extend(tables_of(&sql::view_sources::definition(&session.catalog(), &view)))
             }
             None => {
-                tables.extend(session.relation_named(&name).filter(|one| !one.id.is_temporary()))
+                let table = session.relation_named(&name).filter(|one| !one.id.is_temporary());
+                tables.extend(
+                    table.map(|one| session.catalog().parent_of(&one).cloned().unwrap_or(one)),
+                );
             }
         }
     }

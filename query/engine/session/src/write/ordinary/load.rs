@@ -92,11 +92,16 @@ impl OrdinaryCopy {
 impl Session {
     pub(crate) fn load(&self, table: Arc<TableSchema>) -> Result<Load> {
         self.check(Need::insert(Object::table(table.database, table.id)))?;
-        Ok(Load::new(
-            table,
-            self.zone(),
-            MemoryConsumer::new("COPY").register(&self.runtime().memory_pool),
-        ))
+        let partition = table.is_partition().then_some(table.id);
+        let table = if table.is_partition() {
+            crate::partitions::written_table(&self.catalog(), &table)?
+        } else {
+            table
+        };
+        let memory = MemoryConsumer::new("COPY").register(&self.runtime().memory_pool);
+        let mut load = Load::new(table, self.zone(), memory);
+        load.partition = partition;
+        Ok(load)
     }
 }
 
@@ -221,6 +226,7 @@ impl Loader {
 pub(crate) async fn store<'a>(session: &'a Arc<Session>, load: &'a Load) -> Result<u64> {
     let work = move || -> BoxFuture<'a, _> {
         Box::pin(async move {
+            let _open = load.partition.map(|one| session.open_partition(load.table().id, one));
             let writing = Writing::of(session);
             load.insert(&writing.context()?).await
         })

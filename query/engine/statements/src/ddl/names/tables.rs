@@ -25,6 +25,8 @@ pub(super) async fn move_table(
     old: &TableSchema,
     to: &Database,
 ) -> Result<()> {
+    writer::partitions::refuse_partition(old, "SET SCHEMA")
+        .map_err(|error| error.hint("detach it first"))?;
     let catalog = session.catalog();
     let is_owned = |one: &&Arc<TableSchema>| {
         one.sequence().and_then(|it| it.owner).is_some_and(|(owner, _)| owner == old.id)

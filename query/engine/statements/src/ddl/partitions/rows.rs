@@ -1,0 +1,121 @@
+//! Moves or removes the rows of a partition, in the open transaction. No trigger fires.
+//!
+//! Invariant: no row is left without a partition. The writers of an ordinary table are paused. For a
+//! hypertable, COMMIT fails if others have written within the bounds.
+
+use std::sync::Arc;
+
+use execution::coalesce::coalesce_batches;
+use futures::{StreamExt, TryStreamExt};
+use model::TableSchema;
+use session::write::ordinary::{
+    check_foreign_key, copy_rows, delete_without_triggers, pause_writers,
+};
+use session::{Session, partitions, planning};
+use sql::fragment::Fragment;
+use sql::statement::ordinary::Ddl;
+use values::error::{Error, Result};
+use writer::hypertable::keys_query;
+
+use super::{apply_directly, current, definition, make_hypertable, path, redefine, rules};
+use crate::ddl::undecided::{checked_rows, count_checked};
+
+/// With more rows, a partition of a hypertable is detached as a hypertable, whose rows need not fit in memory.
+const ORDINARY_ROWS_MAX: u32 = 100_000;
+
+/// Returns whether some rows of a table are more than `count`.
+pub(super) async fn exceed(
+    session: &Arc<Session>,
+    parent: &TableSchema,
+    source: &Fragment,
+    count: u32,
+) -> Result<bool> {
+    let _open = session.open_table(parent.id);
+    let query = Fragment::fill(
+        "SELECT 1 FROM {0} LIMIT 1 OFFSET {1}",
+        &[source, &Fragment::integer(count)],
+    )
+    .statement()?;
+    let rows: Vec<_> = planning::query(session, &query, &[]).await?.try_collect().await?;
+    Ok(rows.iter().any(|batch| batch.num_rows() > 0))
+}
+
+/// Moves the rows of an ordinary table into the table that has just listed it.
+pub(super) async fn move_in(
+    session: &Arc<Session>,
+    parent: &TableSchema,
+    table: &TableSchema,
+) -> Result<()> {
+    let name = path(session, table);
+    pause_writers(session, table).await?;
+    let open = session.open_partition(parent.id, table.id);
+    copy_rows(session, table, parent, None).await?;
+    drop(open);
+    // A copy checks only those of a hypertable.
+    for key in parent.ordinary().map_or(&[][..], |own| &own.foreign_keys) {
+        let query = keys_query(&Fragment::dotted(&name), parent, key)?;
+        check_foreign_key(session, parent, key, planning::query(session, &query, &[]).await?)
+            .await?;
+    }
+    apply_directly(session, &Ddl::Truncate { names: vec![name], restarts: false, cascade: false })
+        .await
+}
+
+/// Makes a partition a table that stores its rows itself.
+pub(super) async fn move_out(
+    session: &Arc<Session>,
+    parent: &TableSchema,
+    table: &TableSchema,
+) -> Result<()> {
+    let source = reserve(session, parent, table).await?;
+    redefine(session, table, |table| table.is_partition = false).await?;
+    if parent.is_series()
+        && (table.database == parent.database || !rules::ages_rows(session, table))
+        && exceed(session, parent, &source, ORDINARY_ROWS_MAX).await?
+    {
+        make_hypertable(session, table, parent.time_name()).await?;
+    }
+    let (table, _open) = (current(session, table)?, session.open_table(parent.id));
+    let columns = Fragment::names(definition(parent)?.columns.iter().map(|one| &one.name));
+    let query = Fragment::fill("SELECT {0} FROM {1}", &[&columns, &source]).statement()?;
+    let rows = match parent.is_series() {
+        true => checked_rows(session, parent, &query).await?,
+        false => planning::query(session, &query, &[]).await?,
+    };
+    let rows = coalesce_batches(rows).map_err(Error::from).boxed();
+    copy_rows(session, parent, &table, Some(rows)).await?;
+    delete(session, parent, &source).await
+}
+
+/// Removes the rows of a partition. The caller checks privileges.
+pub(super) async fn remove(
+    session: &Arc<Session>,
+    parent: &TableSchema,
+    table: &TableSchema,
+) -> Result<()> {
+    let source = reserve(session, parent, table).await?;
+    delete(session, parent, &source).await
+}
+
+/// Returns the table and the condition of a partition's rows, once the writers of an ordinary table wait.
+async fn reserve(
+    session: &Arc<Session>,
+    parent: &TableSchema,
+    table: &TableSchema,
+) -> Result<Fragment> {
+    if !parent.is_series() {
+        pause_writers(session, parent).await?;
+    }
+    Ok(partitions::rows_of(&session.catalog(), table)?.source())
+}
+
+async fn delete(session: &Arc<Session>, parent: &TableSchema, source: &Fragment) -> Result<()> {
+    let _open = session.open_table(parent.id);
+    let delete = source.clause("DELETE FROM {0}").statement()?;
+    Box::pin(delete_without_triggers(session, parent, &delete)).await?;
+    let left = source.clause("SELECT 1 FROM {0} LIMIT 1").statement()?;
+    if parent.is_series() && count_checked(session, parent, &left).await? > 0 {
+        return Err(writer::stale());
+    }
+    Ok(())
+}
