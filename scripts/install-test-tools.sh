@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Lists what the tests need and this machine lacks, then installs it. `--dry-run` stops after the list.
 # So does `--ask`, once sudo has the password: `--asked` then does the rest, and can run in the background.
+# `--applications` adds the programs of tests/clients/applications.py.
 #
 # Clients and libraries are installed by apt-get. Servers are only unpacked under ~/.cache/cnosdb,
 # because installing their packages would create users and start services.
@@ -73,6 +74,11 @@ has mariadb-install-db || to_unpack+=(mariadb-server-core mariadb-client-core)
 has mosquitto mosquitto_passwd || to_unpack+=(mosquitto)
 has influxd || to_unpack+=(influxdb)
 has influx || to_unpack+=(influxdb-client)
+if [ "${1:-}" = --applications ]; then
+  has zabbix_server || to_unpack+=(zabbix-server-pgsql)
+  has pgbouncer || to_unpack+=(pgbouncer)
+  has prometheus-postgres-exporter || to_unpack+=(prometheus-postgres-exporter)
+fi
 
 to_pip_install=()
 cmp -s $requirements "$clients/installed.txt" || mapfile -t to_pip_install < <(sed '/^#/d; /^$/Q' $requirements)

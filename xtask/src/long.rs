@@ -62,6 +62,7 @@ const RUNS: &[&str] = &[
     "clients/life_of_data.py 200",
     "clients/life_of_data.py 30 --nodes=3",
     "clients/random_grants.py 40",
+    "clients/applications.py",
     "clients/random_views.py 600",
     "clients/random_views.py 60 --nodes=3",
     "clients/write_cases.py 3",
