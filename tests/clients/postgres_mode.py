@@ -107,6 +107,22 @@ class Databases(WithApplication):
         self.assertEqual(outcome(self.app, "SELECT * FROM shop.t, c"), [])
         self.assertEqual(outcome(self.connect("postgres", "template1"), "CREATE TABLE t (k int)"), "0A000")
 
+    def test_transactions_and_rows_are_counted_for_each_database(self):
+        self.app.execute("CREATE TABLE t (k int); INSERT INTO t VALUES (1), (2); DELETE FROM t WHERE k = 1")
+        self.app.execute("BEGIN; UPDATE t SET k = 3; ROLLBACK")
+        columns = "numbackends, xact_commit, xact_rollback, tup_inserted, tup_updated, tup_deleted"
+        counts = outcome(self.admin, f"SELECT {columns} FROM pg_stat_database WHERE datname = 'shop'")
+        self.assertEqual(counts, [(2, 1, 1, 2, 1, 1)])
+
+    def test_postgres_fdw_reads_the_estimate_of_a_plan(self):
+        self.app.execute("CREATE TABLE t AS SELECT generate_series(1, 500) AS k")
+        other = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True))
+        other.execute(f"""CREATE EXTENSION postgres_fdw; CREATE SERVER s FOREIGN DATA WRAPPER postgres_fdw
+            OPTIONS (host '127.0.0.1', port '{self.node.port}', dbname 'shop', use_remote_estimate 'on');
+            CREATE USER MAPPING FOR root SERVER s OPTIONS (user 'app');
+            IMPORT FOREIGN SCHEMA public FROM SERVER s INTO public""")
+        self.assertEqual(outcome(other, "SELECT count(*) FROM t JOIN generate_series(1, 3) k USING (k)"), [(3,)])
+
     def test_a_database_is_renamed_and_dropped_once_its_sessions_have_ended(self):
         self.assertEqual(outcome(self.admin, "DROP DATABASE shop"), "55006")
         self.admin.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'shop'")

@@ -143,3 +143,17 @@ INSERT INTO log VALUES (9)
 SELECT * FROM routed
 DO $$ BEGIN LOCK TABLE log IN SHARE UPDATE EXCLUSIVE MODE; LOCK log; LOCK log; DELETE FROM log; END $$
 LOCK log
+
+-- A trigger follows its function, which may be in another schema.
+RESET ROLE
+CREATE SCHEMA hooks
+CREATE TABLE stamped (n integer, place text)
+CREATE FUNCTION hooks.stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.place := TG_TABLE_SCHEMA; RETURN NEW; END'
+CREATE TRIGGER stamp BEFORE INSERT ON stamped FOR EACH ROW EXECUTE FUNCTION hooks.stamp()
+INSERT INTO stamped VALUES (1) RETURNING *
+DROP FUNCTION hooks.stamp
+ALTER SCHEMA hooks RENAME TO callbacks
+INSERT INTO stamped VALUES (2) RETURNING *
+SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgname = 'stamp'
+DROP SCHEMA callbacks CASCADE
+INSERT INTO stamped VALUES (3) RETURNING *

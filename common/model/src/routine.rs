@@ -112,8 +112,11 @@ pub struct Trigger {
     pub columns: Vec<ColumnId>,
     /// The SQL condition of `WHEN`.
     pub condition: Option<String>,
-    /// A function without inputs in the table's database.
+    /// A function without inputs.
     pub function: String,
+    /// The database of that function, if it is not the table's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub function_database: Option<String>,
     /// What that finds in `TG_ARGV`.
     pub arguments: Vec<String>,
     /// Whether it runs.
@@ -163,9 +166,11 @@ impl Routine {
         self.inputs().map(|one| one.type_name.as_str()).collect()
     }
 
-    /// Returns whether a trigger of its database calls it.
+    /// Returns whether a trigger of its database calls it by its bare name.
     pub fn serves(&self, trigger: &Trigger) -> bool {
-        self.returns == TRIGGER && self.name == trigger.function
+        self.returns == TRIGGER
+            && self.name == trigger.function
+            && trigger.function_database.is_none()
     }
 }
 

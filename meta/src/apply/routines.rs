@@ -1,11 +1,11 @@
 //! Users' functions. Invariant: no two of a database have the same name and inputs.
 
-use model::routine::Routine;
+use model::routine::{Routine, TRIGGER, Trigger};
 use model::{DatabaseId, ErrorKind};
 
 use super::databases::database_of;
 use super::{Changes, check_name};
-use crate::catalog::{Catalog, Entity};
+use crate::catalog::{Catalog, Database, Entity};
 use crate::error::{Error, Result};
 
 /// The most functions of a database.
@@ -62,4 +62,21 @@ fn bytes_of(routine: &Routine) -> usize {
         .chain(&routine.comment)
         .map(String::len)
         .sum()
+}
+
+impl Catalog {
+    /// Finds the function that a trigger of a table in `database` calls.
+    #[must_use]
+    pub fn trigger_function(
+        &self,
+        database: DatabaseId,
+        trigger: &Trigger,
+    ) -> Option<(&Database, &Routine)> {
+        let mut database = self.database_by_id(database)?;
+        if let Some(other) = &trigger.function_database {
+            database = self.database(database.tenant, other)?;
+        }
+        let is_meant = |one: &&Routine| one.returns == TRIGGER && one.name == trigger.function;
+        Some((database, database.routines.iter().find(is_meant)?))
+    }
 }

@@ -28,6 +28,8 @@ pub enum TextForm {
     Function,
     /// The database in a view's note on the renamed relation of this name.
     DatabaseOf(String),
+    /// The database of the function of this name, which a trigger calls.
+    DatabaseOfFunction(String),
 }
 
 /// A text of a dependent.
@@ -168,7 +170,11 @@ fn of_definition(table: &mut OrdinaryTable, visit: Visit<'_>) {
         }
     }
     for trigger in &mut table.triggers {
-        visit(Part::Trigger(trigger.name.clone()), TextForm::Function, &mut trigger.function);
+        let (form, text) = match &mut trigger.function_database {
+            Some(database) => (TextForm::DatabaseOfFunction(trigger.function.clone()), database),
+            None => (TextForm::Function, &mut trigger.function),
+        };
+        visit(Part::Trigger(trigger.name.clone()), form, text);
         if let Some(text) = &mut trigger.condition {
             visit(Part::Trigger(trigger.name.clone()), TextForm::Expression, text);
         }

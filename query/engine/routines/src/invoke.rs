@@ -219,10 +219,7 @@ async fn fire(
     let Firing { table, trigger, event, old, new } = firing;
     let (catalog, columns) =
         (session.catalog(), table.definition().map_or(&[][..], |table| &table.columns));
-    let database = catalog.database_by_id(table.database);
-    let found = database.and_then(|database| {
-        Some((database, database.routines.iter().find(|one| one.serves(trigger))?))
-    });
+    let schema = catalog.database_by_id(table.database).map_or("", |one| &one.name);
     let missing = || {
         Error::new(
             sqlstate::UNDEFINED_FUNCTION,
@@ -232,7 +229,8 @@ async fn fire(
             ),
         )
     };
-    let (database, routine) = found.ok_or_else(missing)?;
+    let (database, routine) =
+        catalog.trigger_function(table.database, trigger).ok_or_else(missing)?;
     let mut frame = Frame::new(session, execute, Some(Volatility::Volatile));
     frame.variables.add("old", record(columns, old.as_ref())?);
     frame.variables.add("new", record(columns, new.as_ref())?);
@@ -248,7 +246,7 @@ async fn fire(
         ("tg_op", event.sql()),
         ("tg_table_name", &table.name),
         ("tg_relname", &table.name),
-        ("tg_table_schema", &database.name),
+        ("tg_table_schema", schema),
     ] {
         frame.variables.add_value(name, Value::text(text));
     }

@@ -18,6 +18,7 @@ pub mod session_memory;
 mod sleep;
 pub mod slots;
 pub mod sources;
+pub mod statistics;
 pub mod supervisor;
 pub mod system_tables;
 pub mod threads;
@@ -143,6 +144,7 @@ pub struct QueryRuntime {
     running: Arc<AllRunning>,
     watchdog: Arc<Watchdog>,
     usage: Usage,
+    statistics: statistics::Statistics,
     files: FilesConfig,
     stale_catalog: StaleCatalog,
     logins: Logins,
@@ -207,6 +209,7 @@ impl QueryRuntime {
             running,
             watchdog: Watchdog::start()?,
             usage,
+            statistics: statistics::Statistics::default(),
             files: config.files.clone(),
             cold: Arc::clone(&config.cold),
             stale_catalog: config.stale_catalog,
@@ -327,6 +330,11 @@ impl QueryRuntime {
 
     pub fn usage(&self) -> &Usage {
         &self.usage
+    }
+
+    /// Returns the counts of `pg_stat_database`.
+    pub fn statistics(&self) -> &statistics::Statistics {
+        &self.statistics
     }
 
     pub fn files(&self) -> &FilesConfig {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cluster::{Consistency, ReadFrom};
 use datafusion::common::ScalarValue;
 use futures::future::{BoxFuture, FutureExt};
+use runtime::database::statistics::Event;
 use sql::parser::DISCARD_TEMP;
 use sql::statement::definition::{Definition, UserAction};
 use sql::statement::{Show, Statement};
@@ -75,8 +76,17 @@ pub fn execute<'a>(
             _ => {}
         }
         session.settings.lock().end_statement();
+        if !session.is_in_block() {
+            let is_undone = matches!(output, Err(_) | Ok(Output::Done("ROLLBACK")));
+            count(session, if is_undone { Event::Rollback } else { Event::Commit }, 1);
+        }
         output
     })
+}
+
+fn count(session: &Session, event: Event, count: u64) {
+    let database = session.database();
+    database.statistics().add(&database.catalog(), session.identity().tenant, event, count);
 }
 
 async fn execute_supervised(
@@ -226,12 +236,24 @@ async fn run_by_kind(
     match statement {
         Statement::Query(_) => {
             session.check(Need::See)?;
+            if let Some(asked) = explain::in_postgres_mode(session, statement) {
+                return Box::pin(explain::lines(session, asked, params)).await;
+            }
             Ok(Output::Rows(planning::answer(session, statement, params).await?))
         }
-        Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => Ok(output::changed(
-            output::tag_of(statement),
-            write::run(session, statement, params).await?,
-        )),
+        Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
+            let written = write::run(session, statement, params).await?;
+            count(
+                session,
+                match statement {
+                    Statement::Insert(_) => Event::Inserted,
+                    Statement::Update(_) => Event::Updated,
+                    _ => Event::Deleted,
+                },
+                written.count,
+            );
+            Ok(output::changed(output::tag_of(statement), written))
+        }
         Statement::Copy(copy) => copy::copy(session, copy, params).await,
         Statement::CopyInto(copy) => Box::pin(copy_into::copy_into(session, copy)).await,
         Statement::Definition(definition) => ddl::define(session, definition).await,

@@ -1,13 +1,17 @@
-//! EXPLAIN EXECUTE: the plan of a prepared statement, in PostgreSQL's one column. sqlx asks for it to check a query.
+//! EXPLAIN in PostgreSQL's one column: of a prepared statement, by which sqlx checks a query, and of any query in
+//! PostgreSQL mode, where postgres_fdw reads the estimate.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, StringArray};
+use datafusion::arrow::array::{ArrayRef, AsArray, StringArray};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
 use datafusion::common::format::ExplainFormat;
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::sql::parser::{ExplainStatement, Statement as DfStatement};
+use execution::plan_nodes::statistics;
 use futures::TryStreamExt;
 use sql::statement::{ExplainExecute, Statement};
 use values::error::{Error, Result};
@@ -19,12 +23,80 @@ use runtime::access::Need;
 use session::Session;
 use session::planning;
 
+/// What is assumed where a plan has no estimate: PostgreSQL's rows of a function, and its width of a text.
+const ROWS_UNKNOWN: usize = 1_000;
+const WIDTH_UNKNOWN: usize = 32;
+/// PostgreSQL's `cpu_tuple_cost`.
+const ROW_COST: f64 = 0.01;
+
 pub(super) fn schema(explain: &ExplainExecute) -> SchemaRef {
-    Arc::new(Schema::new(vec![pg_field(
-        "QUERY PLAN",
-        if is_json(explain) { JSON } else { TEXT },
-        true,
-    )]))
+    column(is_json(explain))
+}
+
+fn column(is_json: bool) -> SchemaRef {
+    Arc::new(Schema::new(vec![pg_field("QUERY PLAN", if is_json { JSON } else { TEXT }, true)]))
+}
+
+/// Returns the EXPLAIN that a statement is in PostgreSQL mode, and its column.
+pub(super) fn in_postgres_mode<'a>(
+    session: &Session,
+    statement: &'a Statement,
+) -> Option<(&'a ExplainStatement, SchemaRef)> {
+    let Statement::Query(query) = statement else { return None };
+    let DfStatement::Explain(asked) = &**query else { return None };
+    let is_json = asked.options.format == Some(ExplainFormat::PostgresJSON);
+    session.is_postgres_mode().then(|| (asked, column(is_json)))
+}
+
+/// Gives a plan as one JSON document, or as a row for each line, below one with its estimate.
+pub(super) async fn lines(
+    session: &Arc<Session>,
+    (asked, schema): (&ExplainStatement, SchemaRef),
+    params: &[ScalarValue],
+) -> Result<Output> {
+    let (mut asked, mut lines) = (asked.clone(), Vec::new());
+    let is_json = asked.options.format == Some(ExplainFormat::PostgresJSON);
+    // It would add the plan after each rule.
+    asked.options.verbose = false;
+    let query = Statement::Query(asked.statement.clone());
+    let explain = Statement::Query(Box::new(DfStatement::Explain(asked)));
+    let plans: Vec<_> = planning::query(session, &explain, params).await?.try_collect().await?;
+    let last = plans.iter().flat_map(|batch| batch.column(1).as_string::<i32>()).flatten().last();
+    let last = last.unwrap_or_default();
+    if is_json {
+        lines.push(last.to_owned());
+    } else {
+        lines.push(estimate(&planning::physical_plan(session, &query, params.to_vec()).await?));
+        lines.extend(last.lines().map(|line| format!("  {line}")));
+    }
+    let batch =
+        RecordBatch::try_new(Arc::clone(&schema), vec![Arc::new(StringArray::from(lines))])?;
+    Ok(Output::Rows(Box::pin(MemoryStream::try_new(vec![batch], schema, None)?)))
+}
+
+/// Writes the first line of a plan. Its cost counts the rows that are read and those that are returned.
+fn estimate(plan: &Arc<dyn ExecutionPlan>) -> String {
+    let rows_of = |plan| {
+        statistics(plan)
+            .and_then(|known| known.num_rows.get_value().copied())
+            .unwrap_or(ROWS_UNKNOWN)
+    };
+    let (rows, mut read, mut waiting) = (rows_of(plan).max(1), 0.0, vec![plan]);
+    while let Some(node) = waiting.pop() {
+        let children = node.children();
+        if children.is_empty() {
+            read += rows_of(node) as f64;
+        }
+        waiting.extend(children);
+    }
+    let schema = plan.schema();
+    let width: usize = schema
+        .fields()
+        .iter()
+        .map(|field| field.data_type().primitive_width().unwrap_or(WIDTH_UNKNOWN))
+        .sum();
+    let cost = (read + rows as f64) * ROW_COST;
+    format!("Result  (cost=0.00..{cost:.2} rows={rows} width={width})")
 }
 
 pub(super) async fn explain(session: &Arc<Session>, explain: &ExplainExecute) -> Result<Output> {

@@ -116,7 +116,10 @@ pub(crate) async fn prepare_statement(
             });
             let (parameters, columns) =
                 plan_cache::description(session, &query, declared, describe).await?;
-            let statement = Some(Arc::new(Statement::Query(Box::new(query))));
+            let query = Statement::Query(Box::new(query));
+            let columns =
+                explain::in_postgres_mode(session, &query).map_or(columns, |(_, one)| one);
+            let statement = Some(Arc::new(query));
             Ok(Prepared { statement, source: None, parameters, columns: Some(columns), casts })
         }
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {

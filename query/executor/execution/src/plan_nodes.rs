@@ -65,7 +65,7 @@ pub(crate) fn time_of_window(key: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn Phy
 }
 
 /// Returns what is known or estimated of the rows of a plan.
-pub(crate) fn statistics(plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<Statistics>> {
+pub fn statistics(plan: &Arc<dyn ExecutionPlan>) -> Option<Arc<Statistics>> {
     StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new()).ok()
 }
 

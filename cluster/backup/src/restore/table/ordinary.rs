@@ -109,10 +109,11 @@ impl Fetching<'_> {
         notices: &mut Vec<String>,
     ) -> Table {
         let (mut table, catalog) = (old.clone(), self.job.meta.catalog());
-        let routines = catalog.database_by_id(new.database).map_or(&[][..], |one| &one.routines);
+
         if let Some(defined) = table.relation.as_deref_mut().and_then(Relation::definition_mut) {
-            for lost in
-                defined.triggers.extract_if(.., |one| !routines.iter().any(|it| it.serves(one)))
+            for lost in defined
+                .triggers
+                .extract_if(.., |one| catalog.trigger_function(new.database, one).is_none())
             {
                 notices.push(format!(
                     "trigger \"{}\" is not restored: its function is missing",

@@ -35,6 +35,9 @@ pub(super) fn add(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) -> Re
         "pg_user" | "pg_shadow" => users(rows, instance, name == "pg_shadow"),
         "pg_auth_members" => members(rows, instance),
         "pg_database" => databases(rows, instance),
+        "pg_stat_database" => statistics(rows, instance, system),
+        // There is no such process, but monitors expect its one row.
+        "pg_stat_bgwriter" | "pg_stat_archiver" => rows.add([]),
         "pg_db_role_setting" => settings(rows, instance),
         "pg_default_acl" => default_privileges(rows, instance),
         "pg_shdescription" => {
@@ -214,5 +217,20 @@ fn default_privileges(rows: &mut Rows<'_>, instance: Instance<'_>) {
             ("defaclobjtype", kind.into()),
             ("defaclacl", Cell::texts(Some(&items_of(instance.catalog, &one.acl)))),
         ]);
+    }
+}
+
+fn statistics(rows: &mut Rows<'_>, instance: Instance<'_>, system: &SystemCatalog) {
+    let backends = system.database.backends().all();
+    for one in instance.databases() {
+        let connected = backends.iter().filter(|backend| backend.who.tenant == one.id).count();
+        let counts =
+            system.database.statistics().of(one.id).map(|(column, count)| (column, count.into()));
+        let own = [
+            ("datid", tenant_oid(one.id).into()),
+            ("datname", (&one.name).into()),
+            ("numbackends", connected.into()),
+        ];
+        rows.add(own.into_iter().chain(counts));
     }
 }

@@ -54,8 +54,10 @@ pub fn functions(database: &meta::Database) -> impl Iterator<Item = Function> {
 }
 
 pub(super) fn triggers(catalog: &meta::Catalog, database: &meta::Database) -> Vec<TableTrigger> {
-    let (mut all, full) =
-        (Vec::new(), |name: &str| format!("{}.{}", quoted(&database.name), quoted(name)));
+    let mut all = Vec::new();
+    let full = |schema: Option<&String>, name: &str| {
+        format!("{}.{}", quoted(schema.unwrap_or(&database.name)), quoted(name))
+    };
     for (relation, table) in
         catalog.relations(database.id).filter_map(|one| Some((one, one.definition()?)))
     {
@@ -65,14 +67,18 @@ pub(super) fn triggers(catalog: &meta::Catalog, database: &meta::Database) -> Ve
                 oid: oid_of((i64::from(relation.id.0) << 6) + at),
                 statement: format!(
                     "CREATE {}",
-                    writer.trigger(one, [&full(&relation.name), &full(&one.function)])
+                    writer.trigger(
+                        one,
+                        [
+                            &full(None, &relation.name),
+                            &full(one.function_database.as_ref(), &one.function)
+                        ]
+                    )
                 ),
                 table: relation_oid(relation.id),
-                function: database
-                    .routines
-                    .iter()
-                    .find(|routine| routine.serves(one))
-                    .map_or(0, |routine| function_oid(database, routine)),
+                function: catalog
+                    .trigger_function(database.id, one)
+                    .map_or(0, |(database, routine)| function_oid(database, routine)),
                 places: one
                     .columns
                     .iter()

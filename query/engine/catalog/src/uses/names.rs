@@ -67,22 +67,24 @@ pub fn edited(
 /// Returns a stored text with other names. Each name is offered, also where it cannot change.
 pub fn renamed(form: &TextForm, text: &str, rename: Rename<'_>) -> Result<String> {
     let own = text.to_owned();
-    let new = match form {
-        TextForm::Query | TextForm::Expression => {
-            return edited(form, text, &|query| rename_in(query, rename));
-        }
-        TextForm::Table => rename(NameKind::Table, &[own]).and(None),
-        TextForm::Function => rename(NameKind::Callback, &[own]).and(None),
-        TextForm::DatabaseOf(table) => {
-            rename(NameKind::Table, &[own, table.clone()]).and_then(|new| new.into_iter().next())
-        }
-        TextForm::Type => {
-            let (element, brackets) = text.split_at(text.trim_end_matches("[]").len());
-            let ast::DataType::Custom(name, _) = read_type(element)? else { return Ok(own) };
-            let new = rename(NameKind::Type, &parts(&name)?).and_then(|mut new| new.pop());
-            new.map(|new| values::quoting::name(&new) + brackets)
-        }
-    };
+    let new =
+        match form {
+            TextForm::Query | TextForm::Expression => {
+                return edited(form, text, &|query| rename_in(query, rename));
+            }
+            TextForm::Table => rename(NameKind::Table, &[own]).and(None),
+            TextForm::Function => rename(NameKind::Callback, &[own]).and(None),
+            TextForm::DatabaseOfFunction(name) => rename(NameKind::Callback, &[own, name.clone()])
+                .and_then(|new| new.into_iter().next()),
+            TextForm::DatabaseOf(table) => rename(NameKind::Table, &[own, table.clone()])
+                .and_then(|new| new.into_iter().next()),
+            TextForm::Type => {
+                let (element, brackets) = text.split_at(text.trim_end_matches("[]").len());
+                let ast::DataType::Custom(name, _) = read_type(element)? else { return Ok(own) };
+                let new = rename(NameKind::Type, &parts(&name)?).and_then(|mut new| new.pop());
+                new.map(|new| values::quoting::name(&new) + brackets)
+            }
+        };
     Ok(new.unwrap_or_else(|| text.to_owned()))
 }
 

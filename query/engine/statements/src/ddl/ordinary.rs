@@ -277,7 +277,7 @@ pub(crate) fn apply_ddl_needing<'a>(
             planned = plan_ddl(session, &catalog, ddl, need, first)?;
         }
         if !is_temporary {
-            require_types(session, &planned).await?;
+            require_readers(session, &planned).await?;
         }
         run_probes(session, &planned).await?;
         if let Some(bound) = Box::pin(bound_ddl(session, ddl, &planned)).await? {
@@ -312,20 +312,21 @@ pub(crate) fn apply_ddl_needing<'a>(
     })
 }
 
-/// Refuses the types of columns that some node would not read.
-async fn require_types(session: &Session, planned: &Plan) -> Result<()> {
-    let is_new =
-        |column: &model::ordinary::OrdinaryColumn| column.column_type.has_addresses_or_oids();
-    let has_new = planned
-        .steps
-        .iter()
-        .filter_map(|step| step.new.as_ref()?.definition())
-        .any(|table| table.columns.iter().any(is_new));
-    if !has_new {
-        return Ok(());
+/// Refuses the parts of tables that some node would not read.
+async fn require_readers(session: &Session, planned: &Plan) -> Result<()> {
+    for table in
+        planned.steps.iter().filter_map(|step| step.new.as_ref()?.definition()).collect::<Vec<_>>()
+    {
+        if table.columns.iter().any(|column| column.column_type.has_addresses_or_oids()) {
+            let feature = "a column of type inet, cidr, macaddr or oid";
+            crate::nodes::require_formats(session, meta::Formats::ADDRESSES, feature).await?;
+        }
+        if table.triggers.iter().any(|trigger| trigger.function_database.is_some()) {
+            let feature = "a trigger whose function is in another database";
+            crate::nodes::require_formats(session, meta::Formats::POSTGRES_MODE, feature).await?;
+        }
     }
-    let feature = "a column of type inet, cidr, macaddr or oid";
-    crate::nodes::require_formats(session, meta::Formats::ADDRESSES, feature).await
+    Ok(())
 }
 
 fn truncated_with_triggers(ddl: &Ddl, planned: &Plan) -> Vec<TableId> {

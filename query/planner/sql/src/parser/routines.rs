@@ -364,6 +364,7 @@ fn create_trigger(p: &mut Parser<'_>, may_replace: bool) -> Parsed<Statement> {
         columns: Vec::new(),
         condition,
         function: String::new(),
+        function_database: None,
         arguments,
         is_enabled: true,
     });

@@ -80,25 +80,27 @@ impl Draft<'_> {
             self.scope.catalog.database_by_id(id)?.routines.iter().find(|one| one.name == function)
         };
         // Temporary tables borrow the functions of one database.
-        if database != table.database
-            && !(table.id.is_temporary() && named(database) == named(table.database))
-        {
-            let what = "a trigger whose function is in another database than its table";
-            return Err(Error::unsupported(what));
+        if table.id.is_temporary() && named(database) != named(table.database) {
+            return Err(Error::unsupported(
+                "triggers of temporary tables with functions of several databases",
+            ));
         }
+        let is_elsewhere = database != table.database && !table.id.is_temporary();
+        if is_elsewhere && database == model::DatabaseId::TEMPORARY {
+            return Err(Error::unsupported(
+                "a temporary function in the trigger of a lasting table",
+            ));
+        }
+        let other = self.scope.catalog.database_by_id(database).filter(|_| is_elsewhere);
+        let function_database = other.map(|other| other.name.clone());
         let columns =
             columns.iter().map(|name| Ok(table.column(name)?.1.id)).collect::<Result<_>>()?;
-        let new = Trigger { columns, function, ..trigger.clone() };
+        let new = Trigger { columns, function, function_database, ..trigger.clone() };
         if new.is_for_statement && !fields_named(&new).is_empty() {
             return Err(Error::new("42P17", "WHEN of a statement trigger cannot read columns"));
         }
         fields_named(&new).iter().try_for_each(|name| table.column(name).map(drop))?;
-        if self
-            .scope
-            .catalog
-            .database_by_id(database)
-            .is_some_and(|database| database.routines.iter().any(|one| one.serves(&new)))
-        {
+        if self.scope.catalog.trigger_function(database, &new).is_some() {
             return Ok(new);
         }
         Err(Error::new(

@@ -248,7 +248,12 @@ fn later_parts(catalog: &Catalog, id: TableId, table: &OrdinaryTable, lines: &mu
     let database = catalog.table_by_id(id).and_then(|one| catalog.database_by_id(one.database));
     for trigger in &table.triggers {
         let function = quoting::dotted(&[
-            database.map(|one| one.name.clone()).unwrap_or_default(),
+            trigger
+                .function_database
+                .as_ref()
+                .or(database.map(|one| &one.name))
+                .cloned()
+                .unwrap_or_default(),
             trigger.function.clone(),
         ]);
         lines.push(format!("CREATE OR REPLACE {}", writer.trigger(trigger, [&name, &function])));
