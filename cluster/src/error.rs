@@ -22,6 +22,14 @@ pub enum Error {
         /// The table.
         table: String,
     },
+    /// A transaction's snapshot lacks rows of a table.
+    #[error(
+        "table \"{table}\" was created, rewritten or expired after the snapshot was taken: run the transaction again"
+    )]
+    SnapshotOutdated {
+        /// The table.
+        table: String,
+    },
     /// A column got a constraint while rows were on their way that may not meet it. They are not stored.
     #[error("column \"{column}\" of table \"{table}\" was altered meanwhile: send the rows again")]
     Altered {
@@ -152,7 +160,9 @@ impl Error {
     /// Returns what a caller can do about it.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Altered { .. } | Self::Replaced { .. } => ErrorKind::Conflict,
+            Self::Altered { .. } | Self::SnapshotOutdated { .. } | Self::Replaced { .. } => {
+                ErrorKind::Conflict
+            }
             Self::Meta(error) => error.kind(),
             Self::Storage(error) => error.kind(),
             Self::Replication(error) => error.kind(),

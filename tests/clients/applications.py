@@ -73,10 +73,14 @@ class Application(PodTest):
         return self.db.execute(query).fetchone()[0]
 
     def free_port(self):
+        """Zabbix takes none of the ports that the system hands out."""
         reserved = self.enterContext(socket.socket())
-        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        reserved.bind(("127.0.0.1", 0))
-        return reserved.getsockname()[1]
+        for port in range(20_000, 32_768):
+            with contextlib.suppress(OSError):
+                reserved.bind(("127.0.0.1", port))
+                reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                return port
+        raise AssertionError("no port is free")
 
     def serve(self, port, *command, **options):
         """Starts a program, and waits until it listens."""

@@ -6,6 +6,7 @@ postgres_mode.py CNOSDB_BINARY [CLASS]…
 import concurrent.futures
 import os
 import pathlib
+import re
 import socket
 import subprocess
 import sys
@@ -60,8 +61,6 @@ class WithApplication(unittest.TestCase):
 
 
 class BesidePostgresql(unittest.TestCase):
-    maxDiff = None
-
     def test_statements_have_the_same_outcomes_and_dumps_go_both_ways(self):
         own = self.enterContext(node.started(sys.argv[1], MODE)).url.replace("/cnosdb", "/postgres")
         judge = self.enterContext(servers.postgres()).replace("/cnosdb", "/postgres")
@@ -93,7 +92,7 @@ class BesidePostgresql(unittest.TestCase):
     @staticmethod
     def dump(url):
         text = tool("pg_dump", "--create", url.removesuffix("postgres") + "trial") + tool("pg_dumpall", "-r", "-d", url)
-        return sorted(line for line in text.splitlines() if "restrict " not in line and "ROLE postgres" not in line)
+        return {line for line in text.splitlines() if not re.search("restrict |ROLE postgres|COMMENT ON ROLE root", line)}
 
 
 class Databases(WithApplication):
@@ -171,7 +170,10 @@ class Roles(WithApplication):
         self.connect("root", "firm").execute("ALTER ROLE boss CREATEDB CREATEROLE")
         boss = self.connect("boss", "firm")
         boss.execute("CREATE USER clerk; CREATE USER shared; CREATE DATABASE books; ALTER ROLE clerk PASSWORD 'x'")
-        self.admin.execute("GRANT CONNECT ON DATABASE shop TO shared")
+        self.assertEqual(outcome(self.admin, "ALTER DATABASE shop OWNER TO shared"), "42704")
+        self.admin.execute("ALTER TENANT shop ADD USER shared AS member")
+        self.refuses("does not exist", "root", "template1")
+        self.assertEqual(outcome(self.connect("boss", "books"), "SHOW BACKUPS FROM 'safe'"), "42501")
         for statement, wanted in {
             "SELECT datname FROM pg_database ORDER BY 1": [("books",), ("firm",)],
             "SELECT rolname FROM pg_roles WHERE rolname IN ('app', 'stranger')": [],
@@ -185,6 +187,7 @@ class Roles(WithApplication):
             "GRANT CONNECT ON DATABASE firm TO stranger": "42704",
             "ALTER TENANT firm ADD USER stranger AS member": "42501",
             "DROP DATABASE shop": "3D000",
+            "CREATE DATABASE root": "42501",
             "CREATE DATABASE third": "53400",
         }.items():
             self.assertEqual(outcome(boss, statement), wanted, statement)
@@ -200,8 +203,8 @@ class Roles(WithApplication):
 
         write(403, "guest", "air t=1")
         self.app.execute("ALTER DEFAULT PRIVILEGES GRANT INSERT ON TABLES TO guest")
-        write(204, "app", "air t=1")
-        write(204, "guest", "air t=2")
+        write(200, "app", "air t=1")
+        write(200, "guest", "air t=2")
         write(403, "guest", "air more=2")
         read(403)
         self.app.execute("GRANT SELECT ON air TO guest")
@@ -228,6 +231,21 @@ class Roles(WithApplication):
         for statement in "SELECT * FROM readings", "SELECT * FROM _sealed_daily", "BACKUP DATABASE public TO 'own/'":
             self.assertEqual(outcome(self.app, statement), "42501", statement)
 
+    def test_no_role_gets_a_hold_on_the_retention_of_another(self):
+        self.app.execute(READINGS + "; GRANT CREATE ON SCHEMA public TO guest; GRANT SELECT ON readings TO guest")
+        self.assertEqual(outcome(self.guest, DAILY), "42501")
+        self.app.execute(DAILY)
+        self.assertEqual(outcome(self.guest, "CREATE TABLE _sealed_daily (id bigint)"), "42501")
+
+    def test_the_upkeep_of_an_administrator_runs_a_function_as_its_owner(self):
+        self.app.execute("""CREATE FUNCTION top() RETURNS int LANGUAGE plpgsql STABLE
+            AS $$ BEGIN RETURN CASE current_user WHEN 'app' THEN 50 ELSE 500 END; END $$""")
+        admin = self.connect("postgres")
+        admin.execute("CREATE TABLE t (n int, v int); SELECT create_hypertable('t', by_range('n', 10))")
+        admin.execute("INSERT INTO t VALUES (1, 1), (100, 1); SELECT set_integer_now_func('t', 'top')")
+        admin.execute("SELECT add_retention_policy('t', 10, schedule_interval => '1 second')")
+        until(lambda: outcome(admin, "SELECT n FROM t") == [(100,)])
+
     def test_owners_and_grants_survive_a_rewrite_a_restart_and_restores(self):
         def check(table):
             guest = self.connect("guest")
@@ -246,7 +264,7 @@ class Roles(WithApplication):
         check("again.readings")
         admin.execute("RESTORE TABLE public.devices AS former FROM 'safe'")
         self.assertEqual(outcome(self.connect("guest"), "SELECT * FROM former"), "42501")
-        admin.execute("ALTER TABLE former OWNER TO app; GRANT SELECT ON former TO guest")
+        self.connect("app").execute("GRANT SELECT ON former TO guest")
         check("former")
         self.node = self.enterContext(node.started(sys.argv[1], self.store))
         root = self.connect("root", "cnosdb")
@@ -279,12 +297,22 @@ class Transactions(WithApplication):
             db.execute("SELECT sum(v) FROM readings")
             self.assertEqual(outcome(db, "INSERT INTO devices VALUES ('c'); COMMIT"), "40001", time)
 
+    def test_a_write_of_nothing_lets_no_unrepeatable_read_commit(self):
+        self.app.execute(READINGS)
+        db = self.connect("app")
+        for table, change in ("devices", "INSERT INTO devices VALUES ('c')"), ("readings", "UPDATE readings SET v = 2"):
+            begin = f"BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM {table}; DELETE FROM devices WHERE id = ''"
+            db.execute(begin + "; COMMIT")
+            db.execute(begin)
+            self.app.execute(change)
+            self.assertEqual(outcome(db, f"SELECT * FROM {table}; COMMIT"), "40001", table)
+
     def test_a_snapshot_refuses_a_table_that_was_rewritten(self):
         self.app.execute(READINGS)
         db = self.connect("app")
         db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
         self.app.execute("ALTER TABLE readings ALTER COLUMN v TYPE text")
-        self.assertEqual(outcome(db, "SELECT * FROM readings"), "55006")
+        self.assertEqual(outcome(db, "SELECT * FROM readings"), "40001")
 
     def test_lock_table_keeps_out_writers_and_other_lockers(self):
         def count_up(db):

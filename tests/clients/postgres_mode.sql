@@ -74,7 +74,7 @@ GRANT ALL ON open TO app
 SET ROLE app
 UPDATE open SET id = pin
 UPDATE open SET id = 1 RETURNING pin
-UPDATE open SET id = (SELECT max(pin) FROM secret)
+UPDATE open o SET id = (SELECT max(s.pin) FROM secret s)
 DELETE FROM open RETURNING *
 RESET ROLE
 SELECT * FROM secret

@@ -95,12 +95,7 @@ impl Shared {
             return Ok(());
         }
         let name = now.table_by_id(table).map_or("", |one| &one.name);
-        Err(Error::of_kind(
-            ErrorKind::Conflict,
-            format!(
-                "table \"{name}\" was created, rewritten or expired after the snapshot was taken: run the transaction again"
-            ),
-        ))
+        Err(Error::SnapshotOutdated { table: name.to_owned() })
     }
 
     /// Returns whether all moments of a table are known to agree.

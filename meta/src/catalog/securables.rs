@@ -220,9 +220,21 @@ impl Catalog {
             return Some(format!("{relation} {}{within}", self.describe_securable(*object)));
         }
         self.tenants().find_map(|tenant| {
-            let has_defaults =
-                tenant.postgres.as_ref()?.default_privileges.iter().any(|one| names(&one.acl));
-            has_defaults.then(|| format!("default privileges in database {}", tenant.name))
+            let mode = tenant.postgres.as_ref()?;
+            let schedule = self
+                .schedules()
+                .map(|one| &one.definition)
+                .find(|one| one.tenant == tenant.id && one.owner == role);
+            let publication = tenant.publications.iter().find(|(_, one)| one.owner == role);
+            let what = match (schedule, publication) {
+                (Some(schedule), _) => format!("owner of schedule {}", schedule.name),
+                (_, Some((name, _))) => format!("owner of publication {name}"),
+                _ if mode.default_privileges.iter().any(|one| names(&one.acl)) => {
+                    "default privileges".to_owned()
+                }
+                _ => return None,
+            };
+            Some(format!("{what} in database {}", tenant.name))
         })
     }
 }

@@ -51,6 +51,13 @@ pub(super) fn restore_by_names(
             _ if matches!(object, Securable::Schema(_)) && catalog.acls.contains_key(&object) => {
                 continue;
             }
+            // Its readers would get the privileges of the heir.
+            Some(acl)
+                if role(acl.owner).is_none()
+                    && matches!(object, Securable::Relation(id) if after.view_by_id(id).is_some()) =>
+            {
+                Acl::new(after.kind_of(object), heir)
+            }
             Some(acl) => acl.mapped(role(acl.owner).unwrap_or(heir), role),
             None => Acl::new(after.kind_of(object), heir),
         };

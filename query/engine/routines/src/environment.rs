@@ -32,8 +32,8 @@ impl<'a> Environment<'a> {
             )
             .hint("use CALL"));
         }
-        let definer =
-            routine.is_security_definer.then(|| owner(session, database, routine)).transpose()?;
+        let is_lent = routine.is_security_definer || is_upkeep(session);
+        let definer = is_lent.then(|| owner(session, database, routine)).transpose()?;
         let in_use = (caller == Caller::Other).then(|| session.catalog());
         let mut environment = Self {
             session,
@@ -66,6 +66,13 @@ impl Drop for Environment<'_> {
     }
 }
 
+/// Returns whether the server works by itself as an administrator, which no user's function may become.
+fn is_upkeep(session: &Session) -> bool {
+    !session.system.identity.is_client
+        && session.is_postgres_mode()
+        && runtime::access::assumed_role::acts_as_admin(&session.catalog(), session.identity())
+}
+
 /// Returns the owner of a function. If that was dropped since the call was planned, another may have its number.
 fn owner(session: &Session, database: DatabaseId, routine: &Routine) -> Result<model::UserId> {
     if !session.is_postgres_mode() || database == DatabaseId::TEMPORARY {
@@ -73,7 +80,7 @@ fn owner(session: &Session, database: DatabaseId, routine: &Routine) -> Result<m
     }
     let catalog = session.catalog();
     let is_same = |now: &Routine| {
-        now.is_security_definer
+        now.is_security_definer == routine.is_security_definer
             && (&now.name, &now.body, &now.settings)
                 == (&routine.name, &routine.body, &routine.settings)
     };

@@ -18,6 +18,7 @@ impl Session {
         }
         let mut all = Vec::with_capacity(commands.len());
         for command in commands {
+            self.check_owns_partner(&command)?;
             let created = command.created();
             all.push(command);
             if let Some(object) = created {
@@ -25,6 +26,23 @@ impl Session {
             }
         }
         Ok(all)
+    }
+
+    /// A view finds the tables of its expired windows by their names. So whoever gives one of these
+    /// names must own the other relation.
+    fn check_owns_partner(&self, command: &Command) -> Result<()> {
+        let catalog = self.catalog();
+        let Some((schema, name)) = crate::view_changes::name_given(&catalog, command) else {
+            return Ok(());
+        };
+        for prefix in ["_sealed_", "_history_"] {
+            let view = name.strip_prefix(prefix).and_then(|name| catalog.view(schema, name));
+            let table = catalog.relation(schema, &format!("{prefix}{name}"));
+            for id in view.map(|one| one.id).into_iter().chain(table.map(|one| one.id)) {
+                self.check(Need::Own(schema, Securable::Relation(id)))?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the owner of a relation, if the tenant is in PostgreSQL mode.

@@ -266,7 +266,10 @@ impl Session {
 }
 
 /// Returns the name of a relation that a command gives, if nothing has it yet.
-fn name_given<'a>(catalog: &Catalog, command: &'a Command) -> Option<(DatabaseId, &'a str)> {
+pub(crate) fn name_given<'a>(
+    catalog: &Catalog,
+    command: &'a Command,
+) -> Option<(DatabaseId, &'a str)> {
     let (database, name) = match command {
         Command::CreateTable { database, name, .. }
         | Command::CreateRelation { database, name, .. }

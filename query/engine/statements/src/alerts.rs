@@ -129,7 +129,7 @@ fn readable(session: &Session, only: Option<&str>) -> Vec<(String, Arc<Schedule>
 
 /// Returns a receiver of this node. Those of other tenants do not exist for the session.
 fn receiver<'a>(session: &'a Session, name: &str) -> Result<&'a Receiver> {
-    let usable = session.database().receivers().of_tenant(&session.tenant_name());
+    let usable = session.database().receivers().of_tenant(&session.configured_tenant());
     usable.iter().copied().find(|receiver| receiver.name() == name).ok_or_else(|| {
         let names: Vec<_> = usable.iter().map(|receiver| receiver.name()).collect();
         let known = if names.is_empty() { "none".to_owned() } else { names.join(", ") };

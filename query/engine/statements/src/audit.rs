@@ -103,7 +103,7 @@ fn defined(definition: &Definition) -> String {
 
 fn of_comment(on: &CommentedOn) -> String {
     let object = match on {
-        CommentedOn::Database(of) | CommentedOn::Extension(of) => quoting::name(of).to_string(),
+        CommentedOn::Database(of) | CommentedOn::Extension(of) => quoting::name(of),
         CommentedOn::Index(of) | CommentedOn::Relation(of, _) => dotted(of),
         CommentedOn::Function(signature) => dotted(&signature.name),
     };

@@ -4,6 +4,7 @@
 
 pub(crate) mod log;
 pub mod log_tasks;
+mod owners;
 pub mod ownership;
 mod restore;
 pub mod scheduled;
@@ -190,7 +191,7 @@ fn may_use(session: &Session, scope: &Scope) -> bool {
         _ if may(Need::Administer) => true,
         Scope::Database { tenant, name } if *tenant == session.tenant_name() => {
             let found = session.user_database(name);
-            may(found.map_or(Need::Govern, |one| Need::Define(Object::database(one.id))))
+            may(found.map_or(Need::Govern, |one| Need::own_schema(one.id)))
         }
         Scope::All | Scope::Database { .. } => false,
     }
@@ -205,6 +206,11 @@ fn is_name(store: &str) -> bool {
 async fn open(session: &Session, statement: &BackupStatement) -> Result<Store> {
     let BackupStatement { store, connection, .. } = statement;
     let (who, catalog) = (session.identity(), session.catalog());
+    if let Some(instance) = catalog.instance(who.tenant) {
+        // Shared stores know a database by its name, which only an administrator gives the first one.
+        let is_own = !is_name(store) || instance.tenant.first() == who.tenant;
+        session.check(if is_own { Need::Govern } else { Need::Administer })?;
+    }
     let defines = |id| session.check(Need::Define(Object::database(id))).is_ok();
     if !catalog.databases(who.tenant).any(|database| defines(database.id)) {
         session.check(Need::Govern).map_err(|error| match error.sqlstate {

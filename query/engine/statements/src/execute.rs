@@ -84,6 +84,21 @@ pub fn execute<'a>(
     })
 }
 
+async fn write_rows(
+    session: &Arc<Session>,
+    statement: &Statement,
+    params: &[ScalarValue],
+) -> Result<Output> {
+    let written = write::run(session, statement, params).await?;
+    let event = match statement {
+        Statement::Insert(_) => Event::Inserted,
+        Statement::Update(_) => Event::Updated,
+        _ => Event::Deleted,
+    };
+    count(session, event, written.count);
+    Ok(output::changed(output::tag_of(statement), written))
+}
+
 fn count(session: &Session, event: Event, count: u64) {
     let database = session.database();
     database.statistics().add(&database.catalog(), session.identity().tenant, event, count);
@@ -242,17 +257,7 @@ async fn run_by_kind(
             Ok(Output::Rows(planning::answer(session, statement, params).await?))
         }
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
-            let written = write::run(session, statement, params).await?;
-            count(
-                session,
-                match statement {
-                    Statement::Insert(_) => Event::Inserted,
-                    Statement::Update(_) => Event::Updated,
-                    _ => Event::Deleted,
-                },
-                written.count,
-            );
-            Ok(output::changed(output::tag_of(statement), written))
+            write_rows(session, statement, params).await
         }
         Statement::Copy(copy) => copy::copy(session, copy, params).await,
         Statement::CopyInto(copy) => Box::pin(copy_into::copy_into(session, copy)).await,

@@ -13,14 +13,17 @@ use values::error::{Error, Result};
 use crate::ddl::skip;
 use crate::output::Output;
 use crate::views;
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::Session;
 
 /// Runs CREATE EXTERNAL TABLE.
 pub(crate) async fn create_external(session: &Session, new: &NewExternal) -> Result<Output> {
     let (database, name) = session.split_table(&new.name)?;
     let database = session.user_database(&database)?.id;
-    session.check(Need::Define(Object::database(database)))?;
+    if session.is_postgres_mode() {
+        session.check(Need::Govern)?;
+    }
+    session.check(Need::Create(database))?;
     let there = session.catalog().view(database, name).is_some();
     if new.if_not_exists && there {
         return Ok(skip(session, "relation", name, "already exists", "CREATE EXTERNAL TABLE"));

@@ -12,7 +12,7 @@ use meta::{Command, Formats, LateRows, Materialized, States, View, ViewChange};
 use model::time::{Span, exact_span};
 use model::windows::WindowSet;
 use model::{DatabaseId, TableId, TableSchema, sqlstate};
-use runtime::access::Need;
+use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
 use session::planning::views::query_of;
@@ -70,6 +70,7 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             let old = catalog
                 .view(database, own)
                 .filter(|view| *or_replace && view.materialized.is_some());
+            check_owns_series(session, query)?;
             check_nodes(session, "CREATE MATERIALIZED VIEW").await?;
             let set = set_of(session, database, query).await?;
             if let Some(old) = old {
@@ -114,6 +115,15 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
 pub(super) fn refresh(session: &Session, name: &[String]) -> Result<()> {
     find(session, name, false, "")?.iter().for_each(|view| note_up_to_date(session, &view.name));
     Ok(())
+}
+
+/// In PostgreSQL mode, refuses a view of another role's series, whose expiry would wait for it.
+fn check_owns_series(session: &Session, query: &ast::Query) -> Result<()> {
+    if !session.is_postgres_mode() {
+        return Ok(());
+    }
+    let mut series = tables_read(session, query)?.into_iter().filter(|one| one.is_series());
+    series.try_for_each(|one| session.check(Need::Define(Object::table(one.database, one.id))))
 }
 
 /// Refuses window states while some node could not read them.

@@ -171,13 +171,14 @@ impl<'a> Draft<'a> {
         self.actor.instance.role_named(&name).ok_or_else(|| no_role(&name))
     }
 
-    /// Finds a role that gets a database or a privilege on one. An administrator may name any user, who joins the instance.
+    /// Finds a role that gets a database or a privilege on one. An administrator may name another user, who joins the instance.
     fn admitted(&mut self, role: &RoleName) -> Result<UserId> {
         let found = self.role(role);
         let (Err(_), RoleName::Named(name), true) = (&found, role, self.actor.is_admin) else {
             return found;
         };
         let user = self.catalog.user(name).ok_or_else(|| no_role(name))?.id;
+        check_is_of_no_instance(self.catalog, user)?;
         self.change_role(user, RoleChange::Admit);
         Ok(user)
     }
@@ -221,6 +222,18 @@ impl<'a> Draft<'a> {
         }
         Ok(found)
     }
+}
+
+/// Refuses the role of another instance. A script whose CREATE ROLE has failed would give it a customer's data.
+fn check_is_of_no_instance(catalog: &Catalog, user: UserId) -> Result<()> {
+    let has_it = |one: &&Arc<Tenant>| {
+        one.postgres.as_ref().is_some_and(|mode| mode.roles.contains_key(&user))
+    };
+    let role = catalog.user_by_id(user).filter(|one| !one.admin);
+    let Some((role, other)) = role.zip(catalog.tenants().find(has_it)) else { return Ok(()) };
+    let message =
+        format!("role \"{}\" belongs to the instance of database \"{}\"", role.name, other.name);
+    Err(Error::new(UNDEFINED_OBJECT, message).hint("connect to that database, choose another role, or share this one by ALTER TENANT … ADD USER"))
 }
 
 fn no_role(name: &str) -> Error {

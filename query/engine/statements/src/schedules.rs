@@ -84,7 +84,7 @@ async fn drop_of_kind(
     let tag = if kind == ScheduleKind::Alert { "DROP ALERT" } else { "DROP RULE" };
     let (database, name) = session.split_table(name)?;
     let database = session.user_database(&database)?.id;
-    session.check(Need::Define(Object::database(database)))?;
+    session.check(Need::own_schema(database))?;
     let (catalog, tenant) = (session.catalog(), session.identity().tenant);
     match catalog.schedule(tenant, Some(database), kind, name) {
         Some(found) => submit(session, Command::DropSchedule { schedule: found.id }, tag).await,

@@ -186,10 +186,13 @@ fn write<'a>(
         if !is_sealed {
             create_table(session, view, &name).await?;
         }
-        let table =
-            session.catalog().sealed_of(view).filter(|table| is_inert(table)).map(|table| table.id);
+        let table = session
+            .catalog()
+            .sealed_of(view)
+            .filter(|table| is_inert(&session.catalog(), table))
+            .map(|table| table.id);
         let table = table.ok_or_else(|| {
-            let message = format!("table {name} has a trigger, a check or another expression");
+            let message = format!("table {name} has a trigger, a check or another expression, or a foreign key refers to it");
             Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint("drop that")
         })?;
         session
@@ -243,8 +246,10 @@ async fn create_table(session: &Arc<Session>, view: &View, name: &Fragment) -> R
 
 /// Returns whether a write to a table runs no code of its users, which would get the privileges
 /// of whoever drops chunks.
-fn is_inert(table: &TableSchema) -> bool {
-    table
-        .ordinary()
-        .is_some_and(|own| own.triggers.is_empty() && own.expressions().next().is_none())
+fn is_inert(catalog: &meta::Catalog, table: &TableSchema) -> bool {
+    let others = catalog.relations(table.database).filter_map(|one| one.definition());
+    others.flat_map(|one| &one.foreign_keys).all(|key| key.parent != table.id)
+        && table
+            .ordinary()
+            .is_some_and(|own| own.triggers.is_empty() && own.expressions().next().is_none())
 }

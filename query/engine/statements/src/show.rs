@@ -23,7 +23,7 @@ use crate::{jobs, nodes, sources};
 use catalog::descriptions::{self, OPTIONS, options_in_words};
 use catalog::settings::definition::Definition;
 use catalog::settings::texts;
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use runtime::database::running;
 use session::Session;
 use session::state::notice::Notice;
@@ -90,7 +90,7 @@ pub(crate) async fn compact(session: &Session, what: &Compacted) -> Result<Outpu
     match what {
         Compacted::Database(name) => {
             let database = session.user_database(name)?.id;
-            session.check(Need::Define(Object::database(database)))?;
+            session.check(Need::own_schema(database))?;
             let is_sealed = seal_now(session, database).await;
             cluster.compact(database, None).await.map_err(storage_error)?;
             if is_sealed {
@@ -112,7 +112,7 @@ pub(crate) async fn compact(session: &Session, what: &Compacted) -> Result<Outpu
                 });
                 let missing = || Error::new("42704", format!("vnode {vnode} does not exist"));
                 let database = database.ok_or_else(missing)?.id;
-                session.check(Need::Define(Object::database(database)))?;
+                session.check(Need::own_schema(database))?;
                 cluster
                     .compact(database, Some(model::VnodeId(*vnode)))
                     .await

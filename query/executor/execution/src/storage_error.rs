@@ -12,7 +12,9 @@ pub fn storage_error(error: impl Into<cluster::Error>) -> Error {
     let sqlstate = match &error {
         cluster::Error::Meta(meta::Error::Unknown(_)) => "40003",
         cluster::Error::Partial { .. } | cluster::Error::CommitUnknown(_) => "40003",
-        cluster::Error::Altered { .. } | cluster::Error::Replaced { .. } => "40001",
+        cluster::Error::Altered { .. }
+        | cluster::Error::SnapshotOutdated { .. }
+        | cluster::Error::Replaced { .. } => "40001",
         cluster::Error::ReaderLost(_) => "55000",
         cluster::Error::Overloaded { .. } => "53200",
         cluster::Error::Locked { .. } => "55P03",

@@ -154,14 +154,24 @@ impl Session {
 }
 
 /// Lets PostgreSQL's tools reach the first database of the user's instance by a name that they expect.
+/// It guesses none among several: a dump would create its databases for another customer.
 fn stand_in<'a>(
     catalog: &'a Catalog,
     user: &User,
     name: &str,
 ) -> Option<(&'a Tenant, String, String)> {
-    let mut all = catalog.tenants().filter(|one| one.postgres.is_some() && one.drop_at.is_none());
-    let first =
-        all.find(|one| MAINTENANCE_DATABASES.contains(&name) && may_enter(catalog, user, one))?;
+    if !MAINTENANCE_DATABASES.contains(&name) {
+        return None;
+    }
+    let firsts = catalog.tenants().filter(|one| one.postgres.is_some() && one.first() == one.id);
+    let (own, others): (Vec<_>, Vec<_>) = firsts
+        .filter(|one| one.drop_at.is_none() && may_enter(catalog, user, one))
+        .partition(|one| {
+            one.postgres.as_ref().is_some_and(|mode| {
+                user.id != meta::FIRST_USER_ID && mode.roles.contains_key(&user.id)
+            })
+        });
+    let ((&[first], _) | ([], &[first])) = (own.as_slice(), others.as_slice()) else { return None };
     Some((first, name.to_owned(), DEFAULT_DATABASE.to_owned()))
 }
 

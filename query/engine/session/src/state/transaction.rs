@@ -64,6 +64,8 @@ pub struct Transaction {
     pub state: TransactionState,
     /// What all its queries read: an imported snapshot, or its own until it writes.
     pub snapshot: Option<Arc<cluster::ReadView>>,
+    /// Whether it has given its own snapshot up, so that COMMIT checks its queries even if nothing has changed.
+    pub(crate) has_left_snapshot: bool,
     /// The catalog at its start, if it is that of `pg_dump`.
     pub dump_catalog: Option<Arc<meta::Catalog>>,
     /// The catalog when it began to read `snapshot`.
@@ -306,7 +308,8 @@ impl Session {
     pub async fn start_holding(&self) -> Result<()> {
         // Changes need the newest rows. COMMIT checks that the queries so far still give the same.
         if self.system.transaction.lock().snapshot.take().is_some() {
-            self.transaction.lock().snapshot = None;
+            let mut transaction = self.transaction.lock();
+            (transaction.snapshot, transaction.has_left_snapshot) = (None, true);
         }
         if self.transaction.lock().snapshot.is_some() {
             let message = "a transaction that reads the snapshot of a slot or of another session cannot write";

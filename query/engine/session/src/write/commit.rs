@@ -39,7 +39,9 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
         session.actor.mailbox.check_room()?;
         Box::pin(check_deferred(session)).await?;
         session.temporary.commit(|| session.catalog())?;
-        let Some(held) = session.held().filter(|_| session.has_changes()) else {
+        let has_left = session.transaction.lock().has_left_snapshot;
+        let is_checked = has_left && !session.catalog().is_read_only();
+        let Some(held) = session.held().filter(|_| is_checked || session.has_changes()) else {
             if session.transaction.lock().snapshot.is_none() {
                 session.warn_of_unrepeatable_reads().await;
             }

@@ -17,7 +17,9 @@ use values::time_zone::parse_zoned_timestamp;
 
 use super::log::{live_feeds, wait_for_archives, warn_of_lost};
 use super::ownership::protect_original;
-use super::{backup_error, begin, check_is_no_policy, may_use, missing, open, own_identities};
+use super::{
+    backup_error, begin, check_is_no_policy, may_use, missing, open, own_identities, owners,
+};
 use crate::ddl::databases::ttl;
 use crate::nodes::require_formats;
 use crate::output::Output;
@@ -92,6 +94,9 @@ pub(super) async fn restore(
     }
     let notices = std::mem::take(&mut staged.notices);
     Box::pin(commit(session, what, staged)).await?;
+    if let Restored::Table(old, new) = what {
+        Box::pin(owners::give_table(session, &backup, old, new)).await?;
+    }
     let (name, time) = (&backup.list.name, time_text(backup.list.time_ns));
     session.notice(Notice::plain(format!("restored from backup \"{name}\", taken at {time}")));
     if let Some(point) = backup.point {
@@ -127,6 +132,7 @@ impl Source<'_> {
         let holds = |backup: &Backup| backup.database(&tenant, old).is_some();
         let backup = self.find(&format!("database \"{old}\""), Some(old), &holds).await?;
         let database = backup.database(&tenant, old).ok_or_else(lost)?;
+        owners::check_definers(self.session, backup.catalog(), database)?;
         let mut excerpt = backup.database_as(database, new);
         // The copy uses its own objects wherever the original did.
         let (rename, mut failure) = (|_, path: &[String]| in_database(path, old, new), None);

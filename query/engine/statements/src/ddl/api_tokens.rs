@@ -121,6 +121,9 @@ pub(crate) fn dump_lines(user: &User) -> impl Iterator<Item = String> {
 
 /// Returns the named user, or the session's. Only administrators may name another one.
 fn owner<'a>(session: &Session, catalog: &'a Catalog, name: Option<&str>) -> Result<&'a User> {
+    if session.system.loan().definer.is_some() {
+        return Err(runtime::access::postgres::denied("for tokens in a SECURITY DEFINER function"));
+    }
     let own = session.system.identity.user;
     let user = name.map_or_else(|| catalog.user_by_id(own), |name| catalog.user(name));
     if user.is_none_or(|user| user.id != own) {

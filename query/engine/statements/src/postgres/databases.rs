@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use meta::{
-    AclCommand, Catalog, Command, Formats, InstanceCommand, ModeChange, PUBLIC_ROLE, Role,
-    RoleChange, Securable, SecurableName, SettingChange, Tenant, TenantChange,
+    AclCommand, Command, Formats, InstanceCommand, ModeChange, PUBLIC_ROLE, Role, RoleChange,
+    Securable, SecurableName, SettingChange, Tenant, TenantChange,
 };
 use model::sqlstate::{
     ACTIVE_SQL_TRANSACTION, DUPLICATE_DATABASE, DUPLICATE_SCHEMA, OBJECT_IN_USE, RESERVED_NAME,
@@ -69,6 +69,7 @@ pub(super) async fn create_instance(session: &Session, new: &NewDatabase) -> Res
         Some(RoleName::Public) => return Err(no_role("public")),
         _ => session.identity().user,
     };
+    super::check_is_of_no_instance(&session.catalog(), owner)?;
     session.submit_all(creation(session, new, None, owner)?).await
 }
 
@@ -101,7 +102,7 @@ fn creation(
         ddl::skip(session, "database", &new.name, "already exists", "");
         return Ok(Vec::new());
     }
-    check_new_name(&catalog, &new.name)?;
+    check_new_name(session, &new.name)?;
     let mut options = new.options.clone();
     if !new.schema_options.is_empty() {
         if new.schema_options.iter().any(|one| {
@@ -125,8 +126,13 @@ fn creation(
 }
 
 /// Refuses a name by which clients reach another database.
-fn check_new_name(catalog: &Catalog, name: &str) -> Result<()> {
+fn check_new_name(session: &Session, name: &str) -> Result<()> {
     tenants::check_name(name)?;
+    let catalog = session.catalog();
+    // A client that names no database asks for that of its user's name.
+    if catalog.user(name).is_some_and(|user| user.admin) {
+        session.check(Need::Administer)?;
+    }
     let is_taken = [meta::POSTGRES, "template0", "template1"].contains(&name)
         || catalog.tenant(name).or_else(|| catalog.tenant(name.split_once('.')?.0)).is_some()
         || catalog
@@ -172,7 +178,7 @@ impl<'a> Draft<'a> {
                 if tenant.first() == tenant.id {
                     self.session.check(Need::Administer)?;
                 }
-                check_new_name(self.catalog, to)?;
+                check_new_name(self.session, to)?;
                 self.wait_until_unused(tenant, false).await?;
             }
             self.commands

@@ -9,7 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use meta::{Command, Progress, Schedule};
 use model::ScheduleId;
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use runtime::database::QueryRuntime;
 use runtime::database::sources::SourceCounts;
 use session::Session;
@@ -53,7 +53,7 @@ impl SourceRun {
     /// Checks the rights of the owner, and claims the position.
     pub async fn claim(session: Arc<Session>, record: &Schedule) -> Result<Self> {
         let (name, database) = (record.definition.name.clone(), session.database_name());
-        session.check(Need::Define(Object::database(session.user_database(&database)?.id)))?;
+        session.check(Need::own_schema(session.user_database(&database)?.id))?;
         let source = Source::decode(&record.definition.text).map_err(error)?;
         let connection = connection(&session, &source.connection)?;
         let claim = (RandomState::new().hash_one(session.now_ns()) >> 1).cast_signed();

@@ -251,6 +251,8 @@ impl Decoder {
             catalog.tenant_by_id(who.tenant).map_or(schema.id, |it| it.successor(schema.id));
         match now {
             None if access::was_granted(&catalog, who, last_id) => Ok(true),
+            // Its grants have gone with it. As in PostgreSQL, REPLICATION is enough then.
+            None if self.session.is_postgres_mode() => Ok(true),
             _ if (self.selection)(&catalog, schema).is_none() => Ok(false),
             Some(_) => Err(error.hint(
                 "grant READ on it, or take it out of the publication; the slot keeps its changes",

@@ -1,0 +1,50 @@
+//! The owners of what a restore brings into a database in PostgreSQL mode. They are found by their names.
+
+use backup::Backup;
+use meta::{AclCommand, Command, Database, Excerpt, Securable};
+use model::sqlstate::UNDEFINED_OBJECT;
+use session::Session;
+use values::error::{Error, Result};
+
+fn owner_name(saved: &Excerpt, object: Securable) -> Option<&String> {
+    let (_, acl) = saved.acls.iter().find(|(one, _)| *one == object)?;
+    saved.role_names.get(&acl.owner)
+}
+
+/// Refuses a schema with a function that would run with the privileges of another role than its author.
+pub(super) fn check_definers(session: &Session, saved: &Excerpt, schema: &Database) -> Result<()> {
+    let catalog = session.catalog();
+    let Some(instance) = catalog.instance(session.identity().tenant) else { return Ok(()) };
+    for function in schema.routines.iter().filter(|one| one.is_security_definer) {
+        let owner = owner_name(saved, Securable::Function(schema.id, function.number));
+        if let Some(owner) = owner.filter(|name| instance.role_named(name).is_none()) {
+            let message = format!(
+                "role \"{owner}\", as which function \"{}\" runs, does not exist",
+                function.name
+            );
+            return Err(Error::new(UNDEFINED_OBJECT, message).hint("create the role first"));
+        }
+    }
+    Ok(())
+}
+
+/// Gives a restored table to its former owner, or else to that of the database.
+pub(super) async fn give_table(
+    session: &Session,
+    backup: &Backup,
+    old: &[String],
+    new: &[String],
+) -> Result<()> {
+    let (catalog, tenant) = (session.catalog(), session.identity().tenant);
+    let Some(instance) = catalog.instance(tenant) else { return Ok(()) };
+    let ((from, old), (into, new)) = (session.split_table(old)?, session.split_table(new)?);
+    let saved = backup.database(&session.tenant_name(), &from).and_then(|of| backup.table(of, old));
+    let former =
+        saved.and_then(|table| owner_name(backup.catalog(), Securable::Relation(table.id)));
+    let owner = former.and_then(|name| instance.role_named(name));
+    let owner = owner.unwrap_or_else(|| catalog.acl(Securable::Database(tenant)).owner);
+    let table = meta::SecurableName::Relation(session.user_database(&into)?.id, new.to_owned());
+    session
+        .submit_all(vec![Command::Acl(table, AclCommand::Owner(meta::FIRST_USER_ID, owner))])
+        .await
+}
