@@ -60,6 +60,7 @@ impl Frame<'_> {
         self.session.begin_for_routine();
         let (savepoint, count, labels_count) =
             (self.session.savepoint(), self.variables.all.len(), self.variables.labels.len());
+        let cursors = self.open_cursors();
         let atomic = self.session.routines.nest(|own| own.may_commit = false);
         let error = match self.steps(&block.body).await {
             Ok(flow) => return Ok(flow),
@@ -72,6 +73,7 @@ impl Frame<'_> {
             .find(|(caught, _)| caught.iter().any(|one| catches(one, error.sqlstate)));
         let Some((_, handler)) = found else { return Err(error) };
         self.session.start_again(&savepoint).await;
+        self.close_cursors_except(&cursors);
         // In PostgreSQL the handler may not have run.
         if error.sqlstate == sqlstate::FEATURE_NOT_SUPPORTED
             && self.session.notices_count() < NOTICES_MAX
@@ -114,6 +116,10 @@ impl Frame<'_> {
             }
             Declared::Type(ty) => Content::Scalar(Value::null(Some(ty.clone()))),
             Declared::Alias(of) => return self.variables.add_alias(&declaration.name, of),
+            Declared::Cursor(number) => {
+                self.declare_cursor(*number);
+                return Ok(());
+            }
             Declared::Record => record(Vec::new()),
             Declared::RowOf(table) => record(self.row_type(table).await?),
             Declared::TypeOf(name) => Content::Scalar(self.null_like(name).await?),
@@ -238,6 +244,9 @@ impl Frame<'_> {
                         "RAISE without parameters cannot be used outside an exception handler",
                     )
                 }));
+            }
+            Step::Cursor(number, name, action) => {
+                Box::pin(self.use_cursor(*number, name, action)).await?
             }
             Step::Run(source, destination) => self.run_into(source, destination).await?,
         }

@@ -1,5 +1,6 @@
 //! One run of a body: it computes expressions, runs SQL, assigns to variables, and gathers the result.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::routines::TextRow;
@@ -64,6 +65,7 @@ pub(crate) struct Frame<'a> {
     pub rows: Vec<TextRow>,
     /// The errors whose handlers are running.
     pub caught: Vec<Error>,
+    pub cursors: BTreeMap<usize, crate::cursors::Cursor>,
     rows_memory: MemoryReservation,
     variables_memory: MemoryReservation,
 }
@@ -89,6 +91,7 @@ impl<'a> Frame<'a> {
             returns_set: false,
             rows,
             caught,
+            cursors: BTreeMap::new(),
             variables_memory: rows_memory.new_empty(),
             rows_memory,
         }
@@ -175,6 +178,11 @@ impl<'a> Frame<'a> {
                         &self.variables,
                         rows_max,
                     )
+                    .await;
+            }
+            Source::OfCursor(number, query) => {
+                return self
+                    .run_statement(query, &self.variables_of_cursor(*number), rows_max)
                     .await;
             }
             Source::Computed(text, using) => (self.text(text).await?, using),

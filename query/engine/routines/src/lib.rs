@@ -7,6 +7,8 @@
 //! | `variables`  | values, and how a statement gets them as parameters         |
 //! | `frame`      | one run of a body: its expressions, its SQL and its limits  |
 //! | `control`    | blocks, branches, loops and RAISE                           |
+//! | `cursors`    | OPEN, FETCH and CLOSE                                       |
+//! | `environment` | the privileges and the settings of a body                  |
 //! | `conditions` | the names of errors                                         |
 //! | `invoke`     | a call, a trigger or a DO block, from arguments to result   |
 //! | `define`     | CREATE FUNCTION and DROP FUNCTION                           |
@@ -16,6 +18,7 @@
 
 mod conditions;
 mod control;
+mod cursors;
 pub mod define;
 mod environment;
 mod frame;

@@ -1,5 +1,7 @@
 //! Reads PL/pgSQL. Its expressions and statements are cut out by their tokens, and read as SQL.
 
+mod cursors;
+
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
@@ -28,6 +30,7 @@ struct Reader {
     depth: usize,
     /// The blocks and loops around the present place, and whether each is a loop.
     labels: Vec<(Label, bool)>,
+    cursors: Vec<cursors::Known>,
     grammar: Grammar,
     may_end_transaction: bool,
 }
@@ -38,6 +41,7 @@ pub(crate) fn parse(session: &Session, body: &str) -> Result<Block> {
         p: Parser::new(&Postgres).with_tokens(with_ranges(tokens)),
         depth: 0,
         labels: Vec::new(),
+        cursors: Vec::new(),
         grammar: session.grammar(),
         may_end_transaction: false,
     };
@@ -111,6 +115,27 @@ fn written(tokens: Tokens, grammar: Grammar) -> Result<Source> {
         Err(error) if error.sqlstate != sqlstate::FEATURE_NOT_SUPPORTED => Err(error),
         other => Ok(Source::Written(Box::new(other))),
     }
+}
+
+/// A loop over a cursor declares its own record.
+fn loop_of(label: Label, repetition: Repetition, body: Vec<Step>) -> Step {
+    let Repetition::Rows(targets, Source::OfCursor(..)) = &repetition else {
+        return Step::Loop(label, repetition, body);
+    };
+    let (name, declared) = (targets.concat().concat(), Declared::Record);
+    Step::Block(Block {
+        label: None,
+        declarations: vec![Declaration {
+            name,
+            declared,
+            is_constant: false,
+            not_null: false,
+            default: None,
+        }],
+        body: vec![Step::Loop(label, repetition, body)],
+        may_end_transaction: false,
+        handlers: Vec::new(),
+    })
 }
 
 /// Reads what could follow SELECT.
@@ -243,6 +268,7 @@ impl Reader {
 
     fn block(&mut self, label: Label) -> Result<Block> {
         let (mut declarations, mut handlers) = (Vec::new(), Vec::new());
+        let cursors_count = self.cursors.len();
         while self.take("declare") {
             while !["begin", "declare"].contains(&self.peek(0).as_str()) {
                 declarations.push(self.declaration()?);
@@ -261,6 +287,7 @@ impl Reader {
         }
         self.expect("end")?;
         self.end_label();
+        self.cursors.truncate(cursors_count);
         Ok(Block {
             label,
             declarations,
@@ -277,11 +304,9 @@ impl Reader {
 
     fn declaration(&mut self) -> Result<Declaration> {
         let (name, is_constant) = (self.name()?, self.take("constant"));
-        if ["cursor", "refcursor"].contains(&self.peek(0).as_str()) {
-            return Err(Error::unsupported(format!("DECLARE … {}", self.peek(0).to_uppercase()))
-                .hint("read rows with FOR"));
-        }
-        let declared = if self.take("alias") {
+        let declared = if let Some(cursor) = self.cursor_declaration(&name)? {
+            cursor
+        } else if self.take("alias") {
             self.expect("for")?;
             Declared::Alias(if self.peek(0).starts_with('$') {
                 self.p.next_token().to_string()
@@ -372,8 +397,9 @@ impl Reader {
                 self.expect("end")?;
                 self.expect("loop")?;
                 self.end_label();
-                Ok(Step::Loop(label, repetition, body))
+                Ok(loop_of(label, repetition, body))
             }
+            "open" | "fetch" | "close" if !self.cursors.is_empty() => self.cursor_step(&first),
             "exit" | "continue" => self.leave(&first),
             "return" if self.take("query") => self.source().map(Step::ReturnQuery),
             "return" => {
@@ -494,6 +520,8 @@ impl Reader {
                             self.grammar,
                         )?,
                     )
+                } else if self.peek(1) == "loop" && !self.cursors.is_empty() {
+                    Repetition::Rows(targets, self.cursor_query()?)
                 } else if self.peek(0) == "execute" {
                     Repetition::Rows(targets, self.source()?)
                 } else {

@@ -36,6 +36,8 @@ pub(crate) enum Declared {
     TypeOf(Vec<String>),
     /// `ALIAS FOR`, with a name or `$1`.
     Alias(String),
+    /// A cursor, by its number in the body.
+    Cursor(usize),
 }
 
 pub(crate) enum Step {
@@ -61,6 +63,14 @@ pub(crate) enum Step {
     /// RAISE alone, in a handler.
     RaiseAgain,
     Run(Source, Destination),
+    /// With the number and the name of the cursor.
+    Cursor(usize, String, CursorAction),
+}
+
+pub(crate) enum CursorAction {
+    Open(Source),
+    Fetch(Vec<Target>),
+    Close,
 }
 
 pub(crate) enum Repetition {
@@ -81,6 +91,8 @@ pub(crate) enum Source {
     Written(Box<Result<Statement>>),
     /// EXECUTE, with the values of USING.
     Computed(Box<Expr>, Vec<Expr>),
+    /// The query of a cursor, which sees the variables that were declared before that.
+    OfCursor(usize, Box<Statement>),
 }
 
 /// Where the rows of a statement go.

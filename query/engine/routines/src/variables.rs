@@ -46,6 +46,7 @@ pub(crate) enum Content {
     },
 }
 
+#[derive(Clone)]
 pub(crate) struct Variable {
     pub name: String,
     pub content: Content,
@@ -56,7 +57,7 @@ pub(crate) struct Variable {
 }
 
 /// The variables that a place sees, the innermost last.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Variables {
     pub all: Vec<Variable>,
     /// The variables that `$1` and so on mean.
