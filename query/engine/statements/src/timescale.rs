@@ -50,7 +50,10 @@ pub(crate) async fn run(
     };
     // A query around the call that is wrong must fail before the call has its effect.
     answer(session, call, &[], params).await?;
-    let rows = rows_of(session, call, &Arguments::of(session, call, params).await?).await?;
+    let mut rows = Vec::new();
+    for arguments in Arguments::of(session, call, params).await? {
+        rows.extend(rows_of(session, call, &arguments).await?);
+    }
     Ok(answer(session, call, &rows, params).await?.map_or(Output::Done("CALL"), output::rows))
 }
 

@@ -3,6 +3,7 @@
 mod addresses;
 mod arithmetic;
 mod arrays;
+mod bits;
 pub(crate) mod casts;
 mod characters;
 mod choices;

@@ -1,5 +1,6 @@
 //! Functions that tell of the server: sizes, since when it runs, transactions.
 
+use runtime::access::postgres::Actor;
 use values::error::Error;
 use values::pg_type::{BOOL, INT4, INT8, OID, TEXT, TIMESTAMPTZ, XID8};
 
@@ -83,10 +84,22 @@ fn database_size(call: &Call<'_>) -> Answer {
         Some(oid) => oid == tenant_oid(system.identity.tenant) || oid == ALIAS_OID,
         None => system.is_named(&name),
     };
-    if !is_own {
-        return Err(Error::new("3D000", format!("database \"{name}\" does not exist")));
+    if is_own {
+        return Ok(Some(bytes(call).to_string()));
     }
-    Ok(Some(bytes(call).to_string()))
+    let catalog = system.catalog();
+    let other = catalog.instance(system.identity.tenant).and_then(|instance| {
+        let other = instance
+            .databases()
+            .find(|one| one.name == name || call.number(0) == Some(tenant_oid(one.id)))?;
+        Some((Actor::of(instance, system.acting().user), other.id))
+    });
+    let (actor, id) =
+        other.ok_or_else(|| Error::new("3D000", format!("database \"{name}\" does not exist")))?;
+    if !actor.inherits(meta::PredefinedRole::ReadAllStats.id()) {
+        actor.check_holds(meta::Securable::Database(id), meta::Privileges::CONNECT)?;
+    }
+    Ok(Some(system.database.cluster().tenant_bytes_here(id).to_string()))
 }
 
 fn relation_size(call: &Call<'_>) -> Answer {

@@ -15,6 +15,8 @@ use super::objects::{schema_oid, tenant_oid, user_oid};
 use super::rows::{Cell, Rows};
 use super::server::{DATABASE_FACTS, instant};
 
+/// The columns of `pg_stat_bgwriter` before `stats_reset`.
+const BGWRITER_COUNTERS: usize = 10;
 /// Where the OIDs of default privileges begin.
 const DEFAULT_ACL_OID: i32 = 1 << 26;
 /// The system table that comments on databases refer to, and that of roles.
@@ -37,7 +39,10 @@ pub(super) fn add(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) -> Re
         "pg_database" => databases(rows, instance),
         "pg_stat_database" => statistics(rows, instance, system),
         // There is no such process, but monitors expect its one row.
-        "pg_stat_bgwriter" | "pg_stat_archiver" => rows.add([]),
+        "pg_stat_bgwriter" => {
+            let counts = std::iter::repeat_n(Cell::from("0"), BGWRITER_COUNTERS);
+            rows.add_all(counts.chain([instant(system.database.started_ns()).into()]));
+        }
         "pg_db_role_setting" => settings(rows, instance),
         "pg_default_acl" => default_privileges(rows, instance),
         "pg_shdescription" => {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
@@ -12,12 +13,15 @@ use sql::ast::{cast_to, select_values};
 use sql::fragment::Fragment;
 use sql::parser::timescale::table_name;
 use sql::statement::Statement;
-use sql::statement::timescale::{Call, Function};
+use sql::statement::timescale::{Call, EACH_ROW, Function};
 use values::error::{Error, Result};
 
 use crate::planning;
 use crate::state::Session;
 use crate::write::aggregates::create_history;
+
+/// The most rows of a listing for which one statement calls a function.
+const CALLS_MAX: usize = 100_000;
 
 /// The arguments that were given and are not NULL.
 pub struct Arguments(Vec<(&'static str, String)>);
@@ -27,17 +31,48 @@ pub fn query_of(call: &Call) -> Statement {
     let text = |(_, value): &(_, ast::Expr)| {
         cast_to(ast::Expr::Nested(Box::new(value.clone())), ast::DataType::Text)
     };
-    select_values(&call.arguments.iter().map(text).collect::<Vec<_>>())
+    let Some(((EACH_ROW, ast::Expr::Subquery(rows)), own)) = call.arguments.split_last() else {
+        return select_values(&call.arguments.iter().map(text).collect::<Vec<_>>());
+    };
+    let mut rows = rows.clone();
+    if let ast::SetExpr::Select(select) = rows.body.as_mut() {
+        let named = |one: &(&'static str, ast::Expr)| ast::SelectItem::ExprWithAlias {
+            expr: text(one),
+            alias: ast::Ident::new(one.0),
+        };
+        select.projection = own.iter().map(named).collect();
+    }
+    sql::ast::of_query(rows)
 }
 
 impl Arguments {
-    /// Computes them.
+    /// Computes them for each time that the function is called.
     ///
     /// # Errors
     /// Those of their expressions.
-    pub async fn of(session: &Arc<Session>, call: &Call, params: &[ScalarValue]) -> Result<Self> {
-        let row = planning::query(session, &query_of(call), params).await?.try_next().await?;
-        let row = row.ok_or_else(|| Error::internal("arguments have a row"))?;
+    pub async fn of(
+        session: &Arc<Session>,
+        call: &Call,
+        params: &[ScalarValue],
+    ) -> Result<Vec<Self>> {
+        let mut batches = planning::query(session, &query_of(call), params).await?;
+        let (mut rows, mut all) = (Vec::new(), Vec::new());
+        while let Some(batch) = batches.try_next().await? {
+            rows.extend((0..batch.num_rows()).map(|at| batch.slice(at, 1)));
+            if rows.len() > CALLS_MAX {
+                let message = format!("a statement calls {} at most {CALLS_MAX} times", call.name);
+                return Err(
+                    Error::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).hint("add a WHERE")
+                );
+            }
+        }
+        for row in rows {
+            all.push(Self::of_row(session, call, &row).await?);
+        }
+        Ok(all)
+    }
+
+    async fn of_row(session: &Arc<Session>, call: &Call, row: &RecordBatch) -> Result<Self> {
         let mut all = Vec::new();
         for ((name, _), values) in call.arguments.iter().zip(row.columns()) {
             let value = ScalarValue::try_from_array(values, 0)?.cast_to(&DataType::Utf8)?;

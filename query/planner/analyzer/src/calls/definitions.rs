@@ -55,7 +55,7 @@ const RENAMED: [(&str, usize, &str); 20] = [
 ];
 
 /// A function with so many arguments, as an expression of them (`templates`).
-const EXPRESSIONS: [(&str, usize, &str); 22] = [
+const EXPRESSIONS: [(&str, usize, &str); 23] = [
     ("array_dims", 1, "CASE WHEN own.cardinality($1) > 0 THEN concat('[1:', array_to_string(own.array_dims($1), '][1:'), ']') END"),
     ("array_length", 1, "own.array_length($1)::integer"),
     ("array_length", 2, "nullif(own.array_length($1, $2), 0)::integer"),
@@ -78,6 +78,8 @@ const EXPRESSIONS: [(&str, usize, &str); 22] = [
     ("to_timestamp", 2, "__wall_by_pattern($1, $2)::timestamptz"),
     ("trim_array", 2, "array_slice($1, 1, own.cardinality($1)::bigint - $2)"),
     ("pg_current_wal_lsn", 0, "(SELECT lsn::pg_lsn FROM pg_catalog.pg_current_wal_lsn)"),
+    ("pg_wal_lsn_diff", 2, "(('x' || lpad(split_part($1::text, '/', 1), 8, '0') || lpad(split_part($1::text, '/', 2), 8, '0'))::bit(64)::bigint
+        - ('x' || lpad(split_part($2::text, '/', 1), 8, '0') || lpad(split_part($2::text, '/', 2), 8, '0'))::bit(64)::bigint)::numeric"),
     ("aclexplode", 1, "named_struct('grantor', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 1)::integer,
         'grantee', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 2)::integer,
         'privilege_type', split_part(unnest(__privileges(array_to_string($1, ','))), ' ', 3),

@@ -48,6 +48,9 @@ impl Analyzer<'_> {
         mut arguments: Vec<Typed>,
         clauses: &Clauses,
     ) -> Result<Typed> {
+        if matches!((name, arguments.as_slice()), ("pg_lsn", [text]) if text.is_quoted()) {
+            return self.expand("$1::pg_lsn", arguments);
+        }
         self.name_own_zone(name, &mut arguments);
         if let Some(value) = self.subscripts_from_zero(name, &arguments)? {
             return Ok(value);

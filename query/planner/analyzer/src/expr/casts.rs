@@ -55,6 +55,9 @@ impl Analyzer<'_> {
             ast::CastKind::Cast | ast::CastKind::DoubleColon => false,
             ast::CastKind::TryCast | ast::CastKind::SafeCast => true,
         };
+        if !is_try && let Some(value) = self.integer_of_bits(tree, &target.ty)? {
+            return self.cast_to(value, &target);
+        }
         let mut value = self.operand_of_cast(tree, &target)?;
         if target.ty.form.is_unsigned_integer() || target.ty.form == DataType::Int8 {
             self.leave_text(&mut value);

@@ -35,6 +35,9 @@ pub(super) fn copy(p: &mut Parser<'_>) -> Parsed<Statement> {
         let hint = "use COPY INTO for files of the server, \\copy in psql for yours";
         return Err(Error::unsupported("COPY with a file of the server").hint(hint).into());
     }
+    if word(p, 1) == "DELIMITERS" {
+        take(p, "USING");
+    }
     take(p, "WITH");
     let mut options = Vec::new();
     if p.consume_token(&Token::LParen) {

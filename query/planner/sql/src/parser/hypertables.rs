@@ -106,6 +106,7 @@ fn value(p: &mut Parser<'_>) -> Parsed<String> {
         Token::SingleQuotedString(text)
         | Token::EscapedStringLiteral(text)
         | Token::Number(text, _) => Ok(text.clone()),
+        Token::DollarQuotedString(text) => Ok(text.value.clone()),
         _ => Err(p.expected::<()>("a value", found).into()),
     }
 }

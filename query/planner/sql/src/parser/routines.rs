@@ -83,7 +83,11 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
             }
         }
         ("drop", _) => RoutineStatement::Drop {
-            tag: if object == "procedure" { "DROP PROCEDURE" } else { "DROP FUNCTION" },
+            tag: match &object[..] {
+                "procedure" => "DROP PROCEDURE",
+                "routine" => "DROP ROUTINE",
+                _ => "DROP FUNCTION",
+            },
             if_exists: if_exists(p),
             functions: list(p, signature)?,
             cascade: cascade(p),

@@ -9,7 +9,7 @@ use crate::ast::parts;
 use crate::parser::definition::{cascade, if_exists, if_not_exists};
 use crate::parser::{Parsed, fold, name, take};
 use crate::statement::Statement;
-use crate::statement::timescale::{Call, CallResult, Function, Timescale};
+use crate::statement::timescale::{Call, CallResult, EACH_ROW, Function, Timescale};
 
 const JOB: &str = "if_not_exists schedule_interval initial_start timezone";
 
@@ -119,6 +119,15 @@ fn extension(p: &mut Parser<'_>) -> Parsed<()> {
 
 /// Returns the call that a statement is, if it is one of [`FUNCTIONS`].
 pub(super) fn call_in(statement: &ast::Statement) -> Option<Result<Statement>> {
+    if let ast::Statement::Query(query) = statement
+        && let Some((alone, rows)) = without_listing(query)
+    {
+        let (name, arguments, result) = found_in(&alone)?;
+        return Some(call(name, arguments, result).map(|mut call| {
+            call.arguments.push((EACH_ROW, Expr::Subquery(Box::new(rows))));
+            Statement::Timescale(Box::new(Timescale::Call(call)))
+        }));
+    }
     let (name, arguments, result) = match statement {
         ast::Statement::Call(call) => {
             (known(&call.name)?, arguments_of(call)?, CallResult::Nothing)
@@ -130,6 +139,32 @@ pub(super) fn call_in(statement: &ast::Statement) -> Option<Result<Statement>> {
         call(name, arguments, result)
             .map(|call| Statement::Timescale(Box::new(Timescale::Call(call)))),
     )
+}
+
+/// Divides a query that begins with a listing of hypertables into the rest, and the rows of that listing.
+fn without_listing(query: &ast::Query) -> Option<(ast::Query, ast::Query)> {
+    let select = query.body.as_select()?;
+    let ast::TableFactor::Table { name, .. } = &select.from.first()?.relation else { return None };
+    let is_value = |item: &ast::SelectItem| {
+        matches!(item, ast::SelectItem::UnnamedExpr(_) | ast::SelectItem::ExprWithAlias { .. })
+    };
+    if !name.0.first()?.as_ident()?.value.eq_ignore_ascii_case("timescaledb_information")
+        || !select.projection.iter().all(is_value)
+        || query.with.is_some()
+    {
+        return None;
+    }
+    let (mut rest, mut rows) = (select.clone(), crate::ast::template());
+    let ast::SetExpr::Select(listing) = rows.body.as_mut() else { return None };
+    (listing.from, listing.selection) = (vec![rest.from.remove(0)], rest.selection.take());
+    let is_plain = query.order_by.is_none()
+        && query.fetch.is_none()
+        && rest.distinct.is_none()
+        && rest.having.is_none()
+        && rest.group_by == listing.group_by;
+    (is_plain || !rest.from.is_empty()).then(|| {
+        (ast::Query { body: Box::new(ast::SetExpr::Select(Box::new(rest))), ..query.clone() }, rows)
+    })
 }
 
 /// Returns the place of a function in [`FUNCTIONS`].

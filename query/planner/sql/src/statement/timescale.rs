@@ -115,3 +115,6 @@ pub fn chunk_length(text: &str) -> Result<i64> {
             .hint("give an interval of at least a second, such as INTERVAL '1 day'")
     })
 }
+
+/// The argument of a call that is made for each row of a listing: the subquery of those rows.
+pub const EACH_ROW: &str = "each row";

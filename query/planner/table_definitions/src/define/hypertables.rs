@@ -1,6 +1,6 @@
 //! Makes hypertables, changes their settings, and checks what their definitions may contain.
 
-use model::hypertable::{Hypertable, INTEGER_NOW, UPSERT};
+use model::hypertable::{Hypertable, INTEGER_NOW, Layout, UPSERT};
 use model::ordinary::{ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable, Relation};
 use model::{ColumnId, ColumnKind, TableId, TableSchema, sqlstate};
 use sql::statement::ordinary::{Constraint, HypertableOptions, NewTable, ObjectKind, Rule};
@@ -143,8 +143,9 @@ impl Draft<'_> {
         // A layout that was kept for the sake of a materialized view stays until keys or segments change.
         let old = self.scope.catalog.table_by_id(id).and_then(|old| old.hypertable());
         check_integer_time(&table.name, &hypertable, old)?;
-        let best = hypertable.best_layout();
-        if old.is_none_or(|old| old.best_layout() != best) || !hypertable.allows(&hypertable.layout)
+        let best = chosen_layout(&hypertable);
+        if old.is_none_or(|old| chosen_layout(old) != best)
+            || !hypertable.allows(&hypertable.layout)
         {
             hypertable.layout = best;
         }
@@ -159,6 +160,25 @@ impl Draft<'_> {
         }
         self.define(id, Relation::Hypertable(hypertable))
     }
+}
+
+/// Returns the layout for a definition. In a key such as `(item, seconds, nanoseconds)`, the integers
+/// behind an integer time refine it: as tags they would make a series of each row.
+fn chosen_layout(table: &Hypertable) -> Layout {
+    let best = table.best_layout();
+    let key = table.unique_indexes().find(|key| table.is_key_of(key, &best));
+    let Some(key) = key.filter(|_| table.has_integer_time() && !table.upserts()) else {
+        return best;
+    };
+    let leading: Vec<_> = key.leading_columns().take_while(|id| *id != table.time).collect();
+    let names_series = |id: &ColumnId| {
+        leading.is_empty()
+            || leading.contains(id)
+            || table.segment_by.iter().flatten().any(|one| one == id)
+            || table.column(*id).is_some_and(|column| !column.column_type.is_integer())
+    };
+    let tags: Vec<_> = best.tags.iter().copied().filter(names_series).collect();
+    Layout { is_keyed: tags == best.tags, tags }
 }
 
 /// Returns the error for a table that has to be a hypertable.

@@ -30,7 +30,10 @@ pub(in crate::parser) fn parameters(p: &mut Parser<'_>, verb: &str) -> Parsed<Ve
     p.advance_token();
     while names.is_empty() || p.consume_token(&Token::Comma) {
         let name = object_name(p)?.join(".");
-        if !PARAMETERS.iter().any(|known| name.trim_start_matches("toast.").starts_with(known)) {
+        let is_without_oids = name == "oids" && word(p, 1) == "FALSE";
+        if !is_without_oids
+            && !PARAMETERS.iter().any(|known| name.trim_start_matches("toast.").starts_with(known))
+        {
             return Err(Error::unsupported(format!("the parameter \"{name}\""))
                 .hint("leave it out")
                 .into());
