@@ -106,12 +106,49 @@ class Databases(WithApplication):
         self.assertEqual(outcome(self.app, "SELECT * FROM shop.t, c"), [])
         self.assertEqual(outcome(self.connect("postgres", "template1"), "CREATE TABLE t (k int)"), "0A000")
 
+    def test_a_schema_is_replaced_whole_or_not_at_all(self):
+        self.app.execute(READINGS)
+        replace = "DROP SCHEMA public CASCADE; CREATE SCHEMA public;" + READINGS + "; UPDATE readings SET v = 2"
+        self.assertEqual(outcome(self.app, replace + "; SELECT 1 / 0"), "22012")
+        self.assertEqual(outcome(self.app, "SELECT v FROM readings"), [(1,)])
+        self.app.execute(f"BEGIN; {replace}; COMMIT")
+        self.assertEqual(outcome(self.app, "SELECT v FROM readings"), [(2,)])
+        self.assertEqual(outcome(self.app, "SELECT nspname FROM pg_namespace WHERE nspname ~ 'new'"), [])
+
     def test_transactions_and_rows_are_counted_for_each_database(self):
         self.app.execute("CREATE TABLE t (k int); INSERT INTO t VALUES (1), (2); DELETE FROM t WHERE k = 1")
         self.app.execute("BEGIN; UPDATE t SET k = 3; ROLLBACK")
         columns = "numbackends, xact_commit, xact_rollback, tup_inserted, tup_updated, tup_deleted"
         counts = outcome(self.admin, f"SELECT {columns} FROM pg_stat_database WHERE datname = 'shop'")
         self.assertEqual(counts, [(2, 1, 1, 2, 1, 1)])
+
+    def test_the_nanoseconds_of_a_key_make_no_series(self):
+        self.app.execute("CREATE TABLE t (item bigint, clock int, v real, ns int, PRIMARY KEY (item, clock, ns))")
+        self.app.execute("SELECT create_hypertable('t', 'clock'); INSERT INTO t VALUES (1, 1, 1, 1), (1, 1, 2, 2)")
+        self.assertEqual(outcome(self.app, "INSERT INTO t VALUES (1, 1, 3, 2)"), "23505")
+        self.assertEqual(outcome(self.app, "SELECT sum(v) FROM t"), [(3,)])
+        self.assertEqual(len(outcome(self.app, "SHOW SERIES FROM t")), 1)
+
+    def test_a_dump_keeps_the_kinds_of_views_and_the_grants_on_sequences(self):
+        self.app.execute(READINGS + "; CREATE TABLE c (id serial); GRANT ALL ON c, c_id_seq TO guest")
+        self.app.execute(DAILY)
+        self.app.execute("SELECT drop_chunks('readings', now())")
+        self.app.execute("CREATE MATERIALIZED VIEW once AS SELECT count(*) FROM readings")
+        self.admin.execute("CREATE DATABASE copy OWNER app")
+        url = self.node.url.removesuffix("cnosdb")
+        tool("psql", "-v", "ON_ERROR_STOP=1", url + "copy", script=tool("pg_dump", url + "shop"))
+        copy = self.connect("app", "copy")
+        copy.execute("INSERT INTO readings VALUES (now(), 'a', 2)")
+        self.assertEqual(outcome(copy, "SELECT sum(v), max(count) FROM daily, once"), [(3, 0)])
+        self.connect("guest", "copy").execute("INSERT INTO c DEFAULT VALUES")
+
+    def test_a_function_of_timescaledb_is_called_for_each_listed_table(self):
+        for name in "abc":
+            self.app.execute(f"CREATE TABLE {name} (time date, v int) WITH (tsdb.hypertable, tsdb.segmentby = $$$$)")
+            self.app.execute(f"INSERT INTO {name} VALUES ('2020-01-01', 1)")
+        listing, call = "timescaledb_information.hypertables", "drop_chunks(hypertable_name::regclass, now())"
+        self.assertEqual(len(outcome(self.app, f"SELECT {call} FROM {listing} WHERE hypertable_name = 'a'")), 1)
+        self.assertEqual(outcome(self.app, f"SELECT count(*) FROM {listing}, {call}"), [(2,)])
 
     def test_postgres_fdw_reads_the_estimate_of_a_plan(self):
         self.app.execute("CREATE TABLE t AS SELECT generate_series(1, 500) AS k")
@@ -269,7 +306,9 @@ class Roles(WithApplication):
         self.node = self.enterContext(node.started(sys.argv[1], self.store))
         root = self.connect("root", "cnosdb")
         root.execute("CREATE USER shifts_ids; DROP USER shifts_ids")
+        root.execute("ALTER USER root PASSWORD 'secret'")
         root.execute("RESTORE ALL FROM 'safe'")
+        self.refuses("password", "postgres")
         check("readings")
 
 
@@ -286,6 +325,7 @@ class Transactions(WithApplication):
         second.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT '{name}'")
         queries = "SELECT count(*) FROM devices", "SELECT sum(v) FROM readings", "SELECT sum(v) FROM daily"
         for db in first, second:
+            db.execute("DO 'BEGIN PERFORM 1; END'")
             self.assertEqual([outcome(db, query) for query in queries], [[(2,)], [(1,)], [(1,)]])
 
     def test_a_write_after_an_outdated_read_cannot_commit(self):
@@ -306,6 +346,7 @@ class Transactions(WithApplication):
             db.execute(begin)
             self.app.execute(change)
             self.assertEqual(outcome(db, f"SELECT * FROM {table}; COMMIT"), "40001", table)
+            db.execute("ROLLBACK")
 
     def test_a_snapshot_refuses_a_table_that_was_rewritten(self):
         self.app.execute(READINGS)

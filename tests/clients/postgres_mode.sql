@@ -157,3 +157,20 @@ INSERT INTO stamped VALUES (2) RETURNING *
 SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgname = 'stamp'
 DROP SCHEMA callbacks CASCADE
 INSERT INTO stamped VALUES (3) RETURNING *
+DROP PROCEDURE twice(int)
+DROP FUNCTION fill(int)
+DROP ROUTINE fill
+
+-- What job queues and monitors compute.
+SELECT ('x' || md5(n::text))::bit(64)::bigint, ('x' || md5(n::text))::bit(32)::int, ('x' || n)::bit(7)::int FROM generate_series(1, 9) n ORDER BY n
+SELECT 'xff'::text::bit(32)::bigint, '101'::bit(4)::int, NULL::text::bit(8)::int
+SELECT 'xg'::text::bit(8)::int
+SELECT pg_wal_lsn_diff('1/A', pg_lsn('0/FF')), pg_database_size('postgres') >= 0
+CREATE TABLE old_style (n integer) WITH (oids = false)
+CREATE TABLE older_style (n integer) WITH (oids = true)
+
+-- A cursor sees the variables of its declaration, with the values that they have at OPEN.
+CREATE FUNCTION walk(n int) RETURNS SETOF int LANGUAGE plpgsql AS $$ DECLARE c CURSOR FOR SELECT generate_series(1, n) AS k; d refcursor; x int; BEGIN n := n + 1; OPEN c; n := 1; LOOP FETCH c INTO x; RETURN NEXT x; EXIT WHEN NOT found; END LOOP; CLOSE c; FOR n IN 5..6 LOOP FOR r IN c LOOP RETURN NEXT 10 * n + r.k; END LOOP; BEGIN OPEN d FOR EXECUTE 'SELECT $1' USING n; FETCH NEXT FROM d INTO x; RETURN NEXT 100 / (x - 5); EXCEPTION WHEN division_by_zero THEN END; END LOOP; END $$
+SELECT * FROM walk(2)
+DO 'DECLARE c CURSOR FOR SELECT 1; BEGIN OPEN c; OPEN c; END'
+DO 'DECLARE c CURSOR FOR SELECT 1; x int; BEGIN OPEN c; CLOSE c; FETCH c INTO x; END'

@@ -232,6 +232,14 @@ impl Settings {
             Some(value) => self.checked(&known, value)?,
             None => self.reset_value(&key),
         };
+        // Other tenants have always ignored it.
+        if key == "session_replication_role"
+            && checked.as_deref() == Some("replica")
+            && !self.role_ids.is_empty()
+        {
+            return Err(Error::unsupported("session_replication_role = replica")
+                .hint("use ALTER TABLE … DISABLE TRIGGER ALL"));
+        }
         if key == SESSION_USER && !self.role_ids.is_empty() {
             self.changed.remove(ROLE);
         }
@@ -454,6 +462,10 @@ impl Settings {
     pub fn get(&self, name: &str) -> Result<String> {
         match Definition::find(name) {
             Some(known) => Ok(shown(&known, &self.written(&known))),
+            // Programs ask before they use policies. Those of both editions are here.
+            None if name == "timescaledb.license" => {
+                Ok(self.own(name).unwrap_or_else(|| "timescale".to_owned()))
+            }
             None => self.own(name).ok_or_else(|| unrecognized(name)),
         }
     }

@@ -20,10 +20,7 @@ use session::Session;
 pub(crate) async fn create_external(session: &Session, new: &NewExternal) -> Result<Output> {
     let (database, name) = session.split_table(&new.name)?;
     let database = session.user_database(&database)?.id;
-    if session.is_postgres_mode() {
-        session.check(Need::Govern)?;
-    }
-    session.check(Need::Create(database))?;
+    session.check(Need::own_schema(database))?;
     let there = session.catalog().view(database, name).is_some();
     if new.if_not_exists && there {
         return Ok(skip(session, "relation", name, "already exists", "CREATE EXTERNAL TABLE"));

@@ -281,6 +281,10 @@ pub(crate) fn run<'a>(
         };
         if !may_end {
             let _atomic = session.routines.nest(|own| own.may_commit = false);
+            // Until its body writes, the transaction keeps its snapshot.
+            if statement.runs_body() && session.transaction.lock().snapshot.is_some() {
+                return work().await;
+            }
             return in_transaction(session, &[String::new()], work).await;
         }
         // It is not started again after a conflict, because a part may be committed.
@@ -355,9 +359,9 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
         RoutineStatement::Create { name, routine, may_replace } => {
             Box::pin(create_function(session, name, routine, *may_replace)).await
         }
-        RoutineStatement::Drop { functions, if_exists, cascade, .. } => {
+        RoutineStatement::Drop { functions, if_exists, cascade, tag } => {
             for function in functions {
-                match drop_function(session, function, *cascade).await {
+                match drop_function(session, function, tag, *cascade).await {
                     Err(error)
                         if *if_exists
                             && (error.sqlstate == sqlstate::UNDEFINED_FUNCTION
@@ -459,8 +463,23 @@ async fn create_function(
     submit_record(session, meta::Dependent::Functions(database.id)).await
 }
 
-async fn drop_function(session: &Arc<Session>, function: &Signature, cascade: bool) -> Result<()> {
+async fn drop_function(
+    session: &Arc<Session>,
+    function: &Signature,
+    tag: &str,
+    cascade: bool,
+) -> Result<()> {
     let (database, routine) = define::droppable(session, function)?;
+    let (kind, other) = if routine.is_procedure {
+        ("procedure", "DROP FUNCTION")
+    } else {
+        ("function", "DROP PROCEDURE")
+    };
+    if tag == other {
+        let error =
+            Error::new(sqlstate::WRONG_OBJECT_TYPE, format!("{} is a {kind}", routine.name));
+        return Err(error.hint("use DROP ROUTINE"));
+    }
     let (database, old) = (database.id, Some(Box::new(routine)));
     let drop = Command::DefineRoutine { database, old, new: None };
     drop_objects(session, vec![drop], DropMode::of(cascade)).await

@@ -56,13 +56,11 @@ pub(crate) fn sets_own_password(session: &Session, definition: &PostgresDefiniti
         if options.are_personal() && options.user.password.is_some() && !matches!(role, RoleName::Named(name) if *name != session.user))
 }
 
-/// Returns whether the statements before this one in its message are committed first. A name is free only after that.
+/// Returns whether the statements before this one in its message are committed first. A role's name is free only after that.
 pub(crate) fn divides_message(session: &Session, statement: &PostgresStatement) -> bool {
     let exists = |catalog: &Catalog| match statement {
         PostgresStatement::CreateRole { name, .. } => catalog.user(name).is_some(),
-        PostgresStatement::CreateSchema { name: Some(name), .. } => {
-            catalog.database(session.identity().tenant, name).is_some()
-        }
+
         _ => false,
     };
     statement.commits_by_itself()

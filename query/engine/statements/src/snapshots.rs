@@ -63,7 +63,7 @@ pub(crate) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             owner,
             query,
             ..
-        } if is_snapshot(session, options, query)? => {
+        } if is_snapshot(session, options, dialect.is_some(), query)? => {
             let _owner = NotedOwner::begin(session, owner.as_deref())?;
             let _imposed = dialect.map(|dialect| session.impose(dialect));
             let (database, own) = session.split_table(name)?;
@@ -130,12 +130,21 @@ pub fn run_scheduled<'a>(
 }
 
 /// Decides whether a new materialized view is a snapshot. Nothing else does.
-fn is_snapshot(session: &Session, options: &ViewOptions, query: &ast::Query) -> Result<bool> {
+fn is_snapshot(
+    session: &Session,
+    options: &ViewOptions,
+    names_dialect: bool,
+    query: &ast::Query,
+) -> Result<bool> {
     if options.refresh.is_some() {
         return Ok(true);
     }
     if session.is_postgres_mode() {
-        return Ok(!options.is_continuous && options.ttl.is_none() && options.late_rows.is_none());
+        // Our dumps name the dialect of each view, and the refresh of each snapshot.
+        return Ok(!names_dialect
+            && !options.is_continuous
+            && options.ttl.is_none()
+            && options.late_rows.is_none());
     }
     Ok(session.dialect() == Dialect::Postgresql
         && !is_restoring(session)

@@ -57,7 +57,7 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
             let sequence = Some(numbering(catalog, one, one.sequence()?));
             (RelationKind::Sequence, sequence_columns(), Parts { sequence, ..Parts::default() })
         };
-        // A column's sequence has the privileges of its table.
+        // Outside of PostgreSQL mode, a column's sequence has the privileges of its table.
         let owner = one.sequence().and_then(|sequence| sequence.owner);
         Some(Relation {
             oid: relation_oid(one.id),
@@ -65,7 +65,12 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
             schema_name: database.name.clone(),
             name: one.name.clone(),
             kind,
-            object: Some(Object::table(database.id, owner.map_or(one.id, |(table, _)| table))),
+            object: Some(Object::table(
+                database.id,
+                owner
+                    .filter(|_| catalog.instance(database.tenant).is_none())
+                    .map_or(one.id, |(table, _)| table),
+            )),
             columns,
             key: Vec::new(),
             key_name: String::new(),

@@ -48,3 +48,12 @@ pub(super) async fn give_table(
         .submit_all(vec![Command::Acl(table, AclCommand::Owner(meta::FIRST_USER_ID, owner))])
         .await
 }
+
+/// Gives a restored `postgres` without a password that of this cluster's first user.
+pub(super) fn protect_founder(session: &Session, saved: &mut Excerpt) {
+    let founder = saved.tenants.iter().find_map(|one| one.postgres.as_ref()?.founder);
+    let own = session.catalog().user(meta::FIRST_USER).and_then(|user| user.verifier.clone());
+    if let Some(user) = saved.users.iter_mut().find(|user| Some(user.id) == founder) {
+        user.verifier = user.verifier.take().or(own);
+    }
+}

@@ -74,6 +74,7 @@ pub(super) async fn restore(
             *wanted,
         );
         of_schedules = Box::pin(decided).await;
+        staged.excerpt_mut().into_iter().for_each(|saved| owners::protect_founder(session, saved));
     }
     let feeds = live_feeds(session).await?;
     if !feeds.is_empty() {

@@ -1,10 +1,11 @@
 //! The databases of an instance, which are tenants; their stored settings; and their schemas.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use meta::{
-    AclCommand, Command, Formats, InstanceCommand, ModeChange, PUBLIC_ROLE, Role, RoleChange,
-    Securable, SecurableName, SettingChange, Tenant, TenantChange,
+    AclCommand, Catalog, Command, Formats, InstanceCommand, ModeChange, PUBLIC_ROLE, Role,
+    RoleChange, Securable, SecurableName, SettingChange, Tenant, TenantChange,
 };
 use model::sqlstate::{
     ACTIVE_SQL_TRANSACTION, DUPLICATE_DATABASE, DUPLICATE_SCHEMA, OBJECT_IN_USE, RESERVED_NAME,
@@ -123,6 +124,39 @@ fn creation(
     }
     let begin = InstanceCommand::Begin { name: new.name.clone(), first, owner, options };
     Ok(vec![Command::create_tenant(&new.name), Command::Instance(begin)])
+}
+
+/// Creates a schema, which others see at once. If the open transaction has dropped one of that name,
+/// they see it under another name until COMMIT.
+async fn add_schema(
+    session: &Arc<Session>,
+    name: &str,
+    if_not_exists: bool,
+    options: &[AlterDatabaseOption],
+) -> Result<()> {
+    let has_it = |catalog: &Catalog| catalog.database(session.identity().tenant, name).is_some();
+    let is_replaced = has_it(&session.database().catalog()) && !has_it(&session.catalog());
+    let first = if is_replaced {
+        format!("_new_schema_{}", session.reserve_ids(1).await?)
+    } else {
+        name.to_owned()
+    };
+    let if_not_exists = if_not_exists && !is_replaced;
+    ddl::define(
+        session,
+        &Definition::CreateDatabase {
+            name: first.clone(),
+            if_not_exists,
+            options: options.to_vec(),
+        },
+    )
+    .await?;
+    if !is_replaced {
+        return Ok(());
+    }
+    let (database, change) =
+        (session.user_database(&first)?.id, meta::DatabaseChange::Name(name.to_owned()));
+    session.submit_all(vec![Command::AlterDatabase { database, change }]).await
 }
 
 /// Refuses a name by which clients reach another database.
@@ -276,12 +310,7 @@ impl<'a> Draft<'a> {
                 ));
             }
             (None, _) => {
-                let create = Definition::CreateDatabase {
-                    name: name.clone(),
-                    if_not_exists,
-                    options: options.to_vec(),
-                };
-                ddl::define(self.session, &create).await?;
+                add_schema(self.session, &name, if_not_exists, options).await?;
                 if owner != self.actor.id {
                     let acl = self.actor.instance.new_acl(meta::SecurableKind::Schema, None, owner);
                     self.commands.push(Command::Acl(

@@ -182,7 +182,7 @@ fn drops(catalog: &Catalog, objects: &[Securable], cascade: bool) -> Result<Vec<
                     vec![Signature { name: vec![schema.name.clone(), name], inputs: Some(inputs) }];
                 all.push(Statement::Routine(Box::new(RoutineStatement::Drop {
                     functions,
-                    tag: "DROP FUNCTION",
+                    tag: "DROP ROUTINE",
                     if_exists: true,
                     cascade,
                 })));

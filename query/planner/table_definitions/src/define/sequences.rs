@@ -60,7 +60,11 @@ impl Draft<'_> {
             return Err(other_database());
         }
         let (id, owner) = (found.id, found.sequence().and_then(|sequence| sequence.owner));
-        if owner.is_none_or(|(owner, _)| owner != table.id) {
+        // In PostgreSQL mode each writer needs a privilege on it instead.
+        let catalog = self.scope.catalog;
+        let instance =
+            catalog.database_by_id(table.database).and_then(|one| catalog.instance(one.tenant));
+        if instance.is_none() && owner.is_none_or(|(owner, _)| owner != table.id) {
             (self.scope.allow)(table.database, Some(id))?;
         }
         self.touch(id).map(|_| id)
