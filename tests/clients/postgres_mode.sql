@@ -174,3 +174,8 @@ CREATE FUNCTION walk(n int) RETURNS SETOF int LANGUAGE plpgsql AS $$ DECLARE c C
 SELECT * FROM walk(2)
 DO 'DECLARE c CURSOR FOR SELECT 1; BEGIN OPEN c; OPEN c; END'
 DO 'DECLARE c CURSOR FOR SELECT 1; x int; BEGIN OPEN c; CLOSE c; FETCH c INTO x; END'
+
+-- Users' functions have names in the catalog.
+SELECT 'twice'::regproc::text, 'other.pins(int4)'::regprocedure::text, to_regprocedure('twice(text)')::text
+SELECT has_function_privilege('app', 'twice(int)', 'EXECUTE WITH GRANT OPTION')
+SELECT has_function_privilege('app', 'thrice(int)', 'EXECUTE')

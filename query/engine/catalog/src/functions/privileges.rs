@@ -185,7 +185,13 @@ fn of_function(call: &Call<'_>) -> Answer {
         return of_own(call);
     }
     let oid = if call.is_text(at) {
-        names.oid(values::pg_type::REGPROCEDURE, &call.text(at))?
+        let missing = || {
+            Error::new(
+                model::sqlstate::UNDEFINED_FUNCTION,
+                format!("function \"{}\" does not exist", call.text(at)),
+            )
+        };
+        Some(names.oid(values::pg_type::REGPROCEDURE, &call.text(at))?.ok_or_else(missing)?)
     } else {
         call.number(at)
     };

@@ -10,8 +10,9 @@ use values::pg_type as pg;
 
 use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::enums;
-use crate::pg_catalog::exported::{Exported, FunctionRow, PG_CATALOG_OID, exported};
+use crate::pg_catalog::exported::{Exported, PG_CATALOG_OID, exported};
 use crate::pg_catalog::objects::Relation;
+use crate::pg_catalog::routines::Function;
 use crate::pg_catalog::types;
 use crate::search_path::SearchPath;
 use crate::{INFORMATION_SCHEMA, PG_CATALOG};
@@ -167,6 +168,24 @@ impl CatalogNames {
             == Some(schema)
     }
 
+    fn types_of<'a>(&self, names: impl Iterator<Item = &'a str>) -> Option<Vec<i32>> {
+        names.map(|name| self.type_of(name.trim()).ok()?).collect()
+    }
+
+    /// Writes a user's function as a `regproc` or, with its arguments, as a `regprocedure`.
+    fn own_function(&self, oid: i32, with_arguments: bool) -> Option<String> {
+        let objects = self.system.objects();
+        let found = objects.functions.iter().find(|one| one.oid == oid)?;
+        let mut text = quoted(&found.defined.name);
+        if with_arguments {
+            let types = self.types_of(found.defined.input_types().into_iter())?.into_iter();
+            let types: Option<Vec<_>> = types.map(|one| self.type_name(one, None)).collect();
+            text = format!("{text}({})", types?.join(","));
+        }
+        let is_found = self.function(&text, with_arguments).is_ok_and(|one| one == Some(oid));
+        Some(if is_found { text } else { format!("{}.{text}", quoted(&found.schema_name)) })
+    }
+
     /// Finds a function by its name, or by its name and the types of its arguments.
     fn function(&self, text: &str, with_arguments: bool) -> Result<Option<i32>> {
         let exported = exported()?;
@@ -176,21 +195,37 @@ impl CatalogNames {
             (false, _) => (text, None),
         };
         let parts = parts(name)?;
-        let name = match parts.as_slice() {
-            [name] => name,
-            [schema, name] if schema == PG_CATALOG => name,
+        let (schema, name) = match parts.as_slice() {
+            [name] => (None, name),
+            [schema, name] => (Some(schema), name),
             _ => return Ok(None),
         };
-        let found = exported.functions_named(name);
-        if let Some(arguments) = arguments {
-            let wanted = arguments.split(',').filter(|one| !one.trim().is_empty());
-            let wanted: Option<Vec<i32>> = wanted.map(|one| types::find(exported, one)).collect();
-            let is_it = |one: &&&FunctionRow| Some(&one.arguments) == wanted.as_ref();
-            return Ok(found.iter().find(is_it).map(|one| one.oid));
+        let wanted =
+            arguments.map(|all| self.types_of(all.split(',').filter(|one| !one.trim().is_empty())));
+        let fits = |types: Option<Vec<i32>>| {
+            wanted.as_ref().is_none_or(|wanted| types.is_some() && *wanted == types)
+        };
+        let built_in = exported
+            .functions_named(name)
+            .into_iter()
+            .filter(|_| schema.is_none_or(|one| one == PG_CATALOG));
+        let mut found: Vec<_> =
+            built_in.filter(|one| fits(Some(one.arguments.clone()))).map(|one| one.oid).collect();
+        if found.is_empty() {
+            let is_meant = |one: &&Function| {
+                one.defined.name == *name
+                    && schema.map_or_else(
+                        || self.is_function_visible(one.oid),
+                        |schema| *schema == one.schema_name,
+                    )
+                    && fits(self.types_of(one.defined.input_types().into_iter()))
+            };
+            found
+                .extend(self.system.objects().functions.iter().filter(is_meant).map(|one| one.oid));
         }
         match found.as_slice() {
             [] => Ok(None),
-            [only] => Ok(Some(only.oid)),
+            [only] => Ok(Some(*only)),
             _ => Err(Error::new("42725", format!("more than one function named \"{name}\""))),
         }
     }
@@ -331,6 +366,9 @@ impl ObjectNames for CatalogNames {
                 Some(self.qualified(&schema, &name))
             }
             pg::REGTYPE => self.type_name(oid, None),
+            pg::REGPROC | pg::REGPROCEDURE if exported.function_by_oid(oid).is_none() => {
+                self.own_function(oid, reg == pg::REGPROCEDURE)
+            }
             pg::REGPROC => {
                 let name = &exported.function_by_oid(oid)?.name;
                 Some(told_apart(quoted(name), exported.functions_named(name).len()))
