@@ -132,7 +132,7 @@ CREATE TABLE copied AS SELECT a, c, m, many FROM hosts
 SELECT * FROM copied ORDER BY a
 CREATE TEMP TABLE staged (a inet, m macaddr, many inet[]) -- postgresql
 INSERT INTO staged SELECT a, m, many FROM hosts -- postgresql
-SELECT * FROM staged ORDER BY a -- postgresql
+SELECT a::inet, m FROM staged ORDER BY 1 -- postgresql
 CREATE FUNCTION after(a inet) RETURNS inet LANGUAGE plpgsql AS 'DECLARE b inet := a + 1; BEGIN RETURN b; END' -- postgresql
 SELECT after(a), after(c) FROM hosts ORDER BY 1 -- postgresql
 

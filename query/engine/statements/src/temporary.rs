@@ -140,10 +140,22 @@ async fn with_types(session: &Session, mut table: NewTable) -> Result<NewTable> 
                     return Err(Error::unsupported("a column of a row type").hint("use jsonb"));
                 }
                 column.column_type = temporary_type(cast.field(0), session.dialect());
+                if !session.is_postgres_mode() {
+                    addresses_as_texts(&mut column.column_type);
+                }
             }
         }
     }
     Ok(table)
+}
+
+/// Released versions hold and send the addresses of a temporary table as texts.
+fn addresses_as_texts(declared: &mut ColumnType) {
+    match declared {
+        ColumnType::Inet | ColumnType::Cidr => *declared = ColumnType::Text,
+        ColumnType::Array(element) => addresses_as_texts(element),
+        _ => {}
+    }
 }
 
 async fn like(session: &Session, name: &[String], like: &TableLike) -> Result<Vec<Ddl>> {

@@ -191,7 +191,9 @@ impl Analyzer<'_> {
             self.declared_type(resolved.returns, &value, &arguments.iter().collect::<Vec<_>>())
         });
         // Released versions send `inet_client_addr()` as a text, and `max` of a `cidr` keeps its spelling.
-        let declared = declared.filter(|declared| self.is_postgresql() || !declared.is_ip());
+        let is_exact =
+            self.is_postgresql() && (!arguments.is_empty() || self.catalog.is_postgres_mode());
+        let declared = declared.filter(|declared| is_exact || !declared.is_ip());
         if let Some(declared) = declared.filter(|declared| {
             declared.oid() != value.ty.oid() && declared.is_array() == value.ty.is_array()
         }) {

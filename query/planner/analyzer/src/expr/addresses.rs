@@ -149,7 +149,7 @@ impl Analyzer<'_> {
             CIDR => value.ty.is(CIDR),
             _ if value.ty.is_unknown() => true,
             INT8 => value.ty.form.is_integer(),
-            _ => value.ty.is_ip() || (value.ty.is(TEXT) && !self.is_postgresql()),
+            _ => value.ty.is_ip() || (value.ty.is(TEXT) && !self.catalog.is_postgres_mode()),
         };
         let found = CALLS.iter().find(|(known, types, ..)| {
             *known == name
