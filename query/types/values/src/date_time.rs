@@ -49,7 +49,8 @@ impl Fault {
 /// Why it is none.
 pub fn read(text: &str, wanted: Wanted, order: DateOrder) -> Result<Written<'_>, Fault> {
     let mut parts = Parts { wanted: Some(wanted), ..Parts::default() };
-    let words = text.split(|c: char| c.is_whitespace() || c == ',').filter(|word| !word.is_empty());
+    let is_separator = |c: char| c.is_whitespace() || matches!(c, ',' | '\'');
+    let words = text.split(is_separator).filter(|word| !word.is_empty());
     for word in words {
         parts.add(word)?;
     }
