@@ -252,7 +252,9 @@ pub fn atomically<'a, T: Send + 'a>(
             session.begin_implicit();
 
             let outcome = async {
-                if attempt > UNLOCKED_ATTEMPTS && database != DatabaseId::TEMPORARY {
+                if attempt > UNLOCKED_ATTEMPTS
+                    && ![DatabaseId::TEMPORARY, DatabaseId::default()].contains(&database)
+                {
                     let lock = session
                         .database()
                         .cluster()
