@@ -140,6 +140,11 @@ fn postgresql_mode_has_its_databases_roles_snapshots_and_dumps() {
 }
 
 #[test]
+fn partitions_match_postgresql_and_keep_their_rows() {
+    run_script("partitions.py", &[]);
+}
+
+#[test]
 fn random_grants_allow_what_they_allow_on_postgresql() {
     run_script("random_grants.py", &[]);
 }
