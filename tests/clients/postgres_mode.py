@@ -334,7 +334,7 @@ class Transactions(WithApplication):
             db = self.connect("app")
             db.execute("BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT 1")
             self.app.execute(f"INSERT INTO readings VALUES ('{time}', 'a', 1)")
-            db.execute("SELECT sum(v) FROM readings")
+            db.execute("SELECT v FROM readings")
             self.assertEqual(outcome(db, "INSERT INTO devices VALUES ('c'); COMMIT"), "40001", time)
 
     def test_a_write_of_nothing_lets_no_unrepeatable_read_commit(self):

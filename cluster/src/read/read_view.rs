@@ -249,6 +249,12 @@ impl ReadView {
         Ok(view)
     }
 
+    /// Returns whether it is the snapshot of a transaction, and not of a slot or a statement.
+    pub fn is_of_transaction(&self) -> bool {
+        let shared = self.shared();
+        shared.fixed.get().and(shared.whole_tables.get()).is_some()
+    }
+
     /// Returns whether the scans opened so far see the same transactions. If not, all must be opened again.
     /// A later scan reads at the same moments, unless it might then see a part of a transaction.
     ///

@@ -185,7 +185,8 @@ pub fn copy_from_snapshot<'a>(
     session: &'a Arc<Session>,
     statement: &Statement,
 ) -> Option<BoxFuture<'a, Result<Output>>> {
-    let view = session.transaction.lock().snapshot.clone()?;
+    let view =
+        session.transaction.lock().snapshot.clone().filter(|view| !view.is_of_transaction())?;
     // PostgreSQL asks for the column list first, and needs an int2vector. In `cnosdb` its CASE is an array.
     if matches!(statement, Statement::Query(query) if query.to_string().contains("ELSE gpt.attrs END"))
     {
