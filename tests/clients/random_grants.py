@@ -121,7 +121,7 @@ def action(draw, step):
     undone = [
         f"ALTER TABLE {table} ADD COLUMN more int",
         f"CREATE INDEX ON {table} (v)",
-        f"CREATE TABLE {schema}.child (id int REFERENCES s.parent)",
+        "CREATE TABLE s.child (id int REFERENCES s.parent)",
         f"CREATE TRIGGER watch BEFORE INSERT ON {table} FOR EACH ROW EXECUTE FUNCTION public.noop()",
         f"CREATE FUNCTION {schema}.one() RETURNS int LANGUAGE sql AS 'SELECT 1'",
         f"CREATE TYPE {schema}.mood AS ENUM ('calm')",

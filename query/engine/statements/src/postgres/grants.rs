@@ -21,6 +21,18 @@ impl Draft<'_> {
         for object in objects {
             let wanted = privileges_for(grant, self.catalog.kind_of(object))?;
             let (grantor, able) = self.actor.grantor(object, wanted)?;
+            // PostgreSQL revokes these from each column too, which takes one of them.
+            let of_columns = Privileges::SELECT
+                | Privileges::INSERT
+                | Privileges::UPDATE
+                | Privileges::REFERENCES;
+            let own = self.actor.held(object) | self.actor.grantable(object);
+            if grant.revoke && wanted.intersects(of_columns) && !own.intersects(of_columns) {
+                return Err(denied(format_args!(
+                    "for {}",
+                    self.catalog.describe_securable(object)
+                )));
+            }
             if able.is_empty() || (able != wanted && grant.privileges.is_some()) {
                 let (some, done) = (
                     if able.is_empty() { "no" } else { "not all" },
