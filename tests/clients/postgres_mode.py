@@ -106,6 +106,11 @@ class Databases(WithApplication):
         self.assertEqual(outcome(self.app, "SELECT * FROM shop.t, c"), [])
         self.assertEqual(outcome(self.connect("postgres", "template1"), "CREATE TABLE t (k int)"), "0A000")
 
+    def test_no_backup_is_taken_of_partitions_without_their_rows(self):
+        self.app.execute("CREATE TABLE t (k int) PARTITION BY LIST (k); CREATE SCHEMA s")
+        self.app.execute("CREATE TABLE s.p PARTITION OF t DEFAULT")
+        self.assertEqual(outcome(self.app, "BACKUP DATABASE s TO 'own/'"), "0A000")
+
     def test_a_schema_is_replaced_whole_or_not_at_all(self):
         self.app.execute(READINGS)
         replace = "DROP SCHEMA public CASCADE; CREATE SCHEMA public;" + READINGS + "; UPDATE readings SET v = 2"
@@ -327,6 +332,22 @@ class Transactions(WithApplication):
         for db in first, second:
             db.execute("DO 'BEGIN PERFORM 1; END'")
             self.assertEqual([outcome(db, query) for query in queries], [[(2,)], [(1,)], [(1,)]])
+
+    def test_a_shared_snapshot_loses_no_rows_to_a_later_attach_or_delete(self):
+        self.app.execute("CREATE TABLE t (k int, v int) PARTITION BY LIST (k); CREATE TABLE n AS SELECT 1 AS k, 1 AS v")
+        first = self.connect("app")
+        first.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        ((name,),) = outcome(first, "SELECT pg_export_snapshot()")
+        for table, change in {
+            "n": "ALTER TABLE t ATTACH PARTITION n FOR VALUES IN (1)",
+            "m": "ALTER TABLE n RENAME TO m",
+            "s.a": "CREATE SCHEMA s; CREATE TABLE s.a AS SELECT 1 AS k",
+        }.items():
+            self.app.execute(change)
+            second = self.connect("app")
+            second.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT '{name}'")
+            self.assertEqual(outcome(second, f"TABLE {table}"), "40001", table)
+        self.assertEqual(outcome(first, "DELETE FROM t"), "25006")
 
     def test_a_write_after_an_outdated_read_cannot_commit(self):
         self.app.execute(READINGS)

@@ -255,6 +255,11 @@ impl ReadView {
         shared.fixed.get().and(shared.whole_tables.get()).is_some()
     }
 
+    /// Returns the catalog as it was when the view was taken.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&self.shared().catalog)
+    }
+
     /// Returns whether the scans opened so far see the same transactions. If not, all must be opened again.
     /// A later scan reads at the same moments, unless it might then see a part of a transaction.
     ///

@@ -1,7 +1,7 @@
 //! Who owns what a session creates. A view, a schedule or a publication works with the privileges of its owner.
 
-use meta::{AclCommand, Command, Securable};
-use model::{TableId, UserId, sqlstate};
+use meta::{AclCommand, AlterTable, Catalog, Command, Securable, ViewChange};
+use model::{DatabaseId, TableId, UserId, sqlstate};
 use runtime::access::Need;
 use values::error::{Error, Result};
 
@@ -32,7 +32,7 @@ impl Session {
     /// names must own the other relation.
     fn check_owns_partner(&self, command: &Command) -> Result<()> {
         let catalog = self.catalog();
-        let Some((schema, name)) = crate::view_changes::name_given(&catalog, command) else {
+        let Some((schema, name)) = name_given(&catalog, command) else {
             return Ok(());
         };
         for prefix in ["_sealed_", "_history_"] {
@@ -73,4 +73,24 @@ impl Session {
             Error::new(sqlstate::UNDEFINED_OBJECT, message).hint("create the user first")
         })
     }
+}
+
+/// Returns the name of a relation that a command gives, if nothing has it yet.
+pub(crate) fn name_given<'a>(
+    catalog: &Catalog,
+    command: &'a Command,
+) -> Option<(DatabaseId, &'a str)> {
+    let (database, name) = match command {
+        Command::CreateTable { database, name, .. }
+        | Command::CreateRelation { database, name, .. }
+        | Command::CreateView { database, name, .. }
+        | Command::AlterView { database, change: ViewChange::Name(name), .. } => (*database, name),
+        Command::AlterTable { table, change: AlterTable::Rename(name) } => {
+            (catalog.table_by_id(*table)?.database, name)
+        }
+        _ => return None,
+    };
+    let is_free =
+        catalog.relation(database, name).is_none() && catalog.view(database, name).is_none();
+    is_free.then_some((database, name))
 }

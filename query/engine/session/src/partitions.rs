@@ -58,9 +58,21 @@ pub(crate) fn view_of(
 ) -> Result<Option<analyzer::View>> {
     let (then, is_dump) = {
         let own = session.transaction.lock();
-        (own.snapshot.as_ref().and(own.snapshot_catalog.clone()), own.dump_catalog.is_some())
+        (own.snapshot.as_ref().map(|view| view.catalog()), own.dump_catalog.is_some())
     };
     let now = session.catalog();
+    if let Some(then) =
+        then.as_ref().filter(|_| session.is_postgres_mode() && !table.id.is_temporary())
+        && then.relation(table.database, &table.name).is_none()
+        && (table.is_partition()
+            || then.table_by_id(table.id).is_some_and(|old| old.is_partition())
+            || then.database_by_id(table.database).is_none())
+    {
+        return Err(catalog::deferred::catalog_conflict(format!(
+            "\"{}\" is newer than the snapshot",
+            table.name
+        )));
+    }
     if let Some(then) = &then
         && let Some(old) = then.relation(table.database, &table.name)
     {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use catalog::uses::{self, names::renamed};
 use meta::{
-    AlterTable, Catalog, Command, Dependent, Formats, GrantObject, Part, Renamed, TextForm, Used,
-    View, ViewChange,
+    Catalog, Command, Dependent, Formats, GrantObject, Part, Renamed, TextForm, Used, View,
+    ViewChange,
 };
 use model::{DatabaseId, Dialect, TableId, TableSchema};
 use runtime::access::Need;
@@ -14,6 +14,7 @@ use sql::view_sources::later_columns::{has_inner_wildcard, hidden_name, is_hidde
 use sql::view_sources::{mentions, prefers_names, reading};
 use values::error::{Error, Result};
 
+use crate::owners::name_given;
 use crate::state::Session;
 use crate::state::notice::Notice;
 
@@ -263,24 +264,4 @@ impl Session {
     fn own_views<'a>(&self, catalog: &'a Catalog) -> impl Iterator<Item = &'a Arc<View>> {
         catalog.views_of_tenant(self.identity().tenant).filter(|view| !view.external)
     }
-}
-
-/// Returns the name of a relation that a command gives, if nothing has it yet.
-pub(crate) fn name_given<'a>(
-    catalog: &Catalog,
-    command: &'a Command,
-) -> Option<(DatabaseId, &'a str)> {
-    let (database, name) = match command {
-        Command::CreateTable { database, name, .. }
-        | Command::CreateRelation { database, name, .. }
-        | Command::CreateView { database, name, .. }
-        | Command::AlterView { database, change: ViewChange::Name(name), .. } => (*database, name),
-        Command::AlterTable { table, change: AlterTable::Rename(name) } => {
-            (catalog.table_by_id(*table)?.database, name)
-        }
-        _ => return None,
-    };
-    let is_free =
-        catalog.relation(database, name).is_none() && catalog.view(database, name).is_none();
-    is_free.then_some((database, name))
 }

@@ -175,6 +175,16 @@ fn backed_up(session: &Session, name: Option<&str>) -> Result<Option<DatabaseId>
     let database = session.user_database(name)?;
     session.check(Need::Define(Object::database(database.id)))?;
     check_is_no_policy(name)?;
+    let catalog = session.catalog();
+    for partition in catalog.relations(database.id).filter(|one| one.is_partition()) {
+        if catalog.parent_of(partition).is_some_and(|parent| parent.database != database.id) {
+            let what = format!(
+                "a backup of partition \"{}\" without the schema of its table, which has the rows,",
+                partition.name
+            );
+            return Err(Error::unsupported(what).hint("use BACKUP ALL or pg_dump"));
+        }
+    }
     Ok(Some(database.id))
 }
 

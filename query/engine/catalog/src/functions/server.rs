@@ -33,6 +33,7 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     // For `pg_dump --jobs`. If there is none, SET TRANSACTION SNAPSHOT warns that it has no effect.
     Lookup::new("pg_export_snapshot", (0, 0), TEXT, |call| {
         let own = call.session.names.system.transaction.lock().snapshot.clone();
+        call.session.names.system.transaction.lock().has_exported = own.is_some();
         Ok(own.or_else(|| Some(format!("{:08X}-{:08X}-1", call.session.pid, version(call)))))
     }),
     Lookup::new("xid_age", (1, 1), INT4, |call| {

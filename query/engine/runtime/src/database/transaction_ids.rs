@@ -32,6 +32,8 @@ pub struct CurrentTransaction {
     pub id: Option<i64>,
     /// The name under which other sessions can import its snapshot.
     pub snapshot: Option<String>,
+    /// Whether a client was told that name.
+    pub has_exported: bool,
     was_in_block: bool,
 }
 

@@ -68,8 +68,6 @@ pub struct Transaction {
     pub(crate) has_left_snapshot: bool,
     /// The catalog at its start, if it is that of `pg_dump`.
     pub dump_catalog: Option<Arc<meta::Catalog>>,
-    /// The catalog when it began to read `snapshot`.
-    pub(crate) snapshot_catalog: Option<Arc<meta::Catalog>>,
     /// `None` until the first statement that writes.
     pub(crate) held: Option<Arc<WriteSet>>,
     /// The same for ordinary tables, or until a query whose rows COMMIT checks.
@@ -199,7 +197,7 @@ impl Session {
         }
         self.system.transaction.lock().snapshot = None;
         self.transaction.lock().snapshot = Some(snapshot);
-        self.transaction.lock().snapshot_catalog = Some(self.database.catalog());
+
         Ok(())
     }
 
@@ -218,7 +216,7 @@ impl Session {
         self.system.transaction.lock().snapshot =
             Some(self.database.exported_snapshots().export(self.identity.tenant, &view));
         self.transaction.lock().snapshot = Some(view);
-        self.transaction.lock().snapshot_catalog = Some(self.database.catalog());
+
         Ok(())
     }
 
@@ -307,12 +305,14 @@ impl Session {
     /// Prepares the transaction for a statement that writes.
     pub async fn start_holding(&self) -> Result<()> {
         // Changes need the newest rows. COMMIT checks that the queries so far still give the same.
-        if self.system.transaction.lock().snapshot.take().is_some() {
+        // It cannot check those of the sessions that have imported the snapshot.
+        let is_exported = self.system.transaction.lock().has_exported;
+        if !is_exported && self.system.transaction.lock().snapshot.take().is_some() {
             let mut transaction = self.transaction.lock();
             (transaction.snapshot, transaction.has_left_snapshot) = (None, true);
         }
         if self.transaction.lock().snapshot.is_some() {
-            let message = "a transaction that reads the snapshot of a slot or of another session cannot write";
+            let message = "a transaction that shares its snapshot with a slot or another session cannot write";
             return Err(Error::new(model::sqlstate::READ_ONLY_SQL_TRANSACTION, message));
         }
         if self.held().is_some() {
@@ -426,6 +426,7 @@ impl Session {
         self.settings.lock().end_block();
         self.kept.end_block();
         self.system.transaction.lock().id = None;
+        self.system.transaction.lock().has_exported = false;
         self.system.transaction.lock().snapshot = None;
         self.temporary.end_transaction();
         self.actor.owner.unlock_all(Until::BlockEnds);
