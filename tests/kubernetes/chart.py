@@ -21,6 +21,7 @@ from typing import Any, NoReturn
 import control_plane
 import psycopg
 import requests
+import scheduling
 import yaml
 from control_plane import ControlPlane, until
 from kubelet import Kubelet
@@ -209,6 +210,7 @@ def main(binary: str, folder: pathlib.Path) -> None:
         subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", place], check=True)
     api = ControlPlane(folder)
     api.start()
+    scheduling.check_replicas_get_machines_of_their_own(api, CHART)
     kubelet = Kubelet(api, folder / "pods", pathlib.Path(binary).resolve().parent)
     threading.Thread(target=kubelet.run, daemon=True).start()
     release = Release(api, kubelet)

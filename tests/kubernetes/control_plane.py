@@ -92,10 +92,10 @@ class ControlPlane:
         (self.folder / "config").write_text(json.dumps(config))
         (self.folder / "config").chmod(0o600)
 
-    def spawn(self, command: str) -> None:
+    def spawn(self, command: str) -> subprocess.Popen[bytes]:
         program, *arguments = command.split()
         with open(self.folder / f"{program}.log", "w") as log:
-            subprocess.Popen([PROGRAMS / program, *arguments], cwd=self.folder, env=self.environment, stdout=log, stderr=log)
+            return subprocess.Popen([PROGRAMS / program, *arguments], cwd=self.folder, env=self.environment, stdout=log, stderr=log)
 
     def is_ready(self) -> bool:
         with contextlib.suppress(OSError):

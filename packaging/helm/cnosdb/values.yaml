@@ -84,6 +84,10 @@ priorityClassName: ""
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
+# Of the pods that keep data. It is merged with the chart's wish for a machine of their own.
+affinity: {}
+# Empty: by machine and by zone, where the scheduler can do so.
+topologySpreadConstraints: []
 # For the keys of backup stores, for example.
 extraEnv: []
 extraVolumes: []

@@ -41,13 +41,21 @@ spec:
       {{- with $nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
+      {{- $nodes := dict "matchLabels" (include "cnosdb.nodeSelector" $ | fromYaml) }}
+      {{- $apart := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $nodes) }}
+      {{- $affinity := dict "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list $apart)) }}
+      # The constraints below count only the machines that have both labels, and many have no zone.
+      affinity: {{- merge (deepCopy ($.Values.affinity | default dict)) $affinity | toYaml | nindent 8 }}
       topologySpreadConstraints:
+        {{- with $.Values.topologySpreadConstraints }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
         - topologyKey: {{ . }}
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{- include "cnosdb.nodeSelector" $ | nindent 14 }}
+          labelSelector: {{- toYaml $nodes | nindent 12 }}
+        {{- end }}
         {{- end }}
       {{- include "cnosdb.server" (dict "root" $ "arguments" $arguments "resources" $.Values.resources) | nindent 6 }}
   volumeClaimTemplates:
