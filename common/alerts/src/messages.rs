@@ -43,9 +43,18 @@ impl ReceiverKind {
         let due: Vec<_> = state.instances.iter().filter(is_due).collect();
         (!due.is_empty()).then(|| match self {
             Self::Alertmanager => due.iter().map(|it| for_alertmanager(it, origin)).collect(),
-            Self::Webhook => for_webhook(receiver, &due, origin),
+            Self::Webhook if due.iter().any(is_firing) => for_webhook(receiver, &due, origin),
+            // The status is that of the whole alert, and a receiver closes its incident on `resolved`.
+            Self::Webhook => {
+                let all: Vec<_> = state.instances.iter().filter(is_firing).chain(due).collect();
+                for_webhook(receiver, &all, origin)
+            }
         })
     }
+}
+
+fn is_firing(instance: &&Instance) -> bool {
+    instance.phase() == Phase::Firing
 }
 
 fn for_alertmanager(instance: &Instance, origin: Origin<'_>) -> Value {
@@ -91,8 +100,7 @@ fn for_webhook(receiver: &str, instances: &[&Instance], origin: Origin<'_>) -> V
         pairs.retain(|name, value| instances.iter().all(|it| of(it).get(name) == Some(&*value)));
         pairs
     };
-    let is_firing = instances.iter().any(|instance| instance.phase() == Phase::Firing);
-    let phase = if is_firing { Phase::Firing } else { Phase::Resolved };
+    let phase = if instances.iter().any(is_firing) { Phase::Firing } else { Phase::Resolved };
     let Origin { tenant, database, tick: Tick { name, .. }, .. } = origin;
     json!({
         "version": "4",

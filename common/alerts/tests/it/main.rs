@@ -75,6 +75,23 @@ fn a_resolved_instance_is_still_sent_while_its_successor_is_pending() {
 }
 
 #[test]
+fn a_webhook_is_told_resolved_only_when_no_instance_fires() {
+    let both = |state: State, minute| run(&state, minute, &["oven", "roof"]).unwrap();
+    let mut state = [1, 2, 3].into_iter().fold(State::default(), both);
+    state.note_delivery(&alert(), "ops");
+    let told = |state: &State| {
+        let told = message(ReceiverKind::Webhook, "ops", state).unwrap();
+        let each = told["alerts"].as_array().unwrap().iter().map(|one| one["status"].clone());
+        json!([told["status"], each.collect::<Value>()])
+    };
+    let mut state = run(&state, 4, &["oven"]).unwrap();
+    assert_eq!(told(&state), json!(["firing", ["firing", "resolved"]]));
+    state.note_delivery(&alert(), "ops");
+    assert_eq!(message(ReceiverKind::Webhook, "ops", &state), None);
+    assert_eq!(told(&run(&state, 5, &[]).unwrap()), json!(["resolved", ["resolved"]]));
+}
+
+#[test]
 fn alertmanager_is_told_again_and_with_names_that_it_takes() {
     let mut state = State::decode(FIRING).unwrap();
     state.instances[0].labels.extend(["entity_id", "9°"].map(|it| (it.to_owned(), "x".to_owned())));
