@@ -237,6 +237,18 @@ class Requests(OtlpTest):
         labels = {"a_b": "1;2", "job": "s", "exported_job": "own", "key_9": "x", "温度": "t", "key__name__": "n", "zone": "near", "host_name": "h"}
         self.assertEqual(self.promql("m * on (job) group_left (os) target_info"), [(labels | {"os": "linux"}, 1)])
 
+    def test_resources_whose_points_would_replace_each_other_are_told_apart_or_counted(self):
+        def send(name, key, count, option=""):
+            each = [metrics(metric(name, "gauge", {"asInt": n}), of={key: f"p{n}", "os": "linux"}) for n in range(count)]
+            answer = self.send(f"/v1/metrics?{option}", {"resourceMetrics": [one["resourceMetrics"][0] for one in each]})
+            return answer.get("partialSuccess", {}).get("rejectedDataPoints"), [labels for labels, _ in self.promql(f"{name} + 0")]
+
+        pods = [{"k8s_pod_name": f"p{n}"} for n in range(3)]
+        self.assertEqual(send("pods", "k8s.pod.name", 3), ("0", pods))
+        self.assertEqual(send("promoted", "k8s.pod.name", 3, "promote=k8s.pod.name"), (None, pods))
+        self.assertEqual(send("alone", "k8s.pod.name", 1), (None, [{}]))
+        self.assertEqual(send("racks", "rack", 3), ("2", [{}]))
+
     def test_each_kind_of_value_reaches_jsonb(self):
         inner = {"kvlistValue": {"values": attributes({"a": {"arrayValue": {"values": [{"boolValue": True}, {}]}}})}}
         values = {"nul\0": '"\0', "n": {"intValue": str(2**63 - 1)}, "d": {"doubleValue": "-Infinity"}, "b": {"bytesValue": "_w"}, "o": inner}

@@ -48,6 +48,12 @@ impl Rejected {
         self.count += count as i64;
     }
 
+    /// Returns the count of both, with the first reason.
+    pub(super) fn and(self, later: Self) -> Self {
+        let reason = if self.reason.is_empty() { later.reason } else { self.reason };
+        Self { count: self.count + later.count, reason }
+    }
+
     pub(super) fn in_json(self, signal: Signal) -> Response {
         let name = match signal {
             Signal::Metrics => "rejectedDataPoints",

@@ -1,10 +1,11 @@
 //! The labels of a data point: its attributes, and those that its resource and scope give it.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 
 use model::labels::tag_of;
 use opentelemetry_proto::tonic::common::v1::KeyValue;
-use opentelemetry_proto::tonic::metrics::v1::ScopeMetrics;
+use opentelemetry_proto::tonic::metrics::v1::{ResourceMetrics, ScopeMetrics};
 
 use crate::otlp::attributes::{find, text_of, without_nul};
 use crate::otlp::names::label_name;
@@ -16,7 +17,31 @@ pub(super) const IDENTIFYING: [&str; 3] =
 /// The name of a tag, and its value.
 pub(super) type Label<'a> = (Cow<'a, str>, Cow<'a, str>);
 
+/// Which attributes of resources become labels.
+pub(super) struct Promotion<'a> {
+    /// Those that the option `promote` names.
+    pub(super) keys: Vec<&'a str>,
+    /// The places of the resources whose names and ids do too.
+    pub(super) named_resources: HashSet<usize>,
+}
+
+impl Promotion<'_> {
+    pub(super) fn takes(&self, resource: usize, key: &str) -> bool {
+        let is_name = || {
+            matches!(key.rsplit('.').next(), Some("name" | "id" | "uid" | "pid"))
+                && !key.starts_with("telemetry.")
+                && !IDENTIFYING.contains(&key)
+        };
+        self.keys.contains(&key) || (self.named_resources.contains(&resource) && is_name())
+    }
+}
+
+pub(super) fn attributes_of(resource: &ResourceMetrics) -> &[KeyValue] {
+    resource.resource.as_ref().map_or(&[], |own| &own.attributes)
+}
+
 /// The labels that many points share.
+#[derive(PartialEq, Eq, Hash)]
 pub(super) struct SharedLabels<'a> {
     /// An attribute of the same name gets the prefix `exported_`, as in a scrape. Sorted by name.
     fixed: Vec<Label<'a>>,
@@ -25,13 +50,16 @@ pub(super) struct SharedLabels<'a> {
 }
 
 impl<'a> SharedLabels<'a> {
-    /// Returns `job` and `instance`, and the attributes that are named in `promote`.
-    pub(super) fn of_resource(attributes: &'a [KeyValue], promote: &[&str]) -> Self {
+    /// Returns `job` and `instance`, and the attributes that are promoted.
+    pub(super) fn of_resource(
+        attributes: &'a [KeyValue],
+        is_promoted: impl Fn(&str) -> bool,
+    ) -> Self {
         let [namespace, name, instance] = IDENTIFYING.map(|key| find(attributes, key));
         let job = if namespace.is_empty() { name } else { format!("{namespace}/{name}").into() };
         let mut fixed = vec![("instance".into(), instance), ("job".into(), job)];
         fixed.retain(|(_, value)| !value.is_empty());
-        let promoted = attributes.iter().filter(|pair| promote.contains(&pair.key.as_str()));
+        let promoted = attributes.iter().filter(|pair| is_promoted(&pair.key));
         Self { promoted: labels_of(promoted, |name| has(&fixed, name), 0), fixed }
     }
 

@@ -15,7 +15,7 @@ use opentelemetry_proto::tonic::metrics::v1::{
     Metric, MetricsData, NumberDataPoint, SummaryDataPoint,
 };
 
-use super::labels::{IDENTIFYING, Label, SharedLabels};
+use super::labels::{IDENTIFYING, Label, Promotion, SharedLabels, attributes_of};
 use crate::failure::Failure;
 use crate::otlp::answer::Rejected;
 use crate::otlp::attributes::without_nul;
@@ -34,6 +34,8 @@ const HISTOGRAM: i32 = 3;
 const SUMMARY: i32 = 5;
 
 pub(super) struct Sample<'a> {
+    /// The place of its resource in the request.
+    pub(super) resource: usize,
     /// The number of its point in the request; `None` for `target_info`.
     pub(super) point: Option<usize>,
     pub(super) metric: &'a str,
@@ -41,6 +43,8 @@ pub(super) struct Sample<'a> {
     pub(super) tags: Vec<(&'a str, &'a str)>,
     pub(super) time_ns: i64,
     pub(super) value: SampleValue<'a>,
+    /// Whether its value is the sum of all so far that have its series and time.
+    pub(super) is_delta: bool,
 }
 
 /// `None` is a staleness marker.
@@ -61,14 +65,16 @@ type Sink<'a> = &'a mut dyn FnMut(Sample<'_>) -> Result<(), Failure>;
 /// Gives all samples of a request to `sink`, in the same order each time.
 pub(super) fn translate(
     request: &MetricsData,
-    promote: &[&str],
+    promotion: &Promotion<'_>,
     sink: Sink<'_>,
 ) -> Result<Outcome, Failure> {
     let (outcome, first_times, deltas) = Default::default();
-    let mut translator = Translator { sink, outcome, points_count: 0, first_times, deltas };
-    for resource in &request.resource_metrics {
-        let attributes = resource.resource.as_ref().map_or(&[][..], |own| &own.attributes);
-        let labels = SharedLabels::of_resource(attributes, promote);
+    let mut translator =
+        Translator { sink, outcome, resource: 0, points_count: 0, first_times, deltas };
+    for (at, resource) in request.resource_metrics.iter().enumerate() {
+        translator.resource = at;
+        let attributes = attributes_of(resource);
+        let labels = SharedLabels::of_resource(attributes, |key| promotion.takes(at, key));
         for scope in &resource.scope_metrics {
             let labels = labels.with_scope(scope);
             scope.metrics.iter().try_for_each(|metric| translator.metric(metric, &labels))?;
@@ -81,6 +87,7 @@ pub(super) fn translate(
 struct Translator<'a> {
     sink: Sink<'a>,
     outcome: Outcome,
+    resource: usize,
     points_count: usize,
     /// The earliest time of the present resource in each interval.
     first_times: BTreeMap<i64, i64>,
@@ -288,7 +295,8 @@ impl Translator<'_> {
                 return Err("another delta has the same labels and time".into());
             }
         }
-        let sample = Sample { point: Some(self.points_count), metric, tags, time_ns, value };
+        let (resource, is_delta, point) = (self.resource, point.is_delta, Some(self.points_count));
+        let sample = Sample { resource, point, metric, tags, time_ns, value, is_delta };
         (self.sink)(sample).map_err(Fault::Fatal)
     }
 
@@ -296,7 +304,7 @@ impl Translator<'_> {
     fn target_info(&mut self, attributes: &[KeyValue]) -> Result<(), Failure> {
         let times = std::mem::take(&mut self.first_times);
         let others = attributes.iter().filter(|pair| !IDENTIFYING.contains(&pair.key.as_str()));
-        let resource = SharedLabels::of_resource(attributes, &[]);
+        let resource = SharedLabels::of_resource(attributes, |_| false);
         if !resource.identifies() || others.clone().next().is_none() {
             return Ok(());
         }
@@ -308,7 +316,15 @@ impl Translator<'_> {
         }
         times.into_values().try_for_each(|time_ns| {
             let (tags, value) = (tags_of(&labels).collect(), SampleValue::Float(Some(1.0)));
-            (self.sink)(Sample { point: None, metric: "target_info", tags, time_ns, value })
+            (self.sink)(Sample {
+                resource: self.resource,
+                point: None,
+                metric: "target_info",
+                tags,
+                time_ns,
+                value,
+                is_delta: false,
+            })
         })
     }
 }

@@ -1,0 +1,91 @@
+//! Resources of one request whose points would replace each other, such as pods without a service.
+//!
+//! They get their names and ids as further labels. Any other resource keeps its series, so a request in which nothing
+//! is lost is stored as if this module did not exist.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+
+use opentelemetry_proto::tonic::metrics::v1::{MetricsData, ResourceMetrics};
+
+use super::labels::{Promotion, SharedLabels, attributes_of};
+use super::translate::{Sample, translate};
+use crate::failure::Failure;
+use crate::otlp::answer::Rejected;
+
+/// The memory that the search takes for each sample.
+const ENTRY_BYTES: usize = 48;
+
+/// Counts memory against the limit of the request.
+type Charge<'a> = &'a mut dyn FnMut(usize) -> Result<(), Failure>;
+
+/// What a search has found.
+#[derive(Default)]
+struct Collisions {
+    resources: HashSet<usize>,
+    /// The numbers of the points that are replaced.
+    points: HashSet<usize>,
+}
+
+/// Tells the resources apart that collide, and reports that and the points which are replaced all the same.
+pub(super) fn resolve(
+    request: &MetricsData,
+    promotion: &mut Promotion<'_>,
+    charge: Charge<'_>,
+) -> Result<Rejected, Failure> {
+    let mut report = Rejected::default();
+    if !has_namesakes(&request.resource_metrics, promotion) {
+        return Ok(report);
+    }
+    promotion.named_resources = search(request, promotion, charge)?.resources;
+    if !promotion.named_resources.is_empty() {
+        // The second search reuses the memory of the first.
+        let replaced = search(request, promotion, &mut |_| Ok(()))?.points.len();
+        let what = if replaced == 0 {
+            "got their names and ids as labels"
+        } else {
+            "replace each other's points"
+        };
+        let remedy = "name the attributes that tell them apart in the option promote";
+        report.add(replaced, format_args!("resources with the same labels {what}: {remedy}"));
+    }
+    Ok(report)
+}
+
+fn has_namesakes(resources: &[ResourceMetrics], promotion: &Promotion<'_>) -> bool {
+    let mut first_with = HashMap::new();
+    resources.iter().map(attributes_of).enumerate().any(|(at, own)| {
+        let labels = SharedLabels::of_resource(own, |key| promotion.takes(at, key));
+        *first_with.entry(labels).or_insert(own) != own
+    })
+}
+
+fn search(
+    request: &MetricsData,
+    promotion: &Promotion<'_>,
+    charge: Charge<'_>,
+) -> Result<Collisions, Failure> {
+    let (mut found, mut last_of, hasher) =
+        (Collisions::default(), HashMap::new(), RandomState::new());
+    let attributes = |at: usize| attributes_of(&request.resource_metrics[at]);
+    translate(request, promotion, &mut |sample| {
+        let Sample {
+            resource, point: Some(point), is_delta: false, metric, mut tags, time_ns, ..
+        } = sample
+        else {
+            return Ok(());
+        };
+        charge(ENTRY_BYTES)?;
+        tags.sort_unstable();
+        if let Some((other, replaced)) =
+            last_of.insert(hasher.hash_one((metric, tags, time_ns)), (resource, point))
+            && other != resource
+            && attributes(other) != attributes(resource)
+        {
+            found.resources.extend([other, resource]);
+            found.points.insert(replaced);
+        }
+        Ok(())
+    })?;
+    Ok(found)
+}
