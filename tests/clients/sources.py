@@ -3,6 +3,7 @@
 CNOSDB_SOURCE_KILLS sets how often `Kills` kills a node.
 """
 
+import base64
 import ctypes
 import json
 import os
@@ -220,6 +221,34 @@ class OneNode(Sources):
         events = [{"op": op, "before" if op == "d" else "after": {"a": a, "id": id, "n": n} | rest} for n, (op, a, id) in changes]
         self.read("keys", list(map(json.dumps, events)), "t", "format = debezium")
         self.assertEqual((self.rejects("error"), self.query("SELECT id, n, twice FROM t")), ([], [(7, 3, 6)]))
+
+    def test_large_arrays_that_an_update_has_not_changed_keep_their_items(self):
+        self.db.execute("CREATE TABLE t (id int PRIMARY KEY, n int, a bigint[], b date[], c uuid[], d bytea[], e float8[], f jsonb)")
+        word = "__debezium_unavailable_value"
+        first = {"id": 1, "n": 0, "a": [1], "b": ["2024-01-01"], "c": ["0" * 32], "d": [], "e": [1.5], "f": '{"k": "v"}'}
+        unchanged = {"a": list(word.encode()), "b": list(word.encode()), "c": ["b68a35a7-17ad-35b3-af2a-ae46edb4545a"]}
+        unchanged |= {"d": [base64.b64encode(word.encode()).decode()], "e": list(map(float, word.encode())), "f": json.dumps({word: word})}
+        events = [{"op": "c", "after": first}, {"op": "c", "after": first | {"id": 2, "n": 1}}, {"op": "u", "after": {"id": 1, "n": 1} | unchanged}]
+        self.read("toast", list(map(json.dumps, events)), "t", "format = debezium")
+        updated, inserted = self.query("SELECT n, a, b, c, d, e, f FROM t ORDER BY id")
+        self.assertEqual((self.rejects("error"), updated), ([], inserted))
+
+    def test_the_nearest_key_gets_a_column_and_values_in_an_array_are_not_skipped_in_silence(self):
+        self.db.execute("CREATE TABLE t (at timestamptz, state text, n int) USING heap")
+        messages = [{"update": {"state": "idle"}, "state": "ON", "n": 1}, {"n": 0, "meta": {"count": 2}, "at": "2024-07-01T12:00:00"}]
+        messages += [{"a": {"n": 3}, "b": {"n": 4}}, {"at": 1700000000, "values": [{"n": 5}]}, {"at": "1.7E12", "n": 6, "values": [{}]}]
+        self.read("near", list(map(json.dumps, messages)), "t", "names = 'meta.count=n', unknown_keys = ignore, timezone = 'Europe/Berlin'")
+        expected = [(None, "ON", 1), ("2024-07-01 10:00:00+00", None, 2), ("2023-11-14 22:13:20+00", None, 6)]
+        self.assertEqual(self.query("SELECT at::text, state, n FROM t ORDER BY n"), expected)
+        self.assertEqual(self.rejects(), [("0:2", "42701"), ("0:3", "42703")])
+        self.assertRaises(errors.InvalidParameterValue, self.db.execute, "ALTER SOURCE s SET (timezone = 'Europe/Bonn')")
+
+    def test_filters_of_mqtt_that_overlap_get_a_warning(self):
+        self.db.execute("CREATE TABLE t (n int) USING heap")
+        self.db.execute("CREATE SOURCE s FROM 'mqtt' INTO t WITH (topic = 'p/+/temp, p/hall, q/#', enabled = false)")
+        self.assertEqual(self.db.warnings, [])
+        self.db.execute("ALTER SOURCE s SET (topic = 'p/+/temp, p/hall/#')")
+        self.assertRegex(str(self.db.warnings), r'twice .* "p/\+/temp" and "p/hall/#"')
 
     def test_kafka_is_read_in_each_codec_while_leaders_move_and_fail(self):
         self.kafka.create("codecs", 2)

@@ -26,6 +26,6 @@ pub use connection::{
 pub use consumer::{Batch, Consumer, Message, MessageId, Topics};
 pub use error::{Error, Result};
 pub use http::{HttpAnswer, HttpClient};
-pub use mqtt::wildcard_values;
+pub use mqtt::{overlapping_filters, wildcard_values};
 pub use producer::{KeyedMessage, Producer};
 pub use source::Source;

@@ -48,9 +48,8 @@ struct Link {
 
 /// Returns what the wildcards of a filter of MQTT stand for, if the topic matches it.
 pub fn wildcard_values<'a>(filter: &str, topic: &'a str) -> Option<Vec<&'a str>> {
-    let shared = filter.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
     let (mut values, mut rest) = (Vec::new(), Some(topic));
-    for wanted in shared.map_or(filter, |(_, filter)| filter).split('/') {
+    for wanted in levels(filter) {
         if wanted == "#" {
             values.push(rest.unwrap_or_default());
             return Some(values);
@@ -65,6 +64,30 @@ pub fn wildcard_values<'a>(filter: &str, topic: &'a str) -> Option<Vec<&'a str>>
         }
     }
     rest.is_none().then_some(values)
+}
+
+/// Returns two different filters of MQTT that match one topic, if there are such.
+pub fn overlapping_filters(filters: &[String]) -> Option<[&str; 2]> {
+    let overlap = |[one, other]: &[&str; 2]| {
+        let (mut one, mut other) = (levels(one), levels(other));
+        loop {
+            match (one.next(), other.next()) {
+                (Some("#"), _) | (_, Some("#")) | (None, None) => return true,
+                (Some(a), Some(b)) if a == b || a == "+" || b == "+" => {}
+                _ => return false,
+            }
+        }
+    };
+    let pairs = filters.iter().enumerate().flat_map(|(at, one)| {
+        filters[at + 1..].iter().map(move |other| [one.as_str(), other.as_str()])
+    });
+    pairs.filter(|[one, other]| one != other).find(overlap)
+}
+
+/// Returns the levels of a filter, without the group of a shared one.
+fn levels(filter: &str) -> std::str::Split<'_, char> {
+    let shared = filter.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
+    shared.map_or(filter, |(_, filter)| filter).split('/')
 }
 
 /// Has the broker forget a source's session.

@@ -49,6 +49,10 @@ struct Writer<'a> {
 
 pub(super) async fn read(run: &SourceRun, record: &Schedule) -> Result<()> {
     let options = BrokerOptions::read(&run.name, &run.source, run.connection.system)?;
+    if let Some(zone) = &options.zone {
+        let set = Fragment::fill("SET TIME ZONE {0}", &[&Fragment::text(zone)]);
+        execute(&run.session, &set.statement()?, &[]).await?;
+    }
     let definer = Arc::new(owner_session(run.session.database(), &record.definition)?);
     let (clock, position) = RowClock::resume(&run.position);
     let mut writer = Writer { run, options: &options, definer, advance: Advance::default(), clock };

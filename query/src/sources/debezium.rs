@@ -109,7 +109,7 @@ impl Event {
 impl Changes<'_> {
     async fn apply(&mut self, event: Event, types: &Types, topic: &str) -> Result<()> {
         let is_partial =
-            event.after.iter().flatten().any(|(_, value)| types::is_unavailable(value));
+            event.after.iter().flatten().any(|(name, value)| types.is_unavailable(name, value));
         let row = |object| -> Result<Row> {
             let mut row = self.maker().row(types.decode(object, self.maker())?, topic)?;
             row.retain(|column, _| {

@@ -1,6 +1,7 @@
 //! Turns messages of JSON and CSV into rows of text, and loads them by COPY. So every kind of table takes
 //! them, with its own types, defaults and constraints.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -39,6 +40,22 @@ pub(super) type Row = BTreeMap<usize, Option<String>>;
 pub(super) struct RowMaker<'a> {
     pub(super) target: &'a Target,
     pub(super) options: &'a BrokerOptions,
+}
+
+/// How a member of a message has found its column. Of two that find the same, the greater wins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Match {
+    InnerKey,
+    Path,
+    Named,
+}
+
+/// The members of a message that have columns.
+#[derive(Default)]
+struct Members {
+    values: Vec<(usize, Match, Value)>,
+    /// The path of an array of objects that has none.
+    skipped_rows: Option<String>,
 }
 
 /// Rows in COPY's text format.
@@ -81,8 +98,18 @@ impl RowMaker<'_> {
     }
 
     pub(super) fn row(&self, object: Object, topic: &str) -> Result<Row> {
-        let mut row = Row::new();
-        self.add_members(&mut row, object, "", 0)?;
+        let mut members = Members::default();
+        self.add_members(&mut members, object, "", 0)?;
+        let mut row = self.best_matches(members.values)?;
+        let is_time = |at: &usize| {
+            matches!(self.target.columns.field(*at).data_type(), DataType::Timestamp(..))
+        };
+        if let Some(path) = members.skipped_rows.filter(|_| row.keys().all(is_time)) {
+            let message = format!(
+                "the values of the message are in the array \"{path}\", which has no column: give it one of type jsonb"
+            );
+            return Err(Error::new(sqlstate::UNDEFINED_COLUMN, message));
+        }
         if row.is_empty() {
             return Err(Error::new(
                 sqlstate::UNDEFINED_COLUMN,
@@ -149,34 +176,56 @@ impl RowMaker<'_> {
     }
 
     /// A member goes to the column that the option `names` gives it, else to that of its path, else of its key.
-    fn add_members(&self, row: &mut Row, object: Object, prefix: &str, depth: usize) -> Result<()> {
+    fn add_members(
+        &self,
+        found: &mut Members,
+        object: Object,
+        prefix: &str,
+        depth: usize,
+    ) -> Result<()> {
         for (key, value) in object {
             let path = [prefix, &key].concat();
             let column = match self.options.text.names.iter().find(|(from, _)| *from == path) {
                 Some((_, to)) if to.is_empty() => continue,
-                Some((_, to)) => Some(self.target.require(to)?),
-                None => self.target.index_of(&path).or_else(|| self.target.index_of(&key)),
+                Some((_, to)) => Some((self.target.require(to)?, Match::Named)),
+                None => (self.target.index_of(&path).map(|at| (at, Match::Path)))
+                    .or_else(|| self.target.index_of(&key).map(|at| (at, Match::InnerKey))),
             };
             match (column, value) {
-                (Some(column), value) => {
-                    if row.insert(column, self.text(column, value)?).is_some() {
-                        let message = format!(
-                            "two keys mean column \"{}\"",
-                            self.target.columns.field(column).name()
-                        );
-                        return Err(Error::new(sqlstate::DUPLICATE_COLUMN, message));
-                    }
-                }
+                (Some((column, how)), value) => found.values.push((column, how, value)),
                 (None, Value::Nested(json)) if json.starts_with('{') && depth < DEPTH_MAX => {
                     for inner in json_objects(json.as_bytes())? {
-                        self.add_members(row, inner?, &format!("{path}."), depth + 1)?;
+                        self.add_members(found, inner?, &format!("{path}."), depth + 1)?;
                     }
                 }
-                (None, value) if value == Value::Null || self.options.ignores_unknown_keys => {}
-                (None, _) => return self.target.require(&path).map(drop),
+                (None, Value::Null) => {}
+                (None, _) if !self.options.ignores_unknown_keys => {
+                    return self.target.require(&path).map(drop);
+                }
+                (None, Value::Nested(json)) if json[1..].trim_start().starts_with('{') => {
+                    found.skipped_rows = Some(path);
+                }
+                (None, _) => {}
             }
         }
         Ok(())
+    }
+
+    fn best_matches(&self, mut values: Vec<(usize, Match, Value)>) -> Result<Row> {
+        values.sort_by_key(|(column, how, _)| (*column, Reverse(*how)));
+        let (mut row, mut best) = (Row::new(), None);
+        for (column, how, value) in values {
+            if best == Some((column, how)) {
+                let name = self.target.columns.field(column).name();
+                let message = format!("two keys mean column \"{name}\"");
+                return Err(Error::new(sqlstate::DUPLICATE_COLUMN, message));
+            }
+            if best.is_none_or(|(taken, _)| taken != column) {
+                row.insert(column, self.text(column, value)?);
+                best = Some((column, how));
+            }
+        }
+        Ok(row)
     }
 
     fn text(&self, column: usize, value: Value) -> Result<Option<String>> {
@@ -287,6 +336,10 @@ fn checked_epoch_ns(number: &str, precision: Precision) -> Result<i64> {
 
 /// Reads a time that is a number, with or without a fraction.
 fn epoch_ns(number: &str, precision: Precision) -> Option<i64> {
+    // Java writes a large double with an exponent.
+    if number.contains(['e', 'E']) {
+        return epoch_ns(&number.parse::<f64>().ok()?.to_string(), precision);
+    }
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let whole: i64 = whole.parse().ok()?;
     let unit_ns = precision.unit_ns(whole);

@@ -11,7 +11,7 @@ pub mod run;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connectors::{Connection, Source, System};
+use connectors::{Connection, Source, System, overlapping_filters};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meta::{Command, Formats, Schedule, ScheduleDefinition, ScheduleKind};
@@ -281,6 +281,14 @@ impl<'a> Named<'a> {
             }
             system => BrokerOptions::read(self.name, source, system)?,
         };
+        if connection.system == System::Mqtt
+            && let Some([one, other]) = overlapping_filters(&options.topics.names)
+        {
+            let message = format!(
+                "a broker may send a message twice if it matches both \"{one}\" and \"{other}\": name filters that do not overlap"
+            );
+            self.session.notice(Notice::warning(sqlstate::WARNING, message));
+        }
         // With the name of another client, a source could take that one's messages.
         if source.options.contains_key("client_id") {
             self.session

@@ -21,12 +21,12 @@ use values::error::{Error, Result};
 
 use crate::sources::rows::{RowMaker, bytea_text};
 
-/// Stands for a large value of PostgreSQL that an update has not changed: as text, as bytes and as an array.
-const UNAVAILABLE: [&str; 3] = [
-    "__debezium_unavailable_value",
-    "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
-    r#"["__debezium_unavailable_value"]"#,
-];
+/// Stands for a large value of PostgreSQL that an update has not changed. A column has it in its own type.
+const UNAVAILABLE: &str = "__debezium_unavailable_value";
+const UNAVAILABLE_BASE64: &str = "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==";
+const UNAVAILABLE_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
+/// No array or map that stands for it is longer.
+const UNAVAILABLE_BYTES_MAX: usize = 4_096;
 /// The longest encoded decimal. PostgreSQL's precision of 1,000 digits takes 556 bytes.
 const DECIMAL_BYTES_MAX: usize = 1_024;
 
@@ -48,10 +48,6 @@ enum Encoding {
     List(Box<Encoding>),
 }
 
-pub(super) fn is_unavailable(value: &Value) -> bool {
-    matches!(value, Value::Scalar(text) | Value::Text(text) | Value::Nested(text) if UNAVAILABLE.contains(&text.as_str()))
-}
-
 impl Types {
     pub(super) fn follow(&mut self, schema: Option<String>) -> Result<()> {
         if schema == self.schema {
@@ -69,9 +65,41 @@ impl Types {
         Ok(())
     }
 
+    pub(super) fn is_unavailable(&self, name: &str, value: &Value) -> bool {
+        let (Value::Scalar(text) | Value::Text(text) | Value::Nested(text)) = value else {
+            return false;
+        };
+        if !text.starts_with(['[', '{']) || text.len() > UNAVAILABLE_BYTES_MAX {
+            return [UNAVAILABLE, UNAVAILABLE_BASE64].contains(&text.as_str());
+        }
+        // An array of numbers or times has one for each byte.
+        let number = |item: &Json| match (item, self.encodings.get(name)) {
+            (Json::String(bytes), Some(Encoding::List(decimal))) => {
+                decimal.decode(bytes)?.parse().ok()
+            }
+            (Json::String(digits), _) => digits.parse().ok(),
+            (Json::Object(_), _) => Encoding::ScaledDecimal.decode(&item.to_string())?.parse().ok(),
+            _ => item.as_f64(),
+        };
+        match serde_json::from_str(text) {
+            Ok(Json::Array(items)) => match items.as_slice() {
+                [only] => [UNAVAILABLE, UNAVAILABLE_BASE64, UNAVAILABLE_UUID]
+                    .iter()
+                    .any(|form| only == form),
+                all => {
+                    all.iter().map(number).eq(UNAVAILABLE.bytes().map(|byte| Some(f64::from(byte))))
+                }
+            },
+            Ok(Json::Object(pairs)) => {
+                pairs.get(UNAVAILABLE).is_some_and(|value| value == UNAVAILABLE)
+            }
+            _ => false,
+        }
+    }
+
     /// Decodes the values of a row, and leaves out those that are unavailable.
     pub(super) fn decode(&self, mut row: Object, maker: RowMaker<'_>) -> Result<Object> {
-        row.retain(|(_, value)| !is_unavailable(value));
+        row.retain(|(name, value)| !self.is_unavailable(name, value));
         for (name, value) in &mut row {
             let (Value::Scalar(text) | Value::Text(text) | Value::Nested(text)) = value else {
                 continue;

@@ -12,7 +12,7 @@ use protocols::lines::Precision;
 use session::Session;
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
-use values::time_zone::Zone;
+use values::time_zone::{Zone, iso_zone_setting};
 use writer::hypertable::assigned;
 use writer::texts;
 
@@ -39,6 +39,8 @@ pub struct BrokerOptions {
     pub topics: Topics,
     pub format: Format,
     pub precision: Precision,
+    /// That of the times without an offset, as a value of the setting `TimeZone`.
+    pub zone: Option<String>,
     pub stops_on_error: bool,
     pub ignores_unknown_keys: bool,
     /// One for each wildcard of MQTT's filters; else one for the whole topic.
@@ -100,6 +102,7 @@ impl BrokerOptions {
         }
         text.check()?;
         let options = Self {
+            zone: if matches!(format, Format::Json | Format::Csv) { unread.zone()? } else { None },
             stops_on_error: unread.choice("on_error", &[("reject", false), ("stop", true)])?,
             ignores_unknown_keys: has_columns
                 && unread.choice("unknown_keys", &[("reject", false), ("ignore", true)])?,
@@ -234,6 +237,16 @@ impl Unread {
             .flat_map(|list| list.split(','))
             .map(|item| item.trim().to_owned())
             .collect()
+    }
+
+    fn zone(&mut self) -> Result<Option<String>> {
+        match self.0.remove("timezone") {
+            Some(name) if Zone::named(&name).is_none() => {
+                Err(invalid(format!("time zone \"{name}\" not recognized"))
+                    .hint("name one such as 'Europe/Berlin'"))
+            }
+            name => Ok(name.as_deref().map(iso_zone_setting)),
+        }
     }
 
     /// The first choice is the default.
