@@ -2,7 +2,7 @@
 #   docker build --build-arg ARCHIVE=cnosdb-….tar.xz -t cnosdb -f packaging/Dockerfile FOLDER
 FROM debian:12-slim
 ARG ARCHIVE
-RUN apt-get update && apt-get install -y --no-install-recommends libstdc++6 postgresql-client tzdata \
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libstdc++6 postgresql-client tzdata \
  && rm -rf /var/lib/apt/lists/* \
  && useradd --system --uid 10001 --user-group --home-dir /var/lib/cnosdb --create-home cnosdb
 ADD ${ARCHIVE} /opt/
