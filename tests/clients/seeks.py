@@ -40,6 +40,7 @@ ENDS = [
     "SELECT id FROM r WHERE {w} AND ts = (SELECT {max}(ts) FROM r o WHERE k = r.k)",
     "SELECT id FROM r WHERE (k, ts) IN (SELECT k, {max}(ts) FROM r WHERE {w} GROUP BY k)",
     "SELECT k, {last}(ts::date, ts), {max}(ts) FROM r WHERE {w} GROUP BY k",
+    "SELECT d.id % 5, {last}(ts::date, ts) FROM d LEFT JOIN r ON r.k = d.k AND {w} GROUP BY 1",
     "SELECT DISTINCT k FROM r WHERE {w}",
     "SELECT id FROM d WHERE {not} EXISTS (SELECT FROM r WHERE k = d.k AND ts {op} d.t AND {w})",
 ]

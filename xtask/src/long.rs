@@ -61,6 +61,7 @@ const RUNS: &[&str] = &[
     "clients/random_plans.py 2000 --nodes=3",
     "clients/life_of_data.py 200",
     "clients/life_of_data.py 30 --nodes=3",
+    "clients/random_buckets.py --nodes=3",
     "clients/random_grants.py 40",
     "clients/applications.py",
     "clients/random_views.py 600",

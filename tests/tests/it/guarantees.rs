@@ -191,6 +191,11 @@ fn short_numerics_and_greedy_patterns_answer_as_postgresql_does() {
 }
 
 #[test]
+fn buckets_and_filled_gaps_answer_as_timescaledb_does() {
+    run_script("random_buckets.py", &[]);
+}
+
+#[test]
 fn views_store_results_and_compute_only_changed_windows() {
     run_script("stored_views.py", &[]);
 }

@@ -5,11 +5,9 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, Float64Array, TimestampNanosecondArray, UInt32Array,
-};
+use datafusion::arrow::array::{Array, ArrayRef, Int64Array, UInt32Array};
 use datafusion::arrow::compute::{SortOptions, concat_batches, partition, take};
-use datafusion::arrow::datatypes::{Float64Type, SchemaRef, TimestampNanosecondType};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::{TreeNodeIterator, TreeNodeRecursion};
@@ -30,12 +28,10 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements, Partitioning,
     PlanProperties, ReplaceChildrenOptions,
 };
-use expressions::functions::time_type;
-use expressions::functions::time_window::Stride;
 use expressions::gap_fill::{Bounds, Calendar, GapFill, Role, TimeLimits};
 use futures::{StreamExt, TryStreamExt, stream};
+use model::sqlstate::PROGRAM_LIMIT_EXCEEDED;
 use values::error::Error;
-use values::moment::Moment;
 
 use crate::plan_nodes::{only, recomputed};
 use crate::table::context::ScanContext;
@@ -81,12 +77,10 @@ pub fn plan(
     Ok(Arc::new(GapFillExec::new(input, Arc::clone(node.schema().inner()), filling)))
 }
 
-/// Returns the instant of an expression without columns; `None` for NULL, and beyond the times of windows.
-fn instant_ns(expr: &Arc<dyn PhysicalExpr>) -> Result<Option<i64>> {
+/// Returns the value of an expression without columns.
+fn value_of(expr: &Arc<dyn PhysicalExpr>) -> Result<ScalarValue> {
     let one_row = RecordBatch::try_from_iter([("row", ScalarValue::Boolean(None).to_array()?)])?;
-    let value = ScalarValue::try_from_array(&expr.evaluate(&one_row)?.into_array(1)?, 0)?;
-    let instant = Moment::of_scalar(&value).map(|time| time.bound(&time_type()));
-    Ok(instant.filter(|ns| !matches!(*ns, i64::MIN | i64::MAX)))
+    ScalarValue::try_from_array(&expr.evaluate(&one_row)?.into_array(1)?, 0)
 }
 
 #[derive(Debug)]
@@ -201,208 +195,141 @@ struct Walk {
     schema: SchemaRef,
     /// In order of group and time.
     columns: Vec<ArrayRef>,
+    /// The position of each row's window.
+    windows: Int64Array,
     groups: std::vec::IntoIter<Range<usize>>,
     group: Option<Group>,
-    /// The first and the last window.
+    /// The first window, and the last position at which one may begin.
     span: (i64, i64),
 }
 
 /// Where the walk is in a group.
 struct Group {
+    /// Those that have a window.
     rows: Range<usize>,
     /// The window that comes next; `None` behind the last.
     window: Option<i64>,
     /// The row that comes next.
     row: usize,
-    /// The last row of each column that was not NULL.
-    last: Vec<Option<u32>>,
-    /// Where the next row of each column is looked for that is not NULL.
-    next: Vec<usize>,
+    /// For each column that skips NULLs, the row at which its search has arrived.
+    found: Vec<Option<usize>>,
+}
+
+impl Group {
+    /// Returns the row that gives a column its value in a window, which may have a row of its own.
+    fn source(
+        &mut self,
+        at: usize,
+        role: Role,
+        own: Option<usize>,
+        column: &ArrayRef,
+    ) -> Option<usize> {
+        let (found, rows) = (&mut self.found[at], &self.rows);
+        match role {
+            Role::Time | Role::Null => own,
+            Role::Key => Some(rows.start),
+            Role::Previous => own.or(self.row.checked_sub(1)).filter(|row| rows.contains(row)),
+            Role::Next => Some(self.row).filter(|row| rows.contains(row)),
+            Role::PreviousValue => {
+                *found = own.filter(|row| column.is_valid(*row)).or(*found);
+                *found
+            }
+            Role::NextValue => {
+                let mut rest = found.unwrap_or(0).max(self.row)..rows.end;
+                *found = Some(rest.find(|row| column.is_valid(*row)).unwrap_or(rows.end));
+                found.filter(|row| rows.contains(row))
+            }
+        }
+    }
 }
 
 impl Walk {
     fn new(filling: Filling, schema: SchemaRef, rows: &RecordBatch) -> Result<Self> {
-        let time = filling.roles.iter().position(|role| *role == Role::Time);
-        let time = time
-            .filter(|at| rows.column(*at).as_primitive_opt::<TimestampNanosecondType>().is_some());
+        let (roles, calendar) = (&filling.roles, &filling.calendar);
+        let time = roles.iter().position(|role| *role == Role::Time);
         let time = time.ok_or_else(|| Error::internal("gap filling without a time"))?;
-        let keys = (0..filling.roles.len()).filter(|at| filling.roles[*at] == Role::Key);
-        let keys: Vec<usize> = keys.collect();
-        let mut columns = rows.columns().to_vec();
-        let groups = if keys.is_empty() {
-            std::iter::once(0..rows.num_rows()).collect()
-        } else {
-            let keys: Vec<ArrayRef> = keys.iter().map(|at| Arc::clone(&columns[*at])).collect();
-            partition(&keys)?.ranges()
+        let columns = rows.columns().to_vec();
+        let keys = (0..roles.len()).filter(|at| roles[*at] == Role::Key);
+        let keys: Vec<ArrayRef> = keys.map(|at| Arc::clone(&columns[at])).collect();
+        let mut groups = match keys.is_empty() {
+            true => std::iter::once(0..rows.num_rows()).collect(),
+            false => partition(&keys)?.ranges(),
         };
-        let times = columns[time].as_primitive::<TimestampNanosecondType>().clone();
-        let found = || times.iter().flatten();
-        let instants = filling.values.iter().map(instant_ns).collect::<Result<Vec<_>>>()?;
-        let TimeLimits { first_ns, last_ns } = filling.bounds.limits(&mut instants.into_iter());
-        let window = |time: Option<i64>| time.and_then(|t| filling.calendar.start(t));
-        let first = window(first_ns).or_else(|| found().min()).unwrap_or(i64::MAX);
-        let last = window(last_ns).or_else(|| found().max()).unwrap_or(i64::MIN);
-        // Once more, behind the others: the walk reads it all the while, whatever its place.
-        columns.push(Arc::new(times));
-        filling.check_rows((first, last), groups.len())?;
+        let windows = calendar.positions(&columns[time])?;
+        let found = || windows.iter().flatten();
+        let bounds = filling.values.iter().map(|one| Ok(calendar.bound(&value_of(one)?)));
+        let mut bounds = bounds.collect::<Result<Vec<_>>>()?.into_iter();
+        let TimeLimits { first, last } = filling.bounds.limits(&mut bounds);
+        // Where clocks go back, a window may begin after its times.
+        let span = (
+            first.and_then(|at| calendar.start(at)).or_else(|| found().min()).unwrap_or(i64::MAX),
+            last.and_then(|at| Some(calendar.start(at)?.max(at)))
+                .or_else(|| found().max())
+                .unwrap_or(i64::MIN),
+        );
+        if (calendar.count(span.0, span.1) + 1).saturating_mul(groups.len() as i128) > ROWS_MAX {
+            let message = format!("gap filling would make more than {ROWS_MAX} rows");
+            let error = Error::new(PROGRAM_LIMIT_EXCEEDED, message);
+            return Err(error.hint("take longer windows, or fewer groups").into());
+        }
         // Without keys there is one group, also of no rows.
-        let has_range = first_ns.zip(last_ns).is_some_and(|(from, to)| from <= to);
-        let is_filled = |rows: &Range<usize>| !rows.is_empty() || (keys.is_empty() && has_range);
-        let groups = groups.into_iter().filter(is_filled).collect::<Vec<_>>();
-        let groups = groups.into_iter();
-        Ok(Self { filling, schema, columns, groups, group: None, span: (first, last) })
+        let has_range = first.zip(last).is_some_and(|(from, to)| from <= to);
+        groups.retain(|rows| !rows.is_empty() || (keys.is_empty() && has_range));
+        Ok(Self {
+            filling,
+            schema,
+            columns,
+            windows,
+            groups: groups.into_iter(),
+            group: None,
+            span,
+        })
+    }
+
+    fn next_group(&mut self) -> Option<Group> {
+        let mut rows = self.groups.next()?;
+        // NULL sorts last.
+        rows.end -= usize::from(!rows.is_empty() && self.windows.is_null(rows.end - 1));
+        let window = (self.span.0 <= self.span.1).then_some(self.span.0);
+        Some(Group { row: rows.start, rows, window, found: vec![None; self.columns.len()] })
     }
 
     fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
-        let mut rows = Rows::new(self.filling.roles.len());
-        let times = Arc::clone(&self.columns[self.columns.len() - 1]);
-        let times = times.as_primitive::<TimestampNanosecondType>();
-        while rows.windows.len() < BATCH_ROWS {
+        let mut windows = Vec::with_capacity(BATCH_ROWS);
+        let mut sources = vec![Vec::new(); self.columns.len()];
+        while windows.len() < BATCH_ROWS {
             if self.group.is_none() {
-                let Some(range) = self.groups.next() else { break };
-                let window = (self.span.0 <= self.span.1).then_some(self.span.0);
-                let columns = self.filling.roles.len();
-                let (last, next) = (vec![None; columns], vec![range.start; columns]);
-                self.group = Some(Group { row: range.start, rows: range, window, last, next });
+                self.group = self.next_group();
             }
             let Some(group) = &mut self.group else { break };
-            let time = (group.row < group.rows.end && times.is_valid(group.row))
-                .then(|| times.value(group.row));
-            let window = match (time, group.window) {
-                // A row outside of the bounds; WHERE lets none through.
-                (Some(time), Some(window)) if time < window => time,
-                (_, Some(window)) if window <= self.span.1 => window,
-                (Some(time), _) => time,
-                _ => {
-                    self.group = None;
-                    continue;
-                }
+            let time = (group.row < group.rows.end).then(|| self.windows.value(group.row));
+            // A row may lie outside of the bounds, or between two windows where clocks change.
+            let due = group.window.filter(|window| *window <= self.span.1);
+            let Some(window) = time.into_iter().chain(due).min() else {
+                self.group = None;
+                continue;
             };
-            let row = (time == Some(window)).then_some(group.row as u32);
-            self.filling.visit(&self.columns, group, row);
-            rows.add((window, row), group, &self.filling, &self.columns);
-            group.row += usize::from(row.is_some());
+            let own = (time == Some(window)).then_some(group.row);
+            for (at, role) in self.filling.roles.iter().enumerate() {
+                sources[at]
+                    .push(group.source(at, *role, own, &self.columns[at]).map(|row| row as u32));
+            }
+            windows.push(window);
+            group.row += usize::from(own.is_some());
             if group.window == Some(window) {
                 group.window = self.filling.calendar.after(window);
             }
         }
-        if rows.windows.is_empty() {
+        if windows.is_empty() {
             return Ok(None);
         }
-        rows.finish(&self.filling, &self.columns, &self.schema).map(Some)
-    }
-}
-
-impl Filling {
-    /// Refuses what would make rows without end, before the first is made.
-    fn check_rows(&self, (first, last): (i64, i64), groups: usize) -> Result<()> {
-        let shortest_month_ns = 28 * 86_400_000_000_000;
-        let stride = match self.calendar.stride {
-            Stride::Ns(ns) => ns,
-            Stride::Months(months) => months.saturating_mul(shortest_month_ns),
-        };
-        let windows = (i128::from(last) - i128::from(first)).max(0) / i128::from(stride) + 1;
-        if windows * groups as i128 <= ROWS_MAX {
-            return Ok(());
-        }
-        let message = format!("gap filling would make more than {ROWS_MAX} rows");
-        Err(Error::new("54000", message).hint("take longer windows, or fewer groups").into())
-    }
-
-    /// Notes which values a row has.
-    fn visit(&self, columns: &[ArrayRef], group: &mut Group, row: Option<u32>) {
-        let Some(row) = row else { return };
-        for (at, role) in self.roles.iter().enumerate() {
-            let carried = matches!(role, Role::Locf | Role::Interpolate);
-            if carried && columns[at].is_valid(row as usize) {
-                group.last[at] = Some(row);
-            }
-        }
-    }
-}
-
-/// The rows of a batch, as places in the sorted columns.
-struct Rows {
-    windows: Vec<i64>,
-    /// The first row of each one's group.
-    keys: Vec<u32>,
-    rows: Vec<Option<u32>>,
-    /// Of each column what was carried forward, or interpolated.
-    carried: Vec<Vec<Option<u32>>>,
-    computed: Vec<Vec<Option<f64>>>,
-}
-
-impl Rows {
-    fn new(columns: usize) -> Self {
-        Self {
-            windows: Vec::with_capacity(BATCH_ROWS),
-            keys: Vec::with_capacity(BATCH_ROWS),
-            rows: Vec::with_capacity(BATCH_ROWS),
-            carried: vec![Vec::new(); columns],
-            computed: vec![Vec::new(); columns],
-        }
-    }
-
-    fn add(
-        &mut self,
-        (window, row): (i64, Option<u32>),
-        group: &mut Group,
-        filling: &Filling,
-        columns: &[ArrayRef],
-    ) {
-        self.windows.push(window);
-        self.keys.push(group.rows.start as u32);
-        self.rows.push(row);
-        for (at, role) in filling.roles.iter().enumerate() {
-            match role {
-                Role::Locf => self.carried[at].push(group.last[at]),
-                Role::Interpolate => {
-                    self.computed[at].push(interpolated(columns, at, group, window));
-                }
-                Role::Time | Role::Key | Role::Null => {}
-            }
-        }
-    }
-
-    fn finish(
-        self,
-        filling: &Filling,
-        columns: &[ArrayRef],
-        schema: &SchemaRef,
-    ) -> Result<RecordBatch> {
-        let keys = UInt32Array::from(self.keys);
-        let rows = UInt32Array::from(self.rows);
-        let mut made: Vec<ArrayRef> = Vec::with_capacity(filling.roles.len());
-        let filled = self.carried.into_iter().zip(self.computed);
-        for ((role, column), (carried, computed)) in filling.roles.iter().zip(columns).zip(filled) {
+        let mut made = Vec::with_capacity(self.columns.len());
+        for ((role, column), sources) in self.filling.roles.iter().zip(&self.columns).zip(sources) {
             made.push(match role {
-                Role::Time => {
-                    let times = TimestampNanosecondArray::from(self.windows.clone());
-                    Arc::new(times.with_data_type(schema.field(made.len()).data_type().clone()))
-                }
-                Role::Key => take(column, &keys, None)?,
-                Role::Null => take(column, &rows, None)?,
-                Role::Locf => take(column, &UInt32Array::from(carried), None)?,
-                Role::Interpolate => Arc::new(Float64Array::from(computed)),
+                Role::Time => self.filling.calendar.values(std::mem::take(&mut windows))?,
+                _ => take(column, &UInt32Array::from(sources), None)?,
             });
         }
-        Ok(RecordBatch::try_new(Arc::clone(schema), made)?)
+        Ok(Some(RecordBatch::try_new(Arc::clone(&self.schema), made)?))
     }
-}
-
-/// Returns a column's value in a window: its own, or that on the line between its neighbours.
-fn interpolated(columns: &[ArrayRef], at: usize, group: &mut Group, window: i64) -> Option<f64> {
-    let values = columns[at].as_primitive::<Float64Type>();
-    let times = columns[columns.len() - 1].as_primitive::<TimestampNanosecondType>();
-    let before = group.last[at]? as usize;
-    let (start, low) = (times.value(before), values.value(before));
-    if start == window {
-        return Some(low);
-    }
-    let after = (group.next[at]..group.rows.end)
-        .find(|row| values.is_valid(*row) && times.is_valid(*row) && times.value(*row) > window);
-    group.next[at] = after.unwrap_or(group.rows.end);
-    let after = after?;
-    let share = (window - start) as f64 / (times.value(after) - start) as f64;
-    Some(low + share * (values.value(after) - low))
 }

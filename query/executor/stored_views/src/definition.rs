@@ -7,12 +7,13 @@ use std::hash::{Hash, Hasher};
 
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{DFSchema, Result};
+use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, TableScan, Volatility};
 use execution::table::TskvTable;
 use expressions::functions::asof_match::MATCH_FUNCTION;
+use expressions::functions::time_bucket::BUCKET_OF_TIME;
 use expressions::rules::timestamps::TIMEZONE;
 use expressions::walk::{Walk, WalkPlan};
 use meta::Formats;
@@ -256,6 +257,11 @@ impl Survey {
                     || (matches!(forms[0], DataType::Interval(_))
                         && cast.expr.as_literal().is_some())
             }
+            // Its last argument names the zone of the session if it asks for that.
+            Expr::ScalarFunction(call) if call.name() == BUCKET_OF_TIME => call
+                .args
+                .get(5)
+                .is_none_or(|zone| zone.as_literal().is_some_and(ScalarValue::is_null)),
             Expr::ScalarFunction(call) => OF_INSTANTS.contains(&call.name()),
             Expr::AggregateFunction(call) => OF_INSTANTS.contains(&call.func.name()),
             Expr::TryCast(_) | Expr::WindowFunction(_) => false,

@@ -16,7 +16,8 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{EmptyRelation, Expr, ExprSchemable, LogicalPlan, Projection, lit};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::PhysicalExpr;
-use execution::table::time_bounds::TimeColumn;
+use execution::table::time_bounds::{TimeColumn, longest};
+use expressions::functions::time_bucket::{BUCKET_OF_TIME, constant_buckets};
 use expressions::rules::timestamps::zone_named;
 use expressions::walk::Walk;
 use model::TimeRange;
@@ -43,6 +44,8 @@ pub struct Window {
     /// Where one of these changes its clocks, the key may go back for a while.
     zones: Vec<Zone>,
     shift_ns: i64,
+    /// How long after such a change the offset of a `time_bucket` lets it show.
+    lag_ns: i64,
 }
 
 impl Window {
@@ -65,8 +68,9 @@ impl Window {
         zones.push(Zone::of_query(options));
         zones.retain(|zone| !zone.is_utc() && !form.is_integer());
         let physical = state.create_physical_expr(logical.clone(), &schema).ok()?;
-        let logical = Arc::new(logical);
-        let mut window = Self { key: 0, width: 1, time, logical, physical, form, zones, shift_ns };
+        let (lag_ns, logical) = (lag_of(&logical), Arc::new(logical));
+        let mut window =
+            Self { key: 0, width: 1, time, logical, physical, form, zones, shift_ns, lag_ns };
         let first = window.at(0)?;
         window.width = window.after(first).map_or(1, |next| next.abs_diff(first));
         Some(window)
@@ -123,8 +127,12 @@ impl Window {
     fn disorder_at(&self, time: i64) -> i64 {
         let reach = 2 * DAY_NS + self.shift_ns;
         let jump = |zone: &Zone| {
-            let [before, after] = [-reach, reach].map(|by| zone.offset_at(time.saturating_add(by)));
-            i64::from(before.abs_diff(after)) * SECOND_NS
+            let around = |time: i64| {
+                let [before, after] =
+                    [-reach, reach].map(|by| zone.offset_at(time.saturating_add(by)));
+                i64::from(before.abs_diff(after)) * SECOND_NS
+            };
+            around(time).max(around(time.saturating_sub(self.lag_ns)))
         };
         2 * self.zones.iter().map(jump).sum::<i64>()
     }
@@ -158,6 +166,17 @@ fn zones_and_shift(key: &Expr) -> Option<(Vec<Zone>, i64)> {
         Ok(TreeNodeRecursion::Continue)
     });
     (walked.is_ok() && shift_ns <= SHIFT_NS_MAX).then_some((zones, shift_ns))
+}
+
+/// Returns by how much the calls of `time_bucket` in a key move the time before they look at the clocks.
+fn lag_of(key: &Expr) -> i64 {
+    let Expr::ScalarFunction(call) = key else {
+        return if let Expr::Cast(cast) = key { lag_of(&cast.expr) } else { 0 };
+    };
+    let arguments = call.args.iter().map(Expr::as_literal);
+    let buckets = (call.name() == BUCKET_OF_TIME).then(|| constant_buckets(arguments)).flatten();
+    let own = buckets.and_then(|buckets| longest(buckets.instant_offset()?.0));
+    call.args.iter().map(lag_of).fold(own.unwrap_or(0), i64::saturating_add)
 }
 
 /// Returns what one step of a type counts as a stored time.

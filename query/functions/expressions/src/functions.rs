@@ -56,6 +56,7 @@
 //! | `maybe_null`      | the value of a scalar subquery that may have no row                      |
 //! | `first_last`      | the names `first` and `last`                                             |
 //! | `json`            | operators and functions of JSON                                          |
+//! | `time_bucket`     | `time_bucket`                                                            |
 //! | `time_window`     | `time_window`                                                            |
 //!
 //! Add a function: also touch docs/sql/functions.md and sqllogictest/cases.
@@ -191,7 +192,8 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.push(Arc::new(date_part::function()));
     all.push(Arc::new(date_trunc::function()));
     all.push(Arc::new(epoch::function()));
-    all.push(Arc::new(time_bucket::function()));
+    all.extend(time_bucket::scalars());
+    all.extend(crate::gap_fill::scalars());
     all.push(Arc::new(crate::rules::checked_arithmetic::unsigned_zero_function()));
     all.push(Arc::new(asof_match::marker()));
     all.push(Arc::new(array_of::marker()));

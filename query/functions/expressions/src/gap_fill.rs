@@ -4,18 +4,24 @@
 //! first or the last window with a row takes its place. The aggregates of an added row are NULL, unless they are filled.
 
 mod bounds;
+mod line;
+mod markers;
 mod windows;
 
 use std::fmt;
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{
     DFSchema, DFSchemaRef, Dependency, FunctionalDependence, FunctionalDependencies, Result,
 };
-use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore};
+use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF, UserDefinedLogicalNodeCore};
 use values::error::Error;
 
 pub use bounds::{Bounds, TimeLimits};
+pub use line::line;
+pub(crate) use markers::misplaced;
+pub use markers::{INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL, marker};
 pub use windows::{Calendar, Windows};
 
 /// What a column of the aggregation is to gap filling.
@@ -27,10 +33,20 @@ pub enum Role {
     Key,
     /// NULL in a new row.
     Null,
-    /// The last value that is not NULL.
-    Locf,
-    /// On the line between its neighbours.
-    Interpolate,
+    /// In a new row, the value of the row before it.
+    Previous,
+    /// In a new row, the value of the row after it.
+    Next,
+    /// In place of NULL, the last value before it.
+    PreviousValue,
+    /// In place of NULL, the first value after it.
+    NextValue,
+}
+
+/// Returns the functions of gap filling for the registry of a session.
+pub(crate) fn scalars() -> Vec<Arc<ScalarUDF>> {
+    let markers = [TIME_BUCKET_GAPFILL, LOCF, INTERPOLATE].map(|name| marker(name, DataType::Null));
+    markers.into_iter().chain([line()]).map(Arc::new).collect()
 }
 
 /// Makes the rows of windows that are missing.
@@ -69,7 +85,7 @@ impl GapFill {
             let field = match role {
                 Role::Time => field.with_data_type(windows.shown.clone()),
                 Role::Key => field,
-                Role::Null | Role::Locf | Role::Interpolate => field.with_nullable(true),
+                _ => field.with_nullable(true),
             };
             (relation.cloned(), Arc::new(field))
         });

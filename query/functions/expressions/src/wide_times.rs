@@ -9,7 +9,7 @@
 //!
 //! `values::moment` has the values, and the analyzer decides where they are used.
 
-mod calendar;
+pub(crate) mod calendar;
 mod casts;
 mod scalars;
 mod units;

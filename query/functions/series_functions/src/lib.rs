@@ -13,6 +13,7 @@
 //! | `states`          | `state_agg`, `compact_state_agg`, `duration_in`, `state_at`              |
 //! | `statistics`      | `stats_agg` and what is read of it                                       |
 //! | `time_ordered`    | the skeleton of aggregates that look at rows in order of time            |
+//! | `value_counts`    | `histogram`                                                              |
 //!
 //! A new function also needs a line in docs/sql/functions.md and a case in sqllogictest/cases.
 
@@ -27,6 +28,7 @@ mod selectors;
 mod states;
 mod statistics;
 mod time_ordered;
+mod value_counts;
 
 use std::sync::Arc;
 
@@ -51,7 +53,12 @@ pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
         .chain(&quality::AGGREGATES)
         .chain(&repair::AGGREGATES)
         .chain(&histogram::AGGREGATES);
-    let others =
-        [candlestick::aggregate(), statistics::aggregate(), selectors::mode(), selectors::sample()];
+    let others = [
+        candlestick::aggregate(),
+        statistics::aggregate(),
+        selectors::mode(),
+        selectors::sample(),
+        value_counts::aggregate(),
+    ];
     ordered.map(time_ordered::aggregate).chain(others.map(Arc::new)).collect()
 }

@@ -215,6 +215,11 @@ impl<'a> Analyzer<'a> {
         self.context.dialect == Dialect::Postgresql
     }
 
+    /// Returns whether functions answer as TimescaleDB's do, also where released versions differ.
+    pub(crate) fn follows_timescale(&self) -> bool {
+        self.is_postgresql() && self.catalog.is_postgres_mode()
+    }
+
     /// Returns whether the present place is in the statement, and not in a view or a template.
     pub(crate) fn is_in_own_text(&self) -> bool {
         self.context.arguments.is_none() && self.depths[Nested::Views as usize] == 0

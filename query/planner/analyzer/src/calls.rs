@@ -1,6 +1,7 @@
 //! Calls as they are written: their arguments and clauses, and the forms that SQL spells with keywords.
 
 mod aggregates;
+mod buckets;
 mod by_row;
 mod definitions;
 mod derived;

@@ -106,7 +106,13 @@ fn of_aggregate(aggregate: &Aggregate) -> Option<Mark> {
             }
             _ => return None,
         }
-        demand.add_keys(input, params.filter.as_deref())?;
+        // Only an outer join makes rows without a time, whichever rows of the series are read.
+        let passes_all = |term: &&Expr| match term {
+            Expr::IsNotNull(time) => place_of(input, time).is_some_and(|at| is_time(input, at)),
+            _ => false,
+        };
+        let terms = params.filter.iter().flat_map(|filter| split_conjunction(filter));
+        demand.add_keys(input, terms.filter(|term| !passes_all(term)))?;
     }
     demand.add_keys(input, group_expr)?;
     let mut types = schema.fields().iter().map(|field| field.data_type());

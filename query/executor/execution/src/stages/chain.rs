@@ -15,6 +15,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::{DistributedLeafExec, NetworkCoalesceExec};
+use expressions::functions::time_bucket::BUCKET_OF_TIME;
 use expressions::numeric::WORDS_SUFFIX;
 use expressions::walk::Walk;
 use model::NodeId;
@@ -63,7 +64,7 @@ impl<'a> ScanChain<'a> {
         let (mut leaf, mut reduces_rows) = (top, false);
         loop {
             if let Some(scan) = leaf.downcast_ref::<TskvScanExec>() {
-                let is_too_new = scan.has_older_nodes() && top.exists(passes_words).ok()?;
+                let is_too_new = scan.has_older_nodes() && top.exists(calls_newer_function).ok()?;
                 return (scan.can_be_sent() && !is_too_new).then_some(Self {
                     top,
                     leaf,
@@ -107,13 +108,15 @@ pub(super) fn step(plan: &Arc<dyn ExecutionPlan>) -> Option<bool> {
         .then_some(false)
 }
 
-/// Returns whether an operator calls the functions of numerics that 0.3.0 lacks.
-fn passes_words(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
+/// Returns whether an operator calls a function that 0.3.0 lacks, in a query that it can answer.
+fn calls_newer_function(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     let mut is_found = false;
     plan.apply_expressions(&mut |expr| {
         is_found |= expr.exists(|part| {
             let call = part.downcast_ref::<ScalarFunctionExpr>();
-            Ok(call.is_some_and(|call| call.name().ends_with(WORDS_SUFFIX)))
+            Ok(call.is_some_and(|call| {
+                call.name().ends_with(WORDS_SUFFIX) || call.name() == BUCKET_OF_TIME
+            }))
         })?;
         Ok(TreeNodeRecursion::Continue)
     })?;

@@ -8,6 +8,8 @@ use datafusion::common::{Column, ExprSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
 use expressions::functions::epoch::EPOCH_OF;
+use expressions::functions::time_bucket::{BUCKET_OF_TIME, Buckets, constant_buckets};
+use expressions::functions::time_window::Stride;
 use expressions::rules::timestamps::{TIMEZONE, zone_named};
 use model::TimeRange;
 use model::time::{DAY_NS, SECOND_NS};
@@ -95,7 +97,9 @@ impl TimeColumn<'_> {
     ) -> Option<Preimage<'a>> {
         let from = value.get_type(self).ok()?;
         let zone = match to {
-            DataType::Int64 => return from.is_signed_integer().then_some((value, range)),
+            _ if to.is_signed_integer() => {
+                return from.is_signed_integer().then_some((value, range));
+            }
             DataType::Date32 => zone_of(&from)?,
             DataType::Timestamp(TimeUnit::Nanosecond, _) => {
                 let keeps_number = is_zoned(&from) == is_zoned(to)
@@ -133,6 +137,10 @@ impl TimeColumn<'_> {
         let in_window = |time, width: i64| (width > 0).then(|| (time, moved(range, 0, width - 1)));
         match (call.name(), call.args.as_slice()) {
             ("time_bucket", [width, time, ..]) => in_window(time, integer(width.as_literal()?)?),
+            (BUCKET_OF_TIME, [_, time, ..]) => {
+                let buckets = constant_buckets(call.args.iter().map(Expr::as_literal))?;
+                Some((time, in_buckets(&buckets, range)?))
+            }
             ("date_bin", [width, time, ..]) => in_window(time, longest(interval(width)?)?),
             ("date_trunc", [unit, time, named_zone @ ..]) => {
                 let width = unit_length(text(unit)?)?;
@@ -161,6 +169,22 @@ impl TimeColumn<'_> {
     }
 }
 
+/// Returns the times whose windows begin within a range; `None` if later times may have much earlier windows.
+fn in_buckets(buckets: &Buckets, starts: TimeRange) -> Option<TimeRange> {
+    let width = match buckets.stride() {
+        Stride::Ns(ns) => ns,
+        Stride::Months(months) => months.checked_mul(31 * DAY_NS)?,
+    };
+    let zone = buckets.zone();
+    let times = shifted(moved(shifted(starts, zone, 1), 0, width - 1), zone, -1);
+    match buckets.instant_offset() {
+        Some((offset, _)) if offset.months != 0 => None,
+        // Clocks may change between a time and what the offset makes of it.
+        Some((_, own)) if !(own.is_utc() && zone.is_utc()) => Some(moved(times, -ZONE_NS, ZONE_NS)),
+        _ => Some(times),
+    }
+}
+
 /// Returns the values for which `value op at` may hold, if they are at least a step apart.
 fn side(op: Operator, at: i64, step: i64) -> Option<TimeRange> {
     let (min, max) = match op {
@@ -175,7 +199,7 @@ fn side(op: Operator, at: i64, step: i64) -> Option<TimeRange> {
 }
 
 /// Adds to each end of a range. An open end stays open.
-fn moved(TimeRange { min, max }: TimeRange, to_min: i64, to_max: i64) -> TimeRange {
+pub(crate) fn moved(TimeRange { min, max }: TimeRange, to_min: i64, to_max: i64) -> TimeRange {
     TimeRange {
         min: if min == i64::MIN { min } else { min.saturating_add(to_min) },
         max: if max == i64::MAX { max } else { max.saturating_add(to_max) },
@@ -241,7 +265,8 @@ fn unit_length(unit: &str) -> Option<i64> {
     })
 }
 
-fn longest(span: IntervalMonthDayNano) -> Option<i64> {
+/// Returns the length of an interval whose months have 31 days.
+pub fn longest(span: IntervalMonthDayNano) -> Option<i64> {
     let days = i64::from(span.months) * 31 + i64::from(span.days);
     days.checked_mul(DAY_NS)?.checked_add(span.nanoseconds)
 }

@@ -36,6 +36,8 @@ pub(super) enum StateFunction {
         field: Field,
         is_last: bool,
         skips_nulls: bool,
+        /// Whether it leaves out the rows without a time, which an outer join makes.
+        needs_time: bool,
     },
     Percentile(Field),
 }
@@ -102,17 +104,19 @@ impl StateFunction {
                 if column(&input.over_scan(&order.expr)?) == Some(&ScanColumn::Time) =>
             {
                 let is_last = (name == "last_value") != order.options.descending;
-                Self::Edge { field: stored(true)?, is_last, skips_nulls: function.ignore_nulls() }
+                Self::Edge {
+                    field: stored(true)?,
+                    is_last,
+                    skips_nulls: function.ignore_nulls(),
+                    needs_time: false,
+                }
             }
             _ => return None,
         };
         let found = match filter {
             _ if function.is_distinct() => return None,
             None => found,
-            Some(filter) => {
-                let filter = input.over_scan(filter)?;
-                found.where_not_null(field(filter.downcast_ref::<IsNotNullExpr>()?.arg())?)?
-            }
+            Some(filter) => found.filtered(filter, input)?,
         };
         found.gives_results_of(function, declared).then_some(found)
     }
@@ -151,15 +155,31 @@ impl StateFunction {
         }
     }
 
+    /// Returns the function with a `FILTER`.
+    fn filtered(mut self, filter: &Expression, input: &Input<'_>) -> Option<Self> {
+        if filter.as_ref() == lit(true).as_ref() {
+            return Some(self);
+        }
+        let filter = input.over_scan(filter)?;
+        let tested = filter.downcast_ref::<IsNotNullExpr>()?.arg().downcast_ref::<Column>()?;
+        match (input.scan.request().columns.get(tested.index())?, &mut self) {
+            (ScanColumn::Field(id, value_type), _) => self.where_not_null((*id, *value_type)),
+            (ScanColumn::Time, Self::Edge { needs_time, .. }) => {
+                *needs_time = true;
+                Some(self)
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the function with `FILTER (WHERE field IS NOT NULL)`.
     fn where_not_null(self, tested: Field) -> Option<Self> {
         match self {
             Self::Own(StateColumn::Rows) => Some(Self::Part(tested, StatePart::Count)),
             Self::Own(StateColumn::FirstTime) => Some(Self::Part(tested, StatePart::FirstTime)),
             Self::Own(StateColumn::LastTime) => Some(Self::Part(tested, StatePart::LastTime)),
-            Self::Edge { field, is_last, .. } => {
-                (field == tested).then_some(Self::Edge { field, is_last, skips_nulls: true })
-            }
+            Self::Edge { field, is_last, needs_time, .. } => (field == tested)
+                .then_some(Self::Edge { field, is_last, skips_nulls: true, needs_time }),
             Self::Part(field, _)
             | Self::Mean(field)
             | Self::DecimalMean(field)
@@ -245,11 +265,12 @@ impl StateFunction {
             (Self::Edge { skips_nulls: true, .. }, [value, time]) => {
                 vec![Arc::clone(value), Arc::clone(time), is_not_null(Arc::clone(value))?]
             }
-            (Self::Edge { is_last, .. }, [value, time]) => {
+            (Self::Edge { is_last, needs_time, .. }, [value, time]) => {
                 let edge =
                     own(if is_last { StateColumn::LastTime } else { StateColumn::FirstTime });
                 let is_at_edge = BinaryExpr::new(Arc::clone(time), Operator::Eq, Arc::clone(&edge));
-                vec![only_if(Arc::new(is_at_edge), Arc::clone(value))?, edge, lit(true)]
+                let is_set = if needs_time { is_not_null(Arc::clone(&edge))? } else { lit(true) };
+                vec![only_if(Arc::new(is_at_edge), Arc::clone(value))?, edge, is_set]
             }
             (Self::Percentile(_), [sketch]) => digests::partial_result(sketch, schema)?,
             _ => return Err(Error::internal("a part of the states was not asked for").into()),

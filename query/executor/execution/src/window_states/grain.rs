@@ -7,7 +7,7 @@ use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
 use datafusion::physical_plan::ExecutionPlan;
 use expressions::functions::epoch::EPOCH_OF;
-use expressions::functions::time_window::WINDOW_START;
+use expressions::functions::time_bucket::{BUCKET_OF_TIME, constant_buckets};
 use expressions::rules::timestamps::{TIMEZONE, zone_named};
 use model::TimeRange;
 use model::time::DAY_NS;
@@ -16,6 +16,7 @@ use values::time_zone::Zone;
 
 use crate::plan_template::is_slot;
 use crate::scan::TskvScanExec;
+use crate::table::time_bounds::{longest, moved};
 use crate::window_states::Expression;
 
 /// No zone has changed its clocks twice within this time.
@@ -27,6 +28,8 @@ pub(crate) struct Grain {
     /// 0 if time does not matter.
     step_ns: i64,
     zones: Vec<Zone>,
+    /// How far from a time a change of those clocks can matter to its window.
+    reach_ns: i64,
 }
 
 impl Grain {
@@ -46,7 +49,7 @@ impl Grain {
         if let Some(column) = expr.downcast_ref::<Column>() {
             let at = column.index();
             if scan.is_time(at) && scan.declared_type(at) == Some(&DataType::Date32) {
-                return Some(Self { step_ns: DAY_NS, zones: Vec::new() });
+                return Some(Self { step_ns: DAY_NS, ..Self::default() });
             }
             return scan.is_tag(at).then(Self::default);
         }
@@ -67,7 +70,7 @@ impl Grain {
             if let DataType::Timestamp(_, Some(zone)) = time.data_type(&scan.schema()).ok()? {
                 zones.push(Zone::named(&zone)?);
             }
-            Some(Self { step_ns, zones })
+            Some(Self { step_ns, zones, reach_ns: 0 })
         };
         if let Some(cast) = expr.downcast_ref::<CastExpr>() {
             return by_the_clock(DAY_NS, cast.expr())
@@ -82,18 +85,26 @@ impl Grain {
                 let (seconds, width) = operands(quotient, Operator::Divide)?;
                 let (time, shift_ns) = shifted_epoch(seconds)?;
                 let step_ns = gcd(whole_seconds_ns(width).filter(|ns| *ns > 0)?, shift_ns);
-                Some(Self { step_ns, zones: zones_of_time(time, scan)? })
+                Some(Self { step_ns, zones: zones_of_time(time, scan)?, reach_ns: 0 })
             }
-            ("date_bin", [width, time, origin @ ..])
-            | (WINDOW_START, [time, width, _, origin @ ..])
-            | (WINDOW_START, [time, width, origin @ ..]) => {
+            (BUCKET_OF_TIME, [_, time, ..]) => {
+                let buckets = constant_buckets(call.args().iter().map(literal))?;
+                let mut zones = zones_of_time(time, scan)?;
+                zones.push(buckets.zone().clone());
+                let offset = buckets.instant_offset();
+                zones.extend(offset.map(|(_, zone)| zone.clone()));
+                let offset_ns = offset.map_or(Some(0), |(span, _)| longest(span)?.checked_abs())?;
+                let reach_ns = offset_ns.checked_add(ZONE_SAMPLE_NS)?;
+                Some(Self { step_ns: buckets.step_ns(), zones, reach_ns })
+            }
+            ("date_bin", [width, time, origin @ ..]) => {
                 let origin = match origin.first().map(literal) {
                     None => 0,
                     Some(Some(ScalarValue::TimestampNanosecond(Some(origin), _))) => *origin,
                     Some(_) => return None,
                 };
                 let step_ns = gcd(width_step(literal(width)?)?, origin);
-                Some(Self { step_ns, zones: zones_of_time(time, scan)? })
+                Some(Self { step_ns, zones: zones_of_time(time, scan)?, reach_ns: 0 })
             }
             _ => None,
         }
@@ -103,6 +114,7 @@ impl Grain {
     pub(super) fn join(&mut self, other: Self) {
         self.step_ns = gcd(self.step_ns, other.step_ns);
         self.zones.extend(other.zones);
+        self.reach_ns = self.reach_ns.max(other.reach_ns);
     }
 
     pub(super) fn is_of_time(&self) -> bool {
@@ -112,7 +124,8 @@ impl Grain {
     /// Returns the longest step in UTC whose windows lie within these at some times; `None` if time does not matter.
     pub(crate) fn step_within(&self, times: TimeRange) -> Option<i64> {
         let zones = self.zones.iter().filter(|zone| !zone.is_utc() && !times.is_empty());
-        let step_ns = zones.fold(self.step_ns, |step, zone| gcd(step, zone_step(zone, times)));
+        let near = moved(times, -self.reach_ns, self.reach_ns);
+        let step_ns = zones.fold(self.step_ns, |step, zone| gcd(step, zone_step(zone, near)));
         self.is_of_time().then_some(step_ns)
     }
 }

@@ -1,71 +1,159 @@
-//! `time_bucket(width, t [, zone | origin | offset])`, as TimescaleDB has it: `date_bin` with an origin that has weeks
-//! begin on a Monday, in a zone where one is named.
+//! `time_bucket` of integers and of times. The analyzer chooses between them, and puts the arguments in order.
 //!
-//! The long form is `time_bucket(width, t, zone, origin, offset)`, of which the last three may be NULL; names of
-//! arguments are put into that order before (`analyzer`).
+//! A call whose windows `date_bin` can find becomes one of that function, for which scans have their fastest paths.
+
+mod buckets;
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array, new_null_array};
+use datafusion::arrow::compute::{concat, partition};
 use datafusion::arrow::datatypes::{DataType, Int64Type, TimeUnit};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::functions::datetime::date_bin;
-use datafusion::logical_expr::expr::{BinaryExpr, Cast, ScalarFunction};
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
+use datafusion::logical_expr::sort_properties::{ExprProperties, SortProperties};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    Volatility,
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit,
 };
-use model::time::EPOCH_2000_NS;
-
-use crate::functions::interval_type;
-use crate::functions::{no_such_call, scalar_if, time_type};
-use crate::rules::timestamps;
+use model::sqlstate::{INVALID_PARAMETER_VALUE, NUMERIC_VALUE_OUT_OF_RANGE};
 use values::error::Error;
+use values::moment::{collect, read};
 
-const USAGE: &str = "(width, time [, zone | origin | offset])";
-/// 2000-01-03, a Monday.
-pub const MONDAY_NS: i64 = 946_857_600_000_000_000;
-/// 2000-01-01: where months are counted from.
-pub const FIRST_NS: i64 = EPOCH_2000_NS;
+use crate::functions::{no_such_call, scalar_if};
 
-pub(super) fn function() -> ScalarUDF {
-    ScalarUDF::from(TimeBucket { signature: Signature::user_defined(Volatility::Immutable) })
+pub use buckets::Buckets;
+
+/// The function of integers: `(width, value [, offset])`.
+pub const TIME_BUCKET: &str = "time_bucket";
+/// The function of times, which [`call`] describes.
+pub const BUCKET_OF_TIME: &str = "__time_bucket";
+
+pub(super) fn scalars() -> [Arc<ScalarUDF>; 2] {
+    [of_integers(), of_times()].map(Arc::new)
+}
+
+/// Returns the function [`TIME_BUCKET`].
+pub fn of_integers() -> ScalarUDF {
+    OfIntegers { signature: Signature::user_defined(Volatility::Immutable) }.into()
+}
+
+fn of_times() -> ScalarUDF {
+    OfTimes { signature: Signature::variadic_any(Volatility::Immutable) }.into()
+}
+
+/// Returns the window of a date or a timestamp, in the same form.
+///
+/// The shape is the width, the name of the zone, the origin and the offset, of which the last two may be NULL. A fifth
+/// value selects TimescaleDB's rules. It names the zone in which the offset counts days and months, or is NULL if the
+/// offset has none.
+pub fn call(time: Expr, mut shape: Vec<Expr>) -> Expr {
+    shape.insert(shape.len().min(1), time);
+    of_times().call(shape)
+}
+
+/// Returns the windows of the arguments of a [`call`], if only its time varies and it does not fail.
+pub fn constant_buckets<'a>(
+    arguments: impl IntoIterator<Item = Option<&'a ScalarValue>>,
+) -> Option<Buckets> {
+    let shape = arguments.into_iter().enumerate().filter(|(at, _)| *at != 1);
+    Buckets::of(&shape.map(|(_, value)| value.cloned()).collect::<Option<Vec<_>>>()?).ok()?
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct TimeBucket {
+struct OfTimes {
     signature: Signature,
 }
 
-/// What may follow the time.
-#[derive(Default)]
-struct Options {
-    zone: Option<Expr>,
-    origin: Option<Expr>,
-    offset: Option<Expr>,
-}
+impl ScalarUDFImpl for OfTimes {
+    fn name(&self) -> &'static str {
+        BUCKET_OF_TIME
+    }
 
-impl Options {
-    fn read(rest: &[Expr], info: &SimplifyContext) -> Result<Self> {
-        let given = |expr: &Expr| {
-            (!matches!(expr, Expr::Literal(value, _) if value.is_null())).then(|| expr.clone())
-        };
-        if let [zone, origin, offset] = rest {
-            return Ok(Self { zone: given(zone), origin: given(origin), offset: given(offset) });
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, forms: &[DataType]) -> Result<DataType> {
+        forms.get(1).cloned().ok_or_else(|| Error::unsupported("a window without a time").into())
+    }
+
+    fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
+        let buckets = constant_buckets(args.iter().map(Expr::as_literal));
+        if let Some((width, origin_ns)) = buckets.as_ref().and_then(Buckets::as_bins)
+            && let DataType::Timestamp(TimeUnit::Nanosecond, zone) = info.get_data_type(&args[1])?
+        {
+            let width = lit(ScalarValue::IntervalMonthDayNano(Some(width)));
+            let origin = lit(ScalarValue::TimestampNanosecond(Some(origin_ns), zone));
+            let bin = date_bin().call(vec![width, args[1].clone(), origin]);
+            return Ok(ExprSimplifyResult::Simplified(bin));
         }
-        let Some(one) = rest.first().and_then(given) else { return Ok(Self::default()) };
-        Ok(match info.get_data_type(&one)? {
-            DataType::Utf8 => Self { zone: Some(one), ..Self::default() },
-            DataType::Interval(_) => Self { offset: Some(one), ..Self::default() },
-            _ => Self { origin: Some(one), ..Self::default() },
+        Ok(ExprSimplifyResult::Original(args))
+    }
+
+    /// Dates keep their order. Timestamps may not, where clocks go back.
+    fn output_ordering(&self, inputs: &[ExprProperties]) -> Result<SortProperties> {
+        let is_fixed = |one: &ExprProperties| one.sort_properties == SortProperties::Singleton;
+        Ok(match inputs {
+            [width, time, rest @ ..]
+                if time.range.data_type() == DataType::Date32
+                    && is_fixed(width)
+                    && rest.iter().all(is_fixed) =>
+            {
+                time.sort_properties
+            }
+            _ => SortProperties::Unordered,
         })
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let mut shape = args.args.clone();
+        let is_constant = shape.iter().all(|one| matches!(one, ColumnarValue::Scalar(_)));
+        let times = shape.remove(1).into_array(if is_constant { 1 } else { args.number_rows })?;
+        if times.is_empty() {
+            return Ok(ColumnarValue::Array(times));
+        }
+        let varying = shape.iter().filter_map(|one| match one {
+            ColumnarValue::Array(values) => Some(Arc::clone(values)),
+            ColumnarValue::Scalar(_) => None,
+        });
+        let runs = match varying.collect::<Vec<_>>().as_slice() {
+            [] => std::iter::once(0..times.len()).collect(),
+            varying => partition(varying)?.ranges(),
+        };
+        let mut parts = Vec::with_capacity(runs.len());
+        for run in runs {
+            values::token::check()?;
+            let shape = shape.iter().map(|one| match one {
+                ColumnarValue::Array(values) => ScalarValue::try_from_array(values, run.start),
+                ColumnarValue::Scalar(value) => Ok(value.clone()),
+            });
+            let shape = shape.collect::<Result<Vec<_>>>()?;
+            parts.push(starts(&times.slice(run.start, run.len()), &shape)?);
+        }
+        scalar_if(&args.args, concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<_>>())?)
     }
 }
 
-impl ScalarUDFImpl for TimeBucket {
+fn starts(times: &ArrayRef, shape: &[ScalarValue]) -> Result<ArrayRef> {
+    let form = times.data_type();
+    let buckets = if times.null_count() == times.len() { None } else { Buckets::of(shape)? };
+    let Some(buckets) = buckets else { return Ok(new_null_array(form, times.len())) };
+    if *form == DataType::Date32 {
+        buckets.check_dates()?;
+    }
+    let mut start = buckets.starts();
+    Ok(collect(read(times)?.into_iter().map(|time| Ok(time.map(&mut start))), form)?)
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct OfIntegers {
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for OfIntegers {
     fn name(&self) -> &'static str {
-        "time_bucket"
+        TIME_BUCKET
     }
 
     fn signature(&self) -> &Signature {
@@ -73,124 +161,44 @@ impl ScalarUDFImpl for TimeBucket {
     }
 
     fn coerce_types(&self, found: &[DataType]) -> Result<Vec<DataType>> {
-        let refused = || no_such_call(self.name(), found, USAGE);
-        let [width, time, rest @ ..] = found else { return refused() };
-        if width.is_integer() && time.is_integer() && rest.len() <= 1 {
-            return Ok(vec![DataType::Int64; found.len()]);
-        }
-        let is_width = matches!(width, DataType::Interval(_) | DataType::Utf8 | DataType::Null);
-        let time = match time {
-            DataType::Timestamp(_, zone) => DataType::Timestamp(TimeUnit::Nanosecond, zone.clone()),
-            DataType::Date32 => DataType::Date32,
-            DataType::Utf8 | DataType::Null => time_type(),
-            _ => return refused(),
-        };
-        let origin = match &time {
-            DataType::Date32 => DataType::Timestamp(TimeUnit::Nanosecond, None),
-            time => time.clone(),
-        };
-        let rest = match rest {
-            [] => vec![],
-            [DataType::Utf8 | DataType::Null] => vec![DataType::Utf8],
-            [DataType::Interval(_)] => vec![interval_type()],
-            [DataType::Timestamp(..) | DataType::Date32] => vec![origin],
-            [DataType::Utf8 | DataType::Null, _, _] => {
-                vec![DataType::Utf8, origin, interval_type()]
+        match found {
+            [width, value] | [width, value, _] if width.is_integer() && value.is_integer() => {
+                Ok(vec![DataType::Int64; found.len()])
             }
-            _ => return refused(),
-        };
-        if !is_width {
-            return refused();
+            _ => no_such_call(self.name(), found, "(width, time [, zone | origin | offset])"),
         }
-        Ok([vec![interval_type(), time], rest].concat())
     }
 
-    fn return_type(&self, args: &[DataType]) -> Result<DataType> {
-        args.get(1).cloned().ok_or_else(|| Error::internal("a width and a time").into())
-    }
-
-    fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
-        let [width, time, rest @ ..] = args.as_slice() else {
-            return Ok(ExprSimplifyResult::Original(args));
-        };
-        let found = info.get_data_type(time)?;
-        if found.is_integer() {
-            return Ok(ExprSimplifyResult::Original(args));
-        }
-        let wall = DataType::Timestamp(TimeUnit::Nanosecond, None);
-        let options = Options::read(rest, info)?;
-        let is_date = found == DataType::Date32;
-        let mut time = time.clone();
-        if is_date {
-            time = Expr::Cast(Cast::new(Box::new(time), wall.clone()));
-        }
-        let in_zone = |zone: &Expr, time: Expr| {
-            let func = Arc::new(timestamps::function());
-            Expr::ScalarFunction(ScalarFunction { func, args: vec![zone.clone(), time] })
-        };
-        let mut origin = options.origin;
-        let mut kind = if is_date { wall } else { found.clone() };
-        if let Some(zone) = &options.zone {
-            if !matches!(found, DataType::Timestamp(_, Some(_))) {
-                return no_such_call(self.name(), &[interval_type(), found, DataType::Utf8], USAGE);
-            }
-            time = in_zone(zone, time);
-            origin = origin.map(|origin| in_zone(zone, origin));
-            kind = DataType::Timestamp(TimeUnit::Nanosecond, None);
-        }
-        let mut origin = origin.unwrap_or_else(|| usual_origin(width, &kind));
-        if let Some(offset) = options.offset {
-            let (left, op, right) = (Box::new(origin), Operator::Plus, Box::new(offset));
-            origin = Expr::BinaryExpr(BinaryExpr { left, op, right });
-        }
-        let func = date_bin();
-        let mut cut =
-            Expr::ScalarFunction(ScalarFunction { func, args: vec![width.clone(), time, origin] });
-        if let Some(zone) = &options.zone {
-            cut = in_zone(zone, cut);
-        }
-        if info.get_data_type(&cut)? != found {
-            cut = Expr::Cast(Cast::new(Box::new(cut), found));
-        }
-        Ok(ExprSimplifyResult::Simplified(cut))
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(DataType::Int64)
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;
-        if !arrays.iter().all(|array| *array.data_type() == DataType::Int64) {
-            return Err(Error::internal("buckets of time are planned as date_bin").into());
-        }
         let number = |column: usize, row: usize| {
             let array = arrays.get(column)?.as_primitive::<Int64Type>();
-            datafusion::arrow::array::Array::is_valid(array, row).then(|| array.value(row))
+            array.is_valid(row).then(|| array.value(row))
         };
         let buckets = (0..arrays[0].len()).map(|row| {
             let (Some(width), Some(value)) = (number(0, row), number(1, row)) else {
                 return Ok(None);
             };
-            if width <= 0 {
-                return Err(Error::new("22023", "period must be greater than 0"));
-            }
-            let offset = number(2, row).unwrap_or(0);
+            check_period(width)?;
+            let offset = number(2, row).unwrap_or(0) % width;
             let since = value.checked_sub(offset).map(|value| value.rem_euclid(width));
             let begin = since.and_then(|since| value.checked_sub(since));
-            begin.map(Some).ok_or_else(|| Error::new("22003", "bigint out of range"))
+            let overflow = || Error::new(NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range");
+            begin.map(Some).ok_or_else(overflow)
         });
         let buckets = buckets.collect::<values::error::Result<Int64Array>>()?;
         scalar_if(&args.args, Arc::new(buckets) as ArrayRef)
     }
 }
 
-/// Returns what buckets are counted from where nothing is said: midnight in UTC, or by the clocks of a zone.
-fn usual_origin(width: &Expr, kind: &DataType) -> Expr {
-    let months = match width {
-        Expr::Literal(ScalarValue::IntervalMonthDayNano(Some(width)), _) => width.months,
-        _ => 0,
-    };
-    let origin = if months == 0 { MONDAY_NS } else { FIRST_NS };
-    let zone = match kind {
-        DataType::Timestamp(_, zone) => zone.clone(),
-        _ => None,
-    };
-    Expr::Literal(ScalarValue::TimestampNanosecond(Some(origin), zone), None)
+/// Refuses a width of integers that windows cannot have.
+pub(crate) fn check_period(width: i64) -> values::error::Result<()> {
+    if width > 0 {
+        return Ok(());
+    }
+    Err(Error::new(INVALID_PARAMETER_VALUE, "period must be greater than 0"))
 }

@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use chrono::{DateTime, Datelike, Months};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, ListArray, PrimitiveArray, StructArray, TimestampNanosecondArray,
 };
@@ -19,7 +18,6 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::common::{Column, Result, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::sort_properties::{ExprProperties, SortProperties};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, LogicalPlan, LogicalPlanBuilder, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility,
@@ -28,9 +26,12 @@ use model::schema::TIME_ZONE;
 
 use crate::functions::{as_time, no_such_call, scalar_if, session_time_type, time_type};
 use crate::functions::{interval_type, structure_type};
+use crate::gap_fill::misplaced;
 use crate::walk::{Walk, WalkPlan};
+use crate::wide_times::calendar::plus_months;
 use model::time::DAY_NS;
 use values::error::Error;
+use values::moment::Moment;
 
 /// The most windows an instant is in.
 const OVERLAPS_MAX: i64 = 100;
@@ -63,43 +64,48 @@ impl Stride {
     }
 
     /// Returns the start of the window of `time`, `origin` being the start of one.
-    pub fn start(self, time: i64, origin: i64) -> Option<i64> {
+    fn start(self, time: i64, origin: i64) -> Option<i64> {
         match self {
             Self::Ns(ns) => {
                 let since = time.checked_sub(origin)?;
                 origin.checked_add(since.div_euclid(ns).checked_mul(ns)?)
             }
+            Self::Months(_) => {
+                self.start_of(Moment(time.into()), Moment(origin.into())).0.try_into().ok()
+            }
+        }
+    }
+
+    /// Does [`Self::start`] for finite times of any year.
+    pub(crate) fn start_of(self, time: Moment, origin: Moment) -> Moment {
+        match self {
+            Self::Ns(ns) => {
+                // Dividing 64 bits is several times as fast.
+                let since = time.0 - origin.0;
+                let short = i64::try_from(since).map(|since| since.rem_euclid(ns).into());
+                Moment(time.0 - short.unwrap_or_else(|_| since.rem_euclid(ns.into())))
+            }
             Self::Months(months) => {
-                let apart = month(time) - month(origin);
+                let apart = time.day().months() - origin.day().months();
                 let since = apart.div_euclid(months) * months;
-                let start = plus_months(origin, since)?;
+                let start = plus_months(origin, since);
                 // From the origin, not from a start whose day the month was too short for.
-                if start <= time { Some(start) } else { plus_months(origin, since - months) }
+                if start <= time { start } else { plus_months(origin, since - months) }
             }
         }
     }
 
     /// Returns the start of the window after one, `origin` being the start of one.
-    pub fn after(self, start: i64, origin: i64) -> Option<i64> {
+    fn after(self, start: i64, origin: i64) -> Option<i64> {
         match self {
             Self::Ns(ns) => start.checked_add(ns),
-            Self::Months(months) => plus_months(origin, month(start) - month(origin) + months),
+            Self::Months(months) => {
+                let (start, origin) = (Moment(start.into()), Moment(origin.into()));
+                let since = start.day().months() - origin.day().months();
+                plus_months(origin, since + months).0.try_into().ok()
+            }
         }
     }
-}
-
-/// Returns the month of an instant, counted from the year 0.
-fn month(time: i64) -> i64 {
-    let time = DateTime::from_timestamp_nanos(time);
-    i64::from(time.year()) * 12 + i64::from(time.month0())
-}
-
-fn plus_months(time: i64, months: i64) -> Option<i64> {
-    let time = DateTime::from_timestamp_nanos(time);
-    let count = Months::new(u32::try_from(months.unsigned_abs()).ok()?);
-    let moved =
-        if months < 0 { time.checked_sub_months(count) } else { time.checked_add_months(count) };
-    moved?.timestamp_nanos_opt()
 }
 
 fn window_fields() -> Fields {
@@ -117,22 +123,12 @@ fn windows_type() -> DataType {
 
 /// Returns the scalar functions of windows.
 pub(super) fn scalar() -> Vec<Arc<ScalarUDF>> {
-    let mut all: Vec<Arc<ScalarUDF>> =
-        [Kind::Window, Kind::GapFill, Kind::DateBinGapFill, Kind::BucketGapFill]
-            .map(function)
-            .to_vec();
-    all.extend([Kind::Locf, Kind::Interpolate].map(function));
-    all
+    [Kind::Window, Kind::GapFill, Kind::DateBinGapFill].map(function).to_vec()
 }
 
 fn function(kind: Kind) -> Arc<ScalarUDF> {
     let signature = Signature::user_defined(Volatility::Immutable);
     Arc::new(ScalarUDF::from(TimeWindow { kind, filled: time_type(), signature }))
-}
-
-/// Makes the function that gives the start of the window of an instant.
-pub fn window_start() -> Arc<ScalarUDF> {
-    function(Kind::Start)
 }
 
 /// Which function of windows.
@@ -142,36 +138,22 @@ enum Kind {
     Window,
     /// All windows of an instant, as a list.
     Windows,
-    /// The start of the window of an instant.
-    Start,
     /// The analyzer replaces these where they fill gaps. Elsewhere they fail.
     GapFill,
     DateBinGapFill,
-    BucketGapFill,
-    Locf,
-    Interpolate,
 }
 
-/// The name of [`window_start`]. Its slide, if it has one, equals its width.
-pub const WINDOW_START: &str = "time_window_start";
 /// The names of the functions that the analyzer replaces to fill gaps.
 pub const TIME_WINDOW_GAPFILL: &str = "time_window_gapfill";
 pub const DATE_BIN_GAPFILL: &str = "date_bin_gapfill";
-pub const TIME_BUCKET_GAPFILL: &str = "time_bucket_gapfill";
-pub const LOCF: &str = "locf";
-pub const INTERPOLATE: &str = "interpolate";
 
 impl Kind {
     fn name(self) -> &'static str {
         match self {
             Self::Window => "time_window",
             Self::Windows => "time_windows",
-            Self::Start => WINDOW_START,
             Self::GapFill => TIME_WINDOW_GAPFILL,
             Self::DateBinGapFill => DATE_BIN_GAPFILL,
-            Self::BucketGapFill => TIME_BUCKET_GAPFILL,
-            Self::Locf => LOCF,
-            Self::Interpolate => INTERPOLATE,
         }
     }
 }
@@ -192,10 +174,7 @@ fn as_interval(found: &DataType) -> Option<DataType> {
 impl TimeWindow {
     fn wanted(&self, found: &[DataType]) -> Option<Vec<DataType>> {
         match (self.kind, found) {
-            (Kind::Locf, [value]) => Some(vec![value.clone()]),
-            (Kind::Interpolate, [value]) => Some(vec![crate::functions::as_number(value)?]),
-            (Kind::Locf | Kind::Interpolate, _) => None,
-            (Kind::DateBinGapFill | Kind::BucketGapFill, [width, time]) => {
+            (Kind::DateBinGapFill, [width, time]) => {
                 Some(vec![as_interval(width)?, as_time(time)?])
             }
             (Kind::DateBinGapFill, [width, time, origin]) => {
@@ -204,13 +183,7 @@ impl TimeWindow {
             (Kind::DateBinGapFill, [width, time, origin, DataType::Utf8 | DataType::Null]) => {
                 Some(vec![as_interval(width)?, as_time(time)?, as_origin(origin)?, DataType::Utf8])
             }
-            (Kind::BucketGapFill, [width, time, DataType::Utf8 | DataType::Null, range @ ..])
-                if range.len() <= 2 =>
-            {
-                let first = [as_interval(width), as_time(time), Some(DataType::Utf8)];
-                first.into_iter().chain(range.iter().map(as_origin)).collect()
-            }
-            (Kind::DateBinGapFill | Kind::BucketGapFill, _) => None,
+            (Kind::DateBinGapFill, _) => None,
             (_, [time, width]) => Some(vec![as_time(time)?, as_interval(width)?]),
             (_, [time, width, slide]) => {
                 Some(vec![as_time(time)?, as_interval(width)?, as_interval(slide)?])
@@ -227,9 +200,7 @@ impl TimeWindow {
 
     fn usage(&self) -> &'static str {
         match self.kind {
-            Kind::Locf | Kind::Interpolate => "(value)",
             Kind::DateBinGapFill => "(width, time [, origin] [, zone])",
-            Kind::BucketGapFill => "(width, time [, zone] [, start, finish])",
             _ => "(time, width [, slide [, origin]])",
         }
     }
@@ -255,47 +226,25 @@ impl ScalarUDFImpl for TimeWindow {
         }
     }
 
-    fn return_type(&self, found: &[DataType]) -> Result<DataType> {
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
         Ok(match self.kind {
             Kind::Window => window_type(),
             Kind::Windows => windows_type(),
-            Kind::Start => time_type(),
-            Kind::GapFill | Kind::DateBinGapFill | Kind::BucketGapFill => self.filled.clone(),
-            Kind::Locf => found.first().cloned().unwrap_or(DataType::Null),
-            Kind::Interpolate => DataType::Float64,
+            Kind::GapFill | Kind::DateBinGapFill => self.filled.clone(),
         })
     }
 
     fn with_updated_config(&self, options: &ConfigOptions) -> Option<ScalarUDF> {
         let (filled, signature) = (session_time_type(options), self.signature.clone());
-        matches!(self.kind, Kind::GapFill | Kind::DateBinGapFill | Kind::BucketGapFill)
+        matches!(self.kind, Kind::GapFill | Kind::DateBinGapFill)
             .then(|| Self { kind: self.kind, filled, signature }.into())
-    }
-
-    fn output_ordering(&self, inputs: &[ExprProperties]) -> Result<SortProperties> {
-        // Later instants are in no earlier windows.
-        let fixed = |one: &ExprProperties| one.sort_properties == SortProperties::Singleton;
-        Ok(match inputs {
-            [time, rest @ ..] if self.kind == Kind::Start && rest.iter().all(fixed) => {
-                time.sort_properties
-            }
-            _ => SortProperties::Unordered,
-        })
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let made = match self.kind {
             Kind::Window => windows(&args)?.single()?,
             Kind::Windows => windows(&args)?.lists(),
-            Kind::Start => windows(&args)?.starts(),
-            Kind::GapFill | Kind::DateBinGapFill | Kind::BucketGapFill => {
-                let message = format!("{} stands in GROUP BY", self.name());
-                return Err(Error::new("42803", message).into());
-            }
-            Kind::Locf | Kind::Interpolate => {
-                let message = format!("{} needs a GROUP BY {TIME_WINDOW_GAPFILL}", self.name());
-                return Err(Error::new("42803", message).into());
-            }
+            Kind::GapFill | Kind::DateBinGapFill => return Err(misplaced(self.name())),
         };
         scalar_if(&args.args, made)
     }
@@ -318,7 +267,7 @@ fn constant(arg: &ColumnarValue) -> Result<IntervalMonthDayNano> {
 }
 
 /// Reads width, slide and origin, which stand after the time.
-pub fn stride_of(args: &[ColumnarValue]) -> Result<(Stride, Stride, i64)> {
+fn stride_of(args: &[ColumnarValue]) -> Result<(Stride, Stride, i64)> {
     let width = Stride::of(constant(&args[0])?)?;
     let slide = args.get(1).map(|slide| Stride::of(constant(slide)?)).transpose()?;
     let origin = match args.get(2) {
@@ -394,16 +343,12 @@ impl Windows {
         Arc::new(array.with_timezone(TIME_ZONE))
     }
 
-    fn starts(&self) -> ArrayRef {
-        self.spread(&self.starts)
-    }
-
     fn single(&self) -> Result<ArrayRef> {
         if self.counts.iter().any(|count| *count > 1) {
             let message = "time_window with a slide stands alone in SELECT or GROUP BY";
             return Err(Error::unsupported(message).into());
         }
-        let columns = vec![self.starts(), self.spread(&self.ends)];
+        let columns = vec![self.spread(&self.starts), self.spread(&self.ends)];
         let nulls = NullBuffer::from_iter(self.counts.iter().map(|count| *count > 0));
         Ok(Arc::new(StructArray::new(window_fields(), columns, Some(nulls))))
     }

@@ -15,11 +15,11 @@ pub enum Bounds {
     Any(Vec<Bounds>),
 }
 
-/// The first and the last instant of a range, where it has them.
+/// The first and the last [position](super::Calendar) of a range, where it has them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TimeLimits {
-    pub first_ns: Option<i64>,
-    pub last_ns: Option<i64>,
+    pub first: Option<i64>,
+    pub last: Option<i64>,
 }
 
 impl Bounds {
@@ -61,8 +61,8 @@ impl Bounds {
 
     /// Returns whether the range has both ends, unless an expression is NULL.
     pub fn is_closed(&self) -> bool {
-        let TimeLimits { first_ns, last_ns } = self.limits(&mut std::iter::repeat(Some(0)));
-        first_ns.is_some() && last_ns.is_some()
+        let TimeLimits { first, last } = self.limits(&mut std::iter::repeat(Some(0)));
+        first.is_some() && last.is_some()
     }
 
     /// Returns the expressions, in the order in which the other methods take their values.
@@ -82,32 +82,32 @@ impl Bounds {
         }
     }
 
-    /// Returns the range for the instants that the expressions have. One without an instant bounds nothing.
-    pub fn limits(&self, instants_ns: &mut dyn Iterator<Item = Option<i64>>) -> TimeLimits {
+    /// Returns the range for the positions that the expressions have. One without a position bounds nothing.
+    pub fn limits(&self, positions: &mut dyn Iterator<Item = Option<i64>>) -> TimeLimits {
         match self {
             Self::Compared(op, _) => {
-                let instant = instants_ns.next().flatten();
-                let (first_ns, last_ns) = match op {
-                    Operator::Gt => (instant.and_then(|ns| ns.checked_add(1)), None),
-                    Operator::GtEq => (instant, None),
-                    Operator::Lt => (None, instant.and_then(|ns| ns.checked_sub(1))),
-                    Operator::LtEq => (None, instant),
-                    _ => (instant, instant),
+                let at = positions.next().flatten();
+                let (first, last) = match op {
+                    Operator::Gt => (at.and_then(|at| at.checked_add(1)), None),
+                    Operator::GtEq => (at, None),
+                    Operator::Lt => (None, at.and_then(|at| at.checked_sub(1))),
+                    Operator::LtEq => (None, at),
+                    _ => (at, at),
                 };
-                TimeLimits { first_ns, last_ns }
+                TimeLimits { first, last }
             }
             Self::All(parts) => {
-                let each = parts.iter().map(|part| part.limits(instants_ns));
+                let each = parts.iter().map(|part| part.limits(positions));
                 each.fold(TimeLimits::default(), |one, other| TimeLimits {
-                    first_ns: one.first_ns.max(other.first_ns),
-                    last_ns: one.last_ns.into_iter().chain(other.last_ns).min(),
+                    first: one.first.max(other.first),
+                    last: one.last.into_iter().chain(other.last).min(),
                 })
             }
             Self::Any(parts) => {
-                let each = parts.iter().map(|part| part.limits(instants_ns));
+                let each = parts.iter().map(|part| part.limits(positions));
                 let around = each.reduce(|one, other| TimeLimits {
-                    first_ns: one.first_ns.min(other.first_ns),
-                    last_ns: one.last_ns.zip(other.last_ns).map(|(one, other)| one.max(other)),
+                    first: one.first.min(other.first),
+                    last: one.last.zip(other.last).map(|(one, other)| one.max(other)),
                 });
                 around.unwrap_or_default()
             }

@@ -1,131 +1,165 @@
-//! The windows that gap filling walks: in UTC, or by the clocks of a zone, as `time_bucket` cuts them.
+//! The windows that gap filling walks: those that `time_bucket` cuts, of times or of integers.
 
-use datafusion::arrow::datatypes::DataType;
-use datafusion::arrow::temporal_conversions::timestamp_ns_to_datetime;
+use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::{ColumnarValue, Expr, lit};
-use model::schema::TIME_ZONE;
+use datafusion::logical_expr::{self, Expr, lit};
+use model::sqlstate::INVALID_PARAMETER_VALUE;
+use model::time::DAY_NS;
 use values::error::Error;
-use values::time_zone::Zone;
+use values::moment::{Moment, collect, read, wide_form};
 
-use crate::functions::time_bucket::{FIRST_NS, MONDAY_NS};
-use crate::functions::time_window::{Stride, stride_of, window_start};
-use crate::rules::timestamps::{self, zone_named};
+use crate::functions::time_bucket::{self, Buckets, check_period};
+use crate::functions::time_type;
+use crate::functions::time_window::Stride;
 
 /// Windows that follow each other without a gap.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd)]
 pub struct Windows {
     pub(super) stride: Stride,
-    /// The stride as an interval.
-    width: ScalarValue,
-    /// The start of one window, as the clocks of the zone show it.
-    origin: i64,
-    /// `None`: UTC.
-    zone: Option<String>,
-    /// The type in which the query gets their starts. The aggregation below has them in UTC.
+    /// The width of integers alone, or the shape of a [`time_bucket::call`].
+    shape: Vec<ScalarValue>,
+    /// The type in which the query gets their starts.
     pub(super) shown: DataType,
+    /// Whether they follow TimescaleDB, which counts microseconds and refuses a time that is NULL.
+    is_timescale: bool,
 }
 
-/// [`Windows`] with the rules of their zone.
+/// [`Windows`] as *positions*: integers, or times counted in the least unit of their type.
 #[derive(Clone, Debug)]
 pub struct Calendar {
     pub stride: Stride,
-    origin: i64,
-    zone: Zone,
+    /// `None` for integers.
+    buckets: Option<Buckets>,
+    /// The type whose values positions count.
+    counted: DataType,
+    shown: DataType,
+    refuses_null: bool,
 }
 
 impl Windows {
-    /// Makes windows of a width, one of which begins with 1970 by the clocks of their zone.
+    /// Makes windows of a shape.
     ///
     /// # Errors
-    /// 22023 for a width that windows cannot have, and for an unknown zone; 0A000 for a slide that differs from it.
-    pub fn new(
-        width: ScalarValue,
-        slide: Option<ScalarValue>,
-        zone: Option<String>,
-        shown: DataType,
-    ) -> Result<Self> {
-        let steps = [width.clone(), slide.unwrap_or_else(|| width.clone())];
-        let (stride, slide, _) = stride_of(&steps.map(ColumnarValue::Scalar))?;
-        if stride != slide {
-            return Err(Error::unsupported("gap filling of windows that overlap").into());
-        }
-        let windows = Self { stride, width, origin: 0, zone, shown };
+    /// 22023 for a width that windows cannot have, and for an unknown zone.
+    pub fn new(shape: Vec<ScalarValue>, shown: DataType, is_timescale: bool) -> Result<Self> {
+        let stride = match shape.first() {
+            Some(ScalarValue::Int64(Some(width))) => {
+                check_period(*width)?;
+                Stride::Ns(*width)
+            }
+            Some(ScalarValue::IntervalMonthDayNano(Some(width))) => Stride::of(*width)?,
+            _ => {
+                return Err(Error::syntax("a window's width is a constant that is not NULL").into());
+            }
+        };
+        let windows = Self { stride, shape, shown, is_timescale };
         windows.calendar().map(|_| windows)
-    }
-
-    /// Returns the windows of which one begins at an instant.
-    ///
-    /// # Errors
-    /// As [`Self::calendar`].
-    pub fn starting_at(self, origin_ns: i64) -> Result<Self> {
-        Ok(Self { origin: self.calendar()?.wall(origin_ns), ..self })
-    }
-
-    /// Returns the windows that begin where those of `time_bucket` do.
-    #[must_use]
-    pub fn like_buckets(self) -> Self {
-        let origin = if matches!(self.stride, Stride::Months(_)) { FIRST_NS } else { MONDAY_NS };
-        Self { origin, ..self }
     }
 
     /// Returns them with the rules of their zone.
     ///
     /// # Errors
-    /// 22023 for an unknown zone.
+    /// As [`Self::new`].
     pub fn calendar(&self) -> Result<Calendar> {
-        let unknown = |name| Error::new("22023", format!("time zone \"{name}\" not recognized"));
-        let zone = self.zone.as_deref().map(|name| zone_named(name).ok_or_else(|| unknown(name)));
-        let zone = zone.transpose()?.unwrap_or_default();
-        Ok(Calendar { stride: self.stride, origin: self.origin, zone })
+        let buckets = if self.shown.is_integer() { None } else { Buckets::of(&self.shape)? };
+        let counted = match (&buckets, &self.shown) {
+            (None, _) => DataType::Int64,
+            (Some(buckets), DataType::Date32) => {
+                buckets.check_dates().map(|()| DataType::Date32)?
+            }
+            (Some(buckets), shown) if self.is_timescale && buckets.step_ns() % 1_000 == 0 => {
+                wide_form(shown)
+            }
+            (Some(_), shown) => shown.clone(),
+        };
+        let (shown, refuses_null) = (self.shown.clone(), self.is_timescale);
+        Ok(Calendar { stride: self.stride, buckets, counted, shown, refuses_null })
     }
 
-    /// Returns the expression that computes [`Calendar::start`].
+    /// Returns the expression that computes the start of the window of a time.
     pub fn start_of(&self, time: Expr) -> Expr {
-        let start = |time| {
-            let mut args = vec![time, lit(self.width.clone())];
-            if self.origin != 0 {
-                let origin = Some(self.origin);
-                let origin = ScalarValue::TimestampNanosecond(origin, Some(TIME_ZONE.into()));
-                args.extend([lit(self.width.clone()), lit(origin)]);
-            }
-            window_start().call(args)
-        };
-        let Some(zone) = &self.zone else { return start(time) };
-        let convert = |zone: &str, time| timestamps::function().call(vec![lit(zone), time]);
-        // Between UTC and no zone the number stays. A cast would go by the session's zone.
-        let wall = start(convert("UTC", convert(zone, time)));
-        convert(zone, convert("UTC", wall))
+        let mut shape: Vec<Expr> = self.shape.iter().cloned().map(lit).collect();
+        if !self.shown.is_integer() {
+            return time_bucket::call(time, shape);
+        }
+        shape.push(logical_expr::cast(time, DataType::Int64));
+        logical_expr::cast(time_bucket::of_integers().call(shape), self.shown.clone())
     }
 }
 
 impl Calendar {
-    /// Returns the start of the window of an instant.
-    pub fn start(&self, time: i64) -> Option<i64> {
-        self.instant(self.stride.start(self.wall(time), self.origin)?)
+    /// Returns the position of a bound; `None` for NULL, and for a time that series cannot have.
+    pub fn bound(&self, value: &ScalarValue) -> Option<i64> {
+        if self.buckets.is_none() {
+            return value.cast_to(&DataType::Int64).ok()?.try_into().ok();
+        }
+        let is_near = |time: &Moment| !matches!(time.bound(&time_type()), i64::MIN | i64::MAX);
+        Moment::of_scalar(value).filter(is_near)?.count(&self.counted)
     }
 
-    /// Returns the start of the window after one.
-    pub fn after(&self, start: i64) -> Option<i64> {
-        let mut wall = self.stride.start(self.wall(start), self.origin)?;
-        // Where clocks go forward, several wall times are one instant.
-        loop {
-            wall = self.stride.after(wall, self.origin)?;
-            let next = self.instant(wall)?;
-            if next > start {
-                return Some(next);
+    /// Returns the positions of some starts of windows.
+    ///
+    /// # Errors
+    /// 22023 for NULL, if the windows follow TimescaleDB.
+    pub fn positions(&self, starts: &ArrayRef) -> Result<Int64Array> {
+        if self.refuses_null && starts.null_count() > 0 {
+            let message = "invalid time_bucket_gapfill argument: ts cannot be NULL";
+            let error = Error::new(INVALID_PARAMETER_VALUE, message);
+            return Err(error.hint("leave out the rows without a time").into());
+        }
+        Ok(match self.buckets {
+            None => cast(starts, &DataType::Int64)?.as_primitive::<Int64Type>().clone(),
+            Some(_) => read(starts)?.into_iter().map(|time| time?.count(&self.counted)).collect(),
+        })
+    }
+
+    /// Returns the values that some positions stand for.
+    ///
+    /// # Errors
+    /// 22008 for a time that the type of the windows cannot hold.
+    pub fn values(&self, positions: Vec<i64>) -> Result<ArrayRef> {
+        if self.buckets.is_none() {
+            return Ok(cast(&Int64Array::from(positions), &self.shown)?);
+        }
+        let times = positions.into_iter().map(|at| Ok(Some(Moment::of_count(at, &self.counted))));
+        Ok(collect(times, &self.shown)?)
+    }
+
+    /// Returns the start of the window of a position.
+    pub fn start(&self, at: i64) -> Option<i64> {
+        match (&self.buckets, self.stride) {
+            (Some(buckets), _) => {
+                buckets.start(Moment::of_count(at, &self.counted)).count(&self.counted)
+            }
+            (None, Stride::Ns(width) | Stride::Months(width)) => {
+                at.checked_sub(at.rem_euclid(width))
             }
         }
     }
 
-    fn wall(&self, time: i64) -> i64 {
-        time.saturating_add(i64::from(self.zone.offset_at(time)) * 1_000_000_000)
+    /// Returns the start of the window after one.
+    pub fn after(&self, start: i64) -> Option<i64> {
+        let next = match (&self.buckets, self.stride) {
+            (Some(buckets), _) => {
+                buckets.after(Moment::of_count(start, &self.counted)).count(&self.counted)
+            }
+            (None, Stride::Ns(width) | Stride::Months(width)) => start.checked_add(width),
+        };
+        next.filter(|next| *next > start)
     }
 
-    fn instant(&self, wall: i64) -> Option<i64> {
-        if self.zone.is_utc() {
-            return Some(wall);
-        }
-        self.zone.instant(&timestamp_ns_to_datetime(wall)?)
+    /// Returns about the greatest number of windows from one position to another.
+    pub fn count(&self, first: i64, last: i64) -> i128 {
+        let number = |at: i64| match &self.buckets {
+            Some(_) => Moment::of_count(at, &self.counted).0,
+            None => at.into(),
+        };
+        let shortest = match self.stride {
+            Stride::Ns(ns) => ns.into(),
+            Stride::Months(months) => i128::from(months) * i128::from(28 * DAY_NS),
+        };
+        number(last).saturating_sub(number(first)).max(0) / shortest
     }
 }

@@ -218,10 +218,7 @@ fn by_the_clock(expr: Expr, zone: &Zone, schema: &DFSchema) -> Result<Transforme
 
 /// Makes a wall time of an instant, or the other way round, by the clocks of a zone.
 pub(crate) fn between_clocks(time: Expr, zone: &Zone) -> Expr {
-    // The function reads a bare offset with the other sign.
-    let is_offset = zone.name().starts_with(['+', '-']);
-    let name = if is_offset { zone.posix_name() } else { zone.name().to_owned() };
-    let zone = Expr::Literal(ScalarValue::from(name), None);
+    let zone = Expr::Literal(ScalarValue::from(name_of_zone(zone)), None);
     let func = Arc::new(function());
     Expr::ScalarFunction(ScalarFunction { func, args: vec![zone, time] })
 }
@@ -229,6 +226,11 @@ pub(crate) fn between_clocks(time: Expr, zone: &Zone) -> Expr {
 /// Returns the function of [`INSTANT_OF`].
 pub(crate) fn instant_of() -> ScalarUDF {
     ScalarUDF::from(InstantOf::new(None, time_type()))
+}
+
+/// Returns the name by which [`zone_named`] finds a zone. It reads a bare offset with the other sign.
+pub fn name_of_zone(zone: &Zone) -> String {
+    if zone.name().starts_with(['+', '-']) { zone.posix_name() } else { zone.name().to_owned() }
 }
 
 /// Returns the zone that [`TIMEZONE`] takes a name for.

@@ -12,14 +12,18 @@ pub(crate) fn overflow(message: &str) -> Error {
     Error::new(DATETIME_FIELD_OVERFLOW, message)
 }
 
+/// Adds months to a finite wall time. A day that the month lacks becomes its last.
+pub(crate) fn plus_months(wall: Moment, months: i64) -> Moment {
+    let day = wall.day();
+    let month = Moment::of_month(day.months() + months);
+    let days = day.like.day0().min(u32::from(month.day().like.num_days_in_month()) - 1);
+    Moment::at(month.days() + i64::from(days), wall.of_day_ns())
+}
+
 /// Adds `sign` times an interval: first its months and then its days by the clocks, then the rest.
 pub(crate) fn moved(mut time: Moment, span: Interval, sign: i64, zone: &Zone) -> Moment {
     if span.months != 0 && time.is_finite() {
-        let wall = time.to_wall(zone);
-        let day = wall.day();
-        let month = Moment::of_month(day.months() + sign * i64::from(span.months));
-        let days = day.like.day0().min(u32::from(month.day().like.num_days_in_month()) - 1);
-        time = Moment::at(month.days() + i64::from(days), wall.of_day_ns()).to_instant(zone);
+        time = plus_months(time.to_wall(zone), sign * i64::from(span.months)).to_instant(zone);
     }
     if span.days != 0 {
         time =

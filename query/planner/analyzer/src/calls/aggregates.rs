@@ -98,6 +98,7 @@ impl Analyzer<'_> {
     pub(super) fn is_aggregate(&self, written: &str, count: usize) -> bool {
         let name = renamed(written, count);
         let is_defined = name == "percentile_disc"
+            || (name, count) == ("histogram", 4)
             || documents::AGGREGATES.iter().any(|(known, ..)| *known == name);
         is_defined
             || (self.state.aggregate_functions().contains_key(name)
@@ -129,6 +130,7 @@ impl Analyzer<'_> {
             }
             ("ntile", [count]) if count.is_null() => return Typed::null_of(self.usual(pg::INT8)),
             ("first" | "last", [_, _]) => return self.first_or_last(name, arguments, clauses),
+            ("histogram", [_, _, _, _]) => return self.histogram(arguments, clauses),
             ("min" | "max", [value]) if value.ty.labels.is_some() && !value.ty.is_array() => {
                 let rank = Typed::of_form(self.sort_key(value.clone())?, DataType::Int32);
                 let best = self.aggregate(name, vec![rank], clauses)?;
@@ -181,6 +183,18 @@ impl Analyzer<'_> {
             _ => {}
         }
         self.checked_aggregate(name, arguments, clauses)
+    }
+
+    fn histogram(&mut self, arguments: Vec<Typed>, clauses: &Clauses) -> Result<Typed> {
+        let mut numbers = Vec::new();
+        for (one, oid) in arguments.into_iter().zip([pg::FLOAT8, pg::FLOAT8, pg::FLOAT8, pg::INT4])
+        {
+            if !one.ty.is_number() && !one.ty.is_unknown() {
+                return Err(unfit("histogram").hint("write histogram(value, min, max, buckets)"));
+            }
+            numbers.push(self.convert(one, &self.usual(oid))?);
+        }
+        self.library_aggregate("__histogram", numbers, clauses)
     }
 
     /// `string_agg` with an order, by way of an array.
@@ -363,24 +377,20 @@ impl Analyzer<'_> {
 
     /// `last(time, value)`, and TimescaleDB's `last(value, time)`. The second argument orders the rows if it alone is a
     /// timestamp, or else alone a date. Beside a hypertable it does unless the first alone is a timestamp.
-    /// In PostgreSQL mode it always does.
+    /// In PostgreSQL mode it always does. Rows in which the ordering argument is NULL do not count.
     fn first_or_last(
         &mut self,
         name: &str,
         mut arguments: Vec<Typed>,
         clauses: &Clauses,
     ) -> Result<Typed> {
-        if clauses.window.is_some() {
-            let error = Error::unsupported(format!("{name} as a window function"));
-            return Err(error.hint(format!("write {name}_value(value) OVER (… ORDER BY time)")));
-        }
         let is_time = |value: &Typed| matches!(value.ty.form, DataType::Timestamp(..));
         let is_called_time =
             arguments[0].expr.try_as_col().is_some_and(|column| column.name == "time");
         let has_dates = self.context.order_rule == OrderRule::TimesAndDates;
         let is_date = |value: &Typed| has_dates && value.ty.form == DataType::Date32;
         let is_second = match (is_time(&arguments[0]), is_time(&arguments[1])) {
-            _ if self.is_postgresql() && self.catalog.is_postgres_mode() => true,
+            _ if self.follows_timescale() => true,
             _ if self.context.order_rule == OrderRule::Never => false,
             (true, false) => false,
             (false, true) => self.reads_hypertable || !is_called_time,
@@ -391,9 +401,36 @@ impl Analyzer<'_> {
         };
         self.swapped_orders += usize::from(is_second);
         let key = arguments.remove(usize::from(is_second));
-        let mut clauses = clauses.clone();
+        if clauses.window.is_some() {
+            return self.end_of_frame(name, key, arguments.remove(0), clauses);
+        }
+        let mut clauses = without_nulls(clauses, &key);
         clauses.order.insert(0, SortKey { value: key, is_ascending: true, has_nulls_first: false });
         self.aggregate(&format!("{name}_value"), arguments, &clauses)
+    }
+
+    /// `first` or `last` over a window: the least or the greatest of pairs which begin with the key.
+    fn end_of_frame(
+        &mut self,
+        name: &str,
+        key: Typed,
+        value: Typed,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        if key.ty.labels.is_some() || self.has_nested_keys(&key.ty) || self.has_document_order(&key)
+        {
+            let error = Error::unsupported(format!("{name} over a window by a {}", key.ty.name()));
+            return Err(error.hint(format!("write {name}_value(value) OVER (… ORDER BY key)")));
+        }
+        let (ty, key) = (value.ty.clone(), self.equality_key(key)?);
+        let pair =
+            self.expand("CASE WHEN $1 IS NOT NULL THEN struct($1, $2) END", vec![key, value])?;
+        let best = self.library_aggregate(
+            if name == "first" { "min" } else { "max" },
+            vec![pair],
+            clauses,
+        )?;
+        Ok(Self::inherit(self.field(best, "c1")?, &ty))
     }
 
     /// `array_agg(DISTINCT x)` and `string_agg(DISTINCT x, d)`, whose values PostgreSQL gives in order.

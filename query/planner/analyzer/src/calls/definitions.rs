@@ -87,7 +87,7 @@ const EXPRESSIONS: [(&str, usize, &str); 23] = [
 ];
 
 /// Functions whose result has the values of their first argument, or of its elements.
-const PASSING_ON: [&str; 10] = [
+const PASSING_ON: [&str; 9] = [
     "abs",
     "array_append",
     "array_cat",
@@ -96,7 +96,6 @@ const PASSING_ON: [&str; 10] = [
     "array_replace_all",
     "array_slice",
     "array_sort",
-    "locf",
     WITHOUT,
 ];
 

@@ -2,14 +2,20 @@
 //!
 //! Those that are defined here are not in the registry, so a user's function of the same name goes first.
 
+use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::cast;
+use typing::SqlType;
 use values::error::Result;
+use values::moment::wide_form;
 use values::pg_type as pg;
 
+use super::implementations::unfit;
 use crate::analyzer::Analyzer;
 use crate::typed::Typed;
 
 /// The functions of TimescaleDB, pgcrypto and uuid-ossp that exist here.
 const FUNCTIONS: &str = "first histogram hypertable_size interpolate last locf time_bucket time_bucket_gapfill \
+    generate_uuidv7 to_uuidv7 to_uuidv7_boundary uuid_timestamp uuid_timestamp_micros uuid_version \
     digest gen_random_uuid hmac uuid_generate_v3 uuid_generate_v4 uuid_generate_v5";
 
 const CONSTANTS: [(&str, &str); 5] = [
@@ -30,7 +36,7 @@ pub(super) fn has_function(name: &str) -> bool {
 }
 
 impl Analyzer<'_> {
-    /// Computes a function of pgcrypto or uuid-ossp; `None` for any other.
+    /// Computes a function of pgcrypto or uuid-ossp, or one of UUIDs of version 7; `None` for any other.
     pub(super) fn of_extension(
         &mut self,
         name: &str,
@@ -58,11 +64,42 @@ impl Analyzer<'_> {
                 let bytes = self.expand(QUALIFIED_NAME, arguments.to_vec())?;
                 self.expand("__uuid_of_hash(__sha1($1), 5)::uuid", vec![bytes])?
             }
+            ("generate_uuidv7", []) => self.expand("to_uuidv7(clock_timestamp())", Vec::new())?,
+            ("to_uuidv7", [time]) => self.uuid_of_time(name, time, "gen_random_uuid()")?,
+            ("to_uuidv7_boundary", [time]) => self.uuid_of_time(name, time, "uuid_nil()")?,
+            ("uuid_timestamp", [uuid]) => self.time_of_uuid("__uuid_millisecond", uuid)?,
+            ("uuid_timestamp_micros", [uuid]) => self.time_of_uuid("__uuid_microsecond", uuid)?,
+            ("uuid_version", [uuid]) => {
+                let uuid = self.convert(uuid.clone(), &self.usual(pg::UUID))?;
+                self.implementation("__uuid_version", vec![uuid])?
+            }
             (_, []) if let Some((_, uuid)) = CONSTANTS.iter().find(|(known, _)| *known == name) => {
                 self.cast_as(Typed::quoted(uuid), self.usual(pg::UUID))?
             }
             _ => return Ok(None),
         }))
+    }
+
+    /// Makes a UUID of version 7 whose last bits are those of another.
+    fn uuid_of_time(&mut self, name: &str, time: &Typed, other: &str) -> Result<Typed> {
+        if !time.ty.is_unknown() && !time.ty.form.is_temporal() {
+            return Err(unfit(name));
+        }
+        let wide = SqlType::of_form(wide_form(&self.usual(pg::TIMESTAMPTZ).form));
+        let time_us = cast(self.convert(time.clone(), &wide)?.expr, DataType::Int64);
+        let both = vec![Typed::of_form(time_us, DataType::Int64), self.expand(other, Vec::new())?];
+        let text = self.implementation("__uuid_of_time", both)?;
+        self.cast_as(text, self.usual(pg::UUID))
+    }
+
+    /// Returns the time that a function reads from a UUID as microseconds.
+    pub(super) fn time_of_uuid(&mut self, function: &str, uuid: &Typed) -> Result<Typed> {
+        let uuid = self.convert(uuid.clone(), &self.usual(pg::UUID))?;
+        let form = wide_form(&self.usual(pg::TIMESTAMPTZ).form);
+        Ok(Typed::of_form(
+            cast(self.implementation(function, vec![uuid])?.expr, form.clone()),
+            form,
+        ))
     }
 
     /// Returns the bytes of a string. An untyped one is read as a `bytea` only beside a `bytea`.

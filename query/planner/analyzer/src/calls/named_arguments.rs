@@ -1,6 +1,6 @@
 //! Arguments that are written with their names: `make_interval(days => 2)`.
 
-use expressions::functions::time_window::TIME_BUCKET_GAPFILL;
+use expressions::gap_fill::{INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL};
 use model::sqlstate::UNDEFINED_FUNCTION;
 use values::error::{Error, Result};
 
@@ -10,7 +10,9 @@ use crate::typed::Typed;
 const OF_PATHS: &str = "target, path, vars = '{}', silent = false";
 
 /// Functions whose implementations do not name their arguments: the names, and what stands for one that is left out.
-const DECLARED: [(&str, &str); 11] = [
+const DECLARED: [(&str, &str); 13] = [
+    (INTERPOLATE, "value, prev = NULL, next = NULL"),
+    (LOCF, "value, prev = NULL, treat_null_as_missing = NULL"),
     ("jsonb_insert", "jsonb_in, path, replacement, insert_after = false"),
     ("jsonb_path_exists", OF_PATHS),
     ("jsonb_path_match", OF_PATHS),

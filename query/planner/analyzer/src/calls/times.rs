@@ -3,7 +3,8 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
-use expressions::functions::time_window::{DATE_BIN_GAPFILL, TIME_BUCKET_GAPFILL};
+use expressions::functions::time_window::DATE_BIN_GAPFILL;
+use expressions::gap_fill::TIME_BUCKET_GAPFILL;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use typing::SqlType;
 use values::error::{Error, Result};
@@ -59,8 +60,8 @@ const TAKE_A_ZONE: [&str; 6] = [
 /// The digits that `extract` has as a `numeric`.
 pub(super) const EXTRACTED_DIGITS: u8 = 24;
 
-/// Returns whether the third argument of `date_bin_gapfill` is a zone, and no origin.
-fn is_zone(text: &str) -> bool {
+/// Returns whether an argument of gap filling is a zone, and no time.
+pub(super) fn is_zone(text: &str) -> bool {
     let is_name = text.starts_with(char::is_alphabetic) && !text.contains(' ');
     parse_zoned_timestamp(text, &Zone::default(), 0).is_none()
         && (is_name || Zone::named(text).is_some())
@@ -138,26 +139,7 @@ impl Analyzer<'_> {
                     name,
                     vec![width.clone(), time.clone(), Typed::null(), zone.clone()],
                 )?,
-            (TIME_BUCKET_GAPFILL, [width, time, rest @ ..]) if !rest.is_empty() => {
-                let has_zone =
-                    rest.len() > 2 || (rest.len() == 1 && rest[0].text().is_none_or(is_zone));
-                let (zone, range) = rest.split_at(usize::from(has_zone));
-                let mut all = vec![
-                    width.clone(),
-                    time.clone(),
-                    zone.first().cloned().unwrap_or_else(Typed::null),
-                ];
-                for bound in range {
-                    let as_time = if time.ty.base == pg::TIMESTAMP {
-                        "$1::timestamp"
-                    } else {
-                        "$1::timestamptz"
-                    };
-                    all.push(self.expand(as_time, vec![bound.clone()])?);
-                }
-                self.implementation(name, all)?
-            }
-            _ => return Ok(None),
+            _ => return self.of_buckets(name, arguments),
         }))
     }
 

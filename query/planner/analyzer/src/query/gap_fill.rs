@@ -4,25 +4,23 @@
 //! `interpolate`.
 
 mod bounds;
+mod fills;
 
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    Aggregate, Expr, Extension, LogicalPlan, LogicalPlanBuilder, Operator, ident,
+    Aggregate, Expr, Extension, LogicalPlan, LogicalPlanBuilder, Operator,
 };
-use expressions::functions::time_window::{
-    DATE_BIN_GAPFILL, INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL, TIME_WINDOW_GAPFILL,
-};
-use expressions::gap_fill::{Bounds, GapFill, Role, Windows};
+use expressions::functions::time_window::{DATE_BIN_GAPFILL, Stride, TIME_WINDOW_GAPFILL};
+use expressions::gap_fill::{Bounds, GapFill, Role, TIME_BUCKET_GAPFILL, Windows};
 use expressions::walk::Walk;
-use model::sqlstate::GROUPING_ERROR;
 use values::error::{Error, Result};
 
 use self::bounds::{Derived, is_computable};
+use self::fills::Fills;
 use super::extended;
 use super::select::Block;
 use crate::analyzer::Analyzer;
@@ -67,46 +65,6 @@ pub(super) fn gap_fill_call(key: &Expr) -> Option<&ScalarFunction> {
         Expr::ScalarFunction(call) if NAMES.contains(&call.name()) => Some(call),
         _ => None,
     }
-}
-
-/// Returns how a call of `locf` or `interpolate` fills, and its argument.
-fn filling(expr: &Expr) -> Option<(Role, &Expr)> {
-    let Expr::ScalarFunction(call) = expr else { return None };
-    match (call.name(), call.args.as_slice()) {
-        (LOCF, [value]) => Some((Role::Locf, value)),
-        (INTERPOLATE, [value]) => Some((Role::Interpolate, value)),
-        _ => None,
-    }
-}
-
-/// Replaces the calls of `locf` and `interpolate` by columns. Returns the role and the value of each column.
-fn filled_columns(block: &mut Block<'_>) -> Result<Vec<(Role, Expr)>> {
-    let is_later = |part: &Expr| {
-        Ok(matches!(part, Expr::WindowFunction(_) | Expr::Unnest(_)) || filling(part).is_some())
-    };
-    let mut columns: Vec<(Role, Expr)> = Vec::new();
-    for expr in block.exprs() {
-        let replaced = std::mem::take(expr).transform_down(|part| {
-            let Some((role, value)) = filling(&part) else { return Ok(Transformed::no(part)) };
-            if value.exists(is_later)? {
-                let message = "locf and interpolate cannot contain each other, a window function or a set-returning function";
-                let error = Error::new(GROUPING_ERROR, message);
-                return Err(error.hint("fill the gaps in a subquery").into());
-            }
-            let column = (role, value.clone());
-            let at = columns.iter().position(|known| *known == column).unwrap_or_else(|| {
-                columns.push(column);
-                columns.len() - 1
-            });
-            Ok(Transformed::new(ident(filled_name(at)), true, TreeNodeRecursion::Jump))
-        });
-        *expr = replaced?.data;
-    }
-    Ok(columns)
-}
-
-fn filled_name(at: usize) -> String {
-    format!("__filled_{at}")
 }
 
 /// Puts a start or a finish that the call gives in the place of that end of some bounds.
@@ -154,10 +112,11 @@ impl Analyzer<'_> {
         roles.resize(node.schema.fields().len(), Role::Null);
         let groups = Aggregate::try_new(Arc::clone(&node.input), keys, node.aggr_expr.clone())?;
         let mut input = LogicalPlan::Aggregate(groups);
-        let (filled_roles, values): (Vec<_>, Vec<_>) = filled_columns(block)?.into_iter().unzip();
+        let mut fills = Fills::new(input.schema(), at, self.follows_timescale());
+        fills.replace_calls(block)?;
+        let (filled_roles, values) = fills.into_columns();
         if !values.is_empty() {
-            let named = values.into_iter().enumerate();
-            input = extended(input, named.map(|(at, value)| value.alias(filled_name(at))))?;
+            input = extended(input, values)?;
             roles.extend(filled_roles);
         }
         let node = Arc::new(GapFill::new(input, roles, windows, bounds, warning)?);
@@ -172,28 +131,40 @@ impl Analyzer<'_> {
     ) -> Result<Windows> {
         let constant = |expr: &Expr| {
             self.evaluated(expr)?.ok_or_else(|| {
-                Error::syntax(format!(
-                    "gap filling takes constants for its width, origin and zone, not {expr}"
-                ))
+                Error::syntax("gap filling takes constants for its width, origin and zone")
+                    .hint("compute them first, and pass them as parameters")
             })
         };
-        let zone = arguments.zone.map(constant).transpose()?;
-        let zone = zone.as_ref().and_then(|zone| zone.try_as_str().flatten()).map(str::to_owned);
+        let is_bucket = function == TIME_BUCKET_GAPFILL;
+        let is_timescale = is_bucket && self.follows_timescale();
+        let width = constant(arguments.width)?;
+        if shown.is_integer() {
+            return Ok(Windows::new(vec![width], shown, is_timescale)?);
+        }
+        let stride = |span: &ScalarValue| match span {
+            ScalarValue::IntervalMonthDayNano(Some(span)) => Ok(Stride::of(*span)?),
+            _ => Err(Error::syntax("a window's width and slide are constants")),
+        };
+        if let Some(slide) = arguments.slide
+            && stride(&width)? != stride(&constant(slide)?)?
+        {
+            return Err(Error::unsupported("gap filling of windows that overlap"));
+        }
+        let zone = arguments.zone.map(constant).transpose()?.filter(|zone| !zone.is_null());
         let origin = match arguments.origin.map(constant).transpose()? {
-            Some(ScalarValue::TimestampNanosecond(Some(origin_ns), _)) => Some(origin_ns),
+            Some(origin) if !origin.is_null() => origin,
             Some(_) if zone.is_none() => {
                 return Err(Error::syntax("a window's origin is a constant"));
             }
-            _ => None,
+            _ if is_bucket => ScalarValue::TimestampNanosecond(None, None),
+            // 1970 begins one window, by the clocks of the zone.
+            _ => ScalarValue::TimestampNanosecond(Some(0), None),
         };
-        let width = constant(arguments.width)?;
-        let slide = arguments.slide.map(constant).transpose()?;
-        let windows = Windows::new(width, slide, zone, shown)?;
-        Ok(match origin {
-            Some(origin_ns) => windows.starting_at(origin_ns)?,
-            None if function == TIME_BUCKET_GAPFILL => windows.like_buckets(),
-            None => windows,
-        })
+        let (zone, offset) =
+            (zone.unwrap_or_else(|| "UTC".into()), ScalarValue::IntervalMonthDayNano(None));
+        let mut shape = vec![width, zone, origin, offset];
+        shape.extend(is_timescale.then_some(ScalarValue::Utf8(None)));
+        Ok(Windows::new(shape, shown, is_timescale)?)
     }
 
     /// Returns the bounds of the windows, and a warning if a condition may state more of them.

@@ -7,8 +7,10 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::functions_aggregate::expr_fn::count;
 use datafusion::functions_window::expr_fn::first_value;
+use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{
-    Aggregate, Expr, ExprFunctionExt, GroupingSet, LogicalPlan, Projection, Window, lit,
+    Aggregate, Expr, ExprFunctionExt, ExprSchemable, GroupingSet, LogicalPlan, Operator,
+    Projection, Window, lit,
 };
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Location;
@@ -150,7 +152,24 @@ impl Grouping<'_> {
         self.keys.iter().find(|(key, _)| key == expr).map(|(_, column)| column)
     }
 
+    /// Removes the tests for NULL that cannot fail, because the fast paths of `first` and `last` take no filter.
+    fn without_needless_tests(&self, filter: Expr) -> Option<Box<Expr>> {
+        let is_needless = |term: &Expr| {
+            matches!(term, Expr::IsNotNull(tested)
+                if tested.try_as_col().is_some() && !tested.nullable(self.input.schema()).unwrap_or(true))
+        };
+        match filter {
+            Expr::BinaryExpr(both) if both.op == Operator::And && is_needless(&both.right) => {
+                Some(both.left)
+            }
+            other => (!is_needless(&other)).then(|| Box::new(other)),
+        }
+    }
+
     fn aggregate(&mut self, mut call: Expr) -> Result<Expr> {
+        if let Expr::AggregateFunction(AggregateFunction { params, .. }) = &mut call {
+            params.filter = params.filter.take().and_then(|all| self.without_needless_tests(*all));
+        }
         if let Expr::AggregateFunction(grouping) = &mut call
             && grouping.func.name() == "grouping"
         {

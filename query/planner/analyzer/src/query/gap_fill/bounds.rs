@@ -5,14 +5,15 @@
 
 use std::collections::HashSet;
 
-use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNano};
+use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNano, TimeUnit};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, JoinType, ScalarValue};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::utils::{split_binary, split_conjunction};
 use datafusion::logical_expr::{
-    Between, BinaryExpr, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, lit,
+    Between, BinaryExpr, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, cast, lit,
 };
+use expressions::functions::time_bucket::BUCKET_OF_TIME;
 use expressions::functions::time_type;
 use expressions::gap_fill::{Bounds, GapFill, Role};
 use expressions::rules::timestamps::{INSTANT_OF, TIMEZONE};
@@ -39,7 +40,7 @@ const SHIFTS: [&str; 7] = [
 ];
 /// Functions that give the window of a time.
 const STEPS: [&str; 6] =
-    ["__time_bin", "__time_truncate", "date_bin", "date_trunc", "time_bucket", "time_window"];
+    ["__time_bin", BUCKET_OF_TIME, "__time_truncate", "date_bin", "date_trunc", "time_window"];
 /// Aggregates that give one of their values.
 const CHOOSING: [&str; 4] = ["first_value", "last_value", "max", "min"];
 
@@ -56,7 +57,10 @@ pub(super) fn derive(plan: &LogicalPlan, time: &Expr, zone: &Zone) -> Derived {
     // A change of the zone keeps the instant.
     let is_instant = |expr: &Expr| expr.get_type(plan.schema()).is_ok_and(|form| is_zoned(&form));
     let time = time_operand(time).filter(|inner| is_instant(inner)).unwrap_or(time);
-    let bounds = search.in_plan(plan, time);
+    // A date may be compared with timestamps.
+    let midnight = cast(time.clone(), DataType::Timestamp(TimeUnit::Microsecond, None));
+    let is_date = time.get_type(plan.schema()).is_ok_and(|form| form == DataType::Date32);
+    let bounds = search.in_plan(plan, if is_date { &midnight } else { time });
     Derived { bounds, is_complete: !search.has_lost && search.met.is_subset(&search.understood) }
 }
 
@@ -416,11 +420,14 @@ impl Search<'_> {
         let is_day = form == DataType::Date32
             && is_timestamp(&own)
             && matches!(left, Expr::Cast(cast) if is_value(&cast.expr));
+        let is_widened = form.is_integer()
+            && own.is_integer()
+            && matches!(left, Expr::Cast(cast) if is_value(&cast.expr));
         let is_convertible = form == own || (is_time(&form) && is_timestamp(&own));
         if op == NotEq {
             return Some(Bounds::NONE);
         }
-        if !(is_day || (is_value(left) && is_convertible))
+        if !(is_day || is_widened || (is_value(left) && is_convertible))
             || !matches!(op, Eq | Gt | GtEq | Lt | LtEq)
             || !self.step()
         {
@@ -451,7 +458,7 @@ impl Search<'_> {
 
     /// Returns a comparison with a time in another form. What lies beyond that form becomes its end.
     fn converted(&self, op: Operator, bound: Expr, [from, to]: [&DataType; 2]) -> Bounds {
-        if from == to {
+        if from == to || to.is_integer() {
             return Bounds::Compared(op, bound);
         }
         let bound = Kernel::Bound.call(vec![bound], to, self.zone);

@@ -1,0 +1,150 @@
+//! `locf` and `interpolate` as expressions of columns that gap filling takes from the neighbours of a window.
+//!
+//! What a call looks up outside of the range is computed above the node, so a range without any row gets it too.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::{Expr, ExprSchemable, ident, lit, when};
+use expressions::gap_fill::{INTERPOLATE, LOCF, Role, line};
+use expressions::walk::Walk;
+use model::sqlstate::{FEATURE_NOT_SUPPORTED, GROUPING_ERROR, INVALID_PARAMETER_VALUE};
+use values::error::{Error, Result};
+
+use crate::expr::plain_cast;
+use crate::query::select::Block;
+use crate::typed::Typed;
+
+/// The columns that the calls of a query need.
+pub(super) struct Fills<'s> {
+    /// That of the aggregation.
+    schema: &'s DFSchema,
+    window: Expr,
+    /// Whether no line is drawn across a window whose value is NULL.
+    is_timescale: bool,
+    columns: Vec<(Role, Expr)>,
+}
+
+fn as_call(expr: &Expr) -> Option<&ScalarFunction> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    [LOCF, INTERPOLATE].contains(&call.name()).then_some(call)
+}
+
+fn is_given(argument: &Expr) -> bool {
+    !argument.as_literal().is_some_and(ScalarValue::is_null)
+}
+
+/// Returns a value, or another one where a third is NULL.
+fn unless_missing(value: Expr, tested: &Expr, otherwise: Expr) -> Result<Expr> {
+    Ok(when(tested.clone().is_null(), otherwise).otherwise(value)?)
+}
+
+fn name_of(at: usize) -> String {
+    format!("__filled_{at}")
+}
+
+impl<'s> Fills<'s> {
+    /// Takes the columns of the aggregation, and the place of its window.
+    pub(super) fn new(schema: &'s DFSchema, at: usize, is_timescale: bool) -> Self {
+        let window = Expr::Column(Column::from(schema.qualified_field(at)));
+        Self { schema, window, is_timescale, columns: Vec::new() }
+    }
+
+    /// Returns the role of each column, and its value in the rows of the aggregation.
+    pub(super) fn into_columns(self) -> (Vec<Role>, Vec<Expr>) {
+        let named = |(at, (role, value)): (usize, (Role, Expr))| (role, value.alias(name_of(at)));
+        self.columns.into_iter().enumerate().map(named).unzip()
+    }
+
+    pub(super) fn replace_calls(&mut self, block: &mut Block<'_>) -> Result<()> {
+        let is_later = |part: &Expr| {
+            Ok(matches!(part, Expr::WindowFunction(_) | Expr::Unnest(_)) || as_call(part).is_some())
+        };
+        for expr in block.exprs() {
+            let replaced = std::mem::take(expr).transform_down(|part| {
+                let Some(call) = as_call(&part) else { return Ok(Transformed::no(part)) };
+                if call.args.iter().any(|argument| argument.exists(is_later).unwrap_or(true)) {
+                    let message = "locf and interpolate cannot contain each other, a window function or a set-returning function";
+                    let error = Error::new(GROUPING_ERROR, message);
+                    return Err(error.hint("fill the gaps in a subquery").into());
+                }
+                let filled = match call.args.as_slice() {
+                    [value, earlier, fills_nulls] => self.carried(value, earlier, fills_nulls)?,
+                    [value, start, low, end, high] => self.on_line(value, [start, low], [end, high])?,
+                    _ => return Err(Error::internal("a call of gap filling lacks arguments").into()),
+                };
+                Ok(Transformed::new(filled, true, TreeNodeRecursion::Jump))
+            });
+            *expr = replaced?.data;
+        }
+        Ok(())
+    }
+
+    fn column(&mut self, role: Role, value: &Expr) -> Expr {
+        let column = (role, value.clone());
+        let at = self.columns.iter().position(|known| *known == column).unwrap_or_else(|| {
+            self.columns.push(column);
+            self.columns.len() - 1
+        });
+        ident(name_of(at))
+    }
+
+    fn carried(&mut self, value: &Expr, earlier: &Expr, fills_nulls: &Expr) -> Result<Expr> {
+        let fills_nulls = match fills_nulls {
+            Expr::Literal(ScalarValue::Boolean(flag), _) => *flag == Some(true),
+            // The statement is only described.
+            Expr::Placeholder(_) => false,
+            _ => {
+                let message = "invalid locf argument: treat_null_as_missing must be a BOOL literal";
+                return Err(Error::new(FEATURE_NOT_SUPPORTED, message));
+            }
+        };
+        let role = if fills_nulls { Role::PreviousValue } else { Role::Previous };
+        let carried = self.column(role, value);
+        if !is_given(earlier) {
+            return Ok(carried);
+        }
+        let window = self.window.clone();
+        let tested = if fills_nulls { carried.clone() } else { self.column(role, &window) };
+        unless_missing(carried, &tested, earlier.clone())
+    }
+
+    fn on_line(&mut self, value: &Expr, earlier: [&Expr; 2], later: [&Expr; 2]) -> Result<Expr> {
+        let window = self.window.clone();
+        let (roles, time) = match self.is_timescale {
+            true => ([Role::Previous, Role::Next], window.clone()),
+            false => (
+                [Role::PreviousValue, Role::NextValue],
+                when(value.clone().is_not_null(), window.clone()).end()?,
+            ),
+        };
+        let mut arguments = vec![self.column(Role::Null, value), window];
+        for (role, [outer_time, outer_value]) in roles.into_iter().zip([earlier, later]) {
+            let (time, value) = (self.column(role, &time), self.column(role, value));
+            if is_given(outer_time) {
+                let value = unless_missing(value, &time, outer_value.clone())?;
+                arguments.extend([
+                    unless_missing(time.clone(), &time, self.as_window(outer_time)?)?,
+                    value,
+                ]);
+            } else {
+                arguments.extend([time, value]);
+            }
+        }
+        arguments.push(lit(self.is_timescale));
+        Ok(line().call(arguments))
+    }
+
+    /// Gives the time of a point the form of the windows.
+    fn as_window(&self, time: &Expr) -> Result<Expr> {
+        let (own, form) = (time.get_type(self.schema)?, self.window.get_type(self.schema)?);
+        let is_time = |form: &DataType| matches!(form, DataType::Timestamp(..) | DataType::Date32);
+        if (own.is_integer() && form.is_integer()) || (is_time(&own) && is_time(&form)) {
+            return Ok(plain_cast(Typed::of_form(time.clone(), own), &form));
+        }
+        let message =
+            "first argument of interpolate returned record must match used timestamp datatype";
+        Err(Error::new(INVALID_PARAMETER_VALUE, message))
+    }
+}
