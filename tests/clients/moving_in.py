@@ -22,6 +22,7 @@ from clusters import Cluster, rows
 from old_databases import PASSWORD, Mariadb, Mysql, pgbench, publisher
 from pods import eventually, main
 from psycopg import errors
+from timescale_stand_in import AIR, chunk
 
 LOGIN = "CONNECTION = (password = '{}')".format(PASSWORD.replace("'", "''"))
 SAME_TYPES = {
@@ -92,15 +93,6 @@ SHOP = """CREATE TYPE state AS ENUM ('new', 'paid'); CREATE SEQUENCE tickets INC
     CREATE UNIQUE INDEX one_open ON orders (customer) INCLUDE (total) WHERE state = 'new'; CREATE INDEX by_tags ON "Cu""st; omer" USING gin (tags);
     CREATE VIEW paid AS SELECT * FROM orders; COMMENT ON TABLE orders IS 'what''s sold';
     INSERT INTO "Cu""st; omer" ("e'mail") VALUES ('a'), ('b'); INSERT INTO orders (customer, total) VALUES (1, 5)"""
-#: Stands in for TimescaleDB: its views, and a chunk that inherits from its hypertable.
-TIMESCALE = """CREATE SCHEMA timescaledb_information; CREATE SCHEMA _timescaledb_internal;
-    CREATE TABLE air ("At" timestamptz NOT NULL, "Site" text NOT NULL, v real, PRIMARY KEY ("At", "Site"));
-    CREATE TABLE _timescaledb_internal.c1 (PRIMARY KEY ("At", "Site")) INHERITS (air);
-    CREATE VIEW timescaledb_information.dimensions (hypertable_schema, hypertable_name, dimension_number, column_name, time_interval)
-        AS VALUES ('public'::name, 'air'::name, 1, 'At'::name, interval '1 day');
-    CREATE VIEW timescaledb_information.compression_settings (hypertable_schema, hypertable_name, attname, segmentby_column_index)
-        AS VALUES ('public'::name, 'air'::name, 'Site'::name, 1);
-    INSERT INTO _timescaledb_internal.c1 SELECT to_timestamp(1.7e9 + i / 3), 's' || i % 3, i FROM generate_series(1, 300) i"""
 
 
 def texts(db, query):
@@ -200,6 +192,12 @@ class Copies(MoveTest):
             self.assertEqual(named, list(CHANGED_TYPES))
             self.new.execute("DROP TABLE kinds")
 
+    def test_every_type_has_the_same_checksum_on_both_sides(self):
+        self.create_all_types()
+        self.insert_all_types()
+        self.copy("verify")
+        self.assertIn('table "kinds": the checksums are equal', self.notices)
+
     def test_keys_indexes_defaults_and_sequences_work_and_the_rest_is_named(self):
         self.old.execute(SHOP)
         self.assertIn("ON DELETE CASCADE", str(self.copy("preview").fetchall()))
@@ -212,10 +210,10 @@ class Copies(MoveTest):
         self.assertGreater(self.new.execute("SELECT nextval('tickets')").fetchone(), (40,))
 
     def test_hypertables_stay_and_partitions_become_one_table(self):
-        self.old.execute(f"""{TIMESCALE}; CREATE TABLE parts (n int) PARTITION BY LIST (n); CREATE TABLE p1 PARTITION OF parts DEFAULT;
+        self.old.execute(f"""{AIR}; CREATE TABLE parts (n int) PARTITION BY LIST (n); CREATE TABLE p1 PARTITION OF parts DEFAULT;
             CREATE TABLE log (id serial PRIMARY KEY, ts timestamp, host text); INSERT INTO parts VALUES (1), (1);
             INSERT INTO log (ts, host) VALUES (now(), 'a'), (now(), NULL)""")
-        self.assertEqual(self.copy("series = 'log(ts; host)'").rowcount, 304)
+        self.assertEqual(self.copy("series = 'log(ts; host)'").rowcount, 76)
         self.assert_equal("air", "parts", "log")
         self.assertRegex(str([self.new.execute(f"SHOW TAG KEYS FROM {table}").fetchall() for table in ("air", "log")]), "Site.*host")
 
@@ -322,11 +320,10 @@ class Subscriptions(MoveTest):
         self.wait_until_equal("t", "late")
 
     def test_chunks_go_to_their_hypertable(self):
-        self.old.execute(TIMESCALE)
+        self.old.execute(AIR)
         self.subscribe()
         self.wait_until_equal("air")
-        self.old.execute("""CREATE TABLE _timescaledb_internal.c2 (PRIMARY KEY ("At", "Site")) INHERITS (air);
-            INSERT INTO _timescaledb_internal.c2 VALUES (now(), 'new', 1); UPDATE air SET v = -v WHERE v < 120; DELETE FROM air WHERE v > 290""")
+        self.old.execute(f"{chunk('c2', 2)}; UPDATE air SET v = -v WHERE v < 30; DELETE FROM air WHERE v > 60")
         self.wait_until_equal("air")
 
     def test_row_filters_and_column_lists_hold_and_a_gap_is_noticed(self):
@@ -653,4 +650,5 @@ class FromMysql(FromMariadb):
     TYPES = (*(one for one in MARIADB_TYPES if one[0] not in ("uuid", "inet6", "json")), ("json", {"'[1,  2]'": "[1, 2]"}))
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -188,6 +188,7 @@ fn of_materialized(view: &MaterializedView) -> String {
         MaterializedView::Alter { name, .. } | MaterializedView::Refresh { name, .. } => {
             dotted(name)
         }
+        MaterializedView::AttachHistory { name } => format!("{} ATTACH HISTORY", dotted(name)),
         MaterializedView::Drop { names, .. } => listed(names),
     };
     format!("{} {object}", view.tag())

@@ -30,6 +30,7 @@ use values::time_zone::Zone;
 use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::restore::NotedOwner;
 use crate::ddl::skip;
+use crate::moving_in::attach_history;
 use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::sealing::constraints::check_hidden_rows;
@@ -101,6 +102,7 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             drop_objects(session, drops.collect(), DropMode::of(*cascade)).await?;
             warnings.into_iter().for_each(|warning| session.notice(warning));
         }
+        MaterializedView::AttachHistory { name } => attach_history(session, name).await?,
         MaterializedView::Refresh { name, .. } => {
             refresh(session, name)?;
             if let Some(view) = session.view_named(name) {

@@ -1,9 +1,10 @@
-//! COPY INTO DATABASE from PostgreSQL or MySQL, and the run of a subscription.
+//! COPY INTO DATABASE from PostgreSQL or MySQL, the run of a subscription, and ATTACH HISTORY.
 //!
 //! The crate `migration` does the work. This file checks privileges, and gives it a session.
 
 use std::sync::Arc;
 
+use catalog::uses::read_through;
 use connectors::{Source, System};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray};
 use datafusion::arrow::compute::cast;
@@ -12,15 +13,16 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use intake::options::switch;
-use migration::{Endpoint, Follower, Options, Row, Snapshot, Subscription, Target};
+use migration::{Endpoint, Follower, Options, Row, Snapshot, Subscription, Target, View};
 use model::TableSchema;
-use model::sqlstate::{ACTIVE_SQL_TRANSACTION, INVALID_PARAMETER_VALUE};
+use model::sqlstate::{ACTIVE_SQL_TRANSACTION, INVALID_PARAMETER_VALUE, UNDEFINED_TABLE, WARNING};
 use model::time::Span;
 use runtime::access::{Need, Object};
 use runtime::database::running::CopyProgress;
 use session::Session;
 use session::state::notice::Notice;
 use sql::fragment::Fragment;
+use sql::parser::Grammar;
 use sql::statement::{CopyInto, Statement};
 use values::error::{Error, Result};
 
@@ -31,13 +33,22 @@ use crate::sources::run::{Advance, SourceRun};
 
 /// Other tasks of the thread run after each so many bytes that are parsed.
 const PIECE_BYTES: usize = 64 << 10;
-const SETTINGS: [(&str, &str); 3] =
-    [("cnosdb.dialect", "postgresql"), ("timezone", "UTC"), ("statement_timeout", "0")];
+/// Values are compared as strings, so the defaults of a role must not change their spelling.
+const SETTINGS: [(&str, &str); 7] = [
+    ("cnosdb.dialect", "postgresql"),
+    ("timezone", "UTC"),
+    ("IntervalStyle", "postgres"),
+    ("bytea_output", "hex"),
+    ("extra_float_digits", "1"),
+    ("check_function_bodies", "off"),
+    ("statement_timeout", "0"),
+];
 
 struct TargetSession {
     session: Arc<Session>,
-    /// The session that waits for a copy, and what it shows of it.
-    client: Option<(Arc<Session>, Arc<CopyProgress>)>,
+    /// The session that waits for the work, and gets its notices.
+    client: Option<Arc<Session>>,
+    progress: Option<Arc<CopyProgress>>,
     memory: MemoryReservation,
 }
 
@@ -69,7 +80,7 @@ pub(crate) fn copy<'a>(
         client.check(
             database.as_ref().map_or(Need::Govern, |one| Need::Define(Object::database(one.id))),
         )?;
-        let mut options = Options::default();
+        let mut options = Options::for_database(name, client.is_postgres_mode());
         for (name, value) in
             copy.options.iter().filter(|(name, _)| name != "preview").chain(&copy.format)
         {
@@ -94,7 +105,7 @@ pub(crate) fn copy<'a>(
         // Its own session, so that neither settings nor a transaction stay with the client.
         let session = session_in(client, name)?;
         let progress = client.begin_copy(("COPY FROM", "PROGRAM"), 0);
-        let target = TargetSession::open(&session, Some((Arc::clone(client), progress)))?;
+        let target = TargetSession::open(&session, Some(Arc::clone(client)), Some(progress))?;
         if database.is_none() {
             target
                 .execute(
@@ -105,6 +116,32 @@ pub(crate) fn copy<'a>(
         let copied = snapshot.copy_into(target).await;
         session.roll_back().await;
         Ok(Output::Affected("COPY", copied?))
+    })
+}
+
+/// Runs ALTER MATERIALIZED VIEW … ATTACH HISTORY.
+pub(crate) fn attach_history<'a>(
+    client: &'a Arc<Session>,
+    name: &'a [String],
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let view = client.view_named(name).filter(|view| view.materialized.is_some());
+        let view = view.ok_or_else(|| {
+            let message = format!("materialized view \"{}\" does not exist", name.join("."));
+            Error::new(UNDEFINED_TABLE, message)
+        })?;
+        client.check(Need::own_view(&view))?;
+        if client.is_in_block() {
+            let message = "ATTACH HISTORY cannot run inside a transaction block";
+            return Err(
+                Error::new(ACTIVE_SQL_TRANSACTION, message).hint("run it with autocommit on")
+            );
+        }
+        let session = session_in(client, &client.locate(name)?.0)?;
+        let target = TargetSession::open(&session, Some(Arc::clone(client)), None)?;
+        let attached = migration::attach_history(&target, &view.name).await;
+        session.roll_back().await;
+        attached
     })
 }
 
@@ -135,11 +172,9 @@ pub(crate) async fn check(session: &Session, name: &str, source: &Source) -> Res
     let subscription =
         Subscription::new(name, source, connection(session, &source.connection)?).await?;
     if source.is_enabled {
-        subscription
-            .check()
-            .await?
-            .into_iter()
-            .for_each(|notice| session.notice(Notice::plain(notice)));
+        let findings = subscription.check().await?;
+        findings.notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
+        findings.warnings.into_iter().for_each(|one| session.notice(Notice::warning(WARNING, one)));
     }
     Ok(())
 }
@@ -149,7 +184,7 @@ pub fn follow(run: &SourceRun) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         let subscription =
             Subscription::new(&run.name, &run.source, Arc::clone(&run.connection)).await?;
-        let target = TargetSession::open(&run.session, None)?;
+        let target = TargetSession::open(&run.session, None, None)?;
         let mut position = run.position.clone();
         if position.is_empty() {
             position = subscription.create_slot().await?;
@@ -175,18 +210,24 @@ pub fn follow(run: &SourceRun) -> BoxFuture<'_, Result<()>> {
 impl TargetSession {
     fn open(
         session: &Arc<Session>,
-        client: Option<(Arc<Session>, Arc<CopyProgress>)>,
+        client: Option<Arc<Session>>,
+        progress: Option<Arc<CopyProgress>>,
     ) -> Result<Arc<dyn Target>> {
         SETTINGS.iter().try_for_each(|(name, value)| session.set(name, Some(value)))?;
         let memory = MemoryConsumer::new("rows of another database")
             .register(&session.runtime().memory_pool);
-        Ok(Arc::new(Self { session: Arc::clone(session), client, memory }))
+        Ok(Arc::new(Self { session: Arc::clone(session), client, progress, memory }))
     }
 }
 
 impl Target for TargetSession {
     fn another(&self) -> Result<Arc<dyn Target>> {
-        Self::open(&session_in(&self.session, &self.session.database_name())?, self.client.clone())
+        let session = session_in(&self.session, &self.session.database_name())?;
+        Self::open(&session, self.client.clone(), self.progress.clone())
+    }
+
+    fn grammar(&self) -> Grammar {
+        self.session.grammar()
     }
 
     fn execute(&self, statement: Statement) -> BoxFuture<'_, Result<Vec<Row>>> {
@@ -224,7 +265,7 @@ impl Target for TargetSession {
                 tokio::task::yield_now().await;
             }
             let count = copy.finish().await?;
-            if let Some((_, progress)) = &self.client {
+            if let Some(progress) = &self.progress {
                 progress.add_rows(count);
                 progress.add_bytes(rows.len() as u64);
             }
@@ -234,6 +275,18 @@ impl Target for TargetSession {
 
     fn relation(&self, name: &str) -> Option<Arc<TableSchema>> {
         self.session.relation_named(&[name.to_owned()])
+    }
+
+    fn view(&self, name: &str) -> Option<View> {
+        let view = self
+            .session
+            .view_named(&[name.to_owned()])
+            .filter(|view| view.materialized.is_some())?;
+        let catalog = self.session.catalog();
+        let tables =
+            read_through(&catalog, view.id).into_iter().filter_map(|id| catalog.table_by_id(id));
+        let columns = view.columns.iter().map(|(name, _)| name.clone()).collect();
+        Some(View { columns, tables: tables.cloned().collect() })
     }
 
     fn is_referenced(&self, name: &str) -> bool {
@@ -265,8 +318,14 @@ impl Target for TargetSession {
     }
 
     fn notice(&self, message: String) {
-        if let Some((client, _)) = &self.client {
+        if let Some(client) = &self.client {
             client.notice(Notice::plain(message));
+        }
+    }
+
+    fn warn(&self, message: String) {
+        if let Some(client) = &self.client {
+            client.notice(Notice::warning(WARNING, message));
         }
     }
 }

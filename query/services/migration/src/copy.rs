@@ -1,37 +1,42 @@
-//! Copies a database: creates and loads each table, then adds indexes, sequences and foreign keys.
+//! Copies a database: creates and loads each table, then adds indexes, sequences, functions, views,
+//! foreign keys and policies.
 
 use std::sync::Arc;
 
 use connectors::System;
 use futures::future::BoxFuture;
 use model::sqlstate::{
-    DUPLICATE_OBJECT, DUPLICATE_TABLE, INSUFFICIENT_PRIVILEGE, OBJECT_IN_USE,
-    OBJECT_NOT_IN_PREREQUISITE_STATE,
+    DUPLICATE_OBJECT, DUPLICATE_TABLE, OBJECT_IN_USE, OBJECT_NOT_IN_PREREQUISITE_STATE,
 };
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
 
 use crate::endpoint::Endpoint;
 use crate::ledger::{Entry, Follows, Ledger, State};
-use crate::load::Load;
+use crate::load::{self, Load};
 use crate::options::Options;
 use crate::plan::{Enum, Plan, Step, Table};
+use crate::postgres::chunks::{self, Files};
 use crate::postgres::client::{Client, Mode};
+use crate::postgres::transaction::Transaction;
+use crate::steps::{attempt, create_objects, finish_aggregates, take_all};
 use crate::target::{Row, Target};
+use crate::times::Times;
 use crate::{cut_over, mysql, postgres};
-
-/// The classes of SQLSTATE by which CnosDB refuses a definition for good.
-const REFUSALS: [&str; 6] = ["0A", "22", "23", "3F", "42", "54"];
 
 /// Another database at one moment.
 pub struct Snapshot {
     pub(crate) reader: Reader,
     pub(crate) plan: Plan,
     pub(crate) follows: Follows,
+    /// Whether the copy ends by comparing checksums.
+    pub(crate) verifies: bool,
+    /// What must be done there before a subscription, which only a preview tells.
+    pub(crate) preparation: Vec<String>,
 }
 
 pub(crate) enum Reader {
-    Postgres(Client),
+    Postgres(Transaction),
     Mysql(mysql::Client),
 }
 
@@ -39,13 +44,20 @@ impl Snapshot {
     /// Logs in, begins a transaction and reads the definitions.
     pub fn open<'a>(endpoint: &'a Endpoint, options: &'a Options) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
+            let mut preparation = Vec::new();
             let (plan, reader) = if endpoint.connection.system == System::Postgres {
                 let mut client = Client::connect(endpoint, Mode::Queries).await?;
                 client.query(postgres::BEGIN).await?;
-                (
-                    postgres::catalog::read(&mut client, options, &[]).await?,
-                    Reader::Postgres(client),
-                )
+                let plan = Box::pin(postgres::catalog::read(&mut client, options, &[])).await?;
+                if options.everything {
+                    let timescale = postgres::timescale::Catalog::read(&mut client).await?;
+                    let found = timescale.preparation(&mut client).await?;
+                    preparation = [found.of_aggregates, found.of_tables].concat();
+                }
+                let tx = Transaction::new(client, endpoint, &plan).await?;
+                (plan, Reader::Postgres(tx))
+            } else if options.everything || options.verify {
+                return Err(Error::unsupported("the option everything or verify for MySQL"));
             } else {
                 let mut client = mysql::Client::connect(endpoint).await?;
                 (
@@ -53,69 +65,94 @@ impl Snapshot {
                     Reader::Mysql(client),
                 )
             };
-            Ok(Self { reader, plan: plan.checked(options)?, follows: Follows::default() })
+            let (plan, follows) = (plan.checked(options)?, Follows::default());
+            Ok(Self { reader, plan, follows, verifies: options.verify, preparation })
         })
     }
 
     /// Returns rows of a table's name, a statement and a notice.
     pub fn preview(&self) -> Vec<Row> {
-        self.plan.preview()
+        let preparation = self.preparation.iter().map(|one| vec![None, None, Some(one.clone())]);
+        self.plan.preview().into_iter().chain(preparation).collect()
     }
 
     /// Copies what is missing in the target. Returns the number of rows.
     pub fn copy_into(self, target: Arc<dyn Target>) -> BoxFuture<'static, Result<u64>> {
         Box::pin(async move {
-            let (plan, rows_count) = self.load(&target).await?;
-            for step in &plan.sequences {
-                if step.creates.as_ref().and_then(|name| target.relation(name)).is_none()
-                    && let Some(notice) = attempt(&target, step).await?
-                {
-                    target.notice(notice);
+            let (plan, rows_count) = Box::pin(self.load(&target)).await?;
+            take_all(&target, &plan.sequences).await?;
+            take_all(&target, &plan.roles).await?;
+            let (functions, views) = plan.objects.iter().partition(|object| object.is_early);
+            Box::pin(create_objects(&target, functions)).await?;
+            for table in &plan.tables {
+                let entry = Ledger(target.as_ref()).entry(&table.name).await?;
+                if entry.is_some_and(|entry| entry.state < State::Done) {
+                    take_all(&target, table.clock.as_slice()).await?;
                 }
             }
+            // A policy must find the views that outlive its table's rows.
+            let aggregates = Box::pin(create_objects(&target, views)).await?;
             for table in &plan.tables {
                 complete(&target, table, &table.final_steps, State::Done).await?;
             }
+            finish_aggregates(&target, &aggregates).await?;
+            take_all(&target, &plan.last_steps).await?;
             plan.notices.into_iter().for_each(|notice| target.notice(notice));
             Ok(rows_count)
         })
     }
 
-    /// Loads and indexes the tables that are not finished.
+    /// Loads and indexes the tables that are not finished. Of a followed hypertable it only notes the chunks.
     pub(crate) async fn load(self, target: &Arc<dyn Target>) -> Result<(Plan, u64)> {
-        let Self { mut reader, plan, follows } = self;
-        let unfinished = unfinished(target, &plan, &follows.slot).await?;
-        let finished_count = plan.tables.len() - unfinished.len();
-        if finished_count > 0 && follows.slot.is_empty() {
+        let Self { mut reader, plan, follows, verifies, .. } = self;
+        let is_followed = !follows.slot.is_empty();
+        if verifies {
+            restart_altered(target, &plan).await?;
+        }
+        let tables = unfinished(target, plan.tables.iter().collect(), &follows.slot).await?;
+        let aggregates = plan.objects.iter().flat_map(|object| &object.aggregate);
+        let new = aggregates.filter(|one| target.view(&one.name).is_none());
+        let histories: Vec<_> = new.flat_map(|one| &one.history).collect();
+        let histories = unfinished(target, histories, "").await?;
+        let finished_count = plan.tables.len() - tables.len();
+        if finished_count > 0 && !is_followed {
             target.notice(format!(
                 "tables that were copied earlier keep their rows: {finished_count}"
             ));
         }
-        if let Reader::Postgres(client) = &mut reader {
-            postgres::lock(client, &unfinished).await?;
-            if follows.slot.is_empty() {
-                for table in &plan.tables {
-                    cut_over::compare_counts(target.as_ref(), client, table).await?;
-                }
+        if let Reader::Postgres(tx) = &mut reader {
+            let mut read = if verifies { plan.tables.iter().collect() } else { tables.clone() };
+            read.retain(|table| !(is_followed && table.is_hypertable));
+            read.extend(&histories);
+            tx.lock(&read).await?;
+            for table in plan.tables.iter().filter(|_| !is_followed && !verifies) {
+                cut_over::compare_counts(target.as_ref(), tx, table).await?;
             }
         }
         define_enums(target, &plan.enums).await?;
+        for step in &plan.first_steps {
+            attempt(target, step).await?;
+        }
+        // If a resumed copy had newer windows than rows, it would take their rows for dropped.
+        for table in histories {
+            Box::pin(reader.load(target, table, &follows)).await?;
+        }
         let mut rows_count = 0;
-        for table in unfinished {
+        for table in tables {
             table.notices.iter().for_each(|notice| tell(target, table, notice));
             if table.series.is_some() && target.oldest_kept_ns().is_some() {
                 tell(target, table, "rows that are older than the database's TTL are left out");
             }
-            let mut load = Load::begin(target, table, &follows).await?;
-            let read = match &mut reader {
-                Reader::Postgres(client) => client.copy_out(&table.query, &mut load).await,
-                Reader::Mysql(client) => client.copy_out(&table.query, &mut load).await,
-            };
-            rows_count += load.finish(read).await?;
+            rows_count += Box::pin(reader.load(target, table, &follows)).await?;
         }
         // The snapshot keeps the other server from removing old rows.
         match reader {
-            Reader::Postgres(client) => client.close().await,
+            Reader::Postgres(mut tx) => {
+                for table in plan.tables.iter().filter(|_| verifies) {
+                    rows_count += Box::pin(cut_over::verify(target, &mut tx, table)).await?;
+                }
+                tx.close().await;
+            }
             Reader::Mysql(client) => drop(client),
         }
         index(target, &plan).await?;
@@ -123,16 +160,49 @@ impl Snapshot {
     }
 }
 
+impl Reader {
+    /// Creates a table with its rows. Returns their number.
+    async fn load(
+        &mut self,
+        target: &Arc<dyn Target>,
+        table: &Table,
+        follows: &Follows,
+    ) -> Result<u64> {
+        let (is_followed, mut files) = (!follows.slot.is_empty(), Files::new());
+        if is_followed && let Self::Postgres(tx) = self {
+            files.extend(
+                chunks::files(&mut tx.client, &[(table, &table.revision)])
+                    .await?
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+        let attempt = load::create(target, table, follows, files).await?;
+        if is_followed && table.is_hypertable {
+            return Ok(0);
+        }
+        let mut load = Load::open(target, table, table.copied_columns(), attempt, State::Loading)?;
+        let read = match self {
+            Self::Postgres(tx) => tx.copy_out(table, Times::ALL, &table.query, &mut load).await,
+            Self::Mysql(client) => client.copy_out(&table.query, &mut load).await,
+        };
+        load.finish(read, State::Loaded).await
+    }
+}
+
 /// Returns the tables whose rows are missing. Refuses a table here that is not this copy's own.
 pub(crate) async fn unfinished<'a>(
     target: &Arc<dyn Target>,
-    plan: &'a Plan,
+    planned: Vec<&'a Table>,
     slot: &str,
 ) -> Result<Vec<&'a Table>> {
     let ledger = Ledger(target.as_ref());
     ledger.create().await?;
+    if !slot.is_empty() && planned.iter().any(|table| table.has_parts()) {
+        ledger.create_chunks().await?;
+    }
     let mut tables = Vec::new();
-    for table in &plan.tables {
+    for table in planned {
         if target.relation(&table.name).is_none() {
             tables.push(table);
             continue;
@@ -144,7 +214,14 @@ pub(crate) async fn unfinished<'a>(
                 let message = format!("a subscription writes table \"{}\"", table.name);
                 return Err(Error::new(OBJECT_IN_USE, message).hint("DROP SUBSCRIPTION first"));
             }
-            Some(entry) if entry.state == State::Loading => tables.push(table),
+            Some(entry) if entry.state == State::Loading => {
+                let resumes = table.is_hypertable
+                    && !slot.is_empty()
+                    && entry.follows.slot == slot
+                    && check_columns(table, &entry, slot).is_ok()
+                    && !ledger.chunks(&table.name).await?.is_empty();
+                tables.extend((!resumes).then_some(table));
+            }
             Some(entry) if slot.is_empty() || entry.follows.slot == slot => {
                 check_columns(table, &entry, slot)?
             }
@@ -156,6 +233,23 @@ pub(crate) async fn unfinished<'a>(
         }
     }
     Ok(tables)
+}
+
+/// Marks the tables as unfinished that cannot be compared, because their columns differ.
+async fn restart_altered(target: &Arc<dyn Target>, plan: &Plan) -> Result<()> {
+    let ledger = Ledger(target.as_ref());
+    ledger.create().await?;
+    for table in plan.tables.iter().filter(|table| !table.is_uncounted) {
+        if let Some(entry) = ledger.entry(&table.name).await?
+            && entry.origin == table.origin
+            && !target.has_subscription(&entry.follows.slot)
+            && let Err(error) = check_columns(table, &entry, "")
+        {
+            target.notice(format!("{}, so it is copied again", error.message));
+            ledger.advance(&table.name, State::Loading, "").await?;
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a followed table whose columns have changed in a way that the stream has not shown.
@@ -229,7 +323,8 @@ async fn complete(
     state: State,
 ) -> Result<()> {
     let ledger = Ledger(target.as_ref());
-    let Some(entry) = ledger.entry(&table.name).await?.filter(|entry| entry.state < state) else {
+    let entry = ledger.entry(&table.name).await?;
+    let Some(entry) = entry.filter(|entry| (State::Loaded..state).contains(&entry.state)) else {
         return Ok(());
     };
     // A followed table may have got new defaults, checks and indexes since its copy.
@@ -263,29 +358,6 @@ async fn complete(
     ledger.advance(&table.name, state, &notices).await
 }
 
-/// Takes a step. Returns a notice if it is refused.
-async fn attempt(target: &Arc<dyn Target>, step: &Step) -> Result<Option<String>> {
-    let outcome = async {
-        // Only outside of a transaction is a large index built in parts.
-        if let [statement] = step.statements.as_slice() {
-            return target.define(statement).await;
-        }
-        target.define("BEGIN").await?;
-        for statement in &step.statements {
-            target.define(statement).await?;
-        }
-        target.define("COMMIT").await
-    };
-    let Err(error) = outcome.await else { return Ok(None) };
-    if error.sqlstate == INSUFFICIENT_PRIVILEGE
-        || !REFUSALS.iter().any(|class| error.sqlstate.starts_with(class))
-    {
-        return Err(error);
-    }
-    target.define("ROLLBACK").await?;
-    Ok(Some(format!("{} is left out: {error}", step.subject)))
-}
-
-fn tell(target: &Arc<dyn Target>, table: &Table, notice: &str) {
+pub(crate) fn tell(target: &Arc<dyn Target>, table: &Table, notice: &str) {
     target.notice(format!("table \"{}\": {notice}", table.name));
 }

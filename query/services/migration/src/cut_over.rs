@@ -1,20 +1,25 @@
 //! The end of a move: what a followed table may lack or have too much of, because PostgreSQL never sent it.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use model::TableSchema;
 use sql::fragment::Fragment;
 use values::error::Result;
 use values::quoting::{name, text};
 
-use crate::copy::needs_copy;
+use crate::checksums::Repair;
+use crate::copy::{needs_copy, tell};
 use crate::ledger::{Ledger, State};
 use crate::plan::{Step, Table};
-use crate::postgres::client::Client;
+use crate::postgres::transaction::Transaction;
 use crate::target::Target;
+use crate::times::Times;
 
 /// Refuses a table that was followed, and has another number of rows than in PostgreSQL.
 pub(crate) async fn compare_counts(
     target: &(dyn Target + 'static),
-    client: &mut Client,
+    tx: &mut Transaction,
     table: &Table,
 ) -> Result<()> {
     let Some(here) = target.relation(&table.name) else { return Ok(()) };
@@ -25,8 +30,8 @@ pub(crate) async fn compare_counts(
     if !was_followed || expires || table.is_uncounted {
         return Ok(());
     }
-    let theirs = client.value(&format!("SELECT count(*) FROM ({}) counted", table.query)).await?;
-    let theirs = theirs.unwrap_or_default();
+    let query = format!("SELECT count(*) FROM ({}) counted", table.query);
+    let theirs: String = tx.row(table, Times::ALL, &query).await?.into_iter().flatten().collect();
     let ours = target.run("SELECT count(*) FROM {0}", &[&Fragment::name(&table.name)]).await?;
     let ours: String = ours.into_iter().flatten().flatten().collect();
     if ours == theirs {
@@ -39,7 +44,53 @@ pub(crate) async fn compare_counts(
     )))
 }
 
-/// Returns the steps that repeat changes of `NOT NULL`, and drop the defaults that were dropped there.
+/// Compares the checksums of a table that is not done, chunk by chunk, and copies again what differs.
+/// Returns the number of the rows that it has copied.
+pub(crate) async fn verify(
+    target: &Arc<dyn Target>,
+    tx: &mut Transaction,
+    table: &Table,
+) -> Result<u64> {
+    let entry = Ledger(target.as_ref()).entry(&table.name).await?;
+    let Some(entry) = entry.filter(|entry| entry.state < State::Done && !table.is_uncounted) else {
+        return Ok(0);
+    };
+    let repair = Repair::begin(target, table, &entry).await?;
+    // The ranges between the chunks have the rows of dropped ones.
+    let mut bounds = BTreeSet::from([Times::ALL.start, Times::ALL.end]);
+    let chunks = tx.chunks(table, Times::ALL).await?;
+    bounds.extend(
+        chunks.iter().map(|chunk| chunk.times(table)).flat_map(|times| [times.start, times.end]),
+    );
+    let (bounds, mut rows_count, mut differing_count) = (Vec::from_iter(bounds), 0, 0);
+    for times in bounds.windows(2).map(|pair| Times { start: pair[0], end: pair[1] }) {
+        let is_equal = repair.is_equal(tx, times).await?;
+        if is_equal == Some(true) {
+            continue;
+        }
+        let copied_count = repair.copy(tx, times).await?;
+        rows_count += copied_count;
+        differing_count += u64::from(is_equal.is_some() || copied_count > 0);
+        if repair.is_equal(tx, times).await? == Some(false) {
+            let error = needs_copy(&table.name, "its checksum differs also after a new copy");
+            return Err(
+                error.hint(format!("keep it with the option uncounted = {}", text(&table.name)))
+            );
+        }
+    }
+    let mut notice = match chunks.len() {
+        0 => "the checksums are equal".to_owned(),
+        count => format!("the checksums of {count} chunks are equal"),
+    };
+    if differing_count > 0 {
+        notice += &format!("; ranges that differed and were copied again: {differing_count}");
+    }
+    tell(target, table, &notice);
+    Ok(rows_count)
+}
+
+/// Returns the steps that repeat changes of `NOT NULL`, drop the defaults that were dropped there,
+/// and add new generated columns.
 pub(crate) fn column_steps(here: &TableSchema, table: &Table) -> Vec<Step> {
     let mut steps = Vec::new();
     for ours in here.definition().iter().flat_map(|definition| &definition.columns) {
@@ -56,6 +107,15 @@ pub(crate) fn column_steps(here: &TableSchema, table: &Table) -> Vec<Step> {
                 format!("ALTER TABLE {} ALTER COLUMN {column} {action}", name(&table.name));
             steps.push(Step::new(format!("{action} of {column}"), statement));
         }
+    }
+    let is_missing = |own: &str| here.definition().is_some_and(|table| table.column(own).is_none());
+    for column in table.columns.iter().filter(|one| one.is_generated && is_missing(&one.name)) {
+        let (own, table) = (name(&column.name), name(&table.name));
+        let statement = format!(
+            "ALTER TABLE {table} ADD COLUMN {own} {}{}",
+            column.type_sql, column.generation
+        );
+        steps.push(Step::new(format!("column {own}"), statement));
     }
     steps
 }

@@ -2,10 +2,12 @@
 //!
 //! Invariants: a batch is whole transactions of the publisher, and commits here as one, with its
 //! position. The slot is told only positions that are committed here. Each table skips the
-//! transactions that its own copy has, so tables may be copied at different times. No change
-//! that follows an `ALTER TABLE` commits before the revisions of the tables are checked.
+//! transactions that its own copy has, so tables and chunks may be copied at different times.
+//! No change that follows an `ALTER TABLE` commits before the revisions of the tables are checked.
 
 mod changes;
+mod chunk_copy;
+mod chunks;
 pub(crate) mod subscription;
 mod table;
 
@@ -19,11 +21,12 @@ use values::error::Result;
 
 use self::subscription::Subscription;
 use self::table::FollowedTable;
-use crate::endpoint::{LOGIN_TIMEOUT, silent_for, within};
-use crate::postgres::catalog::hypertable_of;
+use crate::endpoint::silent_for;
+use crate::postgres::chunks::files;
 use crate::postgres::client::{Client, Mode, malformed};
 use crate::postgres::pgoutput::{self, Change, Lsn, Message, Relation};
-use crate::postgres::{revision, wait_until_visible};
+use crate::postgres::timescale::hypertable_of;
+use crate::postgres::{log_end, revision, wait_until_visible};
 use crate::target::Target;
 
 /// A batch ends with the first transaction that exceeds one of these.
@@ -36,7 +39,8 @@ const RESERVATION_STEP: usize = 256 << 10;
 /// Revisions are checked at least as often, while the log grows.
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(120);
-const LOG_END: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
+/// How long one survey of chunks goes on counting, while the stream waits.
+const COUNT_TIME: Duration = Duration::from_secs(2);
 
 /// Transactions that are written and not committed yet.
 #[derive(Debug)]
@@ -57,20 +61,25 @@ pub struct Follower<'a> {
     queries: Client,
     tables: BTreeMap<u32, FollowedTable>,
     relations: HashMap<u32, Arc<Relation>>,
+    /// The schema and the name of each relation.
+    names: HashMap<u32, [String; 2]>,
     /// For other relations than `tables`: the hypertable of a chunk, or none if it is not followed.
     parents: HashMap<u32, Option<u32>>,
     /// The commit of the transaction that is being received.
     open: Option<Lsn>,
     transaction_id: u32,
+    /// How many of TimescaleDB's compressions and decompressions that transaction is within.
+    moves_count: usize,
     received: Lsn,
     stored: Lsn,
-    /// Whether the publisher has a table or a column that needs a new start.
+    /// Whether the publisher has a table, a column or a chunk that needs a new start.
     is_outdated: bool,
     /// The transactions of this batch that have described a relation, as the first after an `ALTER TABLE` does.
     describing: BTreeSet<u32>,
     /// Whether the last batch has checked the revisions. If not, another one follows, also an empty one.
     is_checked: bool,
     check_due: Instant,
+    survey_due: Instant,
     status_due: Instant,
     unanswered: Duration,
 }
@@ -85,7 +94,7 @@ impl<'a> Follower<'a> {
         Box::pin(async move {
             let stored = Lsn::parse(&position)?;
             let mut tables = BTreeMap::new();
-            for table in subscription.copy_missing(&target).await?.tables {
+            for table in Box::pin(subscription.copy_missing(&target)).await?.tables {
                 tables.insert(table.oid, FollowedTable::open(&target, table).await?);
             }
             let mut queries = subscription.connect(Mode::Queries).await?;
@@ -96,15 +105,18 @@ impl<'a> Follower<'a> {
                 queries,
                 tables,
                 relations: HashMap::new(),
+                names: HashMap::new(),
                 parents: HashMap::new(),
                 open: None,
                 transaction_id: 0,
+                moves_count: 0,
                 received: stored,
                 stored,
                 is_outdated: false,
                 describing: BTreeSet::new(),
                 is_checked: false,
                 check_due: Instant::now(),
+                survey_due: Instant::now() + STATUS_INTERVAL,
                 status_due: Instant::now(),
                 unanswered: Duration::ZERO,
             })
@@ -116,9 +128,10 @@ impl<'a> Follower<'a> {
     pub fn wait(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let mut deadline = Instant::now() + STATUS_INTERVAL;
-            while self.open.is_none() {
+            let has_parts = self.tables.values().any(|table| table.published.has_parts());
+            while self.open.is_none() && !self.is_outdated {
                 if Instant::now() >= deadline {
-                    if self.received > self.stored || !self.is_checked {
+                    if self.received > self.stored || !self.is_checked || has_parts {
                         break;
                     }
                     deadline = Instant::now() + STATUS_INTERVAL;
@@ -134,6 +147,9 @@ impl<'a> Follower<'a> {
     /// Writes transactions into the target's open one. After `None`, roll back and start again.
     pub fn write_batch(&mut self) -> BoxFuture<'_, Result<Option<Batch>>> {
         Box::pin(async move {
+            if self.is_outdated {
+                return Ok(None);
+            }
             let (mut deadline, mut bytes, mut changes_count) = (Instant::now() + BATCH_TIME, 0, 0);
             while self.open.is_some() || Instant::now() < deadline {
                 match self
@@ -163,9 +179,8 @@ impl<'a> Follower<'a> {
             }
             self.check_revisions().await?;
             self.flush().await?;
-            let end = within(LOGIN_TIMEOUT, self.queries.value(LOG_END)).await??;
-            let lag_bytes =
-                Lsn::parse(&end.ok_or_else(malformed)?)?.0.saturating_sub(self.received.0);
+            Box::pin(self.check_chunks()).await?;
+            let lag_bytes = log_end(&mut self.queries).await?.0.saturating_sub(self.received.0);
             Ok(Some(Batch { position: self.received.to_string(), changes_count, lag_bytes }))
         })
     }
@@ -190,6 +205,27 @@ impl<'a> Follower<'a> {
             self.tables.get_mut(&oid).ok_or_else(malformed)?.revise(now).await?;
         }
         self.check_due = Instant::now() + STATUS_INTERVAL;
+        Ok(())
+    }
+
+    /// Looks for unsent changes of chunks and partitions. The next batch copies what they have made due.
+    async fn check_chunks(&mut self) -> Result<()> {
+        if Instant::now() >= self.survey_due {
+            let tables: Vec<_> =
+                self.tables.values().map(|one| (&one.published, &one.revision)).collect();
+            let present = files(&mut self.queries, &tables).await?;
+            let deadline = Instant::now() + COUNT_TIME;
+            for (table, files) in self.tables.values_mut().zip(present) {
+                let doubtful =
+                    table.chunks.survey(&files, self.subscription.options.everything).await?;
+                table.chunks.count(&mut self.queries, &table.published, doubtful, deadline).await?;
+            }
+            self.survey_due = Instant::now() + STATUS_INTERVAL;
+        }
+        for table in self.tables.values_mut() {
+            table.chunks.compare(&mut self.queries, &table.published, self.received).await?;
+            self.is_outdated |= table.chunks.has_due();
+        }
         Ok(())
     }
 
@@ -223,9 +259,15 @@ impl<'a> Follower<'a> {
                     self.send_status().await?;
                 }
             }
-            Message::Begin { commit, id } => (self.open, self.transaction_id) = (Some(commit), id),
+            Message::Begin { commit, id } => {
+                (self.open, self.transaction_id, self.moves_count) = (Some(commit), id, 0);
+            }
             Message::Commit { end } => (self.open, self.received) = (None, self.received.max(end)),
-            Message::Relation(oid, relation) => {
+            Message::MoveStart => self.moves_count += 1,
+            Message::MoveEnd => self.moves_count = self.moves_count.saturating_sub(1),
+            Message::Change(..) if self.moves_count > 0 => {}
+            Message::Relation(oid, name, relation) => {
+                self.names.insert(oid, name);
                 self.relations.insert(oid, Arc::new(relation));
                 self.parents.remove(&oid);
                 self.describing.insert(self.transaction_id);
@@ -251,10 +293,10 @@ impl<'a> Follower<'a> {
                 return Ok(0);
             }
         }
-        table.add(relation, change).await
+        table.add(relation, commit, change).await
     }
 
-    /// Ignores chunks: TimescaleDB truncates one when it compresses it.
+    /// Ignores chunks: TimescaleDB truncates one when it compresses it. A survey finds the others.
     async fn truncate(&mut self, oids: &[u32]) -> Result<()> {
         for oid in oids {
             if let Some(table) = self.tables.get_mut(oid)
@@ -275,7 +317,11 @@ impl<'a> Follower<'a> {
             return Ok(*parent);
         }
         wait_until_visible(&mut self.queries, self.transaction_id).await?;
-        let parent = hypertable_of(&mut self.queries, oid).await?;
+        let name = self.names.get(&oid).ok_or_else(malformed)?;
+        let mut parent = None;
+        if self.tables.values().any(|table| table.published.is_hypertable) {
+            parent = hypertable_of(&mut self.queries, oid, name).await?;
+        }
         if parent.is_none_or(|parent| !self.tables.contains_key(&parent)) {
             let plan = Box::pin(self.subscription.plan(&mut self.queries)).await?;
             self.is_outdated =

@@ -1,8 +1,11 @@
-//! The table `cnosdb_copies`, which has a row for each copied table.
+//! The table `cnosdb_copies`, which has a row for each copied table, and `cnosdb_copied_chunks`,
+//! which has one for each chunk of a followed table.
 //!
 //! Invariant: a row changes in the same transaction as its table. So a copy resumes after any
 //! failure, and never replaces a table that it did not create.
 // FORMAT: docs/formats/copies.md, v1
+
+use std::collections::BTreeMap;
 
 use model::sqlstate::{DATA_CORRUPTED, OBJECT_IN_USE};
 use sql::fragment::Fragment;
@@ -12,10 +15,15 @@ use crate::plan::{ColumnTypes, Table};
 use crate::postgres::pgoutput::Lsn;
 use crate::postgres::revision::Revision;
 use crate::target::{Row, Target};
+use crate::times::Times;
 
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS cnosdb_copies (table_name text PRIMARY KEY, \
     state text, row_count bigint, notices text, origin text, attempt text, slot text, lsn text, \
     column_types text, revision text) USING heap";
+const CHUNKS: &str = "cnosdb_copied_chunks";
+const CREATE_CHUNKS: &str = "CREATE TABLE IF NOT EXISTS cnosdb_copied_chunks (table_name text, \
+    range_start bigint, range_end bigint, state text, lsn text, files text, \
+    PRIMARY KEY (table_name, range_start, range_end)) USING heap";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
@@ -52,6 +60,36 @@ pub(crate) struct Entry {
     pub(crate) revision: Revision,
 }
 
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum ChunkState {
+    /// It must be copied before the stream goes on.
+    Due,
+    #[default]
+    Copied,
+    /// It was dropped there, and its rows stay here.
+    Kept,
+}
+
+impl ChunkState {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Due => "due",
+            Self::Copied => "copied",
+            Self::Kept => "kept",
+        }
+    }
+}
+
+/// The times of a chunk, or all times of a partitioned table.
+#[derive(Clone, Default)]
+pub(crate) struct ChunkEntry {
+    pub(crate) state: ChunkState,
+    /// Its copy has the transactions that committed before this.
+    pub(crate) from: Lsn,
+    /// Its files when its rows were last known to be equal.
+    pub(crate) files: String,
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct Ledger<'a>(pub(crate) &'a (dyn Target + 'static));
 
@@ -66,20 +104,70 @@ impl Ledger<'_> {
     pub(crate) async fn entry(self, table: &str) -> Result<Option<Entry>> {
         let query = "SELECT state, origin, slot, lsn, column_types, revision FROM cnosdb_copies WHERE table_name = {0}";
         let rows = self.0.run(query, &[&Fragment::text(table)]).await?;
-        let damaged = || {
-            Error::new(
-                DATA_CORRUPTED,
-                format!("the row of \"{table}\" in cnosdb_copies is invalid"),
-            )
-            .hint("drop that table, so that it is copied again")
-        };
-        rows.first().map(|row| decode(row).ok_or_else(damaged)).transpose()
+        rows.first()
+            .map(|row| decode(row).ok_or_else(|| damaged(table, "cnosdb_copies")))
+            .transpose()
+    }
+
+    pub(crate) async fn create_chunks(self) -> Result<()> {
+        if self.0.relation(CHUNKS).is_none() {
+            self.0.define(CREATE_CHUNKS).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn chunks(self, table: &str) -> Result<BTreeMap<Times, ChunkEntry>> {
+        let query = "SELECT range_start, range_end, state, lsn, files FROM cnosdb_copied_chunks WHERE table_name = {0}";
+        let rows = self.0.run(query, &[&Fragment::text(table)]).await?;
+        rows.iter().map(|row| decode_chunk(row).ok_or_else(|| damaged(table, CHUNKS))).collect()
+    }
+
+    pub(crate) async fn set_chunk(
+        self,
+        table: &str,
+        times: Times,
+        entry: &ChunkEntry,
+    ) -> Result<()> {
+        let upsert = "INSERT INTO cnosdb_copied_chunks VALUES ({0}, {1}, {2}, {3}, {4}, {5}) \
+            ON CONFLICT (table_name, range_start, range_end) DO UPDATE SET state = {3}, lsn = {4}, files = {5}";
+        let (start, end, from) =
+            (times.start.to_string(), times.end.to_string(), entry.from.to_string());
+        let values =
+            [table, &start, &end, entry.state.name(), &from, &entry.files].map(Fragment::text);
+        self.0.run(upsert, &values.each_ref()).await.map(drop)
+    }
+
+    pub(crate) async fn forget_chunks(self, table: &str) -> Result<()> {
+        if self.0.relation(CHUNKS).is_some() {
+            let delete = "DELETE FROM cnosdb_copied_chunks WHERE table_name = {0}";
+            self.0.run(delete, &[&Fragment::text(table)]).await?;
+        }
+        Ok(())
+    }
+
+    /// Begins another attempt with the rows that a table has. Returns its name.
+    pub(crate) async fn take_over(self, table: &str) -> Result<String> {
+        let update = "UPDATE cnosdb_copies SET attempt = gen_random_uuid()::text WHERE table_name = {0} RETURNING attempt";
+        Ok(self
+            .0
+            .run(update, &[&Fragment::text(table)])
+            .await?
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect())
     }
 
     /// Notes that a table is empty and being loaded. Returns the name of this attempt.
-    pub(crate) async fn begin(self, table: &Table, follows: &Follows) -> Result<String> {
+    pub(crate) async fn begin(
+        self,
+        table: &Table,
+        follows: &Follows,
+        notice: Option<&String>,
+    ) -> Result<String> {
         let types = serde_json::json!(table.types).to_string();
-        let notices: String = table.notices.iter().flat_map(|notice| [notice, "\n"]).collect();
+        let notices: String =
+            table.notices.iter().chain(notice).flat_map(|notice| [notice, "\n"]).collect();
         let values = [
             &table.name,
             &notices,
@@ -93,6 +181,7 @@ impl Ledger<'_> {
         let insert = "INSERT INTO cnosdb_copies VALUES \
             ({0}, 'loading', 0, {1}, {2}, gen_random_uuid()::text, {3}, {4}, {5}, {6}) RETURNING attempt";
         self.0.run("DELETE FROM cnosdb_copies WHERE table_name = {0}", &[&values[0]]).await?;
+        self.forget_chunks(&table.name).await?;
         Ok(self.0.run(insert, &values.each_ref()).await?.into_iter().flatten().flatten().collect())
     }
 
@@ -139,6 +228,24 @@ impl Ledger<'_> {
         let revision = Fragment::text(&serde_json::json!(revision).to_string());
         self.0.run(update, &[&revision, &Fragment::text(table)]).await.map(drop)
     }
+}
+
+fn damaged(table: &str, ledger: &str) -> Error {
+    Error::new(DATA_CORRUPTED, format!("the row of \"{table}\" in {ledger} is invalid"))
+        .hint("drop that table, so that it is copied again")
+}
+
+fn decode_chunk(row: &Row) -> Option<(Times, ChunkEntry)> {
+    let [Some(start), Some(end), Some(state), Some(lsn), Some(files)] = row.as_slice() else {
+        return None;
+    };
+    let states = [ChunkState::Due, ChunkState::Copied, ChunkState::Kept];
+    let entry = ChunkEntry {
+        state: states.into_iter().find(|one| one.name() == state)?,
+        from: Lsn::parse(lsn).ok()?,
+        files: files.clone(),
+    };
+    Some((Times { start: start.parse().ok()?, end: end.parse().ok()? }, entry))
 }
 
 fn decode(row: &Row) -> Option<Entry> {

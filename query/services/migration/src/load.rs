@@ -8,8 +8,10 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use values::error::{Error, Result};
 
-use crate::ledger::{Follows, Ledger, State};
+use crate::ledger::{ChunkEntry, ChunkState, Follows, Ledger, State};
 use crate::plan::Table;
+use crate::postgres::chunks::Files;
+use crate::steps::is_refusal;
 use crate::target::Target;
 
 /// Rows are stored each time their text has so many bytes.
@@ -26,6 +28,8 @@ pub(crate) struct Load {
     storing: JoinSet<Result<(Destination, u64)>>,
     largest_part_bytes: usize,
     rows_count: u64,
+    /// The table's state until the last part.
+    state: State,
 }
 
 #[derive(Clone)]
@@ -37,31 +41,72 @@ struct Destination {
     attempt: Arc<Mutex<String>>,
 }
 
+/// Creates a table, in place of an unfinished copy of it. Returns the name of the attempt.
+/// `files` are given for a followed table: a hypertable's chunks are then due.
+pub(crate) async fn create(
+    target: &Arc<dyn Target>,
+    table: &Table,
+    follows: &Follows,
+    files: Files,
+) -> Result<String> {
+    let ledger = Ledger(target.as_ref());
+    if target.relation(&table.name).is_some()
+        && ledger.entry(&table.name).await?.is_some_and(|entry| entry.state == State::Loading)
+    {
+        target.run("DROP TABLE {0}", &[&Fragment::name(&table.name)]).await?;
+    }
+    target.run("BEGIN", &[]).await?;
+    let (definition, mut notice) = (table.definition(), None);
+    if let Err(error) = target.define(&definition).await {
+        if !is_refusal(&error) || table.series.as_ref().is_none_or(|series| !series.is_optional) {
+            return Err(refused(error, table, &definition));
+        }
+        target.run("ROLLBACK", &[]).await?;
+        target.run("BEGIN", &[]).await?;
+        let definition = table.definition_as(None);
+        target.define(&definition).await.map_err(|error| refused(error, table, &definition))?;
+        let reason = notice.insert(format!("it becomes an ordinary table: {error}"));
+        target.notice(format!("table \"{}\": {reason}", table.name));
+    }
+    let attempt = ledger.begin(table, follows, notice.as_ref()).await?;
+    let state = if table.is_hypertable { ChunkState::Due } else { ChunkState::Copied };
+    for (times, files) in files {
+        ledger
+            .set_chunk(&table.name, times, &ChunkEntry { state, files, ..ChunkEntry::default() })
+            .await?;
+    }
+    target.run("COMMIT", &[]).await?;
+    Ok(attempt)
+}
+
+fn refused(error: Error, table: &Table, definition: &str) -> Error {
+    let error = error.detail(definition);
+    if table.columns.iter().all(|column| !column.is_generated) {
+        return error;
+    }
+    error.hint(format!(
+        "a generated column is copied with its values by as_text = '{}.COLUMN'",
+        table.name
+    ))
+}
+
 impl Load {
-    /// Creates the table, in place of an unfinished copy of it.
-    pub(crate) async fn begin(
+    /// Begins to add rows to a table, as long as `attempt` is its newest.
+    pub(crate) fn open(
         target: &Arc<dyn Target>,
         table: &Table,
-        follows: &Follows,
+        columns: Vec<String>,
+        attempt: String,
+        state: State,
     ) -> Result<Self> {
         target.reserve(PART_CAPACITY)?;
-        let ledger = Ledger(target.as_ref());
-        if target.relation(&table.name).is_some()
-            && ledger.entry(&table.name).await?.is_some_and(|entry| entry.state == State::Loading)
-        {
-            target.run("DROP TABLE {0}", &[&Fragment::name(&table.name)]).await?;
-        }
-        target.run("BEGIN", &[]).await?;
-        let definition = table.definition();
-        target.define(&definition).await.map_err(|error| error.detail(&definition))?;
-        let attempt = Arc::new(Mutex::new(ledger.begin(table, follows).await?));
-        target.run("COMMIT", &[]).await?;
-        let columns = table.columns.iter().map(|column| column.name.clone()).collect();
+        let attempt = Arc::new(Mutex::new(attempt));
         let destination =
             Destination { target: Arc::clone(target), table: table.name.clone(), columns, attempt };
         let mut idle = vec![destination.clone()];
         // Such parts cannot conflict, so one is parsed while another commits.
-        if table.series.is_some() && table.key.is_empty() {
+        if target.relation(&table.name).is_some_and(|here| here.is_series()) && table.key.is_empty()
+        {
             idle.push(Destination { target: target.another()?, ..destination });
         }
         Ok(Self {
@@ -71,6 +116,7 @@ impl Load {
             largest_part_bytes: PART_BYTES,
             storing: JoinSet::new(),
             rows_count: 0,
+            state,
         })
     }
 
@@ -84,19 +130,19 @@ impl Load {
             let storing_bytes = (self.storing.len() + 1) * self.largest_part_bytes;
             self.target.reserve(storing_bytes + excess + PART_CAPACITY)?;
             let part = std::mem::replace(&mut self.part, Vec::with_capacity(PART_CAPACITY));
-            self.storing.spawn(destination.store(part, State::Loading));
+            self.storing.spawn(destination.store(part, self.state));
         }
         Ok(())
     }
 
-    /// Stores the last rows if all were `read`. Returns the number of all.
-    pub(crate) async fn finish(mut self, mut read: Result<()>) -> Result<u64> {
+    /// Stores the last rows if all were `read`, and gives the table a state. Returns the number of all.
+    pub(crate) async fn finish(mut self, mut read: Result<()>, state: State) -> Result<u64> {
         while !self.storing.is_empty() {
             read = read.and(self.settle_one().await);
         }
         read?;
         let destination = self.take_idle().await?;
-        let (_, last_count) = destination.store(self.part, State::Loaded).await?;
+        let (_, last_count) = destination.store(self.part, state).await?;
         self.target.reserve(0)?;
         Ok(self.rows_count + last_count)
     }

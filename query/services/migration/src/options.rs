@@ -13,6 +13,14 @@ pub struct Options {
     /// Patterns of tables whose number of rows may differ at the end of a move.
     pub(crate) uncounted: Vec<String>,
     pub(crate) series: Vec<(String, Series)>,
+    /// Whether functions, views, triggers, jobs and roles come too, and dropped chunks go.
+    pub(crate) everything: bool,
+    /// Whether a copy ends by comparing checksums.
+    pub(crate) verify: bool,
+    /// The receiving database.
+    pub(crate) destination: String,
+    /// Whether that has PostgreSQL's roles and privileges.
+    pub(crate) has_roles: bool,
 }
 
 /// What makes a table a hypertable.
@@ -21,9 +29,17 @@ pub(crate) struct Series {
     pub(crate) time: String,
     pub(crate) tags: Vec<String>,
     pub(crate) chunk_interval: Option<String>,
+    /// Whether an ordinary table will do, because the user has not asked for a hypertable.
+    #[serde(default)]
+    pub(crate) is_optional: bool,
 }
 
 impl Options {
+    /// Returns the defaults of a copy into a database, whose tenant may be in PostgreSQL mode.
+    pub fn for_database(name: &str, is_postgres_mode: bool) -> Self {
+        Self { destination: name.to_owned(), has_roles: is_postgres_mode, ..Self::default() }
+    }
+
     /// Takes one option.
     pub fn set(&mut self, name: &str, value: &str) -> Result<()> {
         match name {
@@ -31,6 +47,8 @@ impl Options {
             "tables" => self.tables = list(value),
             "as_text" => self.as_text = list(value),
             "uncounted" => self.uncounted = list(value),
+            "everything" => self.everything = switch(name, value)?,
+            "verify" => self.verify = switch(name, value)?,
             "series" => {
                 let all = value.trim().split_inclusive(')').map(series).collect::<Option<_>>();
                 self.series = all.ok_or_else(|| {
@@ -40,7 +58,7 @@ impl Options {
             }
             _ => {
                 return Err(invalid(format!("unknown option: {name}")).hint(
-                    "options are tables, series, as_text and, for a copy, preview and uncounted",
+                    "options are tables, series, as_text, everything and, for a copy, preview, verify and uncounted",
                 ));
             }
         }
@@ -64,6 +82,14 @@ pub(crate) fn invalid(message: impl Into<String>) -> Error {
     Error::new(INVALID_PARAMETER_VALUE, message)
 }
 
+fn switch(name: &str, value: &str) -> Result<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "on" | "1" => Ok(true),
+        "false" | "off" | "0" => Ok(false),
+        _ => Err(invalid(format!("{name} must be true or false, not \"{value}\""))),
+    }
+}
+
 pub(crate) fn list(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }
@@ -78,7 +104,12 @@ fn series(text: &str) -> Option<(String, Series)> {
     let (table, columns) =
         text.trim_start_matches([',', ' ']).strip_suffix(')')?.split_once('(')?;
     let (time, tags) = columns.split_once(';').unwrap_or((columns, ""));
-    let series = Series { time: time.trim().to_owned(), tags: list(tags), chunk_interval: None };
+    let series = Series {
+        time: time.trim().to_owned(),
+        tags: list(tags),
+        chunk_interval: None,
+        is_optional: false,
+    };
     Some((table.trim().to_owned(), series))
 }
 

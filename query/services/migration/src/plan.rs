@@ -12,6 +12,7 @@ use values::quoting::{name, text};
 use crate::options::{Options, Series, names};
 use crate::postgres::revision::Revision;
 use crate::target::Row;
+use crate::times::TimeColumn;
 
 /// For each column in PostgreSQL: the OID and the modifier of its type, and its own number.
 pub(crate) type ColumnTypes = BTreeMap<String, (u32, i32, i16)>;
@@ -19,11 +20,34 @@ pub(crate) type ColumnTypes = BTreeMap<String, (u32, i32, i16)>;
 #[derive(Default)]
 pub(crate) struct Plan {
     pub(crate) enums: Vec<Enum>,
+    /// Functions that tables may need. They are among the `objects` too, which tell of a refusal.
+    pub(crate) first_steps: Vec<Step>,
     pub(crate) tables: Vec<Table>,
     /// Sequences, which defaults need.
     pub(crate) sequences: Vec<Step>,
+    /// Roles and their memberships.
+    pub(crate) roles: Vec<Step>,
+    pub(crate) objects: Vec<Object>,
+    /// Triggers, owners, privileges and jobs.
+    pub(crate) last_steps: Vec<Step>,
     /// What is left out, apart from the parts of tables.
     pub(crate) notices: Vec<String>,
+}
+
+/// A function or a view.
+pub(crate) struct Object {
+    pub(crate) step: Step,
+    /// Whether it is the function that tells a table's present as an integer, which views inherit.
+    pub(crate) is_early: bool,
+    pub(crate) aggregate: Option<Aggregate>,
+}
+
+/// What a continuous aggregate has beside its view.
+pub(crate) struct Aggregate {
+    pub(crate) name: String,
+    /// The table for its stored windows.
+    pub(crate) history: Option<Table>,
+    pub(crate) policy: Option<Step>,
 }
 
 #[derive(Clone, PartialEq, serde::Deserialize)]
@@ -40,6 +64,8 @@ pub(crate) struct Table {
     pub(crate) oid: u32,
     pub(crate) schema: String,
     pub(crate) name: String,
+    /// Its name in PostgreSQL, as SQL.
+    pub(crate) qualified: String,
     /// Tells it from other tables of its name.
     pub(crate) origin: String,
     pub(crate) columns: Vec<Column>,
@@ -49,11 +75,20 @@ pub(crate) struct Table {
     pub(crate) key: Vec<String>,
     pub(crate) key_name: Option<String>,
     pub(crate) series: Option<Series>,
+    /// Whether it is a hypertable there.
+    pub(crate) is_hypertable: bool,
+    /// The column that divides it into chunks there.
+    pub(crate) time: Option<TimeColumn>,
+    pub(crate) is_partitioned: bool,
+    /// Whether it gets the stored windows of an aggregate.
+    pub(crate) is_history: bool,
     /// The other server's query of its rows.
     pub(crate) query: String,
     /// Defaults, checks, indexes and comments.
     pub(crate) steps: Vec<Step>,
-    /// Foreign keys and the use of sequences, which a subscription leaves for the end of the move.
+    /// Sets the function that tells the present as an integer. Aggregates inherit it.
+    pub(crate) clock: Option<Step>,
+    /// Foreign keys, retention and the use of sequences, which a subscription leaves for the end of the move.
     pub(crate) final_steps: Vec<Step>,
     pub(crate) notices: Vec<String>,
 }
@@ -64,21 +99,34 @@ pub(crate) struct Column {
     pub(crate) is_required: bool,
     /// An identity counts as one.
     pub(crate) has_default: bool,
-    /// `GENERATED … AS IDENTITY`, with a leading blank.
-    pub(crate) identity: String,
+    /// Whether it is computed here, and so is not copied.
+    pub(crate) is_generated: bool,
+    /// The clause `GENERATED …` of such a column or of an identity, with a leading blank.
+    pub(crate) generation: String,
 }
 
 /// Statements that take effect together, and may be repeated.
+#[derive(Clone, Default)]
 pub(crate) struct Step {
     pub(crate) subject: String,
     /// The index, constraint or sequence whose existence shows that the step is done.
     pub(crate) creates: Option<String>,
+    /// A query that has a row if the step is done.
+    pub(crate) done_if: Option<String>,
     pub(crate) statements: Vec<String>,
+    /// The end of its only statement, which no preview shows.
+    pub(crate) secret: Option<String>,
+    /// Whether the copy goes on if its user lacks the privilege for it, or a node is too old.
+    pub(crate) is_optional: bool,
 }
 
 impl Step {
     pub(crate) fn new(subject: String, statement: String) -> Self {
-        Self { subject, creates: None, statements: vec![statement] }
+        Self { subject, statements: vec![statement], ..Self::default() }
+    }
+
+    pub(crate) fn optional(subject: String, statement: String) -> Self {
+        Self { is_optional: true, ..Self::new(subject, statement) }
     }
 
     pub(crate) fn creating(kind: &str, object: &str, statements: Vec<String>) -> Self {
@@ -86,6 +134,7 @@ impl Step {
             subject: format!("{kind} {}", name(object)),
             creates: Some(object.to_owned()),
             statements,
+            ..Self::default()
         }
     }
 }
@@ -98,10 +147,26 @@ impl Enum {
 }
 
 impl Table {
+    /// Returns whether it has chunks or partitions there, of which not all changes are sent.
+    pub(crate) fn has_parts(&self) -> bool {
+        self.is_hypertable || self.is_partitioned
+    }
+
+    /// Returns the names of the columns whose values are copied.
+    pub(crate) fn copied_columns(&self) -> Vec<String> {
+        let copied = self.columns.iter().filter(|column| !column.is_generated);
+        copied.map(|column| column.name.clone()).collect()
+    }
+
     pub(crate) fn definition(&self) -> String {
+        self.definition_as(self.series.as_ref())
+    }
+
+    /// Returns the definition as a hypertable, or else as an ordinary table.
+    pub(crate) fn definition_as(&self, series: Option<&Series>) -> String {
         let column = |column: &Column| {
             let null = if column.is_required { " NOT NULL" } else { "" };
-            format!("{} {}{null}{}", name(&column.name), column.type_sql, column.identity)
+            format!("{} {}{null}{}", name(&column.name), column.type_sql, column.generation)
         };
         let mut parts: Vec<_> = self.columns.iter().map(column).collect();
         if !self.key.is_empty() {
@@ -113,7 +178,7 @@ impl Table {
             ));
         }
         let start = format!("CREATE TABLE {} ({})", name(&self.name), parts.join(", "));
-        let Some(series) = &self.series else { return format!("{start} USING heap") };
+        let Some(series) = series else { return format!("{start} USING heap") };
         let mut options =
             format!("tsdb.hypertable, tsdb.partition_column = {}", text(&series.time));
         if let Some(interval) = &series.chunk_interval {
@@ -122,6 +187,9 @@ impl Table {
         if !series.tags.is_empty() || self.kept_key() != self.key {
             // A key without the time has a value for each row, which would make a bad tag.
             options += &format!(", tsdb.segmentby = {}", text(&name_list(&series.tags)));
+        }
+        if self.is_history {
+            options += ", tsdb.stored_until = ''";
         }
         format!("{start} WITH ({options})")
     }
@@ -223,9 +291,20 @@ impl Plan {
             add(Some(&table.name), statements(&table.steps), &[]);
         }
         add(None, statements(&self.sequences), &[]);
+        add(None, statements(&self.roles), &[]);
+        for Object { step, aggregate, .. } in &self.objects {
+            let history = aggregate.iter().flat_map(|one| &one.history).map(Table::definition);
+            let view = aggregate.as_ref().map(|one| &one.name);
+            add(view, history.chain(step.statements.clone()).collect(), &[]);
+        }
         for table in &self.tables {
+            add(Some(&table.name), statements(table.clock.as_slice()), &[]);
             add(Some(&table.name), statements(&table.final_steps), &[]);
         }
+        for aggregate in self.objects.iter().flat_map(|object| &object.aggregate) {
+            add(Some(&aggregate.name), statements(aggregate.policy.as_slice()), &[]);
+        }
+        add(None, statements(&self.last_steps), &[]);
         rows
     }
 }

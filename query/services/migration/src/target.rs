@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use model::TableSchema;
 use sql::fragment::Fragment;
+use sql::parser::{Grammar, at_most_one, parse_by};
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
@@ -13,16 +14,28 @@ use crate::expiry::Expiry;
 /// The values of a row as strings.
 pub type Row = Vec<Option<String>>;
 
+/// A view of the receiving database.
+pub struct View {
+    /// The names of its columns.
+    pub columns: Vec<String>,
+    /// The tables that it reads, also through other views.
+    pub tables: Vec<Arc<TableSchema>>,
+}
+
 /// A session in the receiving database, in PostgreSQL's dialect and in UTC.
 pub trait Target: Send + Sync {
     /// Opens another such session.
     fn another(&self) -> Result<Arc<dyn Target>>;
+    /// Returns how it reads the statements about roles and grants.
+    fn grammar(&self) -> Grammar;
     /// Runs a statement, and returns its rows.
     fn execute(&self, statement: Statement) -> BoxFuture<'_, Result<Vec<Row>>>;
     /// Runs `COPY … FROM STDIN`, and returns the number of rows.
     fn copy<'a>(&'a self, statement: Statement, rows: &'a [u8]) -> BoxFuture<'a, Result<u64>>;
     /// Returns a table or a sequence.
     fn relation(&self, name: &str) -> Option<Arc<TableSchema>>;
+    /// Returns a materialized view.
+    fn view(&self, name: &str) -> Option<View>;
     /// Returns whether a foreign key refers to a table.
     fn is_referenced(&self, name: &str) -> bool;
     /// Returns whether a subscription of the database has this slot.
@@ -33,6 +46,8 @@ pub trait Target: Send + Sync {
     fn reserve(&self, bytes: usize) -> Result<()>;
     /// Tells the user something.
     fn notice(&self, message: String);
+    /// Tells the user that answers may differ from those of the other database.
+    fn warn(&self, message: String);
 }
 
 impl dyn Target {
@@ -49,9 +64,14 @@ impl dyn Target {
     /// Runs a definition. Like a line of a dump it holds expressions that the other server wrote,
     /// so it must be exactly one statement.
     pub(crate) fn define<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { self.query(text).await.map(drop) })
+    }
+
+    /// Like [`Self::define`], and returns the rows.
+    pub(crate) fn query<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<Vec<Row>>> {
         Box::pin(async move {
-            let outcome = match sql::parser::parse_one(text) {
-                Ok(Some(statement)) => self.execute(statement).await.map(drop),
+            let outcome = match parse_by(text, self.grammar()).and_then(at_most_one) {
+                Ok(Some(statement)) => self.execute(statement).await,
                 Ok(None) => Err(Error::internal("a definition is empty")),
                 Err(error) => Err(error),
             };

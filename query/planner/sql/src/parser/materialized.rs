@@ -104,7 +104,7 @@ fn create(p: &mut Parser<'_>, or_replace: bool) -> Parsed<MaterializedView> {
     })
 }
 
-/// Reads SET and RESET of options. All else is as for a table.
+/// Reads SET and RESET of options, and ATTACH HISTORY. All else is as for a table.
 fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     let start = p.index();
     let if_exists = if_exists(p);
@@ -118,6 +118,9 @@ fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
             if_exists,
             options,
         }));
+    }
+    if !if_exists && take_all(p, &["ATTACH", "HISTORY"]) {
+        return definition(Definition::Materialized(MaterializedView::AttachHistory { name }));
     }
     while p.index() > start {
         p.prev_token();

@@ -384,6 +384,10 @@ pub enum MaterializedView {
         owner: Option<String>,
         query: Box<ast::Query>,
     },
+    /// Keeps those windows of `_history_VIEW` that the rows do not give.
+    AttachHistory {
+        name: Vec<String>,
+    },
     /// `SET (…)` or `RESET (…)`.
     Alter {
         name: Vec<String>,
@@ -426,7 +430,7 @@ impl MaterializedView {
     pub fn tag(&self) -> &'static str {
         match self {
             Self::Create { .. } => "CREATE MATERIALIZED VIEW",
-            Self::Alter { .. } => "ALTER MATERIALIZED VIEW",
+            Self::Alter { .. } | Self::AttachHistory { .. } => "ALTER MATERIALIZED VIEW",
             Self::Drop { .. } => "DROP MATERIALIZED VIEW",
             Self::Refresh { tag, .. } => tag,
         }

@@ -11,21 +11,36 @@ use values::quoting;
 
 use crate::copy::{Reader, Snapshot, define_enums, index, unfinished};
 use crate::endpoint::Endpoint;
+use crate::follow::chunk_copy::copy_due;
 use crate::ledger::Follows;
 use crate::options::{Options, invalid};
 use crate::plan::Plan;
 use crate::postgres::client::{Client, Mode, malformed};
 use crate::postgres::pgoutput::Lsn;
-use crate::postgres::{BEGIN, catalog};
+use crate::postgres::transaction::Transaction;
+use crate::postgres::{BEGIN, catalog, timescale};
 use crate::target::Target;
+
+/// TimescaleDB marks compression by messages, which PostgreSQL sends from version 14 on.
+const HAS_MARKERS: &str = "SELECT to_regclass('timescaledb_information.dimensions')
+    WHERE current_setting('server_version_num')::int >= 140000";
 
 /// What `CREATE SUBSCRIPTION` has asked for.
 pub struct Subscription {
-    endpoint: Endpoint,
+    pub(super) endpoint: Endpoint,
     pub(super) publications: Vec<String>,
-    options: Options,
+    pub(super) options: Options,
     /// Only lower-case letters, digits and underscores.
     slot: String,
+}
+
+/// What a user should know before a subscription starts.
+#[derive(Default)]
+pub struct Findings {
+    /// What the copy will change or leave out.
+    pub notices: Vec<String>,
+    /// What the publication breaks in the publisher.
+    pub warnings: Vec<String>,
 }
 
 impl Subscription {
@@ -42,12 +57,16 @@ impl Subscription {
             return Err(invalid("PostgreSQL is followed by its publications")
                 .hint("CREATE SUBSCRIPTION name CONNECTION '…' PUBLICATION name"));
         }
+        if options.verify {
+            return Err(invalid("a subscription has no option verify")
+                .hint("give it to the copy that ends the move"));
+        }
         let endpoint = Endpoint::of_connection(connection).await?;
         Ok(Self { endpoint, publications, options, slot: source.client_name(name) })
     }
 
-    /// Asks the publisher whether it can be followed. Returns what the copy will change or leave out.
-    pub fn check(&self) -> BoxFuture<'_, Result<Vec<String>>> {
+    /// Asks the publisher whether it can be followed.
+    pub fn check(&self) -> BoxFuture<'_, Result<Findings>> {
         Box::pin(async move {
             let mut client = self.connect(Mode::Replication).await?;
             if client.value("SHOW wal_level").await?.as_deref() != Some("logical") {
@@ -57,23 +76,36 @@ impl Subscription {
                 );
                 return Err(error.hint("set wal_level = logical there, and restart it"));
             }
+            let mut has_all_tables = false;
             for publication in &self.publications {
                 let query = format!(
-                    "SELECT 1 FROM pg_publication WHERE pubname = {}",
+                    "SELECT puballtables FROM pg_publication WHERE pubname = {}",
                     escape_literal(publication)
                 );
-                if client.value(&query).await?.is_none() {
-                    return Err(invalid(format!(
-                        "PostgreSQL has no publication \"{publication}\""
+                let Some(is_of_all) = client.value(&query).await? else {
+                    let error = invalid(format!("PostgreSQL has no publication \"{publication}\""));
+                    return Err(error.hint(format!(
+                        "prepare it as the manual says, then run there: CREATE PUBLICATION {} FOR ALL TABLES WITH (publish_via_partition_root)",
+                        quoting::name(publication)
                     )));
-                }
+                };
+                has_all_tables |= is_of_all == "t";
             }
-            let plan = self.plan(&mut client).await?;
-            client.close().await;
-            let notices = plan.tables.iter().flat_map(|table| {
+            let (plan, mut findings) = (self.plan(&mut client).await?, Findings::default());
+            findings.notices.extend(plan.tables.iter().flat_map(|table| {
                 table.notices.iter().map(|notice| format!("table \"{}\": {notice}", table.name))
-            });
-            Ok(notices.collect())
+            }));
+            findings.notices.extend(catalog::large_objects(&mut client).await?);
+            if plan.tables.iter().any(|table| table.is_hypertable) {
+                let notice = "continuous aggregates and retention policies come with the copy that ends the move";
+                findings.notices.push(notice.to_owned());
+            }
+            if has_all_tables {
+                let timescale = timescale::Catalog::read(&mut client).await?;
+                findings.warnings = timescale.preparation(&mut client).await?.of_aggregates;
+            }
+            client.close().await;
+            Ok(findings)
         })
     }
 
@@ -112,19 +144,33 @@ impl Subscription {
     }
 
     pub(super) async fn plan(&self, client: &mut Client) -> Result<Plan> {
-        catalog::read(client, &self.options, &self.publications).await?.checked(&self.options)
+        Box::pin(catalog::read(client, &self.options, &self.publications))
+            .await?
+            .checked(&self.options)
     }
 
-    /// Copies the published tables that are missing. A temporary slot ties their snapshot to the log.
+    /// Copies the published tables that are missing, and the chunks that are due.
     pub(super) async fn copy_missing(&self, target: &Arc<dyn Target>) -> Result<Plan> {
         let mut client = self.connect(Mode::Replication).await?;
         let mut plan = self.plan(&mut client).await?;
-        let mut follows = Follows { slot: self.slot.clone(), from: Lsn::default() };
-        if unfinished(target, &plan, &self.slot).await?.is_empty() {
+        if unfinished(target, plan.tables.iter().collect(), &self.slot).await?.is_empty() {
             client.close().await;
             define_enums(target, &plan.enums).await?;
-            return index(target, &plan).await.map(|()| plan);
+        } else {
+            let follows =
+                Follows { slot: self.slot.clone(), from: Self::begin_snapshot(&mut client).await? };
+            plan = self.plan(&mut client).await?;
+            let reader = Reader::Postgres(Transaction::new(client, &self.endpoint, &plan).await?);
+            let snapshot =
+                Snapshot { reader, plan, follows, verifies: false, preparation: Vec::new() };
+            plan = Box::pin(snapshot.load(target)).await?.0;
         }
+        Box::pin(copy_due(self, target, &plan)).await?;
+        index(target, &plan).await.map(|()| plan)
+    }
+
+    /// Begins a transaction, and returns the position of its snapshot, which a temporary slot ties to the log.
+    pub(super) async fn begin_snapshot(client: &mut Client) -> Result<Lsn> {
         let process = client.value("SELECT pg_backend_pid()").await?.ok_or_else(malformed)?;
         let slot = quoting::name(&format!("cnosdb_copy_{process}"));
         client.query(BEGIN).await?;
@@ -134,9 +180,7 @@ impl Subscription {
             ))
             .await?;
         let consistent_point = created.first().and_then(|row| row.get(1)?.as_deref());
-        follows.from = Lsn::parse(consistent_point.ok_or_else(malformed)?)?;
-        plan = self.plan(&mut client).await?;
-        Ok(Snapshot { reader: Reader::Postgres(client), plan, follows }.load(target).await?.0)
+        Lsn::parse(consistent_point.ok_or_else(malformed)?)
     }
 
     /// Starts the stream of the transactions after `position`.
@@ -150,7 +194,10 @@ impl Subscription {
                 .hint("drop the subscription and its tables, and create it again"));
         }
         let mut client = self.connect(Mode::Replication).await?;
-        let options = format!("proto_version '1', publication_names {names}");
+        let mut options = format!("proto_version '1', publication_names {names}");
+        if queries.value(HAS_MARKERS).await?.is_some() {
+            options += ", messages 'true'";
+        }
         client
             .start_stream(&format!("START_REPLICATION SLOT {slot} LOGICAL {position} ({options})"))
             .await?;

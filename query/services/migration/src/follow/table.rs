@@ -8,6 +8,7 @@ use values::quoting::{name, text};
 
 use crate::copy::needs_copy;
 use crate::follow::changes::Changes;
+use crate::follow::chunks::Chunks;
 use crate::ledger::Ledger;
 use crate::load::is_of_value;
 use crate::plan::{ColumnTypes, Table};
@@ -18,11 +19,12 @@ use crate::target::Target;
 pub(super) struct FollowedTable {
     target: Arc<dyn Target>,
     /// As the publisher had it when the stream started.
-    published: Table,
+    pub(super) published: Table,
     /// Its copy has the transactions that committed before this.
     pub(super) from: Lsn,
     types: ColumnTypes,
-    revision: Revision,
+    pub(super) revision: Revision,
+    pub(super) chunks: Chunks,
     changes: Option<Changes>,
 }
 
@@ -33,6 +35,7 @@ impl FollowedTable {
             entry.ok_or_else(|| needs_copy(&published.name, "cnosdb_copies lacks its row"))?;
         Ok(Self {
             target: Arc::clone(target),
+            chunks: Chunks::open(target, &published).await?,
             published,
             from: entry.follows.from,
             types: entry.types,
@@ -64,20 +67,30 @@ impl FollowedTable {
     }
 
     /// Takes a change. Returns about how many bytes of memory it needs.
-    pub(super) async fn add(&mut self, relation: &Arc<Relation>, change: Change) -> Result<usize> {
+    pub(super) async fn add(
+        &mut self,
+        relation: &Arc<Relation>,
+        commit: Lsn,
+        change: Change,
+    ) -> Result<usize> {
         if !self.is_set_up_for(relation) {
             self.flush().await?;
             self.changes = None;
-            self.alter(relation).await?;
+            self.alter(relation, commit).await?;
         }
         let Table { name, key, .. } = &self.published;
         let fresh =
             || Changes::new(Arc::clone(&self.target), name.clone(), Arc::clone(relation), key);
-        self.changes.get_or_insert_with(fresh).add(change).await
+        let changes = self.changes.get_or_insert_with(fresh);
+        match self.chunks.uncopied(&self.published, relation, commit, change) {
+            Some(change) => changes.add(change).await,
+            None => Ok(0),
+        }
     }
 
     pub(super) async fn truncate(&mut self) -> Result<()> {
         self.changes = None;
+        self.chunks.clear().await?;
         self.target.define(&format!("TRUNCATE {}", name(&self.published.name))).await
     }
 
@@ -102,7 +115,7 @@ impl FollowedTable {
     }
 
     /// Adds and drops columns, within the open transaction.
-    async fn alter(&mut self, relation: &Relation) -> Result<()> {
+    async fn alter(&mut self, relation: &Relation, commit: Lsn) -> Result<()> {
         // The stream lacks the numbers of columns.
         let numbered = |(column, (oid, modifier)): (&String, &(u32, i32))| {
             let known = self.types.get(column).or(self.published.types.get(column));
@@ -122,7 +135,7 @@ impl FollowedTable {
         }
         Ledger(self.target.as_ref()).set_types(table, &types).await?;
         self.types = types;
-        Ok(())
+        self.chunks.repeat_ahead(commit).await
     }
 
     fn actions(&self, types: &ColumnTypes) -> std::result::Result<Vec<String>, String> {

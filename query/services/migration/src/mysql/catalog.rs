@@ -126,7 +126,8 @@ fn add_column(table: &mut Table, column: [String; 6], options: &Options) {
         type_sql: mapping.type_sql,
         is_required: is_nullable == "NO",
         has_default: !default.is_empty(),
-        identity: String::new(),
+        is_generated: false,
+        generation: String::new(),
     });
 }
 

@@ -161,8 +161,13 @@ impl Client {
         Err(too_large())
     }
 
-    pub(crate) async fn copy_out(&mut self, query: &str, load: &mut Load) -> Result<()> {
+    /// Sends a query for `finish_copy`, and waits until it is planned.
+    pub(crate) async fn start_copy(&mut self, query: &str) -> Result<()> {
         self.send(|out| frontend::query(&format!("COPY ({query}) TO STDOUT"), out)).await?;
+        if self.receive().await?.0 == b'H' { Ok(()) } else { Err(malformed()) }
+    }
+
+    pub(crate) async fn finish_copy(&mut self, load: &mut Load) -> Result<()> {
         loop {
             match self.receive().await? {
                 (b'd', row) => {

@@ -32,8 +32,17 @@ pub(super) struct Relation {
     pub(super) schema: String,
     pub(super) name: String,
     pub(super) qualified: String,
+    /// Its `relkind`; `F` for a function, `P` for a procedure, `A` for other routines.
     pub(super) kind: char,
     pub(super) is_partition: bool,
+    /// The tables that it inherits from.
+    pub(super) parents: Vec<u32>,
+    pub(super) schema_oid: u32,
+    pub(super) owner: String,
+    /// Whether it is a `SECURITY DEFINER` function.
+    pub(super) is_definer: bool,
+    /// The options of a view, as SQL.
+    pub(super) options: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -83,6 +92,8 @@ struct Attribute {
     identity: String,
     is_generated: bool,
     default: Option<String>,
+    /// Whether that calls a function which is not built in.
+    calls_function: bool,
     /// The relations that the default names.
     uses: Vec<u32>,
     comment: String,
@@ -111,6 +122,7 @@ pub(super) struct Translation<'a> {
     pub(super) options: &'a Options,
     pub(super) relations: &'a [Relation],
     pub(super) sequences: &'a [Sequence],
+    pub(super) functions: &'a [&'a Relation],
     pub(super) enums: Vec<Enum>,
 }
 
@@ -132,14 +144,35 @@ impl Definition {
         self.columns.iter().any(|column| column.uses.contains(&sequence))
     }
 
-    /// Removes the columns whose changes are not sent.
-    pub(super) fn keep_published(&mut self, listed: Option<&[String]>) {
-        let is_unsent = |column: &mut Attribute| {
-            column.is_generated || listed.is_some_and(|listed| !listed.contains(&column.name))
+    /// Takes back the notices of triggers, which are copied after all.
+    pub(super) fn keep_triggers(&mut self) {
+        self.left_out.retain(|what| !what.starts_with("trigger "));
+    }
+
+    /// Removes the columns whose changes are not sent, unless they are generated here too.
+    pub(super) fn keep_published(
+        &mut self,
+        options: &Options,
+        table: &str,
+        listed: Option<&[String]>,
+    ) {
+        let is_unsent = |column: &mut Attribute| match column.is_generated {
+            true => !column.stays_generated(options, table),
+            false => listed.is_some_and(|listed| !listed.contains(&column.name)),
         };
         for column in self.columns.extract_if(.., is_unsent) {
             self.left_out.push(format!("the unpublished column {}", name(&column.name)));
         }
+    }
+}
+
+impl Attribute {
+    /// Here its expression could neither call a user's function nor have a type that becomes text.
+    fn stays_generated(&self, options: &Options, table: &str) -> bool {
+        let keeps_type = self.enumeration.is_some() || built_in_type(self) == self.base;
+        let is_possible =
+            keeps_type && !self.calls_function && !options.wants_text(table, &self.name);
+        self.is_generated && options.everything && is_possible
     }
 }
 
@@ -149,6 +182,8 @@ impl Translation<'_> {
             oid: relation.oid,
             schema: relation.schema.clone(),
             name: relation.name.clone(),
+            qualified: relation.qualified.clone(),
+            is_partitioned: relation.kind == 'p',
             origin: format!("{}.{}, OID {}", relation.database, relation.qualified, relation.oid),
             is_uncounted: self
                 .options
@@ -182,8 +217,12 @@ impl Translation<'_> {
 
     fn add_column(&mut self, table: &mut Table, column: &Attribute) {
         let type_sql = self.type_of(table, column);
-        let identity = self.add_sequence(table, column);
-        if column.is_generated {
+        let mut generation = self.add_sequence(table, column);
+        let is_generated = column.stays_generated(self.options, &table.name);
+        if is_generated {
+            let expression = self.unqualified(column.default.as_deref().unwrap_or_default());
+            generation = format!(" GENERATED ALWAYS AS ({expression}) STORED");
+        } else if column.is_generated {
             table.notices.push(format!(
                 "column {} keeps its values, but is not generated",
                 name(&column.name)
@@ -202,13 +241,18 @@ impl Translation<'_> {
             if used.is_empty() { table.steps.push(step) } else { table.final_steps.push(step) }
         }
         table.comment(Some(&column.name), &column.comment);
-        table.types.insert(column.name.clone(), (column.type_oid, column.modifier, column.number));
+        if !is_generated {
+            table
+                .types
+                .insert(column.name.clone(), (column.type_oid, column.modifier, column.number));
+        }
         table.columns.push(Column {
             name: column.name.clone(),
             type_sql,
             is_required: column.is_required,
-            has_default: column.default.is_some() || !identity.is_empty(),
-            identity,
+            has_default: column.default.is_some() || !generation.is_empty(),
+            is_generated,
+            generation,
         });
     }
 
@@ -293,12 +337,15 @@ impl Translation<'_> {
         }
     }
 
-    /// Takes the schema off the casts to enums.
+    /// Takes the schema off the casts to enums, and off the calls of functions that are copied.
     fn unqualified(&self, expression: &str) -> String {
         let mut enums: Vec<_> = self.enums.iter().collect();
         // One name may be the start of another.
         enums.sort_by_key(|one| std::cmp::Reverse(one.qualified.len()));
-        enums.into_iter().fold(expression.to_owned(), |expression, one| {
+        let expression = self.functions.iter().fold(expression.to_owned(), |expression, one| {
+            expression.replace(&format!("{}(", one.qualified), &format!("{}(", name(&one.name)))
+        });
+        enums.into_iter().fold(expression, |expression, one| {
             expression.replace(&format!("::{}", one.qualified), &format!("::{}", name(&one.name)))
         })
     }

@@ -40,7 +40,11 @@ pub(crate) enum Message {
     Commit {
         end: Lsn,
     },
-    Relation(u32, Relation),
+    /// With its schema and its name.
+    Relation(u32, [String; 2], Relation),
+    /// Until `MoveEnd`, changes only move rows into or out of TimescaleDB's compressed batches.
+    MoveStart,
+    MoveEnd,
     Change(u32, Change),
     Truncate(Vec<u32>),
     Ignored,
@@ -86,13 +90,18 @@ pub(crate) fn decode(mut fields: Fields) -> Result<Message> {
             let (_flags, _commit) = (fields.u8()?, fields.u64()?);
             Message::Commit { end: Lsn(fields.u64()?) }
         }
-        b'R' => Message::Relation(fields.u32()?, relation(&mut fields)?),
+        b'R' => Message::Relation(
+            fields.u32()?,
+            [fields.name()?, fields.name()?],
+            relation(&mut fields)?,
+        ),
         kind @ (b'I' | b'U' | b'D') => Message::Change(fields.u32()?, change(kind, &mut fields)?),
         b'T' => {
             let (count, _options) = (fields.u32()?, fields.u8()?);
             Message::Truncate((0..count).map(|_| fields.u32()).collect::<Result<_>>()?)
         }
-        b'O' | b'Y' | b'M' => Message::Ignored,
+        b'M' => marker(&mut fields)?,
+        b'O' | b'Y' => Message::Ignored,
         _ => return Err(malformed()),
     })
 }
@@ -103,8 +112,16 @@ pub(crate) fn status(received: Lsn, stored: Lsn, wants_reply: bool) -> Vec<u8> {
     [b"r".as_slice(), numbers.as_flattened(), &[u8::from(wants_reply)]].concat()
 }
 
+fn marker(fields: &mut Fields) -> Result<Message> {
+    let (is_transactional, _position) = (fields.u8()? & 1 == 1, fields.u64()?);
+    Ok(match fields.name()?.strip_prefix("::timescaledb-").filter(|_| is_transactional) {
+        Some("compression-start" | "decompression-start") => Message::MoveStart,
+        Some("compression-end" | "decompression-end") => Message::MoveEnd,
+        _ => Message::Ignored,
+    })
+}
+
 fn relation(fields: &mut Fields) -> Result<Relation> {
-    let (_schema, _name) = (fields.name()?, fields.name()?);
     let mut relation = Relation { is_identity_full: fields.u8()? == b'f', ..Relation::default() };
     for index in 0..usize::from(fields.u16()?) {
         if fields.u8()? & 1 == 1 {

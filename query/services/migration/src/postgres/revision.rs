@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use postgres_protocol::escape::escape_literal;
 use serde::{Deserialize, Serialize};
 use values::error::Result;
 use values::quoting::name;
 
 use crate::postgres::client::Client;
+use crate::postgres::{name_array, oid_array};
 
 const QUERY: &str = include_str!("revision.sql");
 
@@ -55,16 +55,18 @@ pub(crate) async fn read(
     oids: &[u32],
     publications: &[String],
 ) -> Result<BTreeMap<u32, Revision>> {
-    let oids: Vec<_> = oids.iter().map(u32::to_string).collect();
-    let names: Vec<_> = publications.iter().map(|name| escape_literal(name)).collect();
     let query = QUERY
-        .replace("($1)", &format!("('{{{}}}'::oid[])", oids.join(",")))
-        .replace("($2)", &format!("(ARRAY[{}]::name[])", names.join(", ")));
+        .replace("($1)", &format!("({})", oid_array(oids)))
+        .replace("($2)", &format!("({})", name_array(publications)));
     let records = client.records::<Record>(&query).await?;
     Ok(records.into_iter().map(|record| (record.oid, record.revision)).collect())
 }
 
 impl Revision {
+    pub(crate) fn files(&self) -> impl Iterator<Item = u32> {
+        self.files.iter().copied()
+    }
+
     /// Returns what rows hold that are older than a column.
     pub(crate) fn older_rows(&self, column: &str) -> Option<&str> {
         self.columns.get(column)?.older_rows.as_deref()

@@ -6,6 +6,8 @@ SELECT
       SELECT a.attname AS name, a.attnum AS number, a.atttypid::bigint AS type_oid, a.atttypmod AS modifier,
         format_type(a.atttypid, a.atttypmod) AS declared, a.attnotnull AS is_required,
         a.attidentity::text AS identity, a.attgenerated <> '' AS is_generated,
+        EXISTS (SELECT FROM pg_depend WHERE refclassid = 'pg_proc'::regclass
+          AND (classid, objid, objsubid) IN ((d.tableoid, d.oid, 0), ('pg_class'::regclass, a.attrelid, a.attnum))) AS calls_function,
         pg_get_expr(d.adbin, d.adrelid) AS "default",
         coalesce(col_description(a.attrelid, a.attnum), '') AS comment,
         CASE WHEN e.typnamespace = 'pg_catalog'::regnamespace THEN e.typname ELSE '' END AS element,
@@ -45,7 +47,7 @@ SELECT
       ORDER BY relname) c) AS indexes,
   ARRAY(
     SELECT format('trigger "%s"', tgname) FROM pg_trigger
-    WHERE tgrelid = $1 AND NOT tgisinternal AND tgname <> 'ts_insert_blocker'
+    WHERE tgrelid = $1 AND NOT tgisinternal AND tgname NOT IN ('ts_insert_blocker', 'ts_cagg_invalidation_trigger')
     UNION ALL SELECT format('policy "%s"', polname) FROM pg_policy WHERE polrelid = $1
     UNION ALL SELECT format('rule "%s"', rulename) FROM pg_rewrite WHERE ev_class = $1
     UNION ALL SELECT format('the inheritance from %s', inhparent::regclass) FROM pg_inherits WHERE inhrelid = $1
