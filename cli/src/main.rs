@@ -11,6 +11,7 @@ mod generate;
 mod help;
 mod import;
 mod input;
+mod moving;
 mod output;
 mod password;
 mod pg_dump;
@@ -93,6 +94,8 @@ enum Task {
     },
     /// Fills a table with series and tells the rate.
     Generate(generate::Generate),
+    /// Moves a running PostgreSQL or TimescaleDB database here. Run it again to resume.
+    Move(moving::Move),
     /// Ends with 0 if the server takes connections, else with 1. Needs no password.
     Ready,
     /// Runs what dump-ddl printed.
@@ -162,8 +165,9 @@ async fn run(arguments: Arguments) -> ExitCode {
     match task {
         Some(Task::Generate(wanted)) => return done(generate::run(shell.client, wanted).await),
         Some(Task::DumpDdl { tenant }) => return done(shell.dump_ddl(&tenant).await),
+        Some(Task::Move(wanted)) => return done(moving::run(&mut shell.client, &wanted).await),
         Some(Task::RestorePgDump { file }) => {
-            return done(pg_dump::restore(&shell.client, &file).await);
+            return done(pg_dump::restore(&mut shell.client, &file).await);
         }
         Some(Task::RestoreDumpDdl { files }) => {
             for path in &files {

@@ -3,28 +3,34 @@
 //! Such a dump never calls `create_hypertable`. It has chunks as tables, and says what they belong
 //! to only in the rows of TimescaleDB's catalog. So the file is read once before anything is run.
 //!
-//! | module      | holds                                                        |
-//! |-------------|--------------------------------------------------------------|
-//! | `history`   | the windows of a continuous aggregate whose rows are dropped |
-//! | `tables`    | `CREATE TABLE`, reduced to what the server takes             |
-//! | `timescale` | TimescaleDB's catalog                                        |
-//! | `file`      | the statements of the file, and where its rows lie           |
-//! | `syntax`    | names and lists as pg_dump writes them                       |
+//! | module        | holds                                                 |
+//! |---------------|-------------------------------------------------------|
+//! | `history`     | the stored windows of a continuous aggregate          |
+//! | `batches`     | the rows of compressed chunks                         |
+//! | `compression` | TimescaleDB's algorithms for a column of a batch      |
+//! | `values`      | PostgreSQL's binary values as text                    |
+//! | `tables`      | `CREATE TABLE`, reduced to what the server takes      |
+//! | `timescale`   | TimescaleDB's catalog                                 |
+//! | `file`        | the statements of the file, and where its rows lie    |
+//! | `syntax`      | names and lists as pg_dump writes them                |
 //!
 //! Invariant: rows go only into tables that this run has created. A table or a row that is refused
 //! stops the run; any other refusal is reported, and fails the run at its end.
 
+mod batches;
+mod compression;
 mod file;
 mod history;
 mod syntax;
 mod tables;
 mod timescale;
+mod values;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::client::Client;
 use crate::output::{print_error, print_line};
-use crate::quoting;
+use batches::Batches;
 use file::{Dump, Phase};
 use syntax::Name;
 use timescale::Catalog;
@@ -35,32 +41,40 @@ const SETTINGS: &str = "SET cnosdb.dialect = 'postgresql'; SET statement_timeout
 const COPY_INSTEAD: &str = "copy from the running server with COPY INTO DATABASE";
 
 struct Restore<'a> {
-    client: &'a Client,
+    client: &'a mut Client,
     dump: &'a Dump,
     catalog: &'a Catalog,
+    /// The compressed chunks of each hypertable.
+    compressed: &'a BTreeMap<Name, Vec<Batches<'a>>>,
+    /// The columns that compressed rows have lacked.
+    defaulted: BTreeSet<String>,
     warnings_count: usize,
 }
 
 /// Restores a file into the tenant of the connection.
-pub(crate) async fn restore(client: &Client, path: &str) -> Result<(), String> {
+pub(crate) async fn restore(client: &mut Client, path: &str) -> Result<(), String> {
     let in_file = |error: String| format!("{path}: {error}");
     let dump = &Dump::read(path).map_err(in_file)?;
     let catalog = &Catalog::of(dump).map_err(in_file)?;
-    let mut restore = Restore { client, dump, catalog, warnings_count: 0 };
+    let compressed = &catalog.compressed_chunks(dump).map_err(in_file)?;
     client.run(SETTINGS).await?;
+    let defaulted = BTreeSet::new();
+    let mut restore = Restore { client, dump, catalog, compressed, defaulted, warnings_count: 0 };
     restore.run_phase(Phase::Tables).await?;
     restore.run_phase(Phase::Keys).await?;
     for table in dump.tables.keys().filter(|table| !table.is_internal()) {
         print_line(format_args!("{table}: {} rows", restore.load(table, table).await?));
     }
+    for call in catalog.clock_calls() {
+        restore.attempt(&call).await?;
+    }
     restore.create_views().await;
     restore.run_phase(Phase::Last).await?;
-    for (table, age) in &catalog.retention {
-        let (table, age) = (quoting::text(&table.to_string()), quoting::text(age));
-        restore.attempt(&format!("SELECT add_retention_policy({table}, INTERVAL {age})")).await?;
+    for call in &catalog.job_calls {
+        restore.attempt(call).await?;
     }
     for job in &catalog.other_jobs {
-        restore.warn(&format!("left out: the job \"{job}\""), "CnosDB has no add_job");
+        restore.warn(&format!("left out: the job \"{job}\""), "it has no drop_after");
     }
     match restore.warnings_count {
         0 => Ok(()),
@@ -97,8 +111,11 @@ impl Restore<'_> {
     }
 
     /// Loads the rows of a table of the dump, and those of its chunks. Returns their number.
-    async fn load(&self, from: &Name, into: &Name) -> Result<u64, String> {
+    async fn load(&mut self, from: &Name, into: &Name) -> Result<u64, String> {
         let mut count = 0;
+        for batches in self.compressed.get(from).into_iter().flatten() {
+            count += self.load_batches(batches, into).await?;
+        }
         for rows in self.dump.rows_of(from) {
             let copy = format!("COPY {into} ({}) FROM STDIN", rows.columns.join(", "));
             let mut line = rows.first_line;
@@ -128,6 +145,14 @@ impl Restore<'_> {
         }
         for (view, error) in waiting {
             self.warn(&format!("left out: the view {view}"), &error);
+            let Some(aggregate) = self.catalog.aggregates.get(view) else { continue };
+            match self.load_history(view, &aggregate.stored).await {
+                Ok(Some(table)) => {
+                    print_line(format_args!("{table} has the stored windows of {view}"))
+                }
+                Ok(None) => {}
+                Err(error) => self.warn(&format!("left out: the stored windows of {view}"), &error),
+            }
         }
     }
 
@@ -135,9 +160,12 @@ impl Restore<'_> {
         let aggregate = self.catalog.aggregates.get(view);
         let create = aggregate.map_or(&self.dump.views[view], |aggregate| &aggregate.create);
         self.client.run(&self.catalog.unqualified(create)).await?;
-        if let Some(aggregate) = aggregate
-            && let Err(error) = self.restore_history(view, &aggregate.stored).await
-        {
+        let Some(aggregate) = aggregate else { return Ok(()) };
+        let restored = match self.load_history(view, &aggregate.stored).await {
+            Ok(Some(_)) => self.attach_history(view).await,
+            other => other.map(drop),
+        };
+        if let Err(error) = restored {
             self.warn(&format!("{view} lacks the windows whose chunks were dropped"), &error);
         }
         Ok(())

@@ -2,16 +2,21 @@
 
     timescale_dump.py CNOSDB_BINARY [CLASS]…
 
-The dump is pg_dump's, of a PostgreSQL in which tables and views stand in for those of the extension.
+The dump is pg_dump's, of a PostgreSQL in which tables and views stand in for those of the extension. That with
+compressed chunks was made by TimescaleDB.
 """
 
+import base64
 import itertools
+import pathlib
+import random
 import re
 import subprocess
 
 import psycopg
 import servers
 from hypertables import Beside, outcome
+from moving_in import texts
 from pods import main
 
 EXTENSION = """
@@ -55,6 +60,8 @@ CREATE VIEW public.by_week AS SELECT * FROM _materialized_hypertable_4;
 CREATE VIEW public.board AS SELECT d.id, d.name, max(total) FROM devices d JOIN daily ON device = d.id GROUP BY d.id;
 -- Retention has cut through a day, and one row came late.
 DELETE FROM readings WHERE id < 51 AND id <> 7;
+-- So have the older rows of one device, without a refresh.
+DELETE FROM readings WHERE device = 2 AND id BETWEEN 51 AND 70;
 
 SET search_path = _timescaledb_catalog;
 CREATE TABLE hypertable (id, schema_name, table_name) AS VALUES (1, 'public', 'readings'), (2, 'public', 'events'),
@@ -69,6 +76,7 @@ CREATE TABLE bgw_job (proc_schema, proc_name, scheduled, hypertable_id, config) 
   ('_timescaledb_functions', 'policy_retention', false, 2, '{"drop_after": "1 day"}'),
   ('_timescaledb_functions', 'policy_compression', true, 2, '{}');
 '''
+FIXTURES = pathlib.Path(__file__).parent / "fixtures"
 TENANTS = (f"restored{number}" for number in itertools.count())
 
 
@@ -105,10 +113,35 @@ class Restores(Beside):
         self.assertEqual(self.ours.execute("SELECT hypertable_name FROM timescaledb_information.jobs").fetchall(), [("readings",)])
         self.assertIn("Kind, of", self.ours.execute("SHOW TAG KEYS FROM events").fetchone())
         self.assertEqual(self.ours.execute("INSERT INTO devices DEFAULT VALUES RETURNING id, name").fetchone(), (3, "ext.last(,"))
-        insert = """INSERT INTO readings ("At", device, price) VALUES ('2024-01-12 00:01Z', %s, %s) RETURNING id"""
+        insert = """INSERT INTO readings ("At", device, price) VALUES ('2024-01-22 00:01Z', %s, %s) RETURNING id"""
         self.assertEqual([outcome(self.ours, insert, row) for row in ((1, 1), (1, 1), (9, 1), (2, -1))][1:], ["23505", "23503", "23514"])
         self.ours.execute("SELECT drop_chunks('readings', older_than => INTERVAL '1 day')")
         self.assertEqual(self.ours.execute("SELECT sum(n) FROM by_week").fetchone(), (201,))
+
+    def test_compressed_chunks_and_integer_times_are_restored(self):
+        self.enter_new_tenant()
+        status, said = self.restore((FIXTURES / "compressed_dump.sql").read_bytes())
+        self.assertEqual((status, re.findall("WARNING: +(.*)", said)), (1, ['compressed rows of "public"."blocks" that are older than "miner" get its present default']), said)
+        self.both("SET TIME ZONE 'UTC'")
+        with self.judge.transaction(force_rollback=True):
+            self.judge.execute((FIXTURES / "compressed_rows.sql").read_text())
+            self.judge.execute("""INSERT INTO kinds (at) VALUES ('2024-01-01Z'); CREATE TABLE fees AS SELECT height / 400 * 400 AS first, sum(fee) FROM blocks GROUP BY 1;
+                DELETE FROM blocks WHERE height < 1500; ALTER TABLE blocks ADD miner text DEFAULT 'unknown'""")
+            for table in "kinds", "blocks", "fees":
+                ours, theirs = (texts(db, f"SELECT * FROM {table}") for db in (self.ours, self.judge))
+                self.assertEqual(list(ours - theirs), list(theirs - ours))
+        policies = "SELECT config ->> 'drop_after' FROM timescaledb_information.jobs WHERE proc_name = 'policy_retention' ORDER BY 1"
+        self.assertEqual(self.ours.execute(policies).fetchall(), [("100000",), ("200000",)])
+
+    def test_a_damaged_batch_is_named_by_its_line_and_column(self):
+        dump, source = (FIXTURES / "compressed_dump.sql").read_bytes(), random.Random(1)
+        batch = re.search(rb"(?m)^30\t.*", dump)[0].split(b"\t")
+        for damage in lambda data: data[:-3], lambda data: b"\x63" + data[1:], lambda data: data[:2] + b"\xff" * len(data):
+            field = source.choice([one for one in batch if len(one) > 60])
+            self.enter_new_tenant()
+            status, said = self.restore(dump.replace(field, base64.b64encode(damage(base64.b64decode(field))), 1))
+            self.assertEqual(status, 1)
+            self.assertRegex(said, r'"kinds", at line \d+ of the file: the compressed column "\w+" cannot be read')
 
     def test_what_is_refused_is_named_and_costs_no_row(self):
         self.addCleanup(self.judge.execute, "DROP TABLE hosts CASCADE")
@@ -131,7 +164,8 @@ class Restores(Beside):
             (whole[: len(whole) // 2], "cut off"), (whole + whole, "several databases"), (self.dump("--format=custom"), "pg_restore -f"),
             (self.dump("--inserts"), "--inserts"), (self.dump("--schema-only"), "whole database"), (self.dump("--data-only"), "whole database"),
             (self.dump("--table=readings").replace(EXTENSION.encode(), b"\n"), "whole database"),
-            (whole.replace(b"_hyper_1_2_chunk (id,", b"compress_hyper_5_6_chunk (_ts_meta_count,"), "decompress_chunk"),
+            (whole.replace(b"_hyper_1_2_chunk (id,", b"compress_hyper_5_6_chunk (_ts_meta_count,"), "whole database"),
+            ((FIXTURES / "compressed_dump.sql").read_bytes().replace(b"    address inet,", b"    address tsvector,"), "decompress_chunk"),
         ):
             status, said = self.restore(dump)
             self.assertEqual((status, expected in said, outcome(self.ours, "SELECT * FROM readings")), (1, True, "42P01"), said)

@@ -14,7 +14,7 @@ use super::syntax::{Name, find, is_internal, list};
 use crate::input::{Buffer, Piece};
 
 /// The rows of one COPY, which is one commit, take about so many bytes.
-const PART_BYTES: u64 = 4 << 20;
+pub(super) const PART_BYTES: u64 = 4 << 20;
 /// The most bytes of one message of COPY.
 const PIECE_BYTES: usize = 64 << 10;
 const LINE_BYTES_MAX: u64 = 256 << 20;
@@ -179,6 +179,10 @@ impl Dump {
         if let Some(phase) = phase.filter(|_| !is_needless(&text)) {
             let indexed = text.split_once(" ON ").map_or(text.as_str(), |(_, rest)| rest);
             let indexed = Name::after(indexed, &["ALTER TABLE ONLY ", ""]);
+            // Chunks lie in a user's schema if their hypertable has an associated one.
+            if indexed.as_ref().is_some_and(|(name, _)| self.parents.contains_key(name)) {
+                return Ok(());
+            }
             let is_of_view = phase == Phase::Keys
                 && indexed.is_some_and(|(name, _)| self.views.contains_key(&name));
             let phase = if is_of_view { Phase::Last } else { phase };

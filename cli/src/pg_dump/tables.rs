@@ -3,7 +3,6 @@
 
 use super::Restore;
 use super::syntax::{Name, find, identifier};
-use super::timescale::Hypertable;
 use crate::quoting;
 
 const GENERATED: &str = " GENERATED ALWAYS AS (";
@@ -43,15 +42,33 @@ impl<'a> Column<'a> {
 impl Restore<'_> {
     pub(super) async fn create_table(&mut self, table: &Name) -> Result<(), String> {
         let hypertable = self.catalog.hypertables.get(table);
-        let options = hypertable.and_then(Hypertable::options);
-        if let Some(Hypertable { time_type, .. }) = hypertable.filter(|_| options.is_none()) {
-            self.warn(
-                &format!("{table} becomes an ordinary table"),
-                &format!("its time is a {time_type}"),
-            );
+        let items = &self.dump.tables[table];
+        let reason = match hypertable.map(|one| (one.options(), one)) {
+            Some((Some(options), one)) => {
+                match self.create_as(table, items, &format!("WITH ({options})")).await {
+                    // A database with a TTL takes no integer times.
+                    Err(error) if one.has_integer_time() => Some(error),
+                    created => return created,
+                }
+            }
+            Some((None, one)) => Some(format!("its time is a {}", one.time_type)),
+            None => None,
+        };
+        self.create_as(table, items, "USING heap").await?;
+        if let Some(reason) = reason {
+            self.warn(&format!("{table} becomes an ordinary table"), &reason);
         }
-        let mut items = self.dump.tables[table].clone();
-        let kind = options.map_or_else(|| "USING heap".to_owned(), |all| format!("WITH ({all})"));
+        Ok(())
+    }
+
+    /// Creates a table of a kind, with as much of its definition as the server takes.
+    pub(super) async fn create_as(
+        &mut self,
+        table: &Name,
+        items: &[String],
+        kind: &str,
+    ) -> Result<(), String> {
+        let mut items = items.to_vec();
         let create =
             |items: &[String]| format!("CREATE TABLE {table} ({}) {kind}", items.join(", "));
         if self.client.run(&create(&items)).await.is_ok() {
@@ -109,6 +126,6 @@ impl Restore<'_> {
     }
 }
 
-fn is_generated(item: &str) -> bool {
+pub(super) fn is_generated(item: &str) -> bool {
     find(item, &[GENERATED]).is_some()
 }

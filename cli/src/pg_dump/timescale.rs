@@ -3,8 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::Value;
+
 use super::COPY_INSTEAD;
-use super::file::Dump;
+use super::batches::{Batches, COUNT_COLUMN};
+use super::file::{Dump, Rows};
 use super::syntax::{Name, elements, field, find, identifier, is_in_word, unquoted};
 use crate::quoting;
 
@@ -18,17 +21,21 @@ pub(super) struct Catalog {
     schema: Option<String>,
     pub(super) hypertables: BTreeMap<Name, Hypertable>,
     pub(super) aggregates: BTreeMap<Name, Aggregate>,
-    /// Tables and aggregates, with the age at which their chunks are dropped.
-    pub(super) retention: Vec<(Name, String)>,
-    /// The names of the jobs that do something which CnosDB does not.
+    /// The calls that create retention policies and users' jobs.
+    pub(super) job_calls: Vec<String>,
+    /// The names of the retention policies that have no call.
     pub(super) other_jobs: Vec<String>,
+    /// The hypertable of each compressed chunk.
+    compressed: BTreeMap<Name, Name>,
 }
 
 pub(super) struct Hypertable {
-    pub(super) time: String,
+    time: String,
     pub(super) time_type: String,
-    chunk_us: String,
+    /// In microseconds, or in the unit of an integer time.
+    chunk_length: String,
     segment_by: Vec<String>,
+    integer_now: Option<Name>,
 }
 
 /// A continuous aggregate.
@@ -67,20 +74,80 @@ impl Catalog {
                 format!("CREATE MATERIALIZED VIEW {view} WITH (timescaledb.continuous){query}");
             catalog.aggregates.insert(view, Aggregate { create, stored });
         }
-        for job in rows(dump, "bgw_job")?.iter().filter(|job| job.get("scheduled") != "f") {
-            let config: serde_json::Value =
-                serde_json::from_str(job.get("config")).unwrap_or_default();
-            let procedure = job.name("proc_schema", "proc_name");
-            let policy = names.get(job.get("hypertable_id")).zip(config["drop_after"].as_str());
-            match (procedure.is_internal(), procedure.relation == "policy_retention", policy) {
-                (true, true, Some((table, age))) => {
-                    catalog.retention.push((table.clone(), age.to_owned()))
-                }
-                (true, false, _) => {}
-                _ => catalog.other_jobs.push(job.get("application_name").to_owned()),
-            }
+        for job in rows(dump, "bgw_job")? {
+            catalog.add_job(&job, &names);
         }
         Ok(catalog)
+    }
+
+    /// Returns the compressed chunks that have rows, by their hypertables. Refuses one that cannot be read.
+    pub(super) fn compressed_chunks<'a>(
+        &self,
+        dump: &'a Dump,
+    ) -> Result<BTreeMap<Name, Vec<Batches<'a>>>, String> {
+        // Version 2.19 brought both this column and an algorithm for columns of NULLs.
+        let marks_nulls = dump.rows.iter().any(|rows| {
+            is_catalog(&rows.table, "compression_settings") && has_column(rows, "compress_relid")
+        });
+        let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for rows in
+            dump.rows.iter().filter(|rows| !rows.bytes.is_empty() && has_column(rows, COUNT_COLUMN))
+        {
+            let table = self.compressed.get(&rows.table).ok_or_else(partial)?;
+            all.entry(table.clone()).or_default().push(Batches::of(
+                dump,
+                rows,
+                table,
+                marks_nulls,
+            )?);
+        }
+        Ok(all)
+    }
+
+    /// Returns the calls that give hypertables the function which tells their present as an integer.
+    pub(super) fn clock_calls(&self) -> impl Iterator<Item = String> {
+        self.hypertables.iter().filter(|(name, _)| !name.is_internal()).filter_map(
+            |(name, table)| {
+                let [table, function] =
+                    [name, table.integer_now.as_ref()?].map(|one| quoting::text(&one.to_string()));
+                Some(format!("SELECT set_integer_now_func({table}, {function})"))
+            },
+        )
+    }
+
+    fn add_job(&mut self, job: &Row, names: &BTreeMap<String, Name>) {
+        let (procedure, is_scheduled) =
+            (job.name("proc_schema", "proc_name"), job.get("scheduled") != "f");
+        if !procedure.is_internal() {
+            let (procedure, every) = (
+                quoting::text(&procedure.to_string()),
+                quoting::text(job.get("schedule_interval")),
+            );
+            let mut call = format!("SELECT add_job({procedure}, INTERVAL {every}");
+            for (column, cast) in
+                [("config", "::jsonb"), ("initial_start", "::timestamptz"), ("timezone", "")]
+            {
+                if !job.get(column).is_empty() {
+                    call += &format!(", {column} => {}{cast}", quoting::text(job.get(column)));
+                }
+            }
+            let fixed =
+                if job.get("fixed_schedule") == "f" { ", fixed_schedule => false" } else { "" };
+            return self.job_calls.push(format!("{call}{fixed}, scheduled => {is_scheduled})"));
+        }
+        if procedure.relation != "policy_retention" || !is_scheduled {
+            return;
+        }
+        let config: Value = serde_json::from_str(job.get("config")).unwrap_or_default();
+        let (table, age) = match (names.get(job.get("hypertable_id")), &config["drop_after"]) {
+            (Some(table), Value::String(age)) => {
+                (table, format!("INTERVAL {}", quoting::text(age)))
+            }
+            (Some(table), Value::Number(age)) => (table, age.to_string()),
+            _ => return self.other_jobs.push(job.get("application_name").to_owned()),
+        };
+        let table = quoting::text(&table.to_string());
+        self.job_calls.push(format!("SELECT add_retention_policy({table}, drop_after => {age})"));
     }
 
     /// Takes the schema off the calls of TimescaleDB's functions, which are built in here.
@@ -112,12 +179,6 @@ impl Catalog {
             return Err(partial());
         }
         for rows in dump.rows.iter().filter(|rows| !rows.bytes.is_empty()) {
-            if rows.columns.iter().any(|column| column.trim_matches('"') == "_ts_meta_count") {
-                return Err(format!(
-                    "the chunk {} is compressed; call decompress_chunk and dump again, or {COPY_INSTEAD}",
-                    rows.table
-                ));
-            }
             let table = dump.parents.get(&rows.table).unwrap_or(&rows.table);
             let is_bookkeeping = table.is_internal() && !table.relation.ends_with("_chunk");
             if !is_bookkeeping && !dump.tables.contains_key(table) {
@@ -145,7 +206,9 @@ impl Catalog {
             self.hypertables.entry(name.clone()).or_insert_with(|| Hypertable {
                 time: row.get("column_name").to_owned(),
                 time_type: row.get("column_type").to_owned(),
-                chunk_us: row.get("interval_length").to_owned(),
+                chunk_length: row.get("interval_length").to_owned(),
+                integer_now: Some(row.name("integer_now_func_schema", "integer_now_func"))
+                    .filter(|function| !function.relation.is_empty()),
                 segment_by: Vec::new(),
             });
         }
@@ -154,6 +217,17 @@ impl Catalog {
             if let Some(table) = name.and_then(|(name, _)| self.hypertables.get_mut(&name)) {
                 table.segment_by = elements(row.get("segmentby"));
             }
+        }
+        let chunks = rows(dump, "chunk")?;
+        let chunk_names: BTreeMap<_, _> = chunks
+            .iter()
+            .map(|row| (row.get("id"), row.name("schema_name", "table_name")))
+            .collect();
+        for row in &chunks {
+            let found = chunk_names
+                .get(row.get("compressed_chunk_id"))
+                .zip(names.get(row.get("hypertable_id")));
+            self.compressed.extend(found.map(|(chunk, table)| (chunk.clone(), table.clone())));
         }
         // Older versions have a row for each column instead.
         for row in rows(dump, "hypertable_compression")? {
@@ -171,8 +245,9 @@ impl Catalog {
 impl Hypertable {
     /// Returns its options for CREATE TABLE; `None` if no hypertable can have its type of time.
     pub(super) fn options(&self) -> Option<String> {
+        let unit = if self.has_integer_time() { "" } else { " microseconds" };
         let (time, chunk) =
-            (quoting::text(&self.time), quoting::text(&format!("{} microseconds", self.chunk_us)));
+            (quoting::text(&self.time), quoting::text(&format!("{}{unit}", self.chunk_length)));
         let mut options = format!(
             "tsdb.hypertable, tsdb.partition_column = {time}, tsdb.chunk_interval = {chunk}"
         );
@@ -180,8 +255,13 @@ impl Hypertable {
             let columns: Vec<_> = self.segment_by.iter().map(|name| quoting::name(name)).collect();
             options.extend([", tsdb.segmentby = ", &quoting::text(&columns.join(", "))]);
         }
-        (self.time_type.starts_with("timestamp") || self.time_type.trim_matches('"') == "date")
-            .then_some(options)
+        let is_time =
+            self.time_type.starts_with("timestamp") || self.time_type.trim_matches('"') == "date";
+        (is_time || self.has_integer_time()).then_some(options)
+    }
+
+    pub(super) fn has_integer_time(&self) -> bool {
+        ["smallint", "integer", "bigint"].contains(&self.time_type.as_str())
     }
 }
 
@@ -193,6 +273,10 @@ impl Row {
     fn name(&self, schema: &str, relation: &str) -> Name {
         Name { schema: self.get(schema).to_owned(), relation: self.get(relation).to_owned() }
     }
+}
+
+fn has_column(rows: &Rows, name: &str) -> bool {
+    rows.columns.iter().any(|column| column.trim_matches('"') == name)
 }
 
 fn is_catalog(table: &Name, name: &str) -> bool {

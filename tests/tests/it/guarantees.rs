@@ -176,6 +176,11 @@ fn a_dump_of_timescaledb_is_restored_as_it_is() {
 }
 
 #[test]
+fn a_move_from_timescaledb_keeps_rows_and_aggregates() {
+    run_script("timescale_move.py", &["Chunks", "Aggregates"]);
+}
+
+#[test]
 fn functions_triggers_and_do_answer_as_postgresql_does() {
     run_script("routines.py", &["Routines", "Nodes"]);
 }

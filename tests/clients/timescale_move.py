@@ -1,0 +1,141 @@
+"""A move from TimescaleDB keeps its rows and its aggregates, beside stand-ins for the extension in plain PostgreSQL.
+
+    timescale_move.py CNOSDB_BINARY [CLASS]…
+
+timescale_live.py moves a real one.
+"""
+
+import subprocess
+
+import psycopg
+from moving_in import MoveTest, texts
+from old_databases import PASSWORD
+from pods import main
+from psycopg import errors
+from timescale_stand_in import AIR, chunk
+
+C1 = "_timescaledb_internal.c1"
+AGGREGATE = """CREATE FUNCTION time_bucket(interval, timestamptz) RETURNS timestamptz RETURN date_bin($1, $2, '2000-01-03Z');
+    ALTER EXTENSION plpgsql ADD FUNCTION time_bucket;
+    CREATE FUNCTION twice(real) RETURNS float8 LANGUAGE sql IMMUTABLE AS 'SELECT $1 * 2';
+    CREATE VIEW _timescaledb_internal.direct AS SELECT time_bucket('1 day', "At") AS day, "Site", sum(twice(v)) FROM air GROUP BY 1, 2;
+    CREATE TABLE _timescaledb_internal.stored AS TABLE _timescaledb_internal.direct; CREATE VIEW daily AS TABLE _timescaledb_internal.stored;
+    INSERT INTO _timescaledb_catalog.hypertable (schema_name, table_name, column_name, time_interval) VALUES ('_timescaledb_internal', 'stored', 'day', '10 days');
+    INSERT INTO _timescaledb_catalog.continuous_agg VALUES (2, 1, 'daily', 'direct');
+    INSERT INTO timescaledb_information.jobs (hypertable_name, config) VALUES ('air', '{"drop_after": "100 years"}'), ('daily', '{"drop_after": "200 years"}')"""
+BLOCKS = """CREATE TABLE blocks (height bigint NOT NULL, fee int); CREATE FUNCTION top() RETURNS bigint LANGUAGE sql STABLE AS 'SELECT 9::bigint';
+    INSERT INTO _timescaledb_catalog.hypertable (schema_name, table_name, column_name, integer_interval, integer_now_func) VALUES ('public', 'blocks', 'height', 100, 'top');
+    INSERT INTO timescaledb_information.jobs (hypertable_name, config) VALUES ('blocks', '{"drop_after": 5000}')"""
+
+
+def marked(kind, statements):
+    """Returns statements between the messages by which TimescaleDB marks a compression or a decompression."""
+    message = "SELECT pg_logical_emit_message(true, '::timescaledb-{}-{}', '')"
+    return f"{message.format(kind, 'start')}; {statements}; {message.format(kind, 'end')}"
+
+
+def unsent(statements):
+    """Returns statements whose changes of the first chunk reach no subscriber, and which give it another file."""
+    return f"ALTER TABLE {C1} SET UNLOGGED; {statements}; ALTER TABLE {C1} SET LOGGED"
+
+
+def dropped(name):
+    return f"DROP TABLE _timescaledb_internal.{name}; DELETE FROM _timescaledb_catalog.chunk WHERE table_name = '{name}'"
+
+
+class Chunks(MoveTest):
+    def test_rows_that_only_move_between_batches_are_no_changes(self):
+        self.old.execute(AIR)
+        self.subscribe()
+        self.wait_until_equal("air")
+        moves = marked("compression", f"CREATE TEMP TABLE batch AS TABLE {C1}; {marked('decompression', 'SELECT')}; DELETE FROM {C1}")
+        self.old.execute(f"{moves}; INSERT INTO {C1} VALUES ('2024-01-01 00:01Z', 'late', 0)")
+        self.wait_until_equal("""air WHERE "Site" = 'late'""")
+        self.assertEqual(self.new.execute("SELECT count(*) FROM air").fetchone(), (73,))
+        self.old.execute(f"{marked('decompression', f'INSERT INTO {C1} TABLE batch')}; UPDATE air SET v = -v WHERE v = 9")
+        self.wait_until_equal("air")
+
+    def test_chunks_of_an_associated_schema_and_merged_ones_reach_their_hypertable(self):
+        self.old.execute(f"{AIR}; CREATE SCHEMA parts; {chunk('p2', 2, 'parts')}; SELECT lo_create(0)")
+        self.subscribe()
+        self.assertIn("large objects are left out: 1", self.notices)
+        self.wait_until_equal("air")
+        merged = marked("compression", f"INSERT INTO {C1} TABLE _timescaledb_internal._hyper_1_4_chunk; {dropped('_hyper_1_4_chunk')}")
+        self.old.execute(f"{chunk('p3', 3, 'parts')}; {chunk('_hyper_1_4_chunk', 4)}; {merged}")
+        self.wait_until_equal("air")
+        self.assertRaises(errors.UndefinedTable, self.new.execute, "SELECT * FROM p2")
+
+    def test_unsent_deletes_are_copied_again_and_dropped_chunks_stay(self):
+        self.old.execute(f"""{AIR}; {chunk("c2", 2)}; CREATE TABLE t (n int) PARTITION BY LIST (n); CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1);
+            CREATE TABLE t2 PARTITION OF t DEFAULT; INSERT INTO t VALUES (1), (2)""")
+        self.subscribe("ALL TABLES WITH (publish_via_partition_root)")
+        self.wait_until_equal("air", "t")
+        self.old.execute(f"""{unsent("DELETE FROM air WHERE v < 9")}; TRUNCATE t1; INSERT INTO t VALUES (2); {dropped("c2")}""")
+        self.wait_until_equal("""air WHERE "At" < '2024-01-02Z'""", "t")
+        # The key of a row that is still here returns, and its change precedes the new copy.
+        self.old.execute(f"{unsent('DELETE FROM air WHERE v = 9')}; INSERT INTO {C1} VALUES ('2024-01-01 03:00Z', 's0', -1)")
+        self.wait_until_equal("""air WHERE "At" < '2024-01-02Z'""")
+        self.old.execute(f"DELETE FROM air WHERE v = -1; INSERT INTO {C1} VALUES ('2024-01-01 03:30Z', 's0', -2)")
+        self.wait_until_equal("""air WHERE "At" < '2024-01-02Z'""")
+        self.assertEqual(self.new.execute("""SELECT count(*) FROM air WHERE "At" >= '2024-01-02Z'""").fetchone(), (72,))
+
+
+class Aggregates(MoveTest):
+    def create_aggregate(self):
+        """Its first day has lost all rows, the second those of one site, and the third a few."""
+        self.old.execute(f"""{AIR}; {"; ".join(chunk(f"c{day}", day) for day in range(2, 6))}; {AGGREGATE}; {BLOCKS}; {dropped("c1")};
+            DELETE FROM air WHERE "Site" = 's1' AND "At" < '2024-01-03 09:00Z'""")
+
+    def move(self, *options):
+        command = [f"{self.nodes[0].binary}-cli", f"--port={self.new.info.port}", "--dbname=moved", "move", self.name, "--publication=p", *options]
+        done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+        return done.returncode, done.stdout
+
+    def test_a_copy_brings_stored_windows_policies_and_integer_times(self):
+        self.create_aggregate()
+        self.old.execute("INSERT INTO blocks VALUES (1, 1)")
+        self.copy()
+        self.assert_equal("air", "daily", "blocks")
+        self.assertIn("""\"daily" keeps its stored windows before '2024-01-03 00:00:00.000001+00'""", self.notices)
+        policies = "SELECT config ->> 'drop_after' FROM timescaledb_information.jobs WHERE proc_name = 'policy_retention' ORDER BY 1"
+        self.assertEqual(self.new.execute(policies).fetchall(), [("100 years",), ("200 years",), ("5000",)])
+        self.new.execute("""SELECT remove_retention_policy('daily'); INSERT INTO air VALUES ('2024-01-04 00:01Z', 'late', 2)""")
+        self.assertEqual(self.copy().rowcount, 0)
+        self.assertEqual(len(self.new.execute(policies).fetchall()), 2)
+        self.assertEqual(self.new.execute("""SELECT sum FROM daily WHERE "Site" = 'late'""").fetchall(), [(4,)])
+        self.assertRaises(errors.ObjectNotInPrerequisiteState, self.new.execute, "ALTER MATERIALIZED VIEW daily ATTACH HISTORY")
+
+    def test_one_command_reports_follows_repairs_and_brings_functions_and_roles(self):
+        self.create_aggregate()
+        self.old.execute(f"""CREATE USER app PASSWORD $${PASSWORD}$$; CREATE ROLE keeper;
+            CREATE TABLE notes (id serial PRIMARY KEY, note text, size float8 GENERATED ALWAYS AS (length(note) * 2) STORED, address inet, code char(3));
+            CREATE FUNCTION shout() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.note = upper(NEW.note); RETURN NEW; END';
+            CREATE TRIGGER loud BEFORE INSERT ON notes FOR EACH ROW EXECUTE FUNCTION shout(); CREATE VIEW sites AS SELECT DISTINCT "Site" FROM daily;
+            CREATE FUNCTION inner_abs(int) RETURNS int LANGUAGE internal AS 'int4abs'; INSERT INTO notes (note, address, code) VALUES ('a', '192.0.2.1', 'x');
+            CREATE TABLE sizes (n real, doubled float8 GENERATED ALWAYS AS (twice(n)) STORED); INSERT INTO sizes VALUES (1);
+            ALTER TABLE notes OWNER TO keeper; GRANT INSERT, SELECT ON notes, daily TO app; GRANT USAGE ON notes_id_seq TO app""")
+        self.new.execute("CREATE TENANT moved WITH mode = 'postgresql'")
+        self.new = self.nodes[0].connect(dbname="moved")
+        status, said = self.move()
+        self.assertEqual(status, 1)
+        self.assertRegex(said, "(?s)ALTER TABLE _timescaledb_internal.stored REPLICA IDENTITY FULL.*CREATE PUBLICATION")
+        self.old.execute("CREATE PUBLICATION p FOR ALL TABLES")
+        status, said = self.move()
+        self.assertRegex(said, "(?s)WARNING: +TimescaleDB cannot refresh.*Chunks: 4 of 4.*--finish")
+        self.old.execute(dropped("c2"))
+        self.wait_until_equal("air")
+        self.new.execute("""UPDATE air SET v = 0 WHERE "At" = '2024-01-05 01:00Z'""")
+        status, said = self.move("--finish")
+        self.assertEqual(status, 0, said)
+        self.assertRegex(said, '(?s)"air": the checksums of 3 chunks are equal; .*: 1\n.*"notes": the checksums are equal\n.*public.inner_abs is left out')
+        self.assert_equal("air", "daily", "sites", "sizes", "(SELECT id, note, size, address FROM notes) n")
+        app = self.nodes[0].connect(dbname="moved", user="app", password=PASSWORD)
+        self.assertEqual(app.execute("INSERT INTO notes (note) VALUES ('bc') RETURNING id, note, size").fetchone(), (2, "BC", 4))
+        self.assertEqual(texts(app, "SELECT * FROM daily"), texts(self.old, "SELECT * FROM daily"))
+        self.assertRaises(errors.InsufficientPrivilege, app.execute, "DELETE FROM notes")
+        self.assertRaises(psycopg.OperationalError, self.nodes[0].connect, dbname="moved", user="app", password="other")
+        self.assertEqual(self.new.execute("SELECT tableowner FROM pg_tables WHERE tablename = 'notes'").fetchone(), ("keeper",))
+
+
+if __name__ == "__main__":
+    main()
