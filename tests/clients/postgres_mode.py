@@ -262,6 +262,32 @@ class Roles(WithApplication):
         self.guest.execute("DELETE FROM devices")
         self.assertEqual(outcome(self.app, "SELECT * FROM readings"), [])
 
+    def test_the_action_of_a_foreign_key_runs_as_the_owner_of_its_table(self):
+        self.app.execute(READINGS + """; GRANT DELETE ON devices TO guest;
+            CREATE TABLE notes (id text REFERENCES devices ON DELETE CASCADE); INSERT INTO notes VALUES ('a');
+            CREATE TABLE seen (tg text, who text); GRANT INSERT ON seen TO guest;
+            CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO seen VALUES (TG_WHEN, current_user); RETURN OLD; END'""")
+        for table in "notes", "readings":
+            for when in "BEFORE", "AFTER":
+                self.app.execute(f"CREATE TRIGGER {when}_it {when} DELETE ON {table} FOR EACH ROW EXECUTE FUNCTION see()")
+        self.guest.execute("DELETE FROM devices")
+        self.assertEqual(outcome(self.app, "SELECT * FROM seen ORDER BY 1"), [("AFTER", "guest")] * 2 + [("BEFORE", "app")] * 2)
+        self.assertEqual(outcome(self.guest, "SELECT * FROM notes"), "42501")
+
+    def test_a_transaction_refreshes_the_view_of_another_role_with_its_privileges(self):
+        self.app.execute("CREATE TABLE t AS SELECT 1 AS n; CREATE MATERIALIZED VIEW who AS SELECT n, current_user::text FROM t")
+        archive, url = self.enterContext(tempfile.NamedTemporaryFile()), self.node.url.removesuffix("cnosdb") + "shop"
+        tool("pg_dump", "-Fc", "-f", archive.name, url)
+        tool("pg_restore", "-1", "--clean", "-d", url, archive.name)
+        self.assertEqual(outcome(self.app, "SELECT * FROM who"), [(1, "app")])
+        self.app.execute("CREATE FUNCTION f() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 1; END'")
+        self.app.execute("CREATE MATERIALIZED VIEW calls AS SELECT f()")
+        admin = self.connect("postgres")
+        self.assertEqual(outcome(admin, "DELETE FROM t; REFRESH MATERIALIZED VIEW calls"), "25001")
+        self.assertEqual(outcome(admin, "ALTER TABLE t OWNER TO guest; REFRESH MATERIALIZED VIEW who"), "42501")
+        self.assertEqual(outcome(admin, "SELECT current_user"), [("postgres",)])
+
     def test_an_owner_needs_only_create_for_hypertables_views_and_retention(self):
         self.app.execute("GRANT CREATE ON SCHEMA public TO guest")
         self.guest.execute(READINGS)
@@ -272,6 +298,8 @@ class Roles(WithApplication):
         self.assertEqual(outcome(self.app, "SELECT v FROM daily"), [(1,)])
         for statement in "SELECT * FROM readings", "SELECT * FROM _sealed_daily", "BACKUP DATABASE public TO 'own/'":
             self.assertEqual(outcome(self.app, statement), "42501", statement)
+        self.admin.execute("GRANT pg_read_all_data TO app")
+        self.app.execute("BACKUP DATABASE public TO 'own/'")
 
     def test_no_role_gets_a_hold_on_the_retention_of_another(self):
         self.app.execute(READINGS + "; GRANT CREATE ON SCHEMA public TO guest; GRANT SELECT ON readings TO guest")

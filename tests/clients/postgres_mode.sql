@@ -161,6 +161,19 @@ DROP PROCEDURE twice(int)
 DROP FUNCTION fill(int)
 DROP ROUTINE fill
 
+-- The action of a foreign key runs as the owner of its table.
+CREATE TABLE kinds (id integer PRIMARY KEY)
+CREATE TABLE things (kind integer REFERENCES kinds ON UPDATE CASCADE ON DELETE SET NULL, who text)
+CREATE FUNCTION sign_it() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.who := current_user; RETURN NEW; END'
+INSERT INTO kinds VALUES (1)
+INSERT INTO things VALUES (1)
+CREATE TRIGGER signed BEFORE UPDATE ON things FOR EACH ROW EXECUTE FUNCTION sign_it()
+ALTER TABLE things OWNER TO app
+UPDATE kinds SET id = 2
+SELECT *, current_user::text FROM things
+DROP TABLE things, kinds
+DROP FUNCTION sign_it
+
 -- What job queues and monitors compute.
 SELECT ('x' || md5(n::text))::bit(64)::bigint, ('x' || md5(n::text))::bit(32)::int, ('x' || n)::bit(7)::int FROM generate_series(1, 9) n ORDER BY n
 SELECT 'xff'::text::bit(32)::bigint, '101'::bit(4)::int, NULL::text::bit(8)::int

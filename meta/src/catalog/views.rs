@@ -104,15 +104,19 @@ impl LateRows {
 impl View {
     /// The option of a history: it has the windows that begin before this time. Empty at first.
     pub const STORED_UNTIL: &str = "stored_until";
+    /// What precedes its name in those of the tables that have its expired windows.
+    pub const TABLE_PREFIXES: [&str; 2] = [Self::SEALED_PREFIX, Self::HISTORY_PREFIX];
+    const SEALED_PREFIX: &str = "_sealed_";
+    const HISTORY_PREFIX: &str = "_history_";
 
     /// Returns the name that its [history](Catalog::history_of) has or gets.
     pub fn history_name(&self) -> String {
-        format!("_history_{}", self.name)
+        format!("{}{}", Self::HISTORY_PREFIX, self.name)
     }
 
     /// Returns the name that the table of its [sealed states](Catalog::sealed_of) has or gets.
     pub fn sealed_name(&self) -> String {
-        format!("_sealed_{}", self.name)
+        format!("{}{}", Self::SEALED_PREFIX, self.name)
     }
 
     /// Returns how the reason begins for which expiry waits for it.
@@ -155,7 +159,7 @@ impl Catalog {
 
     /// Returns the view whose history or sealed states a table has.
     pub fn view_kept_in(&self, table: &TableSchema) -> Option<&Arc<View>> {
-        let name = table.name.strip_prefix("_sealed_").or(table.name.strip_prefix("_history_"))?;
+        let name = View::TABLE_PREFIXES.into_iter().find_map(|one| table.name.strip_prefix(one))?;
         let view = self.view(table.database, name)?;
         let mut own = self.sealed_of(view).into_iter().chain(self.history_of(view));
         own.any(|one| one.id == table.id).then_some(view)

@@ -39,9 +39,8 @@ impl<'a> Environment<'a> {
             session,
             outer: None,
             _privileges: session.borrow_privileges(Loan {
-                definer: definer.or(session.system.loan().definer),
-                target: None,
-                partition: None,
+                definer: definer.or(session.system.loan().user()),
+                ..Loan::default()
             }),
             _nesting: session.routines.nest(|own| {
                 own.may_commit &=

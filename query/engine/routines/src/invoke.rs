@@ -91,11 +91,10 @@ pub fn invoke<'a>(
                 calls(session, execute, callee, arguments).await.map(Answer::Results)
             }
             Invocation::Trigger(firing) => {
-                let _closed = session.borrow_privileges(Loan {
-                    target: None,
-                    partition: None,
-                    ..session.system.loan()
-                });
+                // PostgreSQL 15 runs AFTER triggers once the action of a foreign key has ended.
+                let loan = session.system.loan();
+                let definer = if firing.trigger.is_before { loan.user() } else { loan.definer };
+                let _closed = session.borrow_privileges(Loan { definer, ..Loan::default() });
                 fire(session, execute, firing).await.map(Answer::Row)
             }
         }

@@ -1,6 +1,6 @@
 //! Who owns what a session creates. A view, a schedule or a publication works with the privileges of its owner.
 
-use meta::{AclCommand, AlterTable, Catalog, Command, Securable, ViewChange};
+use meta::{AclCommand, AlterTable, Catalog, Command, Securable, View, ViewChange};
 use model::{DatabaseId, TableId, UserId, sqlstate};
 use runtime::access::Need;
 use values::error::{Error, Result};
@@ -35,7 +35,7 @@ impl Session {
         let Some((schema, name)) = name_given(&catalog, command) else {
             return Ok(());
         };
-        for prefix in ["_sealed_", "_history_"] {
+        for prefix in View::TABLE_PREFIXES {
             let view = name.strip_prefix(prefix).and_then(|name| catalog.view(schema, name));
             let table = catalog.relation(schema, &format!("{prefix}{name}"));
             for id in view.map(|one| one.id).into_iter().chain(table.map(|one| one.id)) {

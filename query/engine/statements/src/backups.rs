@@ -173,7 +173,10 @@ async fn drop_backup(
 fn backed_up(session: &Session, name: Option<&str>) -> Result<Option<DatabaseId>> {
     let Some(name) = name else { return session.check(Need::Administer).map(|()| None) };
     let database = session.user_database(name)?;
-    session.check(Need::Define(Object::database(database.id)))?;
+    session.check(Need::own_schema(database.id))?;
+    session.check(Need::Read(Object::database(database.id))).map_err(|error| {
+        error.hint("a backup has all tables of its schema: ask for SELECT, or for pg_read_all_data")
+    })?;
     check_is_no_policy(name)?;
     let catalog = session.catalog();
     for partition in catalog.relations(database.id).filter(|one| one.is_partition()) {
@@ -217,8 +220,8 @@ async fn open(session: &Session, statement: &BackupStatement) -> Result<Store> {
     let BackupStatement { store, connection, .. } = statement;
     let (who, catalog) = (session.identity(), session.catalog());
 
-    let defines = |id| session.check(Need::Define(Object::database(id))).is_ok();
-    if !catalog.databases(who.tenant).any(|database| defines(database.id)) {
+    let owns = |id| session.check(Need::own_schema(id)).is_ok();
+    if !catalog.databases(who.tenant).any(|database| owns(database.id)) {
         session.check(Need::Govern).map_err(|error| match error.sqlstate {
             sqlstate::INSUFFICIENT_PRIVILEGE => {
                 Error::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for backups")

@@ -100,8 +100,11 @@ async fn write_rows(
 }
 
 fn count(session: &Session, event: Event, count: u64) {
-    let database = session.database();
-    database.statistics().add(&database.catalog(), session.identity().tenant, event, count);
+    // No other tenant has `pg_stat_database`.
+    if session.is_postgres_mode() {
+        let database = session.database();
+        database.statistics().add(&database.catalog(), session.identity().tenant, event, count);
+    }
 }
 
 async fn execute_supervised(

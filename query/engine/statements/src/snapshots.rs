@@ -19,13 +19,14 @@ use runtime::access::{Need, Object};
 use session::Session;
 use session::planning::uses::submit_record;
 use session::state::transaction::compound::tables_read;
-use session::write::refresh::{InZone, reader_for};
+use session::write::refresh::{InZone, Reader};
 use sql::statement::definition::{MaterializedView, ViewOptions};
 use sql::statement::ordinary::{Ddl, NewTable};
 use table_definitions::define::undecided::lacks_time;
 use values::error::{Error, Result};
 use writer::Refill;
 
+pub(crate) use self::refresh::is_subscribed;
 use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::ordinary::{apply_ddl, in_transaction};
 use crate::ddl::restore::{NotedOwner, is_restoring};
@@ -181,7 +182,7 @@ impl NewSnapshot<'_> {
     async fn define_and_fill(&self, session: &Arc<Session>) -> Result<Output> {
         let owner = Some(session.new_owner()?);
         let reader =
-            self.with_data.then(|| reader_for(session, &self.name[1], owner)).transpose()?;
+            self.with_data.then(|| Reader::of(session, &self.name[1], owner)).transpose()?;
         let mut commands =
             view_commands(session, (&self.name, self.columns), false, self.query).await?;
         let Command::CreateView { database, name, columns, definition, .. } = commands.remove(0)

@@ -200,7 +200,7 @@ pub trait Host: Send + Sync {
     /// Begins a job that ends with the transaction.
     fn begin_job<'a>(&'a self, table: &'a TableSchema) -> BoxFuture<'a, Result<Arc<RunningJob>>>;
 
-    /// Lets a foreign key read and change a table whatever the user's privileges, until the result is dropped.
+    /// Lets a foreign key read and change a table as its owner, until the result is dropped.
     fn open(&self, table: &TableSchema) -> Box<dyn Send + '_>;
 
     /// Commits writes at once that no query sees before the transaction commits.

@@ -353,6 +353,8 @@ impl<'a> Writer<'a> {
                 .act_on_hypertable((&child, foreign_key), action, &keys, new_keys.as_deref())
                 .await;
         }
+        let ctx = self.ctx;
+        let _open = ctx.host.open(child.schema);
         let deletes = action == Action::Cascade && new_keys.is_none();
         let parts: Vec<_> = foreign_key.assigned(new_keys.is_none()).collect();
         self.assigned = parts.iter().map(|part| foreign_key.columns[*part]).collect();

@@ -30,15 +30,24 @@ pub(crate) struct CurrentRole {
 pub struct Loan {
     /// The owner of the SECURITY DEFINER function that runs.
     pub definer: Option<UserId>,
+    /// The owner of the table that a foreign key changes, or whose constraints are checked.
+    pub table_owner: Option<UserId>,
     /// See [`Identity::target`].
     pub target: Option<TableId>,
     /// The partition that a write of a partitioned table is confined to.
     pub partition: Option<TableId>,
 }
 
+impl Loan {
+    /// Returns the user that the session acts as, if that is borrowed.
+    pub fn user(self) -> Option<UserId> {
+        self.table_owner.or(self.definer)
+    }
+}
+
 impl CurrentRole {
     pub(crate) fn applied_to(self, login: Identity) -> Identity {
-        let user = self.loan.definer.or(self.user).unwrap_or(login.user);
+        let user = self.loan.user().or(self.user).unwrap_or(login.user);
         let is_client = login.is_client && user == login.user;
         Identity { user, role: self.key, target: self.loan.target, is_client, ..login }
     }
@@ -61,7 +70,7 @@ impl Settings {
     /// Returns what `current_user` does.
     pub fn current_user(&self) -> String {
         let definer = self.system.upgrade().and_then(|system| {
-            let definer = system.loan().definer?;
+            let definer = system.loan().user()?;
             system.catalog().role_name(definer).map(str::to_owned)
         });
         definer
@@ -86,7 +95,7 @@ impl Settings {
         name: Option<&str>,
     ) -> Result<Option<String>> {
         let system = self.system.upgrade();
-        if system.as_ref().is_some_and(|system| system.loan().definer.is_some()) {
+        if system.as_ref().is_some_and(|system| system.loan().user().is_some()) {
             let message =
                 format!("cannot set parameter \"{setting}\" within security-definer function");
             return Err(Error::new(INSUFFICIENT_PRIVILEGE, message));

@@ -36,6 +36,13 @@ impl Session {
         })
     }
 
+    /// Does [`Self::open_table`], and runs the table's defaults, checks and BEFORE triggers as its owner.
+    pub fn open_as_owner(&self, table: TableId) -> Borrowing<'_> {
+        let loan = self.system.loan();
+        let table_owner = self.owner_of(table).or(loan.table_owner);
+        self.borrow_privileges(Loan { target: Some(table), table_owner, ..loan })
+    }
+
     /// Lets the session read and write a table. No expression of the user may then see its rows.
     pub fn open_table(&self, table: TableId) -> Borrowing<'_> {
         self.borrow_privileges(Loan { target: Some(table), ..self.system.loan() })

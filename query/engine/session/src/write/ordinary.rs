@@ -579,7 +579,7 @@ impl Host for Writing<'_> {
     }
 
     fn open(&self, table: &TableSchema) -> Box<dyn Send + '_> {
-        Box::new(self.session.open_table(table.id))
+        Box::new(self.session.open_as_owner(table.id))
     }
 
     fn lock<'a>(

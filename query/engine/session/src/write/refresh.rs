@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use catalog::settings::SavedSettings;
+use catalog::settings::role::Loan;
 use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::datatypes::TimestampNanosecondType;
 use datafusion::execution::SendableRecordBatchStream;
@@ -19,6 +20,7 @@ use writer::{Refill, RowSource};
 
 use crate::planning;
 use crate::state::Session;
+use crate::state::loans::Borrowing;
 use crate::write::ordinary::Writing;
 
 /// While it lives, a session has the zone of a snapshot. Then it gets all its settings back.
@@ -44,31 +46,50 @@ impl Drop for InZone<'_> {
     }
 }
 
-/// Returns the session that runs the query of a snapshot with some owner.
-///
-/// # Errors
-/// 25001 if that is another one, which would miss the changes of the open transaction.
-pub fn reader_for(
-    session: &Arc<Session>,
-    name: &str,
-    owner: Option<UserId>,
-) -> Result<Arc<Session>> {
-    let Some(owner) = owner.filter(|owner| *owner != session.identity().user) else {
-        return Ok(Arc::clone(session));
-    };
-    let catalog = session.catalog();
-    let owner = catalog.user_by_id(owner).ok_or_else(|| {
-        let message = format!("the owner of materialized view \"{name}\" was dropped");
-        Error::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
-            .hint("drop the view, and create it again")
-    })?;
-    if session.has_changes() {
+/// The session that runs the query of a snapshot.
+pub struct Reader {
+    /// That of the statement, or a new one of the owner.
+    pub session: Arc<Session>,
+    /// The owner that the statement's session acts as, and the error of each call of a user's
+    /// function, which could leave objects in that session.
+    borrowed: Option<(UserId, Error)>,
+}
+
+impl Reader {
+    /// Returns that of a snapshot with some owner.
+    ///
+    /// # Errors
+    /// 25001 if it needs another session, which would miss the changes of the open transaction.
+    pub fn of(session: &Arc<Session>, name: &str, owner: Option<UserId>) -> Result<Self> {
+        let Some(owner) = owner.filter(|owner| *owner != session.identity().user) else {
+            return Ok(Self { session: Arc::clone(session), borrowed: None });
+        };
+        let catalog = session.catalog();
+        let owner = catalog.user_by_id(owner).ok_or_else(|| {
+            let message = format!("the owner of materialized view \"{name}\" was dropped");
+            Error::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
+                .hint("drop the view, and create it again")
+        })?;
+        if !session.has_changes() {
+            return Ok(Self { session: session.for_functions_of(owner)?, borrowed: None });
+        }
         let message = format!(
             "only its owner can fill materialized view \"{name}\" after changes in the same transaction"
         );
-        return Err(Error::new(sqlstate::ACTIVE_SQL_TRANSACTION, message).hint("COMMIT first"));
+        let error = Error::new(sqlstate::ACTIVE_SQL_TRANSACTION, message);
+        if !session.is_postgres_mode() {
+            return Err(error.hint("COMMIT first"));
+        }
+        let error =
+            error.hint("it calls a user's function: COMMIT first, or SET ROLE to its owner");
+        Ok(Self { session: Arc::clone(session), borrowed: Some((owner.id, error)) })
     }
-    session.for_functions_of(owner)
+
+    /// Gives its session the privileges of the owner, until the result is dropped.
+    pub fn act_as_owner(&self) -> Option<Borrowing<'_>> {
+        let definer = Some(self.borrowed.as_ref()?.0);
+        Some(self.session.borrow_privileges(Loan { definer, ..Loan::default() }))
+    }
 }
 
 /// Replaces the rows of a table by those of a query in a session, or by none. Returns their number.
@@ -76,20 +97,23 @@ pub fn store<'a>(
     session: &'a Arc<Session>,
     table: &'a TableSchema,
     how: Refill,
-    query: Option<(&'a Arc<Session>, &'a Statement)>,
+    query: Option<(&'a Reader, &'a Statement)>,
 ) -> BoxFuture<'a, Result<u64>> {
     Box::pin(async move {
         let writing = Writing::of(session);
         let ctx = writing.context()?;
         let outcome = match query {
-            Some((reader, query)) => {
+            Some((Reader { session: reader, borrowed }, query)) => {
                 let source: &RowSource<'_> = &move || {
                     Box::pin(async move {
                         let rows = planning::query(reader, query, &[]).await?;
                         Ok(warning_of_nanoseconds(session, &table.name, rows))
                     })
                 };
-                reader.serving_calls(writer::refill(&ctx, table, how, Some(source))).await?
+                let runner = borrowed.as_ref().map_or(Ok(reader), |(_, error)| Err(error));
+                reader
+                    .serving_calls_in(runner, writer::refill(&ctx, table, how, Some(source)))
+                    .await?
             }
             None => writer::refill(&ctx, table, how, None).await?,
         };

@@ -10,7 +10,7 @@ use model::ordinary::Index;
 use model::{DatabaseId, Dialect, TableSchema, sqlstate};
 use session::Session;
 use session::planning::views::query_of;
-use session::write::refresh::{InZone, reader_for, store};
+use session::write::refresh::{InZone, Reader, store};
 use sql::ast::of_query;
 use sql::dialect_marks::unmarked;
 use sql::statement::ordinary::NewColumn;
@@ -34,26 +34,27 @@ pub(super) async fn run(
         Some(table) if is_sent(&catalog, table) => Refill::Difference,
         _ => how,
     };
-    let reader = with_data.then(|| reader_for(session, &view.name, view.owner)).transpose()?;
+    let reader = with_data.then(|| Reader::of(session, &view.name, view.owner)).transpose()?;
     Box::pin(fill(session, view, how, reader.as_ref())).await.map(drop)
 }
 
-/// Stores the rows that the query gives in the session `reader`, or none. Returns their number.
+/// Stores the rows that the query gives for a `reader`, or none. Returns their number.
 pub(super) async fn fill(
     session: &Arc<Session>,
     view: &View,
     how: Refill,
-    reader: Option<&Arc<Session>>,
+    reader: Option<&Reader>,
 ) -> Result<u64> {
     let (catalog, old) = (session.catalog(), view.snapshot.clone().unwrap_or_default());
     let table =
         catalog.table_by_id(view.id).ok_or_else(|| catalog_conflict("the view was dropped"))?;
     let count = match reader {
         Some(reader) => {
-            let _zone = InZone::begin(reader, old.zone.as_deref())?;
-            let _dialect = reader.impose(unmarked(&view.definition).0);
+            let _owner = reader.act_as_owner();
+            let _zone = InZone::begin(&reader.session, old.zone.as_deref())?;
+            let _dialect = reader.session.impose(unmarked(&view.definition).0);
             let query = query_of(&catalog, view)?;
-            check_types(table, &columns_of(reader, view.database, &query).await?)?;
+            check_types(table, &columns_of(&reader.session, view.database, &query).await?)?;
             store(session, table, how, Some((reader, &of_query(query)))).await?
         }
         None => store(session, table, how, None).await?,
@@ -119,10 +120,14 @@ fn check_types(table: &TableSchema, found: &[NewColumn]) -> Result<()> {
 fn is_sent(catalog: &Catalog, table: &TableSchema) -> bool {
     let tenant =
         catalog.database_by_id(table.database).and_then(|one| catalog.tenant_by_id(one.tenant));
-    let mut beside =
-        catalog.subscriptions().filter(|one| one.definition.database == Some(table.database));
     tenant.is_some_and(|tenant| {
         tenant.publications.values().any(|one| one.tables.contains(&table.id))
-    }) || beside
-        .any(|one| Subscription::of(&one.definition).is_ok_and(|one| one.selects(catalog, table)))
+    }) || is_subscribed(catalog, table)
+}
+
+/// Returns whether a subscription sends a table.
+pub(crate) fn is_subscribed(catalog: &Catalog, table: &TableSchema) -> bool {
+    let mut beside =
+        catalog.subscriptions().filter(|one| one.definition.database == Some(table.database));
+    beside.any(|one| Subscription::of(&one.definition).is_ok_and(|one| one.selects(catalog, table)))
 }
