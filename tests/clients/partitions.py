@@ -3,6 +3,7 @@
 partitions.py CNOSDB_BINARY [CLASS]…
 """
 
+import pathlib
 import sys
 import unittest
 
@@ -10,9 +11,11 @@ import node
 import postgres_mode
 import psycopg
 import servers
+from clusters import until
 from lent_privileges import outcome
 from pods import PodTest, main, start
 from postgres_mode import HERE, MODE, WithApplication, tool
+from pyiceberg.table import StaticTable
 
 TABLES = """
 CREATE TABLE t (ts bigint NOT NULL, v int) PARTITION BY RANGE (ts) {};
@@ -124,6 +127,38 @@ class OneNode(WithApplication):
     def test_a_publication_of_all_tables_has_each_row_once(self):
         self.connect("postgres").execute("CREATE PUBLICATION everything FOR ALL TABLES")
         self.assertEqual(outcome(self.app, "SELECT tablename FROM pg_publication_tables"), [("t",)])
+
+    def test_subscribers_copies_and_views_keep_the_rows_of_a_dropped_partition(self):
+        def subscribed():
+            return outcome(pg, "SELECT v FROM days ORDER BY 1")
+
+        admin, columns = self.connect("postgres"), "ts timestamptz PRIMARY KEY, v int"
+        self.app.execute(f"CREATE TABLE days ({columns}) PARTITION BY RANGE (ts); CREATE TABLE rest PARTITION OF days DEFAULT")
+        for n in 1, 2, 3:
+            self.app.execute(f"CREATE TABLE d{n} PARTITION OF days FOR VALUES FROM ('2020-01-0{n}Z') TO ('2020-01-0{n + 1}Z')")
+        self.app.execute("""CREATE MATERIALIZED VIEW weeks WITH (timescaledb.continuous)
+            AS SELECT time_bucket('7 days', ts), sum(v) FROM days GROUP BY 1""")
+        admin.execute("CREATE PUBLICATION p FOR TABLE days")
+        pg = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True))
+        pg.execute(f"CREATE TABLE days ({columns})")
+        address = f"host=127.0.0.1 port={self.node.port} user=postgres dbname=shop"
+        pg.execute(f"CREATE SUBSCRIPTION s CONNECTION '{address}' PUBLICATION p WITH (copy_data = false)")
+        self.app.execute("INSERT INTO days SELECT timestamptz '2019-12-31Z' + n * interval '1 day', n FROM generate_series(1, 4) n")
+        copy = "COPY INTO STORE 'safe' FROM public.days FILE_FORMAT = (type = 'ICEBERG') COPY_OPTIONS = (keep_expired = true)"
+        admin.execute(copy)
+        self.app.execute("DROP TABLE d2")
+        self.assertEqual(outcome(self.app, "DROP TABLE rest"), "0A000")
+        self.app.execute("TRUNCATE d3, rest; DROP TABLE d3, rest")
+        admin.execute(copy)
+        self.assertEqual(outcome(self.app, "SELECT v, sum FROM days, weeks"), [(1, 3)])
+        until(lambda: subscribed() == [(1,), (2,)])
+        (lake,) = pathlib.Path(self.store.split("'")[1]).glob("**/public/days")
+        self.assertEqual(sorted(StaticTable.from_metadata(str(lake)).scan().to_arrow()["v"].to_pylist()), [1, 2])
+
+    def test_influxql_refuses_the_name_of_a_partition(self):
+        for query in "SELECT * FROM low", "DELETE FROM low":
+            answer = self.node.post(200, "/query?tenant=shop&db=public", {"q": query}, auth=("app", ""))
+            self.assertIn('the partition \\"low', answer.text)
 
     def test_a_large_partition_is_detached_and_dropped(self):
         self.app.execute("INSERT INTO t SELECT n, 1 FROM generate_series(100, 100099) n")

@@ -44,8 +44,9 @@ pub fn delete<'a>(
             session.database().meta().refresh().await;
             let (database, catalog) = (buckets::holder(session, bucket).await?, session.catalog());
             let is_chosen = |name: &str| names.iter().all(|term| term.passes(name));
-            for table in names.iter().filter_map(|term| catalog.table(database.id, &term.value)) {
-                if is_chosen(&table.name) {
+            for Term { value: name, .. } in names.iter().filter(|term| is_chosen(&term.value)) {
+                if let Some(table) = session::partitions::measurement(&catalog, database.id, name)?
+                {
                     values::declared::check_instants(table, "InfluxDB's API")?;
                 }
             }

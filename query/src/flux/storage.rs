@@ -152,10 +152,10 @@ async fn readable(
                 .cloned()
                 .collect());
         };
-        let named = BTreeSet::from_iter(names)
-            .into_iter()
-            .filter_map(|name| catalog.table(database.id, name));
-        named.map(|table| check(table).map(|()| Arc::clone(table))).collect()
+        let named = BTreeSet::from_iter(names).into_iter().filter_map(|name| {
+            session::partitions::measurement(&catalog, database.id, name).transpose()
+        });
+        named.map(|table| table.and_then(|one| check(one).map(|()| Arc::clone(one)))).collect()
     };
     let mut found = find()?;
     // Another node may just have created it.

@@ -81,7 +81,11 @@ pub(super) fn find(
         let is_named = !sources.is_empty() && source.pattern.is_none();
         for database in holders {
             let schemas: Vec<_> = if is_named {
-                catalog.table(database.id, &source.name).into_iter().collect()
+                Vec::from_iter(session::partitions::measurement(
+                    &catalog,
+                    database.id,
+                    &source.name,
+                )?)
             } else {
                 let all = catalog.measurements(database.id);
                 all.filter(|table| sources.is_empty() || source.matches(&table.name)).collect()

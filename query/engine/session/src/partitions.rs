@@ -7,7 +7,7 @@ use std::sync::Arc;
 use meta::Catalog;
 use model::partitions::Bounds;
 use model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE;
-use model::{Dialect, TableSchema};
+use model::{DatabaseId, Dialect, TableSchema};
 use sql::partitions::{BoundedRows, named_after_only};
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -27,6 +27,20 @@ pub fn parent_of<'a>(
         Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, message)
             .hint("drop it: its rows are stored and restored with that table")
     })
+}
+
+/// Returns the series table that InfluxQL or Flux names as a measurement.
+///
+/// # Errors
+/// 0A000 for a partition, which would seem to have no rows.
+pub fn measurement<'a>(
+    catalog: &'a Catalog,
+    database: DatabaseId,
+    name: &str,
+) -> Result<Option<&'a Arc<TableSchema>>> {
+    let Some(table) = catalog.relation(database, name) else { return Ok(None) };
+    writer::partitions::refuse_partition(table, "InfluxDB's use")?;
+    Ok(table.is_series().then_some(table))
 }
 
 /// Returns the rows of a partitioned table within some bounds.

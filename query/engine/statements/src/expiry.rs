@@ -101,6 +101,17 @@ pub(crate) async fn drop_chunks(
     Ok(dropped)
 }
 
+/// Expires the rows of a dropped partition, in the open transaction.
+pub(crate) async fn drop_partition(session: &Arc<Session>, rows: &ChunkDrop) -> Result<()> {
+    let Some(reason) = remove(session, rows, LateRows::Conflict, CALL_WAIT_MAX).await? else {
+        return Ok(());
+    };
+    let message =
+        format!("cannot drop a partition of \"{}\" now, because {reason}", rows.table.name);
+    Err(Error::new(sqlstate::OBJECT_IN_USE, message)
+        .hint("try again later, or TRUNCATE it first to delete its rows everywhere"))
+}
+
 /// Ends the grace period and the hold of a retention policy that is set or removed.
 pub(crate) async fn reset_policy(session: &Session, table: &TableSchema) -> Result<()> {
     let catalog = session.catalog();

@@ -113,7 +113,7 @@ fn readable(
         values::declared::check_instants(table, "InfluxQL")
     };
     if source.pattern.is_none() {
-        let table = catalog.table(database.id, &source.name);
+        let table = session::partitions::measurement(&catalog, database.id, &source.name)?;
         return table.into_iter().map(|table| check(table).map(|()| Arc::clone(table))).collect();
     }
     let tables = catalog.tables(database.id);

@@ -12,12 +12,16 @@ use meta::{Catalog, Command, ExpiryCommand, Formats, Retained, States, View};
 use model::windows::window_of;
 use model::{DatabaseId, TableSchema, TimeRange, sqlstate};
 use runtime::access::{Need, Object};
+use sql::fragment::Fragment;
 use values::error::{Error, Result};
 
+use crate::planning;
 use crate::state::Session;
+use crate::state::hidden_rows::ReadingExpired;
 use crate::state::notice::Notice;
 use crate::timescale::chunks::Selection;
 use crate::write::aggregates::aggregates_of;
+use crate::write::bounds::time_in;
 
 /// Chunks that are about to be dropped.
 pub struct ChunkDrop {
@@ -123,6 +127,36 @@ impl ChunkDrop {
         let planned =
             Self { table: chosen.table, starts, times, spares_oldest, is_of_policy, views, kept };
         Ok((!times.is_empty()).then_some(planned))
+    }
+
+    /// Returns the drop of the rows that a partition has in its table, also of hidden ones. `source`
+    /// is that table with the condition of a range of times.
+    ///
+    /// # Errors
+    /// 0A000 if a materialized view would lose windows.
+    pub async fn of_partition(
+        session: &Arc<Session>,
+        table: &Arc<TableSchema>,
+        source: &Fragment,
+    ) -> Result<Option<Self>> {
+        let mut ends = Vec::new();
+        for end in ["SELECT min({0}) FROM {1}", "SELECT max({0}) FROM {1}"] {
+            let _hidden = ReadingExpired::begin(session);
+            let query = Fragment::fill(end, &[&Fragment::name(table.time_name()), source]);
+            ends.extend(time_in(planning::query(session, &query.statement()?, &[]).await?).await?);
+        }
+        // Readers spare expired times from deletes, so these reach no further than the rows.
+        let [min, max] = ends[..] else { return Ok(None) };
+        let views = aggregates_of(session, table.id).await?;
+        Ok(Some(Self {
+            table: Arc::clone(table),
+            starts: Vec::new(),
+            times: TimeRange { min, max },
+            spares_oldest: true,
+            is_of_policy: false,
+            views: views.into_iter().map(|one| one.view).collect(),
+            kept: Vec::new(),
+        }))
     }
 
     /// Returns the materialized views that must seal their rows.

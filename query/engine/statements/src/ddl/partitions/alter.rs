@@ -113,7 +113,7 @@ async fn prepare_drop(
         let parent =
             catalog.parent_of(table).filter(|parent| tables.iter().all(|one| one.id != parent.id));
         if let Some(parent) = parent {
-            rows::remove(session, parent, table).await?;
+            Box::pin(rows::expire(session, parent, table)).await?;
             unlist(session, parent, table).await?;
         }
     }

@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 use execution::coalesce::coalesce_batches;
 use futures::{StreamExt, TryStreamExt};
-use model::TableSchema;
+use model::{TableSchema, sqlstate};
+use session::state::notice::Notice;
+use session::timescale::drops::ChunkDrop;
+use session::write::change::published::is_published;
 use session::write::ordinary::{
     check_foreign_key, copy_rows, delete_without_triggers, pause_writers,
 };
@@ -19,6 +22,8 @@ use writer::hypertable::keys_query;
 
 use super::{apply_directly, current, definition, make_hypertable, path, redefine, rules};
 use crate::ddl::undecided::{checked_rows, count_checked};
+use crate::expiry::drop_partition;
+use crate::snapshots::is_subscribed;
 
 /// With more rows, a partition of a hypertable is detached as a hypertable, whose rows need not fit in memory.
 const ORDINARY_ROWS_MAX: u32 = 100_000;
@@ -83,11 +88,55 @@ pub(super) async fn move_out(
         false => planning::query(session, &query, &[]).await?,
     };
     let rows = coalesce_batches(rows).map_err(Error::from).boxed();
+    if has_archive(session, parent) && exceed(session, parent, &source, 0).await? {
+        let message = format!(
+            "the subscribers and copies of \"{}\" lose the rows of \"{}\", which is detached",
+            parent.name, table.name
+        );
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
     copy_rows(session, parent, &table, Some(rows)).await?;
     delete(session, parent, &source).await
 }
 
-/// Removes the rows of a partition. The caller checks privileges.
+/// Removes the rows of a dropped partition, and leaves them to subscribers, copies and views.
+/// The caller checks privileges.
+pub(super) async fn expire(
+    session: &Arc<Session>,
+    parent: &Arc<TableSchema>,
+    table: &TableSchema,
+) -> Result<()> {
+    let source = reserve(session, parent, table).await?;
+    let default = parent.partitioning().and_then(|all| all.default_partition());
+    // Only a range of times can expire.
+    if !parent.is_series() || default.is_some_and(|one| one.table == table.id) {
+        if has_archive(session, parent) && exceed(session, parent, &source, 0).await? {
+            let what = format!(
+                "dropping partition \"{}\", whose rows the subscribers and copies of \"{}\" would lose,",
+                table.name, parent.name
+            );
+            return Err(
+                Error::unsupported(what).hint("TRUNCATE it first to delete its rows everywhere")
+            );
+        }
+        return delete(session, parent, &source).await;
+    }
+    let _open = session.open_table(parent.id);
+    if let Some(rows) = Box::pin(ChunkDrop::of_partition(session, parent, &source)).await? {
+        Box::pin(drop_partition(session, &rows)).await?;
+    }
+    check_none_is_left(session, parent, &source).await
+}
+
+/// Returns whether a subscriber or an Iceberg copy would keep rows that expire in a table.
+fn has_archive(session: &Session, table: &TableSchema) -> bool {
+    let catalog = session.catalog();
+    let is_kept =
+        catalog.database_by_id(table.database).is_some_and(|one| one.expired.has_keeping_copy);
+    (is_kept && table.is_series()) || is_published(session, table) || is_subscribed(&catalog, table)
+}
+
+/// Deletes the rows of a truncated partition. The caller checks privileges.
 pub(super) async fn remove(
     session: &Arc<Session>,
     parent: &TableSchema,
@@ -113,6 +162,15 @@ async fn delete(session: &Arc<Session>, parent: &TableSchema, source: &Fragment)
     let _open = session.open_table(parent.id);
     let delete = source.clause("DELETE FROM {0}").statement()?;
     Box::pin(delete_without_triggers(session, parent, &delete)).await?;
+    check_none_is_left(session, parent, source).await
+}
+
+/// Makes COMMIT fail if others have written within the bounds of a hypertable.
+async fn check_none_is_left(
+    session: &Arc<Session>,
+    parent: &TableSchema,
+    source: &Fragment,
+) -> Result<()> {
     let left = source.clause("SELECT 1 FROM {0} LIMIT 1").statement()?;
     if parent.is_series() && count_checked(session, parent, &left).await? > 0 {
         return Err(writer::stale());
