@@ -28,6 +28,9 @@ POLICY = "SELECT add_retention_policy('t', INTERVAL '11 days', schedule_interval
 DROP = "SELECT drop_chunks('t', older_than => INTERVAL '11 days')"
 VIEW = "CREATE MATERIALIZED VIEW daily AS SELECT time_bucket('1 day', time) AS day, count(*) AS n, max(v) FROM t GROUP BY 1"
 REWRITE = "ALTER TABLE t ALTER v TYPE bigint USING v + 0"
+NARROW = "ALTER TABLE t ALTER v TYPE smallint"
+# A TTL of three days hides such a row in a moment.
+EXPIRING = "now() - INTERVAL '72 hours' + INTERVAL '3 seconds'"
 DOWNSAMPLE = "ALTER DATABASE d SET DOWNSAMPLE '1d:10y'", "ALTER DATABASE d SET TTL '21d'", "COMPACT DATABASE d"
 KEEP = "COPY INTO STORE 'lake' FROM DATABASE d FILE_FORMAT = (type = 'ICEBERG') COPY_OPTIONS = (keep_expired = true)"
 
@@ -143,17 +146,38 @@ class Local(unittest.TestCase):
         run(self.db, "ALTER DATABASE d SET TTL 'INF'")
         self.assertEqual((count(self.db), count(self.db, "plain")), (20, 20))
 
-    def test_hidden_rows_that_do_not_fit_a_new_type_go_with_a_warning(self):
-        run(self.db, fill("large", "30, 30", 100_000), "ALTER DATABASE d SET TTL '11d'", "ALTER TABLE t ALTER v TYPE smallint")
-        self.assert_warned("do not fit")
-        self.assertEqual(count(self.db), 5)
-        eventually(lambda: self.db.execute("SHOW JOBS").fetchall(), [])
-
-    def test_a_table_that_becomes_ordinary_warns_of_its_hidden_rows(self):
+    def test_no_change_of_a_table_removes_the_rows_that_a_longer_ttl_is_to_bring_back(self):
         run(self.db, "CREATE TABLE u (time timestamptz, id bigint)", "INSERT INTO u SELECT time, row_number() OVER () FROM t")
-        run(self.db, "ALTER DATABASE d SET TTL '11d'", "ALTER TABLE u ADD PRIMARY KEY (id)")
+        run(self.db, fill("large", "30, 30", 100_000), "ALTER DATABASE d SET TTL '11d'")
+        self.assertRaises(psycopg.errors.NumericValueOutOfRange, self.db.execute, NARROW)
+        self.assertRaises(psycopg.errors.ObjectNotInPrerequisiteState, self.db.execute, "ALTER TABLE u ADD PRIMARY KEY (id)")
+        eventually(lambda: self.db.execute("SHOW JOBS").fetchall(), [])
+        run(self.db, "ALTER DATABASE d SET TTL 'INF'")
+        self.assertEqual((count(self.db), count(self.db, "u")), (21, 20))
+
+    def test_expired_rows_that_nothing_needs_and_that_do_not_fit_go_with_a_warning(self):
+        run(self.db, "CREATE DATABASE e WITH TTL '3d'", "USE e", f"{KEYED} {CHUNKS}", "CREATE TABLE u (time timestamptz, id bigint)")
+        run(self.db, f"INSERT INTO u VALUES ({EXPIRING}, 1)", f"INSERT INTO t VALUES ({EXPIRING}, 'a', 100000), (now(), 'a', 1)")
+        eventually(lambda: count(self.db), 1)
+        run(self.db, KEEP.replace(" d ", " e ") + " EVERY '1 day'")
+        self.assertRaises(psycopg.errors.NumericValueOutOfRange, self.db.execute, NARROW)
+        run(self.db, "DROP SCHEDULE iceberg_e_to_lake", NARROW, "ALTER TABLE u ADD PRIMARY KEY (id)")
+        self.assert_warned("do not fit")
         self.assert_warned("an ordinary table has no TTL")
-        self.assertEqual(count(self.db, "u"), 5)
+
+    def test_a_longer_ttl_shows_no_row_that_breaks_a_valid_constraint(self):
+        run(self.db, fill("b", "30, 30", "NULL"), fill("a", "31, 31", 99), "CREATE TABLE u (v BIGINT, TAGS(k))")
+        run(self.db, "INSERT INTO u (time, k, v) SELECT time, k, v FROM t WHERE v > 0", "ALTER DATABASE d SET TTL '11d'")
+        run(self.db, "CREATE TABLE keys (k text PRIMARY KEY)", "INSERT INTO keys VALUES ('a')", "ALTER TABLE u ADD CONSTRAINT low CHECK (v < 9)")
+        run(self.db, "ALTER TABLE t ADD CONSTRAINT small CHECK (v < 9), ADD CONSTRAINT positive CHECK (v > 0), ALTER v SET NOT NULL")
+        run(self.db, "ALTER TABLE t ADD CONSTRAINT known FOREIGN KEY (k) REFERENCES keys", "ALTER DATABASE d SET TTL '25d'")
+        invalid = "SELECT conname FROM pg_constraint WHERE NOT convalidated ORDER BY 1"
+        self.assertRaises(psycopg.errors.NotNullViolation, self.db.execute, "ALTER DATABASE d SET TTL 'INF'")
+        self.assertEqual((count(self.db), self.db.execute(invalid).fetchall()), (12, []))
+        run(self.db, "ALTER TABLE t ALTER v DROP NOT NULL", "ALTER DATABASE d SET TTL 'INF'")
+        self.assert_warned('"small" of "t" is now NOT VALID')
+        self.assertEqual((count(self.db), self.db.execute(invalid).fetchall()), (22, [("known",), ("low",), ("small",)]))
+        self.assertRaises(psycopg.errors.CheckViolation, self.db.execute, fill("a", "1, 1", 99))
 
     def test_downsampled_windows_follow_wider_types_restores_and_deletes(self):
         run(self.db, fill("b"), "UPDATE t SET w = 1000 WHERE time < now() - INTERVAL '35 days'", *DOWNSAMPLE)
@@ -204,6 +228,12 @@ class Local(unittest.TestCase):
         run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS}", fill(), VIEW, KEEP, *DOWNSAMPLE, DROP, KEEP)
         run(self.db, "ALTER TABLE t ADD z int", fill("late", "14, 14"), KEEP, DROP, "TRUNCATE t", fill("later", "16, 16"), KEEP)
         self.assertEqual(self.copied(), (17, 17))
+
+    def test_an_update_of_rows_without_a_key_that_are_shown_again_warns_of_the_iceberg_copy(self):
+        run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS}", fill(), VIEW, KEEP, *DOWNSAMPLE, DROP, KEEP)
+        run(self.db, fill("late", "15, 15"), KEEP, "UPDATE t SET v = 2", KEEP)
+        self.assert_warned("twice, unless it has run")
+        self.assertEqual(self.copied(), (21, 29))
 
     def test_a_day_of_an_iceberg_copy_goes_on_changing_after_a_part_is_dropped(self):
         run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS.replace('day', 'hour')}")

@@ -173,6 +173,16 @@ class Databases(WithApplication):
         self.admin.execute("DROP ROLE app")
         self.refuses("does not exist", "guest", "store")
 
+    def test_a_renamed_database_finds_its_backups(self):
+        with self.node.connect(user="postgres", dbname="shop") as admin:
+            for n, what in enumerate(["ALL", "DATABASE public"]):
+                admin.execute(f"CREATE TABLE t{n} AS SELECT {n}; ALTER TABLE t{n} OWNER TO guest; BACKUP {what} TO 'safe'; DROP TABLE t{n}")
+        self.admin.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'shop'")
+        self.admin.execute("ALTER DATABASE shop RENAME TO store")
+        for n in 0, 1:
+            self.connect("postgres", "store").execute(f"RESTORE TABLE public.t{n} FROM 'safe'")
+            self.assertEqual(outcome(self.connect("guest", "store"), f"TABLE t{n}"), [(n,)])
+
     def test_the_most_specific_stored_setting_wins(self):
         self.admin.execute("""ALTER DATABASE shop SET timezone = 'Asia/Tokyo'; ALTER ROLE app SET timezone TO 'UTC';
             ALTER ROLE app IN DATABASE shop SET TIME ZONE 'Europe/Oslo'; ALTER ROLE app SET cnosdb.server_version = '16.7'""")

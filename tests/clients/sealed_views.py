@@ -177,6 +177,17 @@ class Local(Case):
         self.assert_warned("leaves out late rows")
         self.assert_whole()
 
+    def test_each_change_of_a_table_that_is_joined_to_the_rest_of_a_sealed_window_is_reported(self):
+        run(self.db, "INSERT INTO t VALUES ('2000-01-01 20:00Z', 'a', 1, 1), ('2000-01-02 10:00Z', 'a', 2, 1)")
+        run(self.db, "CREATE TABLE sites (k text PRIMARY KEY, site int)", "INSERT INTO sites VALUES ('a', 1), ('b', 2)")
+        self.create("medians", f"SELECT {SHIFTED} AS day, site, {MEDIAN} FROM t JOIN sites USING (k) GROUP BY 1, 2")
+        run(self.db, "SELECT drop_chunks('t', older_than => timestamptz '2000-01-02Z', newer_than => timestamptz '1999-01-01Z')")
+        for change in "UPDATE sites SET site = 3", "DELETE FROM sites WHERE k = 'b'", "TRUNCATE sites", "INSERT INTO sites VALUES ('a', 4)":
+            run(self.db, change)
+            self.assert_warned('does not follow changes of "sites"')
+        run(self.db, "SELECT drop_chunks('t', older_than => timestamptz '2001-01-01Z')", "UPDATE sites SET site = 5")
+        self.assertEqual(self.db.warnings, [])
+
     def test_a_row_that_moves_into_sealed_times_is_late(self):
         self.create("daily", DAILY, "late_rows = 'refuse'")
         run(self.db, DROP)
@@ -359,6 +370,19 @@ class Local(Case):
         run(self.db, DROP)
         self.assert_whole()
         self.assertEqual(self.rejects("daily"), [])
+
+    def test_a_table_is_restored_together_with_the_changes_of_its_views_or_not_at_all(self):
+        run(self.db, *KEYLESS, BY_NAME, f"CREATE TABLE plain ({COLUMNS}) USING heap", BACKUP)
+        self.create("daily", DAILY)
+        run(self.db, DROP, SWAP[1], SWAP[3])
+        self.assert_fails("55000", "RESTORE TABLE d.plain AS d.t FROM 'backups'")
+        # No state can be written beside a check.
+        run(self.db, "ALTER TABLE _sealed_daily ADD CONSTRAINT c CHECK (id IS NOT NULL)")
+        self.assert_fails("55000", "RESTORE TABLE d.t FROM 'backups'")
+        self.assert_fails("42P01", "TABLE t")
+        eventually(lambda: self.rows("SHOW JOBS"), [])
+        run(self.db, "ALTER TABLE _sealed_daily DROP CONSTRAINT c", "RESTORE TABLE d.t FROM 'backups'")
+        self.assert_whole()
 
     def test_the_late_rows_of_a_restored_table_without_a_key_go_on_counting(self):
         run(self.db, *KEYLESS, BY_NAME)

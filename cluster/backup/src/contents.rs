@@ -141,18 +141,18 @@ impl Backup {
         Ok(Self { list, point: None, store: store.clone(), contents })
     }
 
-    /// Opens a backup that `holds` what is wanted. Backups whose scope is not `visible` do not exist.
+    /// Opens a backup that `holds` what is wanted. Backups that are not `visible` do not exist.
     ///
     /// # Errors
     /// As [`Self::open`]; `NotFound` for a name.
     pub async fn find(
         store: &Store,
         choice: Choice<'_>,
-        visible: &(dyn Fn(&Scope) -> bool + Sync),
+        visible: &(dyn Fn(&List) -> bool + Sync),
         holds: &(dyn Fn(&Self) -> bool + Sync),
     ) -> Result<Option<Self>> {
         if let Choice::Named(name) = choice {
-            let list = Some(read_list(store, name).await?).filter(|list| visible(&list.scope));
+            let list = Some(read_list(store, name).await?).filter(|list| visible(list));
             let backup = Self::open(store, list.ok_or_else(|| not_found(store, name))?).await?;
             return Ok(Some(backup).filter(holds));
         }
@@ -167,7 +167,7 @@ impl Backup {
                 (_, Choice::NewestOf(_)) => continue,
                 (read, _) => read?,
             };
-            if visible(&list.scope) {
+            if visible(&list) {
                 let backup = Self::open(store, list).await?;
                 if holds(&backup) {
                     return Ok(Some(backup));

@@ -5,6 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use blob_store::encryption::{KeyId, OpenError};
 use bytes::Bytes;
 use chrono::{DateTime, NaiveDateTime};
+use model::TenantId;
 use serde::{Deserialize, Serialize};
 
 use crate::chunks::{Checksum, Chunk};
@@ -49,6 +50,9 @@ pub struct List {
     /// The primary of that cluster, if it was a standby.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub primary: Option<u64>,
+    /// The id of the tenant of its database, if that is in PostgreSQL mode and so may be renamed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant_id: Option<TenantId>,
     /// The schedule that took it.
     pub schedule: Option<String>,
     /// The number of its files.

@@ -188,12 +188,28 @@ impl Restore {
     /// `CommitUnknown` if the catalog does not answer. After any other error nothing was restored.
     pub async fn commit(mut self) -> Result<()> {
         self.commands.extend(self.bases.iter().map(|(vnode, base)| base.finish(*vnode)));
-        let committed = self.staging.commit(self.commands).await;
+        let committed = self.staging.commit(std::mem::take(&mut self.commands)).await;
+        self.end().await;
+        Ok(committed?)
+    }
+
+    /// Returns the commands of its commit.
+    pub fn commands(&self) -> &[Command] {
+        &self.commands
+    }
+
+    /// Returns whether it is of a series table. Nothing is staged then, so any transaction can have
+    /// the [commands](Self::commands) instead of [`Self::commit`].
+    pub fn is_of_series(&self) -> bool {
+        self.copying.is_some()
+    }
+
+    /// Removes what has not been committed, and waits for that.
+    pub async fn end(self) {
         self.staging.end().await;
         if let Some(copying) = self.copying {
             copying.end().await;
         }
-        Ok(committed?)
     }
 
     /// Cleans up before an error is reported.

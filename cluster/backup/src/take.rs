@@ -109,12 +109,15 @@ async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) ->
     for piece in text.chunks(CHUNK_BYTES) {
         chunks.push(taking.sender.send(text.slice_ref(piece)).await?);
     }
+    let catalog = job.meta.catalog();
+    let tenant = wanted.database.and_then(|id| Some(catalog.database_by_id(id)?.tenant));
     let list = List {
         name: next_name(time_ns, &names),
         scope,
         time_ns,
         cluster,
         primary: job.meta.readers().await?.primary,
+        tenant_id: tenant.filter(|id| catalog.instance(*id).is_some()),
         schedule: wanted.schedule.clone(),
         files: contents.sets.values().map(|image| image.files.len() as u64).sum(),
         bytes: bytes_of(contents.chunks()),

@@ -36,7 +36,8 @@ pub enum ExpiryCommand {
     Sealed(BucketId, TableId, Span),
     /// Counts a change of a table of sealed states. It fails unless the count is still this one.
     CountEdit(TableId, u64),
-    /// Notes that a view has sealed a table up to a time, ahead of the removal of its rows.
+    /// Notes that a view has sealed a table up to a time, ahead of the removal of its rows. An
+    /// ordinary table is one that the view joins to these rows.
     SealAhead(TableId, i64),
 }
 

@@ -136,7 +136,8 @@ async fn verify(
 ) -> Result<List> {
     let (store, job) = (open(session, statement).await?, begin(session)?);
     let choice = name.map_or(Choice::Newest, Choice::Named);
-    let found = Backup::find(&store, choice, &|scope| may_use(session, scope), &|_| true).await;
+    let found =
+        Backup::find(&store, choice, &|list| may_use(session, &list.scope), &|_| true).await;
     let none = || missing(format!("store \"{}\" has no backup", store.name()));
     let backup = found.map_err(backup_error)?.ok_or_else(none)?;
     backup.verify(&job.progress).await.map_err(backup_error)?;

@@ -220,7 +220,7 @@ async fn submit(
 ) -> Result<()> {
     let sealed_ttl = materialized.ttl.filter(|_| materialized.set.is_none());
     commands.push(Command::Materialize { database, name: name.to_owned(), materialized });
-    check_hidden_rows(session, database, &commands).await?;
+    check_hidden_rows(session, database, &mut commands).await?;
     let Some(ttl) = sealed_ttl else { return submit_view(session, commands).await };
     require_formats(session, Formats::EXPIRY, "a ttl of a view that no window set serves").await?;
     let commands = &commands;

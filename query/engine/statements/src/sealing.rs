@@ -15,10 +15,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::uses::read_through;
 use futures::future::BoxFuture;
 use meta::{Command, ExpiryCommand, View, ViewChange};
 use model::{TableSchema, TimeRange, sqlstate};
 use runtime::access::Need;
+use session::state::hidden_rows::hidden_times;
 use session::state::notice::Notice;
 use session::timescale::drops::watch;
 use session::write::aggregates::{Aggregate, aggregates_of, frozen_windows, in_zone_of, unsealed};
@@ -155,8 +157,16 @@ fn report_late_rows(session: &Session, view: &View, edit: &Edit) {
 /// Applies an edit, and tells writers through the ledger which times it seals ahead.
 async fn write_ahead(session: &Arc<Session>, aggregate: &Aggregate, edit: Edit) -> Result<()> {
     if let (None, Some(last)) = (&aggregate.sealed.rows().lower, edit.last_time_ahead()) {
-        let note = ExpiryCommand::SealAhead(aggregate.table()?.id, last);
-        session.submit_all(vec![Command::Expiry(note)]).await?;
+        let (catalog, table) = (session.catalog(), aggregate.table()?);
+        let hidden = hidden_times(&catalog, &table, session.database().old_by_ns());
+        let mut joined = read_through(&catalog, aggregate.view.id);
+        // Hidden rows have expired for the writers of joined tables.
+        joined.retain(|id| {
+            hidden.is_none_or(|times| times.max < last)
+                && catalog.table_by_id(*id).is_some_and(|one| one.ordinary().is_some())
+        });
+        let note = |id| Command::Expiry(ExpiryCommand::SealAhead(id, last));
+        session.submit_all(joined.into_iter().chain([table.id]).map(note).collect()).await?;
     }
     write(session, aggregate, edit).await
 }

@@ -191,6 +191,9 @@ pub trait Host: Send + Sync {
         is_alone: bool,
     ) -> BoxFuture<'a, Result<()>>;
 
+    /// Returns the work that warns of a change of a table, if views may not follow it.
+    fn warn_of_change<'a>(&'a self, table: &'a TableSchema) -> Option<BoxFuture<'a, Result<()>>>;
+
     /// Runs a trigger. Returns the values of the row that its function returns.
     fn fire<'a>(&'a self, firing: &'a Firing<'a>) -> BoxFuture<'a, Result<Option<Vec<ArrayRef>>>>;
 

@@ -252,6 +252,11 @@ impl<'a> Writer<'a> {
             Box::pin(self.act(orphans)).await?;
         }
         self.finish_references().await?;
+        for table in &self.written {
+            if let Some(warning) = self.ctx.host.warn_of_change(table) {
+                warning.await?;
+            }
+        }
         for changed in &self.changed {
             Box::pin(changed.after(self.ctx)).await?;
         }

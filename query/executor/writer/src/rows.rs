@@ -11,7 +11,7 @@ use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::compute::{not, nullif};
 use datafusion::arrow::record_batch::RecordBatch;
 use model::ordinary::{Index, IndexKey};
-use model::{ColumnId, DatabaseId, TableId};
+use model::{ColumnId, DatabaseId, TableId, TableSchema};
 use ordinary_tables::access::Access;
 use ordinary_tables::key::{
     IndexPrefix, computed_key, index_prefixes, row_key, series_keys, space_prefix,
@@ -44,6 +44,8 @@ pub(super) struct Writer<'a> {
     pub(super) moves_as_new: bool,
     /// The rows whose AFTER triggers are still to run.
     pub(super) changed: Vec<Changed<'a>>,
+    /// The tables that have changed.
+    pub(super) written: Vec<&'a TableSchema>,
     entered: HashSet<TableId>,
 }
 
@@ -222,6 +224,7 @@ impl<'a> Writer<'a> {
             arbiters: Vec::new(),
             moves_as_new: false,
             changed,
+            written: Vec::new(),
             entered,
         })
     }
@@ -372,6 +375,9 @@ impl<'a> Writer<'a> {
         old: Option<&RecordBatch>,
         new: Option<&RecordBatch>,
     ) -> Result<()> {
+        if self.written.iter().all(|known| known.id != table.schema.id) {
+            self.written.push(table.schema);
+        }
         if table.definition.triggers.iter().any(|one| !one.is_before && !one.is_for_statement) {
             self.changed.push(Changed {
                 table: table.clone(),

@@ -79,6 +79,13 @@ impl Session {
         }
     }
 
+    /// Drops the notices after the first `count`, except for warnings.
+    pub(crate) fn keep_only_warnings(&self, count: usize) {
+        let mut notices = self.notices.lock();
+        let first = count.min(notices.len());
+        notices.extract_if(first.., |notice| notice.severity != "WARNING").for_each(drop);
+    }
+
     /// Sends those warnings and notices of a report that were not `told` yet.
     pub fn tell_of(&self, report: Report, told: &mut Vec<Notice>) {
         let warnings = report.warnings.into_iter().map(|text| Notice::warning("01000", text));

@@ -74,6 +74,24 @@ pub(super) async fn reopen_chunks(
     Ok(())
 }
 
+/// Warns of an UPDATE of rows that a late one has shown again. Without a key, an Iceberg copy tells
+/// them from those that it has kept only by their values.
+pub(super) fn warn_of_kept_rows(session: &Session, target: &Target, new: &[Points]) {
+    let (ledger, table) = (&target.database.expired, &target.table);
+    let has_key = table.hypertable().is_some_and(|own| own.unique_indexes().next().is_some());
+    if ledger.has_keeping_copy
+        && ledger.hidden_before(table.id).is_some()
+        && table.keyless
+        && !has_key
+        && new.iter().any(|rows| are_late(&target.database, rows))
+    {
+        session.warn_once(format!(
+            "an Iceberg copy with keep_expired will have the changed rows in dropped chunks of \"{}\" twice, unless it has run since they were shown again",
+            table.name
+        ));
+    }
+}
+
 /// Returns a transaction's deletes once more for each table whose windows it passes to a successor.
 /// Until the commit, only the old id finds these windows.
 pub(super) fn deletes_of_kept_windows(

@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
-use meta::{LateRows, View};
+use meta::{Catalog, LateRows, View};
 use model::{Points, TableSchema, TimeRange, sqlstate};
 use stored_views::NodeViews;
 use values::error::{Error, Result};
@@ -90,6 +90,32 @@ pub(crate) async fn check_change(
                     .hint("it would count them twice: change only later rows, or drop the oldest chunks first"));
             }
             writer.warn_once(message);
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a view may have joined an ordinary table to rows that it has sealed ahead.
+pub(crate) fn is_joined_ahead(catalog: &Catalog, table: &TableSchema) -> bool {
+    let database = catalog.database_by_id(table.database).filter(|_| !table.is_series());
+    database.is_some_and(|one| one.expired.sealed_ahead(table.id).is_some())
+}
+
+/// Warns the writer of such a table, if some of those rows are still visible.
+pub(crate) async fn check_joined(writer: &Session, joined: &TableSchema) -> Result<()> {
+    let (catalog, now_ns) = (writer.catalog(), writer.database().old_by_ns());
+    for view in &writer.outliving_views(joined.id) {
+        let session = Session::of_administrator(writer.database(), view.database)?;
+        if let Ok(Some(found)) = Aggregate::open(&session, view).await
+            && let Ok(table) = found.table()
+            && let Some(database) = catalog.database_by_id(table.database)
+            && let min = database.visible_from(table.id, now_ns)
+            && found.sealed.has_rows_ahead(TimeRange { min, ..TimeRange::ALL })
+        {
+            writer.warn_once(format!(
+                "materialized view \"{}\" does not follow changes of \"{}\" for the oldest rows of \"{}\", which it has sealed",
+                view.name, joined.name, table.name
+            ));
         }
     }
     Ok(())

@@ -30,7 +30,7 @@ use model::ordinary::{ForeignKey, KeySettings};
 use model::routine::Event;
 use model::{Backoff, Column, DatabaseId, Points, Reason, TableId, TableSchema};
 use ordinary_tables::changes::Changes;
-use table_definitions::define::Step;
+use table_definitions::define::{RowsChange, Step};
 use writer::series::{SeriesStore, check_rows};
 
 use sql::ast::{parts, select_from_all, table_as};
@@ -48,6 +48,7 @@ use crate::state::notice::Notice;
 use crate::state::transaction::checks::ReadingLeaders;
 use crate::state::transaction::compound::Compound;
 use crate::write::commit::commit;
+use crate::write::late_rows::{check_joined, is_joined_ahead};
 use crate::write::points::WriteContext;
 use crate::write::returned::{ChangedRows, by_formulas, rows_of};
 use crate::write::series::InTransaction;
@@ -320,7 +321,15 @@ async fn until_current<'a, T>(
 
 /// The rows' side of a change of definition. It is called inside [`atomically`], before the step's commands are submitted.
 pub fn redefine<'a>(session: &'a Arc<Session>, step: &'a mut Step) -> BoxFuture<'a, Result<()>> {
-    Box::pin(async move { writer::redefine(&Writing::of(session).context()?, step).await })
+    Box::pin(async move {
+        let writing = Writing::of(session);
+        let truncated =
+            step.old.clone().filter(|_| matches!(step.rows, Some(RowsChange::Truncate)));
+        if let Some(warning) = truncated.as_deref().and_then(|old| writing.warn_of_change(old)) {
+            warning.await?;
+        }
+        writer::redefine(&writing.context()?, step).await
+    })
 }
 
 /// Runs the BEFORE or the AFTER triggers of TRUNCATE.
@@ -589,6 +598,10 @@ impl Host for Writing<'_> {
         is_alone: bool,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(self.session.lock_rows(keys, mode, is_alone))
+    }
+
+    fn warn_of_change<'a>(&'a self, table: &'a TableSchema) -> Option<BoxFuture<'a, Result<()>>> {
+        is_joined_ahead(&self.catalog, table).then(|| check_joined(self.session, table).boxed())
     }
 
     fn fire<'a>(&'a self, firing: &'a Firing<'a>) -> BoxFuture<'a, Result<Option<Vec<ArrayRef>>>> {

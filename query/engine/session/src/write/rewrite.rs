@@ -368,7 +368,7 @@ fn single(batch: RecordBatch) -> BoxStream<'static, Result<RecordBatch>> {
 }
 
 /// Returns what follows FROM in a query of some times of a table, under its present name, and its parameters.
-pub(super) fn rows_within(
+pub fn rows_within(
     session: &Session,
     table: &TableSchema,
     times: TimeRange,

@@ -29,7 +29,7 @@ use crate::state::Session;
 use crate::state::transaction::checks::{Expected, KeyQuery, Matched, NewKeys, Reading};
 use crate::state::transaction::held::{check_unaltered, deletes, writes};
 use crate::write::change::Computed;
-use crate::write::expired::{check_visible, reopen_chunks};
+use crate::write::expired::{check_visible, reopen_chunks, warn_of_kept_rows};
 use crate::write::late_rows;
 use crate::write::new_buckets::make_buckets;
 use crate::write::points::{Target, WriteContext, admit, store, times_of};
@@ -313,6 +313,7 @@ async fn changes_of(
             NewKeys::of(target, key, updated, Some(old))?.check(session, table, key).await?;
         }
     }
+    warn_of_kept_rows(session, target, &new);
     if has_time {
         new.iter().try_for_each(|rows| target.check_alive(&rows.times, session.now_ns()))?;
         new.iter().try_for_each(|rows| check_visible(database, rows))?;

@@ -1,7 +1,7 @@
 //! The owners of what a restore brings into a database in PostgreSQL mode. They are found by their names.
 
-use backup::Backup;
 use meta::{AclCommand, Command, Database, Excerpt, Securable};
+use model::TableId;
 use model::sqlstate::UNDEFINED_OBJECT;
 use session::Session;
 use values::error::{Error, Result};
@@ -31,16 +31,14 @@ pub(super) fn check_definers(session: &Session, saved: &Excerpt, schema: &Databa
 /// Gives a restored table to its former owner, or else to that of the database.
 pub(super) async fn give_table(
     session: &Session,
-    backup: &Backup,
-    old: &[String],
+    saved: &Excerpt,
+    old: Option<TableId>,
     new: &[String],
 ) -> Result<()> {
     let (catalog, tenant) = (session.catalog(), session.identity().tenant);
     let Some(instance) = catalog.instance(tenant) else { return Ok(()) };
-    let ((from, old), (into, new)) = (session.split_table(old)?, session.split_table(new)?);
-    let saved = backup.database(&session.tenant_name(), &from).and_then(|of| backup.table(of, old));
-    let former =
-        saved.and_then(|table| owner_name(backup.catalog(), Securable::Relation(table.id)));
+    let (into, new) = session.split_table(new)?;
+    let former = old.and_then(|table| owner_name(saved, Securable::Relation(table)));
     let owner = former.and_then(|name| instance.role_named(name));
     let owner = owner.unwrap_or_else(|| catalog.acl(Securable::Database(tenant)).owner);
     let table = meta::SecurableName::Relation(session.user_database(&into)?.id, new.to_owned());

@@ -1,12 +1,13 @@
 //! RESTORE: finds the backup, stages it while it can be cancelled, and commits.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use backup::{Backup, Choice, Job, List, NewTable, Recovery, Restore, Scope, Store, Target};
 use catalog::descriptions::time_text;
 use catalog::uses::names::{in_database, renamed};
 use execution::storage_error::storage_error;
-use meta::Formats;
+use meta::{Database, Formats, Table};
 use model::sqlstate;
 use runtime::access::Need;
 use session::Session;
@@ -33,6 +34,8 @@ struct Source<'a> {
     /// The backup that the statement names.
     name: Option<&'a str>,
     target: Option<Target>,
+    /// The identities of this cluster, whose backups have its ids.
+    clusters: BTreeSet<u64>,
 }
 
 pub(super) async fn restore(
@@ -56,6 +59,7 @@ pub(super) async fn restore(
         target,
         store: open(session, statement).await?,
         job: begin(session)?,
+        clusters: own_identities(session).await?,
         name,
     };
     let (backup, mut staged) = match what {
@@ -96,7 +100,8 @@ pub(super) async fn restore(
     let notices = std::mem::take(&mut staged.notices);
     Box::pin(commit(session, what, staged)).await?;
     if let Restored::Table(old, new) = what {
-        Box::pin(owners::give_table(session, &backup, old, new)).await?;
+        let saved = source.saved_table(&backup, old).map(|(_, table)| table.id);
+        Box::pin(owners::give_table(session, backup.catalog(), saved, new)).await?;
     }
     let (name, time) = (&backup.list.name, time_text(backup.list.time_ns));
     session.notice(Notice::plain(format!("restored from backup \"{name}\", taken at {time}")));
@@ -112,11 +117,15 @@ pub(super) async fn restore(
 }
 
 async fn commit(session: &Arc<Session>, what: &Restored, staged: Restore) -> Result<()> {
-    let commit = Box::pin(async { staged.commit().await.map_err(backup_error) });
-    match what {
-        Restored::Table(_, name) => Swap::around_restore(session, name, commit).await,
-        Restored::All(_) | Restored::Database(..) => commit.await,
+    let is_committed = match what {
+        Restored::Table(_, name) => Swap::admit_restored(session, name, &staged).await,
+        Restored::All(_) | Restored::Database(..) => Ok(false),
+    };
+    if matches!(is_committed, Ok(false)) {
+        return staged.commit().await.map_err(backup_error);
     }
+    staged.end().await;
+    is_committed.map(drop)
 }
 
 impl Source<'_> {
@@ -129,10 +138,9 @@ impl Source<'_> {
 
     async fn database(&self, old: &str, new: &str) -> Result<(Backup, Restore)> {
         [old, new].into_iter().try_for_each(check_is_no_policy)?;
-        let tenant = self.session.tenant_name();
-        let holds = |backup: &Backup| backup.database(&tenant, old).is_some();
+        let holds = |backup: &Backup| self.saved_database(backup, old).is_some();
         let backup = self.find(&format!("database \"{old}\""), Some(old), &holds).await?;
-        let database = backup.database(&tenant, old).ok_or_else(lost)?;
+        let database = self.saved_database(&backup, old).ok_or_else(lost)?;
         owners::check_definers(self.session, backup.catalog(), database)?;
         let mut excerpt = backup.database_as(database, new);
         // The copy uses its own objects wherever the original did.
@@ -150,25 +158,39 @@ impl Source<'_> {
     }
 
     async fn table(&self, old: &[String], new: &[String]) -> Result<(Backup, Restore)> {
-        let ((from, old), (into, name)) =
+        let ((from, own), (into, name)) =
             (self.session.split_table(old)?, self.session.split_table(new)?);
         let new =
             NewTable { database: self.session.user_database(&into)?.id, name: name.to_owned() };
-        let tenant = self.session.tenant_name();
-        let holds = |backup: &Backup| {
-            backup.database(&tenant, &from).is_some_and(|of| backup.table(of, old).is_some())
-        };
-        let backup = self.find(&format!("table \"{from}.{old}\""), Some(&from), &holds).await?;
-        let table = backup.database(&tenant, &from).and_then(|of| backup.table(of, old));
-        let staged = Restore::stage_table(&self.job, &backup, table.ok_or_else(lost)?, &new).await;
+        let holds = |backup: &Backup| self.saved_table(backup, old).is_some();
+        let backup = self.find(&format!("table \"{from}.{own}\""), Some(&from), &holds).await?;
+        let (_, table) = self.saved_table(&backup, old).ok_or_else(lost)?;
+        let staged = Restore::stage_table(&self.job, &backup, table, &new).await;
         Ok((backup, staged.map_err(|error| with_remedy(backup_error(error)))?))
+    }
+
+    /// Returns a database of the session's tenant in a backup, where that may have had another name.
+    fn saved_database<'b>(&self, backup: &'b Backup, name: &str) -> Option<&'b Database> {
+        let (own, tenants) = (self.session.identity().tenant, &backup.catalog().tenants);
+        backup.database(&self.session.tenant_name(), name).or_else(|| {
+            let is_own = self.clusters.contains(&backup.list.original());
+            backup.database(&tenants.iter().find(|one| is_own && one.id == own)?.name, name)
+        })
+    }
+
+    fn saved_table<'b>(
+        &self,
+        backup: &'b Backup,
+        name: &[String],
+    ) -> Option<(&'b Database, &'b Table)> {
+        let (database, table) = self.session.split_table(name).ok()?;
+        let database = self.saved_database(backup, &database)?;
+        Some((database, backup.table(database, table)?))
     }
 
     /// Returns the warning for a series table that is restored without its oldest rows.
     fn rows_left_out(&self, backup: &Backup, old: &[String], new: &[String]) -> Option<String> {
-        let (from, table) = self.session.split_table(old).ok()?;
-        let from = backup.database(&self.session.tenant_name(), &from)?;
-        backup.table(from, table).filter(|table| table.is_series())?;
+        let (from, _) = self.saved_table(backup, old).filter(|(_, table)| table.is_series())?;
         let into = self.session.user_database(&self.session.split_table(new).ok()?.0).ok()?;
         ttl::left_out_of_restore(self.session, (backup.catalog(), backup.time_ns()), from, &into)
     }
@@ -182,19 +204,21 @@ impl Source<'_> {
     ) -> Result<Backup> {
         let (own, database) =
             (self.session.tenant_name(), database.and_then(|name| name.split('/').next()));
-        let visible = |scope: &Scope| {
+        let visible = |list: &List| {
+            let is_renamed = list.tenant_id == Some(self.session.identity().tenant)
+                && self.clusters.contains(&list.original());
             // Another tenant's database is restored only from a backup that is named.
-            let is_meant = match scope {
+            let is_meant = match &list.scope {
                 Scope::Database { tenant, name } => {
-                    *tenant == own && Some(name.as_str()) == database
+                    (*tenant == own || is_renamed) && Some(name.as_str()) == database
                 }
                 Scope::All => true,
             };
-            may_use(self.session, scope) && (is_meant || self.name.is_some())
+            may_use(self.session, &list.scope) && (is_meant || self.name.is_some())
         };
         if let Some(target) = self.target {
             let is_wanted = |list: &List| {
-                visible(&list.scope)
+                visible(list)
                     && (database.is_some() || list.scope == Scope::All)
                     && self.name.is_none_or(|name| name == list.name)
             };
@@ -207,11 +231,11 @@ impl Source<'_> {
             None => missing(format!("no backup in store \"{}\" holds {what}", self.store.name())),
         })?;
         // A trial cluster may run the schedules that it has restored, into the same store.
-        let clusters = own_identities(self.session).await?;
-        if self.name.is_some() || clusters.contains(&newest.list.original()) {
+        if self.name.is_some() || self.clusters.contains(&newest.list.original()) {
             return Ok(newest);
         }
-        let own = Backup::find(&self.store, Choice::NewestOf(&clusters), &visible, holds).await;
+        let own =
+            Backup::find(&self.store, Choice::NewestOf(&self.clusters), &visible, holds).await;
         let Some(own) = own.map_err(backup_error)? else { return Ok(newest) };
         let message = format!(
             "the newer backup \"{0}\" is of another cluster, and is not used: BACKUP '{0}' chooses it",
@@ -251,11 +275,10 @@ impl Source<'_> {
                 missing(message).hint("SHOW RESTORE POINTS tells when it was created or dropped")
             );
         }
-        let wanted =
-            match database.and_then(|name| backup.database(&self.session.tenant_name(), name)) {
-                Some(database) => backup.database_as(database, &database.name),
-                None => backup.catalog().clone(),
-            };
+        let wanted = match database.and_then(|name| self.saved_database(backup, name)) {
+            Some(database) => backup.database_as(database, &database.name),
+            None => backup.catalog().clone(),
+        };
         Box::pin(recovery.load(&self.job, &wanted)).await.map_err(backup_error)
     }
 }

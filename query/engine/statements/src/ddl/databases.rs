@@ -184,9 +184,9 @@ async fn alter_database(
         }
         AlterDatabaseOption::MaxCacheReaders(_) => return Err(fixed("MAX_CACHE_READERS")),
     };
-    let command = Command::AlterDatabase { database, change };
-    check_hidden_rows(session, database, std::slice::from_ref(&command)).await?;
-    submit(session, command, "ALTER DATABASE").await
+    let mut commands = vec![Command::AlterDatabase { database, change }];
+    check_hidden_rows(session, database, &mut commands).await?;
+    session.submit_all(commands).await.map(|()| Output::Done("ALTER DATABASE"))
 }
 
 async fn define_retention(

@@ -8,9 +8,11 @@ mod windows;
 
 use std::sync::Arc;
 
+use cluster::ChangeLog;
 use execution::coalesce::coalesce_batches;
+use execution::storage_error::storage_error;
 use futures::{StreamExt, TryStreamExt};
-use meta::{AlterTable, Command};
+use meta::{AlterTable, Command, ExpiringRows};
 use model::ordinary::Relation;
 use model::time::Span;
 use model::{TableId, TableSchema, TimeRange, sqlstate};
@@ -97,7 +99,30 @@ pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Res
     Box::pin(crate::materialized::move_sets(session, old)).await
 }
 
-/// Copies the rows that the TTL hides too, unless they alone break the new definition: no statement can repair them.
+/// Returns why the rows that the TTL hides in a table may not expire ahead of their buckets.
+pub(super) async fn need_of_hidden_rows(
+    session: &Session,
+    table: &TableSchema,
+) -> Result<Option<String>> {
+    let (catalog, now_ns) = (session.database().catalog(), session.database().old_by_ns());
+    let Some(database) = catalog.database_by_id(table.database) else { return Ok(None) };
+    let own = session.catalog().database_by_id(table.database).cloned();
+    if own.is_some_and(|own| own.recoverable_ttl(now_ns) > own.options.ttl) {
+        return Ok(Some("the TTL can still be undone".to_owned()));
+    }
+    if let Some(schedule) = catalog.keeping_copies(database).first() {
+        return Ok(Some(format!("schedule \"{}\" keeps them", schedule.definition.name)));
+    }
+    if catalog.log_epoch() == 0 {
+        return Ok(None);
+    }
+    let before_ns = database.visible_from(table.id, now_ns);
+    let rows = ExpiringRows { database: database.id, table: Some(table.id), before_ns };
+    let log = ChangeLog::new(session.database().cluster());
+    Box::pin(log.admit_expiry(&catalog, rows)).await.map_err(storage_error)
+}
+
+/// Copies the rows that the TTL hides too. If they alone break the new definition, and nothing needs them, they expire.
 async fn copy_with_hidden_rows(
     session: &Arc<Session>,
     rewrite: Rewrite<'_>,
@@ -131,6 +156,11 @@ async fn copy_with_hidden_rows(
         return Err(error.hint(EXPIRED_ROWS_COUNT));
     }
     session.start_again(&savepoint).await;
+    if let Some(reason) = need_of_hidden_rows(session, old).await? {
+        return Err(error.hint(format!(
+            "rows past the TTL count too, because {reason}: a longer TTL shows them"
+        )));
+    }
     let copied = Box::pin(copy(session, rewrite)).await?;
     let message = format!(
         "the rows of \"{}\" that are past the TTL are removed, because they do not fit: {}",

@@ -20,7 +20,7 @@ use table_definitions::define::undecided::{self, NewKind};
 use values::error::{Error, Result};
 
 use super::comments;
-use super::replacement::outlives_rows;
+use super::replacement::{need_of_hidden_rows, outlives_rows};
 use crate::ddl::ordinary::apply_ddl;
 use crate::ddl::ordinary::apply_step;
 use crate::ddl::ordinary::in_transaction;
@@ -29,11 +29,12 @@ use crate::{copy, output};
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
-use session::state::hidden_rows::hidden_times;
+use session::state::hidden_rows::{ReadingExpired, hidden_times};
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
 use session::state::transaction::definitions::Preview;
 use session::write::first_row::has_rows;
+use session::write::rewrite::rows_within;
 
 /// Returns the undecided table that a statement writes without `time` or changes by `ctid`, and its name.
 pub(crate) fn undecided_target(
@@ -117,6 +118,7 @@ pub(crate) async fn decide(
         return Ok(false);
     }
     check_only_rows(session, table)?;
+    Box::pin(expire_hidden_rows(session, table)).await?;
     apply_step(session, step, &[]).await.map(|()| true)
 }
 
@@ -214,13 +216,7 @@ async fn decide_with_rows(
         "\"{}\" becomes an ordinary table: its values get the types that CREATE TABLE declared",
         table.name
     )));
-    if hidden_times(&session.catalog(), table, session.now_ns()).is_some() {
-        let message = format!(
-            "an ordinary table has no TTL, so any rows of \"{}\" that are past it are removed",
-            table.name
-        );
-        session.notice(Notice::warning(model::sqlstate::WARNING, message));
-    }
+    Box::pin(expire_hidden_rows(session, table)).await?;
     apply_step(session, step, &[]).await?;
     let into = Fragment::dotted([&session.locate(name)?.0, &copy.name]);
     let insert =
@@ -235,6 +231,29 @@ async fn decide_with_rows(
     ];
     swap.extend(comments::commands((table.database, &table.name), &table.comments));
     session.submit_all(swap).await
+}
+
+/// Warns that a table which becomes ordinary loses its rows past the TTL, or refuses that.
+async fn expire_hidden_rows(session: &Arc<Session>, table: &TableSchema) -> Result<()> {
+    let Some(times) = hidden_times(&session.catalog(), table, session.now_ns()) else {
+        return Ok(());
+    };
+    let (_hidden, (from, bounds)) =
+        (ReadingExpired::begin(session), rows_within(session, table, times)?);
+    let any = from.clause("SELECT 1 FROM {0} LIMIT 1").statement()?;
+    let found: Vec<_> = planning::query(session, &any, &bounds).await?.try_collect().await?;
+    if found.iter().all(|rows| rows.num_rows() == 0) {
+        return Ok(());
+    }
+    let loss =
+        format!("an ordinary table has no TTL, so the rows of \"{}\" that are past it", table.name);
+    if let Some(reason) = need_of_hidden_rows(session, table).await? {
+        let message = format!("{loss} would be lost, although {reason}");
+        return Err(Error::new(model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .hint("lengthen the TTL first, to keep or to delete them"));
+    }
+    session.notice(Notice::warning(model::sqlstate::WARNING, format!("{loss} are removed")));
+    Ok(())
 }
 
 /// Gives an undecided table the kind that some actions ask for, in the open transaction.

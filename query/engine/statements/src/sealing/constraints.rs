@@ -1,41 +1,113 @@
-//! Checks the hidden rows that a view begins to need against the constraints of their table.
+//! Checks hidden rows against the constraints of their table, once they are shown or a view needs them.
 //!
-//! A new constraint skips hidden rows while no view needs them. Once one does, dumps have these rows,
-//! and could not be restored if they broke it.
+//! A new constraint skips hidden rows while no view needs them. Invariant: queries and dumps have no row
+//! that breaks a constraint which the catalog calls valid.
 
 use std::sync::Arc;
 
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use meta::{Catalog, Command};
-use model::{DatabaseId, Dialect, TableSchema, TimeRange};
+use meta::{AlterTable, Catalog, Command};
+use model::{DatabaseId, Dialect, TableSchema, TimeRange, sqlstate};
 use session::state::hidden_rows::{ReadingExpired, hidden_times, relations_with_needed_rows};
+use session::state::notice::Notice;
 use session::write::ordinary::{atomically, check_foreign_key};
-use session::write::points::bound_of;
+use session::write::rewrite::rows_within;
 use session::{Session, planning};
 use sql::fragment::Fragment;
-use values::error::Result;
-use writer::hypertable::{keys_query, violations_of};
+use values::error::{Error, Result};
+use writer::hypertable::{Violation, keys_query, violations_of};
 
-use crate::ddl::replacement::name_of;
-
-/// Checks the hidden rows that the views of a database will need after some commands.
+/// Checks the hidden rows of a database that some commands show, or make its views need. Adds the
+/// commands that make constraints NOT VALID.
 pub(crate) fn check_hidden_rows<'a>(
     session: &'a Arc<Session>,
     database: DatabaseId,
-    commands: &'a [Command],
+    commands: &'a mut Vec<Command>,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let before = session.catalog();
+        let (before, now_ns) = (session.catalog(), session.database().old_by_ns());
         // Submitting the commands reports their errors.
-        let Ok(after) = before.with(&Command::All(commands.to_vec())).map(Box::new) else {
+        let Ok(after) = before.with(&Command::All(commands.clone())).map(Box::new) else {
             return Ok(());
         };
         for (table, times) in &newly_needed(session, database, &before, &after) {
             atomically(session, database, || Box::pin(check_table(session, table, *times))).await?;
         }
+        let Some(altered) = after.database_by_id(database) else { return Ok(()) };
+        for table in Vec::from_iter(before.tables(database)) {
+            let visible =
+                TimeRange { min: altered.visible_from(table.id, now_ns), ..TimeRange::ALL };
+            let shown = hidden_times(&before, table, now_ns).map(|times| times.intersect(&visible));
+            if let Some(shown) = shown.filter(|times| !times.is_empty()) {
+                commands.extend(Box::pin(admit_shown(session, table, shown)).await?);
+            }
+        }
         Ok(())
     })
+}
+
+/// Returns the commands that make the checks and foreign keys NOT VALID which some hidden rows break.
+/// Other constraints have no such state, so they refuse the rows. In PostgreSQL mode all do.
+async fn admit_shown(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    shown: TimeRange,
+) -> Result<Vec<Command>> {
+    let mut relaxed = table.clone();
+    // Each round ends, or leaves one valid constraint less.
+    while has_constraints(&relaxed)? {
+        let (now, database) = (&relaxed, table.database);
+        let found = atomically(session, database, || Box::pin(find_violation(session, now, shown)));
+        let Err(mut error) = found.await else { break };
+        if !error.sqlstate.starts_with("23") {
+            return Err(error);
+        }
+        let name = error.details.take().and_then(|details| details.constraint);
+        let name =
+            name.filter(|name| !session.is_postgres_mode() && unvalidate(&mut relaxed, name));
+        let Some(name) = name else {
+            return Err(error.hint("this statement would show an expired row: drop the constraint, and add it again once that row is corrected"));
+        };
+        let message = format!(
+            "constraint \"{name}\" of \"{}\" is now NOT VALID, because expired rows that break it are shown again: correct them, and run VALIDATE CONSTRAINT",
+            table.name
+        );
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
+    let change = match relaxed.relation.filter(|own| Some(own) != table.relation.as_ref()) {
+        Some(relation) => AlterTable::Define(relation),
+        None if relaxed.rules != table.rules => AlterTable::Rules(relaxed.rules),
+        None => return Ok(Vec::new()),
+    };
+    Ok(vec![
+        Command::ExpectTable { table: table.id, version: table.version },
+        Command::AlterTable { table: table.id, change },
+    ])
+}
+
+/// Makes a check or a foreign key NOT VALID. Returns whether it was valid.
+fn unvalidate(table: &mut TableSchema, name: &str) -> bool {
+    let (checks, keys) = match table.relation.as_mut().and_then(|own| own.definition_mut()) {
+        Some(own) => (&mut own.checks[..], &mut own.foreign_keys[..]),
+        None => (&mut table.rules.checks[..], &mut [][..]),
+    };
+    let checks = checks.iter_mut().map(|one| (&one.name, &mut one.is_unvalidated));
+    let keys = keys.iter_mut().map(|one| (&one.name, &mut one.is_unvalidated));
+    let found = checks.chain(keys).find(|(own, _)| *own == name);
+    found.is_some_and(|(_, is_unvalidated)| !std::mem::replace(is_unvalidated, true))
+}
+
+/// Returns whether a stored row could break any.
+fn has_constraints(table: &TableSchema) -> Result<bool> {
+    let has_keys = table.definition().is_some_and(|own| !own.foreign_keys.is_empty());
+    Ok(has_keys || !violations(&Fragment::name(&table.name), table)?.is_empty())
+}
+
+/// Returns the queries for some rows that break a constraint other than a foreign key.
+fn violations(rows: &Fragment, table: &TableSchema) -> Result<Vec<Violation>> {
+    let time = table.column(table.time_name()).ok_or_else(|| Error::internal("it has a time"))?;
+    violations_of(rows, (&without_constraints(table), table), &[time.id])
 }
 
 /// Checks those that the open transaction has made them need since an earlier catalog.
@@ -80,17 +152,13 @@ async fn find_violation(
     hidden: TimeRange,
 ) -> Result<()> {
     let (_hidden, _imposed) = (ReadingExpired::begin(session), session.impose(Dialect::Cnosdb));
-    let parts = [
-        &name_of(session, table)?,
-        &Fragment::name(table.time_name()),
-        &Fragment::name(&table.name),
-    ];
-    let rows = Fragment::fill("(SELECT * FROM {0} WHERE {1} < $1) AS {2}", &parts);
-    let end = [bound_of(table, hidden.max + 1)];
-    for violation in violations_of(&rows, (&without_constraints(table), table), &[])? {
+    let _open = session.open_as_owner(table.id);
+    let (from, bounds) = rows_within(session, table, hidden)?;
+    let rows = Fragment::fill("(SELECT * FROM {0}) AS {1}", &[&from, &Fragment::name(&table.name)]);
+    for violation in violations(&rows, table)? {
         let _imposed = session.impose(violation.dialect);
         let found: Vec<_> =
-            planning::query(session, &violation.query, &end).await?.try_collect().await?;
+            planning::query(session, &violation.query, &bounds).await?.try_collect().await?;
         if found.iter().any(|batch| batch.num_rows() > 0) {
             return Err(violation.error);
         }
@@ -98,7 +166,7 @@ async fn find_violation(
     let Some(definition) = table.definition() else { return Ok(()) };
     for key in &definition.foreign_keys {
         if definition.validated().any(|id| id == key.id) {
-            let keys = planning::query(session, &keys_query(&rows, table, key)?, &end).await?;
+            let keys = planning::query(session, &keys_query(&rows, table, key)?, &bounds).await?;
             check_foreign_key(session, table, key, keys).await?;
         }
     }

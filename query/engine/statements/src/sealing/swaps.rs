@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use backup::Restore;
 use catalog::uses::read_through;
 use futures::future::BoxFuture;
 use meta::{Formats, View};
@@ -52,33 +53,35 @@ impl Swap {
         Box::pin(Self::prepare(session, &readers)).await
     }
 
-    /// Runs the commit that gives a restored table its name. That cannot join a transaction, so the
-    /// views get one before it and one after it.
-    pub(crate) async fn around_restore(
+    /// Adapts the views that will read a restored table, or refuses it. Returns whether the same
+    /// transaction has given the table its name.
+    pub(crate) async fn admit_restored(
         session: &Arc<Session>,
         name: &[String],
-        commit: BoxFuture<'_, Result<()>>,
-    ) -> Result<()> {
+        staged: &Restore,
+    ) -> Result<bool> {
         let (database, name) = session.split_table(name)?;
         let database = session.user_database(&database)?.id;
-        let readers = &readers_of(session, database, name);
-        if readers.is_empty() {
-            return commit.await;
+        if readers_of(session, database, name).is_empty() {
+            return Ok(false);
         }
-        let swap =
-            &atomically(session, database, || Box::pin(Self::prepare(session, readers))).await?;
-        commit.await?;
-        session.database().meta().refresh().await;
-        atomically(session, database, || Box::pin(swap.follow(session))).await.map_err(
-            |mut error| {
-                error.message = format!(
-                    "table \"{name}\" is restored, but its views cannot follow: {}",
-                    error.message
-                );
-                error
-                    .hint("drop it, restore it under another name, and rename it once it fits them")
-            },
-        )
+        let work = || -> BoxFuture<'_, _> {
+            Box::pin(async move {
+                let swap = Self::prepare(session, &readers_of(session, database, name)).await?;
+                // An ordinary table has a commit of its own, and changes no sealed states.
+                let _preview = match (staged.is_of_series(), staged.commands().to_vec()) {
+                    (true, commands) => session.submit_all(commands).await.map(|()| None)?,
+                    (false, commands) => Some(session.preview(commands)?),
+                };
+                swap.follow(session).await.map_err(|error| match error.is_transient() {
+                    true => error,
+                    false => error.hint(
+                        "restore it under another name, and rename it once it fits its views",
+                    ),
+                })
+            })
+        };
+        atomically(session, database, work).await.map(|()| staged.is_of_series())
     }
 
     /// Adapts the views, once the new table has its name.

@@ -76,7 +76,7 @@ impl History {
             ),
         };
         // The advice for queries does not apply.
-        session.truncate_notices(notices);
+        session.keep_only_warnings(notices);
         let table = &change.target.table.name;
         session
             .notice(Notice::plain(format!("the downsampled times of table \"{table}\" {effect}")));

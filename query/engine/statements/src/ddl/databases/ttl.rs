@@ -33,10 +33,10 @@ pub(crate) async fn submit_with_ttl(
     undo: &str,
 ) -> Result<()> {
     let (catalog, now) = (session.catalog(), session.database().old_by_ns());
+    check_hidden_rows(session, database.id, &mut commands).await?;
     if ttl >= database.options.ttl || catalog.buckets(database.id, TimeRange::ALL).is_empty() {
         return session.submit_all(commands).await;
     }
-    check_hidden_rows(session, database.id, &commands).await?;
     let has_grace = session.database().cluster().enable_formats(Formats::TTL_GRACE).await;
     let change = DatabaseChange::TtlGrace(database.grace_for(database.options.ttl, now));
     commands.extend(has_grace.then_some(Command::AlterDatabase { database: database.id, change }));
