@@ -31,7 +31,12 @@ pub async fn start_background_tasks(
         if !catalog.is_read_only() {
             all.push(Arc::new(BindTask));
         }
-        all.extend(ownership::due(&node, catalog, &directory));
+        all.extend(ownership::due(
+            &node,
+            catalog,
+            &directory,
+            crate::sources::subscriptions::is_any_leased,
+        ));
         // A copy of a data directory does no work of the original before the catalog knows of it.
         if catalog.data_directory(node.cluster().node()).is_some_and(|known| *known != directory) {
             return all;

@@ -7,7 +7,7 @@ mod clock;
 mod debezium;
 mod lines;
 mod rows;
-mod subscriptions;
+pub(crate) mod subscriptions;
 
 use std::sync::Arc;
 

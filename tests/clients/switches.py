@@ -260,6 +260,19 @@ class Quick(Plant):
         trial.execute("ALTER SYSTEM RESUME")
         self.wait(lambda: one(self.cloud, "SELECT n FROM hyper"), 1)
 
+    def test_a_trial_restore_from_a_folder_finds_the_lease_of_an_idle_original_at_the_cloud(self):
+        self.begin()
+        self.insert(1)
+        self.db.execute("BACKUP ALL TO 'folder/'")
+        self.db.execute("UPDATE hyper SET n = 2; DELETE FROM plain")
+        self.assert_arrives()
+        (pod,), (folder,) = self.cluster(), self.pods[0].folder.glob("**/folder")
+        shutil.copytree(folder, pod.folder / folder.relative_to(self.pods[0].folder))
+        trial = pod.connect()
+        self.assertIn("the original cluster still runs", notices(trial, "RESTORE ALL FROM 'folder/'"))
+        self.assertEqual((self.shown(trial)["state"], self.shown()["gaps"]), ("paused", "0"))
+        self.assert_arrives()
+
     def test_a_copy_of_a_data_directory_leaves_the_cold_rows_and_the_cloud_to_the_original(self):
         self.begin(settings="[cold]\nkeep_seconds = 0")
         self.db.execute("CREATE DATABASE old WITH COLD_STORE 'lake' COLD_AFTER '30d'")
@@ -389,6 +402,17 @@ class Successors(Plant):
         self.assertEqual(self.shown(trial)["state"], "paused")
         trial.execute("ALTER SUBSCRIPTION up ON d ENABLE")
         self.assertNotEqual(self.shown(trial)["state"], "paused")
+
+    def test_a_restore_from_a_folder_runs_once_the_lease_at_the_cloud_has_ended(self):
+        self.begin()
+        self.db.execute("BACKUP ALL TO 'folder/'")
+        self.pods[0].stop()
+        (pod,), (folder,) = self.cluster(), self.pods[0].folder.glob("**/folder")
+        shutil.copytree(folder, pod.folder / folder.relative_to(self.pods[0].folder))
+        self.use([pod])
+        self.assertIn("compete with the original", notices(self.db, "RESTORE ALL FROM 'folder/'"))
+        self.insert(1)
+        self.assert_arrives()
 
     def test_the_backup_of_a_standby_counts_as_one_of_its_primary(self):
         self.begin()

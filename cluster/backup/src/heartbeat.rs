@@ -38,7 +38,7 @@ pub async fn renew_heartbeats(job: &Job, store: &Store) -> Result<()> {
     for _ in 0..RENEWALS_MAX {
         for &cluster in &clusters {
             let own = Beat::Own(cluster);
-            if store.size(Folder::Heartbeats, &own.name()).await?.is_some() {
+            if has_heartbeat(store, cluster).await? {
                 let beat =
                     if cluster == catalog.identity() { own } else { Beat::Successor(cluster) };
                 store.put(Folder::Heartbeats, &beat.name(), line(job)).await?;
@@ -47,6 +47,11 @@ pub async fn renew_heartbeats(job: &Job, store: &Store) -> Result<()> {
         sleep(RENEW_INTERVAL).await;
     }
     Ok(())
+}
+
+/// Returns whether a store knows a cluster, which then renews its heartbeat there while it runs.
+pub async fn has_heartbeat(store: &Store, cluster: u64) -> Result<bool> {
+    Ok(store.size(Folder::Heartbeats, &Beat::Own(cluster).name()).await?.is_some())
 }
 
 /// Waits for the next heartbeat, and returns whether one has come.

@@ -36,7 +36,7 @@ use std::sync::Arc;
 
 pub use contents::{Backup, Choice};
 pub use error::{Error, Result};
-pub use heartbeat::{Beat, hears_heartbeat, renew_heartbeats};
+pub use heartbeat::{Beat, has_heartbeat, hears_heartbeat, renew_heartbeats};
 pub use list::{List, Scope, list_names, read_list};
 pub use log::archive::Archive;
 pub use log::ranges::{RangeEnd, RestorePoint, RestoreRange, restore_ranges};

@@ -182,6 +182,12 @@ impl Restore {
         self.commands.push(Command::Ownership(OwnershipCommand::Derived { original, is_trial }));
     }
 
+    /// Leaves the cluster in doubt whether its original runs, because their store cannot tell.
+    pub fn doubt(&mut self, backup: &Backup) {
+        let both = [OwnershipCommand::Doubt(backup.list.original()), OwnershipCommand::RenewLeases];
+        self.commands.extend(both.map(Command::Ownership));
+    }
+
     /// Makes everything visible at once.
     ///
     /// # Errors

@@ -109,6 +109,9 @@ async fn take(session: &Session, statement: &BackupStatement, name: Option<&str>
                        verifiers: a store that the settings name is for administrators alone";
         session.notice(Notice::warning("01000", message));
     }
+    if database.is_none() && !is_name(&statement.store) {
+        ownership::renew_leases(session.database()).await?;
+    }
     let wanted = Wanted { database, ..Wanted::default() };
     backup::take(&begin(session)?, &store, &wanted).await.map_err(backup_error)
 }

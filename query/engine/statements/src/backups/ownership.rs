@@ -1,6 +1,7 @@
 //! Keeps a restored or copied cluster from doing the work of an original that still runs.
 //!
-//! The evidence is a heartbeat in a named store, or the lock of the directory that was copied.
+//! The evidence is a heartbeat in a named store, the lease of a subscription at its receiver, or the
+//! lock of the directory that was copied.
 //! Without evidence the cluster takes the original's place, and warns.
 
 use std::fs::{File, TryLockError};
@@ -11,17 +12,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use backup::{Backup, Beat, Job, Restore, Store, hears_heartbeat};
+use backup::{Backup, Beat, Job, Restore, Store, has_heartbeat, hears_heartbeat};
 use execution::storage_error::storage_error;
-use futures::StreamExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use futures::stream::FuturesUnordered;
-use meta::{Catalog, Command, DataDirectory, Formats, OwnershipCommand};
+use futures::{FutureExt, StreamExt};
+use meta::{Catalog, Command, DataDirectory, Formats, OwnershipCommand, ScheduleKind};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
 use sql::statement::backups::Schedules;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use values::error::{Error, Result};
 
 use super::{backup_error, is_name, job_of, store_in_settings};
@@ -30,14 +31,21 @@ use crate::output::Output;
 
 /// A store that takes longer gives no evidence.
 const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(20);
+/// A receiver that takes longer gives none.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(30);
+/// RESTORE waits so long for its cluster to look for the original.
+const DOUBT_TIMEOUT: Duration = Duration::from_secs(45);
 /// The longest pause before a task starts again. No heartbeat is written meanwhile.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// Returns whether another cluster sends as one of the subscriptions. A higher crate has those.
+pub type LeaseWatch = fn(&Arc<QueryRuntime>) -> BoxFuture<'_, bool>;
 
 #[derive(Debug)]
 enum Work {
     Register(DataDirectory),
     /// With its identity.
-    LookForOriginal(u64),
+    LookForOriginal(u64, LeaseWatch),
     Heartbeat {
         store: String,
         is_successor: bool,
@@ -55,7 +63,12 @@ pub fn data_directory(path: &Path) -> io::Result<DataDirectory> {
 }
 
 /// Returns the tasks that a catalog asks for, of a node that runs in `own`.
-pub fn due(runtime: &QueryRuntime, catalog: &Catalog, own: &DataDirectory) -> Vec<Arc<dyn Task>> {
+pub fn due(
+    runtime: &QueryRuntime,
+    catalog: &Catalog,
+    own: &DataDirectory,
+    leases: LeaseWatch,
+) -> Vec<Arc<dyn Task>> {
     let (node, mut all) = (runtime.cluster().node(), Vec::new());
     let is_member = catalog.node(node).is_some_and(|node| node.roles.meta);
     let is_needed = catalog.uses_formats(Formats::OWNERSHIP)
@@ -68,7 +81,7 @@ pub fn due(runtime: &QueryRuntime, catalog: &Catalog, own: &DataDirectory) -> Ve
         _ => {}
     }
     if let Some(original) = catalog.doubted_original() {
-        all.push(Work::LookForOriginal(original));
+        all.push(Work::LookForOriginal(original, leases));
     } else if !catalog.is_read_only() && catalog.reaches_out() {
         let (stores, is_successor) = (runtime.files().stores.keys(), catalog.is_successor());
         all.extend(stores.map(|store| Work::Heartbeat { store: store.clone(), is_successor }));
@@ -83,7 +96,21 @@ pub(crate) async fn resume(session: &Session) -> Result<Output> {
     Ok(Output::Done("ALTER SYSTEM"))
 }
 
-/// Decides whether the schedules of a restored cluster run. Returns the warning that says so.
+/// Has the subscriptions renew their leases from now on, ahead of a backup without a heartbeat.
+pub(super) async fn renew_leases(runtime: &QueryRuntime) -> Result<()> {
+    let catalog = runtime.catalog();
+    if catalog.subscriptions().next().is_none()
+        || catalog.renews_leases()
+        || catalog.is_read_only()
+        || !runtime.cluster().enable_formats(Formats::OWNERSHIP).await
+    {
+        return Ok(());
+    }
+    submit(runtime, OwnershipCommand::RenewLeases).await
+}
+
+/// Decides whether the schedules of a restored cluster run, or leaves that to the time after the
+/// commit. Returns whether any affects other systems.
 pub(super) async fn protect_original(
     runtime: &QueryRuntime,
     job: &Job,
@@ -91,21 +118,36 @@ pub(super) async fn protect_original(
     backup: &Backup,
     staged: &mut Restore,
     wanted: Schedules,
-) -> Option<String> {
-    const WHAT: &str = "sources, subscriptions, alerts, backups and Iceberg copies";
-    let mut schedules = backup.catalog().schedules.iter();
-    if !schedules.any(|one| one.definition.kind.reaches_out() && !one.progress.is_paused) {
-        return None;
+) -> bool {
+    let running = backup.catalog().schedules.iter().filter(|one| !one.progress.is_paused);
+    let kinds: Vec<_> = running.map(|one| one.definition.kind).collect();
+    let reaches_out = kinds.iter().any(|kind| kind.reaches_out());
+    if !(reaches_out && job.cluster.enable_formats(Formats::OWNERSHIP).await) {
+        return reaches_out;
     }
-    let mut is_trial = wanted == Schedules::Paused;
-    if job.cluster.enable_formats(Formats::OWNERSHIP).await {
-        let beats = [Beat::Own, Beat::Successor].map(|beat| beat(backup.list.original()));
-        is_trial = is_trial || hears_any(runtime, job, Some(store), &beats).await;
-        staged.derive_from(backup, is_trial);
+    let original = backup.list.original();
+    let beats = [Beat::Own, Beat::Successor].map(|beat| beat(original));
+    let is_trial =
+        wanted == Schedules::Paused || hears_any(runtime, job, Some(store), &beats).await;
+    staged.derive_from(backup, is_trial);
+    if !is_trial
+        && kinds.contains(&ScheduleKind::Subscription)
+        && !has_heartbeat(store, original).await.unwrap_or(false)
+    {
+        staged.doubt(backup);
     }
+    true
+}
+
+/// Returns the warning that says whether those schedules run, once that is decided.
+pub(super) async fn fate_of_schedules(runtime: &QueryRuntime, wanted: Schedules) -> String {
+    let mut catalogs = runtime.meta().watch();
+    let decided = async { catalogs.wait_for(|now| now.doubted_original().is_none()).await.is_ok() };
+    let is_decided = timeout(DOUBT_TIMEOUT, decided).await.unwrap_or(false);
     let fate = match wanted {
         Schedules::Paused => "are paused: ALTER SYSTEM RESUME starts them",
-        Schedules::Automatic if is_trial => {
+        Schedules::Automatic if !is_decided => "wait while the cluster looks for its original",
+        Schedules::Automatic if !runtime.catalog().is_successor() => {
             "are paused, because the original cluster still runs: ALTER SYSTEM RESUME starts them"
         }
         Schedules::Automatic => {
@@ -113,14 +155,14 @@ pub(super) async fn protect_original(
              RESTORE ALL … PAUSED is for trials"
         }
     };
-    Some(format!("{WHAT} {fate}"))
+    format!("sources, subscriptions, alerts, backups and Iceberg copies {fate}")
 }
 
 impl Task for Work {
     fn key(&self) -> String {
         match self {
             Self::Register(_) => "the data directory".to_owned(),
-            Self::LookForOriginal(original) => format!("the original cluster {original:x}"),
+            Self::LookForOriginal(original, _) => format!("the original cluster {original:x}"),
             Self::Heartbeat { store, is_successor } => format!("heartbeat {store} {is_successor}"),
         }
     }
@@ -137,7 +179,9 @@ impl Task for Work {
         let runtime = &*attempt.runtime;
         Box::pin(attempt.until_stopped(match self {
             Self::Register(own) => Box::pin(register(runtime, own)),
-            Self::LookForOriginal(original) => Box::pin(look_for_original(runtime, *original)),
+            Self::LookForOriginal(original, leases) => {
+                Box::pin(look_for_original(&attempt.runtime, *original, *leases))
+            }
             Self::Heartbeat { store: name, .. } => Box::pin(async move {
                 let (job, store) = (job_of(runtime), open(runtime, name).await?);
                 backup::renew_heartbeats(&job, &store).await.map_err(backup_error)?;
@@ -184,21 +228,35 @@ fn is_in_use(original: &DataDirectory, own: &DataDirectory) -> io::Result<bool> 
         && matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
-async fn look_for_original(runtime: &QueryRuntime, original: u64) -> Result<()> {
+async fn look_for_original(
+    runtime: &Arc<QueryRuntime>,
+    original: u64,
+    leases: LeaseWatch,
+) -> Result<()> {
     let (job, own) = (job_of(runtime), Beat::Own(original));
-    if original != runtime.catalog().identity() {
-        if !hears_any(runtime, &job, None, &[own, Beat::Successor(original)]).await {
-            return submit(runtime, OwnershipCommand::Alone).await;
+    let is_copy = original == runtime.catalog().identity();
+    let in_stores = async {
+        if !is_copy {
+            return hears_any(runtime, &job, None, &[own, Beat::Successor(original)]).await;
         }
+        // The first may be a late one of this cluster.
+        let has_heard = hears_any(runtime, &job, None, &[own]).await;
+        has_heard && hears_any(runtime, &job, None, &[own]).await
+    };
+    let at_receivers = async { timeout(LEASE_TIMEOUT, leases(runtime)).await.unwrap_or(false) };
+    let signs = FuturesUnordered::from_iter([in_stores.boxed(), at_receivers.boxed()]);
+    let does_run = signs.any(ready).await;
+    if does_run && is_copy {
+        return submit(runtime, become_copy(runtime)).await;
+    }
+    if does_run {
         tracing::warn!(
-            "the primary still runs: what affects other systems is paused until ALTER SYSTEM RESUME"
+            "the original still runs: what affects other systems is paused until ALTER SYSTEM RESUME"
         );
         return submit(runtime, OwnershipCommand::Derived { original, is_trial: true }).await;
     }
-    // The first may be a late one of this cluster.
-    let has_heard = hears_any(runtime, &job, None, &[own]).await;
-    if has_heard && hears_any(runtime, &job, None, &[own]).await {
-        return submit(runtime, become_copy(runtime)).await;
+    if !is_copy {
+        return submit(runtime, OwnershipCommand::Alone).await;
     }
     tracing::warn!(
         "a data directory was copied, and takes the original's place: do not start that again. \

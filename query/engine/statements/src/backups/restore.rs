@@ -7,6 +7,7 @@ use backup::{Backup, Choice, Job, List, NewTable, Recovery, Restore, Scope, Stor
 use catalog::descriptions::time_text;
 use catalog::uses::names::{in_database, renamed};
 use execution::storage_error::storage_error;
+use futures::future::OptionFuture;
 use meta::{Database, Formats, Table};
 use model::sqlstate;
 use runtime::access::Need;
@@ -17,7 +18,7 @@ use values::error::{Error, Result};
 use values::time_zone::parse_zoned_timestamp;
 
 use super::log::{live_feeds, wait_for_archives, warn_of_lost};
-use super::ownership::protect_original;
+use super::ownership::{fate_of_schedules, protect_original};
 use super::{
     backup_error, begin, check_is_no_policy, may_use, missing, open, own_identities, owners,
 };
@@ -67,7 +68,7 @@ pub(super) async fn restore(
         Restored::Database(old, new) => Box::pin(source.database(old, new)).await,
         Restored::Table(old, new) => Box::pin(source.table(old, new)).await,
     }?;
-    let mut of_schedules = None;
+    let mut outreach = None;
     if let Restored::All(wanted) = what {
         let decided = protect_original(
             session.database(),
@@ -77,7 +78,7 @@ pub(super) async fn restore(
             &mut staged,
             *wanted,
         );
-        of_schedules = Box::pin(decided).await;
+        outreach = Box::pin(decided).await.then_some(*wanted);
         staged.excerpt_mut().into_iter().for_each(|saved| owners::protect_founder(session, saved));
     }
     let feeds = live_feeds(session).await?;
@@ -110,7 +111,8 @@ pub(super) async fn restore(
     }
     notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
     let of_indexes = crate::outdated_indexes::rebuild_now(session.database()).await;
-    let warnings = warnings.into_iter().chain(of_schedules).chain(of_indexes);
+    let fate = outreach.map(|wanted| fate_of_schedules(session.database(), wanted));
+    let warnings = warnings.into_iter().chain(OptionFuture::from(fate).await).chain(of_indexes);
     warnings.for_each(|text| session.notice(Notice::warning("01000", text)));
     warn_of_lost(session, |reader| feeds.contains(&reader.id)).await;
     Ok(Output::Done("RESTORE"))
