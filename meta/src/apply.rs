@@ -20,6 +20,7 @@ mod relations;
 mod restore;
 mod roles;
 mod routines;
+pub(crate) mod scheduled_jobs;
 mod schedules;
 mod snapshots;
 pub(crate) mod standby;
@@ -107,6 +108,7 @@ pub(crate) fn apply(catalog: &Catalog, command: Command) -> Result<(Vec<Change>,
     if !keeps_records {
         uses::unbind(catalog, &mut changes);
         acls::forget_dropped(catalog, &mut changes);
+        scheduled_jobs::follow_relations(catalog, &mut changes);
     }
     if changes.counters != catalog.counters {
         changes.put(Entity::Counters(changes.counters));
@@ -157,6 +159,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::CopyGrants { from, to } => {
             roles::copy_grants(catalog, (from, to), changes);
             acls::copy(catalog, from, to, changes);
+            scheduled_jobs::pass_on(catalog, from, to, changes);
             expiry::pass_on(catalog, from, Some(to), changes);
         }
         Command::Expiry(command) => expiry::apply(catalog, command, changes)?,
@@ -164,6 +167,7 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
         Command::Bootstrap { verifier } => bootstrap(catalog, verifier, changes)?,
         Command::Cold(command) => cold::apply(catalog, command, changes)?,
         Command::Job(command) => jobs::apply(catalog, command, changes)?,
+        Command::ScheduledJob(command) => scheduled_jobs::apply(catalog, command, changes)?,
         Command::Uses(command) => uses::apply(catalog, command, changes)?,
         Command::Acl(object, command) => acls::apply(catalog, &object, command, changes)?,
         Command::Instance(command) => instances::apply(catalog, command, changes)?,

@@ -18,6 +18,7 @@ mod privileges;
 mod publications;
 mod retention;
 mod rows;
+mod scheduled_jobs;
 mod schedules;
 mod securables;
 mod snapshots;
@@ -58,6 +59,9 @@ pub use privileges::{Privileges, SecurableKind};
 pub use publications::{Operation, Publication, PublicationChange, PublishedPart};
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
 pub(crate) use rows::{Change, Entity, Key};
+pub use scheduled_jobs::{
+    JobInterval, JobPolicy, JobRun, JobSettings, JobState, JobWork, ScheduledJob,
+};
 pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};
 pub use securables::{Securable, SecurableName};
 pub use snapshots::{Snapshot, TableRole};

@@ -399,6 +399,8 @@ pub enum Command {
     Ownership(crate::OwnershipCommand),
     /// Begins, advances or ends a job. Needs [`Formats::JOBS`].
     Job(crate::JobCommand),
+    /// Changes a scheduled job, or records its run. Needs [`Formats::SCHEDULED_JOBS`].
+    ScheduledJob(crate::ScheduledJobCommand),
     /// Records or checks what definitions use. Needs [`Formats::USES`].
     Uses(crate::UsesCommand),
     /// Changes the ledger of expiry. Needs [`Formats::EXPIRY`].
@@ -516,6 +518,10 @@ impl Command {
         // The transaction may be a DELETE, and its replica sets wait for the outcome.
         if let Self::Commit(Commit { catalog: all, .. }) | Self::All(all) = self {
             return all.iter().all(Self::frees_space);
+        }
+        // A retention policy has to begin before it can drop chunks.
+        if let Self::ScheduledJob(command) = self {
+            return command.is_of_run() || matches!(command, crate::ScheduledJobCommand::Delete(_));
         }
         matches!(
             self,

@@ -141,6 +141,7 @@ impl Excerpt {
         }
         let former = self.databases.iter().flat_map(|one| one.expired.former_tables());
         ids.extend(former.map(|table| table.id));
+        ids.extend(self.schedules.iter().filter_map(|one| Some(one.job.as_ref()?.id)));
         ids.sort_unstable();
         ids.dedup();
         ids
@@ -171,6 +172,7 @@ impl Excerpt {
         }
         self.databases.iter_mut().for_each(|database| database.expired.renumber(ids));
         self.views.iter_mut().try_for_each(|view| renumber(&mut view.id))?;
+        self.schedules.retain_mut(|schedule| schedule.renumber_job(ids));
         self.acls.retain_mut(|(object, _)| match object {
             Securable::Relation(id) => renumber(id).is_ok(),
             _ => true,

@@ -190,6 +190,7 @@ impl Command {
         match self {
             Self::Commit(commit) => !commit.catalog.is_empty(),
             Self::Journal(command) => matches!(command, crate::JournalCommand::CreateReader { .. }),
+            Self::ScheduledJob(command) => !command.is_of_run(),
             Self::Bootstrap { .. }
             | Self::RegisterNode(_)
             | Self::NewSession

@@ -58,6 +58,7 @@ pub use apply::expiry::ExpiryCommand;
 pub use apply::jobs::JobCommand;
 pub use apply::moves::moved_table;
 pub use apply::ownership::OwnershipCommand;
+pub use apply::scheduled_jobs::ScheduledJobCommand;
 pub use apply::standby::RoleCommand;
 pub use apply::uses::UsesCommand;
 pub use apply::{
@@ -87,6 +88,7 @@ pub use catalog::{Downsample, Expiry, LateRows, Materialized, Renamed, Retained,
 pub use catalog::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use catalog::{Job, JobKind, JobPhase, JobProgress};
+pub use catalog::{JobInterval, JobPolicy, JobRun, JobSettings, JobState, JobWork, ScheduledJob};
 pub use catalog::{Operation, Publication, PublicationChange, PublishedPart};
 pub use client::MetaClient;
 pub use command::{AclCommand, InstanceCommand, ModeChange, RoleChange, SettingChange};

@@ -3,7 +3,8 @@
 //!
 //! Invariant: the runs of one schedule never overlap and start in the order in which they are due. A run starts only
 //! after the schedules whose results it reads have done all runs that are due up to the same time.
-//! Progress is recorded late, so the next leader repeats up to a minute of runs.
+//! Progress is recorded late, so the next leader repeats up to a minute of runs. A job records
+//! its runs by itself, and only the catalog says when it is due.
 
 mod order;
 
@@ -25,6 +26,10 @@ const BACKUPS_MAX: usize = 1;
 const ALERTS_MAX: usize = 64;
 /// The most among them of one tenant, whose slow queries must not silence the others.
 const TENANT_ALERTS_MAX: usize = 16;
+/// The most runs of jobs, besides those. They may take any time.
+const JOBS_MAX: usize = 16;
+/// The most among them of one tenant.
+const TENANT_JOBS_MAX: usize = 8;
 /// Progress is recorded once the catalog is this far behind.
 const LAG_NS_MAX: i64 = 60 * SECOND_NS;
 /// The shortest time between two commands that record progress.
@@ -88,6 +93,9 @@ impl Timetable {
                 retry: None,
             });
             entry.schedule = Arc::clone(schedule);
+            if entry.is_job() {
+                entry.progress.clone_from(&schedule.progress);
+            }
             self.entries.insert(schedule.id, entry);
         }
         before.into_iter().filter(|(_, entry)| entry.is_running).map(|(id, _)| id).collect()
@@ -135,12 +143,16 @@ impl Timetable {
         let Some(entry) = self.entries.get_mut(&run.schedule.id) else { return };
         entry.is_running = false;
         let last_pause = entry.retry.take().map(|(_, pause)| pause);
-        let progress = &mut entry.progress;
         if matches!(outcome, Outcome::Interrupted(_)) {
             let longest = RETRY_PAUSE_NS_MAX.min(run.schedule.definition.every_ns);
             let pause = last_pause.map_or(SECOND_NS, |pause| pause * 2).min(longest);
             entry.retry = Some((now.saturating_add(pause), pause));
-        } else {
+        }
+        if entry.is_job() {
+            return;
+        }
+        let progress = &mut entry.progress;
+        if entry.retry.is_none() {
             progress.passed = progress.passed.max(run.due);
         }
         progress.error = match outcome {
@@ -201,7 +213,10 @@ impl Timetable {
 
 impl Entry {
     fn next_due(&self) -> i64 {
-        self.schedule.definition.due_after(self.progress.passed)
+        match &self.schedule.job {
+            Some(job) => job.due_ns(),
+            None => self.schedule.definition.due_after(self.progress.passed),
+        }
     }
 
     fn starts_at(&self) -> i64 {
@@ -216,7 +231,14 @@ impl Entry {
         self.schedule.definition.kind == ScheduleKind::Alert
     }
 
+    fn is_job(&self) -> bool {
+        self.schedule.job.is_some()
+    }
+
     fn skip_old_runs(&mut self, now: i64) {
+        if self.is_job() {
+            return;
+        }
         let definition = &self.schedule.definition;
         let next = self.next_due();
         let late = now.saturating_sub(self.place.delay_ns).saturating_sub(next);
@@ -240,6 +262,7 @@ impl Entry {
             | ScheduleKind::ContinuousQuery
             | ScheduleKind::Retention
             | ScheduleKind::Refresh
+            | ScheduleKind::Job
             | ScheduleKind::Alert => LAG_NS_MAX,
         };
         own.passed.abs_diff(recorded.passed) >= lag_max.unsigned_abs()
@@ -255,6 +278,8 @@ struct Load {
     backups: usize,
     /// The tenant of each alert.
     alerts: Vec<TenantId>,
+    /// The tenant of each job.
+    jobs: Vec<TenantId>,
 }
 
 impl Load {
@@ -263,13 +288,18 @@ impl Load {
             let own = self.alerts.iter().filter(|it| **it == entry.schedule.definition.tenant);
             return self.alerts.len() < ALERTS_MAX && own.count() < TENANT_ALERTS_MAX;
         }
+        if entry.is_job() {
+            let own = self.jobs.iter().filter(|it| **it == entry.schedule.definition.tenant);
+            return self.jobs.len() < JOBS_MAX && own.count() < TENANT_JOBS_MAX;
+        }
         let is_backup = entry.schedule.definition.kind.runs_long();
         self.runs < RUNS_MAX && (!is_backup || self.backups < BACKUPS_MAX)
     }
 
     fn add(&mut self, entry: &Entry) {
         self.alerts.extend(entry.is_alert().then_some(entry.schedule.definition.tenant));
-        self.runs += usize::from(!entry.is_alert());
+        self.jobs.extend(entry.is_job().then_some(entry.schedule.definition.tenant));
+        self.runs += usize::from(!entry.is_alert() && !entry.is_job());
         self.backups += usize::from(entry.schedule.definition.kind.runs_long());
     }
 }

@@ -338,10 +338,11 @@ class Functions(unittest.TestCase):
         self.assertEqual(self.column("SELECT num_chunks FROM timescaledb_information.hypertables"), [1])
 
     def test_no_row_goes_before_it_is_asked_for(self):
-        self.assertEqual(outcome(self.db, "EXPLAIN SELECT drop_chunks('m', older_than => now())"), "0A000")
-        self.assertEqual(outcome(self.db, "SELECT add_retention_policy('m', INTERVAL '1 day', initial_start => now() + INTERVAL '1 day')"), "0A000")
+        self.db.execute("EXPLAIN SELECT drop_chunks('m', older_than => now())")
         self.assertEqual(outcome(self.db, "SELECT add_retention_policy('m', 100)"), "22023")
         self.assertEqual(self.column("SELECT count(*) FROM m UNION ALL SELECT count(*) FROM timescaledb_information.jobs ORDER BY 1"), [0, 10])
+        self.db.execute("SELECT add_retention_policy('m', INTERVAL '1 day', schedule_interval => '1 second', initial_start => now() + INTERVAL '1 day')")
+        self.assertEqual(self.column("SELECT next_start > now() + INTERVAL '23 hours' FROM timescaledb_information.jobs"), [True])
 
     def test_a_restored_database_takes_its_policy_again(self):
         self.db.execute("SELECT add_retention_policy('m', INTERVAL '100 years', initial_start => now())")

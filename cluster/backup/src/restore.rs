@@ -96,7 +96,9 @@ impl Restore {
             notices.extend(bases::check_stores(job, &mut excerpt).await?);
             // What the catalog would refuse at the end, it refuses before any file is read.
             let (tables, views, buckets) = Default::default();
-            let bare = Box::new(Excerpt { tables, views, buckets, ..excerpt.clone() });
+            let mut bare = Box::new(Excerpt { tables, views, buckets, ..excerpt.clone() });
+            // Like those of tables, the ids of jobs are not reserved yet.
+            bare.schedules.retain(|one| one.job.is_none());
             catalog.with(&Command::Restore { into, excerpt: bare })?;
             check_size(&excerpt)?;
             let last_cut =
@@ -254,6 +256,7 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
         (Formats::TABLE_RULES, excerpt.tables.iter().any(table::has_newer_rules)),
         (Formats::KEY_RULES, indexes.any(|index| index.key_rules.is_some())),
         (Formats::INTEGER_TIMES, excerpt.tables.iter().any(|one| one.has_integer_time())),
+        (Formats::SCHEDULED_JOBS, excerpt.schedules.iter().any(|one| one.job.is_some())),
         (Formats::OWNERSHIP, excerpt.schedules.iter().any(|one| one.progress.is_paused)),
         (Formats::SOURCES, kinds.clone().any(|kind| !kind.is_timed())),
         (

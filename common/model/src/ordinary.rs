@@ -598,6 +598,8 @@ impl ColumnType {
             Self::F32 | Self::F64 => ValueType::F64,
             Self::I16 | Self::I32 | Self::I64 | Self::Oid => ValueType::I64,
             Self::Date | Self::Time | Self::Timestamp | Self::TimestampTz => ValueType::I64,
+            // These count microseconds.
+            Self::WideTimestamp | Self::WideTimestampTz => ValueType::I64,
             Self::Numeric(Some((..=SCALED_DIGITS_MAX, _))) => ValueType::I64,
             _ => ValueType::Str,
         }

@@ -75,7 +75,7 @@ fn tie_to_name(catalog: &Catalog, database: &Database) -> Option<String> {
         let one = &schedule.definition;
         let is_own = one.database == Some(database.id);
         match one.kind {
-            Alert | Retention | Rule | ScheduleKind::Refresh => None,
+            Alert | Retention | Rule | ScheduleKind::Refresh | ScheduleKind::Job => None,
             Backup | Iceberg | ScheduleKind::Subscription => is_own.then(|| needed_by(schedule)),
             ContinuousQuery => concerns(schedule, database).then(|| needed_by(schedule)),
             Source => {
@@ -205,7 +205,7 @@ fn links(database: &Database, table: &TableSchema) -> impl Iterator<Item = (Stri
 fn would_lose(catalog: &Catalog, schedule: &Schedule, table: &TableSchema, to: &Database) -> bool {
     let texts = catalog.texts(Dependent::Schedule(schedule.id));
     match schedule.definition.kind {
-        ScheduleKind::Retention | ScheduleKind::Refresh => false,
+        ScheduleKind::Retention | ScheduleKind::Refresh | ScheduleKind::Job => false,
         ScheduleKind::Iceberg => true,
         ScheduleKind::Backup => !catalog.schedules().any(|other| {
             (other.definition.kind, other.definition.database)

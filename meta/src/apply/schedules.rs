@@ -28,7 +28,7 @@ pub(super) fn define_schedule(
             check(catalog, &definition)?;
             let id = next_id(catalog, changes);
             let progress = Progress { passed: now, ..Progress::default() };
-            changes.put(Entity::Schedule(Schedule { id, definition, progress }));
+            changes.put(Entity::Schedule(Schedule { id, definition, progress, job: None }));
         }
         Command::DropSchedule { schedule } => changes.delete(Key::Schedule(schedule)),
         Command::RecordProgress(records) => {
@@ -37,8 +37,7 @@ pub(super) fn define_schedule(
                     && !old.progress.is_paused
                     && !progress.is_paused
                 {
-                    let definition = old.definition.clone();
-                    changes.put(Entity::Schedule(Schedule { id, definition, progress }));
+                    changes.put(Entity::Schedule(Schedule { progress, ..Schedule::clone(old) }));
                 }
             }
         }
@@ -47,7 +46,7 @@ pub(super) fn define_schedule(
     Ok(())
 }
 
-fn next_id(catalog: &Catalog, changes: &mut Changes) -> ScheduleId {
+pub(super) fn next_id(catalog: &Catalog, changes: &mut Changes) -> ScheduleId {
     if catalog.standby().is_none() {
         changes.counters.schedule += 1;
         return ScheduleId(changes.counters.schedule);
@@ -79,7 +78,8 @@ fn check(catalog: &Catalog, definition: &ScheduleDefinition) -> Result<()> {
         let message = format!("the text of a schedule has at most {TEXT_BYTES_MAX} bytes");
         return refuse(ErrorKind::LimitReached, &message);
     }
-    if catalog.schedules().filter(|one| one.definition.tenant == *tenant).count() >= SCHEDULES_MAX {
+    let own = catalog.schedules().filter(|one| one.definition.tenant == *tenant);
+    if own.filter(|one| one.job.is_none()).count() >= SCHEDULES_MAX {
         let message = format!("a tenant has at most {SCHEDULES_MAX} schedules");
         return refuse(ErrorKind::LimitReached, &message);
     }

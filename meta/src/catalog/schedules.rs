@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::{DatabaseId, ScheduleId, TenantId, UserId};
 use serde::{Deserialize, Serialize};
 
-use super::Catalog;
+use super::{Catalog, ScheduledJob};
 
 /// A task that runs at fixed intervals.
 // FORMAT: docs/formats/meta.md, v1
@@ -17,6 +17,9 @@ pub struct Schedule {
     pub definition: ScheduleDefinition,
     /// How far it has run. The node that runs it may be up to a minute ahead.
     pub progress: Progress,
+    /// Present for the kind `Job`. It decides when runs are due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<Box<ScheduledJob>>,
 }
 
 /// What a schedule runs, and when.
@@ -63,6 +66,8 @@ pub enum ScheduleKind {
     Subscription,
     /// Refreshes the snapshot of its name. It has no text.
     Refresh,
+    /// A routine or a policy, as TimescaleDB schedules them. Its text only describes it.
+    Job,
 }
 
 /// How far a schedule has run. Times are those at which runs were due, in nanoseconds.
@@ -104,6 +109,7 @@ impl ScheduleKind {
             Self::Source => "source",
             Self::Subscription => "subscription",
             Self::Refresh => "refresh",
+            Self::Job => "job",
         }
     }
 
@@ -114,7 +120,10 @@ impl ScheduleKind {
 
     /// Returns whether it affects other systems, so that only one cluster may run it.
     pub fn reaches_out(self) -> bool {
-        !matches!(self, Self::Rule | Self::ContinuousQuery | Self::Retention | Self::Refresh)
+        !matches!(
+            self,
+            Self::Rule | Self::ContinuousQuery | Self::Retention | Self::Refresh | Self::Job
+        )
     }
 
     /// Returns whether a run may take hours.
@@ -131,6 +140,7 @@ impl ScheduleKind {
             | Self::Iceberg
             | Self::Retention
             | Self::Refresh
+            | Self::Job
             | Self::Alert
             | Self::Source
             | Self::Subscription => 1,

@@ -229,6 +229,13 @@ impl Catalog {
         self.table_by_id(id).map(|table| (table.database, table.name.as_str())).or_else(view)
     }
 
+    /// Returns whether a table is a hypertable that a foreign key refers to.
+    pub fn is_referenced_hypertable(&self, table: &TableSchema) -> bool {
+        let has_key = table.hypertable().is_some_and(|own| own.unique_indexes().next().is_some());
+        let children = || self.relations(table.database).filter_map(|one| one.ordinary());
+        has_key && children().flat_map(|one| &one.foreign_keys).any(|key| key.parent == table.id)
+    }
+
     /// Returns the materialized views that have a window set on a table.
     pub fn views_with_sets(&self, table: TableId) -> impl Iterator<Item = &Arc<View>> {
         self.views

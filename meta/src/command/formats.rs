@@ -101,6 +101,8 @@ impl Formats {
     pub const ADDRESSES: u32 = 6;
     /// The first version with jobs.
     pub const JOBS: u32 = 6;
+    /// The first version with scheduled jobs.
+    pub const SCHEDULED_JOBS: u32 = 6;
     /// The first version that records what definitions use, and renames databases.
     pub const USES: u32 = 6;
     /// The first version in which all failures between nodes have their reasons.

@@ -55,6 +55,7 @@ impl Footprint {
             | ScheduleKind::Iceberg
             | ScheduleKind::Retention
             | ScheduleKind::Refresh
+            | ScheduleKind::Job
             | ScheduleKind::Source
             | ScheduleKind::Subscription => None,
         };

@@ -20,8 +20,8 @@ const RUN_TIMEOUT: &str = "1h";
 /// Does the work of a run.
 fn task<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>> {
     match run.schedule.definition.kind {
-        ScheduleKind::Source | ScheduleKind::Subscription => {
-            async { Err(Error::internal("this kind has no runs")) }.boxed()
+        ScheduleKind::Source | ScheduleKind::Subscription | ScheduleKind::Job => {
+            async { Err(Error::internal("this kind has no such runs")) }.boxed()
         }
         ScheduleKind::Rule => super::rules::run(session, run).boxed(),
         ScheduleKind::Alert => statements::alerts::run::run(session, run).boxed(),
@@ -34,6 +34,12 @@ fn task<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>
 }
 
 pub(super) async fn outcome_of(database: &Arc<QueryRuntime>, run: &Run) -> Outcome {
+    if run.schedule.job.is_some() {
+        // The job records how its run went. An error means that the catalog took no record.
+        let recorded = statements::timescale::runs::run_due(database, &run.schedule).await;
+        return recorded
+            .map_or_else(|error| Outcome::Interrupted(error.message), |()| Outcome::Done);
+    }
     let Err(error) = caught(supervised(database, run)).await else { return Outcome::Done };
     let message = format!("{}: {}", error.sqlstate, error.message);
     // Nodes, stores and room on disks come back; a limit that a run exceeds does not pass.

@@ -65,6 +65,11 @@ fn the_functions_of_timescaledb_work_on_hypertables() {
 }
 
 #[test]
+fn jobs_run_once_and_as_their_owners() {
+    run_script("timescale_jobs.py", &["InPostgresMode", "InEveryTenant", "ThreeNodes"]);
+}
+
+#[test]
 fn an_integer_time_is_never_taken_for_an_instant() {
     run_script("integer_times.py", &["Local", "Subscription"]);
 }

@@ -117,7 +117,7 @@ impl CatalogProvider for TenantCatalog {
                 let catalog = self.0.system.catalog();
                 // A database of that name hides the views.
                 let Some(database) = catalog.schema(self.0.identity.tenant, name) else {
-                    let views = || Arc::new(timescale::TimescaleSchema(self.0.clone())) as _;
+                    let views = || Arc::new(timescale::views::TimescaleSchema(self.0.clone())) as _;
                     return (name == timescale::SCHEMA).then(views);
                 };
                 Some(Arc::new(database_schema::DatabaseSchema {

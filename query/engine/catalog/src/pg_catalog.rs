@@ -127,6 +127,7 @@ pub struct SystemCatalog {
     deferred: Mutex<Option<Arc<Deferred>>>,
     /// The unfinished copies of tables that the session fills.
     copies: Mutex<Vec<TableId>>,
+    pub(crate) chunks: Mutex<crate::timescale::ChunkOids>,
 }
 
 impl SystemCatalog {
@@ -152,6 +153,7 @@ impl SystemCatalog {
             kept: Mutex::default(),
             deferred: Mutex::default(),
             copies: Mutex::default(),
+            chunks: Mutex::default(),
         }
     }
 

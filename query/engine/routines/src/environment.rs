@@ -68,6 +68,7 @@ impl Drop for Environment<'_> {
 /// Returns whether the server works by itself as an administrator, which no user's function may become.
 fn is_upkeep(session: &Session) -> bool {
     !session.system.identity.is_client
+        && !session.routines.nesting().is_job
         && session.is_postgres_mode()
         && runtime::access::assumed_role::acts_as_admin(&session.catalog(), session.identity())
 }

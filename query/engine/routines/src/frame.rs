@@ -22,7 +22,6 @@ use session::write::returned::by_formulas;
 use sql::ast::{cast_to, select_values};
 use sql::statement::Statement;
 use sql::statement::routines::RoutineStatement;
-use sql::statement::timescale::Timescale;
 use values::error::{Error, Result};
 use writer::texts;
 
@@ -152,16 +151,6 @@ impl<'a> Frame<'a> {
             Statement::Delete(delete) => variables.bind(delete.as_mut(), true)?,
             Statement::Routine(own) => match own.as_mut() {
                 RoutineStatement::Call { query, .. } => variables.bind(query, false)?,
-                _ => Vec::new(),
-            },
-            Statement::Timescale(own) => match own.as_mut() {
-                Timescale::Call(call) => {
-                    let (names, mut values): (Vec<_>, Vec<_>) =
-                        std::mem::take(&mut call.arguments).into_iter().unzip();
-                    let params = variables.bind(&mut values, false)?;
-                    call.arguments = names.into_iter().zip(values).collect();
-                    params
-                }
                 _ => Vec::new(),
             },
             _ => Vec::new(),

@@ -46,7 +46,7 @@ impl Body {
 }
 
 /// Polls nested work with enough stack, however deep it is.
-pub(crate) fn with_stack<'a, T: 'a>(mut work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+pub fn with_stack<'a, T: 'a>(mut work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
     Box::pin(poll_fn(move |context| {
         // A statement of the function may be as deep as any other.
         let left_min = recursive::get_minimum_stack_size().max(STACK_BYTES_MIN);

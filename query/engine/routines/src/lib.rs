@@ -29,4 +29,4 @@ mod variables;
 
 pub use conditions::DUPLICATE_FUNCTION;
 pub use frame::{Executed, Executor};
-pub use invoke::{invoke, may_end_transaction, run_block};
+pub use invoke::{invoke, may_end_transaction, run_block, with_stack};

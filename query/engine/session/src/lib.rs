@@ -4,7 +4,7 @@
 //!
 //! | folder     | holds                                                                                  |
 //! |------------|----------------------------------------------------------------------------------------|
-//! | `timescale` | the arguments and results of TimescaleDB's functions; chunks and retention            |
+//! | `timescale` | the arguments of TimescaleDB's functions; chunks and retention; ONLY                  |
 //! | `view_changes` | what renames mean to the views that read a relation; who owns a view             |
 //! | `partitions` | reads and writes of a partition go to its partitioned table                          |
 //! | `owners`   | who owns what the session creates                                                      |

@@ -6,10 +6,10 @@
 //! | `chunks`    | chunks that are listed; retention policies         |
 //! | `drops`     | what dropping them does to rows and to the catalog |
 //! | `indexes`   | a new value index for stored rows                  |
-//! | `results`   | the columns of a function, and the rows of a call  |
+//! | `only`      | what ONLY means before a hypertable                |
 
 pub mod arguments;
 pub mod chunks;
 pub mod drops;
 pub mod indexes;
-pub mod results;
+pub mod only;

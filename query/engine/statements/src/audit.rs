@@ -35,7 +35,7 @@ fn told(statement: &Statement) -> Option<String> {
         Statement::CreateTableAs(table) => {
             format!("CREATE TABLE {} AS {}", dotted(&table.name), table.query)
         }
-        Statement::Timescale(call) if !call.only_reads() => call.text(),
+        Statement::Timescale(statement) => statement.text().to_owned(),
         Statement::Routine(statement) => statement.summary(),
         Statement::Truncate(truncate) => truncate.to_string(),
         Statement::Kill(id, None) => format!("KILL QUERY {id}"),

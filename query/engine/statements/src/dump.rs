@@ -267,6 +267,7 @@ fn schedule_lines(catalog: &Catalog, tenant: &Tenant) -> Vec<(UserId, String)> {
         }
     }
     lines.extend(feeds::listing::statements(catalog, tenant));
+    lines.extend(crate::timescale::dump::statements(catalog, tenant.id));
     lines
 }
 

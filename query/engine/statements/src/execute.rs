@@ -223,6 +223,8 @@ pub(crate) async fn run(
     if session.is_in_block() {
         transaction::admit(session, statement).await?;
     }
+    let narrowed = session::timescale::only::narrowed(session, statement)?;
+    let statement = narrowed.as_deref().unwrap_or(statement);
     let of_table = views::write_of_table(session, statement)?;
     let (written, statement) = (statement, of_table.as_ref().unwrap_or(statement));
     let permit = write::privileges::permit(session, written, statement)?;
@@ -267,13 +269,12 @@ async fn run_by_kind(
         Statement::Definition(definition) => ddl::define(session, definition).await,
         Statement::Compound(query) => crate::compound::run(session, query, params).await,
         Statement::Truncate(truncate) => {
+            Box::pin(session::timescale::only::check_truncate(session, statement)).await?;
             Box::pin(truncate_tables(session, truncate)).await.and(Ok(Output::Done(TRUNCATE)))
         }
         Statement::CreateTemporary(new) => Box::pin(temporary::create(session, new)).await,
         Statement::CreateTableAs(table) => Box::pin(views::create_table_as(session, table)).await,
-        Statement::Timescale(statement) => {
-            Box::pin(timescale::run(session, statement, params)).await
-        }
+        Statement::Timescale(statement) => Box::pin(timescale::run(session, *statement)).await,
         Statement::Routine(statement) => functions::run(session, statement, params).await,
         Statement::Backup(statement) => backups::run(session, statement).await,
         Statement::Compact(what) => show::compact(session, what).await,
@@ -289,6 +290,8 @@ async fn run_by_kind(
         }
         Statement::Execute(name, arguments) => {
             let (statement, params) = prepared::to_execute(session, name, arguments).await?;
+            let _nested =
+                session.routines.nest(|own| own.caller = functions::caller_of(&statement));
             Box::pin(run(session, &statement, &params)).await
         }
         Statement::Deallocate(name) => prepared::deallocate(session, name.as_deref()),

@@ -55,7 +55,7 @@ enum LateRows {
     Wait,
 }
 
-/// Applies the retention policies of the session's database.
+/// Applies the retention policies of the session's database that are no jobs of their own.
 ///
 /// # Errors
 /// The first error of a table. The other tables get their turn all the same.
@@ -63,18 +63,26 @@ pub fn apply_retention(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         let (catalog, database) =
             (session.catalog(), session.user_database(&session.database_name())?);
-        // Like the TTL, it waits while the clocks are in doubt.
-        if session.database().cluster().clock_in_doubt() {
-            let message = "the clock of this node is in doubt";
-            return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .hint("run ALTER SYSTEM CONFIRM CLOCK if it is right"));
-        }
+        check_clock(session)?;
         let mut outcome = Ok(());
         for table in catalog.tables(database.id) {
-            outcome = outcome.and(Box::pin(apply_policy(session, &database, table)).await);
+            let has_job =
+                || catalog.policy_jobs(meta::JobPolicy::Retention, table.id).next().is_some();
+            let Some(age) = table.drop_after().filter(|_| !has_job()) else { continue };
+            outcome = outcome.and(Box::pin(apply_policy(session, &database, table, age)).await);
         }
         outcome
     })
+}
+
+/// Like the TTL, a retention policy waits while the clocks are in doubt.
+pub(crate) fn check_clock(session: &Session) -> Result<()> {
+    if session.database().cluster().clock_in_doubt() {
+        let message = "the clock of this node is in doubt";
+        return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .hint("run ALTER SYSTEM CONFIRM CLOCK if it is right"));
+    }
+    Ok(())
 }
 
 /// Runs `drop_chunks`. Returns a time or more of each dropped chunk.
@@ -168,14 +176,12 @@ pub(crate) async fn protect_restored(session: &Session, excerpt: &mut Excerpt) -
     warnings
 }
 
-async fn apply_policy(
+pub(crate) async fn apply_policy(
     session: &Arc<Session>,
     database: &meta::Database,
     table: &Arc<TableSchema>,
+    age: &str,
 ) -> Result<()> {
-    let Some(age) = table.drop_after() else {
-        return Ok(());
-    };
     let (log, now_ns) =
         (ChangeLog::new(session.database().cluster()), session.database().old_by_ns());
     let grace = database.expired.table(table.id).and_then(|entry| entry.grace_until_ns);

@@ -27,6 +27,7 @@ use session::write::copy::CopyOut;
 use sql::statement::Statement;
 use sql::statement::definition::{Definition, MaterializedView};
 use sql::statement::routines::{CALLED, INDEX_EXTENSIONS, RoutineStatement, Signature};
+use sql::timescale_functions::PROVIDED;
 use values::error::{Error, Result};
 
 use crate::ddl::dependents::{DropMode, drop_objects};
@@ -41,7 +42,12 @@ pub(crate) fn interpret<'a>(
     session: &'a Arc<Session>,
     invocation: Invocation<'a>,
 ) -> BoxFuture<'a, Result<Answer>> {
-    routines::invoke(session, run_nested, invocation)
+    match invocation {
+        Invocation::Calls(callee, inputs) if callee.database == PROVIDED => {
+            routines::with_stack(Box::pin(crate::timescale::calls::answer(session, callee, inputs)))
+        }
+        other => routines::invoke(session, run_nested, other),
+    }
 }
 
 /// Runs a client's statement with the functions that it calls.
@@ -62,6 +68,10 @@ pub(crate) async fn run_outermost(
     Ok(output)
 }
 
+pub(crate) fn caller_of(statement: &Statement) -> Caller {
+    if matches!(statement, Statement::Query(_)) { Caller::Query } else { Caller::Other }
+}
+
 /// Rows that need a function are all computed before the statement returns.
 async fn run_with_calls(
     session: &Arc<Session>,
@@ -70,8 +80,7 @@ async fn run_with_calls(
 ) -> Result<Output> {
     let _nested = session.routines.nest(|own| {
         own.may_commit &= matches!(statement, Statement::Routine(one) if one.runs_body());
-        own.caller =
-            if matches!(statement, Statement::Query(_)) { Caller::Query } else { Caller::Other };
+        own.caller = caller_of(statement);
     });
     session
         .serving_calls(Box::pin(async move {
@@ -107,7 +116,7 @@ pub(crate) async fn compute_calls(
     Ok(())
 }
 
-fn run_nested<'a>(
+pub(crate) fn run_nested<'a>(
     session: &'a Arc<Session>,
     statement: &'a Statement,
     params: &'a [ScalarValue],
@@ -118,6 +127,7 @@ fn run_nested<'a>(
             return Box::pin(end_transaction(session, statement)).await.map(|()| Executed::Done);
         }
         admit_nested(session, statement, volatility)?;
+        let _nested = session.routines.nest(|own| own.volatility = volatility);
         let commands_count = session.deferred().map_or(0, |all| all.commands_count());
         let output = run_with_calls(session, statement, params).await;
         if output.is_ok()
@@ -149,7 +159,7 @@ async fn end_transaction(session: &Arc<Session>, statement: &Statement) -> Resul
 }
 
 /// Refuses a change of a table that a running write may rely on, among the deferred commands after the first so many.
-fn check_unused(session: &Session, known_count: usize) -> Result<()> {
+pub(crate) fn check_unused(session: &Session, known_count: usize) -> Result<()> {
     let Some((in_use, deferred)) = session.routines.nesting().in_use.zip(session.deferred()) else {
         return Ok(());
     };
@@ -218,6 +228,10 @@ fn admit_nested(
         && !transaction::commits_by_itself(session, statement);
     match statement {
         Sql::Query(_) | Sql::Show(_) => Ok(()),
+        _ if session.routines.nesting().is_job && is_barred_in_job(session, statement) => {
+            Err(Error::unsupported("a lasting definition in a scheduled job")
+                .hint("jobs can define objects in PostgreSQL mode, where procedures have owners"))
+        }
         _ if is_utility && volatility.is_none() => Ok(()),
         _ if is_write
             || truncates
@@ -252,6 +266,20 @@ fn admit_nested(
         })
         .hint("run it by itself")),
     }
+}
+
+/// Outside of PostgreSQL mode, others than the owner of a job may replace its procedure.
+fn is_barred_in_job(session: &Session, statement: &Statement) -> bool {
+    let is_harmless = match statement {
+        Statement::Routine(own) => own.runs_body(),
+        Statement::Definition(own)
+            if matches!(**own, Definition::Materialized(MaterializedView::Refresh { .. })) =>
+        {
+            true
+        }
+        other => !is_definition(other) || defines_temporary(session, other),
+    };
+    !is_harmless && !session.is_postgres_mode()
 }
 
 /// Returns whether a definition only refreshes a snapshot.
@@ -356,8 +384,10 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
             .await
         }
         RoutineStatement::Owner(function) => define::find(session, function).map(drop),
-        RoutineStatement::Create { name, routine, may_replace } => {
-            Box::pin(create_function(session, name, routine, *may_replace)).await
+        RoutineStatement::Create { name, routine, may_replace, noted_jobs } => {
+            Box::pin(create_function(session, name, routine, *may_replace)).await?;
+            let Some(note) = noted_jobs else { return Ok(()) };
+            Box::pin(crate::timescale::dump::restore(session, name, note)).await
         }
         RoutineStatement::Drop { functions, if_exists, cascade, tag } => {
             for function in functions {
@@ -480,6 +510,7 @@ async fn drop_function(
             Error::new(sqlstate::WRONG_OBJECT_TYPE, format!("{} is a {kind}", routine.name));
         return Err(error.hint("use DROP ROUTINE"));
     }
+    crate::timescale::jobs::drop_with_routine(session, &database, &routine, cascade).await?;
     let (database, old) = (database.id, Some(Box::new(routine)));
     let drop = Command::DefineRoutine { database, old, new: None };
     drop_objects(session, vec![drop], DropMode::of(cascade)).await

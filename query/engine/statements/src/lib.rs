@@ -67,7 +67,7 @@ pub mod snapshots;
 pub mod sources;
 pub mod supervision;
 mod temporary;
-mod timescale;
+pub mod timescale;
 pub mod transaction;
 pub mod unbound;
 pub mod upload;

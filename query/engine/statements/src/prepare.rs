@@ -136,9 +136,6 @@ pub(crate) async fn prepare_statement(
             Box::pin(crate::functions::prepare_call(session, *call, declared)).await
         }
         Statement::Compound(query) => crate::compound::prepare(session, query, declared).await,
-        Statement::Timescale(statement) => {
-            Box::pin(super::timescale::prepare(session, statement, declared)).await
-        }
         other => {
             let columns = fixed_columns(session, &other)?;
             Ok(Prepared { statement: Some(Arc::new(other)), columns, ..Prepared::default() })

@@ -29,7 +29,7 @@ pub(crate) fn text_of(statement: &Statement) -> (&'static str, String) {
         Statement::Truncate(truncate) => ("TRUNCATE", truncate.to_string()),
         Statement::Copy(copy) => ("COPY", copy.to_string()),
         Statement::CopyInto(_) => ("COPY", "COPY INTO …".to_owned()),
-        Statement::Timescale(call) => ("TIMESCALEDB", call.text()),
+        Statement::Timescale(statement) => ("TIMESCALEDB", statement.text().to_owned()),
         Statement::CreateTableAs(table) => ("CREATE TABLE AS", table.query.to_string()),
         Statement::Backup(statement) => (statement.action.tag(), statement.to_string()),
         Statement::Compact(_) => ("COMPACT", "COMPACT …".to_owned()),

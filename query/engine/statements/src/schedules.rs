@@ -150,7 +150,13 @@ fn need(schedule: &Schedule, right: fn(Object) -> Need) -> Need {
 fn line(catalog: &Catalog, schedule: &Schedule, now: i64) -> Vec<String> {
     let Schedule { definition, progress, .. } = schedule;
     let database = definition.database.and_then(|id| catalog.database_by_id(id));
-    let next = definition.due_after(progress.passed.max(now.saturating_sub(definition.delay_ns)));
+    let passed = progress.passed.max(now.saturating_sub(definition.delay_ns));
+    let next = match &schedule.job {
+        Some(job) => {
+            job.state.next_start_ns.filter(|_| catalog::timescale::jobs::is_finite(job.due_ns()))
+        }
+        None => Some(definition.due_after(passed)),
+    };
     vec![
         definition.name.clone(),
         definition.kind.name().to_owned(),
@@ -158,7 +164,7 @@ fn line(catalog: &Catalog, schedule: &Schedule, now: i64) -> Vec<String> {
         catalog.user_by_id(definition.owner).map(|user| user.name.clone()).unwrap_or_default(),
         exact_span(Span::Ns(definition.every_ns)),
         progress.succeeded.map(time_text).unwrap_or_default(),
-        time_text(next),
+        next.map(time_text).unwrap_or_default(),
         progress.skipped.to_string(),
         progress.error.clone().unwrap_or_default(),
         clauses(definition).unwrap_or_else(|| definition.text.clone()),

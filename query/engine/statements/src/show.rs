@@ -12,7 +12,6 @@ use values::error::{Error, Result};
 use crate::alerts;
 use crate::ddl::api_tokens;
 use crate::dump;
-use crate::materialized;
 use crate::output::Output;
 use crate::policies;
 use crate::running::{all_query_columns, all_query_lines, query_lines};
@@ -35,7 +34,6 @@ pub(crate) fn schema(shown: &Show) -> SchemaRef {
         Show::Ddl(_) | Show::CreateTable(_) => &["ddl"],
         Show::Databases => &["database_name"],
         Show::Tables(_) => &["table_name"],
-        Show::RefreshPolicy { function, .. } => &[*function],
         Show::Tenants => &["tenant_name", "comment"],
         Show::Users => &["user_name", "is_admin", "comment"],
         Show::Database(_) => &OPTIONS,
@@ -200,11 +198,6 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
             let database = session.user_database(&name)?.id;
             let tables = catalog.relations(database).filter(|one| one.sequence().is_none());
             tables.map(|table| vec![table.name.clone()]).collect()
-        }
-        Show::RefreshPolicy { function, view } => {
-            materialized::refresh(session, view)?;
-            // TimescaleDB answers the first with the number of a job.
-            vec![vec![if function.starts_with("add") { "0" } else { "" }.to_owned()]]
         }
         Show::Tenants => {
             session.check(Need::Administer)?;

@@ -34,12 +34,25 @@ pub(crate) fn check_read_only(session: &Session, statement: &Statement) -> Resul
         Statement::Nodes(_) | Statement::Compact(_) | Statement::Backup(_) | Statement::CopyInto(_)
     );
     if catalog.is_read_only() && !may_leave_data && !drops_local_schedule(&catalog, statement) {
+        check_cluster_writes(&catalog, what)?;
+    }
+    check_transaction_writes(session, what)
+}
+
+/// Refuses a change on a standby.
+pub(crate) fn check_cluster_writes(catalog: &meta::Catalog, what: &str) -> Result<()> {
+    if catalog.is_read_only() {
         let message =
             format!("cannot execute {what} in a read-only cluster ({})", catalog.role().name());
         return Err(Error::new("25006", message)
             .because(model::Reason::ReadOnlyCluster)
             .hint("write to the primary"));
     }
+    Ok(())
+}
+
+/// Refuses a change in a read-only transaction.
+pub(crate) fn check_transaction_writes(session: &Session, what: &str) -> Result<()> {
     if !session.settings.lock().is_read_only() {
         return Ok(());
     }
@@ -292,7 +305,7 @@ fn change(statement: &Statement) -> Option<&'static str> {
         Statement::CopyInto(_) => "COPY INTO",
         Statement::Copy(copy) if !copy.to => "COPY FROM",
         Statement::Definition(_) => "a change of the catalog",
-        Statement::Timescale(call) if !call.only_reads() => "this function of TimescaleDB",
+        Statement::Timescale(statement) => statement.text(),
         Statement::Routine(statement) if !statement.runs_body() => statement.tag(),
         Statement::CreateTableAs(_) => "CREATE TABLE AS",
         Statement::CreateTemporary(_) => "CREATE TABLE",

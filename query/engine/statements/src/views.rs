@@ -61,10 +61,9 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     qualify_name(session, &mut table.query, name)?;
     let table = &table;
     let keyless = table.tags.is_empty();
+    let fits_series = || !session.is_postgres_mode() && new_columns(&schema, &[]).is_ok();
     let is_series =
-        table.kind.map_or(!keyless || (has_time(&schema) && !session.is_postgres_mode()), |kind| {
-            kind == TableKind::Series
-        });
+        table.kind.map_or_else(|| !keyless || fits_series(), |kind| kind == TableKind::Series);
     if !is_series {
         return in_transaction(session, &table.name, || Box::pin(fill(session, table, &schema)))
             .await;

@@ -83,7 +83,8 @@ pub(super) async fn change<'a>(
     params: &[ScalarValue],
 ) -> Result<ChangedRows> {
     let change = Change::of(table, statement)?;
-    let Some(definition) = change.narrow_definition() else { return change.run(ctx, params).await };
+    let narrow = change.narrow_definition().filter(|_| !table.may_orphan);
+    let Some(definition) = narrow else { return change.run(ctx, params).await };
     let table = Table::new(table.schema, &definition);
     Change { is_narrow: true, ..Change::of(&table, statement)? }.run(ctx, params).await
 }

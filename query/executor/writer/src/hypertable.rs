@@ -5,6 +5,7 @@
 //! statement that removes a key depends on its mark, and looks for children afterwards. So one of two
 //! such transactions that overlap fails.
 
+mod referenced;
 pub mod written_times;
 
 use std::hash::Hash;

@@ -74,7 +74,7 @@ pub fn merge<'a>(
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<u64>> {
     Box::pin(async move {
-        let table = TableDefinition::of(table)?;
+        let table = TableDefinition::of(table)?.with_children(ctx.catalog);
         let table = table.table();
         let merge = Merge::of(&table, statement)?;
         let (mut replaced, inserted) = Box::pin(merge.compute(ctx, params)).await?;

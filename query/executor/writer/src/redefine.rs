@@ -394,7 +394,7 @@ async fn check_children<'a>(
     writer.enter(child).await?;
     writer.enter(&parent).await?;
     let is_paused = Pause::if_large(ctx, child).await?.is_some();
-    if is_paused {
+    if is_paused && !parent.schema.is_series() {
         Pause::begin(ctx, &parent).await?;
     }
     let reader = Writer::open(ctx, child.schema.database).await?;

@@ -127,11 +127,11 @@ impl<'a> Writer<'a> {
         old: Option<&RecordBatch>,
         new: Option<&RecordBatch>,
     ) -> Result<()> {
-        // The rows of a hypertable are checked before they are written.
-        if table.definition.skips_foreign_keys || table.schema.is_series() {
+        if table.definition.skips_foreign_keys {
             return Ok(());
         }
-        if let Some(new) = new {
+        // The rows of a hypertable are checked before they are written.
+        if let Some(new) = new.filter(|_| !table.schema.is_series()) {
             for foreign_key in &table.definition.foreign_keys {
                 self.note_children(table, foreign_key, old, new)?;
             }
@@ -145,6 +145,9 @@ impl<'a> Writer<'a> {
             let rows = differing(&keys, new_keys.as_deref())?;
             if rows.is_empty() {
                 continue;
+            }
+            if table.schema.is_series() {
+                self.mark_removal(&child, foreign_key)?;
             }
             let action = if new.is_some() { foreign_key.on_update } else { foreign_key.on_delete };
             let keys = taken(&keys, &rows)?;
@@ -272,11 +275,18 @@ impl<'a> Writer<'a> {
     /// Refuses keys that rows refer to and no parent has.
     pub(super) async fn check(&mut self, references: &[Reference]) -> Result<()> {
         let (mut entries, mut places, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
+        let mut missing = vec![Vec::new(); references.len()];
         for (at, reference) in references.iter().enumerate() {
             let Some((child, foreign_key)) = self.constraint_of(reference) else { continue };
             let parent = self.table(foreign_key.parent)?;
             self.enter(&child).await?;
             self.enter(&parent).await?;
+            if parent.schema.is_series() {
+                missing[at] =
+                    Box::pin(self.missing_in_hypertable(&child, foreign_key, &reference.keys))
+                        .await?;
+                continue;
+            }
             let space = parent_index(&parent, foreign_key)?.space;
             for (row, prefix) in
                 index_prefixes(parent.schema.id, space, &reference.keys)?.into_iter().enumerate()
@@ -288,7 +298,6 @@ impl<'a> Writer<'a> {
             }
         }
         let parents = self.access.get(&entries).await?;
-        let mut missing = vec![Vec::new(); references.len()];
         for ((at, row), _) in places.into_iter().zip(parents).filter(|(_, parent)| parent.is_none())
         {
             missing[at].push(row);

@@ -229,11 +229,11 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Opens a writer for the rows of a table. Series need no snapshot of the shared map.
+    /// Opens a writer for the rows of a table. Series without children need no snapshot of the shared map.
     pub(super) async fn of(ctx: &'a Context<'a>, table: &Table<'_>) -> Result<Self> {
         let schema = table.schema;
-        Self::open(ctx, if schema.is_series() { DatabaseId::TEMPORARY } else { schema.database })
-            .await
+        let is_apart = schema.is_series() && !table.may_orphan;
+        Self::open(ctx, if is_apart { DatabaseId::TEMPORARY } else { schema.database }).await
     }
 
     /// Makes the commit depend on the definition of a table. Waits while that is changed in parts.
@@ -362,7 +362,12 @@ impl<'a> Writer<'a> {
         new: Option<&RecordBatch>,
     ) -> Result<()> {
         match &self.ctx.unfinished {
-            _ if table.schema.is_series() && table.definition.triggers.is_empty() => Ok(()),
+            _ if table.schema.is_series()
+                && table.definition.triggers.is_empty()
+                && !table.may_orphan =>
+            {
+                Ok(())
+            }
             Some(unfinished) => unfinished.add(self, table, ids, [old, new]),
             None => self.note_change(table, old, new),
         }

@@ -22,6 +22,7 @@ use crate::{SERIES_HINT, batch_of};
 pub struct TableDefinition<'a> {
     schema: &'a TableSchema,
     definition: Cow<'a, OrdinaryTable>,
+    may_orphan: bool,
 }
 
 /// A definition with the Arrow schema of its rows.
@@ -30,6 +31,8 @@ pub(super) struct Table<'a> {
     pub(super) schema: &'a TableSchema,
     pub(super) definition: &'a OrdinaryTable,
     pub(super) columns: SchemaRef,
+    /// Whether it is a hypertable whose statement may remove keys that foreign keys refer to.
+    pub(super) may_orphan: bool,
 }
 
 impl<'a> TableDefinition<'a> {
@@ -43,7 +46,7 @@ impl<'a> TableDefinition<'a> {
         if schema.is_plain_series() {
             add_storage(definition.to_mut(), schema);
         }
-        Ok(Self { schema, definition })
+        Ok(Self { schema, definition, may_orphan: false })
     }
 
     /// Returns it for a write that fires no triggers.
@@ -55,8 +58,14 @@ impl<'a> TableDefinition<'a> {
         self
     }
 
+    /// Returns it for a write that may remove keys, so that the children of a hypertable are looked for.
+    #[must_use]
+    pub fn with_children(self, catalog: &meta::Catalog) -> Self {
+        Self { may_orphan: catalog.is_referenced_hypertable(self.schema), ..self }
+    }
+
     pub(super) fn table(&self) -> Table<'_> {
-        Table::new(self.schema, &self.definition)
+        Table { may_orphan: self.may_orphan, ..Table::new(self.schema, &self.definition) }
     }
 }
 
@@ -88,7 +97,7 @@ fn add_storage(definition: &mut OrdinaryTable, table: &TableSchema) {
 
 impl<'a> Table<'a> {
     pub(super) fn new(schema: &'a TableSchema, definition: &'a OrdinaryTable) -> Self {
-        Self { schema, definition, columns: column_types::schema(definition) }
+        Self { schema, definition, columns: column_types::schema(definition), may_orphan: false }
     }
 
     /// Returns an ordinary table or a hypertable.

@@ -19,6 +19,7 @@ mod postgresql;
 mod routines;
 pub(crate) mod sets;
 mod times;
+mod timescale;
 mod variadic;
 mod wide_times;
 mod windows;

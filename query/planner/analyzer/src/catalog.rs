@@ -27,6 +27,11 @@ pub trait Catalog {
         Vec::new()
     }
 
+    /// Returns what runs a management function of TimescaleDB, whose inputs are those of one call.
+    fn provided(&self, _routine: model::routine::Routine, _as_rows: bool) -> Option<Callable> {
+        None
+    }
+
     /// Returns what runs a chosen function, whose polymorphic types may have been replaced.
     ///
     /// # Errors

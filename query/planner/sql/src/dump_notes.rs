@@ -7,6 +7,7 @@
 //! | `cnosdb.index = WITH (…)` | CREATE INDEX | this clause here |
 //! | `cnosdb.owner = name` | the start of the query of a view | who owns the view |
 //! | `cnosdb.view = (…)` | the same | the options of a materialized view |
+//! | `cnosdb.jobs = [JSON]` | the start of the arguments of a routine | the jobs that run it |
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
@@ -20,6 +21,7 @@ pub enum Note {
     Index,
     Owner,
     View,
+    Jobs,
 }
 
 impl Note {
@@ -47,6 +49,7 @@ impl Note {
             Self::Index => " cnosdb.index = ",
             Self::Owner => " cnosdb.owner = ",
             Self::View => " cnosdb.view = ",
+            Self::Jobs => " cnosdb.jobs = ",
         }
     }
 

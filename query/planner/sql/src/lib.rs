@@ -24,6 +24,8 @@
 //! | `stored_expressions` | the checks, defaults and index keys within DDL                      |
 //! | `simple_view`  | writes to a view as writes to its table                                   |
 //! | `partitions`   | reads and writes of a partition as those of its table                     |
+//! | `only`         | a statement without the rows of the tables that it names after ONLY       |
+//! | `timescale_functions` | the arguments and results of TimescaleDB's management functions    |
 //! | `windowed`     | queries that sum up each window of time by itself                         |
 //! | `fragment`     | statements put together from constant SQL and users' names and strings    |
 //! | `traversal`    | SEARCH and CYCLE as plain recursive queries                               |
@@ -44,6 +46,7 @@ pub mod fragment;
 pub mod locking;
 pub mod normalize;
 pub mod object_names;
+pub mod only;
 pub mod parameters;
 pub mod parser;
 pub mod partitions;
@@ -54,6 +57,7 @@ pub mod simple_view;
 pub mod statement;
 pub mod stored_expressions;
 pub mod time_bounds;
+pub mod timescale_functions;
 pub mod traversal;
 pub mod view_sources;
 pub mod visit;

@@ -392,15 +392,13 @@ fn query(statement: DfStatement) -> Parsed<Statement> {
     };
     match inner {
         DfStatement::Statement(sql) => match sql.as_ref() {
-            ast::Statement::Query(query) => {
-                match with_change::change(query)?.or(timescale::call_in(sql).transpose()?) {
-                    Some(_) if matches!(statement, DfStatement::Explain(_)) => {
-                        Err(Error::unsupported("EXPLAIN of a statement that is no query").into())
-                    }
-                    Some(change) => Ok(change),
-                    None => tables::into_table(statement),
+            ast::Statement::Query(query) => match with_change::change(query)? {
+                Some(_) if matches!(statement, DfStatement::Explain(_)) => {
+                    Err(Error::unsupported("EXPLAIN of a statement that is no query").into())
                 }
-            }
+                Some(change) => Ok(change),
+                None => tables::into_table(statement),
+            },
             _ => Err(Error::unsupported("EXPLAIN of a statement that is no query").into()),
         },
         _ => Err(Error::unsupported("EXPLAIN of a statement that is no query").into()),
@@ -409,9 +407,6 @@ fn query(statement: DfStatement) -> Parsed<Statement> {
 
 fn standard(statement: ast::Statement) -> Parsed<Statement> {
     use ast::Statement as Sql;
-    if let Some(call) = timescale::call_in(&statement) {
-        return Ok(call?);
-    }
     Ok(match statement {
         Sql::Query(query) => {
             with_change::change(&query)?.unwrap_or_else(|| crate::ast::of_query(query))

@@ -44,8 +44,8 @@ impl Savepoint {
 /// A statement, by who handles it.
 #[derive(Clone, Debug)]
 pub enum Statement {
-    /// TimescaleDB's extension, or a call of one of its functions.
-    Timescale(Box<timescale::Timescale>),
+    /// TimescaleDB's extension.
+    Timescale(timescale::Timescale),
     /// DO, or a change of functions or extensions.
     Routine(Box<routines::RoutineStatement>),
     /// Gives rows: SELECT, VALUES, EXPLAIN.
@@ -490,13 +490,6 @@ pub enum Show {
     Subscriptions(String),
     /// The answer to a function that creates or drops a replication slot.
     Slot(feeds::SlotCall),
-    /// The answer to a function of TimescaleDB that adds or removes the refresh policy of a materialized view.
-    RefreshPolicy {
-        /// The function.
-        function: &'static str,
-        /// The view.
-        view: Vec<String>,
-    },
     /// Tenants.
     Tenants,
     /// Users.

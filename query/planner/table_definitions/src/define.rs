@@ -211,6 +211,9 @@ fn alter_table(draft: &mut Draft<'_>, name: &[String], action: &TableAction) -> 
     }
     let table = draft.find(ObjectKind::Table, name)?.clone();
     (draft.scope.allow)(table.database, Some(table.id))?;
+    if let TableAction::ReplicaIdentity(index) = action {
+        return draft.note_replica_identity(&table, index.as_deref());
+    }
     match table.is_plain_series() {
         true => draft.alter_series(&table, action),
         false => alter_definition(draft, table.id, action),
@@ -247,7 +250,7 @@ fn alter_definition(draft: &mut Draft<'_>, id: TableId, action: &TableAction) ->
         TableAction::AdoptIndex { name, index, is_primary } => {
             draft.adopt_index(id, index, name.as_deref(), *is_primary)
         }
-        TableAction::Owner | TableAction::Storage => Ok(()),
+        TableAction::Owner | TableAction::Storage | TableAction::ReplicaIdentity(_) => Ok(()),
     }
 }
 

@@ -50,7 +50,10 @@ pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_get_function_arguments", (1, 1), TEXT, |call| {
         of_function(
             call,
-            |own| own.arguments(|one| texts(call, 1).parameter_default(own, one)),
+            |own| {
+                let arguments = own.arguments(|one| texts(call, 1).parameter_default(own, one));
+                crate::timescale::jobs::dump_note(&call.session.names.system, own) + &arguments
+            },
             |found| Ok(types::function_arguments(exported()?, found, true)),
         )
     }),

@@ -106,6 +106,10 @@ fn database_size(call: &Call<'_>) -> Answer {
 fn relation_size(call: &Call<'_>) -> Answer {
     let oid = call.relation(0)?;
     let system = &call.session.names.system;
+    if system.chunks.lock().name(oid).is_some() {
+        return Err(Error::unsupported("the size of a chunk as a relation")
+            .hint("use chunks_detailed_size"));
+    }
     let objects = system.objects();
     let Some(found) = objects.owning(oid) else {
         return Ok(call.session.names.relation_name(oid).and_then(|_| zero()));

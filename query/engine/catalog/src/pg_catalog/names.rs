@@ -15,6 +15,7 @@ use crate::pg_catalog::objects::Relation;
 use crate::pg_catalog::routines::Function;
 use crate::pg_catalog::types;
 use crate::search_path::SearchPath;
+use crate::timescale::{CHUNK_SCHEMA, table_of_chunk};
 use crate::{INFORMATION_SCHEMA, PG_CATALOG};
 
 /// The catalog of a tenant, and where names without a schema are looked up.
@@ -92,6 +93,11 @@ impl CatalogNames {
         if ![PG_CATALOG, INFORMATION_SCHEMA].contains(&schema)
             && self.system.objects().namespaces.iter().all(|one| one.name != schema)
         {
+            if schema == CHUNK_SCHEMA {
+                let table =
+                    table_of_chunk(&self.system.catalog(), self.system.identity.tenant, name);
+                return table.map(|_| self.system.chunks.lock().oid(name)).transpose();
+            }
             return Err(Error::new("3F000", format!("schema \"{schema}\" does not exist")));
         }
         Ok(self.relation_in(schema, name))
@@ -236,6 +242,9 @@ impl CatalogNames {
             let schema =
                 if found.schema == PG_CATALOG_OID { PG_CATALOG } else { INFORMATION_SCHEMA };
             return Some((schema.to_owned(), found.name.clone()));
+        }
+        if let Some(chunk) = self.system.chunks.lock().name(oid) {
+            return Some((CHUNK_SCHEMA.to_owned(), chunk));
         }
         let objects = self.system.objects();
         let found = objects.owning(oid)?;

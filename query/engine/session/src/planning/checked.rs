@@ -102,7 +102,8 @@ pub(super) fn query<'a>(
         if has_snapshot && !locks && session.settings.lock().is_read_only() {
             return unchecked_query(session, query, params).await;
         }
-        if !locks && session.transaction.lock().checks.all.len() >= REPEATABLE_MAX {
+        let is_full = session.transaction.lock().checks.all.len() >= REPEATABLE_MAX;
+        if !locks && (is_full || sql::timescale_functions::is_called_in(query)) {
             let log = Arc::clone(&session.transaction.lock().checks.unrepeatable);
             let _reading = Reading::begin(session).logging_to(log as Arc<dyn ScanObserver>);
             return unchecked_query(session, query, params).await;

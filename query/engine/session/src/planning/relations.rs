@@ -319,6 +319,10 @@ impl Catalog for Relations<'_> {
         found.map(|(database, routine)| self.callable(database.id, routine, is_in_from)).collect()
     }
 
+    fn provided(&self, routine: Routine, as_rows: bool) -> Option<Callable> {
+        Some(self.callable(sql::timescale_functions::PROVIDED, routine, as_rows))
+    }
+
     fn admit(&self, chosen: Callable, is_in_from: bool, is_in_view: bool) -> Result<Callable> {
         let Callable { database, routine, .. } = chosen;
         if self.report.is_none() {

@@ -119,7 +119,7 @@ impl Session {
     }
 
     /// Applies the settings of the database, then those of the role, then those of the role in the database.
-    fn take_stored_settings(&self, instance: Instance<'_>) {
+    pub fn take_stored_settings(&self, instance: Instance<'_>) {
         let (user, stored) = (self.identity.user, &instance.mode.settings);
         let all = [
             stored.get(&PUBLIC_ROLE),

@@ -41,6 +41,10 @@ pub struct Nesting {
     pub may_commit: bool,
     /// The tables that a write among them relies on.
     pub in_use: Option<Arc<meta::Catalog>>,
+    /// That of the innermost body; `None` for a procedure, a DO block and the client's statement.
+    pub volatility: Option<Volatility>,
+    /// Whether they are the scheduled run of a user's job.
+    pub is_job: bool,
 }
 
 /// The kind of the innermost statement.

@@ -1,94 +1,76 @@
-//! The values of the arguments of a call. Each is computed by a query, and read from its text.
+//! The values of the arguments of a call. Each is read from its text, so it may have any type.
 
 use std::sync::Arc;
 
+use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast;
-use futures::TryStreamExt;
-use meta::View;
+use meta::{JobInterval, View};
+use model::routine::Routine;
 use model::{TableSchema, sqlstate};
-use sql::ast::{cast_to, select_values};
 use sql::fragment::Fragment;
 use sql::parser::timescale::table_name;
-use sql::statement::Statement;
-use sql::statement::timescale::{Call, EACH_ROW, Function};
 use values::error::{Error, Result};
+use values::time_zone::parse_zoned_timestamp;
 
-use crate::planning;
 use crate::state::Session;
 use crate::write::aggregates::create_history;
 
-/// The most rows of a listing for which one statement calls a function.
-const CALLS_MAX: usize = 100_000;
-
-/// The arguments that were given and are not NULL.
-pub struct Arguments(Vec<(&'static str, String)>);
-
-/// Returns the query that computes the arguments of a call, as strings.
-pub fn query_of(call: &Call) -> Statement {
-    let text = |(_, value): &(_, ast::Expr)| {
-        cast_to(ast::Expr::Nested(Box::new(value.clone())), ast::DataType::Text)
-    };
-    let Some(((EACH_ROW, ast::Expr::Subquery(rows)), own)) = call.arguments.split_last() else {
-        return select_values(&call.arguments.iter().map(text).collect::<Vec<_>>());
-    };
-    let mut rows = rows.clone();
-    if let ast::SetExpr::Select(select) = rows.body.as_mut() {
-        let named = |one: &(&'static str, ast::Expr)| ast::SelectItem::ExprWithAlias {
-            expr: text(one),
-            alias: ast::Ident::new(one.0),
-        };
-        select.projection = own.iter().map(named).collect();
-    }
-    sql::ast::of_query(rows)
-}
+/// The arguments that were given and are not NULL, by their names.
+#[derive(Clone)]
+pub struct Arguments(Vec<(String, String)>);
 
 impl Arguments {
-    /// Computes them for each time that the function is called.
+    /// Takes one row of the values that a plan has computed for the inputs of a function.
     ///
     /// # Errors
-    /// Those of their expressions.
-    pub async fn of(
-        session: &Arc<Session>,
-        call: &Call,
-        params: &[ScalarValue],
-    ) -> Result<Vec<Self>> {
-        let mut batches = planning::query(session, &query_of(call), params).await?;
-        let (mut rows, mut all) = (Vec::new(), Vec::new());
-        while let Some(batch) = batches.try_next().await? {
-            rows.extend((0..batch.num_rows()).map(|at| batch.slice(at, 1)));
-            if rows.len() > CALLS_MAX {
-                let message = format!("a statement calls {} at most {CALLS_MAX} times", call.name);
-                return Err(
-                    Error::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).hint("add a WHERE")
-                );
-            }
+    /// None that is known.
+    pub fn of_row(
+        session: &Session,
+        function: &Routine,
+        inputs: &[ArrayRef],
+        row: usize,
+    ) -> Result<Self> {
+        let mut all = Vec::new();
+        for (input, values) in function.inputs().zip(inputs) {
+            let value = ScalarValue::try_from_array(values, row)?.cast_to(&DataType::Utf8)?;
+            let Some(text) = value.try_as_str().flatten() else { continue };
+            let oid = text.parse().ok().filter(|_| input.name == "relation");
+            let text = match oid.and_then(|oid| session.names().relation_name(oid)) {
+                Some((schema, name)) => values::quoting::dotted(&[schema, name]),
+                None => text.to_owned(),
+            };
+            all.push((input.name.clone(), text));
         }
-        for row in rows {
-            all.push(Self::of_row(session, call, &row).await?);
-        }
-        Ok(all)
+        Ok(Self(all))
     }
 
-    async fn of_row(session: &Arc<Session>, call: &Call, row: &RecordBatch) -> Result<Self> {
-        let mut all = Vec::new();
-        for ((name, _), values) in call.arguments.iter().zip(row.columns()) {
-            let value = ScalarValue::try_from_array(values, 0)?.cast_to(&DataType::Utf8)?;
-            all.extend(value.try_as_str().flatten().map(|text| (*name, text.to_owned())));
-        }
-        let mut arguments = Self(all);
-        if let Some(view) = arguments.view(session) {
-            let is_sealed = session.catalog().sealed_of(&view).is_some();
-            if call.function == Function::AddRetention
-                || (is_sealed && call.function == Function::SetChunkInterval)
-            {
-                create_history(session, &view).await?;
-            }
+    /// Returns them as they would be written, without a config, which may hold secrets.
+    pub fn written(&self) -> String {
+        let shown = self.0.iter().filter(|(name, _)| name != "config");
+        let shown = shown.map(|(name, text)| format!("{name} => {}", values::quoting::text(text)));
+        shown.collect::<Vec<_>>().join(", ")
+    }
+
+    /// Returns them with the history of a view in its place, because that has the view's chunks.
+    #[must_use]
+    pub fn of_history(&self, session: &Session) -> Self {
+        let mut arguments = self.clone();
+        if let Some(view) = self.view(session) {
             arguments.name_history(session, &view);
         }
-        Ok(arguments)
+        arguments
+    }
+
+    /// Does [`Self::of_history`], and first creates the history of a view that has none.
+    ///
+    /// # Errors
+    /// The view is another user's, or cannot outlive its rows.
+    pub async fn of_new_history(&self, session: &Session) -> Result<Self> {
+        if let Some(view) = self.view(session) {
+            create_history(session, &view).await?;
+        }
+        Ok(self.of_history(session))
     }
 
     /// Returns the materialized view that the call is about.
@@ -96,19 +78,18 @@ impl Arguments {
         session.view_named(&self.name().ok()?).filter(|view| view.materialized.is_some())
     }
 
-    /// The chunks of a view are those of its history.
     fn name_history(&mut self, session: &Session, view: &View) {
         let catalog = session.catalog();
         let found = catalog.database_by_id(view.database).zip(catalog.history_of(view));
         let Some((database, history)) = found else { return };
-        for (_, text) in self.0.iter_mut().filter(|(name, _)| *name == "relation") {
+        for (_, text) in self.0.iter_mut().filter(|(name, _)| name == "relation") {
             *text = Fragment::dotted([&database.name, &history.name]).to_string();
         }
     }
 
     /// Returns an argument, if it was given.
     pub fn text(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(own, _)| *own == name).map(|(_, text)| text.as_str())
+        self.0.iter().find(|(own, _)| own == name).map(|(_, text)| text.as_str())
     }
 
     /// Returns an argument that must be given.
@@ -130,6 +111,58 @@ impl Arguments {
         let words = ["t", "true", "y", "yes", "on", "1"];
         self.text(name)
             .is_some_and(|text| words.iter().any(|word| word.eq_ignore_ascii_case(text.trim())))
+    }
+
+    /// Returns a boolean argument, if it was given.
+    ///
+    /// # Errors
+    /// 22P02 if it is no boolean.
+    pub fn boolean(&self, name: &str) -> Result<Option<bool>> {
+        let is_false = |text: &str| {
+            ["f", "false", "n", "no", "off", "0"].iter().any(|it| it.eq_ignore_ascii_case(text))
+        };
+        let read = |text: &str| (self.is_set(name) || is_false(text)).then(|| self.is_set(name));
+        self.read(name, (sqlstate::INVALID_TEXT_REPRESENTATION, "a boolean"), read)
+    }
+
+    /// Returns an integer argument, if it was given.
+    ///
+    /// # Errors
+    /// 22P02 if it is no integer.
+    pub fn integer(&self, name: &str) -> Result<Option<i32>> {
+        self.read(name, (sqlstate::INVALID_TEXT_REPRESENTATION, "an integer"), |it| it.parse().ok())
+    }
+
+    /// Returns an interval, if it was given.
+    ///
+    /// # Errors
+    /// 22007 if it is none.
+    pub fn interval(&self, name: &str) -> Result<Option<JobInterval>> {
+        self.read(name, (sqlstate::INVALID_DATETIME_FORMAT, "an interval"), values::interval::parse)
+    }
+
+    /// Returns a time, if it was given. The infinite ones are the least and the greatest number.
+    ///
+    /// # Errors
+    /// 22007 if it is none.
+    pub fn time(&self, session: &Session, name: &str) -> Result<Option<i64>> {
+        let read = |text: &str| match text.to_lowercase().as_str() {
+            "infinity" | "+infinity" => Some(i64::MAX),
+            "-infinity" => Some(i64::MIN),
+            _ => parse_zoned_timestamp(text, &session.zone(), session.now_ns()),
+        };
+        self.read(name, (sqlstate::INVALID_DATETIME_FORMAT, "a time from 1678 to 2262"), read)
+    }
+
+    fn read<T>(
+        &self,
+        name: &str,
+        (sqlstate, expected): (&'static str, &str),
+        read: impl Fn(&str) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let Some(text) = self.text(name) else { return Ok(None) };
+        let invalid = || Error::new(sqlstate, format!("{name} must be {expected}, not \"{text}\""));
+        read(text.trim()).map(Some).ok_or_else(invalid)
     }
 
     /// Returns the name of the relation that the call is about.

@@ -43,6 +43,11 @@ impl Selection {
     /// # Errors
     /// A table that is no hypertable or may not be read, and bounds that are neither times nor intervals.
     pub async fn of_call(session: &Arc<Session>, arguments: &Arguments) -> Result<Option<Self>> {
+        if arguments.text("created_before").or(arguments.text("created_after")).is_some() {
+            return Err(Error::unsupported("choosing chunks by when they were created")
+                .hint("that is not recorded: use older_than or newer_than"));
+        }
+        let arguments = &arguments.of_history(session);
         let bounds = ["older_than", "newer_than"].map(|name| arguments.text(name));
         let Some(view) = arguments.view(session) else {
             return Self::of(session, arguments.table(session)?, bounds).await.map(Some);
@@ -164,6 +169,14 @@ impl Selection {
     /// 42501; 22023 without a bound.
     pub fn check_drop(&self, session: &Session) -> Result<()> {
         session.check(Need::Write(Object::table(self.table.database, self.table.id)))?;
+        if session.catalog().is_referenced_hypertable(&self.table) {
+            let message = format!(
+                "cannot drop chunks of \"{}\", because a foreign key refers to it",
+                self.table.name
+            );
+            return Err(Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .hint("use DELETE, or drop the foreign key"));
+        }
         if self.older_than.or(self.newer_than).is_none() {
             let message = "invalid time range for dropping chunks";
             return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message)
@@ -194,7 +207,11 @@ impl Selection {
         numbers.into_iter().map(|number| chunk(number, length).full_name(&self.table)).collect()
     }
 
-    pub(super) async fn chunks(&self, session: &Session) -> Result<Vec<Chunk>> {
+    /// Returns those with rows.
+    ///
+    /// # Errors
+    /// What storage says.
+    pub async fn chunks(&self, session: &Session) -> Result<Vec<Chunk>> {
         if !self.has_table() {
             return Ok(Vec::new());
         }

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use model::TableSchema;
+use model::ordinary::Index;
+use sql::ast::parts;
+use sql::statement::Statement;
 use values::error::Result;
 use writer::hypertable::check_parents;
 use writer::{ChangedRows, ConflictAction, Context, TableDefinition, insert_rows, propose};
@@ -65,4 +68,32 @@ pub fn has_row_constraints(table: &TableSchema) -> bool {
             || table.partitioning.is_some()
             || table.columns.iter().any(|column| column.generated().is_some())
     })
+}
+
+/// Returns whether a statement may remove keys of a hypertable that a foreign key refers to.
+pub(super) fn may_orphan(
+    catalog: &meta::Catalog,
+    table: &TableSchema,
+    statement: &Statement,
+) -> bool {
+    let Some(own) = table.hypertable() else { return false };
+    let assignments = match statement {
+        Statement::Update(update) => &update.assignments,
+        Statement::Insert(insert) => match &insert.on {
+            Some(ast::OnInsert::OnConflict(ast::OnConflict {
+                action: ast::OnConflictAction::DoUpdate(update),
+                ..
+            })) => &update.assignments,
+            _ => return false,
+        },
+        _ => return catalog.is_referenced_hypertable(table),
+    };
+    // Most statements leave the keys alone, and need no search of the other tables.
+    let pairs = sql::assignments::pairs(assignments).unwrap_or_default();
+    let assigned: Vec<_> =
+        pairs.iter().flat_map(|(name, _)| parts(name).unwrap_or_default()).collect();
+    let mut keys =
+        own.unique_indexes().flat_map(Index::leading_columns).filter_map(|id| own.column(id));
+    keys.any(|column| column.generated().is_some() || assigned.contains(&column.name))
+        && catalog.is_referenced_hypertable(table)
 }

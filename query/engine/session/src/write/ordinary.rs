@@ -89,11 +89,13 @@ impl Drop for ImposedSettings<'_> {
 }
 
 /// Returns the relation that an INSERT, UPDATE or DELETE names, if that needs a transaction: an
-/// ordinary table, a sequence, or a hypertable that gets new rows or fires triggers.
+/// ordinary table, a sequence, or a hypertable that gets new rows, fires triggers or has children.
 pub fn target(session: &Session, statement: &Statement) -> Option<Arc<TableSchema>> {
     let table = table_named(session, &parts(target_name(statement)?).ok()?)?;
     let is_insert = matches!(statement, Statement::Insert(_));
-    (!table.is_series() || is_insert || may_fire(&table, statement)).then_some(table)
+    let may_orphan = || hypertable::may_orphan(&session.catalog(), &table, statement);
+    (!table.is_series() || is_insert || may_fire(&table, statement) || may_orphan())
+        .then_some(table)
 }
 
 /// Returns whether a table has a trigger for the kind of a statement.
@@ -187,7 +189,10 @@ pub fn change<'a>(
             let cast = lenient::with_casts(&table, statement);
             let statement = cast.as_deref().unwrap_or(statement);
             let mut definition = TableDefinition::of(&table)?;
-            if table.is_series() && !may_fire(&table, statement) {
+            if may_fire(&table, statement) || hypertable::may_orphan(ctx.catalog, &table, statement)
+            {
+                definition = definition.with_children(ctx.catalog);
+            } else if table.is_series() {
                 if let Statement::Insert(insert) = statement
                     && hypertable::reads_stored_key(&table, insert, is_alone)
                 {

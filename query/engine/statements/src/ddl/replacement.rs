@@ -71,6 +71,10 @@ fn database_name(session: &Session, table: &TableSchema) -> Result<String> {
 /// Replaces a table in the open transaction. The caller checks privileges.
 pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<()> {
     let Rewrite { old, new, .. } = rewrite;
+    if session.catalog().is_referenced_hypertable(old) {
+        let what = format!("a change that copies \"{}\", to which a foreign key refers,", old.name);
+        return Err(Error::unsupported(what).hint("drop the foreign key, and add it afterwards"));
+    }
     let windows = Box::pin(windows::keep(session, rewrite)).await?;
     // COMMIT would not find the table that these checks are for.
     Box::pin(check_deferred(session)).await?;

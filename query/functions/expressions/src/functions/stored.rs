@@ -11,7 +11,8 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, StringArray,
 use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{
-    DataType, Date32Type, Decimal128Type, Int64Type, TimestampNanosecondType,
+    DataType, Date32Type, Decimal128Type, Int64Type, TimeUnit, TimestampMicrosecondType,
+    TimestampNanosecondType,
 };
 use datafusion::common::Result;
 use datafusion::logical_expr::{
@@ -115,6 +116,9 @@ pub fn from_stored(stored: &ArrayRef, wanted: &DataType) -> Result<ArrayRef> {
         (DataType::Timestamp(_, zone), Some(times), ..) => {
             Arc::new(times.clone().with_timezone_opt(zone.clone()))
         }
+        (DataType::Timestamp(TimeUnit::Microsecond, zone), _, Some(numbers), _) => Arc::new(
+            numbers.reinterpret_cast::<TimestampMicrosecondType>().with_timezone_opt(zone.clone()),
+        ),
         (DataType::Timestamp(_, zone), _, Some(numbers), _) => Arc::new(
             numbers.reinterpret_cast::<TimestampNanosecondType>().with_timezone_opt(zone.clone()),
         ),

@@ -64,7 +64,9 @@ fn counted(arguments: Vec<Typed>, clauses: &Clauses) -> Vec<Typed> {
     match arguments.as_slice() {
         [] => vec![Typed::literal(1_i64)],
         // Counting a row needs none of its columns, unless an outer join may have found none.
-        [row] if !clauses.is_distinct && is_row(row) => vec![Typed::literal(1_i64)],
+        [row] if !clauses.is_distinct && is_row(row) && !row.expr.is_volatile() => {
+            vec![Typed::literal(1_i64)]
+        }
         _ => arguments,
     }
 }

@@ -16,18 +16,6 @@ use super::Clauses;
 use crate::analyzer::Analyzer;
 use crate::typed::{Origin, Typed};
 
-/// What to do instead of calling a function of TimescaleDB.
-const REMEDIES: [(&str, &str); 5] = [
-    ("add_compression_policy", "leave it out: series tables are always compressed"),
-    (
-        "add_retention_policy",
-        "use ALTER DATABASE ... SET TTL; first give a ttl to materialized views that are to outlive the rows",
-    ),
-    ("create_hypertable", "leave it out: a table with a column \"time\" is a series table"),
-    ("drop_chunks", "use DELETE, or ALTER DATABASE ... SET TTL"),
-    ("set_chunk_time_interval", "use ALTER DATABASE ... SET VNODE_DURATION"),
-];
-
 /// Which arguments get the types of PostgreSQL's signature.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Attempt {
@@ -236,10 +224,6 @@ impl Analyzer<'_> {
                 .filter(|_| !is_known)
                 .map(|near| format!("perhaps you meant {near}"))
         };
-        let remedy = REMEDIES
-            .iter()
-            .find(|(known, _)| *known == name)
-            .map(|(_, remedy)| (*remedy).to_owned());
         let usual = "No function matches the given name and argument types. You might need to add explicit type casts.";
         match unresolved {
             None => Error::unsupported(call),
@@ -248,7 +232,7 @@ impl Analyzer<'_> {
                     .hint("cast its arguments")
             }
             Some(Unresolved::Missing) => {
-                let hint = remedy.or(hint).or_else(slip).unwrap_or_else(|| usual.to_owned());
+                let hint = hint.or_else(slip).unwrap_or_else(|| usual.to_owned());
                 Error::new(UNDEFINED_FUNCTION, format!("{call} does not exist")).hint(hint)
             }
         }

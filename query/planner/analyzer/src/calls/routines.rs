@@ -9,12 +9,14 @@ use model::sqlstate::{
 };
 use sql::ast::parts;
 use sql::statement::routines::{CALLED, POLYMORPHIC, UNLESS_COLUMN, VARIABLE, read_type};
+use sql::timescale_functions::{Declared, PROVIDED};
 use sql::written::read_expression;
 use typing::common_type;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
 use super::name_and_value;
+use super::timescale::Place;
 use crate::analyzer::{Analyzer, Nested};
 use crate::catalog::{Callable, Resolved};
 use crate::errors::refuse;
@@ -67,7 +69,9 @@ impl Analyzer<'_> {
             || list.duplicate_treatment.is_some();
         // A NULL row would arrive as a row of NULLs.
         let routine = &callable.routine;
+        let is_provided = callable.database == PROVIDED;
         let has_row = routine.returns_set
+            || is_provided
             || (routine.returns == RECORD
                 && routine.language == Language::Plpgsql
                 && !routine.is_strict);
@@ -79,8 +83,12 @@ impl Analyzer<'_> {
             ),
         ])?;
         let needs_rows = callable.routine.returns_set || callable.columns.len() > 1;
-        let all = if needs_rows { self.routine(&call.name, &list.args, true)? } else { None };
-        let Some(all) = all.map(|(_, all)| rows_of_texts(all)) else {
+        let all = match needs_rows {
+            true if is_provided => Some(result.clone()),
+            true => self.routine(&call.name, &list.args, true)?.map(|(_, all)| all),
+            false => None,
+        };
+        let Some(all) = all.map(rows_of_texts) else {
             let text = Typed::of_form(result, DataType::Utf8);
             return self.cast(text, &read_type(&callable.columns[0].1)?).map(Some);
         };
@@ -127,7 +135,8 @@ impl Analyzer<'_> {
         Ok(Some(Rows { plan, columns }.into_relation()))
     }
 
-    /// Chooses among the users' functions of a name that no built-in function has.
+    /// Chooses among the users' functions of a name that no built-in function has. If none fits, the
+    /// name may be that of a management function of TimescaleDB.
     fn routine(
         &mut self,
         name: &ast::ObjectName,
@@ -143,9 +152,28 @@ impl Analyzer<'_> {
             return Ok(None);
         }
         let candidates = self.candidates(&path, is_in_from);
-        if candidates.is_empty() && !is_call {
-            return Ok(None);
+        let declared = path.last().and_then(|last| Declared::of_call(last, list));
+        if !candidates.is_empty() || (is_call && declared.is_none()) {
+            match self.fitting_call(&path, candidates, list, is_call) {
+                Err(error) if declared.is_some() && error.sqlstate == UNDEFINED_FUNCTION => {}
+                fit => return self.chosen_call(fit?, name, list, is_in_from).map(Some),
+            }
         }
+        let place = match (is_call, is_in_from) {
+            (true, _) => Place::Call,
+            (_, true) => Place::From,
+            _ => Place::Expression,
+        };
+        declared.map_or(Ok(None), |declared| self.timescale_call(declared, list, place))
+    }
+
+    fn fitting_call(
+        &mut self,
+        path: &[String],
+        candidates: Vec<Callable>,
+        list: &[ast::FunctionArg],
+        is_call: bool,
+    ) -> Result<Fit> {
         self.is_specific = true;
         let mut given = Vec::new();
         for argument in list {
@@ -155,8 +183,16 @@ impl Analyzer<'_> {
                 self.expr(tree.map_err(|_| Error::unsupported("a row as an argument"))?)?,
             ));
         }
-        let Fit { mut callable, typed, given, .. } =
-            self.best_fit(&path, candidates, &given, is_call)?;
+        self.best_fit(path, candidates, &given, is_call)
+    }
+
+    fn chosen_call(
+        &mut self,
+        Fit { mut callable, typed, given, .. }: Fit,
+        name: &ast::ObjectName,
+        list: &[ast::FunctionArg],
+        is_in_from: bool,
+    ) -> Result<(Callable, Expr)> {
         refuse(&[(typed.returns == TRIGGER, "a call of a trigger function")])?;
         let mut casts = self.implicit_casts(&typed, &given)?;
         casts.resize(list.len(), None);
@@ -184,7 +220,7 @@ impl Analyzer<'_> {
             arguments.push(self.cast(value, &read_type(&input.type_name)?)?.expr);
         }
         let call = chosen.function.call(arguments);
-        Ok(Some((chosen, call)))
+        Ok((chosen, call))
     }
 
     fn best_fit(

@@ -11,7 +11,7 @@ use crate::parser::{Parsed, name, object_name};
 use crate::statement::ordinary::HypertableOptions;
 
 /// Options that are kept as they are written. Storage compresses all rows, and keeps them in the order of time.
-const KEPT: [&str; 13] = [
+const KEPT: [&str; 16] = [
     INTEGER_NOW,
     meta::View::STORED_UNTIL,
     "associated_schema",
@@ -20,9 +20,12 @@ const KEPT: [&str; 13] = [
     "compress",
     "compress_chunk_interval",
     "compress_chunk_time_interval",
+    "compress_index",
     "compress_orderby",
+    "compress_sparse_index",
     "create_default_indexes",
     "enable_columnstore",
+    "index",
     "orderby",
     "sparse_index",
 ];
@@ -69,7 +72,9 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<Option<Hypertabl
             ("hypertable", Some(value)) if verb == Verb::With => {
                 is_hypertable = is_true(&value)?;
             }
-            ("partition_column", Some(column)) if verb == Verb::With => options.time = Some(column),
+            ("partition_column" | "partitioning_column", Some(column)) if verb == Verb::With => {
+                options.time = Some(column)
+            }
             ("chunk_interval" | "chunk_time_interval", Some(length)) => {
                 options.chunk_interval = Some(length);
             }
@@ -77,9 +82,11 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<Option<Hypertabl
                 options.segment_by = Some(columns.as_deref().map(column_list).transpose()?);
             }
             ("drop_after", age) => options.drop_after = Some(age),
+            ("order_by", columns) => options.others.push(("orderby".to_owned(), columns)),
             (option, value) if KEPT.contains(&option) => {
                 options.others.push((option.to_owned(), value));
             }
+            ("", _) if super::ordinary::storage::is_parameter(&whole) => {}
             _ => {
                 let message = format!("unrecognized parameter \"{whole}\"");
                 let hint = "use tsdb.hypertable, partition_column, chunk_interval or segmentby";

@@ -9,50 +9,30 @@ use crate::dialect::DIALECT;
 use crate::dump_notes::Note;
 use crate::parser::definition::{cascade, definition, if_exists, if_not_exists, names, span};
 use crate::parser::{Parsed, expect, object_name, tables, take, take_all, word};
+use crate::statement::Statement;
 use crate::statement::definition::{Definition, MaterializedView, ViewOptions};
-use crate::statement::{Show, Statement};
 
-/// TimescaleDB's functions for refresh policies.
-const POLICY_FUNCTIONS: [&str; 2] =
-    ["add_continuous_aggregate_policy", "remove_continuous_aggregate_policy"];
 /// TimescaleDB's options that change no result here.
-const TIMESCALE_OPTIONS: [&str; 5] =
-    ["continuous", "materialized_only", "create_group_indexes", "finalized", "compress"];
+const TIMESCALE_OPTIONS: &str = "continuous materialized_only create_group_indexes finalized \
+    compress columnstore enable_columnstore chunk_interval segmentby segment_by compress_segmentby \
+    orderby order_by compress_orderby compress_chunk_interval compress_chunk_time_interval";
 
 /// Returns whether the statement ahead is one that [`statement`] reads.
 pub(super) fn is_next(p: &Parser<'_>, first: &str, second: &str) -> bool {
-    let is_call = || p.peek_nth_token_ref(2).token == Token::LParen;
     match first {
         "CREATE" if second == "OR" => word(p, 2) == "REPLACE" && word(p, 3) == "MATERIALIZED",
         "CREATE" | "ALTER" | "DROP" | "REFRESH" => second == "MATERIALIZED",
-        "CALL" => second == "REFRESH_CONTINUOUS_AGGREGATE" && is_call(),
-        "SELECT" => policy_function(second).is_some() && is_call(),
         _ => false,
     }
-}
-
-fn policy_function(name: &str) -> Option<&'static str> {
-    POLICY_FUNCTIONS.into_iter().find(|function| function.eq_ignore_ascii_case(name))
 }
 
 pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
     let (first, second) = (word(p, 0), word(p, 1));
     p.advance_token();
     p.advance_token();
-    if let Some(function) = policy_function(&second) {
-        return Ok(Statement::Show(Show::RefreshPolicy { function, view: view_of_call(p)? }));
-    }
     let or_replace = second == "OR" && take_all(p, &["REPLACE", "MATERIALIZED"]);
-    if first != "CALL" {
-        expect(p, "VIEW")?;
-    }
+    expect(p, "VIEW")?;
     let view = match first.as_str() {
-        "CALL" => MaterializedView::Refresh {
-            name: view_of_call(p)?,
-            tag: "CALL",
-            is_concurrent: false,
-            with_data: true,
-        },
         "CREATE" => create(p, or_replace)?,
         "ALTER" => return alter(p),
         "DROP" => {
@@ -179,7 +159,9 @@ fn options(p: &mut Parser<'_>, verb: &str) -> Parsed<ViewOptions> {
                     p.parse_expr()?;
                 }
             }
-            ["timescaledb" | "tsdb", option] if TIMESCALE_OPTIONS.contains(option) => {
+            ["timescaledb" | "tsdb", option]
+                if TIMESCALE_OPTIONS.split(' ').any(|one| one == *option) =>
+            {
                 if p.consume_token(&Token::Eq) {
                     p.parse_expr()?;
                 }
@@ -199,27 +181,4 @@ fn options(p: &mut Parser<'_>, verb: &str) -> Parsed<ViewOptions> {
             return Ok(options);
         }
     }
-}
-
-/// Reads the arguments of a call, of which only the first matters: the name of a view, as a text.
-fn view_of_call(p: &mut Parser<'_>) -> Parsed<Vec<String>> {
-    p.expect_token(&Token::LParen)?;
-    if take(p, "CONTINUOUS_AGGREGATE") {
-        p.expect_token(&Token::RArrow)?;
-    }
-    let text = p.parse_literal_string()?;
-    let mut depth = 1_usize;
-    while depth > 0 {
-        let found = p.next_token();
-        match found.token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth -= 1,
-            Token::EOF | Token::SemiColon => return Err(p.expected::<()>(")", found).into()),
-            _ => {}
-        }
-    }
-    let mut name = Parser::new(&DIALECT).try_with_sql(&text)?;
-    let view = object_name(&mut name)?;
-    name.expect_token(&Token::EOF)?;
-    Ok(view)
 }

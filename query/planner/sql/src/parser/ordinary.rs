@@ -491,6 +491,9 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
     if take_all(p, &["OWNER", "TO"]) {
         return name(p).map(|_| TableAction::Owner);
     }
+    if take_all(p, &["REPLICA", "IDENTITY"]) {
+        return replica_identity(p);
+    }
     if take_all(p, &["ALTER", "CONSTRAINT"]) {
         return Ok(TableAction::AlterConstraint(name(p)?, timing(p)?));
     }
@@ -498,7 +501,7 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
         take(p, "COLUMN");
         return Ok(TableAction::AlterColumn(name(p)?, column_action(p)?));
     }
-    const OTHERS: &str = "ATTACH DETACH DISABLE ENABLE FORCE INHERIT NO REPLICA RESET SET";
+    const OTHERS: &str = "ATTACH DETACH DISABLE ENABLE FORCE INHERIT NO RESET SET";
     let first = word(p, 0);
     if OTHERS.split(' ').any(|other| other == first) {
         p.advance_token();
@@ -506,6 +509,16 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
         return Err(refused(what.trim_end(), "add, drop or rename columns and constraints"));
     }
     Err(expected(p, "ADD, DROP, ALTER or RENAME"))
+}
+
+fn replica_identity(p: &mut Parser<'_>) -> Parsed<TableAction> {
+    if take_all(p, &["USING", "INDEX"]) {
+        return Ok(TableAction::ReplicaIdentity(Some(name(p)?)));
+    }
+    match ["DEFAULT", "FULL", "NOTHING"].iter().any(|kind| take(p, kind)) {
+        true => Ok(TableAction::ReplicaIdentity(None)),
+        false => Err(expected(p, "DEFAULT, FULL, NOTHING or USING INDEX")),
+    }
 }
 
 fn column_action(p: &mut Parser<'_>) -> Parsed<ColumnAction> {

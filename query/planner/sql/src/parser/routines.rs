@@ -9,6 +9,7 @@ use model::routine::{
 };
 use values::error::Error;
 
+use crate::dump_notes::Note;
 use crate::parser::definition::{cascade, if_exists, if_not_exists};
 use crate::parser::ordinary::refused;
 use crate::parser::ordinary::types::converted;
@@ -73,6 +74,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
         ("create", _) => {
             let name = object_name(p)?;
             RoutineStatement::Create {
+                noted_jobs: noted_jobs(p),
                 routine: function(
                     p,
                     name.last().cloned().unwrap_or_default(),
@@ -94,6 +96,14 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
         },
         _ => alter(p)?,
     })))
+}
+
+/// Returns the note of a dump that follows the parenthesis ahead.
+fn noted_jobs(p: &mut Parser<'_>) -> Option<String> {
+    p.consume_token(&Token::LParen).then_some(())?;
+    let note = Note::Jobs.ahead(p);
+    p.prev_token();
+    note
 }
 
 fn alter(p: &mut Parser<'_>) -> Parsed<RoutineStatement> {

@@ -256,6 +256,8 @@ pub struct SequenceOptions {
 /// An action of ALTER TABLE.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TableAction {
+    /// REPLICA IDENTITY, with its index if it names one.
+    ReplicaIdentity(Option<String>),
     /// SET or RESET of TimescaleDB's options.
     Options(HypertableOptions),
     AddColumn {
@@ -511,6 +513,7 @@ impl fmt::Display for TableAction {
                 f.write_str(if *is_enabled { "ENABLE TRIGGER" } else { "DISABLE TRIGGER" })
             }
             Self::Owner => f.write_str("OWNER"),
+            Self::ReplicaIdentity(_) => f.write_str("REPLICA IDENTITY"),
             Self::Storage => f.write_str("SET (…)"),
             Self::AlterConstraint(name, _) => write!(f, "ALTER CONSTRAINT {}", quoted(name)),
             Self::AdoptIndex { index, .. } => {

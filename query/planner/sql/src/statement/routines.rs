@@ -35,6 +35,8 @@ pub enum RoutineStatement {
         name: Vec<String>,
         routine: Routine,
         may_replace: bool,
+        /// What a dump says of the jobs that run it.
+        noted_jobs: Option<String>,
     },
     Drop {
         functions: Vec<Signature>,

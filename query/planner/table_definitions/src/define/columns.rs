@@ -91,7 +91,7 @@ impl Draft<'_> {
         let written =
             &super::conversions::built_in(written, database.map_or(&[], |own| &own.enums));
         let meant = self.in_dialect(written, marked.unwrap_or(self.scope.dialect))?;
-        Ok(if self.get(id)?.hypertable().is_some() { meant.narrow() } else { meant })
+        Ok(if self.get(id)?.hypertable().is_some() { self.field_type(id, &meant)? } else { meant })
     }
 
     /// Returns the type that a written one means: under `postgresql`, `numeric` keeps every digit.

@@ -133,7 +133,11 @@ pub(super) fn is_wider(from: &ColumnType, to: &ColumnType) -> bool {
 
 /// Returns whether what a hypertable stores for one type can be read as another.
 pub fn keeps_fields(from: &ColumnType, to: &ColumnType) -> bool {
-    (keeps_values(from, to) || is_wider(from, to)) && from.stored() == to.stored()
+    let counts_microseconds =
+        |one: &ColumnType| matches!(one, ColumnType::WideTimestamp | ColumnType::WideTimestampTz);
+    (keeps_values(from, to) || is_wider(from, to))
+        && from.stored() == to.stored()
+        && counts_microseconds(from) == counts_microseconds(to)
 }
 
 /// Returns whether equal values of two types have equal bytes in an index.

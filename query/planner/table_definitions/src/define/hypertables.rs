@@ -44,12 +44,26 @@ impl Draft<'_> {
         self.convert(found.id, options)
     }
 
+    /// Returns the type that a field of a hypertable has for that of an ordinary column. Only in
+    /// PostgreSQL mode a timestamp stays wide, and not in the history of a view.
+    pub(super) fn field_type(&self, id: TableId, written: &ColumnType) -> Result<ColumnType> {
+        let (catalog, table) = (self.scope.catalog, self.get(id)?);
+        let instance =
+            catalog.database_by_id(table.database).and_then(|one| catalog.instance(one.tenant));
+        let stays_wide = instance.is_some()
+            && !table.name.starts_with("_history_")
+            && !matches!(written, ColumnType::Array(_));
+        Ok(if stays_wide { written.clone() } else { written.narrow() })
+    }
+
     fn convert(&mut self, id: TableId, options: &HypertableOptions) -> Result<()> {
         let mut table = self.table(id)?;
         for column in &mut table.definition.columns {
-            column.column_type = column.column_type.narrow();
+            column.column_type = self.field_type(id, &column.column_type)?;
         }
         let at = time_column(&table, options.time.as_deref())?;
+        table.definition.columns[at].column_type =
+            table.definition.columns[at].column_type.narrow();
         table.definition.columns[at].not_null = true;
         let time = table.definition.columns[at].id;
         let known = self.get(id)?.hypertable().cloned();
@@ -118,6 +132,21 @@ impl Draft<'_> {
         self.define(id, Relation::Hypertable(hypertable))
     }
 
+    /// Returns whether a name is free here, and is that of TimescaleDB's index on a hypertable's time.
+    pub(super) fn skips_default_index(&mut self, dotted: &[String]) -> Result<bool> {
+        let Ok((database, name)) = (self.scope.resolve)(dotted) else { return Ok(false) };
+        let is_named = |one: &&TableSchema| {
+            one.hypertable().is_some() && name == format!("{}_{}_idx", one.name, one.time_name())
+        };
+        let found = self.relations(database).find(is_named).map(|table| table.id);
+        let Some(id) = found.filter(|_| !self.is_taken(database, &name)) else { return Ok(false) };
+        (self.scope.allow)(database, Some(id))?;
+        self.notice(format!(
+            "there is no default index \"{name}\" to drop: CnosDB keeps rows in the order of time"
+        ));
+        Ok(true)
+    }
+
     /// Checks a hypertable that the statement has changed, and chooses its layout.
     pub(super) fn settle_hypertable(&mut self, id: TableId) -> Result<()> {
         let Some(mut hypertable) = self.get(id).ok().and_then(TableSchema::hypertable).cloned()
@@ -126,17 +155,10 @@ impl Draft<'_> {
         };
         let table = self.table(id)?;
         check_definition(&table, &hypertable)?;
-        let children = self.tables_where(table.database, |one| {
-            one.foreign_keys.iter().any(|key| key.parent == id)
-        });
-        if let Some(child) = children.first() {
-            let what = format!(
-                "a foreign key from \"{}\" to the hypertable \"{}\"",
-                child.name, table.name
-            );
-            return Err(
-                Error::unsupported(what).hint("drop the foreign key, or keep an ordinary table")
-            );
+        self.check_references(&table, &hypertable)?;
+        let time = hypertable.time;
+        for column in hypertable.definition.columns.iter_mut().filter(|one| one.id == time) {
+            column.column_type = column.column_type.narrow();
         }
         let segment_by = hypertable.segment_by.iter_mut();
         segment_by.for_each(|ids| ids.retain(|id| table.definition.position(*id).is_some()));
@@ -159,6 +181,33 @@ impl Draft<'_> {
                 .hint("it needs a single key that is the time and the tags"));
         }
         self.define(id, Relation::Hypertable(hypertable))
+    }
+
+    /// Refuses the foreign keys from and to a hypertable that no writer would uphold.
+    fn check_references(&self, table: &Table, hypertable: &Hypertable) -> Result<()> {
+        let is_series = |id| self.get(id).is_ok_and(TableSchema::is_series);
+        let children = self.tables_where(table.database, |one| {
+            one.foreign_keys.iter().any(|key| key.parent == table.id)
+        });
+        if table.definition.foreign_keys.iter().any(|key| is_series(key.parent))
+            || children.iter().any(|child| is_series(child.id))
+        {
+            return Err(Error::unsupported("a foreign key between two hypertables")
+                .hint("drop the foreign key, or keep an ordinary table"));
+        }
+        let was_ordinary =
+            self.scope.catalog.table_by_id(table.id).is_some_and(|old| !old.is_series());
+        match children
+            .first()
+            .filter(|_| was_ordinary || hypertable.definition.partitioning.is_some())
+        {
+            Some(child) => Err(Error::unsupported(format!(
+                "a foreign key from \"{}\" to the new hypertable \"{}\"",
+                child.name, table.name
+            ))
+            .hint("drop the foreign key, and add it afterwards")),
+            None => Ok(()),
+        }
     }
 }
 
@@ -249,7 +298,10 @@ fn key_of(table: &TableSchema) -> Option<Constraint> {
 }
 
 fn is_time(column: &OrdinaryColumn) -> bool {
-    matches!(column.column_type, ColumnType::Timestamp | ColumnType::TimestampTz | ColumnType::Date)
+    matches!(
+        column.column_type.narrow(),
+        ColumnType::Timestamp | ColumnType::TimestampTz | ColumnType::Date
+    )
 }
 
 /// Returns the position of the time column: the one that is named, or else the first timestamp.

@@ -41,6 +41,9 @@ impl Draft<'_> {
     ) -> Result<()> {
         let mut found = BTreeSet::new();
         for name in names {
+            if kind == ObjectKind::Index && self.skips_default_index(name)? {
+                continue;
+            }
             let id = self.find_allowed(kind, name, if_exists)?;
             found.extend(id.zip(name.last()));
         }
@@ -53,6 +56,23 @@ impl Draft<'_> {
                 found.iter().try_for_each(|(id, _)| self.drop_sequence(*id, cascade))
             }
         }
+    }
+
+    /// Accepts REPLICA IDENTITY, which has no effect.
+    pub(super) fn note_replica_identity(
+        &mut self,
+        table: &model::TableSchema,
+        index: Option<&str>,
+    ) -> Result<()> {
+        if let Some(index) = index.filter(|index| table.index_names().all(|own| own != *index)) {
+            let message = format!("index \"{index}\" for table \"{}\" does not exist", table.name);
+            return Err(Error::new(model::sqlstate::UNDEFINED_OBJECT, message));
+        }
+        self.notice(format!(
+            "REPLICA IDENTITY changes nothing: publications identify a row of \"{}\" by its key, or by all columns if it has none",
+            table.name
+        ));
+        Ok(())
     }
 
     fn drop_tables(&mut self, ids: impl Iterator<Item = TableId>, cascade: bool) -> Result<()> {

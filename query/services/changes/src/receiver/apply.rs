@@ -232,6 +232,7 @@ impl<'a> Destination<'a> {
         if self.table.is_series()
             && is_exact
             && !has_triggers
+            && !self.session.catalog().is_referenced_hypertable(&self.table)
             && names.iter().all(|name| own.contains(name))
         {
             let (target, points) = self.points(keys)?;

@@ -133,6 +133,12 @@ impl Checks {
         self.last_reads.lock().get(&table).is_some_and(|last| *last > check.queries_count)
     }
 
+    /// Lets a query that COMMIT will not run again have effects. Its scans are planned by then.
+    pub fn end_unrepeatable_reading(&mut self) {
+        let log = Arc::as_ptr(&self.unrepeatable);
+        self.current.take_if(|(scans, _)| std::ptr::addr_eq(Arc::as_ptr(&scans.observer), log));
+    }
+
     /// Returns the clock of the checked statement that is reading, if one is.
     pub(crate) fn fixed_now_ns(&self) -> Option<i64> {
         self.current.as_ref().map(|(_, now_ns)| *now_ns)

@@ -21,6 +21,11 @@ const PARAMETERS: [&str; 10] = [
     "vacuum_",
 ];
 
+/// Returns whether an option only tunes PostgreSQL's storage.
+pub(in crate::parser) fn is_parameter(name: &str) -> bool {
+    PARAMETERS.iter().any(|known| name.trim_start_matches("toast.").starts_with(known))
+}
+
 /// Reads `verb (name [= value], …)`, if it comes next and is not TimescaleDB's. Returns the names.
 pub(in crate::parser) fn parameters(p: &mut Parser<'_>, verb: &str) -> Parsed<Vec<String>> {
     let mut names = Vec::new();
@@ -31,9 +36,7 @@ pub(in crate::parser) fn parameters(p: &mut Parser<'_>, verb: &str) -> Parsed<Ve
     while names.is_empty() || p.consume_token(&Token::Comma) {
         let name = object_name(p)?.join(".");
         let is_without_oids = name == "oids" && word(p, 1) == "FALSE";
-        if !is_without_oids
-            && !PARAMETERS.iter().any(|known| name.trim_start_matches("toast.").starts_with(known))
-        {
+        if !is_without_oids && !is_parameter(&name) {
             return Err(Error::unsupported(format!("the parameter \"{name}\""))
                 .hint("leave it out")
                 .into());

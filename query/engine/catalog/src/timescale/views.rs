@@ -1,0 +1,314 @@
+//! The views of `timescaledb_information`.
+//!
+//! In PostgreSQL mode they have TimescaleDB's columns. Elsewhere those of released versions come
+//! first, with their types.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, new_empty_array};
+use datafusion::arrow::datatypes::{DataType, Field, IntervalMonthDayNano, IntervalUnit, Schema};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
+use datafusion::common::{Result, ScalarValue};
+use futures::future::BoxFuture;
+use meta::{Catalog, Database, JobInterval, Securable};
+use model::hypertable::INTEGER_NOW;
+use model::schema::{TIME_ZONE, time_type};
+use model::{TableId, TableSchema, UserId};
+use runtime::access::{Need, Object, check};
+use values::pg_type::{JSONB, pg_metadata};
+
+use super::jobs::{in_days, listed_jobs};
+use super::{CHUNK_SCHEMA, Chunk, chunks};
+use crate::SessionCatalogs;
+use crate::pg_catalog::names::quoted;
+
+/// The signs by which the name of a column tells its type: bigint, integer, smallint, boolean, a
+/// time, an interval and jsonb. The others are strings.
+const SIGNS: [char; 7] = ['#', '%', '^', '?', '@', '+', '$'];
+const TABLE_SETTINGS: &str = "hypertable segmentby orderby compress_interval_length index$";
+const CHUNK_SETTINGS: &str = "hypertable chunk segmentby orderby index$";
+
+/// Each view with TimescaleDB's columns, and with those of released versions.
+const VIEWS: [(&str, &str, &str); 13] = [
+    (
+        "hypertables",
+        "hypertable_schema hypertable_name owner num_dimensions^ num_chunks# compression_enabled? tablespaces primary_dimension primary_dimension_type",
+        "hypertable_schema hypertable_name owner num_dimensions#",
+    ),
+    (
+        "dimensions",
+        "hypertable_schema hypertable_name dimension_number# column_name column_type dimension_type time_interval+ integer_interval# integer_now_func num_partitions^",
+        "hypertable_schema hypertable_name dimension_number# column_name column_type dimension_type time_interval+ integer_interval# integer_now_func num_partitions#",
+    ),
+    (
+        "chunks",
+        "hypertable_schema hypertable_name chunk_schema chunk_name primary_dimension primary_dimension_type range_start@ range_end@ range_start_integer# range_end_integer# is_compressed? chunk_tablespace chunk_creation_time@",
+        "",
+    ),
+    (
+        "jobs",
+        "job_id% application_name schedule_interval+ max_runtime+ max_retries% retry_period+ proc_schema proc_name owner scheduled? fixed_schedule? config$ next_start@ initial_start@ hypertable_schema hypertable_name check_schema check_name",
+        "hypertable_schema hypertable_name job_id# application_name schedule_interval+ proc_name owner scheduled? config next_start@",
+    ),
+    (
+        "job_stats",
+        "hypertable_schema hypertable_name job_id% last_run_started_at@ last_successful_finish@ last_run_status job_status last_run_duration+ next_start@ total_runs# total_successes# total_failures#",
+        "hypertable_schema hypertable_name job_id# last_successful_finish@ last_run_status job_status next_start@",
+    ),
+    (
+        "job_history",
+        "id# job_id% succeeded? proc_schema proc_name pid% start_time@ finish_time@ config$ sqlerrcode err_message",
+        "",
+    ),
+    (
+        "job_errors",
+        "job_id% proc_schema proc_name pid% start_time@ finish_time@ sqlerrcode err_message",
+        "",
+    ),
+    (
+        "continuous_aggregates",
+        "hypertable_schema hypertable_name view_schema view_name view_owner materialized_only? compression_enabled? materialization_hypertable_schema materialization_hypertable_name view_definition",
+        "hypertable_schema hypertable_name view_schema view_name view_owner materialized_only? compression_enabled? view_definition finalized?",
+    ),
+    (
+        "compression_settings",
+        "hypertable_schema hypertable_name attname segmentby_column_index^ orderby_column_index^ orderby_asc? orderby_nullsfirst?",
+        "hypertable_schema hypertable_name attname segmentby_column_index# orderby_column_index#",
+    ),
+    ("hypertable_compression_settings", TABLE_SETTINGS, ""),
+    ("hypertable_columnstore_settings", TABLE_SETTINGS, ""),
+    ("chunk_compression_settings", CHUNK_SETTINGS, ""),
+    ("chunk_columnstore_settings", CHUNK_SETTINGS, ""),
+];
+
+#[derive(Debug)]
+pub(crate) struct TimescaleSchema(pub(crate) SessionCatalogs);
+
+/// The values of a row by the names of their columns. A missing one is NULL.
+pub(super) type Row = Vec<(&'static str, ScalarValue)>;
+
+impl SchemaProvider for TimescaleSchema {
+    fn table_names(&self) -> Vec<String> {
+        VIEWS.iter().map(|(name, ..)| (*name).to_owned()).collect()
+    }
+
+    execution::table_by!(find_table);
+
+    fn table_exist(&self, name: &str) -> bool {
+        VIEWS.iter().any(|(view, ..)| *view == name)
+    }
+}
+
+impl TimescaleSchema {
+    fn find_table<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
+        Box::pin(async move {
+            let Some((_, columns, released)) = VIEWS.iter().find(|(view, ..)| *view == name) else {
+                return Ok(None);
+            };
+            let released = released.split_whitespace().filter(|_| !self.0.system.is_postgres_mode);
+            let mut fields: Vec<Field> = Vec::new();
+            for field in released.chain(columns.split(' ')).map(field_of) {
+                if fields.iter().all(|other| other.name() != field.name()) {
+                    fields.push(field);
+                }
+            }
+            let schema = crate::in_zone(&Arc::new(Schema::new(fields)), &self.0.zone);
+            let rows = self.rows(name, &self.0.system.catalog()).await?;
+            let columns = schema.fields().iter().map(|field| column_of(field, &rows));
+            let batch = RecordBatch::try_new(Arc::clone(&schema), columns.collect::<Result<_>>()?)?;
+            Ok(Some(
+                Arc::new(MemTable::try_new(schema, vec![vec![batch]])?) as Arc<dyn TableProvider>
+            ))
+        })
+    }
+
+    async fn rows(&self, view: &str, catalog: &Catalog) -> Result<Vec<Row>> {
+        let (who, mut rows) = (self.0.identity, Vec::new());
+        if view.starts_with("job") {
+            let jobs = listed_jobs(catalog, who.tenant).filter(|job| job.is_visible(catalog, who));
+            return Ok(jobs.flat_map(|job| job.rows(view, catalog, who)).collect());
+        }
+        for database in catalog.databases(who.tenant) {
+            for table in catalog.tables(database.id) {
+                let is_listed = table.hypertable().is_some() && table.partitioning().is_none();
+                if is_listed
+                    && check(catalog, who, Need::Read(Object::table(database.id, table.id))).is_ok()
+                {
+                    let common = self.table_row(catalog, database, table);
+                    let own = self.rows_of_table(view, catalog, database, table).await?;
+                    rows.extend(own.into_iter().map(|row| [row, common.clone()].concat()));
+                }
+            }
+        }
+        Ok(rows)
+    }
+
+    /// Returns what all views say of a table.
+    fn table_row(&self, catalog: &Catalog, database: &Database, table: &TableSchema) -> Row {
+        let time_type = ScalarValue::Utf8(table.column(table.time_name()).map(model::Column::sql));
+        let mut whole = quoted(&table.name);
+        if database.name != meta::FIRST_DATABASE {
+            whole = format!("{}.{whole}", quoted(&database.name));
+        }
+        let tags: Vec<_> = table.tags().map(|tag| tag.name.as_str()).collect();
+        vec![
+            ("hypertable_schema", database.name.as_str().into()),
+            ("hypertable_name", table.name.as_str().into()),
+            ("hypertable", whole.into()),
+            ("owner", self.owner(catalog, table.id)),
+            ("primary_dimension", table.time_name().into()),
+            ("primary_dimension_type", time_type.clone()),
+            ("column_type", time_type),
+            ("compression_enabled", true.into()),
+            ("segmentby", ScalarValue::Utf8((!tags.is_empty()).then(|| tags.join(",")))),
+            ("orderby", quoted(table.time_name()).into()),
+        ]
+    }
+
+    /// Outside of PostgreSQL mode, tables have no owners.
+    fn owner(&self, catalog: &Catalog, relation: TableId) -> ScalarValue {
+        match self.0.system.is_postgres_mode {
+            true => user_name(catalog, catalog.acl(Securable::Relation(relation)).owner),
+            false => meta::FIRST_USER.into(),
+        }
+    }
+
+    async fn rows_of_table(
+        &self,
+        view: &str,
+        catalog: &Catalog,
+        database: &Arc<Database>,
+        table: &Arc<TableSchema>,
+    ) -> Result<Vec<Row>> {
+        Ok(match view {
+            "hypertables" => {
+                let count = chunks(&self.0.database, database, table).await?.len() as i64;
+                vec![vec![("num_dimensions", 1_i64.into()), ("num_chunks", count.into())]]
+            }
+            "dimensions" => vec![dimension_row(table)],
+            _ if view.starts_with("chunk") => {
+                let all = chunks(&self.0.database, database, table).await?;
+                all.iter().map(|chunk| chunk_row(table, chunk)).collect()
+            }
+            "continuous_aggregates" => {
+                let views = catalog.views_of_tenant(database.tenant);
+                let own = views.filter(|view| hypertable_of(catalog, view) == Some(table.id));
+                own.map(|view| self.view_row(catalog, view)).collect()
+            }
+            "compression_settings" => {
+                let tags = table.tags().zip(1_i64..).map(|(tag, at)| {
+                    vec![
+                        ("attname", tag.name.as_str().into()),
+                        ("segmentby_column_index", at.into()),
+                    ]
+                });
+                let time: Row = vec![
+                    ("attname", table.time_name().into()),
+                    ("orderby_column_index", 1_i64.into()),
+                    ("orderby_asc", true.into()),
+                    ("orderby_nullsfirst", false.into()),
+                ];
+                tags.chain([time]).collect()
+            }
+            _ => vec![Vec::new()],
+        })
+    }
+
+    /// A view stands for its own materialization: the functions of chunks and sizes take its name.
+    fn view_row(&self, catalog: &Catalog, view: &meta::View) -> Row {
+        let schema =
+            ScalarValue::Utf8(catalog.database_by_id(view.database).map(|one| one.name.clone()));
+        vec![
+            ("view_schema", schema.clone()),
+            ("view_name", view.name.as_str().into()),
+            ("view_owner", self.owner(catalog, view.id)),
+            ("materialized_only", false.into()),
+            ("materialization_hypertable_schema", schema),
+            ("materialization_hypertable_name", view.name.as_str().into()),
+            ("view_definition", sql::view_sources::definition(catalog, view).as_ref().into()),
+            ("finalized", true.into()),
+        ]
+    }
+}
+
+fn dimension_row(table: &TableSchema) -> Row {
+    let now = table.hypertable().and_then(|own| own.options.get(INTEGER_NOW));
+    vec![
+        ("dimension_number", 1_i64.into()),
+        ("column_name", table.time_name().into()),
+        ("dimension_type", "Time".into()),
+        ("integer_now_func", ScalarValue::Utf8(now.cloned())),
+        match table.has_integer_time() {
+            true => ("integer_interval", table.chunk_ns().into()),
+            false => ("time_interval", interval(in_days(table.chunk_ns()))),
+        },
+    ]
+}
+
+fn chunk_row(table: &TableSchema, chunk: &Chunk) -> Row {
+    let Chunk { start_ns: start, end_ns: end, .. } = *chunk;
+    let mut row: Row = vec![
+        ("chunk_schema", CHUNK_SCHEMA.into()),
+        ("chunk_name", chunk.name(table).into()),
+        ("chunk", chunk.full_name(table).into()),
+        ("is_compressed", true.into()),
+    ];
+    row.extend(match table.has_integer_time() {
+        true => [("range_start_integer", start.into()), ("range_end_integer", end.into())],
+        false => [("range_start", timestamp(Some(start))), ("range_end", timestamp(Some(end)))],
+    });
+    row
+}
+
+/// Returns the hypertable under which a continuous view is listed: the oldest that it reads, also through others.
+fn hypertable_of(catalog: &Catalog, view: &meta::View) -> Option<TableId> {
+    view.materialized.as_ref()?;
+    let read = crate::uses::read_through(catalog, view.id).into_iter();
+    read.filter(|id| catalog.table_by_id(*id).is_some_and(|one| one.hypertable().is_some())).min()
+}
+
+pub(super) fn user_name(catalog: &Catalog, user: UserId) -> ScalarValue {
+    ScalarValue::Utf8(catalog.user_by_id(user).map(|user| user.name.clone()))
+}
+
+pub(super) fn timestamp(ns: Option<i64>) -> ScalarValue {
+    ScalarValue::TimestampNanosecond(ns, Some(TIME_ZONE.into()))
+}
+
+pub(super) fn interval((months, days, ns): JobInterval) -> ScalarValue {
+    ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano::new(months, days, ns)))
+}
+
+/// Reads a column of [`VIEWS`].
+fn field_of(written: &str) -> Field {
+    let data_type = match written.chars().last() {
+        Some('#') => DataType::Int64,
+        Some('%') => DataType::Int32,
+        Some('^') => DataType::Int16,
+        Some('?') => DataType::Boolean,
+        Some('@') => time_type(),
+        Some('+') => DataType::Interval(IntervalUnit::MonthDayNano),
+        _ => DataType::Utf8,
+    };
+    let field = Field::new(written.trim_end_matches(SIGNS), data_type, true);
+    if written.ends_with('$') { field.with_metadata(pg_metadata(JSONB)) } else { field }
+}
+
+fn column_of(field: &Field, rows: &[Row]) -> Result<ArrayRef> {
+    if rows.is_empty() {
+        return Ok(new_empty_array(field.data_type()));
+    }
+    let cell = |row: &Row| -> Result<ScalarValue> {
+        match row.iter().find(|(name, _)| name == field.name()).map(|(_, value)| value) {
+            Some(ScalarValue::Utf8(Some(json))) if !field.metadata().is_empty() => {
+                Ok(values::json::canonical(json)?.into())
+            }
+            value => value.unwrap_or(&ScalarValue::Null).cast_to(field.data_type()),
+        }
+    };
+    ScalarValue::iter_to_array(rows.iter().map(cell).collect::<Result<Vec<_>>>()?)
+}

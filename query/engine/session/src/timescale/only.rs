@@ -1,0 +1,72 @@
+//! ONLY before a hypertable. In TimescaleDB it names no row, because all are in chunks. That holds
+//! in PostgreSQL mode; elsewhere ONLY is ignored, as in released versions.
+
+use std::sync::Arc;
+
+use catalog::pg_catalog::ShownSettings;
+use model::sqlstate;
+use sql::partitions::named_after_only;
+use sql::statement::Statement;
+use values::error::{Error, Result};
+
+use crate::state::Session;
+use crate::state::notice::Notice;
+use crate::write::first_row::has_rows;
+
+/// Returns what a statement with ONLY before a hypertable stands for; `None` for any other.
+///
+/// # Errors
+/// None that is known.
+pub fn narrowed(session: &Session, statement: &Statement) -> Result<Option<Box<Statement>>> {
+    let is_checked = match statement {
+        Statement::Update(_) | Statement::Delete(_) => true,
+        Statement::Query(_) | Statement::Insert(_) => {
+            session.is_postgres_mode() && !statement.is_explain()
+        }
+        _ => false,
+    };
+    let names = if is_checked { hypertables_after_only(session, statement) } else { Vec::new() };
+    // `pg_dump` finds no chunks here, so it has to get the rows from their table.
+    if names.is_empty() || session.settings.is_dumping() {
+        return Ok(None);
+    }
+    if session.is_postgres_mode() {
+        return sql::only::without_rows(statement, &names).map(|own| Some(Box::new(own)));
+    }
+    warn(session, &names);
+    Ok(None)
+}
+
+/// Refuses TRUNCATE ONLY of a hypertable with rows. `pg_restore` sends it for empty ones.
+///
+/// # Errors
+/// 42809 in PostgreSQL mode.
+pub async fn check_truncate(session: &Arc<Session>, statement: &Statement) -> Result<()> {
+    for name in hypertables_after_only(session, statement) {
+        if session.is_postgres_mode() && has_rows(session, &name).await? {
+            let message = format!("cannot truncate only the hypertable \"{}\"", name.join("."));
+            return Err(Error::new(sqlstate::WRONG_OBJECT_TYPE, message).hint("leave ONLY out"));
+        }
+    }
+    Ok(())
+}
+
+/// Leaves out the tables that became hypertables by themselves: their programs expect PostgreSQL's ONLY.
+fn hypertables_after_only(session: &Session, statement: &Statement) -> Vec<Vec<String>> {
+    let mut names = named_after_only(statement);
+    names.retain(|name| {
+        let table = session.relation_named(name).filter(|table| table.partitioning().is_none());
+        table.is_some_and(|table| table.hypertable().is_some_and(|own| !own.is_implied))
+    });
+    names
+}
+
+fn warn(session: &Session, names: &[Vec<String>]) {
+    for name in names {
+        let message = format!(
+            "ONLY is ignored before the hypertable \"{}\": in TimescaleDB and in PostgreSQL mode it names no row",
+            name.join(".")
+        );
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
+}

@@ -1,0 +1,112 @@
+//! The functions that tell sizes and counts. Bytes are those on this node.
+
+use std::sync::Arc;
+
+use catalog::timescale::CHUNK_SCHEMA;
+use datafusion::common::ScalarValue;
+use futures::TryStreamExt;
+use model::{TableSchema, sqlstate};
+use runtime::access::{Need, Object};
+use session::timescale::arguments::Arguments;
+use session::timescale::chunks::Selection;
+use session::{Session, planning};
+use sql::fragment::Fragment;
+use sql::parser::timescale::table_name;
+use values::error::{Error, Result};
+
+use super::calls::{Row, single};
+
+pub(super) async fn row_count(session: &Arc<Session>, arguments: &Arguments) -> Result<Vec<Row>> {
+    let count = Fragment::dotted(arguments.name()?).clause("SELECT count(*) FROM {0}");
+    let row = planning::query(session, &count.statement()?, &[]).await?.try_next().await?;
+    let row = row.ok_or_else(|| Error::internal("a count has a row"))?;
+    Ok(single(ScalarValue::try_from_array(row.column(0), 0)?))
+}
+
+/// Tells the bytes of a table, or those of the tables that keep the expired windows of a view.
+pub(super) fn of_table(session: &Session, arguments: &Arguments) -> Result<Vec<Row>> {
+    Ok(vec![sizes(bytes_of(session, arguments)?)])
+}
+
+/// An index has no bytes of its own: they are among those of its table.
+pub(super) fn of_index(session: &Session, arguments: &Arguments) -> Result<Vec<Row>> {
+    let name = table_name(arguments.required("index_name")?)?;
+    let ((schema, index), catalog) = (session.locate(&name)?, session.catalog());
+    let mut tables = catalog.relations(session.schema(&schema)?.id);
+    let is_default = |table: &TableSchema| {
+        table.hypertable().is_some() && index == format!("{}_{}_idx", table.name, table.time_name())
+    };
+    match tables.find(|table| table.index_names().any(|own| own == index) || is_default(table)) {
+        Some(table) if table.is_series() => Ok(single(0)),
+        Some(_) => Ok(Vec::new()),
+        None => {
+            let message = format!("index \"{}\" does not exist", name.join("."));
+            Err(Error::new(sqlstate::UNDEFINED_TABLE, message))
+        }
+    }
+}
+
+/// All chunks count as compressed. No bytes before compression are known.
+pub(super) async fn compression(session: &Arc<Session>, arguments: &Arguments) -> Result<Vec<Row>> {
+    let mut count = 0;
+    if let Some(chosen) = Box::pin(Selection::of_call(session, arguments)).await? {
+        count = chosen.names(&Box::pin(chosen.occupied(session)).await?).len();
+    }
+    let mut row = sizes(bytes_of(session, arguments)?);
+    row.extend(["total_chunks", "number_compressed_chunks"].map(|name| (name, count.to_string())));
+    Ok(vec![row])
+}
+
+/// Storage knows no chunks, so each gets the share of the table's bytes that it has of the rows.
+pub(super) async fn of_chunks(session: &Arc<Session>, arguments: &Arguments) -> Result<Vec<Row>> {
+    let Some(chosen) = Box::pin(Selection::of_call(session, arguments)).await? else {
+        return Ok(Vec::new());
+    };
+    let (table, chunks) = (chosen.table(), Box::pin(chosen.chunks(session)).await?);
+    let mut bytes_left = u128::from(session.database().cluster().table_bytes_here(table.id));
+    let mut rows_left: u128 = chunks.iter().map(|chunk| u128::from(chunk.rows_count)).sum();
+    let mut rows = Vec::with_capacity(chunks.len());
+    for chunk in chunks {
+        let bytes = bytes_left * u128::from(chunk.rows_count) / rows_left.max(1);
+        (bytes_left, rows_left) = (bytes_left - bytes, rows_left - u128::from(chunk.rows_count));
+        let mut row = sizes(u64::try_from(bytes).unwrap_or(u64::MAX));
+        row.extend([
+            ("chunk_schema", CHUNK_SCHEMA.to_owned()),
+            ("chunk_name", chunk.name(table)),
+            ("compression_status", "Compressed".to_owned()),
+        ]);
+        rows.push(row);
+    }
+    Ok(rows)
+}
+
+fn bytes_of(session: &Session, arguments: &Arguments) -> Result<u64> {
+    let (catalog, cluster) = (session.catalog(), session.database().cluster());
+    if let Some(view) = arguments.view(session) {
+        session.check(Need::Read(Object::table(view.database, view.id)))?;
+        let kept = catalog.sealed_of(&view).into_iter().chain(catalog.history_of(&view));
+        return Ok(kept.map(|table| cluster.table_bytes_here(table.id)).sum());
+    }
+    let table = arguments.table(session)?;
+    session.check(Need::Read(Object::table(table.database, table.id)))?;
+    Ok(cluster.table_bytes_here(table.id))
+}
+
+/// Returns the columns that the functions have for some bytes.
+fn sizes(bytes: u64) -> Row {
+    let whole = [
+        "",
+        "table_bytes",
+        "total_bytes",
+        "after_compression_table_bytes",
+        "after_compression_total_bytes",
+    ];
+    let none = [
+        "index_bytes",
+        "toast_bytes",
+        "after_compression_index_bytes",
+        "after_compression_toast_bytes",
+    ];
+    let whole = whole.into_iter().map(|name| (name, bytes.to_string()));
+    whole.chain(none.map(|name| (name, "0".to_owned()))).collect()
+}
