@@ -248,6 +248,9 @@ class Requests(OtlpTest):
         self.assertEqual(send("promoted", "k8s.pod.name", 3, "promote=k8s.pod.name"), (None, pods))
         self.assertEqual(send("alone", "k8s.pod.name", 1), (None, [{}]))
         self.assertEqual(send("racks", "rack", 3), ("2", [{}]))
+        pairs = [("host.name", "h"), ("os", "linux")]
+        twice = [metrics(metric("same", "gauge", {"asInt": 1}), of=dict(order))["resourceMetrics"][0] for order in (pairs, pairs[::-1])]
+        self.assertEqual(self.send("/v1/metrics", {"resourceMetrics": twice}), {})
 
     def test_each_kind_of_value_reaches_jsonb(self):
         inner = {"kvlistValue": {"values": attributes({"a": {"arrayValue": {"values": [{"boolValue": True}, {}]}}})}}

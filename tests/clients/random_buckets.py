@@ -38,6 +38,17 @@ VIEWED = [
     *("'1 week', at, 'Europe/Berlin', NULL, '-1 day'", "'1 month', at, INTERVAL '-3 days'", "'1 year', at, 'Europe/Berlin', NULL, '3 months'"),
 ]
 AGGREGATES = ["avg(v)", "max(v)", "min(r)", "max(n)", "sum(n)", "min(s)", "count(v)", "last(v, at)"]
+#: What the random queries do not reach: rows before the range, far dates, and other orders.
+RARE = [
+    "SELECT time_bucket_gapfill(1, t, 3, 8), locf(min(v), (SELECT 99)), interpolate(min(v), (SELECT (2, 20))) "
+    f"FROM (VALUES (1, {early}), (5, {late})) z(t, v) GROUP BY 1 ORDER BY 1"
+    for early, late in (("NULL", 50), (10, 50), (10, "NULL"))
+] + [
+    "SELECT time_bucket_gapfill(1, t, 0, 2), locf(max(v::numeric(9, 1)), (SELECT 1.26)) FROM (VALUES (1, 5)) z(t, v) GROUP BY 1 ORDER BY 1",
+    "SELECT time_bucket_gapfill('1 day', t), count(*) FROM (VALUES (date '2301-05-05'), (date '2301-05-06')) z(t) "
+    "WHERE t >= date '2301-05-03' AND t < date '2301-05-08' GROUP BY 1 ORDER BY 1",
+    "SELECT last(v, k) OVER () FROM (VALUES (1, inet '10.0.0.2'), (2, inet '9.0.0.1')) z(v, k)",
+]
 
 
 def moment(rng, minutes):
@@ -187,8 +198,8 @@ def judged(options, stack):
     for statement in setup():
         judge.execute(statement)
         yield statement
-    for seed in range(options.first, options.first + options.count):
-        yield [*query(seed), answer(judge, *query(seed))]
+    for zone, text in [*map(query, range(options.first, options.first + options.count)), *(("UTC", one) for one in RARE)]:
+        yield [zone, text, answer(judge, zone, text)]
 
 
 def difference(found, wanted):

@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
+use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::metrics::v1::{MetricsData, ResourceMetrics};
 
 use super::labels::{Promotion, SharedLabels, attributes_of};
@@ -56,8 +57,18 @@ fn has_namesakes(resources: &[ResourceMetrics], promotion: &Promotion<'_>) -> bo
     let mut first_with = HashMap::new();
     resources.iter().map(attributes_of).enumerate().any(|(at, own)| {
         let labels = SharedLabels::of_resource(own, |key| promotion.takes(at, key));
-        *first_with.entry(labels).or_insert(own) != own
+        differ(first_with.entry(labels).or_insert(own), own)
     })
+}
+
+/// Compares the attributes of two resources, whose order means nothing.
+fn differ(one: &[KeyValue], other: &[KeyValue]) -> bool {
+    fn by_key(attributes: &[KeyValue]) -> Vec<&KeyValue> {
+        let mut sorted: Vec<_> = attributes.iter().collect();
+        sorted.sort_by(|a, b| a.key.cmp(&b.key));
+        sorted
+    }
+    one != other && by_key(one) != by_key(other)
 }
 
 fn search(
@@ -80,7 +91,7 @@ fn search(
         if let Some((other, replaced)) =
             last_of.insert(hasher.hash_one((metric, tags, time_ns)), (resource, point))
             && other != resource
-            && attributes(other) != attributes(resource)
+            && differ(attributes(other), attributes(resource))
         {
             found.resources.extend([other, resource]);
             found.points.insert(replaced);

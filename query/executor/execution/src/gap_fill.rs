@@ -84,7 +84,7 @@ fn value_of(expr: &Arc<dyn PhysicalExpr>) -> Result<ScalarValue> {
 }
 
 #[derive(Debug)]
-struct GapFillExec {
+pub(crate) struct GapFillExec {
     input: Arc<dyn ExecutionPlan>,
     schema: SchemaRef,
     filling: Filling,
@@ -207,6 +207,8 @@ struct Walk {
 struct Group {
     /// Those that have a window.
     rows: Range<usize>,
+    /// The first row that does not lie before the range.
+    first_within: usize,
     /// The window that comes next; `None` behind the last.
     window: Option<i64>,
     /// The row that comes next.
@@ -229,6 +231,9 @@ impl Group {
             Role::Time | Role::Null => own,
             Role::Key => Some(rows.start),
             Role::Previous => own.or(self.row.checked_sub(1)).filter(|row| rows.contains(row)),
+            Role::PreviousWithin => {
+                own.or(self.row.checked_sub(1).filter(|row| *row >= self.first_within))
+            }
             Role::Next => Some(self.row).filter(|row| rows.contains(row)),
             Role::PreviousValue => {
                 *found = own.filter(|row| column.is_valid(*row)).or(*found);
@@ -291,7 +296,15 @@ impl Walk {
         // NULL sorts last.
         rows.end -= usize::from(!rows.is_empty() && self.windows.is_null(rows.end - 1));
         let window = (self.span.0 <= self.span.1).then_some(self.span.0);
-        Some(Group { row: rows.start, rows, window, found: vec![None; self.columns.len()] })
+        let before = self.windows.values()[rows.clone()].partition_point(|at| *at < self.span.0);
+        let first_within = rows.start + before;
+        Some(Group {
+            row: rows.start,
+            first_within,
+            rows,
+            window,
+            found: vec![None; self.columns.len()],
+        })
     }
 
     fn next_batch(&mut self) -> Result<Option<RecordBatch>> {

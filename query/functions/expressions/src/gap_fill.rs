@@ -35,6 +35,8 @@ pub enum Role {
     Null,
     /// In a new row, the value of the row before it.
     Previous,
+    /// The same, unless that row lies before the range.
+    PreviousWithin,
     /// In a new row, the value of the row after it.
     Next,
     /// In place of NULL, the last value before it.

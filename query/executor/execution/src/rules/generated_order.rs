@@ -1,4 +1,5 @@
-//! A rule: the rows of `generate_series`, functions and sorted subqueries keep their order where a query can see it.
+//! A rule: the rows of `generate_series`, functions, gap filling and sorted subqueries keep their order where a query can
+//! see it.
 //!
 //! Programs rely on that without ORDER BY. DataFusion deals the batches out to all cores and gathers them as they come.
 
@@ -22,6 +23,8 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{ExecutionPlan, Partitioning};
 use expressions::walk::Walk;
+
+use crate::gap_fill::GapFillExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -62,6 +65,7 @@ fn has_order(plan: &Plan) -> bool {
 
 fn is_sort(plan: &Plan) -> bool {
     plan.is::<SortPreservingMergeExec>()
+        || plan.is::<GapFillExec>()
         || plan.downcast_ref::<SortExec>().is_some_and(|sort| !sort.preserve_partitioning())
 }
 

@@ -21,6 +21,7 @@ use values::error::Error;
 use values::moment::{collect, read};
 
 use crate::functions::{no_such_call, scalar_if};
+use crate::wide_times::calendar::overflow;
 
 pub use buckets::Buckets;
 
@@ -85,7 +86,8 @@ impl ScalarUDFImpl for OfTimes {
         {
             let width = lit(ScalarValue::IntervalMonthDayNano(Some(width)));
             let origin = lit(ScalarValue::TimestampNanosecond(Some(origin_ns), zone));
-            let bin = date_bin().call(vec![width, args[1].clone(), origin]);
+            let bin =
+                ScalarUDF::from(CheckedBin(date_bin())).call(vec![width, args[1].clone(), origin]);
             return Ok(ExprSimplifyResult::Simplified(bin));
         }
         Ok(ExprSimplifyResult::Original(args))
@@ -132,6 +134,41 @@ impl ScalarUDFImpl for OfTimes {
             parts.push(starts(&times.slice(run.start, run.len()), &shape)?);
         }
         scalar_if(&args.args, concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<_>>())?)
+    }
+}
+
+/// `date_bin` with an error, instead of NULL, for a window that begins before the earliest timestamp.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct CheckedBin(Arc<ScalarUDF>);
+
+impl ScalarUDFImpl for CheckedBin {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn signature(&self) -> &Signature {
+        self.0.signature()
+    }
+
+    fn return_type(&self, forms: &[DataType]) -> Result<DataType> {
+        self.0.return_type(forms)
+    }
+
+    fn output_ordering(&self, inputs: &[ExprProperties]) -> Result<SortProperties> {
+        self.0.output_ordering(inputs)
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let null_count = |value: &ColumnarValue| match value {
+            ColumnarValue::Array(values) => values.null_count(),
+            ColumnarValue::Scalar(value) => usize::from(value.is_null()),
+        };
+        let given = args.args.get(1).map_or(0, null_count);
+        let starts = self.0.invoke_with_args(args)?;
+        if null_count(&starts) > given {
+            return Err(overflow("timestamp out of range").into());
+        }
+        Ok(starts)
     }
 }
 

@@ -2,10 +2,10 @@
 
 use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Int64Type};
+use datafusion::arrow::datatypes::{DataType, Int64Type, TimeUnit};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{self, Expr, lit};
-use model::sqlstate::INVALID_PARAMETER_VALUE;
+use model::sqlstate::{INVALID_PARAMETER_VALUE, NUMERIC_VALUE_OUT_OF_RANGE};
 use model::time::DAY_NS;
 use values::error::Error;
 use values::moment::{Moment, collect, read, wide_form};
@@ -35,7 +35,7 @@ pub struct Calendar {
     /// The type whose values positions count.
     counted: DataType,
     shown: DataType,
-    refuses_null: bool,
+    is_timescale: bool,
 }
 
 impl Windows {
@@ -74,8 +74,8 @@ impl Windows {
             }
             (Some(_), shown) => shown.clone(),
         };
-        let (shown, refuses_null) = (self.shown.clone(), self.is_timescale);
-        Ok(Calendar { stride: self.stride, buckets, counted, shown, refuses_null })
+        let (shown, is_timescale) = (self.shown.clone(), self.is_timescale);
+        Ok(Calendar { stride: self.stride, buckets, counted, shown, is_timescale })
     }
 
     /// Returns the expression that computes the start of the window of a time.
@@ -90,13 +90,17 @@ impl Windows {
 }
 
 impl Calendar {
-    /// Returns the position of a bound; `None` for NULL, and for a time that series cannot have.
+    /// Returns the position of a bound; `None` for NULL and the ends of its type. Only TimescaleDB's windows reach
+    /// times that series cannot have.
     pub fn bound(&self, value: &ScalarValue) -> Option<i64> {
         if self.buckets.is_none() {
             return value.cast_to(&DataType::Int64).ok()?.try_into().ok();
         }
         let is_near = |time: &Moment| !matches!(time.bound(&time_type()), i64::MIN | i64::MAX);
-        Moment::of_scalar(value).filter(is_near)?.count(&self.counted)
+        let is_narrow = matches!(value.data_type(), DataType::Timestamp(TimeUnit::Nanosecond, _));
+        let may_be_far = self.is_timescale && !is_narrow;
+        let time = Moment::of_scalar(value).filter(|time| time.is_finite())?;
+        if may_be_far || is_near(&time) { time.count(&self.counted) } else { None }
     }
 
     /// Returns the positions of some starts of windows.
@@ -104,7 +108,7 @@ impl Calendar {
     /// # Errors
     /// 22023 for NULL, if the windows follow TimescaleDB.
     pub fn positions(&self, starts: &ArrayRef) -> Result<Int64Array> {
-        if self.refuses_null && starts.null_count() > 0 {
+        if self.is_timescale && starts.null_count() > 0 {
             let message = "invalid time_bucket_gapfill argument: ts cannot be NULL";
             let error = Error::new(INVALID_PARAMETER_VALUE, message);
             return Err(error.hint("leave out the rows without a time").into());
@@ -118,10 +122,14 @@ impl Calendar {
     /// Returns the values that some positions stand for.
     ///
     /// # Errors
-    /// 22008 for a time that the type of the windows cannot hold.
+    /// 22003 or 22008 for one that the type of the windows cannot hold.
     pub fn values(&self, positions: Vec<i64>) -> Result<ArrayRef> {
         if self.buckets.is_none() {
-            return Ok(cast(&Int64Array::from(positions), &self.shown)?);
+            let starts = cast(&Int64Array::from(positions), &self.shown)?;
+            if starts.null_count() > 0 {
+                return Err(Error::new(NUMERIC_VALUE_OUT_OF_RANGE, "window out of range").into());
+            }
+            return Ok(starts);
         }
         let times = positions.into_iter().map(|at| Ok(Some(Moment::of_count(at, &self.counted))));
         Ok(collect(times, &self.shown)?)

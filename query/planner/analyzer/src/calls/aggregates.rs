@@ -419,12 +419,11 @@ impl Analyzer<'_> {
         value: Typed,
         clauses: &Clauses,
     ) -> Result<Typed> {
-        if key.ty.labels.is_some() || self.has_nested_keys(&key.ty) || self.has_document_order(&key)
-        {
+        if self.has_nested_keys(&key.ty) || self.has_document_order(&key) {
             let error = Error::unsupported(format!("{name} over a window by a {}", key.ty.name()));
             return Err(error.hint(format!("write {name}_value(value) OVER (… ORDER BY key)")));
         }
-        let (ty, key) = (value.ty.clone(), self.equality_key(key)?);
+        let (ty, key) = (value.ty.clone(), self.typed_sort_key(key)?);
         let pair =
             self.expand("CASE WHEN $1 IS NOT NULL THEN struct($1, $2) END", vec![key, value])?;
         let best = self.library_aggregate(

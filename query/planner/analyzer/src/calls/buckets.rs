@@ -20,8 +20,8 @@ use values::pg_type as pg;
 use super::implementations::unfit;
 use super::times::is_zone;
 use crate::analyzer::Analyzer;
-use crate::expr::plain_cast;
 use crate::expr::wide_times::is_time;
+use crate::expr::{Choice, plain_cast};
 use crate::typed::Typed;
 
 /// Types in the order in which they are widened without a cast.
@@ -295,9 +295,15 @@ impl Analyzer<'_> {
 
     /// `locf`.
     fn carried(&mut self, value: &Typed, rest: &[Typed]) -> Result<Typed> {
-        let earlier = match given(rest, 0) {
-            Some(earlier) => self.convert(earlier.clone(), &value.ty)?,
-            None => Typed::null(),
+        let (value, earlier) = match given(rest, 0) {
+            // Each keeps its digits.
+            Some(earlier) if value.ty.is(pg::NUMERIC) && earlier.ty.is(pg::NUMERIC) => {
+                let both = vec![value.clone(), earlier.clone()];
+                let mut both = self.unify(both, Choice::List(LOCF))?.0;
+                (both.remove(0), both.remove(0))
+            }
+            Some(earlier) => (value.clone(), self.convert(earlier.clone(), &value.ty)?),
+            None => (value.clone(), Typed::null()),
         };
         if earlier.ty.form != DataType::Null && earlier.ty.form != value.ty.form {
             return Err(misuse(LOCF));

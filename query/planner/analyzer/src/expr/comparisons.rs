@@ -362,20 +362,22 @@ impl Analyzer<'_> {
 
     /// Returns what a value is sorted by. That of an enum is the place of its label.
     pub(crate) fn sort_key(&mut self, value: Typed) -> Result<Expr> {
+        Ok(self.typed_sort_key(value)?.expr)
+    }
+
+    pub(crate) fn typed_sort_key(&mut self, value: Typed) -> Result<Typed> {
         match value.ty.labels.clone().filter(|_| !value.ty.is_array()) {
-            Some(definition) => Ok(self
-                .implementation(enums::RANK, vec![value, Typed::literal(&*definition)])?
-                .expr),
+            Some(definition) => {
+                self.implementation(enums::RANK, vec![value, Typed::literal(&*definition)])
+            }
             None if self.has_document_order(&value) => {
-                Ok(self.implementation(json::ORDER_KEY, vec![value])?.expr)
+                self.implementation(json::ORDER_KEY, vec![value])
             }
-            None if value.ty.is_ip() => Ok(self.address_key(value)?.expr),
-            None if self.has_nested_keys(&value.ty) => Ok(key_of(value).expr),
-            None if self.has_blanks(&value.ty) => Ok(self.trimmed(value)?.expr),
-            None if value.ty.is_log_position() => {
-                Ok(self.expand(LOG_POSITION_KEY, vec![value])?.expr)
-            }
-            None => Ok(super::numerics::keyed(value).expr),
+            None if value.ty.is_ip() => self.address_key(value),
+            None if self.has_nested_keys(&value.ty) => Ok(key_of(value)),
+            None if self.has_blanks(&value.ty) => self.trimmed(value),
+            None if value.ty.is_log_position() => self.expand(LOG_POSITION_KEY, vec![value]),
+            None => Ok(super::numerics::keyed(value)),
         }
     }
 

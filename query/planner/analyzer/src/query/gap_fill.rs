@@ -173,7 +173,8 @@ impl Analyzer<'_> {
         input: &LogicalPlan,
         arguments: &Arguments<'_>,
     ) -> Result<(Bounds, Option<String>)> {
-        let Derived { mut bounds, is_complete } = bounds::derive(input, arguments.time, &self.zone);
+        let Derived { mut bounds, is_complete } =
+            bounds::derive(input, arguments.time, &self.zone, self.follows_timescale());
         for (given, op) in arguments.range.into_iter().zip([Operator::GtEq, Operator::Lt]) {
             let Some(given) = given else { continue };
             if !is_computable(given) {

@@ -91,6 +91,9 @@ impl Instants<'_> {
                     {
                         choices.to_vec()
                     }
+                    ("time_bucket", [_, time]) => vec![*time],
+                    ("time_bucket", [_, time, zone]) if literal_text(zone).is_some() => vec![*time],
+                    ("uuid_timestamp" | "uuid_timestamp_micros", [_]) => Vec::new(),
                     ("to_timestamp", [seconds]) if self.is_number(seconds) => Vec::new(),
                     _ => return None,
                 }

@@ -50,10 +50,15 @@ pub(super) struct Derived {
     pub(super) is_complete: bool,
 }
 
-/// Returns the bounds of a time in the rows of a plan.
-pub(super) fn derive(plan: &LogicalPlan, time: &Expr, zone: &Zone) -> Derived {
-    let mut search =
-        Search { zone, steps: 0, met: HashSet::new(), understood: HashSet::new(), has_lost: false };
+/// Returns the bounds of a time in the rows of a plan. `takes_far_times` says whether one before 1677 or after 2262 counts.
+pub(super) fn derive(
+    plan: &LogicalPlan,
+    time: &Expr,
+    zone: &Zone,
+    takes_far_times: bool,
+) -> Derived {
+    let (met, understood) = (HashSet::new(), HashSet::new());
+    let mut search = Search { zone, takes_far_times, steps: 0, met, understood, has_lost: false };
     // A change of the zone keeps the instant.
     let is_instant = |expr: &Expr| expr.get_type(plan.schema()).is_ok_and(|form| is_zoned(&form));
     let time = time_operand(time).filter(|inner| is_instant(inner)).unwrap_or(time);
@@ -84,11 +89,12 @@ fn is_fixed(expr: &Expr) -> bool {
 }
 
 /// Returns whether an expression is an infinity, or a time beyond those that windows can have.
-fn is_endless(expr: &Expr) -> bool {
+fn is_endless(expr: &Expr, takes_far_times: bool) -> bool {
     match expr {
-        Expr::Cast(cast) => is_endless(&cast.expr),
+        Expr::Cast(cast) => is_endless(&cast.expr, takes_far_times),
         Expr::Literal(ScalarValue::Utf8(Some(text)), _) => values::infinity::bound(text).is_some(),
         Expr::Literal(value, _) if value.data_type().is_temporal() => Moment::of_scalar(value)
+            .filter(|time| !(takes_far_times && time.is_finite()))
             .is_some_and(|time| matches!(time.bound(&time_type()), i64::MIN | i64::MAX)),
         _ => false,
     }
@@ -220,6 +226,7 @@ impl Wanted<'_> {
 
 struct Search<'z> {
     zone: &'z Zone,
+    takes_far_times: bool,
     steps: usize,
     /// The conditions that read the time, and those of them that were understood, by their addresses.
     met: HashSet<*const Expr>,
@@ -250,7 +257,7 @@ impl Search<'_> {
     #[recursive::recursive]
     fn of_value(&mut self, from: &Joined<'_>, wanted: Wanted<'_>) -> Bounds {
         let value = wanted.value;
-        if !self.step() || is_endless(value) {
+        if !self.step() || is_endless(value, self.takes_far_times) {
             return Bounds::NONE;
         }
         if is_fixed(value) {
@@ -433,7 +440,7 @@ impl Search<'_> {
         {
             return None;
         }
-        if wanted.has_passed(right) || is_endless(right) {
+        if wanted.has_passed(right) || is_endless(right, self.takes_far_times) {
             return Some(Bounds::NONE);
         }
         let bounds = match self.of_value(from, Wanted { value: right, before: Some(&wanted) }) {

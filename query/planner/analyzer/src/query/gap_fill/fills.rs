@@ -35,11 +35,6 @@ fn is_given(argument: &Expr) -> bool {
     !argument.as_literal().is_some_and(ScalarValue::is_null)
 }
 
-/// Returns a value, or another one where a third is NULL.
-fn unless_missing(value: Expr, tested: &Expr, otherwise: Expr) -> Result<Expr> {
-    Ok(when(tested.clone().is_null(), otherwise).otherwise(value)?)
-}
-
 fn name_of(at: usize) -> String {
     format!("__filled_{at}")
 }
@@ -105,9 +100,15 @@ impl<'s> Fills<'s> {
         if !is_given(earlier) {
             return Ok(carried);
         }
+        let is_missing =
+            if fills_nulls { carried.clone().is_null() } else { self.lacks_start(&carried) };
+        Ok(when(is_missing, earlier.clone()).otherwise(carried)?)
+    }
+
+    /// Returns whether no row of the range has come yet, and no earlier one gives a value.
+    fn lacks_start(&mut self, previous: &Expr) -> Expr {
         let window = self.window.clone();
-        let tested = if fills_nulls { carried.clone() } else { self.column(role, &window) };
-        unless_missing(carried, &tested, earlier.clone())
+        previous.clone().is_null().and(self.column(Role::PreviousWithin, &window).is_null())
     }
 
     fn on_line(&mut self, value: &Expr, earlier: [&Expr; 2], later: [&Expr; 2]) -> Result<Expr> {
@@ -123,11 +124,14 @@ impl<'s> Fills<'s> {
         for (role, [outer_time, outer_value]) in roles.into_iter().zip([earlier, later]) {
             let (time, value) = (self.column(role, &time), self.column(role, value));
             if is_given(outer_time) {
-                let value = unless_missing(value, &time, outer_value.clone())?;
-                arguments.extend([
-                    unless_missing(time.clone(), &time, self.as_window(outer_time)?)?,
-                    value,
-                ]);
+                let is_missing = match role {
+                    Role::Previous => self.lacks_start(&value),
+                    _ => time.clone().is_null(),
+                };
+                let outer_time = self.as_window(outer_time)?;
+                for (own, outer) in [(time, outer_time), (value, outer_value.clone())] {
+                    arguments.push(when(is_missing.clone(), outer).otherwise(own)?);
+                }
             } else {
                 arguments.extend([time, value]);
             }
