@@ -82,6 +82,8 @@ monitoring:
 serviceAccountName: ""
 priorityClassName: ""
 podAnnotations: {}
+# Such as azure.workload.identity/use: "true". The chart's own labels win.
+podLabels: {}
 nodeSelector: {}
 tolerations: []
 # Of the pods that keep data. It is merged with the chart's wish for a machine of their own.

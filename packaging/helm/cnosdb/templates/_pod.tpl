@@ -28,6 +28,12 @@
 {{- dict "checksum/settings" (include "cnosdb.settings" . | sha256sum) | merge (deepCopy .Values.podAnnotations) | toYaml }}
 {{- end }}
 
+{{- define "cnosdb.podLabels" -}}
+{{- with omit .Values.podLabels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" "cnosdb/set" }}
+{{- toYaml . }}
+{{- end }}
+{{- end }}
+
 {{- define "cnosdb.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false

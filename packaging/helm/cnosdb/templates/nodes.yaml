@@ -35,6 +35,7 @@ spec:
       labels:
         {{- include "cnosdb.nodeSelector" $ | nindent 8 }}
         cnosdb/set: {{ $set.name }}
+        {{- include "cnosdb.podLabels" $ | nindent 8 }}
       annotations: {{- include "cnosdb.podAnnotations" $ | nindent 8 }}
     spec:
       {{- include "cnosdb.pod" $ | nindent 6 }}

@@ -19,6 +19,7 @@ spec:
       labels:
         {{- include "cnosdb.selector" . | nindent 8 }}
         app.kubernetes.io/component: query
+        {{- include "cnosdb.podLabels" . | nindent 8 }}
       annotations: {{- include "cnosdb.podAnnotations" . | nindent 8 }}
     spec:
       {{- include "cnosdb.pod" . | nindent 6 }}
