@@ -206,10 +206,10 @@ def key_set(*keys):
     return json.dumps({"keys": [{"kty": "unheard of"}, *(key.as_dict(private=False) for key in keys)]})
 
 
-def signed(key, **claims):
+def signed(key, algorithm=None, **claims):
     claims = {"iss": ISSUER, "aud": "cnosdb", "sub": "ada", "exp": int(time.time()) + 600, **claims}
-    algorithm = {"RSA": "RS256", "EC": "ES256", "oct": "HS256"}[key.key_type]
-    return jwt.encode({"alg": algorithm, "kid": key.kid}, {name: value for name, value in claims.items() if value is not None}, key)
+    algorithm = algorithm or key.get("alg") or {"RSA": "RS256", "EC": "ES256", "oct": "HS256"}[key.key_type]
+    return jwt.encode({"alg": algorithm, "kid": key.kid}, {name: value for name, value in claims.items() if value is not None}, key, [algorithm])
 
 
 def oidc(**settings):
@@ -247,6 +247,19 @@ class Oidc(LoginTest):
         ]:
             self.assert_refused("ada", token, reason)
         self.assertIn("does not belong", self.by_pg(account, signed(key)))
+
+    def test_a_key_decides_its_algorithm_and_a_setting_the_claim_of_the_audience(self):
+        rsa, file = jwk.RSAKey.generate_key(2048).as_pem(private=True), self.folder / "keys.json"
+        keys = [jwk.RSAKey.import_key(rsa, {"kid": name, "alg": name}) for name in ("RS384", "RS512", "PS256", "PS384", "PS512")]
+        keys += [jwk.ECKey.generate_key("P-384", {"kid": "e", "alg": "ES384"}), jwk.OKPKey.generate_key("Ed25519", {"kid": "o", "alg": "EdDSA"})]
+        unnamed = jwk.RSAKey.import_key(rsa, {"kid": "unnamed"})
+        file.write_text(key_set(*keys, unnamed))
+        self.serve(oidc(jwks_file=file, audience_claim="client_id"))
+        self.add_user("ada")
+        for key in keys:
+            self.assert_accepted("ada", signed(key, aud=None, client_id="cnosdb"))
+        self.assert_refused("ada", signed(unnamed, "PS256", client_id="cnosdb"), "signature")
+        self.assert_refused("ada", signed(unnamed), "client_id")
 
     def test_a_new_key_is_fetched_at_once_but_unknown_keys_do_not_flood_the_issuer(self):
         old, new = new_key("old"), new_key("new")

@@ -70,8 +70,8 @@ impl<'a> Jwt<'a> {
         if now < end { Ok(end - now) } else { Err("the token has expired") }
     }
 
-    pub(crate) fn names_audience(&self, audience: &str) -> bool {
-        match self.claim("aud") {
+    pub(crate) fn names_audience(&self, claim: &str, audience: &str) -> bool {
+        match self.claim(claim) {
             Value::Array(all) => all.iter().any(|one| one == audience),
             one => one == audience,
         }

@@ -29,8 +29,10 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 pub struct OidcConfig {
     /// What `iss` must be.
     pub issuer: String,
-    /// What `aud` must name.
+    /// What the claim of the audience must name.
     pub audience: String,
+    /// That claim.
+    pub audience_claim: String,
     /// The claim that holds the user's name.
     pub user_claim: String,
     /// A file with the issuer's keys.
@@ -64,11 +66,24 @@ impl OidcIssuer {
     /// # Errors
     /// One line that names the wrong setting.
     pub fn new(config: &OidcConfig) -> std::result::Result<Option<Self>, String> {
-        let OidcConfig { issuer, audience, user_claim, jwks_file, jwks_url, ca_file } = config;
+        let OidcConfig {
+            issuer,
+            audience,
+            audience_claim,
+            user_claim,
+            jwks_file,
+            jwks_url,
+            ca_file,
+        } = config;
         if [issuer, audience, jwks_file, jwks_url, ca_file].iter().all(|one| one.is_empty()) {
             return Ok(None);
         }
-        let required = [("issuer", issuer), ("audience", audience), ("user_claim", user_claim)];
+        let required = [
+            ("issuer", issuer),
+            ("audience", audience),
+            ("audience_claim", audience_claim),
+            ("user_claim", user_claim),
+        ];
         if let Some((name, _)) = required.iter().find(|(_, value)| value.is_empty()) {
             return Err(format!("oidc.{name} is empty: set it, or remove all of [oidc]"));
         }
@@ -94,11 +109,14 @@ impl OidcIssuer {
             return Err(error.hint("the server's log has the reason"));
         };
         if !keys.has_signed(token) {
-            return Err(refused("the token has no RS256 or ES256 signature of the issuer"));
+            return Err(refused("the token has no signature by a key of the issuer"));
         }
         token.seconds_left(now_ns).map_err(refused)?;
-        if !token.names_audience(&self.config.audience) {
-            return Err(refused("the token's claim \"aud\" does not name oidc.audience"));
+        let claim = &self.config.audience_claim;
+        if !token.names_audience(claim, &self.config.audience) {
+            return Err(refused(&format!(
+                "the token's claim \"{claim}\" does not name oidc.audience"
+            )));
         }
         let (claim, verified) = (&self.config.user_claim, token.claim("email_verified"));
         // Some issuers write the boolean as a string.

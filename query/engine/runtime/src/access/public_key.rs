@@ -60,7 +60,7 @@ impl PublicKey {
             && key.verify(token.message, &token.signature).is_ok()
             && token.claim("sub") == user
             && token.seconds_left(now_ns).is_ok_and(|left| left <= TOKEN_SECONDS_MAX)
-            && audience.is_none_or(|own| token.names_audience(own))
+            && audience.is_none_or(|own| token.names_audience("aud", own))
     }
 
     /// Returns whether a private key, its PEM in base64, belongs to this one.

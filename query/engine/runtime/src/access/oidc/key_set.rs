@@ -1,11 +1,12 @@
-//! The public keys of an issuer (RFC 7517), for signatures by RS256 and ES256 (RFC 7518).
+//! The public keys of an issuer (RFC 7517), for signatures by RSA, ECDSA (RFC 7518) and
+//! Ed25519 (RFC 8037).
 //!
 //! Invariant: the key decides the algorithm. A token cannot choose another one.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
+    self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
 use serde_json::Value;
 
@@ -15,6 +16,15 @@ use crate::access::jwt::Jwt;
 const KEYS_TRIED_MAX: usize = 16;
 /// The first byte of a point with both coordinates (SEC 1, 2.3.3).
 const UNCOMPRESSED: u8 = 4;
+/// The first is that of a key which names none.
+static RSA_ALGORITHMS: [(&str, &RsaParameters); 6] = [
+    ("RS256", &signature::RSA_PKCS1_2048_8192_SHA256),
+    ("RS384", &signature::RSA_PKCS1_2048_8192_SHA384),
+    ("RS512", &signature::RSA_PKCS1_2048_8192_SHA512),
+    ("PS256", &signature::RSA_PSS_2048_8192_SHA256),
+    ("PS384", &signature::RSA_PSS_2048_8192_SHA384),
+    ("PS512", &signature::RSA_PSS_2048_8192_SHA512),
+];
 
 #[derive(Debug)]
 pub(super) struct KeySet(Vec<Key>);
@@ -28,8 +38,8 @@ struct Key {
 
 #[derive(Debug)]
 enum KeyNumbers {
-    Rsa(RsaPublicKeyComponents<Vec<u8>>),
-    P256(Vec<u8>),
+    Rsa(&'static RsaParameters, RsaPublicKeyComponents<Vec<u8>>),
+    Point(&'static dyn VerificationAlgorithm, Vec<u8>),
 }
 
 impl KeySet {
@@ -66,17 +76,25 @@ impl Key {
         let integer = |name: &str| -> Option<Vec<u8>> {
             Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect())
         };
+        let allows = |name: &str, wanted: &str| key[name].is_null() || key[name] == wanted;
+        let point = || Some([vec![UNCOMPRESSED], bytes("x")?, bytes("y")?].concat());
         let (algorithm, numbers) = match (key["kty"].as_str()?, key["crv"].as_str()) {
             ("RSA", _) => {
+                let (name, padding) = *RSA_ALGORITHMS.iter().find(|one| allows("alg", one.0))?;
                 let (n, e) = (integer("n")?, integer("e")?);
-                ("RS256", KeyNumbers::Rsa(RsaPublicKeyComponents { n, e }))
+                (name, KeyNumbers::Rsa(padding, RsaPublicKeyComponents { n, e }))
             }
             ("EC", Some("P-256")) => {
-                ("ES256", KeyNumbers::P256([vec![UNCOMPRESSED], bytes("x")?, bytes("y")?].concat()))
+                ("ES256", KeyNumbers::Point(&signature::ECDSA_P256_SHA256_FIXED, point()?))
+            }
+            ("EC", Some("P-384")) => {
+                ("ES384", KeyNumbers::Point(&signature::ECDSA_P384_SHA384_FIXED, point()?))
+            }
+            ("OKP", Some("Ed25519")) => {
+                ("EdDSA", KeyNumbers::Point(&signature::ED25519, bytes("x")?))
             }
             _ => return None,
         };
-        let allows = |name: &str, wanted: &str| key[name].is_null() || key[name] == wanted;
         let id = key["kid"].as_str().map(str::to_owned);
         (allows("use", "sig") && allows("alg", algorithm)).then_some(Self {
             id,
@@ -93,9 +111,9 @@ impl Key {
     fn has_signed(&self, token: &Jwt<'_>) -> bool {
         let (message, signature) = (token.message, &token.signature);
         let verified = match &self.numbers {
-            KeyNumbers::Rsa(key) => key.verify(&RSA_PKCS1_2048_8192_SHA256, message, signature),
-            KeyNumbers::P256(point) => {
-                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signature)
+            KeyNumbers::Rsa(padding, key) => key.verify(padding, message, signature),
+            KeyNumbers::Point(curve, point) => {
+                UnparsedPublicKey::new(*curve, point).verify(message, signature)
             }
         };
         verified.is_ok()

@@ -47,7 +47,9 @@ impl KeySource {
         let Self::File(path) = self else { return Ok(None) };
         let keys = self.parse(read_file(path))?;
         if keys.is_empty() {
-            return Err(format!("oidc.jwks_file: {path}: it has no key for RS256 or ES256"));
+            return Err(format!(
+                "oidc.jwks_file: {path}: it has no key for RS256, ES256 or their like"
+            ));
         }
         Ok(Some(keys))
     }
