@@ -134,6 +134,24 @@ class Single(unittest.TestCase):
         self.assertEqual((shown(db, "state"), api(self.node.http, "query", query='{alertname="hot"}')["result"]), (["inactive"], []))
         self.assertEqual(self.ops.asked, {("/prefix/api/v2/alerts", "Basic YW5uOnNlY3JldA==")})
 
+    def test_annotations_read_as_those_of_prometheus(self):
+        values = [0, 1, -1.5, 0.5, 0.99999, 59.99, 60, 999.96, 1023, 1024, 9999.5, 12345.678, -90061, 3e-5, 1e-30, 4e15]
+        values = [repr(float(one)) for one in values] + ["NaN", "Inf", "-Inf"]
+        functions = ["humanize", "humanize1024", "humanizeDuration", "humanizePercentage", 'printf "%.0f"', 'printf "%f"', 'printf "%.3g%%"']
+        text = " ".join(f"{{{{ $value | {one} }}}}" for one in functions) + ' {{humanize $value}} {{ printf "[%.2f]" $value }} {{ $labels }}'
+        series = [({"__name__": "heat", "n": str(at)}, [(int(time.time() * 1_000) - 5_000, float(one))]) for at, one in enumerate(values)]
+        requests.post(f"{self.node.http}/api/v1/write", remote.write(series), headers=remote.HEADERS).raise_for_status()
+        self.db.execute(f"CREATE ALERT hot EVERY '1s' ANNOTATIONS (summary = '{text}') NOTIFY ops AS PROMQL 'heat'")
+        self.wait_for_runs(1)
+        ours = [{"exp_labels": {"n": one["labels"]["n"]}, "exp_annotations": one["annotations"]} for one in self.ops.messages[0]]
+        given = [{"series": f'heat{{n="{at}"}}', "values": one} for at, one in enumerate(values)]
+        case = {"interval": "1m", "input_series": given, "alert_rule_test": [{"eval_time": "0m", "alertname": "hot", "exp_alerts": ours}]}
+        rule = {"alert": "hot", "expr": "heat", "annotations": {"summary": text}}
+        (self.folder / "rules").write_text(json.dumps({"groups": [{"name": "g", "rules": [rule]}]}))
+        (self.folder / "cases").write_text(json.dumps({"rule_files": ["rules"], "tests": [case]}))
+        judged = subprocess.run(["promtool", "test", "rules", "cases"], cwd=self.folder, capture_output=True, text=True, check=False)
+        self.assertEqual(judged.returncode, 0, judged.stdout + judged.stderr)
+
     def test_a_receiver_that_fails_is_told_later_and_a_query_that_fails_resolves_nothing(self):
         self.chat.status = 307
         self.db.execute(f"CREATE ALERT hot EVERY '1s' NOTIFY chat, ops AS {HOT}")

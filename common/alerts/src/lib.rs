@@ -6,6 +6,7 @@
 //! |-------------|-------------------------------------------------------------|
 //! | `alert`     | the definition, as the catalog stores it                    |
 //! | `template`  | `{{ $labels.name }}` and `{{ $value }}`                     |
+//! | `numbers`   | `humanize`, `printf` and their like                         |
 //! | `state`     | the instances of an alert, from one run to the next         |
 //! | `cache`     | the latest states, on the node that runs schedules          |
 //! | `messages`  | the JSON for Alertmanager and for webhooks                  |
@@ -16,6 +17,7 @@
 mod alert;
 mod cache;
 mod messages;
+mod numbers;
 mod receivers;
 mod state;
 mod template;

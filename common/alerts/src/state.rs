@@ -187,10 +187,13 @@ fn new_instances(
 ) -> Result<Vec<Instance>, Error> {
     let (mut instances, mut bytes) = (Vec::new(), 0);
     for (mut labels, value) in results {
-        let (value, mut bytes_left) = (value_text(value), STATE_BYTES_MAX - bytes);
+        let (number, value, mut bytes_left) = (value, value_text(value), STATE_BYTES_MAX - bytes);
         let mut filled = |templates: &Labels| -> Result<Labels, Error> {
             let fill = |(name, text): (&String, &String)| -> Result<_, Error> {
-                Ok((name.clone(), Template::parse(text)?.fill(&labels, &value, &mut bytes_left)?))
+                Ok((
+                    name.clone(),
+                    Template::parse(text)?.fill(&labels, (number, &value), &mut bytes_left)?,
+                ))
             };
             templates.iter().map(fill).collect()
         };
