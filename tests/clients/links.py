@@ -45,10 +45,20 @@ class Link(http.server.BaseHTTPRequestHandler):
 
     protocol_version = "HTTP/1.1"
     cuts, seconds, transfers = 0, 0, []
+    #: The status and the code with which the next writes are refused.
+    refusals = ()
 
     def forward(self):
         body = bytearray()
         if not self.move(int(self.headers.get("Content-Length", 0)), lambda _, size: body.extend(self.rfile.read(size))):
+            return
+        if self.command == "PUT" and Link.refusals:
+            (status, code), *Link.refusals = Link.refusals
+            content = f"<Error><Code>{code}</Code></Error>".encode()
+            self.send_response_only(status)
+            self.send_header("Content-Length", len(content))
+            self.end_headers()
+            self.wfile.write(content)
             return
         store = http.client.HTTPConnection(*moto.get_host_and_port())
         store.request(self.command, self.path, bytes(body), dict(self.headers))
@@ -128,6 +138,14 @@ class Links(unittest.TestCase):
         self.assertEqual(parts, [cut, cut])
         self.assertTrue(last <= cut and cut >= 5 << 20, Link.transfers)
         self.assert_holds("parts.csv", 34_000)
+
+    def test_only_refusals_that_pass_are_repeated(self):
+        Link.refusals = [(400, "RequestTimeout"), (409, "ConditionalRequestConflict")]
+        export("again.csv", 3)
+        self.assert_holds("again.csv", 3)
+        Link.refusals = [(400, "InvalidArgument")]
+        with self.assertRaisesRegex(psycopg.Error, "InvalidArgument"):
+            export("refused.csv", 3)
 
     @unittest.skipUnless(SECONDS, "a long run")
     def test_a_slow_download_is_not_cut(self):

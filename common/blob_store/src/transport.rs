@@ -19,6 +19,9 @@ use tokio::time::{Instant, sleep};
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// Short enough for the lease of a store to be renewed before it counts as abandoned.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
+/// The errors of S3 that pass, although their status says that the request is at fault.
+const PASSING_CODES: [&str; 2] =
+    ["<Code>RequestTimeout</Code>", "<Code>ConditionalRequestConflict</Code>"];
 
 /// Makes the HTTP clients of one store.
 #[derive(Clone, Copy, Debug)]
@@ -59,14 +62,30 @@ impl HttpService for Transport {
         let client = self.client()?;
         let (start, mut backoff) = (Instant::now(), Backoff::new(FIRST_PAUSE, PAUSE_MAX));
         loop {
-            let outcome = client.execute(request.clone()).await;
-            if !self.is_transient(&outcome) || start.elapsed() >= self.retry_time {
+            let (outcome, asks_again) = match client.execute(request.clone()).await {
+                Ok(response) if matches!(response.status().as_u16(), 400 | 409) => {
+                    read_refusal(response).await
+                }
+                outcome => (outcome, false),
+            };
+            if !(self.is_transient(&outcome) || asks_again) || start.elapsed() >= self.retry_time {
                 return outcome;
             }
             drop(outcome);
             sleep(backoff.next_pause()).await;
         }
     }
+}
+
+/// Returns a refusal again, and whether its code asks for the same request once more.
+async fn read_refusal(response: HttpResponse) -> (Result<HttpResponse, HttpError>, bool) {
+    let (head, body) = response.into_parts();
+    let body = body.bytes().await;
+    let asks_again = body.as_ref().is_ok_and(|body| {
+        let text = String::from_utf8_lossy(body);
+        PASSING_CODES.iter().any(|code| text.contains(code))
+    });
+    (body.map(|body| HttpResponse::from_parts(head, body.into())), asks_again)
 }
 
 impl Transport {
