@@ -21,8 +21,8 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 /// The most bytes a body unpacks to for one of its own, once it is beyond the free ones.
 const RATIO_MAX: usize = 200;
-/// Bytes to which a body may unpack whatever its ratio.
-const RATIO_FREE_BYTES: usize = 1 << 20;
+/// Bytes to which a body may unpack whatever its ratio: the limit that OTLP recommends.
+const RATIO_FREE_BYTES: usize = 20 << 20;
 /// How long a body may keep one waiting before its pace counts.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The bytes that must come in a second from then on.

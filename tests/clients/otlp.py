@@ -300,12 +300,13 @@ class Requests(OtlpTest):
         self.send("/v1/logs", {}, 429, tenant="slow", authorization="Bearer root:")
 
     def test_a_message_beyond_the_limits_is_refused_before_it_is_unpacked(self):
-        self.assertEqual(self.code(field(15, bytes(5 << 20))), "OK")
-        self.assertEqual(self.code(field(15, bytes(5 << 20)), compression=grpc.Compression.Gzip), "RESOURCE_EXHAUSTED")
+        self.assertEqual(self.code(field(15, bytes(5 << 20)), compression=grpc.Compression.Gzip), "OK")
+        self.assertEqual(self.code(field(15, bytes(21 << 20))), "OK")
+        self.assertEqual(self.code(field(15, bytes(21 << 20)), compression=grpc.Compression.Gzip), "RESOURCE_EXHAUSTED")
         self.assertEqual(self.code(b"\x0a\x00" * 1_000_000), "RESOURCE_EXHAUSTED")
         announced = self.request("POST", EXPORT, {"content-type": "application/grpc"}, data=b"\0\x7f\0\0\0")
         self.assertEqual(announced.headers["grpc-status"], "8")
-        packed = self.request("POST", "/v1/logs", PROTOBUF | {"content-encoding": "gzip"}, data=gzip.compress(bytes(5 << 20)))
+        packed = self.request("POST", "/v1/logs", PROTOBUF | {"content-encoding": "gzip"}, data=gzip.compress(bytes(21 << 20)))
         self.assertEqual(packed.status_code, 413)
         self.send("/v1/logs", logs(*[{}] * 3_000, of={"large": "x" * 100_000}), 413)
         *_, deep = itertools.accumulate(range(200), lambda value, _: field(5, field(1, value)), initial=b"")
