@@ -154,11 +154,11 @@ class Pulsar(Process):
         self.send(topic, ["", ""])
 
 
-def make_certificate(folder):
-    """Returns the files of a certificate for 127.0.0.1 and of its key."""
-    files = folder / "broker.pem", folder / "broker.key"
+def make_certificate(folder, name="broker", extensions=("subjectAltName=IP:127.0.0.1", "basicConstraints=CA:FALSE")):
+    """Returns the files of a self-signed certificate and of its key."""
+    files = folder / f"{name}.pem", folder / f"{name}.key"
     command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
-    command += ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE", "-subj", "/CN=broker"]
+    command += [word for one in extensions for word in ("-addext", one)] + ["-subj", "/CN=broker"]
     subprocess.run([*command, "-out", files[0], "-keyout", files[1]], check=True, capture_output=True)
     return files
 

@@ -71,8 +71,16 @@ class Handler(socketserver.BaseRequestHandler):
             partition = pack(">hii", 0, 0, 1) + 2 * array(pack(">i", 1))
             topic = pack(">h", 0) + string(TOPIC) + b"\0" + array(partition)
             return pack(">i", 0) + array(node) + string("cluster") + pack(">i", 1) + array(topic)
+        if key == PRODUCE:
+            # As Azure Event Hubs does, it refuses a batch with a codec.
+            batch = body[body.index(string(TOPIC)) + len(string(TOPIC)) + 12 :]
+            code = 43 if batch[22] & 7 else 0
+            broker.produced += [] if code else [batch]
+            return array(string(TOPIC) + array(pack(">ihqq", 0, code, 0, -1))) + pack(">i", 0)
         if key == OFFSETS:
             partition = pack(">ihqq", 0, 0, -1, 0 if unpack(">q", body[-8:]) == (-2,) else broker.end)
+        elif unpack_from(">i", body, 4)[0] < broker.remote_read_ms:
+            partition = pack(">ihqq", 0, 0, broker.end, broker.end) + array() + sized(b"")
         else:
             partition = broker.fetch(*unpack(">q", body[-12:-4]), is_committed=body[16] == 1)
         return pack(">i", 0) + array(string(TOPIC) + array(partition))
@@ -98,11 +106,13 @@ class Handler(socketserver.BaseRequestHandler):
 class ScriptedKafka(socketserver.ThreadingTCPServer):
     daemon_threads, request_queue_size = True, 64
 
-    def __init__(self, stack, certificate_files, password):
+    def __init__(self, stack, certificate_files, password, remote_read_ms=0):
+        """A fetch that allows less time than `remote_read_ms` gets nothing, as from tiered storage."""
         super().__init__(("127.0.0.1", 0), Handler)
         self.tls, self.password = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), password
         self.tls.load_cert_chain(*certificate_files)
         self.batches, self.aborted, self.open, self.end, self.grown = [], [], {}, 0, threading.Condition()
+        self.remote_read_ms, self.produced = remote_read_ms, []
         self.address = f"127.0.0.1:{self.server_address[1]}"
         threading.Thread(target=stack.enter_context(self).serve_forever, daemon=True).start()
         stack.callback(self.shutdown)

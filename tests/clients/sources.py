@@ -48,7 +48,11 @@ class Sources(unittest.TestCase):
         secure = {"keys_file": cls.keys, "ca_file": cls.mqtt.certificate}
         settings = [connection(name, getattr(cls, name).url) for name in ("kafka", "mqtt", "pulsar")]
         settings += [connection(name, f"kafka://{cls.scripted.address}", sasl=it, **secure) for name, it in MECHANISMS.items()]
+        bare = brokers.make_certificate(folder, "bare", extensions=())
+        cls.hosted = scripted_kafka.ScriptedKafka(stack, bare, PASSWORD, remote_read_ms=500)
         settings += [
+            connection("hosted", f"kafka://{cls.hosted.address}", sasl="PLAIN", keys_file=cls.keys, ca_file=bare[0]),
+            connection("namesake", f"kafka://{cls.hosted.address}", sasl="PLAIN", **secure),
             connection("mqtts", cls.mqtt.secure_url, cert_file=cls.mqtt.certificate, key_file=cls.mqtt.key, **secure),
             connection("proxied", cls.proxied.url, **secure),
             connection("untrusted", cls.mqtt.secure_url),
@@ -305,6 +309,21 @@ class OneNode(Sources):
         for name in MECHANISMS:
             self.wait(name, state="running", lag=0)
             self.assertEqual(self.numbers(name), expected)
+
+    def test_a_backlog_in_tiered_storage_is_read_from_a_broker_whose_own_certificate_is_trusted(self):
+        for n in range(5):
+            self.hosted.append([b"%d" % n])
+        self.db.execute("CREATE TABLE t (n int) USING heap")
+        for name, origin in ("other", "namesake"), ("s", "hosted"):
+            self.db.execute(f"CREATE SOURCE {name} FROM '{origin}' INTO t WITH (topic = scripted, format = csv)")
+        self.wait("other", error="put the server's own certificate into ca_file")
+        self.wait(messages=5)
+        self.assertEqual(self.numbers(), list(range(5)))
+
+    def test_a_broker_that_refuses_compression_gets_plain_batches(self):
+        self.db.execute("CREATE TABLE t (note text PRIMARY KEY); INSERT INTO t VALUES (repeat('x', 99))")
+        self.db.execute("CREATE SUBSCRIPTION up ON d DESTINATIONS ALL 'hosted' WITH (topic = 'scripted')")
+        until(lambda: any(b'{"note":"%s"}' % (b"x" * 99) in batch for batch in self.hosted.produced))
 
     def test_mqtt_keeps_messages_for_a_source_that_is_away_and_a_lost_session_is_reported(self):
         self.db.execute("CREATE TABLE t (n BIGINT, TAGS(site, meter))")

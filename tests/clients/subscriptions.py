@@ -131,6 +131,26 @@ class Quick(Servers):
         change(self.db, 2, 40)
         self.assert_arrives()
 
+    def test_a_copy_and_a_backlog_pass_a_proxy_that_refuses_large_bodies(self):
+        proxy = feed_kit.Proxy(self.stack, self.cloud_node.http, 40_000)
+        create_tables(self.db)
+        self.db.execute(bulk("keyless", 0, 4_000))
+        self.subscribe(f"'cnosdb://{proxy.address}'")
+        self.assert_arrives(["keyless"])
+        with self.disabled():
+            self.db.execute(bulk("keyless", 4_000, 4_000))
+        self.assert_arrives(["keyless"])
+        self.assertIn("413", self.shown()["last_warning"])
+
+    def test_lines_pass_a_proxy_that_refuses_large_bodies_and_a_line_beyond_its_limit_is_rejected(self):
+        proxy = feed_kit.Proxy(self.stack, self.cloud_node.http, 40_000)
+        create_tables(self.db)
+        self.db.execute(bulk("series", 0, 2_000))
+        self.db.execute("INSERT INTO series VALUES ('2023-12-18', 'long', -1, repeat('x', 50000))")
+        self.subscribe(f"'http://{proxy.address}'")
+        self.wait(lambda: contents(self.cloud, ["series"], "n"), contents(self.db, ["series"], "n", "n >= 0"))
+        self.wait(lambda: ["413" in one for one in contents(self.db, ["cnosdb_changes_rejects"], "error")], [True])
+
     def test_values_of_every_type_arrive_unchanged(self):
         self.db.execute(f"CREATE TABLE a ({TYPED}) USING heap; CREATE TABLE b ({TYPED}) {HYPERTABLE}")
         for key in 1, 2:
@@ -563,6 +583,13 @@ class Thorough(Servers):
         self.wait(lambda: "field type conflict" in str(contents(self.db, ["cnosdb_changes_rejects"])))
         ask(own, "DROP SUBSCRIPTION up ON d.autogen")
         self.assertIsNone(ask(own, "SHOW SUBSCRIPTIONS"))
+
+    def test_influxdb_1_gets_unsigned_fields_as_signed_ones(self):
+        influx = self.enterContext(servers.influxdb())
+        requests.post(f"{influx}/query", {"q": "CREATE DATABASE d"})
+        requests.post(f"{self.nodes[0].http}/write?db=d", "m u=5u,f=1.5 1")
+        self.subscribe(f"'{influx}' WITH (unsigned_integers = false)")
+        self.wait(lambda: "[[1,1.5,5]]" in requests.post(f"{influx}/query", {"db": "d", "q": "SELECT * FROM m", "epoch": "ns"}).text)
 
     def test_pulsar_gets_the_changes_of_a_key_in_order(self):
         broker = brokers.Pulsar(self.stack, partitions=2)

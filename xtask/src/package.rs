@@ -13,7 +13,7 @@ Architecture: {architecture}
 Maintainer: CnosDB <cnosdb@localhost>
 Installed-Size: {kib}
 Depends: {libraries}, libgcc-s1, passwd, init-system-helpers
-Recommends: tzdata
+Recommends: ca-certificates, tzdata
 Section: database
 Priority: optional
 Description: time-series SQL database that speaks PostgreSQL

@@ -7,15 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::pki_types::ServerName;
 use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::tls::tls_config;
 use crate::{Error, Result};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -248,33 +247,6 @@ impl Connection {
     }
 }
 
-pub(crate) fn tls_config(config: &ConnectionConfig) -> Result<ClientConfig> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(match &config.ca_file {
-        Some(path) => certificates(path)?,
-        None => rustls_native_certs::load_native_certs().certs,
-    });
-    let builder =
-        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(Error::invalid)?
-            .with_root_certificates(roots);
-    let (Some(chain), Some(path)) = (&config.cert_file, &config.key_file) else {
-        return Ok(builder.with_no_client_auth());
-    };
-    let key = PrivateKeyDer::from_pem_file(path)
-        .map_err(|_| unreadable(path, "no private key in PEM form"))?;
-    builder
-        .with_client_auth_cert(certificates(chain)?, key)
-        .map_err(|error| unreadable(path, error))
-}
-
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect)
-        .map_err(|error| unreadable(path, error))
-}
-
-fn unreadable(path: &Path, reason: impl fmt::Display) -> Error {
+pub(crate) fn unreadable(path: &Path, reason: impl fmt::Display) -> Error {
     Error::invalid(format!("read {}: {reason}", path.display()))
 }

@@ -8,8 +8,8 @@ use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::redirect::Policy;
 use url::Url;
 
-use crate::connection::tls_config;
 use crate::consumer::{REQUEST_TIMEOUT, first_answer};
+use crate::tls::tls_config;
 use crate::{Address, Connection, Error, Result};
 
 /// A request gets a second more for each so many bytes.

@@ -10,6 +10,7 @@ mod scram;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -30,6 +31,9 @@ use crate::{Address, Batch, Connection, Consumer, Error, Message, MessageId, Res
 const QUIET_FAILURES: u32 = 3;
 /// The pause after a failed round grows up to so many times [`LINGER`].
 const PAUSE_STEPS_MAX: u32 = 25;
+/// How long a broker may take for the first byte of a backlog. Before 3.8 it cancels a read of
+/// tiered storage after that time.
+const BACKLOG_WAIT: Duration = Duration::from_secs(5);
 
 /// How far a topic is read.
 // FORMAT: docs/formats/sources.md, v1
@@ -291,16 +295,24 @@ impl KafkaConsumer {
         }
         self.brokers.retain(|address, _| wanted.contains_key(address));
         self.rounds += 1;
-        let wait = if self.lag() == 0 { LINGER } else { Default::default() };
+        let is_any_behind = self.lag() > 0;
         let (bytes_max, mut requests) = (bytes_max / wanted.len().max(1), Vec::new());
         for (leader, mut offsets) in wanted {
             // A broker serves the partitions in this order until its answer is full.
             let first = self.rounds % offsets.len();
             offsets.rotate_left(first);
+            let is_behind = |(partition, offset): &(Partition, i64)| {
+                self.ends.get(partition).is_some_and(|end| end > offset)
+            };
+            let (bytes_min, wait) = match offsets.iter().any(is_behind) {
+                true => (1, BACKLOG_WAIT),
+                false if is_any_behind => (1, Duration::ZERO),
+                false => (bytes_max / 4, LINGER),
+            };
             let broker = self.take_broker(&leader);
             requests.push(async move {
                 let mut broker = broker.await?;
-                let partitions = broker.fetch(&offsets, bytes_max, wait).await?;
+                let partitions = broker.fetch(&offsets, bytes_min..=bytes_max, wait).await?;
                 Ok::<_, Error>((leader, broker, partitions))
             });
         }

@@ -3,6 +3,7 @@
 //! | module                    | holds                                            |
 //! |---------------------------|--------------------------------------------------|
 //! | `connection`, `source`    | what the settings and the catalog say            |
+//! | `tls`                     | the certificates that are trusted and shown      |
 //! | `consumer`, `compression` | batches with their positions; what brokers share |
 //! | `producer`, `http`        | sending to brokers, and over HTTP                |
 //! | `kafka`, `pulsar`, `mqtt` | one protocol each                                |
@@ -19,6 +20,7 @@ mod mqtt;
 mod producer;
 mod pulsar;
 mod source;
+mod tls;
 
 pub use connection::{
     Address, Connection, ConnectionConfig, Connections, Credentials, Sasl, Socket, Stream, System,

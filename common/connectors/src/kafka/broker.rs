@@ -160,13 +160,14 @@ impl Broker {
     pub(super) async fn fetch(
         &mut self,
         offsets: &[(Partition, i64)],
-        bytes_max: usize,
+        bytes: RangeInclusive<usize>,
         wait: Duration,
     ) -> Result<Vec<(Partition, PartitionData)>> {
+        let (bytes_min, bytes_max) = bytes.into_inner();
         let mut request = FetchRequest::default()
             .with_isolation_level(READ_COMMITTED)
             .with_max_wait_ms(wait.as_millis() as i32)
-            .with_min_bytes(bytes_max as i32 / 4)
+            .with_min_bytes(bytes_min as i32)
             .with_max_bytes(bytes_max as i32);
         for of_topic in offsets.chunk_by(|a, b| a.0.topic == b.0.topic) {
             let partitions = of_topic.iter().map(|(partition, offset)| {
@@ -189,7 +190,8 @@ impl Broker {
         Ok(partitions.collect())
     }
 
-    pub(super) async fn produce(&mut self, partition: &Partition, batch: Bytes) -> Result<()> {
+    /// Returns the error code of the partition.
+    pub(super) async fn produce(&mut self, partition: &Partition, batch: Bytes) -> Result<i16> {
         let records =
             PartitionProduceData::default().with_index(partition.index).with_records(Some(batch));
         let topic = TopicProduceData::default()
@@ -203,7 +205,7 @@ impl Broker {
         let found = answer.responses.first().and_then(|topic| topic.partition_responses.first());
         let found =
             found.ok_or_else(|| Error::protocol(format!("Kafka says nothing of {partition}")))?;
-        refusal(found.error_code, partition).map_or(Ok(()), Err)
+        Ok(found.error_code)
     }
 
     async fn log_in(&mut self, connection: &Connection, mechanism: Sasl) -> Result<()> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 use futures::FutureExt;
 use futures::future::try_join_all;
+use kafka_protocol::ResponseError;
 
 use super::Partition;
 use super::broker::{Broker, refusal};
@@ -15,7 +16,11 @@ use crate::producer::batches;
 use crate::{Address, Connection, Error, KeyedMessage, Result};
 
 const CLIENT_ID: &str = "cnosdb";
+const PLAIN: i16 = 0;
 const SNAPPY: i16 = 2;
+/// How a broker refuses a codec. The second is the answer of Azure Event Hubs.
+const CODEC_REFUSALS: [ResponseError; 2] =
+    [ResponseError::UnsupportedCompressionType, ResponseError::UnsupportedForMessageFormat];
 const VERSION: u8 = 2;
 /// The leader's epoch, the version and the checksum.
 const UNCHECKED_BYTES: usize = 9;
@@ -24,7 +29,8 @@ pub(crate) struct KafkaProducer {
     topic: Arc<str>,
     /// By the index of the partition.
     leaders: Vec<Address>,
-    brokers: BTreeMap<Address, Broker>,
+    /// With the codec that each takes.
+    brokers: BTreeMap<Address, (Broker, i16)>,
 }
 
 impl KafkaProducer {
@@ -57,7 +63,7 @@ impl KafkaProducer {
                 .ok_or_else(leaderless)?;
             let address = Address { host: leader.host.to_string(), port: leader.port as u16 };
             if let Entry::Vacant(entry) = brokers.entry(address.clone()) {
-                entry.insert(Broker::open(connection, &address, CLIENT_ID).await?);
+                entry.insert((Broker::open(connection, &address, CLIENT_ID).await?, SNAPPY));
             }
             leaders.push(address);
         }
@@ -67,13 +73,21 @@ impl KafkaProducer {
     pub(crate) async fn send(&mut self, messages: &[KeyedMessage], now_ms: i64) -> Result<()> {
         let (topic, leaders) = (&self.topic, &self.leaders);
         let (batches, mut sending) = (&batches(messages, leaders.len(), murmur2), Vec::new());
-        for (address, broker) in &mut self.brokers {
+        for (address, (broker, codec)) in &mut self.brokers {
             sending.push(async move {
                 for (index, batch) in batches {
                     if leaders[*index] == *address {
                         let partition =
                             Partition { topic: Arc::clone(topic), index: *index as i32 };
-                        broker.produce(&partition, record_batch(batch, now_ms)?).await?;
+                        let mut code = broker
+                            .produce(&partition, record_batch(batch, *codec, now_ms)?)
+                            .await?;
+                        if CODEC_REFUSALS.iter().any(|one| one.code() == code) {
+                            *codec = PLAIN;
+                            let plain = record_batch(batch, PLAIN, now_ms)?;
+                            code = broker.produce(&partition, plain).await?;
+                        }
+                        refusal(code, &partition).map_or(Ok(()), Err)?;
                     }
                 }
                 Ok::<_, Error>(())
@@ -83,7 +97,7 @@ impl KafkaProducer {
     }
 }
 
-fn record_batch(messages: &[&KeyedMessage], now_ms: i64) -> Result<Bytes> {
+fn record_batch(messages: &[&KeyedMessage], codec: i16, now_ms: i64) -> Result<Bytes> {
     let (mut records, mut record) = (Vec::new(), Vec::new());
     for (offset, message) in messages.iter().enumerate() {
         record.clear();
@@ -97,7 +111,7 @@ fn record_batch(messages: &[&KeyedMessage], now_ms: i64) -> Result<Bytes> {
         put_bytes(&record, &mut records);
     }
     let (mut checked, count) = (Vec::new(), messages.len() as i32);
-    checked.put_i16(SNAPPY);
+    checked.put_i16(codec);
     checked.put_i32(count - 1);
     checked.put_i64(now_ms);
     checked.put_i64(now_ms);
@@ -106,7 +120,10 @@ fn record_batch(messages: &[&KeyedMessage], now_ms: i64) -> Result<Bytes> {
     checked.put_i16(-1);
     checked.put_i32(-1);
     checked.put_i32(count);
-    checked.extend(snap::raw::Encoder::new().compress_vec(&records).map_err(Error::invalid)?);
+    if codec == SNAPPY {
+        records = snap::raw::Encoder::new().compress_vec(&records).map_err(Error::invalid)?;
+    }
+    checked.extend(records);
     let mut batch = Vec::new();
     batch.put_i64(0);
     batch.put_u32((UNCHECKED_BYTES + checked.len()) as u32);

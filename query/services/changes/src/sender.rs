@@ -56,6 +56,8 @@ use crate::rejects;
 /// A cut is sent in parts beyond this size, or this share of a small pool of memory.
 const BATCH_BYTES_MAX: usize = 16 << 20;
 const POOL_SHARE: usize = 8;
+/// That size is halved after each 413, down to this one.
+const BATCH_BYTES_MIN: usize = 64 << 10;
 /// At this share of that size, a batch ends with its cut.
 const USUAL_SHARE: usize = 4;
 /// A reader runs at most 1,000 cuts ahead of its stored position.
@@ -95,9 +97,23 @@ pub fn run<'a>(
     record: &'a Schedule,
     route: &'a Route,
 ) -> BoxFuture<'a, Result<()>> {
-    Box::pin(
-        async move { Sender::start(session, record, route).boxed().await?.follow().boxed().await },
-    )
+    Box::pin(async move {
+        let mut bytes_max = BATCH_BYTES_MAX;
+        loop {
+            let mut sender = Sender::start(Arc::clone(&session), record, route).boxed().await?;
+            sender.bytes_max = sender.bytes_max.min(bytes_max);
+            let outcome = sender.follow().boxed().await;
+            bytes_max = sender.bytes_max / 2;
+            if !sender.link.was_body_too_large || bytes_max < BATCH_BYTES_MIN {
+                return outcome;
+            }
+            let warning = format!(
+                "the destination refuses a body with 413, so transactions beyond {bytes_max} \
+                 bytes arrive in parts: raise its limit, such as client_max_body_size of nginx"
+            );
+            sender.progress.warn(&warning).boxed().await?;
+        }
+    })
 }
 
 /// Writes the last error of a route to its reader and the log, if it has changed.
@@ -394,6 +410,7 @@ impl Sender {
             match self.link.send(&payload, self.session.now_ns()).boxed().await {
                 Ok(answer) => break answer,
                 Err(error) if start.elapsed() >= RETRY_TIME_MAX => return Err(error),
+                Err(error) if self.link.was_body_too_large => return Err(error),
                 // A broker may just have closed an idle socket.
                 Err(_) if backoff.failures() == 0 => {}
                 Err(error) => {

@@ -77,6 +77,8 @@ pub struct Options {
     pub deletes_ranges: bool,
     pub flush_interval: Duration,
     pub message_bytes_max: usize,
+    /// Whether lines have unsigned integers, which InfluxDB 1 refuses.
+    pub writes_unsigned: bool,
 }
 
 impl Subscription {
@@ -124,6 +126,7 @@ impl Subscription {
         let mut unread = self.options.clone();
         let mut flag = |name| unread.remove(name).map(|value| switch(name, &value)).transpose();
         let (deletes, copies_data, _) = (flag("deletes")?, flag("copy_data")?, flag("enabled")?);
+        let writes_unsigned = flag("unsigned_integers")?.unwrap_or(true);
         let topic = unread.remove("topic").unwrap_or_default();
         let format = match (system, unread.remove("format").as_deref()) {
             (_, Some(other)) if !["json", "line_protocol"].contains(&other) => {
@@ -174,6 +177,7 @@ impl Subscription {
             topic,
             tags,
             flush_interval,
+            writes_unsigned,
         })
     }
 }

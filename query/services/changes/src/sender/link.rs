@@ -16,8 +16,10 @@ use values::error::{Error, Result};
 use crate::body::Receipt;
 use crate::rejects::Reject;
 
-/// A request with lines ends at this size. If it is refused, it is one reject.
-const LINES_BYTES: usize = 1 << 20;
+/// A request with several lines has at most this size, which 413 halves. If it is refused
+/// otherwise, it is one reject.
+const LINES_BYTES_MAX: usize = 1 << 20;
+const TOO_LARGE: u16 = 413;
 /// A client is made again after so long, and so finds new partitions and certificates.
 const CLIENT_AGE_MAX: Duration = Duration::from_secs(300);
 
@@ -40,6 +42,9 @@ pub(super) struct Link {
     /// The database and the retention policy that it is to InfluxDB.
     policy: Option<(String, String)>,
     open: Option<(Client, Instant)>,
+    lines_bytes_max: usize,
+    /// Whether the last body got 413. Only its sender can make it smaller.
+    pub(super) was_body_too_large: bool,
 }
 
 enum Client {
@@ -75,6 +80,8 @@ impl Link {
             database: database.name.clone(),
             policy,
             open: None,
+            lines_bytes_max: LINES_BYTES_MAX,
+            was_body_too_large: false,
         }
     }
 
@@ -96,11 +103,12 @@ impl Link {
         match (&mut client, payload) {
             (Client::Http(client), Payload::Body(body)) => {
                 let said = client.post(body).await.map_err(error)?;
+                self.was_body_too_large = said.status == TOO_LARGE;
                 let receipt = serde_json::from_str(&said.text).ok().filter(|_| said.status == 200);
                 answer.receipt = Some(receipt.ok_or_else(|| error(said.refusal()))?);
             }
             (Client::Http(client), Payload::Messages(lines)) => {
-                answer.rejects = post_lines(client, lines).await?
+                answer.rejects = post_lines(client, lines, &mut self.lines_bytes_max).await?
             }
             (Client::Broker(producer), Payload::Messages(messages)) => {
                 producer.send(messages, now_ns / MILLISECOND_NS).await.map_err(error)?
@@ -136,27 +144,39 @@ impl Link {
     }
 }
 
-async fn post_lines(client: &HttpClient, lines: &[KeyedMessage]) -> Result<Vec<Reject>> {
-    let (mut text, mut rejects) = (Vec::new(), Vec::new());
+async fn post_lines(
+    client: &HttpClient,
+    mut lines: &[KeyedMessage],
+    bytes_max: &mut usize,
+) -> Result<Vec<Reject>> {
+    let mut rejects = Vec::new();
     if lines.is_empty() {
         // It only shows that the destination is there: some refuse an empty body.
         client.post(&Bytes::new()).await.map_err(error)?;
     }
-    for (at, line) in lines.iter().enumerate() {
-        text.extend_from_slice(&line.value);
-        if text.len() < LINES_BYTES && at + 1 < lines.len() {
-            continue;
+    while !lines.is_empty() {
+        let (mut text, mut count) = (Vec::new(), 0);
+        while let Some(line) = lines.get(count)
+            && (count == 0 || text.len() + line.value.len() <= *bytes_max)
+        {
+            text.extend_from_slice(&line.value);
+            count += 1;
         }
-        let message = Bytes::from(std::mem::take(&mut text));
+        let message = Bytes::from(text);
         let said = client.post(&message).await.map_err(error)?;
         match said.status {
             200..300 => {}
-            400 | 422 => {
+            TOO_LARGE if count > 1 => {
+                *bytes_max = message.len() / 2;
+                continue;
+            }
+            400 | TOO_LARGE | 422 => {
                 let error = Error::new(sqlstate::DATA_EXCEPTION, said.refusal().message);
                 rejects.push(Reject::new(String::new(), error, message));
             }
             _ => return Err(error(said.refusal())),
         }
+        lines = &lines[count..];
     }
     Ok(rejects)
 }

@@ -23,6 +23,7 @@ const NAME_SPECIALS: &[char] = &[',', '=', ' '];
 pub(super) struct Messages {
     format: Format,
     message_bytes_max: usize,
+    writes_unsigned: bool,
     database: String,
     messages: Vec<KeyedMessage>,
     rejects: Vec<Reject>,
@@ -35,6 +36,7 @@ impl Messages {
         Self {
             format,
             message_bytes_max,
+            writes_unsigned: options.writes_unsigned,
             database: database.to_owned(),
             messages: Vec::new(),
             rejects: Vec::new(),
@@ -111,7 +113,7 @@ impl Messages {
             for (at, name) in names.iter().enumerate() {
                 let (suffix, is_float) = match fields.columns[at] {
                     I16(_) | I32(_) | I64(_) => (Some("i"), false),
-                    U64(_) => (Some("u"), false),
+                    U64(_) => (Some(if self.writes_unsigned { "u" } else { "i" }), false),
                     Bool(_) => (Some(""), false),
                     F32(_) | F64(_) | Decimal(_) | Numeric(_) => (Some(""), true),
                     _ => (None, false),
