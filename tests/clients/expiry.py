@@ -11,6 +11,7 @@ import unittest
 
 import clusters
 import feed_kit
+import node
 import psycopg
 import publications
 import servers
@@ -56,7 +57,7 @@ class Local(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.cluster = cls.enterClassContext(clusters.Cluster(sys.argv[1]))
-        stores = "".join(f'[stores.{name}]\nurl = "{cls.cluster.folder}/{name}"\n' for name in ("lake", "backups", "cold"))
+        stores = "".join(f'[stores.{name}]\nurl = "{cls.cluster.folder}/{name}"\n' for name in ("lake", "backups", "cold", "whole"))
         cls.nodes = [cls.cluster.add(settings=stores) for _ in range(cls.node_count)]
 
     def setUp(self):
@@ -178,6 +179,13 @@ class Local(unittest.TestCase):
         self.assert_warned('"small" of "t" is now NOT VALID')
         self.assertEqual((count(self.db), self.db.execute(invalid).fetchall()), (22, [("known",), ("low",), ("small",)]))
         self.assertRaises(psycopg.errors.CheckViolation, self.db.execute, fill("a", "1, 1", 99))
+
+    def test_a_new_cluster_restores_the_downsampled_windows_of_a_rewritten_table(self):
+        run(self.db, *DOWNSAMPLE, "ALTER TABLE t ALTER v TYPE numeric(12, 2)", "BACKUP ALL TO 'whole'")
+        with node.started(sys.argv[1], f'[stores.whole]\nurl = "{self.cluster.folder}/whole"') as other:
+            run(other.connect(), "RESTORE ALL FROM 'whole'")
+            total = "SELECT sum(v) FROM d.t GROUP BY time_bucket('1 day', time)"
+            self.assertEqual(other.connect().execute(total).fetchall(), [(1,)] * 20)
 
     def test_downsampled_windows_follow_wider_types_restores_and_deletes(self):
         run(self.db, fill("b"), "UPDATE t SET w = 1000 WHERE time < now() - INTERVAL '35 days'", *DOWNSAMPLE)
