@@ -14,7 +14,7 @@ use crate::scope::Clause;
 use crate::typed::Typed;
 
 /// The functions behind operators. JDBC programs call those of `?`, which is their placeholder.
-const OPERATORS: [(&str, &str); 10] = [
+const OPERATORS: [(&str, &str); 12] = [
     ("booleq", "="),
     ("boolne", "<>"),
     ("jsonb_concat", "||"),
@@ -25,6 +25,8 @@ const OPERATORS: [(&str, &str); 10] = [
     ("jsonb_exists", "?"),
     ("jsonb_exists_all", "?&"),
     ("jsonb_exists_any", "?|"),
+    ("jsonb_object_field", "->"),
+    ("jsonb_object_field_text", "->>"),
 ];
 
 /// The aggregates that tell where a further row would stand.
