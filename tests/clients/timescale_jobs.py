@@ -72,6 +72,14 @@ class InPostgresMode(WithApplication):
         is_due = f"{hour_later} = date_trunc('month', {hour_later}) AND next_start - now() BETWEEN '0 s' AND '32 days'"
         self.assertTrue(value(self.app, f"SELECT {is_due} FROM {monthly}"))
 
+    def test_a_job_follows_the_name_of_a_schema_and_keeps_its_routines_there(self):
+        self.admin.execute("""CREATE SCHEMA a; CREATE PROCEDURE a.run(int, jsonb) LANGUAGE sql AS 'SELECT 1';
+            CREATE PROCEDURE a.checks(jsonb) LANGUAGE sql AS 'SELECT 1'""")
+        job = value(self.admin, "SELECT add_job('a.run', '1 day', scheduled => false, check_config => 'a.checks')")
+        self.admin.execute(f"ALTER SCHEMA a RENAME TO b; SELECT alter_job({job}, config => '{{}}'); CALL run_job({job})")
+        for name in "run", "checks":
+            self.assertEqual(outcome(self.admin, f"ALTER PROCEDURE b.{name} SET SCHEMA public"), "55006")
+
     def test_pg_dump_carries_a_job_that_waits_for_the_end_of_its_restore(self):
         self.app.execute(f"""{NOTES}; SELECT add_job('jot', '1 second', '{{"note": "*/"}}', '2100-01-01Z', fixed_schedule => false)""")
         where = ["-h", "127.0.0.1", "-p", str(self.node.port), "-U", "postgres"]

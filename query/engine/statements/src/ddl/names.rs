@@ -27,6 +27,7 @@ use values::error::{Error, Result};
 use crate::ddl::skip;
 use crate::nodes::require_formats;
 use crate::output::Output;
+use crate::timescale::jobs;
 
 /// Runs ALTER DATABASE or ALTER SCHEMA … RENAME TO.
 pub(super) async fn rename_database(session: &Session, old: &str, new: &str) -> Result<()> {
@@ -41,6 +42,7 @@ pub(super) async fn rename_database(session: &Session, old: &str, new: &str) -> 
         Command::AlterDatabase { database: database.id, change },
         Command::Uses(UsesCommand::Expect(objects, known)),
     ];
+    commands.extend(jobs::follow_name(&catalog, &database, new));
     // All of them: a view may wait for a table of the database, or call its `promql()`.
     for dependent in catalog.definitions(database.tenant) {
         commands.extend(uses::rewrite(&catalog, dependent, &|one| {
@@ -222,6 +224,7 @@ async fn move_object(session: &Arc<Session>, object: Used, to: &Database) -> Res
         }
         Used::Function(_, number) => {
             let own = catalog.function(from.id, number).ok_or_else(gone)?;
+            jobs::check_movable(&catalog, from, own)?;
             if to
                 .routines
                 .iter()

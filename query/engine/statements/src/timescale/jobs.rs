@@ -10,7 +10,7 @@ use catalog::timescale::jobs::{
 };
 use futures::future::BoxFuture;
 use meta::{
-    Command, Database, Formats, JobInterval, JobPolicy, JobSettings, JobState, JobWork,
+    Catalog, Command, Database, Formats, JobInterval, JobPolicy, JobSettings, JobState, JobWork,
     ScheduledJob, ScheduledJobCommand, Securable,
 };
 use model::routine::Routine;
@@ -354,4 +354,36 @@ pub(crate) async fn drop_with_routine(
     }
     let delete = |job: &&ScheduledJob| Command::ScheduledJob(ScheduledJobCommand::Delete(job.id));
     session.submit_all(own.iter().map(delete).collect()).await
+}
+
+/// Refuses to move a routine that a job knows by its name.
+pub(crate) fn check_movable(catalog: &Catalog, from: &Database, routine: &Routine) -> Result<()> {
+    let (work, inputs) = (JobWork::Routine(routine.name.clone()), routine.input_types());
+    let check = Some([from.name.clone(), routine.name.clone()]);
+    let mut own = catalog.scheduled_jobs().filter(|(one, _)| one.definition.tenant == from.tenant);
+    let found = own.find(|(schedule, job)| match inputs == JOB_INPUTS {
+        true => schedule.definition.database == Some(from.id) && job.work == work,
+        false => inputs == CHECK_INPUTS && job.settings.check == check,
+    });
+    let Some((_, job)) = found else { return Ok(()) };
+    let message = format!("cannot move {} because job {} calls it", routine.name, job.number());
+    Err(Error::new(sqlstate::OBJECT_IN_USE, message)
+        .hint("call delete_job first, and add_job afterwards"))
+}
+
+/// Returns the commands that let jobs find their `check_config` in a database with a new name.
+pub(crate) fn follow_name(catalog: &Catalog, database: &Database, name: &str) -> Vec<Command> {
+    let follow = |job: &ScheduledJob| {
+        let [_, routine] = job.settings.check.clone().filter(|[old, _]| *old == database.name)?;
+        let new = JobSettings { check: Some([name.to_owned(), routine]), ..job.settings.clone() };
+        let (id, old, new) = (job.id, Box::new(job.settings.clone()), Box::new(new));
+        Some(Command::ScheduledJob(ScheduledJobCommand::Alter {
+            id,
+            old,
+            new,
+            next_start_ns: None,
+        }))
+    };
+    let own = catalog.scheduled_jobs().filter(|(one, _)| one.definition.tenant == database.tenant);
+    own.filter_map(|(_, job)| follow(job)).collect()
 }
