@@ -155,6 +155,13 @@ class OneNode(WithApplication):
         (lake,) = pathlib.Path(self.store.split("'")[1]).glob("**/public/days")
         self.assertEqual(sorted(StaticTable.from_metadata(str(lake)).scan().to_arrow()["v"].to_pylist()), [1, 2])
 
+    def test_a_dropped_list_of_times_leaves_the_rows_between_its_values(self):
+        self.app.execute("""CREATE TABLE l (day int NOT NULL, v int) PARTITION BY LIST (day) USING series;
+            CREATE TABLE odd PARTITION OF l FOR VALUES IN (1, 3); CREATE TABLE even PARTITION OF l FOR VALUES IN (2);
+            INSERT INTO l VALUES (1, 1), (2, 2), (3, 3)""")
+        self.app.execute("DROP TABLE odd")
+        self.assertEqual(outcome(self.app, "SELECT v FROM l"), [(2,)])
+
     def test_influxql_refuses_the_name_of_a_partition(self):
         for query in "SELECT * FROM low", "DELETE FROM low":
             answer = self.node.post(200, "/query?tenant=shop&db=public", {"q": query}, auth=("app", ""))

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use execution::coalesce::coalesce_batches;
 use futures::{StreamExt, TryStreamExt};
+use model::partitions::Bounds;
 use model::{TableSchema, sqlstate};
 use session::state::notice::Notice;
 use session::timescale::drops::ChunkDrop;
@@ -107,9 +108,9 @@ pub(super) async fn expire(
     table: &TableSchema,
 ) -> Result<()> {
     let source = reserve(session, parent, table).await?;
-    let default = parent.partitioning().and_then(|all| all.default_partition());
-    // Only a range of times can expire.
-    if !parent.is_series() || default.is_some_and(|one| one.table == table.id) {
+    let own = parent.partitioning().and_then(|all| all.partition(table.id));
+    // Only a range of times can expire. Between the values of a list lie those of other partitions.
+    if !(parent.is_series() && own.is_some_and(|own| matches!(own.bounds, Bounds::Range(..)))) {
         if has_archive(session, parent) && exceed(session, parent, &source, 0).await? {
             let what = format!(
                 "dropping partition \"{}\", whose rows the subscribers and copies of \"{}\" would lose,",
