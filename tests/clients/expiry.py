@@ -156,29 +156,46 @@ class Local(unittest.TestCase):
         run(self.db, "ALTER DATABASE d SET TTL 'INF'")
         self.assertEqual((count(self.db), count(self.db, "u")), (21, 20))
 
+    def test_a_new_index_leaves_the_rows_that_a_longer_ttl_is_to_bring_back(self):
+        run(self.db, "CREATE TABLE u AS TABLE t", "ALTER DATABASE d SET TTL '11d'", "CREATE INDEX ON t (v)")
+        run(self.db, "ALTER DATABASE d SET TTL 'INF'")
+        self.assertEqual((count(self.db, "t WHERE v = 1"), count(self.db, "u")), (20, 20))
+
+    def test_a_table_that_does_not_fit_a_view_without_sealed_windows_is_restored_with_a_warning(self):
+        run(self.db, "DROP TABLE t", "CREATE TABLE t (v BIGINT, TAGS(k))", "SET cnosdb.dialect = 'cnosdb'", VIEW.replace(" AS SELECT", " WITH (ttl = 'INF') AS SELECT"))
+        run(self.db, "CREATE TABLE other (w BIGINT, TAGS(k))", "CREATE TABLE plain (time timestamptz, v bigint) USING heap")
+        run(self.db, "BACKUP DATABASE d TO 'backups'", "ALTER TABLE t RENAME TO old")
+        for name in "other", "plain":
+            self.db.warnings.clear()
+            run(self.db, "DROP TABLE IF EXISTS t", f"RESTORE TABLE d.{name} AS d.t FROM 'backups'")
+            self.assert_warned('"daily" keeps no expired windows')
+            self.assertEqual(count(self.db), 0)
+
     def test_expired_rows_that_nothing_needs_and_that_do_not_fit_go_with_a_warning(self):
         run(self.db, "CREATE DATABASE e WITH TTL '3d'", "USE e", f"{KEYED} {CHUNKS}", "CREATE TABLE u (time timestamptz, id bigint)")
         run(self.db, f"INSERT INTO u VALUES ({EXPIRING}, 1)", f"INSERT INTO t VALUES ({EXPIRING}, 'a', 100000), (now(), 'a', 1)")
         eventually(lambda: count(self.db), 1)
         run(self.db, KEEP.replace(" d ", " e ") + " EVERY '1 day'")
         self.assertRaises(psycopg.errors.NumericValueOutOfRange, self.db.execute, NARROW)
-        run(self.db, "DROP SCHEDULE iceberg_e_to_lake", NARROW, "ALTER TABLE u ADD PRIMARY KEY (id)")
+        run(self.db, "DROP SCHEDULE iceberg_e_to_lake", "CREATE TABLE other (v BIGINT, TAGS(k))")
+        run(self.db, KEEP.replace("DATABASE d", "e.other") + " EVERY '1 day'", NARROW, "ALTER TABLE u ADD PRIMARY KEY (id)")
         self.assert_warned("do not fit")
         self.assert_warned("an ordinary table has no TTL")
 
-    def test_a_longer_ttl_shows_no_row_that_breaks_a_valid_constraint(self):
-        run(self.db, fill("b", "30, 30", "NULL"), fill("a", "31, 31", 99), "CREATE TABLE u (v BIGINT, TAGS(k))")
+    def test_a_longer_ttl_shows_its_rows_and_warns_of_each_constraint_that_they_break(self):
+        run(self.db, fill("b", "30, 30", "NULL"), fill("a", "31, 31", 99), fill("c", "31, 31", 99), "CREATE TABLE u (v BIGINT, TAGS(k))")
         run(self.db, "INSERT INTO u (time, k, v) SELECT time, k, v FROM t WHERE v > 0", "ALTER DATABASE d SET TTL '11d'")
         run(self.db, "CREATE TABLE keys (k text PRIMARY KEY)", "INSERT INTO keys VALUES ('a')", "ALTER TABLE u ADD CONSTRAINT low CHECK (v < 9)")
         run(self.db, "ALTER TABLE t ADD CONSTRAINT small CHECK (v < 9), ADD CONSTRAINT positive CHECK (v > 0), ALTER v SET NOT NULL")
+        run(self.db, "ALTER TABLE t ADD CONSTRAINT fails CHECK (1 / (99 - v) >= 0), ADD UNIQUE (time, v)")
         run(self.db, "ALTER TABLE t ADD CONSTRAINT known FOREIGN KEY (k) REFERENCES keys", "ALTER DATABASE d SET TTL '25d'")
         invalid = "SELECT conname FROM pg_constraint WHERE NOT convalidated ORDER BY 1"
-        self.assertRaises(psycopg.errors.NotNullViolation, self.db.execute, "ALTER DATABASE d SET TTL 'INF'")
         self.assertEqual((count(self.db), self.db.execute(invalid).fetchall()), (12, []))
-        run(self.db, "ALTER TABLE t ALTER v DROP NOT NULL", "ALTER DATABASE d SET TTL 'INF'")
-        self.assert_warned('"small" of "t" is now NOT VALID')
-        self.assertEqual((count(self.db), self.db.execute(invalid).fetchall()), (22, [("known",), ("low",), ("small",)]))
-        self.assertRaises(psycopg.errors.CheckViolation, self.db.execute, fill("a", "1, 1", 99))
+        run(self.db, "ALTER DATABASE d SET TTL 'INF'")
+        for warning in '"small" of "t" is now NOT VALID', 'break NOT NULL in column "v"', "break a unique key":
+            self.assert_warned(warning)
+        self.assertEqual((count(self.db), self.db.execute(invalid).fetchall()), (23, [("fails",), ("known",), ("low",), ("small",)]))
+        self.assertRaises(psycopg.errors.CheckViolation, self.db.execute, fill("a", "1, 1", 50))
 
     def test_a_new_cluster_restores_the_downsampled_windows_of_a_rewritten_table(self):
         run(self.db, *DOWNSAMPLE, "ALTER TABLE t ALTER v TYPE numeric(12, 2)", "BACKUP ALL TO 'whole'")

@@ -106,6 +106,12 @@ class Databases(WithApplication):
         self.assertEqual(outcome(self.app, "SELECT * FROM shop.t, c"), [])
         self.assertEqual(outcome(self.connect("postgres", "template1"), "CREATE TABLE t (k int)"), "0A000")
 
+    def test_a_longer_ttl_is_refused_for_rows_that_break_a_constraint(self):
+        self.app.execute(READINGS + "; INSERT INTO readings VALUES (now(), 'a', 2)")
+        for statement in "ALTER SCHEMA public SET TTL '10d'", "DELETE FROM devices WHERE id = 'a'":
+            self.app.execute(statement)
+        self.assertEqual(outcome(self.app, "ALTER SCHEMA public SET TTL 'INF'"), "23503")
+
     def test_no_backup_is_taken_of_partitions_without_their_rows(self):
         self.app.execute("CREATE TABLE t (k int) PARTITION BY LIST (k); CREATE SCHEMA s")
         self.app.execute("CREATE TABLE s.p PARTITION OF t DEFAULT")

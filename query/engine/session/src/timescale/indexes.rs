@@ -24,8 +24,12 @@ pub async fn build(
     if fields(&old) == fields(&new) || !has_rows(session, &index.table).await? {
         return Ok(());
     }
-    let mut reason = String::new();
-    if !index.is_concurrent && !session.is_in_block() {
+    let (now_ns, mut reason) = (session.database().old_by_ns(), String::new());
+    // A compaction removes the rows that the TTL hides, in all tables of the database.
+    let can_undo = |own: &Arc<meta::Database>| own.recoverable_ttl(now_ns) > own.options.ttl;
+    if session.catalog().database_by_id(new.database).is_some_and(can_undo) {
+        reason = " (that removes the rows which a longer TTL can still bring back)".to_owned();
+    } else if !index.is_concurrent && !session.is_in_block() {
         match session.database().cluster().compact(new.database, None).await {
             Ok(()) => return Ok(()),
             Err(error) => reason = format!(" ({error})"),

@@ -114,8 +114,8 @@ pub(super) async fn need_of_hidden_rows(
     if own.is_some_and(|own| own.recoverable_ttl(now_ns) > own.options.ttl) {
         return Ok(Some("the TTL can still be undone".to_owned()));
     }
-    if let Some(schedule) = catalog.keeping_copies(database).first() {
-        return Ok(Some(format!("schedule \"{}\" keeps them", schedule.definition.name)));
+    if let Some(copy) = crate::iceberg::keeping_copies(session, table)?.first() {
+        return Ok(Some(format!("schedule \"{}\" keeps them", copy.schedule.definition.name)));
     }
     if catalog.log_epoch() == 0 {
         return Ok(None);

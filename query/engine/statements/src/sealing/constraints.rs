@@ -1,7 +1,7 @@
 //! Checks hidden rows against the constraints of their table, once they are shown or a view needs them.
 //!
-//! A new constraint skips hidden rows while no view needs them. Invariant: queries and dumps have no row
-//! that breaks a constraint which the catalog calls valid.
+//! A new constraint skips hidden rows while no view needs them. A longer TTL saves rows from their
+//! removal, so only PostgreSQL mode refuses it for those that break one.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use session::write::ordinary::{atomically, check_foreign_key};
 use session::write::rewrite::rows_within;
 use session::{Session, planning};
 use sql::fragment::Fragment;
-use values::error::{Error, Result};
+use values::error::{Details, Error, Result};
 use writer::hypertable::{Violation, keys_query, violations_of};
 
 /// Checks the hidden rows of a database that some commands show, or make its views need. Adds the
@@ -47,33 +47,45 @@ pub(crate) fn check_hidden_rows<'a>(
     })
 }
 
-/// Returns the commands that make the checks and foreign keys NOT VALID which some hidden rows break.
-/// Other constraints have no such state, so they refuse the rows. In PostgreSQL mode all do.
+/// Warns of the constraints that some hidden rows break, and returns the commands that make the checks
+/// and foreign keys among them NOT VALID. PostgreSQL mode refuses the rows instead.
 async fn admit_shown(
     session: &Arc<Session>,
     table: &TableSchema,
     shown: TimeRange,
 ) -> Result<Vec<Command>> {
-    let mut relaxed = table.clone();
-    // Each round ends, or leaves one valid constraint less.
-    while has_constraints(&relaxed)? {
-        let (now, database) = (&relaxed, table.database);
-        let found = atomically(session, database, || Box::pin(find_violation(session, now, shown)));
-        let Err(mut error) = found.await else { break };
-        if !error.sqlstate.starts_with("23") {
-            return Err(error);
+    if !has_constraints(table)? {
+        return Ok(Vec::new());
+    }
+    let warn = |message| session.notice(Notice::warning(sqlstate::WARNING, message));
+    let (mut relaxed, name) = (table.clone(), &table.name);
+    let found =
+        atomically(session, table.database, || Box::pin(find_broken(session, table, shown)));
+    let broken = match found.await {
+        Err(error) if !session.is_postgres_mode() && error.sqlstate != sqlstate::QUERY_CANCELED => {
+            warn(format!(
+                "the expired rows of \"{name}\" are shown again without a check of their constraints: {error}"
+            ));
+            Vec::new()
         }
-        let name = error.details.take().and_then(|details| details.constraint);
-        let name =
-            name.filter(|name| !session.is_postgres_mode() && unvalidate(&mut relaxed, name));
-        let Some(name) = name else {
+        found => found?,
+    };
+    for error in broken {
+        if session.is_postgres_mode() {
             return Err(error.hint("this statement would show an expired row: drop the constraint, and add it again once that row is corrected"));
-        };
-        let message = format!(
-            "constraint \"{name}\" of \"{}\" is now NOT VALID, because expired rows that break it are shown again: correct them, and run VALIDATE CONSTRAINT",
-            table.name
-        );
-        session.notice(Notice::warning(sqlstate::WARNING, message));
+        }
+        let Details { constraint, column, .. } = *error.details.unwrap_or_default();
+        warn(match constraint.filter(|own| unvalidate(&mut relaxed, own)) {
+            Some(own) => format!(
+                "constraint \"{own}\" of \"{name}\" is now NOT VALID, because expired rows that break it are shown again: correct them, and run VALIDATE CONSTRAINT"
+            ),
+            None => format!(
+                "expired rows that are shown again break {} of \"{name}\": correct them, or a dump cannot be restored",
+                column.map_or("a unique key".to_owned(), |own| format!(
+                    "NOT NULL in column \"{own}\""
+                ))
+            ),
+        });
     }
     let change = match relaxed.relation.filter(|own| Some(own) != table.relation.as_ref()) {
         Some(relation) => AlterTable::Define(relation),
@@ -140,37 +152,49 @@ fn newly_needed(
 }
 
 async fn check_table(session: &Arc<Session>, table: &TableSchema, hidden: TimeRange) -> Result<()> {
-    find_violation(session, table, hidden).await.map_err(|error| match error.sqlstate.starts_with("23") {
-        true => error.hint("a materialized view would need this expired row: a longer TTL of the database shows it"),
-        false => error,
-    })
+    let hint =
+        "a materialized view would need this expired row: a longer TTL of the database shows it";
+    let first = find_broken(session, table, hidden).await?.into_iter().next();
+    first.map_or(Ok(()), |error| Err(error.hint(hint)))
 }
 
-async fn find_violation(
+/// Returns the error of each valid constraint that some hidden rows break. None shows a value.
+async fn find_broken(
     session: &Arc<Session>,
     table: &TableSchema,
     hidden: TimeRange,
-) -> Result<()> {
+) -> Result<Vec<Error>> {
     let (_hidden, _imposed) = (ReadingExpired::begin(session), session.impose(Dialect::Cnosdb));
     let _open = session.open_as_owner(table.id);
     let (from, bounds) = rows_within(session, table, hidden)?;
     let rows = Fragment::fill("(SELECT * FROM {0}) AS {1}", &[&from, &Fragment::name(&table.name)]);
+    let mut broken = Vec::new();
     for violation in violations(&rows, table)? {
         let _imposed = session.impose(violation.dialect);
-        let found: Vec<_> =
-            planning::query(session, &violation.query, &bounds).await?.try_collect().await?;
-        if found.iter().any(|batch| batch.num_rows() > 0) {
-            return Err(violation.error);
+        let found = async {
+            let rows = planning::query(session, &violation.query, &bounds).await?;
+            Ok::<Vec<_>, Error>(rows.try_collect().await?)
+        };
+        match found.await {
+            Ok(found) if found.iter().all(|batch| batch.num_rows() == 0) => {}
+            // A check that fails for a row, as by a division by zero, would refuse it too.
+            Err(error) if !["22", "P0"].iter().any(|class| error.sqlstate.starts_with(class)) => {
+                return Err(error);
+            }
+            Ok(_) | Err(_) => broken.push(violation.error),
         }
     }
-    let Some(definition) = table.definition() else { return Ok(()) };
-    for key in &definition.foreign_keys {
-        if definition.validated().any(|id| id == key.id) {
-            let keys = planning::query(session, &keys_query(&rows, table, key)?, &bounds).await?;
-            check_foreign_key(session, table, key, keys).await?;
+    let Some(definition) = table.definition() else { return Ok(broken) };
+    for key in definition.foreign_keys.iter().filter(|key| !key.is_unvalidated) {
+        let keys = planning::query(session, &keys_query(&rows, table, key)?, &bounds).await?;
+        match check_foreign_key(session, table, key, keys).await {
+            Err(Error { sqlstate: code @ sqlstate::FOREIGN_KEY_VIOLATION, message, .. }) => {
+                broken.push(Error::new(code, message).of_constraint(&table.name, &key.name));
+            }
+            checked => checked?,
         }
     }
-    Ok(())
+    Ok(broken)
 }
 
 /// Returns a table with only the key that storage keeps unique by itself.

@@ -91,7 +91,7 @@ impl Swap {
             let Some(view) = catalog.view_by_id(view.id) else { continue };
             if view.materialized.as_ref().is_some_and(|own| own.set.is_some() && own.ttl.is_some())
             {
-                Box::pin(move_set(session, view)).await?;
+                Box::pin(offer_set(session, view, name)).await?;
             }
             if catalog.sealed_of(view).is_none() {
                 continue;
@@ -135,6 +135,26 @@ impl Reader {
         };
         seal_hidden_rows(session, &self.view, former).await.map(|()| late)
     }
+}
+
+/// Moves the set of a view to the table that has taken a name. If that does not fit, a view without
+/// sealed windows has nothing to lose, and gets a warning as long as PostgreSQL mode is off.
+async fn offer_set(session: &Arc<Session>, view: &View, name: &str) -> Result<()> {
+    let savepoint = session.savepoint();
+    let Err(error) = move_set(session, view).await else { return Ok(()) };
+    if error.is_transient() || session.is_postgres_mode() {
+        return Err(error);
+    }
+    session.start_again(&savepoint).await;
+    if session.catalog().sealed_of(view).is_some() {
+        return Err(error);
+    }
+    let message = format!(
+        "materialized view \"{}\" keeps no expired windows of \"{name}\" until it is created again: {error}",
+        view.name
+    );
+    session.notice(Notice::warning(sqlstate::WARNING, message));
+    Ok(())
 }
 
 /// Returns whether a view aggregates a table, and does not only join it.
