@@ -261,7 +261,7 @@ class Quick(Plant):
         self.wait(lambda: one(self.cloud, "SELECT n FROM hyper"), 1)
 
     def test_a_trial_restore_from_a_folder_finds_the_lease_of_an_idle_original_at_the_cloud(self):
-        self.begin()
+        self.begin("WITH (tags = 'site=a', lease = true)")
         self.insert(1)
         self.db.execute("BACKUP ALL TO 'folder/'")
         self.db.execute("UPDATE hyper SET n = 2; DELETE FROM plain")
@@ -402,6 +402,19 @@ class Successors(Plant):
         self.assertEqual(self.shown(trial)["state"], "paused")
         trial.execute("ALTER SUBSCRIPTION up ON d ENABLE")
         self.assertNotEqual(self.shown(trial)["state"], "paused")
+
+    def test_an_idle_subscription_without_a_lease_sends_nothing_while_one_with_it_does(self):
+        def serial(name):
+            return one(self.cloud, f"SELECT coalesce(max(serial), 0) FROM cnosdb_senders WHERE sender LIKE '%{name}%'")
+
+        self.begin()
+        self.db.execute("BACKUP ALL TO 'folder/'")
+        self.insert(1)
+        self.assert_arrives()
+        before = serial("up_")
+        self.db.execute("CREATE SUBSCRIPTION held ON d DESTINATIONS ALL 'cloud' WITH (copy_data = false, lease = true)")
+        self.wait(lambda: serial("held_") >= 2)
+        self.assertEqual((serial("up_"), before > 0), (before, True))
 
     def test_a_restore_from_a_folder_runs_once_the_lease_at_the_cloud_has_ended(self):
         self.begin()

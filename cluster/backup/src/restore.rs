@@ -187,8 +187,7 @@ impl Restore {
 
     /// Leaves the cluster in doubt whether its original runs, because their store cannot tell.
     pub fn doubt(&mut self, backup: &Backup) {
-        let both = [OwnershipCommand::Doubt(backup.list.original()), OwnershipCommand::RenewLeases];
-        self.commands.extend(both.map(Command::Ownership));
+        self.commands.push(Command::Ownership(OwnershipCommand::Doubt(backup.list.original())));
     }
 
     /// Makes everything visible at once.

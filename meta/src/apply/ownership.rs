@@ -25,8 +25,6 @@ pub enum OwnershipCommand {
     Resume,
     /// Takes over the schedule that the command before has created.
     ResumeNewest,
-    /// Notes that a backup of the cluster lies in a store without its heartbeat.
-    RenewLeases,
 }
 
 pub(super) fn apply(catalog: &Catalog, command: OwnershipCommand, changes: &mut Changes) {
@@ -46,7 +44,6 @@ pub(super) fn apply(catalog: &Catalog, command: OwnershipCommand, changes: &mut 
         }
         OwnershipCommand::Doubt(primary) => own.doubted = Some(primary),
         OwnershipCommand::Alone => own.doubted = None,
-        OwnershipCommand::RenewLeases => own.renews_leases = true,
         OwnershipCommand::Derived { original, is_trial } => {
             (own.original, own.is_trial, own.doubted) = (Some(original), is_trial, None);
             schedules.filter(|_| is_trial).for_each(|schedule| pause(schedule, changes));

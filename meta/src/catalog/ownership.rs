@@ -25,9 +25,6 @@ pub(crate) struct Ownership {
     pub(crate) original: Option<u64>,
     /// Whether it has not taken the place of that cluster.
     pub(crate) is_trial: bool,
-    /// Whether it has a backup in a store without its heartbeat.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) renews_leases: bool,
 }
 
 /// The place of a node's files.
@@ -87,11 +84,6 @@ impl Catalog {
     /// Returns whether the cluster that this one was copied from may use a cold base.
     pub fn shares_base(&self, base: BaseId) -> bool {
         base.0 <= self.log.ownership.last_shared_base
-    }
-
-    /// Returns whether idle subscriptions must show their receivers that the cluster runs.
-    pub fn renews_leases(&self) -> bool {
-        self.log.ownership.renews_leases
     }
 
     /// Returns whether any schedule affects other systems.

@@ -1,6 +1,6 @@
 //! BACKUP, SHOW BACKUPS, VERIFY BACKUP and DROP BACKUP: rights, stores and answers. The work is in the crate `backup`.
 //!
-//! A backup exists for administrators, and that of a database also for who may define in it or owns its tenant.
+//! A backup exists for administrators, and that of a database also for who owns it or its tenant.
 
 pub(crate) mod log;
 pub mod log_tasks;
@@ -108,9 +108,6 @@ async fn take(session: &Session, statement: &BackupStatement, name: Option<&str>
         let message = "owners of this tenant can read these files, which hold all tenants and the password \
                        verifiers: a store that the settings name is for administrators alone";
         session.notice(Notice::warning("01000", message));
-    }
-    if database.is_none() && !is_name(&statement.store) {
-        ownership::renew_leases(session.database()).await?;
     }
     let wanted = Wanted { database, ..Wanted::default() };
     backup::take(&begin(session)?, &store, &wanted).await.map_err(backup_error)

@@ -268,10 +268,8 @@ impl Sender {
         });
         let is_far_ahead =
             cut.is_none() && self.position.cut >= self.progress.reader.position + BATCH_CUTS_MAX;
-        let renews_lease = self.options.format == Format::Body
-            && self.options.flush_interval <= lease::RENEW_INTERVAL
-            && self.delivered_at.elapsed() >= lease::RENEW_INTERVAL
-            && self.session.catalog().renews_leases();
+        let renews_lease =
+            self.options.renews_lease && self.delivered_at.elapsed() >= lease::RENEW_INTERVAL;
         if renews_lease {
             self.gathered_at.get_or_insert_with(Instant::now);
         }

@@ -76,6 +76,8 @@ pub struct Options {
     /// Whether the others are, which may reach rows of other senders.
     pub deletes_ranges: bool,
     pub flush_interval: Duration,
+    /// Whether it shows its receiver that it runs, also while it has no changes.
+    pub renews_lease: bool,
     pub message_bytes_max: usize,
     /// Whether lines have unsigned integers, which InfluxDB 1 refuses.
     pub writes_unsigned: bool,
@@ -127,6 +129,10 @@ impl Subscription {
         let mut flag = |name| unread.remove(name).map(|value| switch(name, &value)).transpose();
         let (deletes, copies_data, _) = (flag("deletes")?, flag("copy_data")?, flag("enabled")?);
         let writes_unsigned = flag("unsigned_integers")?.unwrap_or(true);
+        let renews_lease = flag("lease")?.unwrap_or(false);
+        if renews_lease && system != System::Cnosdb {
+            return Err(invalid("only a CnosDB as the destination can hold a lease"));
+        }
         let topic = unread.remove("topic").unwrap_or_default();
         let format = match (system, unread.remove("format").as_deref()) {
             (_, Some(other)) if !["json", "line_protocol"].contains(&other) => {
@@ -178,6 +184,7 @@ impl Subscription {
             tags,
             flush_interval,
             writes_unsigned,
+            renews_lease,
         })
     }
 }

@@ -96,19 +96,6 @@ pub(crate) async fn resume(session: &Session) -> Result<Output> {
     Ok(Output::Done("ALTER SYSTEM"))
 }
 
-/// Has the subscriptions renew their leases from now on, ahead of a backup without a heartbeat.
-pub(super) async fn renew_leases(runtime: &QueryRuntime) -> Result<()> {
-    let catalog = runtime.catalog();
-    if catalog.subscriptions().next().is_none()
-        || catalog.renews_leases()
-        || catalog.is_read_only()
-        || !runtime.cluster().enable_formats(Formats::OWNERSHIP).await
-    {
-        return Ok(());
-    }
-    submit(runtime, OwnershipCommand::RenewLeases).await
-}
-
 /// Decides whether the schedules of a restored cluster run, or leaves that to the time after the
 /// commit. Returns whether any affects other systems.
 pub(super) async fn protect_original(

@@ -13,8 +13,7 @@ use values::error::Result;
 use super::link::{Link, Payload};
 use crate::body::{self, Body, Receipt};
 
-/// An idle subscription sends an empty body so often, if its cluster renews leases. One with a longer
-/// `flush_interval` sends none, because its link may be metered.
+/// With the option `lease`, an idle subscription sends an empty body so often.
 pub(super) const RENEW_INTERVAL: Duration = Duration::from_secs(5);
 /// A serial that stays the same for so long is not renewed.
 const SILENCE_MAX: Duration = Duration::from_secs(12);
