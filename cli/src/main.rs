@@ -108,6 +108,9 @@ enum Task {
     RestorePgDump {
         /// The dump.
         file: String,
+        /// Also brings jobs, and keeps tables with an integer time hypertables.
+        #[arg(long)]
+        everything: bool,
     },
 }
 
@@ -166,8 +169,8 @@ async fn run(arguments: Arguments) -> ExitCode {
         Some(Task::Generate(wanted)) => return done(generate::run(shell.client, wanted).await),
         Some(Task::DumpDdl { tenant }) => return done(shell.dump_ddl(&tenant).await),
         Some(Task::Move(wanted)) => return done(moving::run(&mut shell.client, &wanted).await),
-        Some(Task::RestorePgDump { file }) => {
-            return done(pg_dump::restore(&mut shell.client, &file).await);
+        Some(Task::RestorePgDump { file, everything }) => {
+            return done(pg_dump::restore(&mut shell.client, &file, everything).await);
         }
         Some(Task::RestoreDumpDdl { files }) => {
             for path in &files {

@@ -51,11 +51,15 @@ struct Restore<'a> {
     warnings_count: usize,
 }
 
-/// Restores a file into the tenant of the connection.
-pub(crate) async fn restore(client: &mut Client, path: &str) -> Result<(), String> {
+/// Restores a file into the tenant of the connection. Jobs and integer times need `everything`.
+pub(crate) async fn restore(
+    client: &mut Client,
+    path: &str,
+    everything: bool,
+) -> Result<(), String> {
     let in_file = |error: String| format!("{path}: {error}");
     let dump = &Dump::read(path).map_err(in_file)?;
-    let catalog = &Catalog::of(dump).map_err(in_file)?;
+    let catalog = &Catalog::of(dump, everything).map_err(in_file)?;
     let compressed = &catalog.compressed_chunks(dump).map_err(in_file)?;
     client.run(SETTINGS).await?;
     let defaulted = BTreeSet::new();
@@ -73,8 +77,8 @@ pub(crate) async fn restore(client: &mut Client, path: &str) -> Result<(), Strin
     for call in &catalog.job_calls {
         restore.attempt(call).await?;
     }
-    for job in &catalog.other_jobs {
-        restore.warn(&format!("left out: the job \"{job}\""), "it has no drop_after");
+    for (job, reason) in &catalog.other_jobs {
+        restore.warn(&format!("left out: the job \"{job}\""), reason);
     }
     match restore.warnings_count {
         0 => Ok(()),

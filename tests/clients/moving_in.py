@@ -104,12 +104,12 @@ def texts(db, query):
 class MoveTest(unittest.TestCase):
     """Each test has a database on both sides, and a connection, all of one name."""
 
-    NODES, SETTINGS = 1, ""
+    NODES, SETTINGS, BINARY = 1, "", None
     maxDiff = None
 
     @classmethod
     def setUpClass(cls):
-        cls.root, cls.cluster = cls.enterClassContext(publisher()), cls.enterClassContext(Cluster(sys.argv[1]))
+        cls.root, cls.cluster = cls.enterClassContext(publisher()), cls.enterClassContext(Cluster(cls.BINARY or sys.argv[1]))
         cls.tests, cls.address = unittest.defaultTestLoader.getTestCaseNames(cls), f"127.0.0.1:{cls.root.info.port}"
         keys = cls.cluster.folder / "keys"
         keys.write_text(f'password = "{PASSWORD}"')

@@ -18,6 +18,7 @@ import servers
 from hypertables import Beside, outcome
 from moving_in import texts
 from pods import main
+from timescale_move import CONFIG, assert_job
 
 EXTENSION = """
 -- Name: timescaledb; Type: EXTENSION; Schema: -; Owner: -
@@ -80,6 +81,17 @@ FIXTURES = pathlib.Path(__file__).parent / "fixtures"
 TENANTS = (f"restored{number}" for number in itertools.count())
 
 
+def dump_with_job():
+    """Returns the compressed dump, with the job that `assert_job` expects."""
+    routines = """CREATE PROCEDURE public."it's"(id integer, config jsonb) LANGUAGE plpgsql AS $$BEGIN END$$;
+-- Name: sane(jsonb); Type: FUNCTION; Schema: public; Owner: -
+CREATE FUNCTION public.sane(config jsonb) RETURNS void LANGUAGE plpgsql AS $$BEGIN END$$;
+"""
+    job = f"9|nightly [9]|1 day|01:00:00|3|00:01:00|public|it's|root|t|t|2200-01-01 00:00:00+00|\\N|{CONFIG}|public|sane|Europe/Berlin\n".replace("|", "\t")
+    dump = (FIXTURES / "compressed_dump.sql").read_text().replace("\n1000\tRetention", f"\n{job}1000\tRetention")
+    return dump.replace("-- Name: blocks; Type: TABLE;", f"-- Name: it's(integer, jsonb); Type: PROCEDURE; Schema: public; Owner: -\n{routines}-- Name: blocks; Type: TABLE;").encode()
+
+
 class Restores(Beside):
     maxDiff = None
 
@@ -98,9 +110,9 @@ class Restores(Beside):
         self.ours.execute(f"CREATE TENANT {self.tenant}")
         self.ours = self.enterContext(self.node.connect(dbname=self.tenant))
 
-    def restore(self, dump):
+    def restore(self, dump, *options):
         (self.node.folder / "dump").write_bytes(dump)
-        command = [self.node.cli, "-h", "127.0.0.1", "-p", str(self.node.port), "-U", "root", "-d", self.tenant, "restore-pg-dump", self.node.folder / "dump"]
+        command = [self.node.cli, "-h", "127.0.0.1", "-p", str(self.node.port), "-U", "root", "-d", self.tenant, "restore-pg-dump", self.node.folder / "dump", *options]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         return done.returncode, done.stderr
 
@@ -120,7 +132,7 @@ class Restores(Beside):
 
     def test_compressed_chunks_and_integer_times_are_restored(self):
         self.enter_new_tenant()
-        status, said = self.restore((FIXTURES / "compressed_dump.sql").read_bytes())
+        status, said = self.restore(dump_with_job(), "--everything")
         self.assertEqual((status, re.findall("WARNING: +(.*)", said)), (1, ['compressed rows of "public"."blocks" that are older than "miner" get its present default']), said)
         self.both("SET TIME ZONE 'UTC'")
         with self.judge.transaction(force_rollback=True):
@@ -132,6 +144,15 @@ class Restores(Beside):
                 self.assertEqual(list(ours - theirs), list(theirs - ours))
         policies = "SELECT config ->> 'drop_after' FROM timescaledb_information.jobs WHERE proc_name = 'policy_retention' ORDER BY 1"
         self.assertEqual(self.ours.execute(policies).fetchall(), [("100000",), ("200000",)])
+        assert_job(self, self.ours)
+
+    def test_jobs_and_integer_times_need_their_option(self):
+        self.enter_new_tenant()
+        status, said = self.restore(dump_with_job())
+        self.assertEqual(status, 1)
+        self.assertRegex(said, r'(?s)"blocks" becomes an ordinary table\n[^\n]*--everything.*"nightly \[9\]"\n +--everything')
+        self.assertEqual(self.ours.execute("SELECT * FROM timescaledb_information.jobs").fetchall(), [])
+        self.ours.execute("UPDATE blocks SET height = height + 1")
 
     def test_a_damaged_batch_is_named_by_its_line_and_column(self):
         dump, source = (FIXTURES / "compressed_dump.sql").read_bytes(), random.Random(1)

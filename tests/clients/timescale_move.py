@@ -2,10 +2,13 @@
 
     timescale_move.py CNOSDB_BINARY [CLASS]…
 
-timescale_live.py moves a real one.
+timescale_live.py moves a real one. `Upgrade` needs CNOSDB_LAST_BINARY, the binary of 0.3.0.
 """
 
+import os
 import subprocess
+import sys
+import unittest
 
 import psycopg
 from moving_in import MoveTest, texts
@@ -26,6 +29,18 @@ AGGREGATE = """CREATE FUNCTION time_bucket(interval, timestamptz) RETURNS timest
 BLOCKS = """CREATE TABLE blocks (height bigint NOT NULL, fee int); CREATE FUNCTION top() RETURNS bigint LANGUAGE sql STABLE AS 'SELECT 9::bigint';
     INSERT INTO _timescaledb_catalog.hypertable (schema_name, table_name, column_name, integer_interval, integer_now_func) VALUES ('public', 'blocks', 'height', 100, 'top');
     INSERT INTO timescaledb_information.jobs (hypertable_name, config) VALUES ('blocks', '{"drop_after": 5000}')"""
+CONFIG = '{"id": 12345678901234567890123, "rate": 1.10}'
+JOB = f"""CREATE PROCEDURE "it's"(id int, config jsonb) LANGUAGE plpgsql AS 'BEGIN END'; CREATE FUNCTION sane(config jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
+    INSERT INTO timescaledb_information.jobs (job_id, application_name, proc_schema, proc_name, config, next_start, timezone, check_name, max_runtime, max_retries, retry_period)
+    VALUES (9, 'nightly [9]', 'public', 'it''s', '{CONFIG}', '2200-01-01Z', 'Europe/Berlin', 'sane', '1 h', 3, '1 min')"""
+
+
+def assert_job(test, db):
+    """Checks the job of `JOB`. Only `alter_job` tells its zone."""
+    found = db.execute("""SELECT job_id, application_name, check_name, concat_ws(' ', config, max_runtime, max_retries, retry_period)
+        FROM timescaledb_information.jobs WHERE proc_name = 'it''s'""").fetchall()
+    test.assertEqual(found, [(found[0][0], f"nightly [{found[0][0]}]", "sane", f"{CONFIG} 01:00:00 3 00:01:00")])
+    test.assertEqual(db.execute(f"SELECT timezone FROM alter_job({found[0][0]})").fetchone(), ("Europe/Berlin",))
 
 
 def marked(kind, statements):
@@ -91,16 +106,33 @@ class Aggregates(MoveTest):
         done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
         return done.returncode, done.stdout
 
-    def test_a_copy_brings_stored_windows_policies_and_integer_times(self):
+    def test_a_plain_copy_warns_of_aggregates_and_leaves_them_to_the_script(self):
         self.create_aggregate()
-        self.old.execute("INSERT INTO blocks VALUES (1, 1)")
         self.copy()
+        self.assertRegex(str(self.new.warnings), "public.daily is left out.*only history.*option everything")
+        self.assertEqual(self.new.execute("SELECT * FROM timescaledb_information.jobs WHERE hypertable_schema = current_schema()").fetchall(), [])
+        self.assertEqual(self.new.execute("SELECT hypertable_name FROM timescaledb_information.hypertables WHERE hypertable_schema = current_schema()").fetchall(), [("air",)])
+        self.new.execute("""CREATE FUNCTION twice(real) RETURNS float8 LANGUAGE sql IMMUTABLE AS 'SELECT $1 * 2'""")
+        self.new.execute("""CREATE MATERIALIZED VIEW daily WITH (timescaledb.continuous) AS SELECT time_bucket('1 day', "At"), count(*) FROM air GROUP BY 1""")
+
+    def test_a_stored_window_of_the_future_shuts_no_new_row_out(self):
+        self.create_aggregate()
+        self.old.execute("INSERT INTO _timescaledb_internal.stored VALUES ('2200-01-01Z', 's0', 1)")
+        self.copy("everything")
+        self.new.execute("INSERT INTO air VALUES (now(), 'new', 2)")
+        self.assertEqual(self.new.execute("""SELECT sum FROM daily WHERE "Site" = 'new'""").fetchall(), [(4,)])
+
+    def test_a_copy_of_everything_brings_stored_windows_policies_jobs_and_integer_times(self):
+        self.create_aggregate()
+        self.old.execute(f"INSERT INTO blocks VALUES (1, 1); {JOB}")
+        self.copy("everything")
         self.assert_equal("air", "daily", "blocks")
         self.assertIn("""\"daily" keeps its stored windows before '2024-01-03 00:00:00.000001+00'""", self.notices)
-        policies = "SELECT config ->> 'drop_after' FROM timescaledb_information.jobs WHERE proc_name = 'policy_retention' ORDER BY 1"
+        policies = "SELECT config ->> 'drop_after' FROM timescaledb_information.jobs WHERE proc_name = 'policy_retention' AND hypertable_schema = current_schema() ORDER BY 1"
         self.assertEqual(self.new.execute(policies).fetchall(), [("100 years",), ("200 years",), ("5000",)])
         self.new.execute("""SELECT remove_retention_policy('daily'); INSERT INTO air VALUES ('2024-01-04 00:01Z', 'late', 2)""")
-        self.assertEqual(self.copy().rowcount, 0)
+        self.assertEqual(self.copy("everything").rowcount, 0)
+        assert_job(self, self.new)
         self.assertEqual(len(self.new.execute(policies).fetchall()), 2)
         self.assertEqual(self.new.execute("""SELECT sum FROM daily WHERE "Site" = 'late'""").fetchall(), [(4,)])
         self.assertRaises(errors.ObjectNotInPrerequisiteState, self.new.execute, "ALTER MATERIALIZED VIEW daily ATTACH HISTORY")
@@ -135,6 +167,35 @@ class Aggregates(MoveTest):
         self.assertRaises(errors.InsufficientPrivilege, app.execute, "DELETE FROM notes")
         self.assertRaises(psycopg.OperationalError, self.nodes[0].connect, dbname="moved", user="app", password="other")
         self.assertEqual(self.new.execute("SELECT tableowner FROM pg_tables WHERE tablename = 'notes'").fetchone(), ("keeper",))
+
+
+@unittest.skipUnless(os.environ.get("CNOSDB_LAST_BINARY"), "needs CNOSDB_LAST_BINARY")
+class Upgrade(MoveTest):
+    BINARY = os.environ.get("CNOSDB_LAST_BINARY")
+
+    def upgrade(self, node):
+        node.stop()
+        node.binary = sys.argv[1]
+        node.start()
+        self.new = self.connect(self.nodes[0])
+
+    def test_a_subscription_goes_on_and_notes_chunks_only_after_the_last_node(self):
+        self.old.execute(AIR)
+        self.subscribe()
+        self.wait_until_equal("air")
+        last = self.cluster.add("data", self.settings)
+        self.upgrade(self.nodes[0])
+        self.old.execute(chunk("c2", 2))
+        self.wait_until_equal("air")
+        self.new.execute("DROP TABLE air")
+        self.old.execute(chunk("c3", 3))
+        self.wait_until_equal("air")
+        self.assertRaises(errors.UndefinedTable, self.new.execute, "SELECT * FROM cnosdb_copied_chunks")
+        self.assertRaises(errors.ObjectNotInPrerequisiteState, self.new.execute, f"CREATE SUBSCRIPTION t CONNECTION '{self.name}' PUBLICATION p WITH (everything)")
+        self.upgrade(last)
+        self.wait_until(lambda: self.new.execute("SELECT count(*) FROM cnosdb_copied_chunks").fetchone() == (3,))
+        self.old.execute(unsent("DELETE FROM air WHERE v < 9 AND \"At\" < '2024-01-02Z'"))
+        self.wait_until_equal("air")
 
 
 if __name__ == "__main__":

@@ -10,7 +10,9 @@ CATALOG = """CREATE SCHEMA timescaledb_information; CREATE SCHEMA _timescaledb_i
         user_view_schema name DEFAULT 'public', direct_view_schema name DEFAULT '_timescaledb_internal');
     CREATE TABLE timescaledb_information.jobs (job_id serial PRIMARY KEY, hypertable_name name, config jsonb, scheduled boolean DEFAULT true,
         proc_schema name DEFAULT '_timescaledb_functions', proc_name name DEFAULT 'policy_retention', hypertable_schema name DEFAULT 'public',
-        application_name name DEFAULT 'a job', schedule_interval interval DEFAULT '1 day', next_start timestamptz, owner name DEFAULT 'root');
+        application_name name DEFAULT 'a job', schedule_interval interval DEFAULT '1 day', next_start timestamptz, owner name DEFAULT 'root',
+        max_runtime interval DEFAULT '0', max_retries int DEFAULT -1, retry_period interval DEFAULT '5 min', check_name name, timezone text);
+    CREATE VIEW _timescaledb_catalog.bgw_job AS SELECT job_id AS id, timezone FROM timescaledb_information.jobs;
     CREATE VIEW timescaledb_information.dimensions AS SELECT schema_name AS hypertable_schema, table_name AS hypertable_name, 1 AS dimension_number,
         column_name, time_interval, integer_interval, integer_now_func FROM _timescaledb_catalog.hypertable;
     CREATE VIEW timescaledb_information.compression_settings AS SELECT schema_name AS hypertable_schema, table_name AS hypertable_name,

@@ -5,6 +5,7 @@ use super::Restore;
 use super::syntax::Name;
 use super::tables::Column;
 use crate::output::print_line;
+use crate::quoting;
 
 impl Restore<'_> {
     /// Returns the table that it has loaded, unless the aggregate has no windows.
@@ -39,7 +40,12 @@ impl Restore<'_> {
         for notice in self.client.notices() {
             match notice.strip_prefix("WARNING:  ") {
                 Some(warning) => self.warn(warning, "compare it with the old server"),
-                None => print_line(notice.trim_start_matches("NOTICE:  ")),
+                None => {
+                    let notice = notice.trim_start_matches("NOTICE:  ");
+                    let rest = notice.strip_prefix(&quoting::name(&view.relation));
+                    let rest = rest.map_or(notice, |rest| rest.trim_start_matches([':', ' ']));
+                    print_line(format_args!("{view}: {rest}"));
+                }
             }
         }
         Ok(())

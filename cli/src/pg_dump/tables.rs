@@ -44,6 +44,9 @@ impl Restore<'_> {
         let hypertable = self.catalog.hypertables.get(table);
         let items = &self.dump.tables[table];
         let reason = match hypertable.map(|one| (one.options(), one)) {
+            Some((_, one)) if one.has_integer_time() && !self.catalog.everything => {
+                Some(format!("its time is a {}; --everything keeps it a hypertable", one.time_type))
+            }
             Some((Some(options), one)) => {
                 match self.create_as(table, items, &format!("WITH ({options})")).await {
                     // A database with a TTL takes no integer times.

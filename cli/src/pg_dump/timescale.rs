@@ -17,14 +17,16 @@ const FUNCTIONS: [&str; 7] =
 
 #[derive(Default)]
 pub(super) struct Catalog {
+    /// Whether jobs and integer times come along. Scripts of 0.3.0 rely on their absence.
+    pub(super) everything: bool,
     /// The schema of the extension.
     schema: Option<String>,
     pub(super) hypertables: BTreeMap<Name, Hypertable>,
     pub(super) aggregates: BTreeMap<Name, Aggregate>,
     /// The calls that create retention policies and users' jobs.
     pub(super) job_calls: Vec<String>,
-    /// The names of the retention policies that have no call.
-    pub(super) other_jobs: Vec<String>,
+    /// The names of those that have no call, with the reason.
+    pub(super) other_jobs: Vec<(String, &'static str)>,
     /// The hypertable of each compressed chunk.
     compressed: BTreeMap<Name, Name>,
 }
@@ -49,7 +51,7 @@ pub(super) struct Aggregate {
 struct Row(BTreeMap<String, String>);
 
 impl Catalog {
-    pub(super) fn of(dump: &Dump) -> Result<Self, String> {
+    pub(super) fn of(dump: &Dump, everything: bool) -> Result<Self, String> {
         let schema = dump.statements.iter().find_map(|statement| {
             let (name, rest) =
                 identifier(statement.text.strip_prefix("CREATE EXTENSION IF NOT EXISTS ")?)?;
@@ -58,7 +60,7 @@ impl Catalog {
                     .0,
             )
         });
-        let mut catalog = Self { schema, ..Self::default() };
+        let mut catalog = Self { everything, schema, ..Self::default() };
         let named = |row: &Row| (row.get("id").to_owned(), row.name("schema_name", "table_name"));
         let mut names: BTreeMap<_, _> = rows(dump, "hypertable")?.iter().map(named).collect();
         catalog.check_rows(dump, &names.values().collect())?;
@@ -106,45 +108,38 @@ impl Catalog {
 
     /// Returns the calls that give hypertables the function which tells their present as an integer.
     pub(super) fn clock_calls(&self) -> impl Iterator<Item = String> {
-        self.hypertables.iter().filter(|(name, _)| !name.is_internal()).filter_map(
-            |(name, table)| {
+        self.hypertables
+            .iter()
+            .filter(|(name, _)| self.everything && !name.is_internal())
+            .filter_map(|(name, table)| {
                 let [table, function] =
                     [name, table.integer_now.as_ref()?].map(|one| quoting::text(&one.to_string()));
                 Some(format!("SELECT set_integer_now_func({table}, {function})"))
-            },
-        )
+            })
     }
 
     fn add_job(&mut self, job: &Row, names: &BTreeMap<String, Name>) {
         let (procedure, is_scheduled) =
             (job.name("proc_schema", "proc_name"), job.get("scheduled") != "f");
-        if !procedure.is_internal() {
-            let (procedure, every) = (
-                quoting::text(&procedure.to_string()),
-                quoting::text(job.get("schedule_interval")),
-            );
-            let mut call = format!("SELECT add_job({procedure}, INTERVAL {every}");
-            for (column, cast) in
-                [("config", "::jsonb"), ("initial_start", "::timestamptz"), ("timezone", "")]
-            {
-                if !job.get(column).is_empty() {
-                    call += &format!(", {column} => {}{cast}", quoting::text(job.get(column)));
-                }
-            }
-            let fixed =
-                if job.get("fixed_schedule") == "f" { ", fixed_schedule => false" } else { "" };
-            return self.job_calls.push(format!("{call}{fixed}, scheduled => {is_scheduled})"));
+        let is_own = !procedure.is_internal();
+        if is_own && self.everything {
+            return self.job_calls.push(job.job_call());
         }
-        if procedure.relation != "policy_retention" || !is_scheduled {
+        if !is_scheduled || !(is_own || procedure.relation == "policy_retention") {
             return;
         }
+        let mut leave_out =
+            |reason| self.other_jobs.push((job.get("application_name").to_owned(), reason));
         let config: Value = serde_json::from_str(job.get("config")).unwrap_or_default();
+        if is_own || (config["drop_after"].is_number() && !self.everything) {
+            return leave_out("--everything brings it");
+        }
         let (table, age) = match (names.get(job.get("hypertable_id")), &config["drop_after"]) {
             (Some(table), Value::String(age)) => {
                 (table, format!("INTERVAL {}", quoting::text(age)))
             }
             (Some(table), Value::Number(age)) => (table, age.to_string()),
-            _ => return self.other_jobs.push(job.get("application_name").to_owned()),
+            _ => return leave_out("it has no drop_after"),
         };
         let table = quoting::text(&table.to_string());
         self.job_calls.push(format!("SELECT add_retention_policy({table}, drop_after => {age})"));
@@ -266,6 +261,40 @@ impl Hypertable {
 }
 
 impl Row {
+    /// Returns the call that creates the job of this row.
+    fn job_call(&self) -> String {
+        let [procedure, every, runtime, retries, period] = [
+            self.name("proc_schema", "proc_name").to_string().as_str(),
+            self.get("schedule_interval"),
+            self.get("max_runtime"),
+            self.get("max_retries"),
+            self.get("retry_period"),
+        ]
+        .map(quoting::text);
+        let check =
+            Some(self.name("check_schema", "check_name")).filter(|one| !one.relation.is_empty());
+        let check = check.map(|one| one.to_string()).unwrap_or_default();
+        let own_name = self.get("application_name");
+        let own_name = own_name.strip_suffix(&format!(" [{}]", self.get("id"))).unwrap_or(own_name);
+        let mut call = format!("add_job({procedure}, INTERVAL {every}");
+        for (argument, value, cast) in [
+            ("config", self.get("config"), "::jsonb"),
+            ("initial_start", self.get("initial_start"), "::timestamptz"),
+            ("scheduled", self.get("scheduled"), "::boolean"),
+            ("fixed_schedule", self.get("fixed_schedule"), "::boolean"),
+            ("timezone", self.get("timezone"), ""),
+            ("check_config", check.as_str(), ""),
+            ("job_name", own_name, ""),
+        ] {
+            if !value.is_empty() {
+                call += &format!(", {argument} => {}{cast}", quoting::text(value));
+            }
+        }
+        format!(
+            "SELECT alter_job({call}), max_runtime => INTERVAL {runtime}, max_retries => {retries}::integer, retry_period => INTERVAL {period})"
+        )
+    }
+
     fn get(&self, column: &str) -> &str {
         self.0.get(column).map_or("", String::as_str)
     }

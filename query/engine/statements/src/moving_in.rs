@@ -13,6 +13,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use intake::options::switch;
+use meta::Formats;
 use migration::{Endpoint, Follower, Options, Row, Snapshot, Subscription, Target, View};
 use model::TableSchema;
 use model::sqlstate::{ACTIVE_SQL_TRANSACTION, INVALID_PARAMETER_VALUE, UNDEFINED_TABLE, WARNING};
@@ -27,12 +28,15 @@ use sql::statement::{CopyInto, Statement};
 use values::error::{Error, Result};
 
 use crate::execute::execute;
+use crate::nodes::require_formats;
 use crate::output::{Output, rows};
 use crate::sources::connection;
 use crate::sources::run::{Advance, SourceRun};
 
 /// Other tasks of the thread run after each so many bytes that are parsed.
 const PIECE_BYTES: usize = 64 << 10;
+/// The version that has integer times also brought `everything`, and the ledger of chunks.
+const MOVE_FORMATS: u32 = Formats::INTEGER_TIMES;
 /// Values are compared as strings, so the defaults of a role must not change their spelling.
 const SETTINGS: [(&str, &str); 7] = [
     ("cnosdb.dialect", "postgresql"),
@@ -167,10 +171,18 @@ async fn endpoint(session: &Session, copy: &CopyInto) -> Result<Endpoint> {
     Endpoint::of_connection(connection(session, &copy.url)?).await
 }
 
+/// Returns the options of a subscription that gives none. It grants nothing, so it needs no database's name.
+fn defaults(session: &Session) -> Options {
+    Options::for_database("", session.is_postgres_mode())
+}
+
 /// Checks a subscription's options, and its publisher unless it is disabled.
 pub(crate) async fn check(session: &Session, name: &str, source: &Source) -> Result<()> {
-    let subscription =
-        Subscription::new(name, source, connection(session, &source.connection)?).await?;
+    let connection = connection(session, &source.connection)?;
+    let subscription = Subscription::new(name, source, connection, defaults(session)).await?;
+    if source.options.contains_key("everything") {
+        require_formats(session, MOVE_FORMATS, "a subscription with the option everything").await?;
+    }
     if source.is_enabled {
         let findings = subscription.check().await?;
         findings.notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
@@ -182,8 +194,8 @@ pub(crate) async fn check(session: &Session, name: &str, source: &Source) -> Res
 /// Follows PostgreSQL until something fails.
 pub fn follow(run: &SourceRun) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
-        let subscription =
-            Subscription::new(&run.name, &run.source, Arc::clone(&run.connection)).await?;
+        let (connection, options) = (Arc::clone(&run.connection), defaults(&run.session));
+        let subscription = Subscription::new(&run.name, &run.source, connection, options).await?;
         let target = TargetSession::open(&run.session, None, None)?;
         let mut position = run.position.clone();
         if position.is_empty() {
@@ -311,6 +323,10 @@ impl Target for TargetSession {
             Span::Infinite => None,
             Span::Ns(ttl) => Some(self.session.database().now_ns().saturating_sub(ttl)),
         }
+    }
+
+    fn is_upgraded(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { self.session.database().cluster().enable_formats(MOVE_FORMATS).await })
     }
 
     fn reserve(&self, bytes: usize) -> Result<()> {

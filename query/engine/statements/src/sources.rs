@@ -310,7 +310,8 @@ impl<'a> Named<'a> {
         let connection = connection(self.session, &source.connection)?;
         match connection.system {
             System::Postgres => {
-                Subscription::new(self.name, source, connection).await?.drop_slot().await
+                let options = migration::Options::default();
+                Subscription::new(self.name, source, connection, options).await?.drop_slot().await
             }
             system => BrokerOptions::read(self.name, source, system)?
                 .topics

@@ -98,6 +98,7 @@ impl Snapshot {
             finish_aggregates(&target, &aggregates).await?;
             take_all(&target, &plan.last_steps).await?;
             plan.notices.into_iter().for_each(|notice| target.notice(notice));
+            plan.warnings.into_iter().for_each(|warning| target.warn(warning));
             Ok(rows_count)
         })
     }
@@ -122,7 +123,7 @@ impl Snapshot {
         }
         if let Reader::Postgres(tx) = &mut reader {
             let mut read = if verifies { plan.tables.iter().collect() } else { tables.clone() };
-            read.retain(|table| !(is_followed && table.is_hypertable));
+            read.retain(|table| !(table.is_hypertable && notes_chunks(target, &follows)));
             read.extend(&histories);
             tx.lock(&read).await?;
             for table in plan.tables.iter().filter(|_| !is_followed && !verifies) {
@@ -168,8 +169,8 @@ impl Reader {
         table: &Table,
         follows: &Follows,
     ) -> Result<u64> {
-        let (is_followed, mut files) = (!follows.slot.is_empty(), Files::new());
-        if is_followed && let Self::Postgres(tx) = self {
+        let (is_by_chunks, mut files) = (notes_chunks(target, follows), Files::new());
+        if is_by_chunks && let Self::Postgres(tx) = self {
             files.extend(
                 chunks::files(&mut tx.client, &[(table, &table.revision)])
                     .await?
@@ -178,7 +179,7 @@ impl Reader {
             );
         }
         let attempt = load::create(target, table, follows, files).await?;
-        if is_followed && table.is_hypertable {
+        if is_by_chunks && table.is_hypertable {
             return Ok(0);
         }
         let mut load = Load::open(target, table, table.copied_columns(), attempt, State::Loading)?;
@@ -188,6 +189,10 @@ impl Reader {
         };
         load.finish(read, State::Loaded).await
     }
+}
+
+fn notes_chunks(target: &Arc<dyn Target>, follows: &Follows) -> bool {
+    !follows.slot.is_empty() && Ledger(target.as_ref()).has_chunks()
 }
 
 /// Returns the tables whose rows are missing. Refuses a table here that is not this copy's own.

@@ -22,6 +22,7 @@ use values::error::Result;
 use self::subscription::Subscription;
 use self::table::FollowedTable;
 use crate::endpoint::silent_for;
+use crate::ledger::Ledger;
 use crate::postgres::chunks::files;
 use crate::postgres::client::{Client, Mode, malformed};
 use crate::postgres::pgoutput::{self, Change, Lsn, Message, Relation};
@@ -78,6 +79,8 @@ pub struct Follower<'a> {
     describing: BTreeSet<u32>,
     /// Whether the last batch has checked the revisions. If not, another one follows, also an empty one.
     is_checked: bool,
+    /// Whether the ledger had chunks at the start. If not, another start follows the last upgrade of a node.
+    notes_chunks: bool,
     check_due: Instant,
     survey_due: Instant,
     status_due: Instant,
@@ -101,6 +104,7 @@ impl<'a> Follower<'a> {
             Ok(Self {
                 subscription,
                 stream: subscription.stream(stored, &mut queries).await?,
+                notes_chunks: Ledger(target.as_ref()).has_chunks(),
                 target,
                 queries,
                 tables,
@@ -210,6 +214,14 @@ impl<'a> Follower<'a> {
 
     /// Looks for unsent changes of chunks and partitions. The next batch copies what they have made due.
     async fn check_chunks(&mut self) -> Result<()> {
+        if !self.notes_chunks {
+            if Instant::now() >= self.survey_due {
+                let has_parts = self.tables.values().any(|table| table.published.has_parts());
+                self.is_outdated |= has_parts && self.target.is_upgraded().await;
+                self.survey_due = Instant::now() + STATUS_INTERVAL;
+            }
+            return Ok(());
+        }
         if Instant::now() >= self.survey_due {
             let tables: Vec<_> =
                 self.tables.values().map(|one| (&one.published, &one.revision)).collect();

@@ -22,7 +22,7 @@ const LOST: &str = "SELECT max(CASE WHEN n_stored > n_computed AND (n_computed =
       max(newest)::text
     FROM (SELECT w, n_stored, n_computed, max(CASE WHEN n_computed > 0 THEN w END) OVER () AS newest
       FROM (SELECT w, sum(n) AS n_stored, sum(1 - n) AS n_computed
-        FROM (SELECT {0} AS w, 1 AS n FROM {1} UNION ALL SELECT {0}, 0 FROM {2}) all_rows GROUP BY w) counts) marked";
+        FROM (SELECT {0} AS w, 1 AS n FROM {1} {3} UNION ALL SELECT {0}, 0 FROM {2}) all_rows GROUP BY w) counts) marked";
 const DIFFERING: &str = "SELECT min({0})::text, count(DISTINCT {0})::text
     FROM (SELECT {3} FROM {1} WHERE {0} >= {4} EXCEPT SELECT {3} FROM {2} WHERE {0} >= {4}) differing";
 
@@ -67,7 +67,12 @@ pub(crate) fn unattached(target: &dyn Target, view: &str) -> Option<Arc<TableSch
 impl Windows<'_> {
     /// Returns the start of the last window that the view cannot compute, and tells of later ones that differ.
     async fn last_needed(&self) -> Result<Option<String>> {
-        let [mut last, newest] = self.values(LOST, &[]).await?;
+        // One row with a wrong clock, deleted since, would otherwise shut all new rows out.
+        let begun = match self.history.hypertable().is_some_and(|table| table.has_integer_time()) {
+            true => Fragment::default(),
+            false => self.start().clause("WHERE {0} <= now()"),
+        };
+        let [mut last, newest] = self.values(LOST, &[&begun]).await?;
         let later = match &last {
             Some(last) => {
                 Fragment::fill("WHERE {0} > {1}", &[&self.start(), &Fragment::text(last)])
@@ -76,6 +81,12 @@ impl Windows<'_> {
         };
         let [Some(next), _] = self.values("SELECT min({0})::text FROM {2} {3}", &[&later]).await?
         else {
+            if let Some((last, newest)) = last.as_ref().zip(newest) {
+                self.target.warn(format!(
+                    "{} has stored windows up to '{last}', but rows only up to '{newest}': new rows within these windows will not reach it",
+                    name(self.name)
+                ));
+            }
             return Ok(last);
         };
         let [first, count] = match self

@@ -109,14 +109,23 @@ impl Ledger<'_> {
             .transpose()
     }
 
+    /// Returns whether chunks are noted. Until then a subscription copies and follows whole tables.
+    pub(crate) fn has_chunks(self) -> bool {
+        self.0.relation(CHUNKS).is_some()
+    }
+
+    /// Begins to note chunks, if all nodes know of them.
     pub(crate) async fn create_chunks(self) -> Result<()> {
-        if self.0.relation(CHUNKS).is_none() {
+        if !self.has_chunks() && self.0.is_upgraded().await {
             self.0.define(CREATE_CHUNKS).await?;
         }
         Ok(())
     }
 
     pub(crate) async fn chunks(self, table: &str) -> Result<BTreeMap<Times, ChunkEntry>> {
+        if !self.has_chunks() {
+            return Ok(BTreeMap::new());
+        }
         let query = "SELECT range_start, range_end, state, lsn, files FROM cnosdb_copied_chunks WHERE table_name = {0}";
         let rows = self.0.run(query, &[&Fragment::text(table)]).await?;
         rows.iter().map(|row| decode_chunk(row).ok_or_else(|| damaged(table, CHUNKS))).collect()
@@ -138,7 +147,7 @@ impl Ledger<'_> {
     }
 
     pub(crate) async fn forget_chunks(self, table: &str) -> Result<()> {
-        if self.0.relation(CHUNKS).is_some() {
+        if self.has_chunks() {
             let delete = "DELETE FROM cnosdb_copied_chunks WHERE table_name = {0}";
             self.0.run(delete, &[&Fragment::text(table)]).await?;
         }

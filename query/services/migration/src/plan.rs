@@ -32,6 +32,8 @@ pub(crate) struct Plan {
     pub(crate) last_steps: Vec<Step>,
     /// What is left out, apart from the parts of tables.
     pub(crate) notices: Vec<String>,
+    /// What is left out although the rows may not give it again.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// A function or a view.
@@ -286,6 +288,7 @@ impl Plan {
         let statements =
             |steps: &[Step]| steps.iter().flat_map(|step| step.statements.clone()).collect();
         add(None, self.enums.iter().map(Enum::definition).collect(), &self.notices);
+        add(None, Vec::new(), &self.warnings);
         for table in &self.tables {
             add(Some(&table.name), vec![table.definition()], &table.notices);
             add(Some(&table.name), statements(&table.steps), &[]);

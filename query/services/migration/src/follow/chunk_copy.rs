@@ -51,7 +51,7 @@ pub(super) async fn copy_due(
     target: &Arc<dyn Target>,
     plan: &Plan,
 ) -> Result<()> {
-    if !plan.tables.iter().any(Table::has_parts) {
+    if !plan.tables.iter().any(Table::has_parts) || !Ledger(target.as_ref()).has_chunks() {
         return Ok(());
     }
     let queries = subscription.connect(Mode::Queries).await?;

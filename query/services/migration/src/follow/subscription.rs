@@ -44,9 +44,14 @@ pub struct Findings {
 }
 
 impl Subscription {
-    /// Checks the options. It opens no socket.
-    pub async fn new(name: &str, source: &Source, connection: Arc<Connection>) -> Result<Self> {
-        let (mut publications, mut options) = (Vec::new(), Options::default());
+    /// Checks the options, and adds them to the defaults. It opens no socket.
+    pub async fn new(
+        name: &str,
+        source: &Source,
+        connection: Arc<Connection>,
+        mut options: Options,
+    ) -> Result<Self> {
+        let mut publications = Vec::new();
         for (option, value) in &source.options {
             match option.as_str() {
                 "publication" => publications = names_in(value),
@@ -98,7 +103,11 @@ impl Subscription {
             findings.notices.extend(catalog::large_objects(&mut client).await?);
             if plan.tables.iter().any(|table| table.is_hypertable) {
                 let notice = "continuous aggregates and retention policies come with the copy that ends the move";
-                findings.notices.push(notice.to_owned());
+                let condition = match self.options.brings_timescale() {
+                    true => "",
+                    false => ", if it has the option everything",
+                };
+                findings.notices.push(format!("{notice}{condition}"));
             }
             if has_all_tables {
                 let timescale = timescale::Catalog::read(&mut client).await?;

@@ -14,6 +14,7 @@ use crate::postgres::definitions::{Definition, Relation, Sequence, Translation};
 use crate::postgres::objects::Selection;
 use crate::postgres::roles::Securable;
 use crate::postgres::{revision, timescale};
+use crate::times::TimeColumn;
 
 const TABLE: &str = include_str!("table.sql");
 /// Relations and functions, without those of the system and of extensions.
@@ -174,8 +175,7 @@ impl<'a> Inventory<'a> {
                 if !published.is_empty() && !published.iter().any(|one| one.puballtables) {
                     timescale::check_published(client, &table, self.publications).await?;
                 }
-                hypertable.describe(&mut table);
-                self.plan_retention(&mut table, hypertable, plan);
+                self.plan_hypertable(&mut table, hypertable, plan);
             }
             table.query = query_of(&table, published);
             if table.columns.is_empty() {
@@ -188,12 +188,28 @@ impl<'a> Inventory<'a> {
         Ok(())
     }
 
-    fn plan_retention(
+    fn plan_hypertable(
         &self,
         table: &mut Table,
         hypertable: &timescale::Hypertable,
         plan: &mut Plan,
     ) {
+        let is_named_series = table.series.is_some();
+        hypertable.describe(table);
+        let retention = self.timescale.retention(&[table.oid], &table.name);
+        if !self.options.brings_timescale() {
+            if !is_named_series && table.time.as_ref().is_some_and(TimeColumn::is_integer) {
+                table.series = None;
+                let notice = "it becomes an ordinary table, because its time is an integer";
+                table
+                    .notices
+                    .push(format!("{notice}; the option everything keeps it a hypertable"));
+            }
+            if let Some(Ok(Step { subject, .. })) = retention {
+                plan.notices.push(format!("{subject} is left out without the option everything"));
+            }
+            return;
+        }
         let own = name(&table.name);
         if let Some(function) = &hypertable.integer_now {
             let (relation, function) = (text(&own), text(&name(function)));
@@ -203,7 +219,7 @@ impl<'a> Inventory<'a> {
             table.clock = Some(Step::optional(format!("the integer_now function of {own}"), call));
         }
         let time = table.time.as_ref().map(|time| &time.name);
-        match self.timescale.retention(&[table.oid], &table.name) {
+        match retention {
             Some(Ok(step)) if time != table.series.as_ref().map(|series| &series.time) => {
                 plan.notices
                     .push(format!("{} is left out: the table has another time here", step.subject));

@@ -170,7 +170,7 @@ pub(super) async fn plan(
     mut others: BTreeSet<String>,
     plan: &mut Plan,
 ) -> Result<()> {
-    if !options.has_roles {
+    if !options.is_postgres_mode {
         let notice =
             "roles, owners and privileges are left out: the tenant is not in PostgreSQL mode";
         plan.notices.push(notice.to_owned());

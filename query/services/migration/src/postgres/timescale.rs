@@ -34,7 +34,13 @@ const AGGREGATES: &str = "SELECT own.oid, direct.oid AS query_oid, stored.oid AS
     JOIN _timescaledb_catalog.hypertable raw ON raw.id = raw_hypertable_id
     JOIN names source ON (source.nspname, source.relname) = (raw.schema_name, raw.table_name)
     ORDER BY mat_hypertable_id";
-const JOBS: &str = "SELECT j.*, schedule_interval::text AS every, names.oid AS relation_oid,
+/// The view of jobs lacks their zones. Their table has changed its schema.
+const JOB_TABLE: &str =
+    "SELECT c.oid::regclass FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relname = 'bgw_job' AND nspname IN ('_timescaledb_catalog', '_timescaledb_config')
+      AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')";
+/// `$1` is a job's zone.
+const JOBS: &str = "SELECT j.*, config::text AS config_text, $1 AS zone, names.oid AS relation_oid,
       CASE WHEN isfinite(next_start) THEN next_start::text END AS first_start,
       (SELECT rolname FROM pg_roles WHERE j.owner::text IN (rolname, quote_ident(rolname))) AS role
     FROM timescaledb_information.jobs j
@@ -82,12 +88,19 @@ pub(super) struct Job {
     pub(super) proc_schema: String,
     pub(super) proc_name: String,
     pub(super) role: Option<String>,
-    every: String,
+    job_id: i32,
+    schedule_interval: String,
+    max_runtime: String,
+    max_retries: i32,
+    retry_period: String,
     scheduled: bool,
-    config: Option<Value>,
+    /// As a parsed value it would lose digits.
+    config_text: Option<String>,
     first_start: Option<String>,
-    /// Missing before version 2.9.
+    /// This and the next two are missing before version 2.9.
     fixed_schedule: Option<bool>,
+    zone: Option<String>,
+    check_name: Option<String>,
     relation_oid: Option<u32>,
 }
 
@@ -112,10 +125,14 @@ impl Catalog {
         {
             return Ok(Self::default());
         }
+        let zone = client.value(JOB_TABLE).await?.map_or_else(
+            || "NULL".to_owned(),
+            |table| format!("(SELECT to_json(b) ->> 'timezone' FROM {table} b WHERE id = job_id)"),
+        );
         Ok(Self {
             hypertables: client.records(&format!("{NAMES} {HYPERTABLES}")).await?,
             aggregates: client.records(&format!("{NAMES} {AGGREGATES}")).await?,
-            jobs: client.records(&format!("{NAMES} {JOBS}")).await?,
+            jobs: client.records(&format!("{NAMES} {}", JOBS.replace("$1", &zone))).await?,
         })
     }
 
@@ -139,7 +156,8 @@ impl Catalog {
         if !job.scheduled {
             return Some(Err(format!("{subject} is left out: it is paused")));
         }
-        let config = job.config.clone().unwrap_or_default();
+        let config: Value = serde_json::from_str(job.config_text.as_deref().unwrap_or_default())
+            .unwrap_or_default();
         let age = match (&config["drop_after"], &config["drop_created_before"]) {
             (Value::String(age), _) => format!("drop_after => INTERVAL {}", text(age)),
             (Value::Number(age), _) => format!("drop_after => {age}"),
@@ -192,18 +210,27 @@ impl Job {
 
     /// Returns the call that creates it.
     pub(super) fn call(&self) -> String {
-        let (procedure, every) = (text(&name(&self.proc_name)), text(&self.every));
-        let mut call = format!("SELECT add_job({procedure}, INTERVAL {every}");
-        if let Some(config) = &self.config {
-            call += &format!(", config => {}::jsonb", text(&config.to_string()));
+        let (procedure, every) = (text(&name(&self.proc_name)), text(&self.schedule_interval));
+        let mut call =
+            format!("add_job({procedure}, INTERVAL {every}, scheduled => {}", self.scheduled);
+        let own_name = self.application_name.strip_suffix(&format!(" [{}]", self.job_id));
+        let check = self.check_name.as_deref().map(name);
+        for (argument, value, cast) in [
+            ("config", self.config_text.as_deref(), "::jsonb"),
+            ("initial_start", self.first_start.as_deref(), "::timestamptz"),
+            ("timezone", self.zone.as_deref(), ""),
+            ("check_config", check.as_deref(), ""),
+            ("job_name", Some(own_name.unwrap_or(&self.application_name)), ""),
+        ] {
+            call.extend(value.map(|value| format!(", {argument} => {}{cast}", text(value))));
         }
-        if let Some(start) = &self.first_start {
-            call += &format!(", initial_start => {}::timestamptz", text(start));
-        }
-        if self.fixed_schedule == Some(false) {
-            call += ", fixed_schedule => false";
-        }
-        format!("{call}, scheduled => {})", self.scheduled)
+        call.extend(self.fixed_schedule.map(|is_fixed| format!(", fixed_schedule => {is_fixed}")));
+        format!(
+            "SELECT alter_job({call}), max_runtime => INTERVAL {}, max_retries => {}, retry_period => INTERVAL {})",
+            text(&self.max_runtime),
+            self.max_retries,
+            text(&self.retry_period)
+        )
     }
 }
 
