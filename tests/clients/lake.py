@@ -86,6 +86,20 @@ class Copies(unittest.TestCase):
             self.check()
         self.assertEqual(len(self.table().scan(snapshot_id=1).to_arrow()), 288)
 
+    def test_snapshots_say_what_they_add_and_remove(self):
+        self.create("steps", days=2)
+        row = "INSERT INTO m (time, k, u) VALUES ('1971-01-01', '{}', 1)"
+        for statement in "SELECT 1", row.format("new"), row.format("late"), "DELETE FROM m WHERE time < '1970-01-01'", "TRUNCATE m":
+            self.db.execute(statement)
+            self.copy()
+            self.check()
+        table = self.table()
+        self.assertEqual([one.summary.operation.value for one in table.snapshots()], ["append", "append", "overwrite", "delete", "delete"])
+        appended = table.incremental_append_scan(from_snapshot_id_exclusive=1, to_snapshot_id_inclusive=2)
+        self.assertEqual(appended.to_arrow()["k"].to_pylist(), ["new"])
+        entries = [(one["status"], one["snapshot_id"], one["data_file"]["record_count"]) for one in table.inspect.entries(3).to_pylist()]
+        self.assertCountEqual(entries, [(0, 1, 24), (0, 1, 24), (1, 3, 2), (2, 3, 1)])
+
     def test_all_types_and_odd_names_arrive(self):
         self.create("types", days=0)
         self.db.execute("INSERT INTO m (time, v) VALUES (-1, 1), (9223372036854775000, 2)")

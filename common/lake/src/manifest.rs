@@ -14,22 +14,31 @@ const SYNC_MARKER: &[u8; 16] = b"cnosdb.iceberg.1";
 const DATA: i64 = 0;
 /// The branch of an optional value that is not null.
 const PRESENT: i64 = 1;
+/// The status of an entry.
+const EXISTING: i64 = 0;
+const ADDED: i64 = 1;
+const DELETED: i64 = 2;
 
 /// Bytes in Avro's binary encoding.
 #[derive(Default)]
 struct Avro(Vec<u8>);
 
-/// Lists all files of a version.
-pub(crate) fn manifest(url: &str, state: &State, version: i64) -> Vec<u8> {
+/// Lists all files of a version, and those that it removes.
+pub(crate) fn manifest(url: &str, state: &State, removed: &[DataFile], version: i64) -> Vec<u8> {
     let (mut out, (schema_id, fields)) = (Avro::default(), state.schema());
-    for file in &state.files {
-        // The status is 1 for an added file and 0 for an existing one.
-        out.longs([i64::from(file.version == version)]);
-        out.longs([PRESENT, file.version].repeat(3)).longs([DATA]);
+    let status = |file: &DataFile| if file.version == version { ADDED } else { EXISTING };
+    let kept = state.files.iter().map(|file| (file, status(file), file.version));
+    for (file, status, snapshot) in kept.chain(removed.iter().map(|file| (file, DELETED, version)))
+    {
+        out.longs([status, PRESENT, snapshot]);
+        out.longs([PRESENT, file.version].repeat(2)).longs([DATA]);
         out.bytes(format!("{url}/{}", file.name)).bytes("PARQUET");
         out.longs([file.rows.cast_signed(), file.bytes.cast_signed()]);
+        // No sizes of columns. pyiceberg cannot list entries in which they are null.
+        out.longs([PRESENT, 0]);
         let bounded = file
             .times
+            .filter(|_| status != DELETED)
             .and_then(|(id, times)| Some((fields.iter().find(|field| field.id == id)?, times)));
         let Some((field, times)) = bounded else {
             out.longs([0, 0]);
@@ -52,14 +61,14 @@ pub(crate) fn manifest(url: &str, state: &State, version: i64) -> Vec<u8> {
         ("partition-spec-id", "0".to_owned()),
         ("content", "data".to_owned()),
     ];
-    out.into_container(&header, state.files.len())
+    out.into_container(&header, state.files.len() + removed.len())
 }
 
-/// Lists the one manifest of a version, or none if there are no files.
+/// Lists the one manifest of a version, or none if it neither has nor removes files.
 pub(crate) fn list(
     manifest_url: &str,
     manifest_bytes: usize,
-    files: &[DataFile],
+    [files, removed]: [&[DataFile]; 2],
     version: i64,
 ) -> Vec<u8> {
     let (added, existing): (Vec<_>, Vec<_>) =
@@ -75,10 +84,10 @@ pub(crate) fn list(
         (503, "added_snapshot_id", "long", version),
         (504, "added_files_count", "int", added.len() as i64),
         (505, "existing_files_count", "int", existing.len() as i64),
-        (506, "deleted_files_count", "int", 0),
+        (506, "deleted_files_count", "int", removed.len() as i64),
         (512, "added_rows_count", "long", rows(&added)),
         (513, "existing_rows_count", "long", rows(&existing)),
-        (514, "deleted_rows_count", "long", 0),
+        (514, "deleted_rows_count", "long", rows(&Vec::from_iter(removed))),
     ];
     let mut out = Avro::default();
     out.bytes(manifest_url).longs(numbers.map(|(.., value)| value));
@@ -89,13 +98,13 @@ pub(crate) fn list(
         ("snapshot-id", version.to_string()),
         ("sequence-number", version.to_string()),
     ];
-    out.into_container(&header, usize::from(!files.is_empty()))
+    out.into_container(&header, usize::from(files.len() + removed.len() > 0))
 }
 
 fn entry_schema() -> Value {
-    let bounds = |id: i64, name| {
-        let pair = [field(id + 1, "key", "int"), field(id + 2, "value", "bytes")];
-        let items = record(&format!("k{}_v{}", id + 1, id + 2), &pair);
+    let map = |id: i64, name, key_id: i64, of_values: &str| {
+        let pair = [field(key_id, "key", "int"), field(key_id + 1, "value", of_values)];
+        let items = record(&format!("k{key_id}_v{}", key_id + 1), &pair);
         optional(id, name, json!({ "type": "array", "logicalType": "map", "items": items }))
     };
     let file = [
@@ -105,8 +114,9 @@ fn entry_schema() -> Value {
         field(102, "partition", record("r102", &[])),
         field(103, "record_count", "long"),
         field(104, "file_size_in_bytes", "long"),
-        bounds(125, "lower_bounds"),
-        bounds(128, "upper_bounds"),
+        map(108, "column_sizes", 117, "long"),
+        map(125, "lower_bounds", 126, "bytes"),
+        map(128, "upper_bounds", 129, "bytes"),
     ];
     let entry = [
         field(0, "status", "int"),

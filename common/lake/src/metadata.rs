@@ -54,7 +54,7 @@ fn snapshot(url: &str, snapshot: &Snapshot) -> Value {
         "schema-id": snapshot.schema,
         "manifest-list": format!("{url}/metadata/{}-list.avro", snapshot.run),
         "summary": {
-            "operation": "overwrite",
+            "operation": snapshot.operation,
             "total-records": snapshot.rows.to_string(),
             "total-data-files": snapshot.files.to_string(),
             "total-files-size": snapshot.bytes.to_string(),

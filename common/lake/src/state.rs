@@ -66,6 +66,18 @@ pub(crate) struct Snapshot {
     pub(crate) rows: u64,
     pub(crate) files: usize,
     pub(crate) bytes: u64,
+    #[serde(default)]
+    pub(crate) operation: Operation,
+}
+
+/// What a snapshot does to the files, in Iceberg's words.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Operation {
+    Append,
+    Delete,
+    #[default]
+    Overwrite,
 }
 
 impl DataFile {

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::fields::SourceTable;
 use crate::schema::{Field, parquet_schema};
-use crate::state::{DataFile, FORMAT, Snapshot, State};
+use crate::state::{DataFile, FORMAT, Operation, Snapshot, State};
 use crate::{Error, Result, manifest, metadata};
 
 const HINT: &str = "metadata/version-hint.text";
@@ -229,12 +229,14 @@ impl Run {
             }
             return Ok(0);
         }
-        let snapshot = self.add_snapshot(now_ms);
+        let removed = self.removed_files();
+        let snapshot = self.add_snapshot(&removed, now_ms);
         let Self { directory, state, name, version, .. } = &self;
-        let manifest = manifest::manifest(&directory.url, state, *version);
+        let manifest = manifest::manifest(&directory.url, state, &removed, *version);
         let manifest_name = format!("metadata/{name}-manifest.avro");
         let manifest_url = format!("{}/{manifest_name}", directory.url);
-        let list = manifest::list(&manifest_url, manifest.len(), &state.files, *version);
+        let list =
+            manifest::list(&manifest_url, manifest.len(), [&state.files, &removed], *version);
         directory.put(&manifest_name, manifest).await?;
         directory.put(&format!("metadata/{name}-list.avro"), list).await?;
         let encoded = serde_json::to_vec(state).expect("its keys are strings and numbers");
@@ -262,13 +264,23 @@ impl Run {
         state.replaced != self.state.replaced
     }
 
-    fn add_snapshot(&mut self, now_ms: i64) -> Snapshot {
+    fn removed_files(&self) -> Vec<DataFile> {
+        let current: BTreeSet<&String> = self.state.files.iter().map(|file| &file.name).collect();
+        self.before.files.iter().filter(|file| !current.contains(&file.name)).cloned().collect()
+    }
+
+    fn add_snapshot(&mut self, removed: &[DataFile], now_ms: i64) -> Snapshot {
         let state = &mut self.state;
         state.expire(now_ms);
         state.files.sort_by_key(|file| file.day);
-        let current: BTreeSet<&String> = state.files.iter().map(|file| &file.name).collect();
-        let replaced = self.before.files.iter().filter(|file| !current.contains(&file.name));
-        state.replaced.extend(replaced.map(|file| (file.name.clone(), self.version - 1)));
+        state.replaced.extend(removed.iter().map(|file| (file.name.clone(), self.version - 1)));
+        let operation = match removed {
+            [] => Operation::Append,
+            _ if state.files.iter().any(|file| file.version == self.version) => {
+                Operation::Overwrite
+            }
+            _ => Operation::Delete,
+        };
         let snapshot = Snapshot {
             version: self.version,
             run: self.name.clone(),
@@ -281,6 +293,7 @@ impl Run {
             rows: state.files.iter().map(|file| file.rows).sum(),
             files: state.files.len(),
             bytes: state.files.iter().map(|file| file.bytes).sum(),
+            operation,
         };
         state.snapshots.push(snapshot.clone());
         snapshot
