@@ -247,6 +247,11 @@ class OneNode(Sources):
         self.assertEqual(self.rejects(), [("0:2", "42701"), ("0:3", "42703")])
         self.assertRaises(errors.InvalidParameterValue, self.db.execute, "ALTER SOURCE s SET (timezone = 'Europe/Bonn')")
 
+    def test_the_head_of_a_schema_registry_and_the_end_of_a_string_of_c_are_skipped(self):
+        self.db.execute("CREATE TABLE t (n int) USING heap")
+        self.read("framed", [b'\0\0\0\0\xfe{"n": 1}', b'{"n": 2}\0', b"\0\0\0\0\1\2\6"], "t", "format = json")
+        self.assertEqual((self.numbers(), self.rejects("position")), ([1, 2], [("0:2",)]))
+
     def test_filters_of_mqtt_that_overlap_get_a_warning(self):
         self.db.execute("CREATE TABLE t (n int) USING heap")
         self.db.execute("CREATE SOURCE s FROM 'mqtt' INTO t WITH (topic = 'p/+/temp, p/hall, q/#', enabled = false)")

@@ -29,6 +29,12 @@ pub type Object = Vec<(String, Value)>;
 /// # Errors
 /// 22P02 for anything else.
 pub fn json_objects(message: &[u8]) -> Result<impl Iterator<Item = Result<Object>> + use<>> {
+    // The serializer of a schema registry begins with a zero and the id of its schema. A string of C ends with NUL.
+    let message = match message {
+        [0, _, _, _, _, b'{' | b'[', ..] => &message[5..],
+        _ => message,
+    };
+    let message = message.strip_suffix(b"\0").unwrap_or(message);
     let mut records = JsonRecords::new(input(message, &Options::default())?);
     let mut next = move || -> Result<Option<Object>> {
         if !records.advance()? {
