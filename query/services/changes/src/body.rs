@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use values::error::{Error, Result};
 
 use crate::change::RangeDelete;
-use crate::shape::{ColumnShape, TableKind, TableShape, without_enums};
+use crate::shape::{ColumnShape, TableKind, TableShape, sent_type, without_enums};
 
 const MAGIC: &[u8] = b"CNCH\x01";
 const ZSTD_LEVEL: i32 = 3;
@@ -229,7 +229,9 @@ fn is_valid(shape: &TableShape) -> bool {
     let times_count = shape.columns.iter().filter(|column| column.kind == ColumnKind::Time).count();
     let fits = |column: &ColumnShape| match (&column.exact_type, column.kind) {
         (Some(exact), ColumnKind::Field(stored)) => {
-            exact.stored() == stored && without_enums(exact) == *exact && column.declared.is_none()
+            sent_type(exact) == stored
+                && without_enums(exact) == *exact
+                && column.declared.is_none()
         }
         (Some(_), _) => shape.kind == TableKind::Hypertable,
         (None, ColumnKind::Tag) => true,

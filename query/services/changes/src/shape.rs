@@ -158,9 +158,13 @@ impl ColumnShape {
 
     fn of_series(column: &Column) -> Self {
         let exact_type = column.exact_type.as_ref().map(without_enums);
+        let kind = match (column.kind, &exact_type) {
+            (ColumnKind::Field(_), Some(exact)) => ColumnKind::Field(sent_type(exact)),
+            (kind, _) => kind,
+        };
         Self {
             name: column.name.clone(),
-            kind: column.kind,
+            kind,
             declared: column.declared,
             exact_type,
             geometry: column.shape,
@@ -169,10 +173,18 @@ impl ColumnShape {
 
     fn of_ordinary(column: &OrdinaryColumn) -> Self {
         let (kind, exact_type) = (
-            ColumnKind::Field(column.column_type.stored()),
+            ColumnKind::Field(sent_type(&column.column_type)),
             Some(without_enums(&column.column_type)),
         );
         Self { name: column.name.clone(), kind, declared: None, exact_type, geometry: None }
+    }
+}
+
+/// Returns the type in which a body has the values of a field.
+pub(crate) fn sent_type(exact: &ColumnType) -> ValueType {
+    match exact {
+        ColumnType::WideTimestamp | ColumnType::WideTimestampTz => ValueType::Str,
+        _ => exact.stored(),
     }
 }
 
