@@ -45,8 +45,8 @@ RARE = [
     for early, late in (("NULL", 50), (10, 50), (10, "NULL"))
 ] + [
     "SELECT time_bucket_gapfill(1, t, 0, 2), locf(max(v::numeric(9, 1)), (SELECT 1.26)) FROM (VALUES (1, 5)) z(t, v) GROUP BY 1 ORDER BY 1",
-    "SELECT time_bucket_gapfill('1 day', t), count(*) FROM (VALUES (date '2301-05-05'), (date '2301-05-06')) z(t) "
-    "WHERE t >= date '2301-05-03' AND t < date '2301-05-08' GROUP BY 1 ORDER BY 1",
+    ("SELECT time_bucket_gapfill('1 day', t), count(*) FROM (VALUES (date '2301-05-05'), (date '2301-05-06')) z(t) "
+     "WHERE t >= date '2301-05-03' AND t < date '2301-05-08' GROUP BY 1 ORDER BY 1"),
     "SELECT last(v, k) OVER () FROM (VALUES (1, inet '10.0.0.2'), (2, inet '9.0.0.1')) z(v, k)",
 ]
 
