@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, IntervalUnit};
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
@@ -124,13 +124,16 @@ pub(crate) async fn to_execute(
     Ok((statement, params.collect::<Result<_>>()?))
 }
 
-/// Casts the text of an array: Arrow would make one element of it.
+/// Casts the text of an array, of which Arrow would make one element, and that of an interval.
 fn typed((argument, wanted): (&ast::Expr, &DataType)) -> ast::Expr {
     match wanted {
         DataType::List(item) if literal_text(argument).is_some() => {
             let item = sql_type(item.data_type()).unwrap_or(ast::DataType::Text);
             let of = ast::ArrayElemTypeDef::SquareBracket(Box::new(item), None);
             cast_to(argument.clone(), ast::DataType::Array(of))
+        }
+        DataType::Interval(_) if literal_text(argument).is_some() => {
+            cast_to(argument.clone(), ast::DataType::Interval { fields: None, precision: None })
         }
         _ => argument.clone(),
     }
@@ -172,6 +175,7 @@ fn arrow_type(sql_type: &ast::DataType) -> Result<DataType> {
             }
         }
         Sql::Date => DataType::Date32,
+        Sql::Interval { .. } => DataType::Interval(IntervalUnit::MonthDayNano),
         Sql::Timestamp(..) => model::schema::time_type(),
         other => return Err(Error::unsupported(format!("parameter of type {other}"))),
     })
