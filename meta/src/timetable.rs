@@ -26,7 +26,8 @@ const BACKUPS_MAX: usize = 1;
 const ALERTS_MAX: usize = 64;
 /// The most among them of one tenant, whose slow queries must not silence the others.
 const TENANT_ALERTS_MAX: usize = 16;
-/// The most runs of jobs, besides those. They may take any time.
+/// The most runs of routines' jobs, besides those, and the most of policies. They may take any
+/// time, so a tenant that has none may always start one.
 const JOBS_MAX: usize = 16;
 /// The most among them of one tenant.
 const TENANT_JOBS_MAX: usize = 8;
@@ -235,6 +236,10 @@ impl Entry {
         self.schedule.job.is_some()
     }
 
+    fn is_policy(&self) -> bool {
+        self.schedule.job.as_ref().is_some_and(|job| job.relation().is_some())
+    }
+
     fn skip_old_runs(&mut self, now: i64) {
         if self.is_job() {
             return;
@@ -278,8 +283,8 @@ struct Load {
     backups: usize,
     /// The tenant of each alert.
     alerts: Vec<TenantId>,
-    /// The tenant of each job.
-    jobs: Vec<TenantId>,
+    /// Whether each job is a policy, and its tenant.
+    jobs: Vec<(bool, TenantId)>,
 }
 
 impl Load {
@@ -289,8 +294,9 @@ impl Load {
             return self.alerts.len() < ALERTS_MAX && own.count() < TENANT_ALERTS_MAX;
         }
         if entry.is_job() {
-            let own = self.jobs.iter().filter(|it| **it == entry.schedule.definition.tenant);
-            return self.jobs.len() < JOBS_MAX && own.count() < TENANT_JOBS_MAX;
+            let alike = self.jobs.iter().filter(|it| it.0 == entry.is_policy());
+            let own = alike.clone().filter(|it| it.1 == entry.schedule.definition.tenant).count();
+            return own == 0 || (alike.count() < JOBS_MAX && own < TENANT_JOBS_MAX);
         }
         let is_backup = entry.schedule.definition.kind.runs_long();
         self.runs < RUNS_MAX && (!is_backup || self.backups < BACKUPS_MAX)
@@ -298,7 +304,9 @@ impl Load {
 
     fn add(&mut self, entry: &Entry) {
         self.alerts.extend(entry.is_alert().then_some(entry.schedule.definition.tenant));
-        self.jobs.extend(entry.is_job().then_some(entry.schedule.definition.tenant));
+        self.jobs.extend(
+            entry.is_job().then_some((entry.is_policy(), entry.schedule.definition.tenant)),
+        );
         self.runs += usize::from(!entry.is_alert() && !entry.is_job());
         self.backups += usize::from(entry.schedule.definition.kind.runs_long());
     }

@@ -96,6 +96,7 @@ class InPostgresMode(WithApplication):
         self.app.execute("""SELECT add_compression_policy('m', interval '7 days'), add_reorder_policy('m', 'm_pkey'),
             add_continuous_aggregate_policy('daily', interval '3 days', NULL, interval '1 hour')""")
         self.assertEqual(outcome(self.app, "SELECT add_compression_policy('m', interval '1 day')"), "42710")
+        self.assertEqual(outcome(self.app, "SELECT add_compression_policy('daily', 'soon')"), "22007")
         self.assertEqual(outcome(self.guest, f"SELECT delete_job({job})"), "42501")
         self.assertEqual(outcome(self.app, f"SELECT count(alter_job(job_id, scheduled => false)) FROM {JOBS}"), [(4,)])
         self.assertNotIn("drop_after", value(self.app, "SELECT reloptions::text FROM pg_class WHERE relname = 'm'"))
@@ -109,6 +110,24 @@ class InPostgresMode(WithApplication):
         self.assertEqual(value(self.app, "SELECT count(*) FROM n"), 1)
         self.app.execute("DROP TABLE n")
         self.assertEqual(outcome(self.app, f"SELECT * FROM {JOBS}"), [])
+
+    def test_endless_jobs_hold_up_no_policy_and_no_other_database(self):
+        stall = "CREATE PROCEDURE stall(int, jsonb) LANGUAGE sql AS 'SELECT pg_sleep(1000)'; SELECT add_job('stall', '1 day') FROM generate_series(1, 8)"
+        self.admin.execute("CREATE DATABASE third")
+        for db in self.app, self.admin:
+            db.execute(stall)
+            eventually(lambda db=db: value(db, f"SELECT count(*) FROM {STATS} WHERE job_status = 'Running'") == 8)
+        self.app.execute(f"{READINGS}; SELECT add_retention_policy('m', interval '10 years', initial_start => now())")
+        third = self.connect("postgres", "third")
+        third.execute(f"{NOTES}; SELECT add_job('jot', '1 day')")
+        eventually(lambda: (value(self.app, "SELECT count(*) FROM m"), value(third, "SELECT count(*) FROM notes")) == (1, 1))
+
+    def test_reassign_owned_hands_a_job_on(self):
+        self.app.execute(NOTES)
+        job = value(self.guest, "SELECT add_job('jot', '1 day', scheduled => false)")
+        self.connect("postgres").execute("REASSIGN OWNED BY guest TO app; DROP ROLE guest")
+        self.app.execute(f"SELECT alter_job({job}, scheduled => true)")
+        eventually(lambda: outcome(self.app, "SELECT who FROM notes") == [("app",)])
 
     def test_functions_stand_anywhere_and_a_hypertable_has_no_rows_of_its_own(self):
         self.app.execute(f"{READINGS}; UPDATE m SET until = 'infinity' WHERE id = 2; UPDATE m SET until = at WHERE id = 1")
@@ -139,13 +158,12 @@ class InEveryTenant(unittest.TestCase):
         self.db.execute(f"{READINGS}; {NOTES}")
 
     def test_jobs_survive_a_restart_a_dump_and_a_backup(self):
-        self.db.execute(f"""{DAILY}; SELECT add_job('jot', '1 day', '{{"note": "it''s"}}', '2100-01-01Z', job_name => 'far'),
-            add_continuous_aggregate_policy('daily', interval '3 days', NULL, interval '1 day', initial_start => '2100-01-01Z'),
+        self.db.execute("""SELECT add_job('jot', '1 day', '{"note": "it''s"}', '2100-01-01Z', job_name => 'far'),
             alter_job(add_retention_policy('m', interval '100 years'), scheduled => false, next_start => '2100-01-01Z')""")
         listed = f"""SELECT split_part(application_name, '[', 1), proc_name, schedule_interval, scheduled, next_start, initial_start,
-            hypertable_name, config::jsonb - 'hypertable_id' - 'mat_hypertable_id' FROM {JOBS} ORDER BY 2"""
+            hypertable_name, config::jsonb - 'hypertable_id' FROM {JOBS} ORDER BY 2"""
         before = outcome(self.db, listed)
-        self.assertEqual(len(before), 3)
+        self.assertEqual(len(before), 2)
         dumped = "".join(f"{line['ddl']};\n" if line["ddl"][0] != "\\" else "" for line in rows(self.db, "SHOW DDL"))
         self.db.execute("BACKUP ALL TO 'shared'")
         self.node.stop()
@@ -168,6 +186,34 @@ class InEveryTenant(unittest.TestCase):
             self.assertEqual(outcome(self.db, statement), "0A000", statement)
         eventually(lambda: outcome(self.db, "SELECT sqlerrcode FROM timescaledb_information.job_errors") == [("0A000",)])
         self.assertEqual((value(self.db, "SELECT count(*) FROM m"), value(self.db, f"SELECT count(*) FROM {JOBS}")), (3, 1))
+
+    def test_only_who_may_alter_a_job_changes_its_routine(self):
+        self.db.execute("""CREATE USER ann; CREATE ROLE builder INHERIT member; GRANT ALL ON DATABASE public TO ROLE builder;
+            ALTER TENANT cnosdb ADD USER ann AS builder; SELECT add_job('jot', '1 day', scheduled => false)""")
+        ann = self.enterContext(self.node.connect(user="ann"))
+        replace = "CREATE OR REPLACE PROCEDURE jot(job_id int, config jsonb) LANGUAGE sql AS 'SELECT 1'"
+        for statement in replace, "ALTER PROCEDURE jot SET search_path = other":
+            self.assertEqual((outcome(ann, statement), outcome(self.db, statement)), ("42501", None), statement)
+
+    def test_policies_without_work_answer_as_in_version_0_3(self):
+        add = "SELECT add_continuous_aggregate_policy('daily', interval '3 days', NULL, interval '1 hour')"
+        self.db.execute(f"{DAILY}; CREATE FUNCTION set_up() RETURNS text LANGUAGE sql AS $$ {add} $$")
+        for statement, answer in {
+            "SELECT add_compression_policy('m', interval '7 days')": [(-1,)],
+            "SELECT add_reorder_policy('m', 'm_pkey')": [(-1,)],
+            "SELECT remove_columnstore_policy('m')": [(True,)],
+            "SELECT set_up()": [("0",)],
+            "CALL refresh_continuous_aggregate('daily', '-infinity'::timestamptz, NULL, refresh_newest_first => true)": None,
+            "SELECT count(compress_chunk(c, hypercore_use_access_method => true)) FROM show_chunks('m') c": [(2,)],
+            "BEGIN READ ONLY": None,
+            add: [("0",)],
+            "SELECT remove_continuous_aggregate_policy('daily')": [("",)],
+            "COMMIT": None,
+            f"SELECT * FROM {JOBS}": [],
+            "SHOW SCHEDULES": [],
+        }.items():
+            self.assertEqual(outcome(self.db, statement), answer, statement)
+        self.db.execute("CALL refresh_continuous_aggregate('daily', %s, %s)", ["2020-01-01", None])
 
     def test_a_function_of_the_user_comes_first(self):
         self.db.execute("CREATE FUNCTION delete_job(int) RETURNS text LANGUAGE sql AS $$ SELECT 'own' $$")

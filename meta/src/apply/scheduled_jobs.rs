@@ -62,6 +62,8 @@ pub enum ScheduledJobCommand {
         /// When the next one is due, unless that was set meanwhile.
         next_start_ns: i64,
     },
+    /// Lets its later runs have the privileges of another user, if the job exists.
+    Give(TableId, UserId),
 }
 
 impl ScheduledJobCommand {
@@ -92,6 +94,14 @@ pub(super) fn apply(
         }
         ScheduledJobCommand::Delete(id) => {
             find(id).into_iter().for_each(|(one, _)| changes.delete(Key::Schedule(one.id)));
+        }
+        ScheduledJobCommand::Give(id, owner) => {
+            user_of(catalog, owner)?;
+            if let Some((schedule, _)) = find(id) {
+                let mut given = schedule.clone();
+                given.definition.owner = owner;
+                changes.put(Entity::Schedule(given));
+            }
         }
         ScheduledJobCommand::Begin { id, now_ns } => {
             let is_due =

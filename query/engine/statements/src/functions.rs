@@ -465,13 +465,10 @@ pub(crate) async fn alter(
     change(&mut new);
     define::check_options(session, &database, &mut new)?;
     require_formats(session, Formats::POSTGRES_MODE, "this change of a function").await?;
-    session
-        .submit_all(vec![Command::DefineRoutine {
-            database: database.id,
-            old: Some(Box::new(old)),
-            new: Some(Box::new(new)),
-        }])
-        .await
+    let (old, new) = (Some(Box::new(old)), Some(Box::new(new)));
+    let command = Command::DefineRoutine { database: database.id, old, new };
+    crate::timescale::jobs::check_definable(session, &command)?;
+    session.submit_all(vec![command]).await
 }
 
 async fn create_function(
@@ -481,6 +478,7 @@ async fn create_function(
     may_replace: bool,
 ) -> Result<()> {
     let command = define::create(session, name, routine, may_replace).await?;
+    crate::timescale::jobs::check_definable(session, &command)?;
     let database = session.schema(&session.split_table(name)?.0)?;
     if !command.is_temporary() {
         let needed = if routine.is_newer() { Formats::POSTGRES_MODE } else { Formats::HYPERTABLES };

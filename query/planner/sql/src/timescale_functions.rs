@@ -218,7 +218,10 @@ const ALIASES: [(&str, &str); 9] = [
 
 impl Function {
     /// Returns whether it may change something.
-    pub fn has_effects(self) -> bool {
+    pub fn has_effects(self, is_postgres_mode: bool) -> bool {
+        if matches!(self, Self::AddPolicy(Refresh) | Self::RemovePolicy(Refresh)) {
+            return is_postgres_mode;
+        }
         !matches!(
             self,
             Self::Dimension(_)
@@ -237,7 +240,7 @@ impl Function {
 impl Declared {
     /// Returns the function that a call means, if it is one of these.
     pub fn of_call(name: &str, arguments: &[FunctionArg]) -> Option<&'static Self> {
-        let mut named = FUNCTIONS.iter().filter(|one| one.name == name);
+        let mut named = FUNCTIONS.iter().filter(|one| one.name.eq_ignore_ascii_case(name));
         if arguments.iter().any(is_dimension) { named.next() } else { named.next_back() }
     }
 
@@ -261,9 +264,34 @@ impl Declared {
     pub fn columns(&self, is_postgres_mode: bool) -> Vec<(&'static str, &'static str)> {
         let is_of_dimension =
             self.function == Function::NeedlessForTable && self.result.contains(',');
-        let result = if is_of_dimension && !is_postgres_mode { DIMENSION } else { self.result };
+        let result = match self.function {
+            _ if is_postgres_mode => self.result,
+            _ if is_of_dimension => DIMENSION,
+            Function::AddPolicy(Refresh) => "text",
+            _ => self.result,
+        };
         let columns = result.trim_start_matches("setof ").split(", ");
         columns.map(|column| column.split_once(' ').unwrap_or(("", column))).collect()
+    }
+
+    /// Returns whether released versions ignore an argument, whatever its name and value.
+    pub fn has_ignored(&self, place: usize, written: Option<&str>) -> bool {
+        let first = self.arguments.split(' ').next().unwrap_or_default();
+        let is_first =
+            written.map_or(place == 0, |name| name == first || ALIASES.contains(&(name, first)));
+        match self.function {
+            Function::RefreshView
+            | Function::AddPolicy(Refresh)
+            | Function::RemovePolicy(Refresh) => !is_first,
+            Function::NeedlessForChunks => {
+                !is_first
+                    && ["compress_chunk", "decompress_chunk", "reorder_chunk"].contains(&self.name)
+            }
+            Function::Dimension("range") => {
+                written.map_or(place == 2, |name| name == "number_partitions")
+            }
+            _ => false,
+        }
     }
 
     /// Returns the own name of each argument of a call, from the names that it writes.

@@ -39,6 +39,7 @@ impl Draft<'_> {
         let (from, to) = (self.own_roles(from)?, self.own_roles(std::slice::from_ref(to))?[0]);
         let mut all = owned(self.catalog, self.tenant, &from);
         all.extend(self.databases().filter(|one| from.contains(&self.catalog.acl(*one).owner)));
+        self.commands.extend(crate::timescale::jobs::reassigned(self.session, &from, to));
         all.into_iter().try_for_each(|object| self.give(object, to, false))
     }
 

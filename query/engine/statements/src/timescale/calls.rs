@@ -11,6 +11,7 @@ use catalog::settings::role::Loan;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::future::BoxFuture;
+use meta::JobPolicy;
 use model::routine::{VOID, Volatility};
 use model::sqlstate;
 use runtime::access::Need;
@@ -60,7 +61,7 @@ pub(crate) async fn answer(
         let mut rows = Vec::new();
         if inputs[0].is_valid(at) {
             let arguments = Arguments::of_row(session, &callee.routine, &inputs[1..], at)?;
-            rows = match declared.function.has_effects() {
+            rows = match declared.function.has_effects(session.is_postgres_mode()) {
                 true => Box::pin(change(session, declared, &arguments)).await?,
                 false => rows_of(session, declared, &arguments).await?,
             };
@@ -166,6 +167,11 @@ fn rows_of<'a>(
         Function::RefreshView => Box::pin(async move {
             policies::refresh(session, arguments.name()?).await.map(|()| single(""))
         }),
+        Function::AddPolicy(policy) | Function::RemovePolicy(policy)
+            if policy != JobPolicy::Retention && !session.is_postgres_mode() =>
+        {
+            Box::pin(async move { policies::without_job(session, declared, arguments) })
+        }
         Function::AddPolicy(policy) => {
             Box::pin(policies::add(session, declared, policy, arguments))
         }

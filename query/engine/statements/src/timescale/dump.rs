@@ -32,8 +32,10 @@ fn statements_of(catalog: &Catalog, found: &ListedJob) -> Option<Vec<String>> {
     let ScheduledJob { work, settings, .. } = &found.job;
     let database = &catalog.database_by_id(found.database)?.name;
     let named = |name: &str| text(&dotted(&[database.clone(), name.to_owned()]));
-    let (policy, id) = match work {
-        JobWork::Policy(policy, id) => (*policy, *id),
+    let id = match work {
+        JobWork::Policy(JobPolicy::Retention, id) => *id,
+        // Only PostgreSQL mode has the others, and SHOW DDL refuses that.
+        JobWork::Policy(..) => return None,
         JobWork::Routine(name) => {
             let add = format!("add_job({}, '1 day', scheduled => false)", named(name));
             return Some(vec![
@@ -43,20 +45,13 @@ fn statements_of(catalog: &Catalog, found: &ListedJob) -> Option<Vec<String>> {
             ]);
         }
     };
-    let (relation, mut lines) = (named(catalog.relation_name(id)?.1), Vec::new());
-    let add = match policy {
-        JobPolicy::Retention => {
-            let age = text(&retention_age(catalog.table_by_id(id)?, settings)?);
-            lines.push(format!("CALL remove_retention_policy({relation}, if_exists => true)"));
-            format!("add_retention_policy({relation}, {age}, initial_start => 'infinity')")
-        }
-        // No other policy of the view has these offsets.
-        JobPolicy::Refresh => format!("add_continuous_aggregate_policy({relation}, '', '')"),
-        JobPolicy::Compression => format!("add_compression_policy({relation})"),
-        JobPolicy::Reorder => format!("add_reorder_policy({relation})"),
-    };
-    lines.push(altered(catalog, &add, found));
-    Some(lines)
+    let relation = named(catalog.relation_name(id)?.1);
+    let age = text(&retention_age(catalog.table_by_id(id)?, settings)?);
+    let add = format!("add_retention_policy({relation}, {age}, initial_start => 'infinity')");
+    Some(vec![
+        format!("CALL remove_retention_policy({relation}, if_exists => true)"),
+        altered(catalog, &add, found),
+    ])
 }
 
 /// Returns the statement that gives the job which a call adds the settings of another.

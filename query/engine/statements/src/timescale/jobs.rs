@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use catalog::timescale::jobs::{
     DROP_AFTER, JOB_INPUTS, ListedJob, age_in, config_value, default_settings, find_job,
-    interval_text, is_finite, retention_age, time_text,
+    interval_text, is_finite, listed_jobs, retention_age, time_text,
 };
 use futures::future::BoxFuture;
 use meta::{
@@ -15,7 +15,7 @@ use meta::{
 };
 use model::routine::Routine;
 use model::time::SECOND_NS;
-use model::{TableId, TableSchema, sqlstate};
+use model::{TableId, TableSchema, UserId, sqlstate};
 use runtime::access::postgres::Actor;
 use runtime::access::{Need, Object};
 use session::Session;
@@ -354,6 +354,28 @@ pub(crate) async fn drop_with_routine(
     }
     let delete = |job: &&ScheduledJob| Command::ScheduledJob(ScheduledJobCommand::Delete(job.id));
     session.submit_all(own.iter().map(delete).collect()).await
+}
+
+/// Refuses a change of what a job runs, unless the user may alter that job. In PostgreSQL mode, the
+/// owner of a routine may change it.
+pub(crate) fn check_definable(session: &Session, command: &Command) -> Result<()> {
+    let Command::DefineRoutine { database, old, new: Some(new) } = command else { return Ok(()) };
+    if new.input_types() != JOB_INPUTS || (old.is_some() && session.is_postgres_mode()) {
+        return Ok(());
+    }
+    let (catalog, work) = (session.catalog(), JobWork::Routine(new.name.clone()));
+    listed_jobs(&catalog, session.identity().tenant)
+        .filter(|one| one.database == *database && one.job.work == work)
+        .try_for_each(|one| check_owns(session, &one, "change the routine of"))
+}
+
+/// Returns the commands of REASSIGN OWNED for jobs. A policy belongs to the owner of its relation.
+pub(crate) fn reassigned(session: &Session, from: &[UserId], to: UserId) -> Vec<Command> {
+    let catalog = session.catalog();
+    listed_jobs(&catalog, session.identity().tenant)
+        .filter(|one| one.job.relation().is_none() && from.contains(&one.owner))
+        .map(|one| Command::ScheduledJob(ScheduledJobCommand::Give(one.job.id, to)))
+        .collect()
 }
 
 /// Refuses to move a routine that a job knows by its name.

@@ -21,13 +21,13 @@ use session::timescale::chunks::schedule_retention;
 use sql::statement::definition::{Definition, MaterializedView};
 use sql::statement::ordinary::HypertableOptions;
 use sql::statement::timescale::chunk_length;
-use sql::timescale_functions::Declared;
+use sql::timescale_functions::{Declared, Function};
 use values::error::{Error, Result};
 
 use super::calls::{Row, single, tell_needless, truth};
 use super::jobs::{new_job, submit, with_arguments};
 use super::runs::length_ns;
-use super::tables::{series_table, set_options};
+use super::tables::{needless, series_table, set_options};
 use crate::ddl::ordinary::in_transaction;
 use crate::{expiry, materialized};
 
@@ -38,6 +38,8 @@ const FIRST_RUN_NS_MAX: i64 = HOUR_NS;
 /// The arguments that become members of a policy's config.
 const CONFIG_MEMBERS: &str = "drop_after compress_after compress_created_before index_name \
     start_offset end_offset buckets_per_batch max_batches_per_execution";
+/// Those among them that are an interval or an integer, besides the age of retention.
+const AGES: [&str; 4] = ["compress_after", "compress_created_before", "start_offset", "end_offset"];
 
 pub(super) async fn add(
     session: &Arc<Session>,
@@ -51,19 +53,21 @@ pub(super) async fn add(
         return in_transaction(session, &arguments.name()?, work).await.map(single);
     }
     let relation = relation_of(session, policy, arguments)?;
-    let outcome = Box::pin(add_needless(session, declared, policy, relation, arguments)).await;
-    // Released versions accept any arguments here.
-    let is_accepted = |error: &Error| {
-        ["22", "42710", "54", "55000"].iter().any(|class| error.sqlstate.starts_with(class))
-            && !session.is_postgres_mode()
-    };
-    match outcome {
-        Err(error) if is_accepted(&error) => {
-            let message = format!("{} adds no job: {}", declared.name, error.message);
-            session.notice(Notice::warning(sqlstate::WARNING, message));
-            Ok(single(NO_JOB))
-        }
-        other => other.map(single),
+    Box::pin(add_needless(session, declared, policy, relation, arguments)).await.map(single)
+}
+
+/// Answers as released versions do. Outside of PostgreSQL mode, only retention has policies.
+pub(super) fn without_job(
+    session: &Session,
+    declared: &Declared,
+    arguments: &Arguments,
+) -> Result<Vec<Row>> {
+    let refreshed = || materialized::refresh(session, &arguments.name()?);
+    match declared.function {
+        Function::AddPolicy(JobPolicy::Refresh) => refreshed().map(|()| single(0)),
+        Function::RemovePolicy(JobPolicy::Refresh) => refreshed().map(|()| single("")),
+        Function::AddPolicy(_) => needless(session, declared, arguments).map(|_| single(NO_JOB)),
+        _ => needless(session, declared, arguments).map(|_| single(truth(true))),
     }
 }
 
@@ -73,11 +77,10 @@ fn relation_of(
     policy: JobPolicy,
     arguments: &Arguments,
 ) -> Result<(DatabaseId, TableId)> {
-    let name = arguments.name()?;
     if policy == JobPolicy::Refresh {
-        materialized::refresh(session, &name)?;
+        materialized::refresh(session, &arguments.name()?)?;
     }
-    let Some(view) = session.view_named(&name) else {
+    let Some(view) = arguments.view(session) else {
         return series_table(session, arguments).map(|table| (table.database, table.id));
     };
     session.check(runtime::access::Need::own_view(&view))?;
@@ -92,6 +95,11 @@ async fn add_needless(
     (database, relation): (DatabaseId, TableId),
     arguments: &Arguments,
 ) -> Result<i32> {
+    for name in AGES {
+        if arguments.text(name).is_some_and(|age| age.parse::<i64>().is_err()) {
+            arguments.interval(name)?;
+        }
+    }
     let (catalog, settings) = (session.catalog(), settings_of(session, policy, arguments)?);
     let is_same = |job: &ScheduledJob| {
         policy != JobPolicy::Refresh || offsets(&job.settings) == offsets(&settings)
@@ -228,8 +236,7 @@ pub(super) async fn remove(
     session.submit_all(deletes).await?;
     if !is_found {
         // TimescaleDB gives new hypertables a columnstore policy, which programs then remove.
-        let must_exist =
-            is_retention || (session.is_postgres_mode() && policy != JobPolicy::Compression);
+        let must_exist = policy != JobPolicy::Compression;
         let message = described(policy, "not found", arguments)?;
         if must_exist && !arguments.is_set("if_exists") && !arguments.is_set("if_not_exists") {
             return Err(Error::new(sqlstate::UNDEFINED_OBJECT, message));
@@ -238,7 +245,7 @@ pub(super) async fn remove(
     }
     Ok(match policy {
         JobPolicy::Retention | JobPolicy::Refresh => single(""),
-        _ => single(truth(is_found || !session.is_postgres_mode())),
+        _ => single(truth(is_found)),
     })
 }
 

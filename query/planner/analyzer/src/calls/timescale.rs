@@ -26,18 +26,24 @@ impl Analyzer<'_> {
         list: &[ast::FunctionArg],
         place: Place,
     ) -> Result<Option<(Callable, Expr)>> {
+        let is_postgres_mode = self.catalog.is_postgres_mode();
         // The reader of a view would lend it the privileges.
-        if declared.function.has_effects() && !self.is_in_own_text() {
+        if declared.function.has_effects(is_postgres_mode) && !self.is_in_own_text() {
             return Err(Error::unsupported(format!("{} in a view or a default", declared.name))
                 .hint("call it in a statement or a procedure"));
         }
         self.is_specific = true;
         let (mut written, mut values) = (Vec::new(), vec![lit(self.unique_name("?call"))]);
-        for argument in list {
+        for (at, argument) in list.iter().enumerate() {
             let (name, tree) = name_and_value(argument)?;
             let tree = tree.map_err(|_| Error::unsupported("a row as an argument"))?;
-            let value = self.expr(without_regclass(tree))?;
-            values.push(self.cast(value, &ast::DataType::Text)?.expr);
+            let value = self.expr(without_regclass(tree));
+            let value = value.and_then(|value| self.cast(value, &ast::DataType::Text));
+            // It was analyzed all the same, because it may have parameters.
+            if !is_postgres_mode && declared.has_ignored(at, name.as_deref()) {
+                continue;
+            }
+            values.push(value?.expr);
             written.push(name);
         }
         let routine = self.routine_of(declared, &declared.names_of(&written)?, place);
