@@ -49,7 +49,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 66] = [
     ("COPY VNODE", "COPY VNODE v TO NODE n"),
     (
         "CREATE ALERT",
-        "CREATE [OR REPLACE] ALERT name EVERY '1m' [DELAY '15s'] [FOR '5m'] [LABELS (k = 'v', …)] [ANNOTATIONS (k = 'v', …)] [NOTIFY receiver, …] AS query | PROMQL 'expression'",
+        "CREATE [OR REPLACE] ALERT name EVERY '1m' [DELAY '15s'] [FOR '5m'] [KEEP FIRING FOR '5m'] [LIMIT n] [NAMED 'alertname'] [LABELS (k = 'v', …)] [ANNOTATIONS (k = 'v', …)] [NOTIFY receiver, …] AS query | PROMQL 'expression'",
     ),
     (
         "CREATE DATABASE",
@@ -71,7 +71,7 @@ pub(crate) const STATEMENTS: [(&str, &str); 66] = [
     ("CREATE ROLE", "CREATE ROLE [IF NOT EXISTS] r [INHERIT owner | member]"),
     (
         "CREATE RULE",
-        "CREATE RULE [IF NOT EXISTS] name EVERY '1m' [DELAY '15s'] AS PROMQL 'expression'",
+        "CREATE [OR REPLACE] RULE name EVERY '1m' [DELAY '15s'] [NAMED 'metric'] [LABELS (k = 'v', …)] [LIMIT n] AS PROMQL 'expression'",
     ),
     ("CREATE SEQUENCE", "CREATE SEQUENCE [IF NOT EXISTS] s [START n] [INCREMENT n] [OWNED BY t.c]"),
     (

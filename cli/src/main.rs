@@ -22,6 +22,7 @@ mod ready;
 mod recovery;
 mod render;
 mod repl;
+mod rule_files;
 mod tls;
 mod wire;
 
@@ -94,6 +95,8 @@ enum Task {
     },
     /// Fills a table with series and tells the rate.
     Generate(generate::Generate),
+    /// Loads Prometheus' rule files as alerts and recording rules. Run it again to update them.
+    LoadRules(rule_files::LoadRules),
     /// Moves a running PostgreSQL or TimescaleDB database here. Run it again to resume.
     Move(moving::Move),
     /// Ends with 0 if the server takes connections, else with 1. Needs no password.
@@ -127,6 +130,7 @@ fn main() -> ExitCode {
             let written = clap_mangen::generate_to(Arguments::command(), folder);
             return done(written.map_err(|error| format!("{}: {error}", folder.display())));
         }
+        Some(Task::LoadRules(wanted)) if wanted.print => return done(rule_files::print(wanted)),
         _ => {}
     }
     let runtime =
@@ -167,6 +171,9 @@ async fn run(arguments: Arguments) -> ExitCode {
     let mut well = true;
     match task {
         Some(Task::Generate(wanted)) => return done(generate::run(shell.client, wanted).await),
+        Some(Task::LoadRules(wanted)) => {
+            return done(rule_files::load(&shell.client, &wanted).await);
+        }
         Some(Task::DumpDdl { tenant }) => return done(shell.dump_ddl(&tenant).await),
         Some(Task::Move(wanted)) => return done(moving::run(&mut shell.client, &wanted).await),
         Some(Task::RestorePgDump { file, everything }) => {

@@ -91,6 +91,7 @@ const RUNS: &[&str] = &[
     "clients/encryption.py Upgrade",
     "clients/logins.py Upgrade",
     "clients/index_rules.py RollingUpgrade",
+    "clients/rule_files.py Upgrade",
     "clients/timescale_move.py Upgrade",
     "clients/released_temporary.py",
     "kubernetes/chart.py",

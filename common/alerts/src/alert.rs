@@ -18,7 +18,7 @@ pub(crate) const RESERVED: [&str; 3] = [ALERT_NAME, ALERT_STATE, "__name__"];
 pub type Labels = BTreeMap<String, String>;
 
 /// The definition of an alert.
-// FORMAT: docs/formats/alerts.md, v1
+// FORMAT: docs/formats/alerts.md, v2
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {
     /// The query, each of whose results is an instance.
@@ -33,6 +33,33 @@ pub struct Alert {
     pub receivers: BTreeSet<String>,
     /// When it was created, not counting replacements. Earlier states are those of a dropped alert of its name.
     pub created_ns: i64,
+    /// Stored only if one is set.
+    #[serde(default, skip_serializing_if = "AlertOptions::is_unset")]
+    pub options: AlertOptions,
+}
+
+/// What version 2 of the definition adds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AlertOptions {
+    /// The label `alertname`, if that is not the name of the schedule.
+    pub alert_name: Option<String>,
+    /// How long an instance goes on firing after the first run that lacks it.
+    pub keep_firing_ns: i64,
+    /// A run with more results than this fails.
+    pub limit: Option<u32>,
+    /// Whether templates print a million as `1e+06`, and labels may depend on the value.
+    pub is_like_prometheus: bool,
+    /// `$externalLabels`. An instance also gets those that it lacks.
+    pub external_labels: Labels,
+    /// `$externalURL`.
+    pub external_url: String,
+}
+
+impl AlertOptions {
+    fn is_unset(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// The query of an alert.
@@ -60,16 +87,28 @@ impl Alert {
         serde_json::to_string(self).expect("all keys are strings")
     }
 
+    /// Returns the label `alertname` of its instances.
+    pub fn name<'a>(&'a self, schedule_name: &'a str) -> &'a str {
+        self.options.alert_name.as_deref().unwrap_or(schedule_name)
+    }
+
+    /// Returns whether nodes of 0.3.0 would fail to evaluate it, or ignore a part of it.
+    pub fn needs_version_2(&self) -> bool {
+        let has_logic = |text: &str| Template::parse(text).is_ok_and(|it| it.uses.has_logic);
+        !self.options.is_unset() || self.templates().any(has_logic)
+    }
+
     /// Checks the templates, and returns the labels of a result that they refer to.
     ///
     /// # Errors
     /// A template is malformed, or a label is reserved or depends on the value.
     pub fn check_templates(&self) -> Result<BTreeSet<&str>, Error> {
+        let mut names = self.labels.keys().chain(self.options.external_labels.keys());
+        if let Some(name) = names.find(|name| RESERVED.contains(&name.as_str())) {
+            return Err(Error::Invalid(format!("the label \"{name}\" is reserved")));
+        }
         for (name, text) in &self.labels {
-            if RESERVED.contains(&name.as_str()) {
-                return Err(Error::Invalid(format!("the label \"{name}\" is reserved")));
-            }
-            if Template::parse(text)?.has_value() {
+            if Template::parse(text)?.uses.has_value && !self.options.is_like_prometheus {
                 return Err(Error::Invalid(format!(
                     "$value in the label \"{name}\" would make a new instance of each value: use \
                      an annotation"
@@ -77,9 +116,13 @@ impl Alert {
             }
         }
         let mut names = BTreeSet::new();
-        for text in self.labels.values().chain(self.annotations.values()) {
-            names.extend(Template::parse(text)?.label_names());
+        for text in self.templates() {
+            names.extend(Template::parse(text)?.uses.labels);
         }
         Ok(names)
+    }
+
+    pub(crate) fn templates(&self) -> impl Iterator<Item = &str> {
+        self.labels.values().chain(self.annotations.values()).map(String::as_str)
     }
 }

@@ -5,28 +5,30 @@
 //! | module      | holds                                                       |
 //! |-------------|-------------------------------------------------------------|
 //! | `alert`     | the definition, as the catalog stores it                    |
-//! | `template`  | `{{ $labels.name }}` and `{{ $value }}`                     |
-//! | `numbers`   | `humanize`, `printf` and their like                         |
+//! | `recording` | that of a recording rule                                    |
+//! | `template`  | Go's templates, for labels and annotations                  |
 //! | `state`     | the instances of an alert, from one run to the next         |
 //! | `cache`     | the latest states, on the node that runs schedules          |
 //! | `messages`  | the JSON for Alertmanager and for webhooks                  |
 //! | `receivers` | their settings, and the requests to them                    |
 //!
-//! Change `alert` or `state`: also touch docs/formats/alerts.md and `tests/fixtures`.
+//! Change `alert`, `recording` or `state`: also touch docs/formats/alerts.md and `tests/fixtures`.
 
 mod alert;
 mod cache;
 mod messages;
-mod numbers;
 mod receivers;
+mod recording;
 mod state;
 mod template;
 
-pub use alert::{ALERT_NAME, ALERT_STATE, Alert, Condition, Labels};
+pub use alert::{ALERT_NAME, ALERT_STATE, Alert, AlertOptions, Condition, Labels};
 pub use cache::StateCache;
 pub use messages::{Origin, rfc3339};
 pub use receivers::{Receiver, ReceiverConfig, ReceiverKind, Receivers};
+pub use recording::RecordingRule;
 pub use state::{INSTANCES_MAX, Instance, Phase, STATE_BYTES_MAX, State, Tick};
+pub use template::Lookups;
 
 /// Why an alert cannot be defined, evaluated or sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,6 +46,9 @@ pub enum Error {
         STATE_BYTES_MAX
     )]
     Limit,
+    /// There are more results than the definition allows.
+    #[error("exceeded the limit of {0} results")]
+    OwnLimit(u32),
     /// A receiver did not take a message.
     #[error("{0}")]
     Undelivered(String),

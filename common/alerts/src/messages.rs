@@ -108,7 +108,7 @@ fn for_webhook(receiver: &str, instances: &[&Instance], origin: Origin<'_>) -> V
         "truncatedAlerts": 0,
         "status": phase.name(),
         "receiver": receiver,
-        "groupLabels": { ALERT_NAME: name },
+        "groupLabels": { ALERT_NAME: instances[0].labels.get(ALERT_NAME) },
         "commonLabels": common(|instance| &instance.labels),
         "commonAnnotations": common(|instance| &instance.annotations),
         "externalURL": "",

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Error;
 use crate::alert::{ALERT_NAME, Alert, Labels, RESERVED};
-use crate::template::Template;
+use crate::template::{Expansion, Lookups, Template, plain_number};
 
 /// The most results of a run, and the most resolved instances that wait for a receiver.
 pub const INSTANCES_MAX: usize = 1_000;
@@ -23,7 +23,7 @@ const RESOLVED_AGE_NS_MAX: i64 = DAY_NS;
 /// One run of an alert.
 #[derive(Clone, Copy, Debug)]
 pub struct Tick<'a> {
-    /// The name of the alert.
+    /// The name of the alert's schedule.
     pub name: &'a str,
     /// When the run was due.
     pub time_ns: i64,
@@ -32,7 +32,7 @@ pub struct Tick<'a> {
 }
 
 /// The instances of an alert.
-// FORMAT: docs/formats/alerts.md, v1
+// FORMAT: docs/formats/alerts.md, v2
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
     /// When the last run was due whose query succeeded.
@@ -58,6 +58,9 @@ pub struct Instance {
     pub resolved_ns: Option<i64>,
     /// The receivers that know of its present phase.
     pub told: BTreeSet<String>,
+    /// Since when runs have lacked the result, while it is kept firing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_ns: Option<i64>,
 }
 
 /// How far an instance has come.
@@ -111,11 +114,12 @@ impl State {
         alert: &Alert,
         tick: Tick<'_>,
         results: Vec<(Labels, f64)>,
+        lookups: &Lookups,
     ) -> Result<Self, Error> {
         let now = tick.time_ns;
         let has_gap = now.saturating_sub(self.evaluated_ns) > tick.every_ns + GAP_NS_MAX;
         let before: BTreeMap<_, _> = self.active().map(|it| (&it.labels, it)).collect();
-        let mut instances = new_instances(alert, tick, results)?;
+        let mut instances = new_instances(alert, tick, results, lookups)?;
         for instance in &mut instances {
             let old = before.get(&instance.labels);
             if let Some(old) = old.filter(|old| old.phase() == Phase::Firing || !has_gap) {
@@ -126,6 +130,7 @@ impl State {
                 instance.fired_ns.get_or_insert(now);
             }
         }
+        self.keep_firing(alert, now, &mut instances);
         let firing = instances.iter().filter(|instance| instance.phase() == Phase::Firing);
         let firing: BTreeSet<_> = firing.map(|instance| &instance.labels).collect();
         let ended = self.instances.iter().filter(|old| !firing.contains(&old.labels));
@@ -139,6 +144,26 @@ impl State {
         let mut next = Self { evaluated_ns: now, instances };
         next.forget_delivered(alert);
         Ok(next)
+    }
+
+    /// Adds to the sorted instances of a run those that fire although it lacks them, within the limits.
+    fn keep_firing(&self, alert: &Alert, now: i64, instances: &mut Vec<Instance>) {
+        let (found_count, keep_ns) = (instances.len(), alert.options.keep_firing_ns);
+        let mut bytes: usize = instances.iter().map(Instance::size_bytes).sum();
+        for old in self.instances.iter().filter(|it| keep_ns > 0 && it.phase() == Phase::Firing) {
+            let missing_ns = old.missing_ns.unwrap_or(now);
+            if now.saturating_sub(missing_ns) < keep_ns
+                && instances[..found_count]
+                    .binary_search_by(|it| it.labels.cmp(&old.labels))
+                    .is_err()
+                && instances.len() < INSTANCES_MAX
+                && bytes + old.size_bytes() <= STATE_BYTES_MAX
+            {
+                bytes += old.size_bytes();
+                instances.push(Instance { missing_ns: Some(missing_ns), ..old.clone() });
+            }
+        }
+        instances.sort_by(|one, other| one.labels.cmp(&other.labels));
     }
 
     /// Notes that a receiver has taken the message about this state.
@@ -184,23 +209,32 @@ fn new_instances(
     alert: &Alert,
     tick: Tick<'_>,
     results: Vec<(Labels, f64)>,
+    lookups: &Lookups,
 ) -> Result<Vec<Instance>, Error> {
+    if let Some(limit) = alert.options.limit.filter(|limit| results.len() > *limit as usize) {
+        return Err(Error::OwnLimit(limit));
+    }
+    let (label_templates, annotation_templates) =
+        (parsed(&alert.labels)?, parsed(&alert.annotations)?);
+    let mut expansion = Expansion::new(alert, tick.time_ns, lookups);
     let (mut instances, mut bytes) = (Vec::new(), 0);
     for (mut labels, value) in results {
-        let (number, value, mut bytes_left) = (value, value_text(value), STATE_BYTES_MAX - bytes);
-        let mut filled = |templates: &Labels| -> Result<Labels, Error> {
-            let fill = |(name, text): (&String, &String)| -> Result<_, Error> {
-                Ok((
-                    name.clone(),
-                    Template::parse(text)?.fill(&labels, (number, &value), &mut bytes_left)?,
-                ))
-            };
-            templates.iter().map(fill).collect()
-        };
-        let (own, annotations) = (filled(&alert.labels)?, filled(&alert.annotations)?);
+        expansion.begin(&labels, value);
+        let (value, mut bytes_left) = (plain_number(value), STATE_BYTES_MAX - bytes);
+        let own = filled(&mut expansion, &label_templates, &mut bytes_left)?;
+        // The text of the error would make a new instance, and resolve the one that fires.
+        if expansion.take_has_unanswered() {
+            let message = "the queries in the labels are too many, or take too long";
+            return Err(Error::Invalid(message.to_owned()));
+        }
+        let annotations = filled(&mut expansion, &annotation_templates, &mut bytes_left)?;
+        expansion.take_has_unanswered();
         labels.extend(own);
         labels.retain(|name, value| !value.is_empty() && !RESERVED.contains(&name.as_str()));
-        labels.insert(ALERT_NAME.to_owned(), tick.name.to_owned());
+        for (name, value) in alert.options.external_labels.iter().filter(|it| !it.1.is_empty()) {
+            labels.entry(name.clone()).or_insert_with(|| value.clone());
+        }
+        labels.insert(ALERT_NAME.to_owned(), alert.name(tick.name).to_owned());
         let instance =
             Instance { labels, annotations, value, active_ns: tick.time_ns, ..Instance::default() };
         bytes += instance.size_bytes();
@@ -216,10 +250,18 @@ fn new_instances(
     }
 }
 
-fn value_text(value: f64) -> String {
-    match value.abs() {
-        f64::INFINITY => if value > 0.0 { "+Inf" } else { "-Inf" }.to_owned(),
-        0.0 | 1e-6..1e21 => value.to_string(),
-        _ => format!("{value:e}"),
+fn parsed(templates: &Labels) -> Result<Vec<(&String, Template<'_>)>, Error> {
+    templates.iter().map(|(name, text)| Ok((name, Template::parse(text)?))).collect()
+}
+
+fn filled(
+    expansion: &mut Expansion<'_>,
+    templates: &[(&String, Template<'_>)],
+    bytes_left: &mut usize,
+) -> Result<Labels, Error> {
+    let mut texts = Labels::new();
+    for (name, template) in templates {
+        texts.insert(String::clone(name), expansion.fill(template, bytes_left)?);
     }
+    Ok(texts)
 }

@@ -9,7 +9,7 @@ use influxql::{Measurement, Parameters, Statement};
 use meta::{Catalog, ScheduleDefinition, ScheduleKind};
 use model::{DatabaseId, ScheduleId};
 use promql::{Matcher, NAME, Options, Query, Steps, Test};
-use statements::alerts::{Alert, Condition};
+use statements::alerts::{Alert, Condition, RecordingRule};
 
 /// Some tables of a database.
 struct Tables {
@@ -64,8 +64,10 @@ impl Footprint {
 
     fn of_rule(rule: &ScheduleDefinition) -> Option<Self> {
         let database = rule.database?;
-        let writes = vec![Tables { database, names: Names::Rule(rule.name.clone()) }];
-        Some(Self { writes, ..Self::of_promql(database, &rule.text)? })
+        let recording = RecordingRule::decode(&rule.text);
+        let names = Names::Rule(recording.metric(&rule.name).to_owned());
+        let writes = vec![Tables { database, names }];
+        Some(Self { writes, ..Self::of_promql(database, &recording.expression)? })
     }
 
     fn of_alert(alert: &ScheduleDefinition) -> Option<Self> {

@@ -30,6 +30,11 @@ fn alerts_fire_and_resolve_through_restarts_and_failures() {
     run_on_one_node("alerts.py");
 }
 
+#[test]
+fn rule_files_load_and_their_templates_read_as_in_prometheus() {
+    run_on_one_node("rule_files.py");
+}
+
 fn run_on_one_node(script: &str) {
     let arguments = [binary("cnosdb").display().to_string(), "Single".to_owned()];
     assert!(python(script, &arguments).ends_with("ok\n"));

@@ -230,6 +230,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "session",
             "backup",
             "lake",
+            "go_regex",
             "influxql",
             "promql",
         ],

@@ -3,12 +3,19 @@
 #![allow(clippy::unwrap_used, reason = "tests stop where they do not get what they want")]
 
 use alerts::Phase::{Firing, Pending, Resolved};
-use alerts::{Alert, Error, Instance, Labels, Origin, Phase, ReceiverKind, State, Tick};
+use alerts::{
+    Alert, Error, Instance, Labels, Lookups, Origin, Phase, ReceiverKind, RecordingRule, State,
+    Tick,
+};
 use model::time::MINUTE_NS;
 use serde_json::{Value, json};
 
 const ALERT: &str = include_str!("../fixtures/alert_v1.json");
 const FIRING: &str = include_str!("../fixtures/state_v1.json");
+/// Fires at once, and for two minutes after the first run that lacks its result.
+const ALERT_2: &str = include_str!("../fixtures/alert_v2.json");
+const KEPT_FIRING: &str = include_str!("../fixtures/state_v2.json");
+const RULE_2: &str = include_str!("../fixtures/rule_v2.json");
 
 fn alert() -> Alert {
     Alert::decode(ALERT).unwrap()
@@ -19,8 +26,13 @@ fn tick(minute: i64) -> Tick<'static> {
 }
 
 fn run(state: &State, minute: i64, entities: &[&str]) -> Result<State, Error> {
+    run_of(&alert(), state, minute, entities)
+}
+
+fn run_of(alert: &Alert, state: &State, minute: i64, entities: &[&str]) -> Result<State, Error> {
+    let lookups = Lookups::new(|_| Err("these templates have no patterns".to_owned()));
     let result = |id: &&str| (Labels::from([("entity.id".to_owned(), (*id).to_owned())]), 31.5);
-    state.after(&alert(), tick(minute), entities.iter().map(result).collect())
+    state.after(alert, tick(minute), entities.iter().map(result).collect(), &lookups)
 }
 
 fn hot_at(minutes: &[i64]) -> State {
@@ -42,6 +54,28 @@ fn definitions_and_states_of_version_1_are_read_and_written_alike() {
     state.note_delivery(&alert(), "ops");
     assert_eq!((alert().encode(), state.encode()), (ALERT.trim().into(), FIRING.trim().into()));
     assert_eq!(State::decode(FIRING), Ok(state));
+}
+
+#[test]
+fn definitions_and_states_of_version_2_are_read_and_written_alike() {
+    let (newer, rule) = (Alert::decode(ALERT_2).unwrap(), RecordingRule::decode(RULE_2));
+    let state = run_of(&newer, &State::default(), 1, &["roof"]).unwrap();
+    let state = run_of(&newer, &state, 2, &[]).unwrap();
+    assert_eq!(
+        [newer.encode(), state.encode(), rule.encode()],
+        [ALERT_2, KEPT_FIRING, RULE_2].map(str::trim)
+    );
+    assert!(newer.needs_version_2() && !alert().needs_version_2());
+    assert_eq!(RecordingRule::decode(r#"{"expression"}"#).encode(), r#"{"expression"}"#);
+}
+
+#[test]
+fn an_instance_is_kept_firing_from_the_first_run_that_lacks_it() {
+    let (alert, kept) = (Alert::decode(ALERT_2).unwrap(), State::decode(KEPT_FIRING).unwrap());
+    assert_eq!(phases(&run_of(&alert, &kept, 3, &[]).unwrap()), [Firing]);
+    assert_eq!(phases(&run_of(&alert, &kept, 4, &[]).unwrap()), [Resolved]);
+    let back = run_of(&alert, &kept, 3, &["roof"]).unwrap();
+    assert_eq!(phases(&run_of(&alert, &back, 4, &[]).unwrap()), [Firing]);
 }
 
 #[test]

@@ -19,7 +19,7 @@ pub(super) fn groups(all: &[AlertStatus], parameters: &Parameters) -> Result<Val
     };
     let wanted = all.iter().filter(|status| {
         let name = status.schedule.definition.name.as_str();
-        passes("rule_name[]", name)
+        passes("rule_name[]", status.alert.name(name))
             && passes("rule_group[]", name)
             && passes("file[]", &status.database)
     });
@@ -54,10 +54,13 @@ fn group(
     };
     let mut rule = json!({
         "type": "alerting",
-        "name": definition.name,
+        "name": alert.name(&definition.name),
         "query": query,
         "duration": seconds(alert.for_ns),
-        "keepFiringFor": 0,
+        "keepFiringFor": match alert.options.keep_firing_ns {
+            0 => json!(0),
+            ns => json!(seconds(ns)),
+        },
         "labels": alert.labels,
         "annotations": alert.annotations,
         "state": phase.map_or("inactive", Phase::name),
@@ -73,7 +76,7 @@ fn group(
         "name": definition.name,
         "file": database,
         "interval": seconds(definition.every_ns),
-        "limit": 0,
+        "limit": alert.options.limit.unwrap_or(0),
         "evaluationTime": 0,
         "lastEvaluation": rfc3339(evaluated_ns),
         "rules": [rule],

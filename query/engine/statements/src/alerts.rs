@@ -3,7 +3,7 @@
 //! | module    | holds                                                              |
 //! |-----------|--------------------------------------------------------------------|
 //! | `create`  | CREATE ALERT, and a definition as SQL again                        |
-//! | `results` | evaluates the query of an alert                                    |
+//! | `results` | evaluates the queries of an alert and its templates                |
 //! | `tables`  | the stored state, and the metrics `ALERTS` and `ALERTS_FOR_STATE`  |
 //! | `run`     | one run: evaluate, store, notify                                   |
 
@@ -14,7 +14,9 @@ mod tables;
 
 use std::sync::Arc;
 
-pub use alerts::{Alert, Condition, Instance, Phase, ReceiverConfig, Receivers, rfc3339};
+pub use alerts::{
+    Alert, Condition, Instance, Phase, ReceiverConfig, Receivers, RecordingRule, rfc3339,
+};
 use alerts::{Receiver, State};
 use catalog::descriptions::time_text;
 use futures::future::BoxFuture;
@@ -143,7 +145,7 @@ fn error(error: alerts::Error) -> Error {
     let code = match error {
         alerts::Error::Invalid(_) => sqlstate::INVALID_PARAMETER_VALUE,
         alerts::Error::Duplicate(_) => sqlstate::CARDINALITY_VIOLATION,
-        alerts::Error::Limit => sqlstate::PROGRAM_LIMIT_EXCEEDED,
+        alerts::Error::Limit | alerts::Error::OwnLimit(_) => sqlstate::PROGRAM_LIMIT_EXCEEDED,
         alerts::Error::Undelivered(_) => sqlstate::CONNECTION_FAILURE,
     };
     Error::new(code, error.to_string())

@@ -259,7 +259,7 @@ fn schedule_lines(catalog: &Catalog, tenant: &Tenant) -> Vec<(UserId, String)> {
         let all = catalog.active_schedules().map(|schedule| &schedule.definition);
         for one in all.filter(|one| one.tenant == tenant.id && one.kind == kind) {
             let line = match kind {
-                Rule => rule_line(catalog, one),
+                Rule => crate::schedules::rule_statement(catalog, one),
                 Alert => crate::alerts::create::statement(catalog, one),
                 _ => crate::sources::listing::statement(catalog, one),
             };
@@ -306,16 +306,6 @@ fn object_name(catalog: &Catalog, object: GrantObject) -> Option<String> {
             format!("TABLE {}.{}", quoting::name(&database.name), quoting::name(name))
         }
     })
-}
-
-fn rule_line(catalog: &Catalog, rule: &meta::ScheduleDefinition) -> Option<String> {
-    let database = quoting::name(&catalog.database_by_id(rule.database?)?.name);
-    let (name, every) = (quoting::name(&rule.name), exact_span(Span::Ns(rule.every_ns)));
-    let mut line = format!("CREATE RULE IF NOT EXISTS {database}.{name} EVERY '{every}'");
-    if rule.delay_ns > 0 {
-        put(&mut line, format_args!(" DELAY '{}'", exact_span(Span::Ns(rule.delay_ns))));
-    }
-    Some(format!("{line} AS PROMQL {}", quoting::text(&rule.text)))
 }
 
 fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String>) {

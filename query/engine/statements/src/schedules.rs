@@ -2,18 +2,25 @@
 
 use std::sync::Arc;
 
+use alerts::{Labels, RecordingRule};
 use catalog::descriptions::time_text;
-use meta::{Catalog, Command, Schedule, ScheduleDefinition, ScheduleKind};
+use meta::{Catalog, Command, Formats, Schedule, ScheduleDefinition, ScheduleKind};
+use model::sqlstate;
 use model::time::{Span, exact_span};
 use runtime::access::{Need, Object};
 use session::Session;
 use sql::statement::definition::{Definition, NewRule};
 use values::error::{Error, Result};
+use values::quoting;
 
 use crate::alerts::create::{clauses, create_alert};
 use crate::ddl::{skip, submit};
-
+use crate::nodes::require_formats;
 use crate::output::Output;
+use crate::promql::NAME;
+
+/// The first version of the catalog whose nodes read version 2 of alerts and recording rules.
+pub(crate) const VERSION_2_FORMATS: u32 = Formats::SCHEDULED_JOBS;
 
 /// Columns of SHOW SCHEDULES.
 pub(crate) const COLUMNS: [&str; 10] = [
@@ -53,25 +60,91 @@ async fn create_rule(session: &Session, rule: &NewRule) -> Result<Output> {
     let database = session.user_database(&database)?.id;
     session.check(Need::Define(Object::database(database)))?;
     let (who, kind) = (session.identity(), ScheduleKind::Rule);
-    if rule.if_not_exists
-        && session.catalog().schedule(who.tenant, Some(database), kind, name).is_some()
-    {
+    let old = session.catalog().schedule(who.tenant, Some(database), kind, name).cloned();
+    if rule.if_not_exists && old.is_some() {
         return Ok(skip(session, "rule", name, "already exists", TAG));
     }
+    let old = old.filter(|_| rule.replace);
+    if old.is_some() {
+        session.check(Need::own_schema(database))?;
+    }
     crate::promql::check(&rule.expression)?;
+    if rule.labels.contains_key(NAME) {
+        let message = format!("the label \"{NAME}\" is reserved");
+        return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint("use NAMED"));
+    }
+    let recording = RecordingRule {
+        expression: rule.expression.clone(),
+        metric: rule.named.clone(),
+        labels: rule.labels.clone(),
+        limit: rule.limit,
+    };
+    if recording.needs_version_2() {
+        require_formats(session, VERSION_2_FORMATS, "a rule with NAMED, LABELS or LIMIT").await?;
+    }
     let definition = ScheduleDefinition {
         name: name.to_owned(),
         tenant: who.tenant,
         database: Some(database),
         owner: session.new_owner()?,
         kind,
-        text: rule.expression.clone(),
+        text: recording.encode(),
         every_ns: rule.every_ns,
         offset_ns: 0,
         delay_ns: rule.delay_ns,
     };
-    session.create_schedule(definition).await?;
+    put_schedule(session, definition, old.as_deref()).await?;
     Ok(Output::Done(TAG))
+}
+
+/// Creates a rule or an alert, or replaces one. One that does not change goes on undisturbed.
+pub(crate) async fn put_schedule(
+    session: &Session,
+    definition: ScheduleDefinition,
+    replaced: Option<&Schedule>,
+) -> Result<()> {
+    let Some(old) = replaced else { return session.create_schedule(definition).await };
+    if old.definition == definition && !old.progress.is_paused {
+        return Ok(());
+    }
+    // The runs of a rule that still wait for its delay would leave a gap in its metric.
+    let waiting_ns =
+        if definition.kind == ScheduleKind::Rule { old.definition.delay_ns } else { 0 };
+    let create = Command::CreateSchedule { definition, now: session.now_ns() - waiting_ns };
+    session.submit_all(vec![Command::DropSchedule { schedule: old.id }, create]).await
+}
+
+/// Returns the statement that creates a rule again.
+pub(crate) fn rule_statement(catalog: &Catalog, rule: &ScheduleDefinition) -> Option<String> {
+    let database = quoting::name(&catalog.database_by_id(rule.database?)?.name);
+    let (name, every) = (quoting::name(&rule.name), exact_span(Span::Ns(rule.every_ns)));
+    let clauses = rule_clauses(rule);
+    Some(format!("CREATE RULE IF NOT EXISTS {database}.{name} EVERY '{every}' {clauses}"))
+}
+
+/// Returns what follows the interval in that statement.
+fn rule_clauses(schedule: &ScheduleDefinition) -> String {
+    let rule = RecordingRule::decode(&schedule.text);
+    let clauses = [
+        duration_clause("DELAY", schedule.delay_ns),
+        rule.limit.map(|limit| format!("LIMIT {limit}")),
+        rule.metric.as_ref().map(|metric| format!("NAMED {}", quoting::text(metric))),
+        pairs_clause("LABELS", &rule.labels),
+        Some(format!("AS PROMQL {}", quoting::text(&rule.expression))),
+    ];
+    clauses.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+pub(crate) fn duration_clause(words: &str, ns: i64) -> Option<String> {
+    (ns > 0).then(|| format!("{words} '{}'", exact_span(Span::Ns(ns))))
+}
+
+pub(crate) fn pairs_clause(words: &str, pairs: &Labels) -> Option<String> {
+    let pair = |(name, text): (&String, &String)| {
+        format!("{} = {}", quoting::name(name), quoting::text(text))
+    };
+    let list: Vec<_> = pairs.iter().map(pair).collect();
+    (!list.is_empty()).then(|| format!("{words} ({})", list.join(", ")))
 }
 
 /// Drops a rule or an alert.
@@ -167,7 +240,12 @@ fn line(catalog: &Catalog, schedule: &Schedule, now: i64) -> Vec<String> {
         next.map(time_text).unwrap_or_default(),
         progress.skipped.to_string(),
         progress.error.clone().unwrap_or_default(),
-        clauses(definition).unwrap_or_else(|| definition.text.clone()),
+        match definition.kind {
+            ScheduleKind::Rule if RecordingRule::decode(&definition.text).needs_version_2() => {
+                rule_clauses(definition)
+            }
+            _ => clauses(definition).unwrap_or_else(|| definition.text.clone()),
+        },
     ]
 }
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use alerts::{Alert, Condition, Labels};
+use alerts::{Alert, AlertOptions, Condition};
 use datafusion::sql::sqlparser::ast;
-use meta::{Catalog, Command, Formats, ScheduleDefinition, ScheduleKind};
+use meta::{Catalog, Formats, ScheduleDefinition, ScheduleKind};
 use model::Dialect;
 use model::sqlstate;
 use model::time::{Span, exact_span};
@@ -21,6 +21,7 @@ use super::{error, receiver};
 use crate::ddl::skip;
 use crate::nodes::require_formats;
 use crate::output::Output;
+use crate::schedules::{VERSION_2_FORMATS, duration_clause, pairs_clause, put_schedule};
 use crate::views::{columns_of_statement, qualify};
 
 const TAG: &str = "CREATE ALERT";
@@ -36,10 +37,9 @@ pub(crate) async fn create_alert(session: &Session, new: &NewAlert) -> Result<Ou
     }
     check_ttl(&database, new)?;
     let mut alert = checked(session, &database.name, new).await?;
-    let mut commands = Vec::new();
-    if let Some(old) = old.filter(|_| new.replace) {
+    let old = old.filter(|_| new.replace);
+    if let Some(old) = &old {
         alert.created_ns = Alert::decode(&old.definition.text).map_err(error)?.created_ns;
-        commands.push(Command::DropSchedule { schedule: old.id });
     }
     let definition = ScheduleDefinition {
         name: name.to_owned(),
@@ -53,8 +53,11 @@ pub(crate) async fn create_alert(session: &Session, new: &NewAlert) -> Result<Ou
         delay_ns: new.delay_ns,
     };
     require_formats(session, Formats::ALERTS, "an alert").await?;
-    commands.push(Command::CreateSchedule { definition, now: session.now_ns() });
-    session.submit_all(commands).await?;
+    if alert.needs_version_2() {
+        require_formats(session, VERSION_2_FORMATS, "an alert with these clauses or templates")
+            .await?;
+    }
+    put_schedule(session, definition, old.as_deref()).await?;
     Ok(Output::Done(TAG))
 }
 
@@ -69,20 +72,20 @@ pub(crate) fn statement(catalog: &Catalog, schedule: &ScheduleDefinition) -> Opt
 pub(crate) fn clauses(schedule: &ScheduleDefinition) -> Option<String> {
     let alert =
         Alert::decode(&schedule.text).ok().filter(|_| schedule.kind == ScheduleKind::Alert)?;
-    let duration = |word, ns| (ns > 0).then(|| format!("{word} '{}'", exact_span(Span::Ns(ns))));
-    let pairs = |word, pairs: &Labels| {
-        let pair = |(name, text): (&String, &String)| {
-            format!("{} = {}", quoting::name(name), quoting::text(text))
-        };
-        let list: Vec<_> = pairs.iter().map(pair).collect();
-        (!list.is_empty()).then(|| format!("{word} ({})", list.join(", ")))
-    };
+    let options = &alert.options;
     let receivers: Vec<_> = alert.receivers.iter().map(|name| quoting::name(name)).collect();
     let clauses = [
-        duration("DELAY", schedule.delay_ns),
-        duration("FOR", alert.for_ns),
-        pairs("LABELS", &alert.labels),
-        pairs("ANNOTATIONS", &alert.annotations),
+        duration_clause("DELAY", schedule.delay_ns),
+        duration_clause("FOR", alert.for_ns),
+        duration_clause("KEEP FIRING FOR", options.keep_firing_ns),
+        options.limit.map(|limit| format!("LIMIT {limit}")),
+        options.alert_name.as_ref().map(|name| format!("NAMED {}", quoting::text(name))),
+        options.is_like_prometheus.then(|| "LIKE PROMETHEUS".to_owned()),
+        pairs_clause("LABELS", &alert.labels),
+        pairs_clause("ANNOTATIONS", &alert.annotations),
+        pairs_clause("EXTERNAL LABELS", &options.external_labels),
+        (!options.external_url.is_empty())
+            .then(|| format!("EXTERNAL URL {}", quoting::text(&options.external_url))),
         (!receivers.is_empty()).then(|| format!("NOTIFY {}", receivers.join(", "))),
         Some(match &alert.condition {
             Condition::Sql(query) => format!("AS {query}"),
@@ -126,6 +129,14 @@ async fn checked(session: &Session, database: &str, new: &NewAlert) -> Result<Al
         annotations: new.annotations.clone(),
         receivers: new.receivers.iter().cloned().collect(),
         created_ns: session.now_ns(),
+        options: AlertOptions {
+            alert_name: new.named.clone(),
+            keep_firing_ns: new.keep_firing_ns,
+            limit: new.limit,
+            is_like_prometheus: new.is_like_prometheus,
+            external_labels: new.external_labels.clone(),
+            external_url: new.external_url.clone(),
+        },
     };
     let named = alert.check_templates().map_err(error)?;
     if let Some(name) = columns.and_then(|all| named.into_iter().find(|it| !all.contains(*it))) {

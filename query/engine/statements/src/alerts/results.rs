@@ -3,19 +3,22 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use alerts::{Condition, INSTANCES_MAX, Labels, STATE_BYTES_MAX};
+use alerts::{Alert, Condition, INSTANCES_MAX, Labels, Lookups, STATE_BYTES_MAX};
 use bytes::BytesMut;
 use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::execution::SendableRecordBatchStream;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use go_regex::Pattern;
 use model::labels::VALUE;
 use model::sqlstate;
 use model::time::MILLISECOND_NS;
 use session::Session;
 use sql::dialect_marks;
 use sql::statement::{READ_ONLY_DEFAULT, Statement};
+use tokio::time::{Instant, timeout_at};
 use values::error::{Error, Result};
 use values::numeric::arrays::is_free;
 use values::text::{TypedColumn, typed_columns};
@@ -24,16 +27,53 @@ use super::error;
 use crate::execute::run_refreshed;
 use crate::output::Output;
 
+/// How long the queries of templates may take in a run. The alert then fires without the rest.
+const LOOKUPS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most queries that one template runs one after another.
+const LOOKUP_ROUNDS_MAX: usize = 32;
+
 /// Returns the labels and the value of each result. Statements of the session are read-only from then on.
 pub(super) async fn evaluate(
     session: &Arc<Session>,
     condition: &Condition,
     time_ns: i64,
 ) -> Result<Vec<(Labels, f64)>> {
-    let expression = match condition {
-        Condition::Sql(query) => return of_sql(session, query).await,
-        Condition::Promql(expression) => expression,
-    };
+    match condition {
+        Condition::Sql(query) => of_sql(session, query).await,
+        Condition::Promql(expression) => of_promql(session, expression, time_ns).await,
+    }
+}
+
+/// Runs the queries that the templates of an alert have for its results.
+pub(super) async fn look_up(
+    session: &Session,
+    alert: &Alert,
+    time_ns: i64,
+    results: &[(Labels, f64)],
+) -> Lookups {
+    let mut lookups = Lookups::new(|text| Pattern::new(text).map(|it| it.regex().clone()));
+    let deadline = Instant::now() + LOOKUPS_TIMEOUT;
+    for _ in 0..LOOKUP_ROUNDS_MAX {
+        let missing = lookups.missing(alert, time_ns, results);
+        if missing.is_empty() {
+            break;
+        }
+        for query in missing {
+            let answer = timeout_at(deadline, Box::pin(of_promql(session, &query, time_ns))).await;
+            let Some(samples) = answer.ok().filter(|_| Instant::now() < deadline) else {
+                return lookups;
+            };
+            lookups.answer(query, samples.map_err(|error| error.message));
+        }
+    }
+    lookups
+}
+
+async fn of_promql(
+    session: &Session,
+    expression: &str,
+    time_ns: i64,
+) -> Result<Vec<(Labels, f64)>> {
     let found =
         crate::promql::instant(session, expression, time_ns.div_euclid(MILLISECOND_NS)).await?;
     // One result too many is enough for the error.

@@ -71,8 +71,9 @@ async fn next_state(
         let message =
             format!("the query of the alert took more than {} seconds", timeout.as_secs());
         Error::new(sqlstate::QUERY_CANCELED, message)
-    })?;
-    before.after(alert, tick, results?).map_err(error)
+    })??;
+    let lookups = results::look_up(session, alert, tick.time_ns, &results).await;
+    before.after(alert, tick, results, &lookups).map_err(error)
 }
 
 /// Tells all receivers at once. Returns the state with the deliveries, and the first failure.

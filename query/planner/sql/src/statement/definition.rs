@@ -29,7 +29,7 @@ pub enum Definition {
         name: String,
         if_exists: bool,
     },
-    CreateRule(NewRule),
+    CreateRule(Box<NewRule>),
     DropRule {
         name: Vec<String>,
         if_exists: bool,
@@ -498,6 +498,13 @@ pub struct NewAlert {
     pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,
     pub receivers: Vec<String>,
+    /// The label `alertname`, if it is not the name.
+    pub named: Option<String>,
+    pub keep_firing_ns: i64,
+    pub limit: Option<u32>,
+    pub is_like_prometheus: bool,
+    pub external_labels: BTreeMap<String, String>,
+    pub external_url: String,
     pub query: AlertQuery,
 }
 
@@ -515,11 +522,16 @@ pub enum AlertQuery {
 /// A recording rule to be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewRule {
-    /// The metric that it writes, with or without its database.
+    /// Its name, with or without its database.
     pub name: Vec<String>,
     pub if_not_exists: bool,
+    pub replace: bool,
     pub every_ns: i64,
     pub delay_ns: i64,
+    /// The metric that it writes, if it is not the name.
+    pub named: Option<String>,
+    pub labels: BTreeMap<String, String>,
+    pub limit: Option<u32>,
     /// PromQL.
     pub expression: String,
 }
