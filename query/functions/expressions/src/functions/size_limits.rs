@@ -36,9 +36,10 @@ const BOUNDED: [&str; 12] = [
     "generate_series",
 ];
 /// They take other patterns than PostgreSQL's, or take what it refuses: there are others of these names.
-const LEFT_OUT: [&str; 11] = [
+const LEFT_OUT: [&str; 12] = [
     "array_remove",
     "chr",
+    "date_bin",
     "date_trunc",
     "make_date",
     "make_time",

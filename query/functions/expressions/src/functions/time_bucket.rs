@@ -30,8 +30,13 @@ pub const TIME_BUCKET: &str = "time_bucket";
 /// The function of times, which [`call`] describes.
 pub const BUCKET_OF_TIME: &str = "__time_bucket";
 
-pub(super) fn scalars() -> [Arc<ScalarUDF>; 2] {
-    [of_integers(), of_times()].map(Arc::new)
+pub(super) fn scalars() -> [Arc<ScalarUDF>; 3] {
+    [of_integers(), of_times(), checked_bin()].map(Arc::new)
+}
+
+/// Other nodes find a plan's functions by name, so this one takes the place of DataFusion's.
+fn checked_bin() -> ScalarUDF {
+    CheckedBin(date_bin()).into()
 }
 
 /// Returns the function [`TIME_BUCKET`].
@@ -86,8 +91,7 @@ impl ScalarUDFImpl for OfTimes {
         {
             let width = lit(ScalarValue::IntervalMonthDayNano(Some(width)));
             let origin = lit(ScalarValue::TimestampNanosecond(Some(origin_ns), zone));
-            let bin =
-                ScalarUDF::from(CheckedBin(date_bin())).call(vec![width, args[1].clone(), origin]);
+            let bin = checked_bin().call(vec![width, args[1].clone(), origin]);
             return Ok(ExprSimplifyResult::Simplified(bin));
         }
         Ok(ExprSimplifyResult::Original(args))
@@ -164,8 +168,9 @@ impl ScalarUDFImpl for CheckedBin {
             ColumnarValue::Scalar(value) => usize::from(value.is_null()),
         };
         let given = args.args.get(1).map_or(0, null_count);
+        let has_width = args.args.first().is_some_and(|width| null_count(width) == 0);
         let starts = self.0.invoke_with_args(args)?;
-        if null_count(&starts) > given {
+        if has_width && null_count(&starts) > given {
             return Err(overflow("timestamp out of range").into());
         }
         Ok(starts)
