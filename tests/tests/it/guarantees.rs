@@ -65,6 +65,11 @@ fn the_functions_of_timescaledb_work_on_hypertables() {
 }
 
 #[test]
+fn postgresql_mode_refuses_what_timescaledb_refuses() {
+    run_script("timescale_interface.py", &["Interface"]);
+}
+
+#[test]
 fn jobs_run_once_and_as_their_owners() {
     run_script("timescale_jobs.py", &["InPostgresMode", "InEveryTenant", "ThreeNodes"]);
 }

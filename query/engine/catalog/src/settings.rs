@@ -8,6 +8,7 @@ mod rows;
 pub mod stored;
 mod stored_with_indexes;
 pub mod texts;
+mod timescale;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -220,7 +221,8 @@ impl Settings {
                 return Err(Error::new("53400", format!("more than {OWN_MAX} settings are set")));
             }
             // As in PostgreSQL one that was set once is empty afterwards, not unknown.
-            let value = value.map(str::to_owned).or_else(|| self.reset_value(&key));
+            let value = value.map(|value| self.checked_own(&key, value)).transpose()?;
+            let value = value.or_else(|| self.reset_value(&key));
             self.changed.insert(key, value.unwrap_or_default());
             return Ok(());
         };
@@ -462,11 +464,8 @@ impl Settings {
     pub fn get(&self, name: &str) -> Result<String> {
         match Definition::find(name) {
             Some(known) => Ok(shown(&known, &self.written(&known))),
-            // Programs ask before they use policies. Those of both editions are here.
-            None if name == "timescaledb.license" => {
-                Ok(self.own(name).unwrap_or_else(|| "timescale".to_owned()))
-            }
-            None => self.own(name).ok_or_else(|| unrecognized(name)),
+            None => (self.own(name).or_else(|| self.timescale_default(name).map(str::to_owned)))
+                .ok_or_else(|| unrecognized(name)),
         }
     }
 

@@ -153,8 +153,9 @@ pub(crate) fn prepare<'a>(
     declared: &'a [Option<DataType>],
 ) -> BoxFuture<'a, Result<Prepared>> {
     Box::pin(async move {
-        let mut known =
-            sql::parameters::declared_by_place(&sql::parameters::places(query.as_ref()), declared);
+        let is_postgres_mode = session.is_postgres_mode();
+        let places = sql::parameters::places(query.as_ref(), is_postgres_mode);
+        let mut known = sql::parameters::declared_by_place(&places, declared);
         let (mut all, mut held) = (Parts::of(&query)?, Vec::new());
         let (mut casts, mut columns) = (vec![None; known.len()], None);
         for at in all.order()? {
@@ -166,8 +167,12 @@ pub(crate) fn prepare<'a>(
                     let (_, table) = merge_target(session, &query)?;
                     let step = decision(&table).filter(|_| lacks_time(&table));
                     let _preview = step.map(|step| session.preview(step.commands)).transpose()?;
-                    let description =
-                        describe_merge(&merge_target(session, &query)?.1, &statement, &known)?;
+                    let description = describe_merge(
+                        &merge_target(session, &query)?.1,
+                        &statement,
+                        &known,
+                        is_postgres_mode,
+                    )?;
                     describe_rows::complete(session, description).await?
                 }
             };

@@ -73,7 +73,7 @@ async fn prepare_text(
         let prepare = async move { prepare_statement(&own, statement, &declared).await };
         run_inline_first(session.database().query_threads(), prepare).boxed()
     };
-    let places = places_of(&statement);
+    let places = places_of(&statement, session.is_postgres_mode());
     let mut prepared = match prepare(statement.clone()).await {
         Err(error) if error.names_unknown() && session.database().meta().refresh().await => {
             prepare(statement).await
@@ -103,7 +103,7 @@ pub(crate) async fn prepare_statement(
     let _preview = undecided::preview_decision(session, &statement)?;
     match statement {
         Statement::Query(query) => {
-            let places = query_places(&query);
+            let places = query_places(&query, session.is_postgres_mode());
             let declared = declared_by_place(&places, declared);
             let declared = &session.with_numerics(&query, declared).await;
             let query = with_types(*query, declared);
@@ -128,7 +128,10 @@ pub(crate) async fn prepare_statement(
                 Statement::Insert(insert) if table.is_plain_series() => {
                     Box::pin(prepare_series_insert(session, &table, insert, declared)).await?
                 }
-                _ => Box::pin(complete(session, describe(&table, &statement, declared)?)).await?,
+                _ => {
+                    let found = describe(&table, &statement, declared, session.is_postgres_mode())?;
+                    Box::pin(complete(session, found)).await?
+                }
             };
             Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared })
         }
@@ -155,7 +158,8 @@ async fn prepare_series_insert(
         return Ok(Prepared { parameters, ..Prepared::default() });
     }
     let clauses = Statement::Insert(Box::new(ast::Insert { source: None, ..insert.clone() }));
-    let found = complete(session, describe(table, &clauses, declared)?).await?;
+    let found = describe(table, &clauses, declared, session.is_postgres_mode())?;
+    let found = complete(session, found).await?;
     parameters.resize(parameters.len().max(found.parameters.len()), DataType::Utf8);
     for (known, found) in parameters.iter_mut().zip(found.parameters) {
         // A text is also what a parameter without a place is.
@@ -176,7 +180,7 @@ async fn insert_parameters(
         .into_iter()
         .map(|column| column.map(|column| values::declared::field(column).data_type().clone()))
         .collect();
-    let places = places(insert);
+    let places = places(insert, session.is_postgres_mode());
     types.resize(types.len().max(declared.len()).max(places.len()), None);
     for (found, place) in types.iter_mut().zip(&places) {
         *found = found.take().or_else(|| place.arrow());
@@ -206,20 +210,20 @@ async fn insert_parameters(
     Ok(types.into_iter().map(|found| found.unwrap_or(DataType::Utf8)).collect())
 }
 
-fn query_places(query: &DfStatement) -> Vec<Place> {
+fn query_places(query: &DfStatement, is_postgres_mode: bool) -> Vec<Place> {
     match query {
-        DfStatement::Statement(statement) => places(statement.as_ref()),
+        DfStatement::Statement(statement) => places(statement.as_ref(), is_postgres_mode),
         _ => Vec::new(),
     }
 }
 
-fn places_of(statement: &Statement) -> Vec<Place> {
+fn places_of(statement: &Statement, is_postgres_mode: bool) -> Vec<Place> {
     match statement {
-        Statement::Query(query) => query_places(query),
-        Statement::Compound(query) => places(query.as_ref()),
-        Statement::Insert(insert) => places(insert.as_ref()),
-        Statement::Update(update) => places(update.as_ref()),
-        Statement::Delete(delete) => places(delete.as_ref()),
+        Statement::Query(query) => query_places(query, is_postgres_mode),
+        Statement::Compound(query) => places(query.as_ref(), is_postgres_mode),
+        Statement::Insert(insert) => places(insert.as_ref(), is_postgres_mode),
+        Statement::Update(update) => places(update.as_ref(), is_postgres_mode),
+        Statement::Delete(delete) => places(delete.as_ref(), is_postgres_mode),
         _ => Vec::new(),
     }
 }

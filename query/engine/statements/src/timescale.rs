@@ -6,10 +6,12 @@
 //! | `tables`   | the functions that make and change hypertables                 |
 //! | `sizes`    | the functions that tell sizes and counts                       |
 //! | `policies` | adding, removing and running policies                          |
+//! | `ages`     | which ages the policies of compression and refresh take        |
 //! | `jobs`     | `add_job`, `alter_job`, `delete_job` and `run_job`             |
 //! | `runs`     | the scheduled run of a job, and when the next one is due       |
 //! | `dump`     | jobs in dumps                                                  |
 
+mod ages;
 pub(crate) mod calls;
 pub(crate) mod dump;
 pub(crate) mod jobs;

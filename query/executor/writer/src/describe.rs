@@ -62,15 +62,16 @@ pub fn describe(
     table: &TableSchema,
     statement: &Statement,
     declared: &[Option<DataType>],
+    is_postgres_mode: bool,
 ) -> Result<Description> {
     let table = TableDefinition::of(table)?;
     let table = table.table();
     let name =
         target_name(statement).ok_or_else(|| Error::internal("a change of rows was expected"))?;
     let places = match statement {
-        Statement::Insert(insert) => places(insert.as_ref()),
-        Statement::Update(update) => places(update.as_ref()),
-        Statement::Delete(delete) => places(delete.as_ref()),
+        Statement::Insert(insert) => places(insert.as_ref(), is_postgres_mode),
+        Statement::Update(update) => places(update.as_ref(), is_postgres_mode),
+        Statement::Delete(delete) => places(delete.as_ref(), is_postgres_mode),
         _ => Vec::new(),
     };
     let parameters = declared_by_place(&places, declared);
@@ -95,11 +96,12 @@ pub fn describe_merge(
     table: &TableSchema,
     statement: &ast::Merge,
     declared: &[Option<DataType>],
+    is_postgres_mode: bool,
 ) -> Result<Description> {
     let table = TableDefinition::of(table)?;
     let table = table.table();
     let merge = Merge::of(&table, statement)?;
-    let parameters = declared_by_place(&places(statement), declared);
+    let parameters = declared_by_place(&places(statement, is_postgres_mode), declared);
     let description =
         Description { casts: vec![None; parameters.len()], parameters, ..Description::default() };
     let mut describer = Describer {

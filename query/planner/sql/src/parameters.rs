@@ -151,15 +151,18 @@ fn scalar(name: &str) -> Option<DataType> {
 
 /// Finds out where each parameter of a statement stands: what it is cast to, which argument of a function it is,
 /// whether it counts rows. The first place that tells something is the one that counts, as in PostgreSQL.
-pub fn places(node: &impl SyntaxNode) -> Vec<Place> {
-    let mut found = Places(BTreeMap::new());
+pub fn places(node: &impl SyntaxNode, is_postgres_mode: bool) -> Vec<Place> {
+    let mut found = Places { types: BTreeMap::new(), is_postgres_mode };
     let walked = visit(node, &mut found);
     debug_assert!(walked.is_continue());
-    let count = found.0.keys().next_back().copied().unwrap_or(0);
-    (1..=count).map(|number| Place(found.0.get(&number).copied().flatten())).collect()
+    let count = found.types.keys().next_back().copied().unwrap_or(0);
+    (1..=count).map(|number| Place(found.types.get(&number).copied().flatten())).collect()
 }
 
-struct Places(BTreeMap<usize, Option<&'static str>>);
+struct Places {
+    types: BTreeMap<usize, Option<&'static str>>,
+    is_postgres_mode: bool,
+}
 
 impl Places {
     fn note(&mut self, expression: Option<&ast::Expr>, type_name: Option<&'static str>) {
@@ -172,7 +175,7 @@ impl Places {
             _ => None,
         };
         if let Some(number) = number {
-            let known = self.0.entry(number).or_default();
+            let known = self.types.entry(number).or_default();
             *known = known.or(type_name);
         }
     }
@@ -191,7 +194,7 @@ impl Places {
                 && let Some(number) = placeholder(name)
                 && is_int4(other)
             {
-                self.0.entry(number).or_insert(Some(type_name));
+                self.types.entry(number).or_insert(Some(type_name));
             }
         }
     }
@@ -217,6 +220,10 @@ impl Places {
         if name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_") {
             let of_key = if args.len() == 1 { "int8" } else { "int4" };
             values().for_each(|value| self.note(Some(value), Some(of_key)));
+        }
+        // It also takes integers, so the analyzer decides. Released versions always ask for an interval.
+        if name == "time_bucket" && self.is_postgres_mode {
+            return;
         }
         let of_name = ARGUMENTS.iter().filter(|(of, ..)| *of == name);
         for (_, count, at, type_name) in of_name {
@@ -477,7 +484,7 @@ mod tests {
         for (text, expected) in cases {
             let Some(Statement::Query(query)) = parse_one(text).unwrap() else { panic!("{text}") };
             let DfStatement::Statement(query) = *query else { panic!("{text}") };
-            let found = places(query.as_ref());
+            let found = places(query.as_ref(), false);
             let found: Vec<&str> = found.iter().map(|place| place.0.unwrap_or_default()).collect();
             assert_eq!(found, expected, "{text}");
         }

@@ -256,8 +256,9 @@ impl Declared {
     }
 
     /// Returns whether it has any number of rows.
-    pub fn returns_set(&self) -> bool {
+    pub fn returns_set(&self, is_postgres_mode: bool) -> bool {
         self.result.starts_with("setof ")
+            || (is_postgres_mode && [NODE_SIZES, TABLE_COMPRESSION].contains(&self.result))
     }
 
     /// Returns the name and the type of each column. A single one has no name.

@@ -76,6 +76,8 @@ pub struct Scope<'a> {
     pub dialect: model::Dialect,
     /// The settings of the session, which a new index keeps.
     pub settings: &'a model::ordinary::KeySettings,
+    /// The length of chunks that the session has set for new hypertables.
+    pub default_chunk_ns: Option<i64>,
     /// Whether the session restores a dump.
     pub is_restoring: bool,
     /// Gives a refusal of the catalog its SQLSTATE.

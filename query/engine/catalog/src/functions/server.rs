@@ -11,7 +11,7 @@ use crate::pg_catalog::objects::{ALIAS_OID, TEMPORARY_OID, tenant_oid};
 pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("pg_database_size", (1, 1), INT8, database_size),
     Lookup::new("pg_relation_size", (1, 2), INT8, relation_size),
-    Lookup::new("hypertable_size", (1, 1), INT8, relation_size),
+    Lookup::new("hypertable_size", (1, 1), INT8, hypertable_size),
     Lookup::new("pg_table_size", (1, 1), INT8, relation_size),
     Lookup::new("pg_total_relation_size", (1, 1), INT8, relation_size),
     // Keys are kept with the rows.
@@ -101,6 +101,17 @@ fn database_size(call: &Call<'_>) -> Answer {
         actor.check_holds(meta::Securable::Database(id), meta::Privileges::CONNECT)?;
     }
     Ok(Some(system.database.cluster().tenant_bytes_here(id).to_string()))
+}
+
+/// In PostgreSQL mode an ordinary table has none, so that a sum over all tables counts the hypertables.
+fn hypertable_size(call: &Call<'_>) -> Answer {
+    let (oid, system) = (call.relation(0)?, &call.session.names.system);
+    let table = system.objects().owning(oid).and_then(|found| found.object?.table);
+    let is_ordinary = |id| system.catalog().table_by_id(id).is_some_and(|one| !one.is_series());
+    if system.is_postgres_mode && table.is_some_and(is_ordinary) {
+        return Ok(None);
+    }
+    relation_size(call)
 }
 
 fn relation_size(call: &Call<'_>) -> Answer {

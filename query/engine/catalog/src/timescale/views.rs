@@ -22,6 +22,7 @@ use super::jobs::{in_days, listed_jobs};
 use super::{CHUNK_SCHEMA, Chunk, chunks};
 use crate::SessionCatalogs;
 use crate::pg_catalog::names::quoted;
+use crate::settings::texts::switch;
 
 /// The signs by which the name of a column tells its type: bigint, integer, smallint, boolean, a
 /// time, an interval and jsonb. The others are strings.
@@ -169,6 +170,26 @@ impl TimescaleSchema {
         ]
     }
 
+    /// In PostgreSQL mode, returns the options of compression as they were set, because migrations
+    /// set `segmentby` only if they find none. Elsewhere the views tell how rows are stored.
+    fn settings_row(&self, table: &TableSchema) -> Row {
+        let Some(own) = table.hypertable().filter(|_| self.0.system.is_postgres_mode) else {
+            return Vec::new();
+        };
+        let option = |names: &[&str]| names.iter().find_map(|name| own.options.get(*name));
+        let order = option(&["orderby", "compress_orderby"]).cloned();
+        let segments = own.segment_by.as_ref().map(|ids| own.names(ids).join(","));
+        let is_enabled = match option(&["compress", "columnstore", "enable_columnstore"]) {
+            Some(value) => switch(value) == Some("on"),
+            None => order.is_some() || segments.is_some(),
+        };
+        vec![
+            ("compression_enabled", is_enabled.into()),
+            ("segmentby", ScalarValue::Utf8(segments)),
+            ("orderby", ScalarValue::Utf8(order)),
+        ]
+    }
+
     /// Outside of PostgreSQL mode, tables have no owners.
     fn owner(&self, catalog: &Catalog, relation: TableId) -> ScalarValue {
         match self.0.system.is_postgres_mode {
@@ -187,8 +208,10 @@ impl TimescaleSchema {
         Ok(match view {
             "hypertables" => {
                 let count = chunks(&self.0.database, database, table).await?.len() as i64;
-                vec![vec![("num_dimensions", 1_i64.into()), ("num_chunks", count.into())]]
+                let row = vec![("num_dimensions", 1_i64.into()), ("num_chunks", count.into())];
+                vec![[row, self.settings_row(table)].concat()]
             }
+            _ if view.starts_with("hypertable_") => vec![self.settings_row(table)],
             "dimensions" => vec![dimension_row(table)],
             _ if view.starts_with("chunk") => {
                 let all = chunks(&self.0.database, database, table).await?;

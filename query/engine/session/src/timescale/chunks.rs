@@ -168,7 +168,10 @@ impl Selection {
     /// # Errors
     /// 42501; 22023 without a bound.
     pub fn check_drop(&self, session: &Session) -> Result<()> {
-        session.check(Need::Write(Object::table(self.table.database, self.table.id)))?;
+        let table = Object::table(self.table.database, self.table.id);
+        // As in TimescaleDB, a role that may only write rows cannot drop them by the chunk.
+        let needs_owner = session.is_postgres_mode() && self.view.is_none();
+        session.check(if needs_owner { Need::Define(table) } else { Need::Write(table) })?;
         if session.catalog().is_referenced_hypertable(&self.table) {
             let message = format!(
                 "cannot drop chunks of \"{}\", because a foreign key refers to it",

@@ -394,6 +394,7 @@ fn plan_ddl(
         None => Ok(()),
     };
     let settings = session.settings.lock().for_keys();
+    let default_chunk_ns = session.settings.lock().default_chunk_ns();
     let state = &session.state()?;
     plan(
         &Scope {
@@ -401,6 +402,7 @@ fn plan_ddl(
             state,
             dialect: session.dialect(),
             settings: &settings,
+            default_chunk_ns,
             is_restoring: super::restore::is_restoring(session),
             refusal: storage_error,
             resolve: &resolve,

@@ -155,6 +155,9 @@ fn rows_of<'a>(
     arguments: &'a Arguments,
 ) -> BoxFuture<'a, Result<Vec<Row>>> {
     match declared.function {
+        _ if sizes::is_without_result(session, declared, arguments) => {
+            Box::pin(async { Ok(Vec::new()) })
+        }
         Function::CreateHypertable => Box::pin(tables::create_hypertable(session, arguments)),
         Function::Dimension(kind) => Box::pin(async move { tables::dimension(kind, arguments) }),
         Function::SetChunkInterval => {

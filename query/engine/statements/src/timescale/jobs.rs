@@ -37,6 +37,8 @@ use crate::nodes::require_formats;
 
 /// The inputs of the routine that checks a job's config.
 const CHECK_INPUTS: &[&str] = &["jsonb"];
+/// The longest name of a job.
+const NAME_BYTES_MAX: usize = 63;
 
 pub(super) async fn add(session: &Arc<Session>, arguments: &Arguments) -> Result<Vec<Row>> {
     let (Some(name), Some(_)) = (arguments.text("proc"), arguments.text("schedule_interval"))
@@ -94,6 +96,9 @@ pub(super) fn with_arguments(
             Some([database.name.clone(), routine.name])
         }
     };
+    if arguments.text("job_name").is_some_and(|name| name.len() > NAME_BYTES_MAX) {
+        return Err(invalid(format!("job_name is longer than {NAME_BYTES_MAX} bytes")));
+    }
     let start_ns = arguments.time(session, "initial_start")?;
     let new = JobSettings {
         name: arguments.text("job_name").map_or(old.name, str::to_owned),
@@ -190,7 +195,10 @@ async fn check_config(session: &Arc<Session>, settings: &JobSettings) -> Result<
 /// Finds the job of a call, if the user may change it. Returns `None` only with `if_exists`.
 fn job_of(session: &Session, arguments: &Arguments, verb: &str) -> Result<Option<ListedJob>> {
     let (catalog, who) = (session.catalog(), session.identity());
-    let number = arguments.integer("job_id")?.ok_or_else(|| invalid("job ID cannot be NULL"))?;
+    let number = match arguments.integer("job_id")? {
+        None if arguments.is_set("if_exists") => return Ok(None),
+        number => number.ok_or_else(|| invalid("job ID cannot be NULL"))?,
+    };
     let Some(found) = find_job(&catalog, who.tenant, number) else {
         let message = format!("job {number} not found");
         if !arguments.is_set("if_exists") {
@@ -240,6 +248,9 @@ async fn alter_once(session: &Arc<Session>, arguments: &Arguments) -> Result<Vec
     }
     if arguments.text("config").or(arguments.text("check_config")).is_some() {
         check_config(session, &new).await?;
+    }
+    if let Some(config) = arguments.text("config").filter(|_| old.relation().is_some()) {
+        super::ages::check_config(config)?;
     }
     if let Some(table) = &table {
         let age = match arguments.text("config") {

@@ -24,6 +24,7 @@ use sql::statement::timescale::chunk_length;
 use sql::timescale_functions::{Declared, Function};
 use values::error::{Error, Result};
 
+use super::ages::{self, RefreshWindow};
 use super::calls::{Row, single, tell_needless, truth};
 use super::jobs::{new_job, submit, with_arguments};
 use super::runs::length_ns;
@@ -38,8 +39,6 @@ const FIRST_RUN_NS_MAX: i64 = HOUR_NS;
 /// The arguments that become members of a policy's config.
 const CONFIG_MEMBERS: &str = "drop_after compress_after compress_created_before index_name \
     start_offset end_offset buckets_per_batch max_batches_per_execution";
-/// Those among them that are an interval or an integer, besides the age of retention.
-const AGES: [&str; 4] = ["compress_after", "compress_created_before", "start_offset", "end_offset"];
 
 pub(super) async fn add(
     session: &Arc<Session>,
@@ -95,17 +94,18 @@ async fn add_needless(
     (database, relation): (DatabaseId, TableId),
     arguments: &Arguments,
 ) -> Result<i32> {
-    for name in AGES {
-        if arguments.text(name).is_some_and(|age| age.parse::<i64>().is_err()) {
-            arguments.interval(name)?;
-        }
-    }
     let (catalog, settings) = (session.catalog(), settings_of(session, policy, arguments)?);
-    let is_same = |job: &ScheduledJob| {
-        policy != JobPolicy::Refresh || offsets(&job.settings) == offsets(&settings)
-    };
-    if catalog.policy_jobs(policy, relation).any(is_same) {
+    ages::check(session, policy, arguments, &settings).await?;
+    let window = RefreshWindow::of(&settings);
+    let others = catalog.policy_jobs(policy, relation);
+    let others: Vec<_> = others.map(|job| RefreshWindow::of(&job.settings)).collect();
+    // Policies without offsets all have the same window.
+    if others.contains(&window) {
         return exists(session, policy, arguments);
+    }
+    if others.iter().any(|other| other.overlaps(window)) {
+        let message = described(policy, "overlaps with an existing one", arguments)?;
+        return Err(Error::new(sqlstate::DUPLICATE_OBJECT, message).hint("remove that one first"));
     }
     crate::nodes::require_formats(session, Formats::SCHEDULED_JOBS, "a job").await?;
     let id = session.reserve_ids(1).await?;
@@ -117,11 +117,6 @@ async fn add_needless(
         tell_needless(session, declared);
     }
     Ok(number)
-}
-
-fn offsets(settings: &JobSettings) -> Option<[Value; 2]> {
-    let config: Value = serde_json::from_str(settings.config.as_deref()?).ok()?;
-    Some(["start_offset", "end_offset"].map(|name| config[name].clone()))
 }
 
 async fn add_retention(session: &Arc<Session>, arguments: &Arguments) -> Result<i32> {

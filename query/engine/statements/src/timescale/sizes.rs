@@ -12,9 +12,32 @@ use session::timescale::chunks::Selection;
 use session::{Session, planning};
 use sql::fragment::Fragment;
 use sql::parser::timescale::table_name;
+use sql::timescale_functions::{Declared, Function};
+use table_definitions::define::not_hypertable;
 use values::error::{Error, Result};
 
 use super::calls::{Row, single};
+
+/// Returns whether a call has no result in PostgreSQL mode. Queries over `pg_class` rely on that for
+/// NULL, for the OID of a dropped relation, and for a table that is no hypertable.
+pub(super) fn is_without_result(
+    session: &Session,
+    declared: &Declared,
+    arguments: &Arguments,
+) -> bool {
+    let answers_for_tables = match declared.function {
+        Function::RowCount | Function::IndexSize => true,
+        // These refuse an ordinary table.
+        Function::TableSize if declared.name.contains("approximate") => true,
+        Function::TableSize | Function::TableCompression | Function::ChunkSizes => false,
+        _ => return false,
+    };
+    let name = arguments.text("relation").or(arguments.text("index_name"));
+    let is_ordinary = || arguments.table(session).is_ok_and(|table| !table.is_series());
+    session.is_postgres_mode()
+        && (name.is_none_or(|name| name.parse::<u32>().is_ok())
+            || (!answers_for_tables && is_ordinary()))
+}
 
 pub(super) async fn row_count(session: &Arc<Session>, arguments: &Arguments) -> Result<Vec<Row>> {
     let count = Fragment::dotted(arguments.name()?).clause("SELECT count(*) FROM {0}");
@@ -37,7 +60,7 @@ pub(super) fn of_index(session: &Session, arguments: &Arguments) -> Result<Vec<R
         table.hypertable().is_some() && index == format!("{}_{}_idx", table.name, table.time_name())
     };
     match tables.find(|table| table.index_names().any(|own| own == index) || is_default(table)) {
-        Some(table) if table.is_series() => Ok(single(0)),
+        Some(table) if table.is_series() || session.is_postgres_mode() => Ok(single(0)),
         Some(_) => Ok(Vec::new()),
         None => {
             let message = format!("index \"{}\" does not exist", name.join("."));
@@ -89,6 +112,9 @@ fn bytes_of(session: &Session, arguments: &Arguments) -> Result<u64> {
     }
     let table = arguments.table(session)?;
     session.check(Need::Read(Object::table(table.database, table.id)))?;
+    if session.is_postgres_mode() && !table.is_series() {
+        return Err(not_hypertable(&table.name));
+    }
     Ok(cluster.table_bytes_here(table.id))
 }
 

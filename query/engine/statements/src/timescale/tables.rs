@@ -205,13 +205,38 @@ pub(super) fn needless(
     let mut row = vec![("", count.to_owned())];
     let is_for_all = declared.name == "detach_tablespace" && arguments.text("relation").is_none();
     if !is_for_all && session.view_named(&arguments.name()?).is_none() {
-        row.extend(names_of(session, &*series_table(session, arguments)?));
+        let table = series_table(session, arguments)?;
+        if session.is_postgres_mode() {
+            check_dimension(&table, declared, arguments)?;
+        }
+        row.extend(names_of(session, &table));
     }
     row.extend(arguments.text("column_name").map(|name| ("column_name", name.to_owned())));
     row.extend(["dimension_id", "column_stats_id"].map(|name| (name, "-1".to_owned())));
     row.extend(["created", "enabled", "disabled"].map(|name| (name, truth(false))));
     tell_needless(session, declared);
     Ok(vec![row])
+}
+
+/// Refuses a dimension that TimescaleDB would not take.
+fn check_dimension(table: &TableSchema, declared: &Declared, arguments: &Arguments) -> Result<()> {
+    let named = arguments.text("column_name").or(arguments.text("dimension_name"));
+    if let Some(name) = named.filter(|name| table.column(name).is_none()) {
+        let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+        return Err(Error::new(sqlstate::UNDEFINED_COLUMN, message));
+    }
+    let count = arguments.integer("number_partitions")?;
+    let message = if count.is_some_and(|count| !(1..=i32::from(i16::MAX)).contains(&count)) {
+        "invalid number of partitions: must be between 1 and 32767"
+    } else if declared.name == "add_dimension"
+        && named.is_some()
+        && count.is_some() == arguments.text("chunk_time_interval").is_some()
+    {
+        "a dimension needs either a number of partitions or an interval"
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message))
 }
 
 /// Accepts a call that has nothing to do for some chunks, if the user may read them.

@@ -143,9 +143,16 @@ impl Analyzer<'_> {
             _ => return Err(misuse(TIME_BUCKET)),
         };
         let ty = self.integer_type([width, time].into_iter().chain(offset));
-        let (mut width, time) =
-            (self.integer(TIME_BUCKET, width)?, self.integer(TIME_BUCKET, time)?);
-        let offset = offset.map(|offset| self.integer(TIME_BUCKET, offset)).transpose()?;
+        let mut integer = |value: &Typed| {
+            let value = if self.follows_timescale() {
+                self.infer(value.clone(), &ty)
+            } else {
+                value.clone()
+            };
+            self.integer(TIME_BUCKET, &value)
+        };
+        let (mut width, time) = (integer(width)?, integer(time)?);
+        let offset = offset.map(integer).transpose()?;
         if self.follows_timescale() {
             width = strict_in(width, offset.as_ref())?;
         }

@@ -85,7 +85,7 @@ impl Analyzer<'_> {
             number: declared.number(),
             arguments,
             returns: returns.to_owned(),
-            returns_set: declared.returns_set(),
+            returns_set: declared.returns_set(is_postgres_mode),
             language: Language::Sql,
             volatility: Volatility::Volatile,
             is_strict: false,

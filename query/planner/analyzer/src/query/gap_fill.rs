@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
 use expressions::functions::time_window::{DATE_BIN_GAPFILL, Stride, TIME_WINDOW_GAPFILL};
 use expressions::gap_fill::{Bounds, GapFill, Role, TIME_BUCKET_GAPFILL, Windows};
 use expressions::walk::Walk;
+use model::sqlstate::INVALID_PARAMETER_VALUE;
 use values::error::{Error, Result};
 
 use self::bounds::{Derived, is_computable};
@@ -105,6 +106,12 @@ impl Analyzer<'_> {
         let field = node.schema.field(at);
         let windows = self.filled_windows(call.name(), &arguments, field.data_type().clone())?;
         let (bounds, warning) = self.filled_range(&node.input, &arguments)?;
+        let lacks_end = warning.is_none() && !bounds.is_closed();
+        if lacks_end && call.name() == TIME_BUCKET_GAPFILL && self.follows_timescale() {
+            let message = "time_bucket_gapfill cannot infer its start or its finish from WHERE";
+            return Err(Error::new(INVALID_PARAMETER_VALUE, message)
+                .hint("bound the time on both sides, or give it a start and a finish"));
+        }
         let mut keys = node.group_expr.clone();
         keys[at] = windows.start_of(arguments.time.clone()).alias(field.name());
         let mut roles = vec![Role::Key; keys.len()];

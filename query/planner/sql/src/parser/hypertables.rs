@@ -54,9 +54,9 @@ pub(super) fn follow_next_word(p: &Parser<'_>) -> bool {
         && matches!(&p.peek_nth_token_ref(2).token, Token::Word(word) if is_prefixed(&word.value))
 }
 
-/// Reads the list of options. After WITH, returns `None` unless they ask for a hypertable.
-pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<Option<HypertableOptions>> {
-    let (mut options, mut is_hypertable) = (HypertableOptions::default(), verb != Verb::With);
+/// Reads the list of options. Returns them with the option `hypertable`, if it is among them.
+pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<(HypertableOptions, Option<bool>)> {
+    let (mut options, mut is_hypertable) = (HypertableOptions::default(), None);
     p.expect_token(&Token::LParen)?;
     loop {
         // pg_dump quotes the prefix and the name as one.
@@ -70,7 +70,7 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<Option<Hypertabl
                 options.others.push((UPSERT.to_owned(), is_set.then(|| "true".to_owned())));
             }
             ("hypertable", Some(value)) if verb == Verb::With => {
-                is_hypertable = is_true(&value)?;
+                is_hypertable = Some(is_true(&value)?);
             }
             ("partition_column" | "partitioning_column", Some(column)) if verb == Verb::With => {
                 options.time = Some(column)
@@ -95,7 +95,7 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<Option<Hypertabl
         }
         if !p.consume_token(&Token::Comma) {
             p.expect_token(&Token::RParen)?;
-            return Ok(is_hypertable.then_some(options));
+            return Ok((options, is_hypertable));
         }
     }
 }

@@ -486,7 +486,7 @@ fn action(p: &mut Parser<'_>) -> Parsed<TableAction> {
     if hypertables::follow_next_word(p) && ["SET", "RESET"].contains(&word(p, 0).as_str()) {
         let verb = if word(p, 0) == "SET" { Verb::Set } else { Verb::Reset };
         p.advance_token();
-        return Ok(TableAction::Options(hypertables::options(p, verb)?.unwrap_or_default()));
+        return Ok(TableAction::Options(hypertables::options(p, verb)?.0));
     }
     if take_all(p, &["OWNER", "TO"]) {
         return name(p).map(|_| TableAction::Owner);

@@ -66,14 +66,17 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
 pub(super) fn with_storage(p: &mut Parser<'_>, table: NewTable) -> Parsed<CreateTable> {
     let is_auto = word(p, 0) == "USING" && word(p, 1) == "AUTO";
     let (kind, mut hypertable, mut retention) = (using(p)?, None, None);
+    let mut has_stray_options = false;
     if hypertables::follow_next_word(p) && take(p, "WITH") {
         if hypertables::RETENTION.contains(&word(p, 1).to_lowercase().as_str()) {
-            retention = hypertables::options(p, Verb::Set)?;
+            retention = Some(hypertables::options(p, Verb::Set)?.0);
         } else {
-            hypertable = hypertables::options(p, Verb::With)?;
+            let (options, is_hypertable) = hypertables::options(p, Verb::With)?;
+            has_stray_options = is_hypertable.is_none();
+            hypertable = (is_hypertable == Some(true)).then_some(options);
         }
     }
-    Ok(CreateTable { table, kind, is_auto, hypertable, retention })
+    Ok(CreateTable { table, kind, is_auto, hypertable, has_stray_options, retention })
 }
 
 /// Refuses the other clauses that may end a CREATE TABLE.

@@ -90,6 +90,8 @@ pub struct CreateTable {
     pub is_auto: bool,
     /// `WITH (tsdb.hypertable, …)`.
     pub hypertable: Option<HypertableOptions>,
+    /// Whether it has options of a hypertable, but not `tsdb.hypertable`.
+    pub has_stray_options: bool,
     /// `WITH (drop_after = …, chunk_interval = …)`.
     pub retention: Option<HypertableOptions>,
 }

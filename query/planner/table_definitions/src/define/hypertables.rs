@@ -2,7 +2,7 @@
 
 use model::hypertable::{Hypertable, INTEGER_NOW, Layout, UPSERT};
 use model::ordinary::{ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable, Relation};
-use model::{ColumnId, ColumnKind, TableId, TableSchema, sqlstate};
+use model::{ColumnId, ColumnKind, DatabaseId, TableId, TableSchema, sqlstate};
 use sql::statement::ordinary::{Constraint, HypertableOptions, NewTable, ObjectKind, Rule};
 use sql::statement::timescale::chunk_length;
 use values::error::{Error, Result};
@@ -47,13 +47,16 @@ impl Draft<'_> {
     /// Returns the type that a field of a hypertable has for that of an ordinary column. Only in
     /// PostgreSQL mode a timestamp stays wide, and not in the history of a view.
     pub(super) fn field_type(&self, id: TableId, written: &ColumnType) -> Result<ColumnType> {
-        let (catalog, table) = (self.scope.catalog, self.get(id)?);
-        let instance =
-            catalog.database_by_id(table.database).and_then(|one| catalog.instance(one.tenant));
-        let stays_wide = instance.is_some()
+        let table = self.get(id)?;
+        let stays_wide = self.is_postgres_mode(table.database)
             && !table.name.starts_with("_history_")
             && !matches!(written, ColumnType::Array(_));
         Ok(if stays_wide { written.clone() } else { written.narrow() })
+    }
+
+    fn is_postgres_mode(&self, database: DatabaseId) -> bool {
+        let catalog = self.scope.catalog;
+        catalog.database_by_id(database).is_some_and(|one| catalog.instance(one.tenant).is_some())
     }
 
     fn convert(&mut self, id: TableId, options: &HypertableOptions) -> Result<()> {
@@ -73,6 +76,9 @@ impl Draft<'_> {
         let mut hypertable = Hypertable { definition, time, is_implied, ..known };
         if hypertable.has_integer_time() != had_integer_time {
             hypertable.chunk_ns = hypertable.default_chunk();
+        }
+        if !hypertable.has_integer_time() {
+            hypertable.chunk_ns = self.scope.default_chunk_ns.unwrap_or(hypertable.chunk_ns);
         }
         self.define(id, Relation::Hypertable(hypertable))?;
         self.set_options(id, options)
@@ -155,6 +161,11 @@ impl Draft<'_> {
         };
         let table = self.table(id)?;
         check_definition(&table, &hypertable)?;
+        // Released versions have no table without a field, and their nodes may hold its rows.
+        if hypertable.definition.columns.len() < 2 && !self.is_postgres_mode(table.database) {
+            let message = format!("hypertable \"{}\" needs a column beside its time", table.name);
+            return Err(Error::new(sqlstate::INVALID_TABLE_DEFINITION, message));
+        }
         self.check_references(&table, &hypertable)?;
         let time = hypertable.time;
         for column in hypertable.definition.columns.iter_mut().filter(|one| one.id == time) {
@@ -333,12 +344,6 @@ fn check_definition(table: &Table, hypertable: &Hypertable) -> Result<()> {
     if time.generated().is_some() {
         let message = format!("the time column \"{}\" cannot be generated", time.name);
         return Err(invalid(message).hint("set it in a BEFORE trigger, or give it a default"));
-    }
-    if hypertable.definition.columns.len() < 2 {
-        return Err(invalid(format!(
-            "hypertable \"{}\" needs a column beside its time",
-            table.name
-        )));
     }
     for index in hypertable.unique_indexes() {
         let is_plain = index.keys.iter().all(|key| matches!(key, IndexKey::Column(..)));

@@ -59,6 +59,11 @@ pub fn choose(create: &CreateTable, rule: KindRule) -> Result<Storage> {
     if let Some(options) = &create.hypertable {
         return hypertable(options.clone());
     }
+    // Released versions ignore them.
+    if create.has_stray_options && rule == KindRule::Ordinary {
+        let message = "the options of a hypertable need the option tsdb.hypertable";
+        return Err(Error::new(model::sqlstate::INVALID_PARAMETER_VALUE, message));
+    }
     let series = series_of(create);
     match create.kind {
         Some(TableKind::Ordinary) => return ordinary(),

@@ -1,0 +1,64 @@
+//! TimescaleDB's settings in PostgreSQL mode. All but one tune its planner or its storage, and are only checked.
+
+use model::sqlstate::INVALID_PARAMETER_VALUE;
+use sql::statement::timescale::chunk_length;
+use values::error::{Error, Result};
+
+use super::Settings;
+use super::texts::switch;
+
+const PREFIX: &str = "timescaledb.";
+/// The length of the chunks of new hypertables whose time is no integer.
+const CHUNK_INTERVAL: &str = "default_chunk_time_interval";
+
+impl Settings {
+    /// Returns the length of chunks that the session has set for new hypertables.
+    pub fn default_chunk_ns(&self) -> Option<i64> {
+        let text = self.own(&format!("{PREFIX}{CHUNK_INTERVAL}"));
+        length_of(&text.filter(|_| self.is_postgres_mode())?).ok()
+    }
+
+    fn is_postgres_mode(&self) -> bool {
+        self.system.upgrade().is_some_and(|system| system.is_postgres_mode)
+    }
+
+    /// Checks the value of a setting with a dot, and returns it as SHOW writes it.
+    pub(super) fn checked_own(&self, key: &str, value: &str) -> Result<String> {
+        let invalid = |kind: &str| {
+            Error::new(
+                INVALID_PARAMETER_VALUE,
+                format!("parameter \"{key}\" requires {kind} value"),
+            )
+        };
+        match key.strip_prefix(PREFIX).filter(|_| self.is_postgres_mode()) {
+            Some(CHUNK_INTERVAL) if !value.is_empty() => length_of(value).map(|_| value.to_owned()),
+            Some(name) if name == "restoring" || name.starts_with("enable_") => {
+                switch(value).map(str::to_owned).ok_or_else(|| invalid("a Boolean"))
+            }
+            Some(name) if name.starts_with("max_") && value.trim().parse::<u32>().is_err() => {
+                Err(invalid("an integer"))
+            }
+            _ => Ok(value.to_owned()),
+        }
+    }
+
+    /// Returns the value of a setting that programs read before they set it.
+    pub(super) fn timescale_default(&self, name: &str) -> Option<&'static str> {
+        match name.strip_prefix(PREFIX)? {
+            // The policies of both editions are here.
+            "license" => Some("timescale"),
+            CHUNK_INTERVAL if self.is_postgres_mode() => Some(""),
+            "restoring" if self.is_postgres_mode() => Some("off"),
+            "enable_optimizations" if self.is_postgres_mode() => Some("on"),
+            _ => None,
+        }
+    }
+}
+
+/// A number alone counts seconds here, as in any interval.
+fn length_of(text: &str) -> Result<i64> {
+    match text.trim().parse::<i64>() {
+        Ok(seconds) => chunk_length(&format!("{seconds} seconds")),
+        Err(_) => chunk_length(text),
+    }
+}
