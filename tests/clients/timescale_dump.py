@@ -130,6 +130,12 @@ class Restores(Beside):
         self.ours.execute("SELECT drop_chunks('readings', older_than => INTERVAL '1 day')")
         self.assertEqual(self.ours.execute("SELECT sum(n) FROM by_week").fetchone(), (201,))
 
+    def test_an_aggregate_with_the_longest_name_keeps_its_history(self):
+        self.enter_new_tenant()
+        name = "d" * 63
+        self.assertEqual(self.restore(re.sub(rb"\bdaily\b", name.encode(), self.dump())), (0, ""))
+        self.assertEqual(self.ours.execute(f"SELECT sum(n) FROM {name}").fetchone(), (200,))
+
     def test_compressed_chunks_and_integer_times_are_restored(self):
         self.enter_new_tenant()
         status, said = self.restore(dump_with_job(), "--everything")

@@ -1,6 +1,8 @@
 //! Loads the stored windows of a continuous aggregate into `_history_VIEW`. The server then keeps
 //! those that the rows no longer give (docs/view-retention.md).
 
+use model::hypertable::history_name;
+
 use super::Restore;
 use super::syntax::Name;
 use super::tables::Column;
@@ -25,7 +27,7 @@ impl Restore<'_> {
         if columns.any(|one| one.name.starts_with("\"agg_") && one.type_name == "bytea") {
             return Err("they are partial states; call cagg_migrate and dump again".to_owned());
         }
-        let history = Name { relation: format!("_history_{}", view.relation), ..view.clone() };
+        let history = Name { relation: history_name(&view.relation), ..view.clone() };
         self.create_as(&history, items, &format!("WITH ({options}, tsdb.stored_until = '')"))
             .await?;
         match self.load(stored, &history).await {

@@ -23,6 +23,14 @@ pub const UPSERT: &str = "upsert";
 /// The option that names the function whose result is the present of an integer time.
 pub const INTEGER_NOW: &str = "integer_now_func";
 
+/// What precedes the name of a materialized view in that of its history.
+pub const HISTORY_PREFIX: &str = "_history_";
+
+/// Returns the name of the hypertable that has the final rows of a materialized view.
+pub fn history_name(view: &str) -> String {
+    format!("{HISTORY_PREFIX}{view}")
+}
+
 /// A hypertable. An integer time is stored as so many nanoseconds, and its chunks and its
 /// retention count in that unit. It needs version 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -105,13 +105,19 @@ impl View {
     /// The option of a history: it has the windows that begin before this time. Empty at first.
     pub const STORED_UNTIL: &str = "stored_until";
     /// What precedes its name in those of the tables that have its expired windows.
-    pub const TABLE_PREFIXES: [&str; 2] = [Self::SEALED_PREFIX, Self::HISTORY_PREFIX];
+    pub const TABLE_PREFIXES: [&str; 2] = [Self::SEALED_PREFIX, model::hypertable::HISTORY_PREFIX];
     const SEALED_PREFIX: &str = "_sealed_";
-    const HISTORY_PREFIX: &str = "_history_";
+    /// The column by which a table is one of sealed states.
+    const FIRST_WINDOW: &str = "first_window";
+
+    /// Returns whether some SQL may create a table that has the expired windows of a view.
+    pub fn may_create_its_table(sql: &str) -> bool {
+        sql.contains(Self::STORED_UNTIL) || sql.contains(Self::FIRST_WINDOW)
+    }
 
     /// Returns the name that its [history](Catalog::history_of) has or gets.
     pub fn history_name(&self) -> String {
-        format!("{}{}", Self::HISTORY_PREFIX, self.name)
+        model::hypertable::history_name(&self.name)
     }
 
     /// Returns the name that the table of its [sealed states](Catalog::sealed_of) has or gets.
@@ -153,7 +159,7 @@ impl Catalog {
     pub fn sealed_of(&self, view: &View) -> Option<&Arc<TableSchema>> {
         view.materialized.as_ref()?;
         self.relation(view.database, &view.sealed_name()).filter(|table| {
-            table.ordinary().is_some_and(|one| one.column("first_window").is_some())
+            table.ordinary().is_some_and(|one| one.column(View::FIRST_WINDOW).is_some())
         })
     }
 

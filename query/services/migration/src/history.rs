@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use model::TableSchema;
-use model::hypertable::INTEGER_NOW;
+use model::hypertable::{INTEGER_NOW, history_name};
 use model::ordinary::ColumnType;
 use model::sqlstate::{DATATYPE_MISMATCH, OBJECT_NOT_IN_PREREQUISITE_STATE};
 use sql::fragment::Fragment;
@@ -40,7 +40,8 @@ pub fn attach_history<'a>(target: &'a Arc<dyn Target>, name: &'a str) -> BoxFutu
         let Some((view, history)) = target.view(name).zip(unattached(target.as_ref(), name)) else {
             let message = format!("materialized view \"{name}\" has no history to attach");
             return Err(Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(format!(
-                "load its windows into a hypertable \"_history_{name}\" with the option tsdb.stored_until = ''"
+                "load its windows into a hypertable \"{}\" with the option tsdb.stored_until = ''",
+                history_name(name)
             )));
         };
         let windows = Windows { target, name, view, history };
@@ -56,7 +57,7 @@ pub fn attach_history<'a>(target: &'a Arc<dyn Target>, name: &'a str) -> BoxFutu
 
 /// Returns the table with the windows of a view, unless the view reads it already.
 pub(crate) fn unattached(target: &dyn Target, view: &str) -> Option<Arc<TableSchema>> {
-    target.relation(&format!("_history_{view}")).filter(|table| {
+    target.relation(&history_name(view)).filter(|table| {
         table
             .hypertable()
             .and_then(|one| one.options.get("stored_until"))

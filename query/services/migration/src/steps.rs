@@ -134,14 +134,12 @@ async fn state_of(target: &Arc<dyn Target>, aggregate: &Aggregate) -> Result<Opt
 }
 
 async fn keep_windows(target: &Arc<dyn Target>, aggregate: &Aggregate) -> Result<()> {
-    if unattached(target.as_ref(), &aggregate.name).is_none() {
-        return Ok(());
-    }
+    let Some(history) = unattached(target.as_ref(), &aggregate.name) else { return Ok(()) };
     match attach_history(target, &aggregate.name).await {
         Err(error) if is_refusal(&error) => {
-            let view = &aggregate.name;
+            let (view, table) = (&aggregate.name, &history.name);
             target.warn(format!(
-                "\"{view}\" lacks the windows whose chunks were dropped, which stay in table \"_history_{view}\": {error}"
+                "\"{view}\" lacks the windows whose chunks were dropped, which stay in table \"{table}\": {error}"
             ));
             Ok(())
         }

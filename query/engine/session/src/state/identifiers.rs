@@ -2,11 +2,13 @@
 //!
 //! The dialect `postgresql` truncates long identifiers. Objects get longer names from line protocol
 //! and from the dialect `cnosdb`, so an identifier stays whole if an object of the tenant has it.
+//! The tables that a dump creates for a view are named after it, so their prefix does not count.
 
 use std::cell::LazyCell;
 use std::collections::HashSet;
 
 use datafusion::sql::sqlparser::tokenizer::TokenWithSpan;
+use meta::View;
 use model::Dialect;
 use model::TableSchema;
 use sql::parser::Grammar;
@@ -39,8 +41,13 @@ impl Session {
         check_numbers(&tokens, text)?;
         let existing = LazyCell::new(|| self.long_names());
         shorten_identifiers(&mut tokens, &mut |name| {
-            if !existing.contains(name.as_str()) {
-                let short = truncated(name).to_owned();
+            if existing.contains(name.as_str()) {
+                return;
+            }
+            let short = table_of_view(name)
+                .filter(|table| existing.contains(table) || View::may_create_its_table(text))
+                .unwrap_or_else(|| truncated(name).to_owned());
+            if short != *name {
                 let message = format!("identifier \"{name}\" will be truncated to \"{short}\"");
                 self.notice(Notice { sqlstate: NAME_TOO_LONG, ..Notice::plain(message) });
                 *name = short;
@@ -68,6 +75,12 @@ impl Session {
         }
         names.into_iter().filter(|name| name.len() > IDENTIFIER_BYTES_MAX).cloned().collect()
     }
+}
+
+/// Returns the name of a view's table, with only the name of the view truncated.
+fn table_of_view(name: &str) -> Option<String> {
+    let with = |prefix: &str| Some(format!("{prefix}{}", truncated(name.strip_prefix(prefix)?)));
+    View::TABLE_PREFIXES.into_iter().find_map(with)
 }
 
 fn add_names<'a>(table: &'a TableSchema, names: &mut Vec<&'a String>) {

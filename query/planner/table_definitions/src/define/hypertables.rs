@@ -49,7 +49,7 @@ impl Draft<'_> {
     pub(super) fn field_type(&self, id: TableId, written: &ColumnType) -> Result<ColumnType> {
         let table = self.get(id)?;
         let stays_wide = self.is_postgres_mode(table.database)
-            && !table.name.starts_with("_history_")
+            && !table.name.starts_with(model::hypertable::HISTORY_PREFIX)
             && !matches!(written, ColumnType::Array(_));
         Ok(if stays_wide { written.clone() } else { written.narrow() })
     }

@@ -4,6 +4,7 @@
 //!
 //! All schemas share one database here, so definitions are read with a search path that has them all.
 
+use model::hypertable::history_name;
 use serde::Deserialize;
 use values::error::Result;
 use values::quoting::{name, text};
@@ -163,7 +164,7 @@ impl<'a> Selection<'a> {
             let step = Step::optional(format!("continuous aggregate {}", view.qualified), create);
             let mut history = Table {
                 oid: aggregate.stored_oid,
-                name: format!("_history_{}", view.name),
+                name: history_name(&view.name),
                 query: format!("SELECT {columns} FROM {}", view.qualified),
                 is_history: true,
                 steps: Vec::new(),
