@@ -39,7 +39,7 @@ pub struct Excerpt {
     /// The owners and grants of PostgreSQL mode.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub acls: Vec<(Securable, Acl)>,
-    /// The names of the roles in these.
+    /// The names of the roles in these, and of the owners of jobs.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub role_names: BTreeMap<UserId, String>,
     /// The highest id of a table that was handed out.
@@ -93,7 +93,10 @@ impl Catalog {
         };
         let buckets: Vec<_> = ids().flat_map(|id| self.database_buckets(id)).collect();
         let acls = self.stored_acls(databases.iter().flat_map(|one| self.securables(one)));
+        let schedules: Vec<Schedule> = cloned(self.schedules().filter(is_own));
+        let jobs = schedules.iter().filter(|one| one.job.is_some());
         let roles = acls.iter().flat_map(|(_, acl)| acl.roles());
+        let roles = roles.chain(jobs.map(|one| one.definition.owner));
         Excerpt {
             policies: cloned(self.policies().filter(is_used)),
             role_names: roles.filter_map(|id| Some((id, self.role_name(id)?.to_owned()))).collect(),
@@ -101,7 +104,7 @@ impl Catalog {
             tables: cloned(ids().flat_map(|id| self.relations(id))),
             views: cloned(ids().flat_map(|id| self.views_and_snapshots(id))),
             buckets: cloned(buckets.iter()),
-            schedules: cloned(self.schedules().filter(is_own)),
+            schedules,
             last_table: self.counters.table,
             last_row_session: self.row_session(self.counters.session),
             databases,

@@ -90,6 +90,28 @@ class InPostgresMode(WithApplication):
         copy.execute("SELECT timescaledb_post_restore()")
         eventually(lambda: outcome(copy, "SELECT DISTINCT who, note FROM notes") == [("app", "*/")])
 
+    def test_pg_dump_carries_the_expired_windows_of_a_view_with_the_longest_name(self):
+        name = "d" * 63
+        self.app.execute(f"{READINGS}; {DAILY.replace('daily', name)}")
+        self.app.execute(f"SELECT drop_chunks('m', interval '1 year'), add_retention_policy('{name}', interval '200 years')")
+        where = ["-h", "127.0.0.1", "-p", str(self.node.port), "-U", "postgres"]
+        self.admin.execute("CREATE DATABASE copy")
+        tool("psql", "-qX", "-v", "ON_ERROR_STOP=1", *where, "copy", script=tool("pg_dump", *where, "shop"))
+        self.assertEqual(value(self.connect("postgres", "copy"), f"SELECT sum(count) FROM {name}"), 3)
+
+    def test_a_restored_schema_has_its_jobs_and_policies_with_their_owners(self):
+        self.app.execute(f"{READINGS}; {DAILY}; {NOTES}")
+        self.app.execute("""SELECT add_job('jot', '1 second', '{"note": "back"}', '2100-01-01Z', fixed_schedule => false),
+            add_retention_policy('m', interval '100 years'), add_continuous_aggregate_policy('daily', interval '3 days', NULL, interval '1 hour')""")
+        listed = f"SELECT proc_name, owner, hypertable_name, schedule_interval, scheduled, config ->> 'drop_after' FROM {JOBS} ORDER BY 1"
+        before, admin = outcome(self.app, listed), self.connect("postgres", "shop")
+        for statement in "BACKUP DATABASE public TO 'backups/'", "DROP SCHEMA public CASCADE", "RESTORE DATABASE public FROM 'backups/'":
+            admin.execute(statement)
+        self.assertEqual((len(before), outcome(self.app, listed)), (3, before))
+        self.assertEqual(value(self.app, f"SELECT count(next_start) FROM {JOBS}"), 0)
+        self.app.execute("SELECT timescaledb_post_restore()")
+        eventually(lambda: outcome(self.app, "SELECT DISTINCT who, note FROM notes") == [("app", "back")])
+
     def test_policies_are_jobs_that_follow_their_tables(self):
         self.app.execute(f"{READINGS}; {DAILY}")
         job = value(self.app, "SELECT add_retention_policy('m', interval '10 years')")
@@ -175,6 +197,19 @@ class InEveryTenant(unittest.TestCase):
         with node.started(sys.argv[1], self.store) as other:
             other.connect().execute("RESTORE ALL FROM 'shared'")
             self.assertEqual(outcome(other.connect(), listed), before)
+
+    def test_a_restored_copy_has_its_own_jobs_and_pauses_those_without_an_owner(self):
+        self.db.execute("""CREATE USER ann; ALTER TENANT cnosdb ADD USER ann AS owner;
+            CREATE FUNCTION sane(config jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
+            SELECT add_job('jot', '1 second', '{"note": "copy"}', '2100-01-01Z', fixed_schedule => false, check_config => 'sane')""")
+        job = value(self.enterContext(self.node.connect(user="ann")), "SELECT add_job('jot', '1 day', initial_start => '2100-01-01Z')")
+        for statement in "BACKUP DATABASE public TO 'shared'", f"SELECT delete_job({job})", "DROP USER ann", "RESTORE DATABASE public AS copy FROM 'shared'":
+            self.db.execute(statement)
+        listed = f"SELECT owner, scheduled, check_schema FROM {JOBS} WHERE proc_schema = 'copy' ORDER BY job_id"
+        self.assertEqual(outcome(self.db, listed), [("root", True, "copy"), ("root", False, None)])
+        self.db.execute("SELECT timescaledb_post_restore()")
+        eventually(lambda: outcome(self.db, "SELECT DISTINCT note FROM copy.notes") == [("copy",)])
+        self.assertEqual(value(self.db, "SELECT count(*) FROM public.notes"), 0)
 
     def test_no_stored_text_borrows_the_privileges_of_its_caller(self):
         call = "add_job('jot', '1 day')"

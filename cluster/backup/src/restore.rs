@@ -72,6 +72,7 @@ impl Backup {
 
 impl Restore {
     /// Stages rows of a backup's catalog with their files: databases `into` a tenant, or else everything.
+    /// The jobs of such databases must have their owners in this cluster.
     ///
     /// # Errors
     /// `Damaged`; a name that is taken, or a cluster that is not empty; what the store or a node says.
@@ -300,9 +301,11 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
 }
 
 /// A database comes without its schedules: their owners may be missing, and their texts name the original.
+/// Its jobs stay, because the caller has adapted them.
 fn schedule_notices(excerpt: &mut Excerpt, into: Option<TenantId>) -> Vec<String> {
-    let notices = excerpt.schedules.iter().map(|one| schedule_notice(one, into)).collect();
-    excerpt.schedules.retain(|_| into.is_none());
+    let named = excerpt.schedules.iter().filter(|one| into.is_none() || one.job.is_none());
+    let notices = named.map(|one| schedule_notice(one, into)).collect();
+    excerpt.schedules.retain(|one| into.is_none() || one.job.is_some());
     notices
 }
 

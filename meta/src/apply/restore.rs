@@ -14,7 +14,7 @@ use model::{
 
 use super::databases::{check_limits, check_options, define_database};
 use super::tenants::tenant_of;
-use super::{Changes, FIRST_DATABASE};
+use super::{Changes, FIRST_DATABASE, scheduled_jobs};
 use crate::catalog::{
     Bucket, Catalog, Database, Entity, GrantObject, Key, Schedule, Table, Tenant, User, View,
 };
@@ -64,7 +64,10 @@ pub(super) fn restore(
         changes.put(Entity::View(View { database: databases[&view.database], owner, ..view }));
     }
     match into {
-        Some(tenant) => owners::restore_by_names(catalog, tenant, &excerpt, &databases, changes),
+        Some(tenant) => {
+            owners::restore_by_names(catalog, tenant, &excerpt, &databases, changes);
+            restore_jobs(catalog, &excerpt, &databases, changes)?;
+        }
         None => owners::restore_all(catalog, &excerpt, &databases, changes),
     }
     for bucket in excerpt.buckets {
@@ -73,6 +76,24 @@ pub(super) fn restore(
     }
     let own = catalog.row_session(catalog.counters.session);
     changes.counters.row_sessions_skipped = own.max(excerpt.last_row_session);
+    Ok(())
+}
+
+/// Adds the jobs of databases that come without their users. Their owners are users of this cluster.
+fn restore_jobs(
+    catalog: &Catalog,
+    excerpt: &Excerpt,
+    databases: &DatabaseIds,
+    changes: &mut Changes,
+) -> Result<()> {
+    let mut after = changes.applied_to(catalog);
+    for Schedule { definition, job, .. } in &excerpt.schedules {
+        let database = definition.database.and_then(|id| databases.get(&id));
+        let Some((database, job)) = database.zip(job.as_deref()) else { continue };
+        let known = changes.list.len();
+        scheduled_jobs::add(&after, (*database, definition.owner), job.clone(), changes)?;
+        changes.list[known..].iter().for_each(|change| after.absorb(change));
+    }
     Ok(())
 }
 
@@ -108,6 +129,12 @@ fn put_database(catalog: &Catalog, database: Database, changes: &mut Changes) ->
         Some(empty) => {
             for bucket in catalog.database_buckets(empty.id) {
                 changes.delete(Key::Bucket(bucket.id));
+            }
+            // Its routines are replaced.
+            for (schedule, _) in catalog.scheduled_jobs() {
+                if schedule.definition.database == Some(empty.id) {
+                    changes.delete(Key::Schedule(schedule.id));
+                }
             }
             empty.id
         }

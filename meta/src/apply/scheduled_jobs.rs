@@ -125,7 +125,7 @@ pub(super) fn apply(
     Ok(())
 }
 
-fn add(
+pub(super) fn add(
     catalog: &Catalog,
     (database, owner): (DatabaseId, UserId),
     job: ScheduledJob,

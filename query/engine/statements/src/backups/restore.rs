@@ -20,7 +20,7 @@ use values::time_zone::parse_zoned_timestamp;
 use super::log::{live_feeds, wait_for_archives, warn_of_lost};
 use super::ownership::{fate_of_schedules, protect_original};
 use super::{
-    backup_error, begin, check_is_no_policy, may_use, missing, open, own_identities, owners,
+    backup_error, begin, check_is_no_policy, jobs, may_use, missing, open, own_identities, owners,
 };
 use crate::ddl::databases::ttl;
 use crate::nodes::require_formats;
@@ -154,9 +154,12 @@ impl Source<'_> {
             });
         }
         failure.map_or(Ok(()), Err)?;
+        let notices = jobs::adapt(self.session, &mut excerpt, old, new);
         let into = Some(self.session.identity().tenant);
         let staged = Restore::stage(&self.job, &backup, excerpt, into).await;
-        Ok((backup, staged.map_err(|error| with_remedy(backup_error(error)))?))
+        let mut staged = staged.map_err(|error| with_remedy(backup_error(error)))?;
+        staged.notices.extend(notices);
+        Ok((backup, staged))
     }
 
     async fn table(&self, old: &[String], new: &[String]) -> Result<(Backup, Restore)> {
