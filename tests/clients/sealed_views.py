@@ -209,6 +209,25 @@ class Local(Case):
         self.create("daily", DAILY.replace(" FROM", ", min(w) AS low FROM"))
         self.assertEqual(self.rows("SELECT count(*), min(low) FROM daily WHERE top > 4"), [(18, None)])
 
+    def test_views_on_a_history_outlive_its_chunks(self):
+        by_key = "SELECT k, time_bucket('1 day', time) AS day, avg(v) AS mean FROM t GROUP BY 2, 1"
+        (until,) = self.rows("SELECT date_trunc('day', now() - INTERVAL '11 days')::text")[0]
+        run(self.db, f"CREATE TABLE _history_daily (k text, day timestamptz NOT NULL, mean numeric) WITH (tsdb.hypertable, tsdb.stored_until = '{until}')")
+        run(self.db, f"INSERT INTO _history_daily SELECT * FROM ({by_key}) d WHERE day < '{until}'", DROP)
+        self.create("daily", by_key)
+        self.write(fill(days="51, 52"))
+        run(self.db, DROP.replace("11", "5"))
+        uppers = {"merging": "count(*), sum(mean)", "closed": "count(DISTINCT mean)"}
+        for view, values in uppers.items():
+            run(self.db, f"CREATE MATERIALIZED VIEW {view} AS SELECT time_bucket('3 days', day), k, {values} FROM daily GROUP BY 1, 2")
+        before, counts = [self.rows(f"TABLE {view} ORDER BY 1, 2") for view in uppers], [count(self.db, "daily")]
+        for days in "20", "1":
+            run(self.db, DROP.replace("'t'", "'daily'").replace("11", days))
+            counts.append(count(self.db, "daily"))
+            self.assertLess(counts[-1], counts[-2])
+            self.assertEqual([self.rows(f"TABLE {view} ORDER BY 1, 2") for view in uppers], before)
+        self.assertEqual(self.rejects("merging") + self.rejects("closed"), [])
+
     def test_each_level_of_a_cascade_has_its_own_retention(self):
         self.create("daily", DAILY)
         self.create("weekly", "SELECT time_bucket('7 days', day) AS week, sum(n) AS n, avg(top) FROM daily GROUP BY 1")

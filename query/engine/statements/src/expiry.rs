@@ -19,7 +19,7 @@ use session::Session;
 use session::state::notice::Notice;
 use session::timescale::chunks::{Selection, retained_from};
 use session::timescale::drops::{ChunkDrop, outliving_states, watch};
-use session::write::aggregates::views_over;
+use session::write::aggregates::{frozen_windows, views_over};
 use session::write::ordinary::atomically;
 use tokio::time::Instant;
 use values::error::{Error, Result};
@@ -248,6 +248,11 @@ async fn expire_until(
                 Box::pin(wait_for_dumps(session, chosen)).await?;
             }
             let (slice, mut dropped) = (TimeRange { max, ..TimeRange::ALL }, BTreeSet::new());
+            // Without its history, a view would hide the earlier windows from those on top of it.
+            let [earlier, later] = Box::pin(around_history(session, chosen, slice)).await?;
+            if let Some(view) = chosen.view().filter(|_| !earlier.is_empty()) {
+                dropped.extend(Box::pin(drop_windows(session, view, earlier)).await?);
+            }
             if chosen.has_table()
                 && let Some(mut chunks) = Box::pin(ChunkDrop::plan(session, chosen.clone())).await?
                 && chunks.times.overlaps(&slice)
@@ -259,14 +264,32 @@ async fn expire_until(
                 dropped.extend(chunks.starts.into_iter().filter(|start| *start <= max));
             }
             if let Some(view) = chosen.view() {
-                dropped.extend(
-                    Box::pin(drop_windows(session, view, chosen.times().intersect(&slice))).await?,
-                );
+                dropped.extend(Box::pin(drop_windows(session, view, later)).await?);
             }
             Ok(Outcome::Dropped(dropped))
         })
     };
     atomically(session, chosen.table().database, work).await
+}
+
+/// Returns the chosen times within a slice that lie before the history of their view, and all others
+/// that are not in it.
+async fn around_history(
+    session: &Arc<Session>,
+    chosen: &Selection,
+    slice: TimeRange,
+) -> Result<[TimeRange; 2]> {
+    let times = chosen.times().intersect(&slice);
+    let frozen = match chosen.view() {
+        Some(view) => frozen_windows(session, view).await?,
+        None => TimeRange::EMPTY,
+    };
+    if frozen.is_empty() {
+        return Ok([TimeRange::EMPTY, times]);
+    }
+    let earlier = TimeRange { max: frozen.min.saturating_sub(1), ..TimeRange::ALL };
+    let later = TimeRange { min: frozen.max.saturating_add(1), ..TimeRange::ALL };
+    Ok([earlier, later].map(|side| side.intersect(&times)))
 }
 
 /// Waits for the dumps of the views that would seal some chunks, if any of those has rows.
@@ -334,8 +357,13 @@ async fn remove(
         tokio::time::sleep(CALL_POLL).await;
     }
     let before = session.catalog();
+    // The chunks of a history reach beyond its windows, into those that its view computes.
+    let times = match before.view_kept_in(table) {
+        Some(lower) => chunks.times.intersect(&Box::pin(frozen_windows(session, lower)).await?),
+        None => chunks.times,
+    };
     for view in chunks.sealing_views() {
-        seal(session, view, chunks.times, Removal::InCommit).await?;
+        seal(session, view, times, Removal::InCommit).await?;
     }
     Box::pin(chunks.remove(session)).await?;
     check_hidden_rows_since(session, table.database, &before).await.map(|()| None)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
-use datafusion::common::{Column, Result, plan_err};
+use datafusion::common::{Column, DFSchema, Result, plan_err};
 use datafusion::datasource::provider_as_source;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{
@@ -18,6 +18,7 @@ use expressions::functions::asof_match::MATCH_FUNCTION;
 use expressions::walk::{Walk, WalkPlan};
 use model::{TableId, TimeRange};
 
+use crate::history::WithHistory;
 use crate::node::NodeViews;
 use crate::rows::ViewRows;
 use crate::window::{self, Window};
@@ -32,6 +33,8 @@ pub struct Aggregation {
     pub node: Aggregate,
     /// The scan of its source.
     pub source: TableScan,
+    /// Present if the source is a view with a history. The path then ends above that scan.
+    pub(crate) history: Option<WithHistory>,
     /// `None` if no key rounds the time of the source.
     pub window: Option<Window>,
     /// Whether the view reads its source nowhere else.
@@ -55,13 +58,17 @@ impl Aggregation {
                 continue;
             }
             for (path, leaf) in nodes(&node.input, &is_row_wise) {
-                let LogicalPlan::TableScan(source) = leaf else { continue };
+                let (source, history) = match (leaf, WithHistory::of(leaf)) {
+                    (LogicalPlan::TableScan(source), _) => (source, None),
+                    (_, Some((history, source))) => (source, Some(history)),
+                    _ => continue,
+                };
                 let Some(id) = source_id(source) else { continue };
                 let is_alone =
                     scans(plan).ok()?.iter().filter(|scan| source_id(scan) == Some(id)).count()
                         == 1;
                 let (node, source, place) = (node.clone(), source.clone(), place.clone());
-                let found = Self { node, source, window: None, is_alone, place, path };
+                let found = Self { node, source, history, window: None, is_alone, place, path };
                 all.push(Self { window: found.find_window(state), ..found });
             }
         }
@@ -87,33 +94,34 @@ impl Aggregation {
 
     /// Returns the time column of the source. That of a view is its window.
     pub fn time(&self) -> Option<&FieldRef> {
-        let fields = self.source.projected_schema.fields();
+        let fields = self.source_schema().fields();
         match ViewRows::of_scan(&self.source) {
-            Some(lower) => fields.get(lower.aggregation.window.as_ref()?.key),
+            Some(lower) => self.lower_key(lower.aggregation.window.as_ref()?.key),
             None => {
                 Some(fields.find(TskvTable::of_scan(&self.source)?.definition().time_name())?.1)
             }
         }
     }
 
+    /// Returns the same as a column.
+    pub(crate) fn time_column(&self) -> Option<Column> {
+        let time = self.source_schema().qualified_field_with_unqualified_name(self.time()?.name());
+        time.ok().map(Column::from)
+    }
+
+    /// Returns the column of the source that has a group key of the lower view.
+    pub(crate) fn lower_key(&self, key: usize) -> Option<&FieldRef> {
+        let at = self.history.as_ref().map_or(Some(key), |history| *history.keys.get(key)?)?;
+        self.source_schema().fields().get(at)
+    }
+
+    pub(crate) fn source_schema(&self) -> &DFSchema {
+        self.history.as_ref().map_or(&self.source.projected_schema, |own| own.rows.schema())
+    }
+
     /// Returns the node that lies so many steps on the way to the source, and a key as an expression of its columns.
     pub(crate) fn key_at(&self, key: usize, depth: usize) -> Result<(&LogicalPlan, Expr)> {
-        let (mut node, mut expr) = (self.node.input.as_ref(), self.node.group_expr[key].clone());
-        for at in &self.path[..depth] {
-            let input = node.inputs()[*at];
-            expr = with_columns(expr, &|column| match node {
-                LogicalPlan::Projection(list) => {
-                    Ok(list.expr[list.schema.index_of_column(column)?].clone())
-                }
-                LogicalPlan::SubqueryAlias(alias) => {
-                    Ok(column_at(input, alias.schema.index_of_column(column)?))
-                }
-                _ if input.schema().has_column(column) => Ok(Expr::Column(column.clone())),
-                _ => plan_err!("the key reads another table"),
-            })?;
-            node = input;
-        }
-        Ok((node, expr.unalias_nested().data))
+        expr_below(&self.node.input, self.node.group_expr[key].clone(), &self.path[..depth])
     }
 
     /// Returns the input of the aggregation, with other rows of the same schema in the place of the source.
@@ -147,12 +155,14 @@ impl Aggregation {
     /// # Errors
     /// The source is a view without windows.
     pub fn source_within(&self, times: TimeRange) -> Result<LogicalPlan> {
-        let Some(time) = self.time() else { return plan_err!("the source has no time") };
-        let column = Expr::Column(Column::new(Some(self.source.table_name.clone()), time.name()));
-        filtered(
-            LogicalPlan::TableScan(self.source.clone()),
-            window::within(&column, time.data_type(), times),
-        )
+        let Some((time, column)) = self.time().zip(self.time_column()) else {
+            return plan_err!("the source has no time");
+        };
+        let rows = match &self.history {
+            Some(history) => history.rows.clone(),
+            None => LogicalPlan::TableScan(self.source.clone()),
+        };
+        filtered(rows, window::within(&Expr::Column(column), time.data_type(), times))
     }
 
     /// Returns the plan of the view, with other rows of the same schema in the place of the aggregation.
@@ -162,6 +172,29 @@ impl Aggregation {
     pub fn replace_in(&self, view: LogicalPlan, rows: LogicalPlan) -> Result<LogicalPlan> {
         replaced(view, &self.place, rows)
     }
+}
+
+/// Returns the node at the end of a path, and an expression of a plan's columns as one of that node's.
+pub(crate) fn expr_below<'a>(
+    mut node: &'a LogicalPlan,
+    mut expr: Expr,
+    path: &[usize],
+) -> Result<(&'a LogicalPlan, Expr)> {
+    for at in path {
+        let input = node.inputs()[*at];
+        expr = with_columns(expr, &|column| match node {
+            LogicalPlan::Projection(list) => {
+                Ok(list.expr[list.schema.index_of_column(column)?].clone())
+            }
+            LogicalPlan::SubqueryAlias(alias) => {
+                Ok(column_at(input, alias.schema.index_of_column(column)?))
+            }
+            _ if input.schema().has_column(column) => Ok(Expr::Column(column.clone())),
+            _ => plan_err!("the key reads another table"),
+        })?;
+        node = input;
+    }
+    Ok((node, expr.unalias_nested().data))
 }
 
 pub(crate) fn source_id(scan: &TableScan) -> Option<TableId> {

@@ -110,6 +110,9 @@ impl Definition {
         if survey.follows_bytea_output {
             zone.bytea_output().hash(&mut survey);
         }
+        if aggregation.history.is_some() {
+            return Err("it reads a view that has a history of final rows".to_owned());
+        }
         if scans.iter().filter_map(source_id).count() > 1 {
             return Err("it reads more than one series table or materialized view".to_owned());
         }

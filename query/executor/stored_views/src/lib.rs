@@ -3,6 +3,7 @@
 //! | module        | holds                                                              |
 //! |---------------|--------------------------------------------------------------------|
 //! | `aggregation` | the part of a view's plan that is stored                           |
+//! | `history`     | a lower view with final rows, as the source of that part           |
 //! | `window`      | the group key that rounds the time                                 |
 //! | `ranges`      | sets of windows                                                    |
 //! | `definition`  | what stored results depend on, and why some cannot be stored       |
@@ -20,6 +21,7 @@ mod aggregation;
 pub mod block;
 mod changes;
 mod definition;
+mod history;
 mod node;
 mod ranges;
 mod refresh;

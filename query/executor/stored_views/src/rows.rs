@@ -119,6 +119,9 @@ impl ViewRows {
                         )
                         .await?;
                     table.expect_scan(&[], config);
+                    if let Some(history) = &view.aggregation.history {
+                        history.table.expect_scan(&[], config);
+                    }
                 }
                 open.extend(view.lower.clone());
             }

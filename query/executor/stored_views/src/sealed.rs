@@ -53,7 +53,10 @@ impl Sealed {
     /// # Errors
     /// XX001 for a damaged table; what the cluster says.
     pub async fn open(rows: Arc<ViewRows>, state: &SessionState) -> Result<Self> {
-        rows.series_table().inspect(|table| table.keep_snapshots(&ReadOptions::of(state.config())));
+        let history = rows.aggregation.history.as_ref().map(|history| &history.table);
+        for table in rows.series_table().iter().chain(history) {
+            table.keep_snapshots(&ReadOptions::of(state.config()));
+        }
         let measures = Measures::of(&rows.aggregation.node, state)?;
         let table = Arc::new(Box::pin(Table::open(&rows, state)).await?);
         Ok(Self { rows, measures, table })

@@ -92,7 +92,12 @@ impl ChunkDrop {
         session.check(Need::Write(Object::table(table.database, table.id)))?;
         chosen.table = Arc::clone(table);
         let (asked, mut views) = (chosen.older_than, Vec::new());
-        for aggregate in aggregates_of(session, table.id).await? {
+        let mut aggregates = aggregates_of(session, table.id).await?;
+        // The rows of a history are windows of its view.
+        if let Some(view) = catalog.view_kept_in(table) {
+            aggregates.extend(aggregates_of(session, view.id).await?);
+        }
+        for aggregate in aggregates {
             if let (Some(asked), None) = (asked, chosen.newer_than) {
                 chosen.older_than =
                     chosen.older_than.min(Some(aggregate.ended_by(session, asked).await?));

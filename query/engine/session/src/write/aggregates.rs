@@ -157,13 +157,9 @@ impl Aggregate {
                     && own.time().is_some()
                     && (source.is_none() || source == own.source_id())
             });
-        let catalog = session.catalog();
-        let history = source.and_then(|id| table_or_history(&catalog, id));
-        let is_history = history.is_some_and(|table| stored_until(table).is_some());
         let reason = match found.map(|one| (one.obstacle(session), one)) {
             Some((None, found)) => return found.check_zone(session).await.map(|()| found),
             Some((Some(reason), _)) => reason,
-            None if is_history => "it reads a view that has a history of final rows".to_owned(),
             None => "it must read them once, and aggregate them without ROLLUP, after nothing but filters and joins that they drive".to_owned(),
         };
         let message =

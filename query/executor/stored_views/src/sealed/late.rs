@@ -214,10 +214,8 @@ impl Sealed {
     }
 
     fn time_column(&self) -> Result<Column> {
-        let aggregation = &self.rows.aggregation;
-        let time =
-            aggregation.time().ok_or_else(|| Error::internal("a sealed source has a time"))?;
-        Ok(Column::new(Some(aggregation.source.table_name.clone()), time.name()))
+        let time = self.rows.aggregation.time_column();
+        time.ok_or_else(|| Error::internal("a sealed source has a time"))
     }
 
     /// Returns the tags of the source. Those of a view are its group keys.
@@ -225,7 +223,7 @@ impl Sealed {
         let Some(source) = TskvTable::of_scan(&self.rows.aggregation.source) else {
             let count =
                 self.rows.lower.as_ref().map_or(0, |lower| lower.aggregation.node.group_expr.len());
-            let keys = self.rows.aggregation.source.projected_schema.fields().iter().take(count);
+            let keys = (0..count).filter_map(|key| self.rows.aggregation.lower_key(key));
             return self.naming_by(keys.map(|key| key.name().clone()).collect());
         };
         let table = source.definition();
@@ -252,7 +250,7 @@ impl Sealed {
     fn naming_by(&self, mut columns: Vec<String>) -> Naming {
         let aggregation = &self.rows.aggregation;
         columns.retain(|name| {
-            aggregation.source.projected_schema.fields().find(name).is_some_and(|(_, field)| {
+            aggregation.source_schema().fields().find(name).is_some_and(|(_, field)| {
                 let form = field.data_type();
                 (form.is_string()
                     || form.is_integer()
