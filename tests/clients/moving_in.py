@@ -387,6 +387,16 @@ class Subscriptions(MoveTest):
         self.old.execute("DELETE FROM t WHERE (ctid::text::point)[1]::int % 2 = 1")
         self.wait_until_equal("t")
 
+    def test_many_rows_with_and_without_a_key_are_deleted_together(self):
+        self.old.execute("""CREATE TABLE t (a int, b int, note text, PRIMARY KEY (a, b)); CREATE TABLE u (LIKE t); ALTER TABLE u REPLICA IDENTITY FULL;
+            INSERT INTO t SELECT least(i % 300, 150), i, (ARRAY['NULL', NULL, '","'])[i % 3 + 1] FROM generate_series(1, 3000) i;
+            INSERT INTO u SELECT a, b % 1100, note FROM t, generate_series(1, 2) twice WHERE twice = 1 OR b % 7 = 0""")
+        self.subscribe()
+        self.wait_until_equal("t", "u")
+        self.old.execute("""DELETE FROM t WHERE b % 10 > 0; UPDATE u SET a = a + 1 WHERE b < 20; UPDATE u SET a = a - 1 WHERE b < 10;
+            DELETE FROM u WHERE (ctid::text::point)[1]::int % 2 = 1""")
+        self.wait_until_equal("t", "u")
+
 
 class Definitions(MoveTest):
     TABLE = "CREATE TYPE e AS ENUM ('x', 'y'); CREATE TABLE t (id serial PRIMARY KEY, a int, b int, e e[]) {}; INSERT INTO t VALUES (0, 1, 2, '{{x}}')"

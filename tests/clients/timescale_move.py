@@ -2,7 +2,7 @@
 
     timescale_move.py CNOSDB_BINARY [CLASS]…
 
-timescale_live.py moves a real one. `Upgrade` needs CNOSDB_LAST_BINARY, the binary of 0.3.0.
+timescale_live.py moves a real one. The classes of upgrades need CNOSDB_LAST_BINARY, the binary of 0.3.0.
 """
 
 import os
@@ -15,7 +15,7 @@ from moving_in import MoveTest, texts
 from old_databases import PASSWORD
 from pods import main
 from psycopg import errors
-from timescale_stand_in import AIR, chunk
+from timescale_stand_in import AIR, chunk, empty_chunk
 
 C1 = "_timescaledb_internal.c1"
 AGGREGATE = """CREATE FUNCTION time_bucket(interval, timestamptz) RETURNS timestamptz RETURN date_bin($1, $2, '2000-01-03Z');
@@ -58,7 +58,26 @@ def dropped(name):
     return f"DROP TABLE _timescaledb_internal.{name}; DELETE FROM _timescaledb_catalog.chunk WHERE table_name = '{name}'"
 
 
+def assert_kept_rows_stay(test, count):
+    """The first chunk was dropped unnoticed. It returns with one row, and gets another file, as by compression.
+
+    Each unsent delete of the second chunk shows, once it arrives, that a survey has passed.
+    """
+    c2, second_day = "_timescaledb_internal.c2", """air WHERE "At" BETWEEN '2024-01-02Z' AND '2024-01-02 23:00Z'"""
+    for v, change in enumerate([f"{empty_chunk('c1', 1)}; INSERT INTO {C1} VALUES ('2024-01-01 00:01Z', 'late', 0)", unsent("SELECT")]):
+        test.old.execute(f"{change}; {unsent(f'DELETE FROM {c2} WHERE v = {v}').replace(C1, c2)}")
+        test.wait_until_equal(second_day)
+    test.assertEqual(test.new.execute("SELECT count(*) FROM air").fetchone(), (count,))
+
+
 class Chunks(MoveTest):
+    def test_rows_of_a_chunk_that_was_dropped_between_two_surveys_stay_when_it_returns(self):
+        self.old.execute(f"{AIR}; {chunk('c2', 2)}; {dropped('c1')}")
+        self.subscribe()
+        self.wait_until_equal("air")
+        self.old.execute(f"{chunk('_hyper_1_1_chunk', 1)}; {dropped('_hyper_1_1_chunk')}")
+        assert_kept_rows_stay(self, 73 + 70)
+
     def test_rows_that_only_move_between_batches_are_no_changes(self):
         self.old.execute(AIR)
         self.subscribe()
@@ -137,6 +156,20 @@ class Aggregates(MoveTest):
         self.assertEqual(self.new.execute("""SELECT sum FROM daily WHERE "Site" = 'late'""").fetchall(), [(4,)])
         self.assertRaises(errors.ObjectNotInPrerequisiteState, self.new.execute, "ALTER MATERIALIZED VIEW daily ATTACH HISTORY")
 
+    def test_an_aggregate_that_another_one_reads_keeps_its_retention_policy(self):
+        self.create_aggregate()
+        self.old.execute("""CREATE VIEW _timescaledb_internal.direct2 AS SELECT time_bucket('7 days', day) AS week, "Site", max(sum) FROM daily GROUP BY 1, 2;
+            CREATE TABLE _timescaledb_internal.stored2 AS TABLE _timescaledb_internal.direct2; CREATE VIEW weekly AS TABLE _timescaledb_internal.stored2;
+            INSERT INTO _timescaledb_catalog.hypertable (schema_name, table_name, column_name, time_interval) VALUES ('_timescaledb_internal', 'stored2', 'week', '70 days');
+            INSERT INTO _timescaledb_catalog.continuous_agg VALUES (4, 2, 'weekly', 'direct2')""")
+        self.copy("everything")
+        self.assertEqual(self.new.execute("""SELECT count(*) FROM timescaledb_information.jobs
+            WHERE config ->> 'drop_after' = '200 years' AND hypertable_schema = current_schema()""").fetchone(), (1,), self.notices)
+        for relation in "air", "daily":
+            self.new.execute(f"SELECT drop_chunks('{relation}', older_than => INTERVAL '1 day')")
+        self.assertEqual(self.new.execute("SELECT count(*) FROM daily").fetchone(), (0,))
+        self.assert_equal("weekly")
+
     def test_one_command_reports_follows_repairs_and_brings_functions_and_roles(self):
         self.create_aggregate()
         self.old.execute(f"""CREATE USER app PASSWORD $${PASSWORD}$$; CREATE ROLE keeper;
@@ -170,7 +203,7 @@ class Aggregates(MoveTest):
 
 
 @unittest.skipUnless(os.environ.get("CNOSDB_LAST_BINARY"), "needs CNOSDB_LAST_BINARY")
-class Upgrade(MoveTest):
+class WithOldNode(MoveTest):
     BINARY = os.environ.get("CNOSDB_LAST_BINARY")
 
     def upgrade(self, node):
@@ -179,6 +212,8 @@ class Upgrade(MoveTest):
         node.start()
         self.new = self.connect(self.nodes[0])
 
+
+class Upgrade(WithOldNode):
     def test_a_subscription_goes_on_and_notes_chunks_only_after_the_last_node(self):
         self.old.execute(AIR)
         self.subscribe()
@@ -193,9 +228,21 @@ class Upgrade(MoveTest):
         self.assertRaises(errors.UndefinedTable, self.new.execute, "SELECT * FROM cnosdb_copied_chunks")
         self.assertRaises(errors.ObjectNotInPrerequisiteState, self.new.execute, f"CREATE SUBSCRIPTION t CONNECTION '{self.name}' PUBLICATION p WITH (everything)")
         self.upgrade(last)
-        self.wait_until(lambda: self.new.execute("SELECT count(*) FROM cnosdb_copied_chunks").fetchone() == (3,))
+        self.wait_until(lambda: self.new.execute("SELECT count(*) FROM cnosdb_copied_chunks WHERE state = 'copied'").fetchone() == (3,))
         self.old.execute(unsent("DELETE FROM air WHERE v < 9 AND \"At\" < '2024-01-02Z'"))
         self.wait_until_equal("air")
+
+
+class UpgradeAfterDrop(WithOldNode):
+    def test_rows_that_were_kept_stay_when_their_chunk_returns(self):
+        self.old.execute(f"{AIR}; {chunk('c2', 2)}; {chunk('c3', 3)}")
+        self.subscribe()
+        self.wait_until_equal("air")
+        self.old.execute(f"{dropped('c1')}; {dropped('c3')}; {empty_chunk('c3', 3)}")
+        self.upgrade(self.nodes[0])
+        self.wait_until(lambda: self.new.execute("SELECT 1 FROM cnosdb_copied_chunks WHERE state = 'copied'").fetchone())
+        self.old.execute("TRUNCATE _timescaledb_internal.c3")
+        assert_kept_rows_stay(self, 73 + 70 + 72)
 
 
 if __name__ == "__main__":

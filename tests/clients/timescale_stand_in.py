@@ -21,12 +21,20 @@ CATALOG = """CREATE SCHEMA timescaledb_information; CREATE SCHEMA _timescaledb_i
         day AS range_start, day + '24 h' AS range_end, NULL::bigint AS range_start_integer, NULL::bigint AS range_end_integer FROM _timescaledb_catalog.chunk"""
 
 
-def chunk(name, day, schema="_timescaledb_internal"):
-    """Returns the statements that give `air` a chunk for a day of January 2024, with 72 rows."""
-    start = f"'2024-01-{day:02} 00:00Z'::timestamptz"
+def midnight(day):
+    return f"'2024-01-{day:02} 00:00Z'::timestamptz"
+
+
+def empty_chunk(name, day, schema="_timescaledb_internal"):
+    """Returns the statements that give `air` a chunk for a day of January 2024."""
     return f"""CREATE TABLE {schema}.{name} (PRIMARY KEY ("At", "Site")) INHERITS (air);
-        INSERT INTO _timescaledb_catalog.chunk (schema_name, table_name, day) VALUES ('{schema}', '{name}', {start});
-        INSERT INTO {schema}.{name} SELECT {start} + i / 3 * interval '1 h', 's' || i % 3, i FROM generate_series(0, 71) i"""
+        INSERT INTO _timescaledb_catalog.chunk (schema_name, table_name, day) VALUES ('{schema}', '{name}', {midnight(day)})"""
+
+
+def chunk(name, day, schema="_timescaledb_internal"):
+    """Returns those of such a chunk with 72 rows."""
+    return f"""{empty_chunk(name, day, schema)};
+        INSERT INTO {schema}.{name} SELECT {midnight(day)} + i / 3 * interval '1 h', 's' || i % 3, i FROM generate_series(0, 71) i"""
 
 
 AIR = f"""{CATALOG}; CREATE TABLE air ("At" timestamptz NOT NULL, "Site" text NOT NULL, v real, PRIMARY KEY ("At", "Site"));

@@ -92,7 +92,7 @@ const RUNS: &[&str] = &[
     "clients/logins.py Upgrade",
     "clients/index_rules.py RollingUpgrade",
     "clients/rule_files.py Upgrade",
-    "clients/timescale_move.py Upgrade",
+    "clients/timescale_move.py Upgrade UpgradeAfterDrop",
     "clients/released_temporary.py",
     "kubernetes/chart.py",
 ];

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use futures::future::join;
 use model::time::{HOUR_NS, MICROSECOND_NS};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
@@ -88,12 +89,21 @@ impl<'a> Repair<'a> {
         times: Times,
     ) -> Result<Option<bool>> {
         let selection = Selection::new(self.target.as_ref(), self.table, times);
-        let ours = selection.row(self.target, self.table, &self.checksum(text_here)).await?;
-        if ours.last().is_none_or(Option::is_none) {
+        // Most differences show in the counts, which cost far less.
+        let count = Fragment::sql("count(*)::text");
+        let ours = selection.row(self.target, self.table, &count).await?;
+        if ours.iter().flatten().all(|rows_count| rows_count == "0") {
             return Ok(None);
         }
-        let query = selection.query(self.table, &self.checksum(text_there));
-        Ok(Some(tx.row(self.table, times, &query).await? == ours))
+        if tx.row(self.table, times, &selection.query(self.table, &count)).await? != ours {
+            return Ok(Some(false));
+        }
+        let (here, there) = (self.checksum(text_here), self.checksum(text_there));
+        let query = selection.query(self.table, &there);
+        let both =
+            join(selection.row(self.target, self.table, &here), tx.row(self.table, times, &query));
+        let (ours, theirs) = Box::pin(both).await;
+        Ok(Some(ours? == theirs?))
     }
 
     /// Replaces the rows within some times. Returns the number of the new ones.

@@ -8,6 +8,7 @@
 mod changes;
 mod chunk_copy;
 mod chunks;
+mod keyless;
 pub(crate) mod subscription;
 mod table;
 
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use values::error::Result;
 
 use self::subscription::Subscription;
@@ -98,7 +99,10 @@ impl<'a> Follower<'a> {
             let stored = Lsn::parse(&position)?;
             let mut tables = BTreeMap::new();
             for table in Box::pin(subscription.copy_missing(&target)).await?.tables {
-                tables.insert(table.oid, FollowedTable::open(&target, table).await?);
+                tables.insert(
+                    table.oid,
+                    FollowedTable::open(&target, table, &subscription.options).await?,
+                );
             }
             let mut queries = subscription.connect(Mode::Queries).await?;
             Ok(Self {
@@ -222,14 +226,14 @@ impl<'a> Follower<'a> {
             }
             return Ok(());
         }
-        if Instant::now() >= self.survey_due {
+        let has_unseen = self.tables.values().any(|table| table.chunks.has_unseen());
+        if has_unseen || Instant::now() >= self.survey_due {
             let tables: Vec<_> =
                 self.tables.values().map(|one| (&one.published, &one.revision)).collect();
             let present = files(&mut self.queries, &tables).await?;
             let deadline = Instant::now() + COUNT_TIME;
             for (table, files) in self.tables.values_mut().zip(present) {
-                let doubtful =
-                    table.chunks.survey(&files, self.subscription.options.everything).await?;
+                let doubtful = table.chunks.survey(&files).await?;
                 table.chunks.count(&mut self.queries, &table.published, doubtful, deadline).await?;
             }
             self.survey_due = Instant::now() + STATUS_INTERVAL;
@@ -305,7 +309,7 @@ impl<'a> Follower<'a> {
                 return Ok(0);
             }
         }
-        table.add(relation, commit, change).await
+        table.add(oid, relation, commit, change).await
     }
 
     /// Ignores chunks: TimescaleDB truncates one when it compresses it. A survey finds the others.
@@ -343,9 +347,17 @@ impl<'a> Follower<'a> {
         Ok(parent)
     }
 
+    /// Writes the changes. The publisher would end a stream that is silent meanwhile.
     async fn flush(&mut self) -> Result<()> {
+        let status = pgoutput::status(self.received, self.stored, false);
         for table in self.tables.values_mut() {
-            table.flush().await?;
+            let mut written = Box::pin(table.flush());
+            loop {
+                match timeout(STATUS_INTERVAL, &mut written).await {
+                    Ok(outcome) => break outcome?,
+                    Err(_) => self.stream.write_stream(&status).await?,
+                }
+            }
         }
         self.target.reserve(0)
     }

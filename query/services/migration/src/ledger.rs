@@ -66,6 +66,8 @@ pub(crate) enum ChunkState {
     Due,
     #[default]
     Copied,
+    /// Further rows here may be those of a dropped chunk, until the counts are found equal.
+    Unproven,
     /// It was dropped there, and its rows stay here.
     Kept,
 }
@@ -75,6 +77,7 @@ impl ChunkState {
         match self {
             Self::Due => "due",
             Self::Copied => "copied",
+            Self::Unproven => "unproven",
             Self::Kept => "kept",
         }
     }
@@ -248,7 +251,7 @@ fn decode_chunk(row: &Row) -> Option<(Times, ChunkEntry)> {
     let [Some(start), Some(end), Some(state), Some(lsn), Some(files)] = row.as_slice() else {
         return None;
     };
-    let states = [ChunkState::Due, ChunkState::Copied, ChunkState::Kept];
+    let states = [ChunkState::Due, ChunkState::Copied, ChunkState::Unproven, ChunkState::Kept];
     let entry = ChunkEntry {
         state: states.into_iter().find(|one| one.name() == state)?,
         from: Lsn::parse(lsn).ok()?,

@@ -35,6 +35,10 @@ enum Kind {
 impl Times {
     pub(crate) const ALL: Self = Self { start: i64::MIN, end: i64::MAX };
 
+    pub(crate) fn through(first: i64, last: i64) -> Self {
+        Self { start: first, end: last.saturating_add(1) }
+    }
+
     pub(crate) fn contains(self, time: i64) -> bool {
         self.start <= time && (time < self.end || self.end == i64::MAX)
     }

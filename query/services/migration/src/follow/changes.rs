@@ -2,7 +2,7 @@
 //!
 //! A row that changes a thousand times in a batch is thus written once.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE;
@@ -11,6 +11,7 @@ use values::error::{Error, Result};
 
 use crate::copy::needs_copy;
 use crate::expiry::Expiry;
+use crate::follow::keyless::{self, WholeRows};
 use crate::load::write_row;
 use crate::postgres::client::malformed;
 use crate::postgres::pgoutput::{Change, Relation};
@@ -19,9 +20,6 @@ use crate::target::{Row, Target};
 /// The most keys of one DELETE. A list of keys with several columns becomes a chain of operators.
 const KEYS_MAX: usize = 1_000;
 const COMPOSITE_KEYS_MAX: usize = 100;
-/// Types that lack `=`, or in which it takes different values as equal: 1.0 and 1.00, 0 and -0, a day and 24 hours.
-const COMPARED_AS_TEXT: [&str; 6] =
-    ["json", "jsonb", "numeric", "real", "double precision", "interval"];
 
 pub(super) struct Changes {
     target: Arc<dyn Target>,
@@ -31,10 +29,11 @@ pub(super) struct Changes {
     key: Vec<usize>,
     /// The columns of type `char(n)`, which PostgreSQL pads with blanks and CnosDB does not.
     padded: Vec<usize>,
+    /// Keys, or whole rows if there is no key.
     deleted: Vec<Row>,
     inserted: HashMap<Row, Row>,
-    /// Rows without a key, in COPY's text format.
-    appended: Vec<u8>,
+    /// Rows that no key tells apart.
+    appended: Vec<Row>,
 }
 
 impl Changes {
@@ -75,7 +74,7 @@ impl Changes {
     pub(super) async fn add(&mut self, change: Change) -> Result<usize> {
         let (old, mut new, mut unchanged) = match change {
             Change::Insert(row) => return self.insert(row),
-            Change::Delete(row) => return self.delete(&row).await.map(|()| bytes_of(&row)),
+            Change::Delete(row) => return self.delete(&row),
             Change::Update { old, new, unchanged } => (old, new, unchanged),
         };
         self.check_width(&new)?;
@@ -87,7 +86,7 @@ impl Changes {
         }
         if !unchanged.is_empty() {
             if self.has_expired(&new) {
-                return self.delete(old.as_ref().unwrap_or(&new)).await.map(|()| bytes_of(&new));
+                return self.delete(old.as_ref().unwrap_or(&new));
             }
             let values =
                 self.current(self.key_of(old.as_ref().unwrap_or(&new)), &unchanged).await?;
@@ -95,23 +94,23 @@ impl Changes {
                 new[index] = value;
             }
         }
-        self.delete(old.as_ref().unwrap_or(&new)).await?;
-        self.insert(new)
+        Ok(self.delete(old.as_ref().unwrap_or(&new))? + self.insert(new)?)
     }
 
     /// Writes the changes into the open transaction.
     pub(super) async fn flush(&mut self) -> Result<()> {
-        let keys_max = if self.key.len() == 1 { KEYS_MAX } else { COMPOSITE_KEYS_MAX };
-        for keys in std::mem::take(&mut self.deleted).chunks(keys_max) {
-            // Retention may have removed rows of a hypertable.
-            if self.delete_where(&self.has_key_in(keys)).await? < keys.len()
-                && self.target.relation(&self.table).is_some_and(|table| !table.is_series())
-            {
-                return Err(self.missing_row());
+        let deleted = std::mem::take(&mut self.deleted);
+        if !deleted.is_empty() {
+            self.check_is_unreferenced()?;
+            match self.key.is_empty() {
+                true => Box::pin(self.delete_rows(deleted)).await?,
+                false => self.delete_keys(deleted).await?,
             }
         }
-        let mut rows = std::mem::take(&mut self.appended);
-        std::mem::take(&mut self.inserted).values().for_each(|row| append(row, &mut rows));
+        let (mut rows, inserted) = (Vec::new(), std::mem::take(&mut self.inserted).into_values());
+        for row in std::mem::take(&mut self.appended).into_iter().chain(inserted) {
+            write_row(row.iter().map(|value| value.as_deref().map(str::as_bytes)), &mut rows);
+        }
         if !rows.is_empty() {
             self.target.store(&self.table, &self.relation.names, rows).await?;
         }
@@ -122,56 +121,79 @@ impl Changes {
         self.check_width(&row)?;
         let bytes = bytes_of(&row);
         if self.key.is_empty() {
-            append(&row, &mut self.appended);
+            self.appended.push(row);
         } else if let Some(twin) = self.inserted.insert(self.key_of(&row), row) {
             // The publication leaves out deletes. The table decides whether it takes both.
-            append(&twin, &mut self.appended);
+            self.appended.push(twin);
         }
         Ok(bytes)
     }
 
-    async fn delete(&mut self, row: &Row) -> Result<()> {
+    fn delete(&mut self, row: &Row) -> Result<usize> {
         self.check_width(row)?;
-        if self.key.is_empty() {
-            return self.delete_one_of_equals(row).await;
-        }
-        let key = self.key_of(row);
+        let key = if self.key.is_empty() { row.clone() } else { self.key_of(row) };
         if self.inserted.remove(&key).is_none() {
             self.deleted.push(key);
+        }
+        Ok(bytes_of(row))
+    }
+
+    /// Keys that differ only in one column, as the times of a series do, need no chain of operators.
+    async fn delete_keys(&self, keys: Vec<Row>) -> Result<()> {
+        let here = self.target.relation(&self.table);
+        let time = here.as_ref().filter(|table| table.is_series()).map(|table| table.time_name());
+        let is_time = |index: &usize| Some(self.relation.names[*index].as_str()) == time;
+        let varying = self.key.iter().position(is_time).unwrap_or(self.key.len() - 1);
+        let mut groups: BTreeMap<Row, Vec<Row>> = BTreeMap::new();
+        for key in keys {
+            groups.entry([&key[..varying], &key[varying + 1..]].concat()).or_default().push(key);
+        }
+        let (large, small): (Vec<_>, Vec<_>) =
+            groups.into_values().partition(|group| group.len() >= COMPOSITE_KEYS_MAX);
+        let mixed: Vec<_> = small.into_iter().flatten().collect();
+        let mut lists = Vec::from_iter(mixed.chunks(COMPOSITE_KEYS_MAX));
+        lists.extend(large.iter().flat_map(|group| group.chunks(KEYS_MAX)));
+        for keys in lists {
+            let parts = [&Fragment::name(&self.table), &self.has_key_in(keys)];
+            let found = self.target.run("DELETE FROM {0} WHERE {1} RETURNING 1", &parts).await?;
+            // Retention may have removed rows of a hypertable.
+            if found.len() < keys.len() && time.is_none() {
+                return Err(self.missing_row());
+            }
         }
         Ok(())
     }
 
     /// No condition tells equal rows apart, so all are deleted and the others inserted again.
-    async fn delete_one_of_equals(&mut self, row: &Row) -> Result<()> {
-        self.flush().await?;
-        let here = self.target.relation(&self.table);
-        let columns = here
-            .as_ref()
-            .and_then(|table| table.definition())
-            .map_or(&[][..], |table| &table.columns);
-        let conditions = self.relation.names.iter().enumerate().map(|(index, name)| {
-            let type_sql = columns.iter().find(|one| one.name == *name).map(|one| one.type_sql());
-            is_identical(name, &type_sql.unwrap_or_default(), &self.stored(row, index))
-        });
-        let condition = Fragment::join(" AND ", conditions);
-        let deleted_count = self.delete_where(&condition).await?;
-        if deleted_count == 0 && !self.has_expired(row) {
-            return Err(self.missing_row());
+    async fn delete_rows(&mut self, rows: Vec<Row>) -> Result<()> {
+        let wanted = keyless::net_deletes(rows, &mut self.appended);
+        let here = self.target.relation(&self.table).ok_or_else(|| self.missing_row())?;
+        let table = WholeRows::new(&here, &self.relation.names)?;
+        for part in wanted.chunks(table.rows_max()) {
+            let stored = |(row, _): &(Row, usize)| -> Row {
+                (0..row.len()).map(|index| self.stored(row, index)).collect()
+            };
+            let rows: Vec<_> = part.iter().map(stored).collect();
+            let counts = part.iter().map(|(_, count)| *count).collect();
+            for (at, left) in table.delete(&self.target, &rows, counts).await? {
+                match left {
+                    Some(count) => self.appended.extend(vec![part[at].0.clone(); count]),
+                    None if self.has_expired(&part[at].0) => {}
+                    None => return Err(self.missing_row()),
+                }
+            }
         }
-        (1..deleted_count).for_each(|_| append(row, &mut self.appended));
         Ok(())
     }
 
-    async fn delete_where(&self, condition: &Fragment) -> Result<usize> {
-        // An update is a delete here, which must not cascade.
+    /// An update is a delete here, which must not cascade.
+    fn check_is_unreferenced(&self) -> Result<()> {
         if self.target.is_referenced(&self.table) {
             let message = format!("a foreign key refers to the followed table \"{}\"", self.table);
             return Err(Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .hint("drop the foreign key until the subscription ends"));
         }
-        let parts = [&Fragment::name(&self.table), condition];
-        Ok(self.target.run("DELETE FROM {0} WHERE {1} RETURNING 1", &parts).await?.len())
+        Ok(())
     }
 
     /// Returns some values of a row, as it is after the changes so far.
@@ -196,12 +218,14 @@ impl Changes {
         let is_in = |columns: Fragment, values: Fragment| {
             Fragment::fill("{0} IN ({1})", &[&columns, &values])
         };
-        let mut conditions = Vec::new();
+        let (mut conditions, mut varying_count) = (Vec::new(), 0);
         for (place, index) in self.key.iter().enumerate() {
-            let values = Fragment::join(", ", keys.iter().map(|key| literal(&key[place])));
+            let values: BTreeSet<_> = keys.iter().map(|key| &key[place]).collect();
+            varying_count += usize::from(values.len() > 1);
+            let values = Fragment::join(", ", values.into_iter().map(literal));
             conditions.push(is_in(self.column(*index), values));
         }
-        if self.key.len() > 1 && keys.len() > 1 {
+        if varying_count > 1 {
             let columns = Fragment::join(", ", self.key.iter().map(|index| self.column(*index)));
             let rows = keys
                 .iter()
@@ -242,25 +266,8 @@ impl Changes {
     }
 }
 
-/// Returns the condition that a column has exactly this value.
-fn is_identical(column: &str, type_sql: &str, value: &Option<String>) -> Fragment {
-    let element = COMPARED_AS_TEXT.into_iter().find(|one| *one == type_sql.trim_end_matches("[]"));
-    let template = match (value, element) {
-        (None, _) => "{0} IS NULL",
-        (_, None) => "{0} = {1}",
-        _ if type_sql.ends_with("[]") => "{0}::text = CAST({1} AS {2}[])::text",
-        _ => "{0}::text = CAST({1} AS {2})::text",
-    };
-    let element = element.map(Fragment::sql).unwrap_or_default();
-    Fragment::fill(template, &[&Fragment::name(column), &literal(value), &element])
-}
-
-fn literal(value: &Option<String>) -> Fragment {
+pub(super) fn literal(value: &Option<String>) -> Fragment {
     value.as_deref().map_or_else(|| Fragment::sql("NULL"), Fragment::text)
-}
-
-fn append(row: &Row, out: &mut Vec<u8>) {
-    write_row(row.iter().map(|value| value.as_deref().map(str::as_bytes)), out);
 }
 
 fn bytes_of(row: &Row) -> usize {

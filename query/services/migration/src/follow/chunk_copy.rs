@@ -43,6 +43,8 @@ struct ChunkCopy<'a> {
     target: &'a Arc<dyn Target>,
     plan: &'a Plan,
     queries: Client,
+    /// Whether chunks are due already, which explains this start.
+    was_asked_for: bool,
 }
 
 /// Brings the tables that have chunks or partitions into the state `loaded`, with no chunk due.
@@ -55,7 +57,12 @@ pub(super) async fn copy_due(
         return Ok(());
     }
     let queries = subscription.connect(Mode::Queries).await?;
-    let mut copy = ChunkCopy { subscription, target, plan, queries };
+    let mut was_asked_for = false;
+    for table in plan.tables.iter().filter(|table| table.has_parts()) {
+        let entries = Ledger(target.as_ref()).chunks(&table.name).await?;
+        was_asked_for |= entries.values().any(|entry| entry.state == ChunkState::Due);
+    }
+    let mut copy = ChunkCopy { subscription, target, plan, queries, was_asked_for };
     for table in plan.tables.iter().filter(|table| table.has_parts()) {
         Box::pin(copy.copy_table(table)).await?;
     }
@@ -69,13 +76,17 @@ impl ChunkCopy<'_> {
         let entry = ledger.entry(&table.name).await?;
         let entry = entry.ok_or_else(|| needs_copy(&table.name, "cnosdb_copies lacks its row"))?;
         let repair = Repair::begin(self.target, table, &entry).await?;
-        let mut chunks = Chunks::open(self.target, table).await?;
-        // The last run may have failed at rows that such a change has left here, so no count waits for the stream.
+        let mut chunks = Chunks::open(self.target, table, &self.subscription.options).await?;
         let present = self.files(table).await?;
-        for times in
-            chunks.survey(&present, self.subscription.options.everything).await?.into_keys()
-        {
-            chunks.mark(times, ChunkState::Due).await?;
+        self.target.run("BEGIN", &[]).await?;
+        Box::pin(chunks.adopt(table, &present)).await?;
+        repair.commit().await?;
+        // The last run may have failed at rows that an unsent change has left here. Then no count
+        // can wait for the stream.
+        for times in chunks.survey(&present).await?.into_keys() {
+            if !self.was_asked_for && chunks.is_proven(times) {
+                chunks.mark(times, ChunkState::Due).await?;
+            }
         }
         let mut last = None;
         for times in chunks.due() {

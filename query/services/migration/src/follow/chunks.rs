@@ -4,8 +4,11 @@
 //! Times whose files have changed are counted on both servers. If the counts differ, they are *due*:
 //! the stream starts again, after they were copied. Invariant: a change is skipped exactly if a copy
 //! of its time has its transaction.
+//!
+//! Unless drops are followed, the rows of dropped chunks are *kept*, also of those that no survey has
+//! seen. Version 0.3.0 noted no chunks, so its rows are *unproven*: if they are too many, they are kept.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sql::fragment::Fragment;
@@ -14,8 +17,9 @@ use values::error::Result;
 
 use crate::checksums::Selection;
 use crate::ledger::{ChunkEntry, ChunkState, Ledger};
+use crate::options::Options;
 use crate::plan::Table;
-use crate::postgres::chunks::{Files, have_only_grown, lack_a_chunk};
+use crate::postgres::chunks::{Files, have_only_grown, lack_a_chunk, oids_in};
 use crate::postgres::client::{Client, malformed};
 use crate::postgres::log_end;
 use crate::postgres::pgoutput::{Change, Lsn, Relation};
@@ -26,11 +30,17 @@ use crate::times::Times;
 pub(super) struct Chunks {
     target: Arc<dyn Target>,
     table: String,
+    /// Whether the rows of dropped chunks stay.
+    keeps_dropped: bool,
     entries: BTreeMap<Times, ChunkEntry>,
     /// The times whose copy is ahead of the stream.
     ahead: Vec<(Times, Lsn)>,
     counts: BTreeMap<Times, Count>,
     has_due: bool,
+    /// The chunks that the ledger or a survey has had.
+    seen: BTreeSet<u32>,
+    /// The times of the rows that other chunks have got, if drops are not followed.
+    unseen: BTreeMap<u32, Times>,
 }
 
 /// The publisher's number of rows in some times.
@@ -44,7 +54,11 @@ struct Count {
 }
 
 impl Chunks {
-    pub(super) async fn open(target: &Arc<dyn Target>, table: &Table) -> Result<Self> {
+    pub(super) async fn open(
+        target: &Arc<dyn Target>,
+        table: &Table,
+        options: &Options,
+    ) -> Result<Self> {
         let mut entries = BTreeMap::new();
         if table.has_parts() {
             entries = Ledger(target.as_ref()).chunks(&table.name).await?;
@@ -52,7 +66,10 @@ impl Chunks {
         Ok(Self {
             target: Arc::clone(target),
             table: table.name.clone(),
+            keeps_dropped: table.is_hypertable && !options.everything,
             ahead: entries.iter().map(|(times, entry)| (*times, entry.from)).collect(),
+            seen: entries.values().flat_map(|entry| oids_in(&entry.files)).collect(),
+            unseen: BTreeMap::new(),
             entries,
             counts: BTreeMap::new(),
             has_due: false,
@@ -62,6 +79,69 @@ impl Chunks {
     /// Returns whether some times have become due since it was opened.
     pub(super) fn has_due(&self) -> bool {
         self.has_due
+    }
+
+    /// Returns whether all rows that some times have here belong to the publisher's present chunks.
+    pub(super) fn is_proven(&self, times: Times) -> bool {
+        !self.overlap(times, ChunkState::Unproven)
+    }
+
+    fn overlap(&self, times: Times, state: ChunkState) -> bool {
+        self.entries.iter().any(|(own, entry)| entry.state == state && own.overlaps(times))
+    }
+
+    /// Returns whether the open transaction needs a survey, which tells if its new chunks still exist.
+    pub(super) fn has_unseen(&self) -> bool {
+        !self.unseen.is_empty()
+    }
+
+    /// Takes note of a row that a chunk has got.
+    pub(super) fn note_row(&mut self, table: &Table, chunk: u32, relation: &Relation, row: &Row) {
+        if self.keeps_dropped && chunk != table.oid && !self.seen.contains(&chunk) {
+            let own = time_of(table, relation, row).map_or(Times::ALL, |at| Times::through(at, at));
+            let times = self.unseen.entry(chunk).or_insert(own);
+            *times = Times { start: times.start.min(own.start), end: times.end.max(own.end) };
+        }
+    }
+
+    /// Notes the rows of a table that was followed without a ledger of chunks, in the open transaction.
+    pub(super) async fn adopt(&mut self, table: &Table, present: &Files) -> Result<()> {
+        if !self.keeps_dropped || !self.entries.is_empty() {
+            return Ok(());
+        }
+        let (mut start, mut gaps) = (Times::ALL.start, Vec::new());
+        for &times in present.keys() {
+            gaps.push(Times { start, end: times.start });
+            start = start.max(times.end);
+            if self.rows_within(table, times).await?.is_some() {
+                self.mark(times, ChunkState::Unproven).await?;
+            }
+        }
+        gaps.push(Times { start, ..Times::ALL });
+        gaps.retain(|gap| gap.start < gap.end);
+        for gap in gaps {
+            if let Some(times) = self.rows_within(table, gap).await? {
+                self.mark(times, ChunkState::Kept).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the times from the first to the last row that is here within some.
+    async fn rows_within(&self, table: &Table, times: Times) -> Result<Option<Times>> {
+        let list = match &table.time {
+            Some(time) => Fragment::name(&time.name).clause("min({0})::text, max({0})::text"),
+            None => Fragment::sql("min(1)::text"),
+        };
+        let selection = Selection::new(self.target.as_ref(), table, times);
+        let row = selection.row(&self.target, table, &list).await?;
+        let ends: Vec<_> =
+            row.iter().flatten().map(|end| table.time.as_ref()?.parse(end)).collect();
+        Ok(match ends[..] {
+            [] => None,
+            [Some(first), Some(last)] => Some(Times::through(first, last)),
+            _ => Some(times),
+        })
     }
 
     /// Returns the times that must be copied, the oldest first.
@@ -83,10 +163,8 @@ impl Chunks {
             return Some(change);
         }
         let is_copied = |row: &Row| {
-            let Some(column) = &table.time else { return true };
-            let at = relation.names.iter().position(|name| *name == column.name);
-            let time = at.and_then(|at| column.parse(row.get(at)?.as_deref()?));
-            time.is_some_and(|time| self.ahead.iter().rev().any(|(times, _)| times.contains(time)))
+            let is_ahead = |time| self.ahead.iter().rev().any(|(times, _)| times.contains(time));
+            table.time.is_none() || time_of(table, relation, row).is_some_and(is_ahead)
         };
         match change {
             Change::Update { old: Some(old), new, unchanged } => {
@@ -122,6 +200,7 @@ impl Chunks {
     pub(super) async fn clear(&mut self) -> Result<()> {
         self.ahead.clear();
         self.counts.clear();
+        self.unseen.clear();
         if std::mem::take(&mut self.entries).is_empty() {
             return Ok(());
         }
@@ -129,10 +208,16 @@ impl Chunks {
     }
 
     /// Notes new and dropped chunks. Returns the times whose rows may have changed unsent, with their files.
-    pub(super) async fn survey(&mut self, present: &Files, follows_drops: bool) -> Result<Files> {
+    pub(super) async fn survey(&mut self, present: &Files) -> Result<Files> {
+        self.seen.extend(present.values().flat_map(|files| oids_in(files)));
+        for (chunk, times) in std::mem::take(&mut self.unseen) {
+            if !self.seen.contains(&chunk) {
+                self.mark(times, ChunkState::Kept).await?;
+            }
+        }
         let mut changed = present.clone();
         for (times, entry) in &self.entries {
-            if entry.state != ChunkState::Copied
+            if matches!(entry.state, ChunkState::Due | ChunkState::Kept)
                 || *changed.entry(*times).or_default() == entry.files
             {
                 changed.remove(times);
@@ -140,25 +225,24 @@ impl Chunks {
         }
         let mut doubtful = Files::new();
         for (times, files) in changed {
-            let is_kept = |(kept, entry): (&Times, &ChunkEntry)| {
-                entry.state == ChunkState::Kept && kept.overlaps(times)
-            };
-            if self.entries.iter().any(is_kept) {
+            if self.overlap(times, ChunkState::Kept) {
                 continue;
             }
             let old = self.entries.get(&times).map_or("", |entry| &entry.files);
-            let is_merged = || present.keys().any(|other| *other != times && other.overlaps(times));
-            if have_only_grown(old, &files) {
+            let was_counted = !old.is_empty() || self.is_proven(times);
+            if was_counted && have_only_grown(old, &files) {
                 self.note_files(times, files).await?;
-            } else if !follows_drops
-                && times != Times::ALL
-                && lack_a_chunk(old, &files)
-                && !is_merged()
-            {
-                self.mark(times, ChunkState::Kept).await?;
-            } else {
-                doubtful.insert(times, files);
+                continue;
             }
+            if self.keeps_dropped && lack_a_chunk(old, &files) {
+                if !present.keys().any(|other| *other != times && other.overlaps(times)) {
+                    self.mark(times, ChunkState::Kept).await?;
+                    continue;
+                }
+                // It was merged, or else dropped before a chunk with other bounds was created.
+                self.mark(times, ChunkState::Unproven).await?;
+            }
+            doubtful.insert(times, files);
         }
         Ok(doubtful)
     }
@@ -199,11 +283,19 @@ impl Chunks {
             } else {
                 count_there(client, table, &selection).await?
             };
+            let entry = self.entries.get(&times).cloned().unwrap_or_default();
+            if entry.state == ChunkState::Due || self.overlap(times, ChunkState::Kept) {
+                continue;
+            }
             if ours == after {
-                self.note_files(times, files).await?;
+                self.store(times, ChunkEntry { state: ChunkState::Copied, files, ..entry }).await?;
             } else if ours.abs_diff(before) > 2 * after.abs_diff(before) {
                 // Writes between the two counts do not explain it. If they may, a later survey decides.
-                self.mark(times, ChunkState::Due).await?;
+                let stays = ours > before && !self.is_proven(times);
+                self.mark(times, if stays { ChunkState::Kept } else { ChunkState::Due }).await?;
+            } else if have_only_grown(&entry.files, &files) {
+                // An unproven chunk under steady writes is counted again when its files change.
+                self.note_files(times, files).await?;
             }
         }
         Ok(())
@@ -225,6 +317,12 @@ impl Chunks {
         let entry = self.entries.get(&times).cloned().unwrap_or_default();
         self.store(times, ChunkEntry { files, ..entry }).await
     }
+}
+
+fn time_of(table: &Table, relation: &Relation, row: &Row) -> Option<i64> {
+    let column = table.time.as_ref()?;
+    let at = relation.names.iter().position(|name| *name == column.name)?;
+    column.parse(row.get(at)?.as_deref()?)
 }
 
 async fn count_there(client: &mut Client, table: &Table, selection: &Selection) -> Result<i64> {

@@ -11,6 +11,7 @@ use crate::follow::changes::Changes;
 use crate::follow::chunks::Chunks;
 use crate::ledger::Ledger;
 use crate::load::is_of_value;
+use crate::options::Options;
 use crate::plan::{ColumnTypes, Table};
 use crate::postgres::pgoutput::{Change, Lsn, Relation};
 use crate::postgres::revision::Revision;
@@ -29,13 +30,17 @@ pub(super) struct FollowedTable {
 }
 
 impl FollowedTable {
-    pub(super) async fn open(target: &Arc<dyn Target>, published: Table) -> Result<Self> {
+    pub(super) async fn open(
+        target: &Arc<dyn Target>,
+        published: Table,
+        options: &Options,
+    ) -> Result<Self> {
         let entry = Ledger(target.as_ref()).entry(&published.name).await?;
         let entry =
             entry.ok_or_else(|| needs_copy(&published.name, "cnosdb_copies lacks its row"))?;
         Ok(Self {
             target: Arc::clone(target),
-            chunks: Chunks::open(target, &published).await?,
+            chunks: Chunks::open(target, &published, options).await?,
             published,
             from: entry.follows.from,
             types: entry.types,
@@ -66,9 +71,10 @@ impl FollowedTable {
         Ok(())
     }
 
-    /// Takes a change. Returns about how many bytes of memory it needs.
+    /// Takes a change of the table, or of the chunk with an OID. Returns about how many bytes of memory it needs.
     pub(super) async fn add(
         &mut self,
+        oid: u32,
         relation: &Arc<Relation>,
         commit: Lsn,
         change: Change,
@@ -82,10 +88,13 @@ impl FollowedTable {
         let fresh =
             || Changes::new(Arc::clone(&self.target), name.clone(), Arc::clone(relation), key);
         let changes = self.changes.get_or_insert_with(fresh);
-        match self.chunks.uncopied(&self.published, relation, commit, change) {
-            Some(change) => changes.add(change).await,
-            None => Ok(0),
+        let Some(change) = self.chunks.uncopied(&self.published, relation, commit, change) else {
+            return Ok(0);
+        };
+        if let Change::Insert(row) = &change {
+            self.chunks.note_row(&self.published, oid, relation, row);
         }
+        changes.add(change).await
     }
 
     pub(super) async fn truncate(&mut self) -> Result<()> {

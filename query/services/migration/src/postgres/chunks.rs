@@ -92,6 +92,10 @@ pub(crate) fn have_only_grown(old: &str, new: &str) -> bool {
 
 /// Returns whether any chunk of the old files is missing in the new ones.
 pub(crate) fn lack_a_chunk(old: &str, new: &str) -> bool {
-    let oid = |word: &str| word.split(':').next().map(str::to_owned);
-    old.split_whitespace().any(|word| new.split_whitespace().all(|other| oid(other) != oid(word)))
+    oids_in(old).any(|oid| oids_in(new).all(|other| other != oid))
+}
+
+/// Returns the chunks of some files.
+pub(crate) fn oids_in(files: &str) -> impl Iterator<Item = u32> {
+    files.split_whitespace().filter_map(|word| word.split(':').next()?.parse().ok())
 }
