@@ -74,6 +74,7 @@ pub use maintenance::upkeep::LocalSize;
 pub use read::former_windows::{has_windows, stored_scales};
 pub use read::read_mark::ReadMark;
 pub use read::read_view::{ExpectedScan, ReadView};
+pub use read::sieve::Sieve;
 pub use read::states::StateShare;
 pub use read::table_changes::{Positions, TableChanges};
 pub use read::table_snapshot::TableSnapshot;

@@ -4,6 +4,7 @@
 //! - `read_view`: scans of a statement that see the same transactions
 //! - `read_mark`: whether a table was written since it was read
 //! - `remote_scan`: a scan on another node
+//! - `sieve`: the late rows among dropped ones that are still stored
 //! - `wire_batch`: its rows on their way
 //! - `written_times`: which times were written since a scan
 //! - `table_changes`: which times have changed since stored positions
@@ -15,6 +16,7 @@ pub(crate) mod read_any;
 pub(crate) mod read_mark;
 pub(crate) mod read_view;
 pub(crate) mod remote_scan;
+pub(crate) mod sieve;
 pub(crate) mod states;
 pub(crate) mod table_changes;
 pub(crate) mod table_snapshot;
@@ -90,6 +92,8 @@ pub enum Scan {
     There(Box<RemoteScan>),
     /// Of downsampled windows that are stored in narrower types.
     Widened(Box<former_windows::WidenedScan>),
+    /// Of the late rows in hidden chunks, or of the dropped ones.
+    Sifted(Box<sieve::SiftedScan>),
 }
 
 impl Scan {
@@ -98,6 +102,7 @@ impl Scan {
             Self::Here(scan) => scan.seen_commits(),
             Self::There(scan) => scan.seen_commits(),
             Self::Widened(scan) => scan.stored.seen_commits(),
+            Self::Sifted(scan) => scan.stored.seen_commits(),
         }
     }
 
@@ -111,7 +116,7 @@ impl Scan {
             Self::There(scan) => {
                 scan.split(parts).into_iter().map(|scan| Self::There(Box::new(scan))).collect()
             }
-            Self::Widened(_) => vec![self],
+            Self::Widened(_) | Self::Sifted(_) => vec![self],
         }
     }
 
@@ -119,7 +124,7 @@ impl Scan {
     /// there as long as a clone of this scan lives.
     pub fn elsewhere(&self) -> Option<(NodeId, PinnedScan)> {
         match self {
-            Self::Here(_) | Self::Widened(_) => None,
+            Self::Here(_) | Self::Widened(_) | Self::Sifted(_) => None,
             Self::There(scan) => Some((scan.node(), scan.pinned())),
         }
     }
@@ -130,6 +135,7 @@ impl Scan {
             Self::Here(scan) => scan.is_ordered(),
             Self::There(scan) => scan.is_ordered(),
             Self::Widened(scan) => scan.stored.is_ordered(),
+            Self::Sifted(scan) => scan.stored.is_ordered(),
         }
     }
 
@@ -140,6 +146,7 @@ impl Scan {
             Self::Here(_) => false,
             Self::There(scan) => !scan.has_typed_scans(),
             Self::Widened(scan) => scan.stored.is_of_older_node(),
+            Self::Sifted(scan) => scan.stored.is_of_older_node(),
         }
     }
 
@@ -148,7 +155,7 @@ impl Scan {
         match self {
             Self::Here(scan) => scan.exact(),
             Self::There(scan) => scan.exact(),
-            Self::Widened(_) => None,
+            Self::Widened(_) | Self::Sifted(_) => None,
         }
     }
 
@@ -156,7 +163,7 @@ impl Scan {
     pub fn rows_known_about(&self) -> usize {
         match self {
             Self::Here(scan) => scan.rows_known_about(),
-            Self::There(_) | Self::Widened(_) => 0,
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => 0,
         }
     }
 
@@ -164,7 +171,7 @@ impl Scan {
     pub fn reads_little(&self) -> bool {
         match self {
             Self::Here(scan) => scan.reads_little(),
-            Self::There(_) | Self::Widened(_) => false,
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => false,
         }
     }
 
@@ -172,7 +179,7 @@ impl Scan {
     pub fn known_groups(&self, most: usize) -> Vec<RowGroupStatistics> {
         match self {
             Self::Here(scan) => scan.known_groups(most),
-            Self::There(_) | Self::Widened(_) => Vec::new(),
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => Vec::new(),
         }
     }
 
@@ -180,7 +187,7 @@ impl Scan {
     pub fn tags_of(&self, known: &[RowGroupStatistics]) -> Vec<ArrayRef> {
         match self {
             Self::Here(scan) => scan.tags_of(known),
-            Self::There(_) | Self::Widened(_) => Vec::new(),
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => Vec::new(),
         }
     }
 
@@ -188,7 +195,7 @@ impl Scan {
     pub fn leave_out(&mut self, known: &[RowGroupStatistics]) {
         match self {
             Self::Here(scan) => scan.leave_out(known),
-            Self::There(_) | Self::Widened(_) => {}
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => {}
         }
     }
 
@@ -197,7 +204,7 @@ impl Scan {
     pub fn in_schema(&mut self, schema: &SchemaRef) {
         match self {
             Self::Here(scan) => scan.in_schema(schema),
-            Self::There(_) | Self::Widened(_) => {}
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => {}
         }
     }
 
@@ -212,7 +219,7 @@ impl Scan {
         match self {
             Self::Here(scan) => scan.seek(Arc::clone(seek)),
             Self::There(scan) => scan.seek(Arc::clone(seek)),
-            Self::Widened(_) => {}
+            Self::Widened(_) | Self::Sifted(_) => {}
         }
     }
 
@@ -220,7 +227,7 @@ impl Scan {
     pub fn limit(&mut self, rows: usize) {
         match self {
             Self::Here(scan) => scan.limit(rows),
-            Self::There(_) | Self::Widened(_) => {}
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => {}
         }
     }
 
@@ -230,6 +237,7 @@ impl Scan {
             Self::Here(scan) => scan.rows_about(),
             Self::There(scan) => scan.rows_about(),
             Self::Widened(scan) => scan.stored.rows_about(),
+            Self::Sifted(scan) => scan.stored.rows_about(),
         }
     }
 
@@ -237,7 +245,7 @@ impl Scan {
     pub fn rows_expected(&self) -> Option<usize> {
         match self {
             Self::Here(scan) => Some(scan.rows_expected()),
-            Self::There(_) | Self::Widened(_) => None,
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => None,
         }
     }
 
@@ -247,6 +255,7 @@ impl Scan {
             Self::Here(scan) => scan.counts(),
             Self::There(scan) => scan.counts(),
             Self::Widened(scan) => scan.stored.counts(),
+            Self::Sifted(scan) => scan.stored.counts(),
         }
     }
 
@@ -260,6 +269,7 @@ impl Scan {
             Self::Here(scan) => Ok(scan.next_batch()?),
             Self::There(scan) => scan.next_batch(),
             Self::Widened(scan) => scan.next_batch(),
+            Self::Sifted(scan) => scan.next_batch(),
         }
     }
 }

@@ -44,7 +44,7 @@ pub use cold::{Base, BaseContents, BaseState, ColdOptions};
 pub(crate) use counters::Counters;
 pub use credentials::{ApiToken, LoginMethod};
 pub use downsampling::{Downsample, Expiry, Retained, States, Tier};
-pub use expiry::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry};
+pub use expiry::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, Stamp, TableExpiry};
 pub use instances::{
     DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, PostgresMode,
     PredefinedRole, StoredSettings,

@@ -85,7 +85,7 @@ pub use catalog::{
     PredefinedRole, StoredSettings,
 };
 pub use catalog::{Downsample, Expiry, LateRows, Materialized, Renamed, Retained, States, Tier};
-pub use catalog::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry};
+pub use catalog::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, Stamp, TableExpiry};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use catalog::{Job, JobKind, JobPhase, JobProgress};
 pub use catalog::{JobInterval, JobPolicy, JobRun, JobSettings, JobState, JobWork, ScheduledJob};

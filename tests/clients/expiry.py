@@ -6,6 +6,7 @@
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import unittest
 
@@ -123,12 +124,80 @@ class Local(unittest.TestCase):
         run(self.db, VIEW, *DOWNSAMPLE, DROP)
         self.assertEqual((count(self.db), count(self.db, "daily")), (5, 20))
         run(self.db, fill("late", "15, 15"))
-        self.assertEqual((count(self.db, "t WHERE k = 'late'"), count(self.db, "daily")), (1, 21))
-        self.assert_warned("visible until the next drop")
+        self.assertEqual((count(self.db), count(self.db, "t WHERE k = 'late'"), count(self.db, "daily")), (6, 1, 21))
         run(self.db, DROP, fill(days="12, 20, 2"), DROP)
         self.assertRaises(psycopg.errors.DatetimeFieldOverflow, self.db.execute, "UPDATE t SET time = time - INTERVAL '5 days'")
         run(self.db, "ALTER DATABASE d SET DOWNSAMPLE 'off'")
+        self.assert_warned("visible until the next drop")
         self.assertEqual(count(self.db, "daily WHERE n = 1"), 11)
+
+    def hide(self, table=None):
+        """Leaves 5 of the 20 rows visible, and 5 hidden within the TTL."""
+        if table:
+            run(self.db, "DROP TABLE t", table, fill())
+        run(self.db, VIEW, *DOWNSAMPLE, DROP)
+
+    def totals(self):
+        """Returns the number of visible rows, and the sum of `v` in all windows."""
+        return count(self.db), sum(day[0] for day in self.days())
+
+    def test_late_rows_show_no_dropped_ones_by_any_way_of_writing_and_go_with_the_next_drop(self):
+        self.hide()
+        (day,) = self.db.execute("SELECT date_trunc('day', now()) - INTERVAL '19 days'").fetchone()
+        with self.db.cursor().copy("COPY t FROM STDIN") as copy:
+            copy.write_row((day, "copied", 10, 1))
+        run(self.db, f"INSERT INTO t VALUES ('{day}', 'one', 10, 1)", fill("a", "18, 18", 11) + " ON CONFLICT DO NOTHING")
+        run(self.db, "BEGIN", fill("own", "16, 16", 10), "UPDATE t SET time = time - INTERVAL '1 hour' WHERE k = 'own'", "COMMIT")
+        for change in "SELECT 1", "COMPACT DATABASE d", "ALTER DATABASE d SET TTL '22d'", REWRITE, f"BEGIN; {REWRITE}; COMMIT":
+            run(self.db, change)
+            self.assertEqual((self.totals(), count(self.db, "show_chunks('t')")), ((9, 60), 8), change)
+        self.assertEqual(self.db.execute("SELECT k FROM t ORDER BY time, k LIMIT 2").fetchall(), [("copied",), ("one",)])
+        self.assertEqual(count(self.db, "(SELECT DISTINCT ON (k) k FROM t ORDER BY k, time DESC) s"), 4)
+        self.assertEqual(count(self.db, "(SELECT stddev(v) FROM t GROUP BY time_bucket('1 day', time)) s"), 8)
+        run(self.db, "BACKUP DATABASE d TO 'backups'", "RESTORE TABLE d.t AS d.u FROM 'backups'", "RESTORE DATABASE d AS e FROM 'backups'")
+        self.assertEqual((count(self.db, "u"), count(self.db, "e.t")), (9, 9))
+        run(self.db, DROP.replace("11", "17"), fill("later", "20, 20"))
+        self.assertEqual(self.totals(), (7, 61))
+
+    def test_changes_of_late_rows_without_a_key_leave_the_dropped_rows_of_their_time_in_the_windows(self):
+        self.hide(f"CREATE TABLE t ({COLUMNS}) {CHUNKS}")
+        run(self.db, fill("a", "14, 16, 2", 10), "UPDATE t SET v = 100 WHERE v = 10")
+        self.assertEqual(self.totals(), (7, 220))
+        run(self.db, "DELETE FROM t WHERE v = 100 AND time < now() - INTERVAL '15 days'", "ALTER MATERIALIZED VIEW daily SET (ttl = 'INF')")
+        run(self.db, "ALTER TABLE t ADD id uuid DEFAULT gen_random_uuid()")
+        self.assertEqual((self.totals(), count(self.db, "t WHERE id IS NULL")), ((6, 120), 0))
+
+    def test_a_late_row_replaces_the_dropped_one_with_its_key_although_storage_has_no_key(self):
+        self.hide(f"CREATE TABLE t ({COLUMNS}, r float8 DEFAULT 0, UNIQUE (time, r)) {CHUNKS}")
+        run(self.db, fill("b", "14, 14", 10), fill("c", "14, 16, 2", 100) + " ON CONFLICT DO NOTHING")
+        self.assertEqual(self.totals(), (7, 128))
+
+    def test_a_call_drops_late_rows_after_their_policy_is_gone_and_other_steps_show_no_dropped_rows(self):
+        run(self.db, *DOWNSAMPLE, POLICY)
+        eventually(lambda: count(self.db), 5)
+        run(self.db, "SELECT remove_retention_policy('t')", "DROP SCHEDULE IF EXISTS retention", fill("late", "15, 15"))
+        run(self.db, "ALTER DATABASE d SET DOWNSAMPLE '1d:20y'")
+        self.assertEqual(self.totals(), (6, 21))
+        run(self.db, DROP)
+        self.assertEqual(self.totals(), (5, 21))
+
+    def test_two_first_late_rows_cannot_take_one_key_and_a_drop_takes_no_uncommitted_one(self):
+        self.hide()
+        other = self.nodes[0].connect(options=SESSION)
+        for key, rival in ("x", fill("x", "15, 15")), ("y", DROP):
+            run(self.db, "BEGIN", fill(key, "15, 15"))
+            run(other, rival)
+            self.assertRaises((psycopg.errors.SerializationFailure, psycopg.errors.UniqueViolation), self.db.execute, "COMMIT")
+        self.assertEqual(self.totals(), (5, 21))
+
+    def test_windows_have_the_late_rows_that_are_older_than_their_step(self):
+        run(self.db, VIEW, "ALTER DATABASE d SET DOWNSAMPLE '1m:15d, 1d:10y'", *DOWNSAMPLE[1:], DROP, fill("late", "19, 19", 7))
+        self.assertEqual(count(self.db, "(SELECT sum(v) AS v FROM t GROUP BY time_bucket('1 minute', time)) s WHERE v = 7"), 1)
+
+    def test_a_dump_warns_of_the_windows_of_hidden_chunks(self):
+        run(self.db, VIEW, DOWNSAMPLE[0], "ALTER DATABASE d SET TTL '100d'", DROP)
+        dump = subprocess.run(["pg_dump", "--schema=d", self.nodes[0].url], capture_output=True, text=True, check=True)
+        self.assertIn('schema "d" has downsampled history, which a dump does not hold', dump.stderr)
 
     def test_a_drop_in_a_transaction_takes_its_own_rows_and_none_of_later_writers(self):
         run(self.db, "BEGIN", fill("own", "51, 51"), DROP)
@@ -254,11 +323,17 @@ class Local(unittest.TestCase):
         run(self.db, "ALTER TABLE t ADD z int", fill("late", "14, 14"), KEEP, DROP, "TRUNCATE t", fill("later", "16, 16"), KEEP)
         self.assertEqual(self.copied(), (17, 17))
 
-    def test_an_update_of_rows_without_a_key_that_are_shown_again_warns_of_the_iceberg_copy(self):
+    def test_an_iceberg_copy_has_each_row_without_a_key_once_when_late_ones_change(self):
         run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS}", fill(), VIEW, KEEP, *DOWNSAMPLE, DROP, KEEP)
-        run(self.db, fill("late", "15, 15"), KEEP, "UPDATE t SET v = 2", KEEP)
-        self.assert_warned("twice, unless it has run")
-        self.assertEqual(self.copied(), (21, 29))
+        run(self.db, fill("late", "15, 15"), "UPDATE t SET v = 2", KEEP)
+        self.assertEqual(self.copied(), (21, 27))
+
+    def test_an_iceberg_copy_without_keep_expired_has_late_rows_until_they_are_dropped(self):
+        plain = KEEP.replace("true", "false")
+        run(self.db, VIEW, *DOWNSAMPLE, plain, DROP, fill("late", "16, 16"), plain, fill("new", "1, 1"), plain)
+        self.assertEqual(self.copied(), (7, 7))
+        run(self.db, DROP, plain)
+        self.assertEqual(self.copied(), (6, 6))
 
     def test_a_day_of_an_iceberg_copy_goes_on_changing_after_a_part_is_dropped(self):
         run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS.replace('day', 'hour')}")
@@ -326,8 +401,22 @@ class Edge(subscriptions.Servers):
         self.subscribe()
         self.drain()
         run(self.cloud, VIEW, *DOWNSAMPLE, DROP.replace("11", "5"))
+        left = count(self.cloud)
         run(self.db, fill("late", "19, 19"))
         self.wait(lambda: count(self.cloud, "t WHERE k = 'late'"), 1)
+        self.assertEqual(count(self.cloud), left + 1)
+
+    def test_the_cloud_follows_the_late_rows_of_hidden_chunks_and_keeps_the_dropped_ones(self):
+        run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS}", fill())
+        self.subscribe()
+        self.drain()
+        run(self.cloud, "DELETE FROM t WHERE time::date = current_date - 14")
+        run(self.db, VIEW, *DOWNSAMPLE, DROP, fill("a", "14, 16, 2", 10), "UPDATE t SET v = 100 WHERE v = 10")
+        self.assert_cloud_has(21)
+        self.assertEqual(count(self.cloud, "t WHERE v = 100"), 2)
+        for delete in "DELETE FROM t", "ALTER DATABASE d SET TTL '35d'; TRUNCATE t":
+            run(self.db, fill("b", "15, 15"), *delete.split(";"))
+            self.assert_cloud_has(14)
 
     def test_a_drop_waits_for_the_copy_that_an_unread_rewrite_will_need(self):
         self.subscribe()

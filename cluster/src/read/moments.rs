@@ -90,7 +90,9 @@ impl Moments {
             let source = match &scan {
                 Scan::Here(scan) => Source::Here(scan.snapshot()),
                 Scan::There(scan) => Source::There(scan.clone()),
-                Scan::Widened(_) => unreachable!("a scan is widened after it is opened"),
+                Scan::Widened(_) | Scan::Sifted(_) => {
+                    unreachable!("a scan is wrapped after it is opened")
+                }
             };
             self.0.lock().entry(set).or_default().first.push((table, source));
         }

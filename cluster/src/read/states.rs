@@ -49,7 +49,7 @@ impl StateReport {
 }
 
 impl Scan {
-    /// Returns how much stored states spare; `None` if the scan is on a node of a version without states.
+    /// Returns how much stored states spare; `None` if the scan is sifted, or on a node of a version without states.
     pub fn state_share(&self, request: &StateRequest) -> Option<StateShare> {
         match self {
             Self::Here(scan) => Some(StateShare {
@@ -58,6 +58,7 @@ impl Scan {
             }),
             Self::There(scan) => Some(scan.state_report()?.share(request)),
             Self::Widened(scan) => scan.stored.state_share(request),
+            Self::Sifted(_) => None,
         }
     }
 
@@ -67,6 +68,7 @@ impl Scan {
             Self::Here(scan) => Self::Here(Box::new(scan.only_states(request))),
             Self::There(scan) => Self::There(Box::new(scan.only_states(request))),
             Self::Widened(scan) => Self::Widened(Box::new(scan.only_states(request))),
+            Self::Sifted(_) => unreachable!("a sifted scan has no share of states"),
         }
     }
 }

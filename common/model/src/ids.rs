@@ -88,6 +88,9 @@ pub struct TransactionId {
 impl ColumnId {
     /// The column id of `time` in every table.
     pub const TIME: Self = Self(0);
+    /// The field of a row that was written to dropped chunks. No table has it as a column.
+    // FORMAT: docs/formats/points.md, v1
+    pub const STAMP: Self = Self(u32::MAX - 1);
 }
 
 impl DatabaseId {

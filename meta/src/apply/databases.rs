@@ -253,9 +253,13 @@ fn alter_database(
         DatabaseChange::WalMaxFile(bytes) => options.wal_max_file_bytes = Some(*bytes),
         DatabaseChange::Windows(are_on) => options.windows_off = !are_on,
         DatabaseChange::Downsample(steps) => {
-            // Views may lose the windows of hidden chunks, so the next drop decides anew.
+            // The next drop must remove or seal the hidden chunks whose windows may be lost now.
             if std::mem::replace(&mut options.downsample, *steps) != *steps {
-                database.expired.tables.values_mut().for_each(|one| one.hidden_before_ns = None);
+                for (table, entry) in &mut database.expired.tables {
+                    if steps.is_off() || catalog.views_with_sets(*table).next().is_some() {
+                        (entry.hidden_before_ns, entry.has_late_rows) = (None, false);
+                    }
+                }
             }
         }
         DatabaseChange::Placement(policy) => options.placement = *policy,

@@ -22,8 +22,8 @@ pub enum ExpiryCommand {
     Drop(TableId, TimeRange),
     /// Hides the rows before a time.
     Hide(TableId, i64),
-    /// Shows the hidden rows from a time on.
-    Reveal(TableId, i64),
+    /// Notes that this commit writes to hidden chunks. It fails unless the last drop has this number.
+    NoteLateRows(TableId, u64),
     /// Notes what holds back the retention policy of a table, or else the TTL.
     Hold(DatabaseId, Option<TableId>, Option<ExpiryHold>),
     /// Ends the grace period and the hold of a table whose retention policy is set or removed.
@@ -53,10 +53,9 @@ pub(super) fn apply(
         ExpiryCommand::Hide(table, end) => edit_table(catalog, table, changes, |entry| {
             entry.hidden_before_ns = entry.hidden_before_ns.max(Some(end));
         })?,
-        ExpiryCommand::Reveal(table, from) => edit_table(catalog, table, changes, |entry| {
-            let end = entry.hidden_before_ns.min(Some(from));
-            entry.hidden_before_ns = end.filter(|end| *end > i64::MIN);
-        })?,
+        ExpiryCommand::NoteLateRows(table, number) => {
+            note_late_rows(catalog, table, number, changes)?;
+        }
         ExpiryCommand::Hold(_, Some(table), hold) => {
             let policy = table_of(catalog, table)?.drop_after();
             edit_table(catalog, table, changes, |entry| entry.hold = policy.and(hold))?;
@@ -101,6 +100,24 @@ pub(super) fn apply(
             let former = (!buckets.is_empty()).then_some(FormerTable { id, scales, buckets });
             edit_table(catalog, id, changes, |entry| entry.former.extend(former))?;
         }
+    }
+    Ok(())
+}
+
+fn note_late_rows(
+    catalog: &Catalog,
+    table: TableId,
+    number: u64,
+    changes: &mut Changes,
+) -> Result<()> {
+    let mut last = None;
+    edit_table(catalog, table, changes, |entry| {
+        entry.has_late_rows = entry.hidden_before_ns.is_some();
+        last = entry.dropped.last().map(|one| one.number);
+    })?;
+    if last != Some(number) {
+        let message = "chunks were dropped while rows were written to them";
+        return Err(Error::refused(ErrorKind::Conflict, message.to_owned()));
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Bucket, Catalog, Database, Schedule, ScheduleKind};
 
-/// The most ranges of a table. Beyond that, the two oldest become one.
+/// The most ranges of a table. Beyond that, two old ones become one.
 const RANGES_MAX: usize = 16;
 
 /// What has expired in a database.
@@ -40,6 +40,9 @@ pub struct TableExpiry {
     pub dropped: Vec<DroppedTimes>,
     /// Earlier rows are dropped, but stay hidden on disk until their bucket is downsampled.
     pub hidden_before_ns: Option<i64>,
+    /// Whether rows may have been written to those times since they were dropped.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_late_rows: bool,
     /// The end of the grace period that its retention policy has after a restore.
     pub grace_until_ns: Option<i64>,
     /// How many commits have changed it, if it has the sealed states of a view.
@@ -59,6 +62,15 @@ pub struct DroppedTimes {
     pub number: u64,
     /// The times.
     pub times: TimeRange,
+}
+
+/// What tells a row that is written to hidden chunks from the dropped ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    /// The end of those chunks.
+    pub before_ns: i64,
+    /// The number of their table's last drop.
+    pub number: u64,
 }
 
 /// Why rows stay that are due to expire.
@@ -109,6 +121,17 @@ impl ExpiryLedger {
         self.table(table)?.hidden_before_ns
     }
 
+    /// Returns the stamp that a table gives its late rows now, if it has hidden chunks.
+    pub fn stamp(&self, table: TableId) -> Option<Stamp> {
+        let number = self.dropped(table).last()?.number;
+        Some(Stamp { before_ns: self.hidden_before(table)?, number })
+    }
+
+    /// Returns whether the hidden chunks of a table may have rows that are not dropped.
+    pub fn has_late_rows(&self, table: TableId) -> bool {
+        self.table(table).is_some_and(|entry| entry.has_late_rows)
+    }
+
     /// Returns a range with the times of a table that are sealed, though their rows may exist.
     pub fn sealed_ahead(&self, table: TableId) -> Option<TimeRange> {
         Some(TimeRange { min: i64::MIN, max: self.table(table)?.sealed_ahead_ns? })
@@ -142,22 +165,40 @@ impl ExpiryLedger {
 impl TableExpiry {
     pub(crate) fn note_drop(&mut self, times: TimeRange) {
         let number = self.dropped.last().map_or(1, |last| last.number + 1);
+        self.has_late_rows &=
+            times.min > i64::MIN || Some(times.max.saturating_add(1)) < self.hidden_before_ns;
         self.dropped.retain(|earlier| !times.covers(&earlier.times));
         self.dropped.push(DroppedTimes { number, times });
         if self.dropped.len() > RANGES_MAX {
-            let oldest = self.dropped.remove(0);
-            self.dropped[0].times = self.dropped[0].times.hull(&oldest.times);
+            // A later number for hidden chunks would drop their late rows.
+            let mut apart = (0..self.dropped.len())
+                .filter(|at| Some(self.dropped[*at].times.min) >= self.hidden_before_ns);
+            let (first, second) = apart.next().zip(apart.next()).unwrap_or((0, 1));
+            self.dropped[second].times =
+                self.dropped[second].times.hull(&self.dropped[first].times);
+            self.dropped.remove(first);
         }
     }
 }
 
 impl Database {
-    /// Returns the first time at which queries see the rows of a series table.
+    /// Returns the time from which queries see all stored rows of a series table.
     pub fn visible_from(&self, table: TableId, now_ns: i64) -> i64 {
-        let hidden = self.expired.hidden_before(table).unwrap_or(i64::MIN);
+        self.expired.hidden_before(table).unwrap_or(i64::MIN).max(self.ttl_start(now_ns))
+    }
+
+    /// Returns the first time at which they may see any, because late rows count too.
+    pub fn first_visible(&self, table: TableId, now_ns: i64) -> i64 {
+        match self.expired.has_late_rows(table) {
+            true => self.ttl_start(now_ns),
+            false => self.visible_from(table, now_ns),
+        }
+    }
+
+    fn ttl_start(&self, now_ns: i64) -> i64 {
         match self.options.ttl {
-            Span::Infinite => hidden,
-            Span::Ns(ttl) => hidden.max(now_ns.saturating_sub(ttl)),
+            Span::Infinite => i64::MIN,
+            Span::Ns(ttl) => now_ns.saturating_sub(ttl),
         }
     }
 }

@@ -12,12 +12,13 @@ const TABLES: &str = r#"{"All": [
         {"name": "v", "kind": {"Field": "F64"}, "not_null": false}]}}]}"#;
 const REWRITE: &str = r#"{"All": [
     {"Expiry": {"Hide": [1, 50]}},
-    {"Expiry": {"Reveal": [1, 40]}},
+    {"Expiry": {"NoteLateRows": [1, 2]}},
     {"Expiry": {"Hold": [1, null, {"reason": "a copy", "since_ns": 7}]}},
     {"CopyGrants": {"from": 1, "to": 2}},
     {"DropTable": {"table": 1}}]}"#;
 const LEDGER: &str = r#"{"hold": {"reason": "a copy", "since_ns": 7}, "tables": {"2": {
-    "dropped": [{"number": 2, "times": {"min": 0, "max": 19}}], "hidden_before_ns": 40}}}"#;
+    "dropped": [{"number": 2, "times": {"min": 0, "max": 19}}], "hidden_before_ns": 50,
+    "has_late_rows": true}}}"#;
 
 fn drop_times(min: i64, max: i64) -> String {
     format!(r#"{{"Expiry": {{"Drop": [1, {{"min": {min}, "max": {max}}}]}}}}"#)
@@ -42,4 +43,13 @@ fn many_drops_take_few_ranges_and_none_is_forgotten() {
     let removed = ledger_after((0..40).map(|at| drop_times(2 * at, 2 * at))).removed(TableId(1));
     assert_eq!(removed.len(), 16);
     assert!((0..40).all(|at| removed.iter().any(|times| times.contains(2 * at))));
+}
+
+#[test]
+fn hidden_chunks_keep_the_number_of_their_drop_through_many_later_ones() {
+    let hide = [drop_times(0, 49), r#"{"Expiry": {"Hide": [1, 50]}}"#.to_owned()];
+    let ledger =
+        ledger_after(hide.into_iter().chain((30..60).map(|at| drop_times(2 * at, 2 * at))));
+    let first = ledger.dropped(TableId(1))[0];
+    assert_eq!((first.number, first.times.max), (1, 49));
 }

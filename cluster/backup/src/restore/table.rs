@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::TimestampNanosecondType;
-use cluster::{Consistency, RunningJob};
+use cluster::{Consistency, RunningJob, Scan, Sieve};
 use futures::future::{BoxFuture, OptionFuture};
 use meta::{AlterTable, Command, JobKind, NewColumn, Reply, Table};
 use model::points::{PointsColumn, SeriesDictionary, array_bytes};
 use model::schema::SeriesRules;
 use model::time::Span;
 use model::{Column, ColumnKind, DatabaseId, ErrorKind, Points, SeriesKey, TimeRange};
-use tskv::{ScanColumn, ScanRequest, SeriesFilter, Vnode, VnodeScan};
+use tskv::{ScanColumn, ScanRequest, SeriesFilter, Vnode};
 
 use super::{Fetching, Restore};
 use crate::contents::{Backup, SetImage, bytes_of};
@@ -144,9 +144,14 @@ impl Fetching<'_> {
         }
         let source =
             self.backup.contents.catalog.databases.iter().find(|one| one.id == old.database);
-        // Dropped chunks that waited to be downsampled.
+        // Of the dropped chunks that waited to be downsampled, only the late rows are restored.
         let hidden_before = source.and_then(|one| one.expired.hidden_before(old.id));
-        times.min = times.min.max(hidden_before.unwrap_or(i64::MIN));
+        let end = hidden_before.unwrap_or(i64::MIN);
+        let late_times = TimeRange { max: end.saturating_sub(1), ..times };
+        let late = source
+            .filter(|one| one.expired.has_late_rows(old.id) && !late_times.is_empty())
+            .map(|one| Sieve::of_late_rows(one.expired.dropped(old.id)));
+        times.min = times.min.max(end);
         let copied = async {
             for image in images {
                 let (vnode, request) = (self.open(image).await?, scan_of(old, times));
@@ -156,8 +161,11 @@ impl Fetching<'_> {
                         "downsampled windows are not restored with a table: restore its database";
                     notices.push(notice.to_owned());
                 }
-                self.copy_rows(blocking(move || vnode.scan(request)).await??, table, copying)
-                    .await?;
+                if let Some(sieve) = &late {
+                    let scan = open_scan(&vnode, sieve.request(&request, late_times)).await?;
+                    self.copy_rows(sieve.apply(scan), table, copying).await?;
+                }
+                self.copy_rows(open_scan(&vnode, request).await?, table, copying).await?;
             }
             Ok::<_, Error>(())
         };
@@ -195,13 +203,8 @@ impl Fetching<'_> {
     }
 
     /// Reads the next rows while those before them are written.
-    async fn copy_rows(
-        &self,
-        scan: VnodeScan,
-        table: &Arc<Table>,
-        copying: &RunningJob,
-    ) -> Result<()> {
-        let read = |mut scan: Box<VnodeScan>| {
+    async fn copy_rows(&self, scan: Scan, table: &Arc<Table>, copying: &RunningJob) -> Result<()> {
+        let read = |mut scan: Box<Scan>| {
             let table = Arc::clone(table);
             blocking(move || (next_points(&mut scan, &table), scan))
         };
@@ -239,6 +242,11 @@ impl Fetching<'_> {
     }
 }
 
+async fn open_scan(vnode: &Arc<Vnode>, request: ScanRequest) -> Result<Scan> {
+    let vnode = Arc::clone(vnode);
+    Ok(Scan::Here(Box::new(blocking(move || vnode.scan(request)).await??)))
+}
+
 /// Asks for all columns, in their order.
 fn scan_of(table: &Table, times: TimeRange) -> ScanRequest {
     let column = |column: &Column| match column.kind {
@@ -259,7 +267,7 @@ fn scan_of(table: &Table, times: TimeRange) -> ScanRequest {
 }
 
 /// Returns the next rows and about how many bytes they take. Blocks on the disk.
-fn next_points(scan: &mut VnodeScan, table: &Table) -> Result<(Vec<Points>, usize)> {
+fn next_points(scan: &mut Scan, table: &Table) -> Result<(Vec<Points>, usize)> {
     let (mut batches, mut bytes) = (Vec::new(), 0);
     while bytes < WRITE_BYTES
         && let Some(batch) = scan.next_batch()?

@@ -16,6 +16,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use cluster::{Consistency, ReadFrom};
+use execution::table::context::StoredRows;
 use expressions::functions::postgres::quoted_ident;
 use intake::encoding::Encoding;
 use intake::options::Options;
@@ -76,8 +77,10 @@ pub struct Settings {
     block: Option<Block>,
     /// Whether rows are read where they are led, whatever is set: so it is while rows are changed.
     pub reads_leaders: bool,
-    /// Whether expired rows count while they are stored, as they do while a table is copied.
-    pub reads_expired: bool,
+    /// Which rows count. Expired ones do while a table is copied.
+    pub stored_rows: StoredRows,
+    /// The stamp of the original, while a copy gets those of its rows that are not dropped.
+    pub copy_stamp: Option<meta::Stamp>,
     /// Whether the cluster refused writes when the last statement began.
     is_hot_standby: bool,
     /// The search path that the session began with.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster::{ReadOptions, Scan, ScanColumn, ScanPart, ScanRequest, SeriesFilter, TagTest};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use execution::storage_error::storage_error;
-use execution::table::context::{OpenedScan, ScanContext, ScanNotices};
+use execution::table::context::{OpenedScan, ScanContext, ScanNotices, StoredRows};
 use execution::window_states::history::{self, History};
 use futures::future::BoxFuture;
 use model::schema::time_type;
@@ -40,7 +40,7 @@ impl Scope {
             notices: ScanNotices::default(),
             view: self.instance.cluster().read_view().into(),
             transaction: None,
-            reads_expired: false,
+            stored_rows: StoredRows::Visible,
         }
     }
 

@@ -362,7 +362,7 @@ impl Session {
             view: snapshot.unwrap_or_else(|| self.database().cluster().read_view().into()),
             transaction,
             notices: ScanNotices::default(),
-            reads_expired: self.settings.lock().reads_expired,
+            stored_rows: self.settings.lock().stored_rows,
         })
     }
 

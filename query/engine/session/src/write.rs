@@ -15,7 +15,7 @@
 //! | `fill`       | what the existing rows get for a new column                                  |
 //! | `rewrite`    | rows copied into a new definition, beside writers                            |
 //! | `refresh`    | the result of a snapshot's query into its table                              |
-//! | `expired`    | late rows show hidden ones again                                             |
+//! | `expired`    | stamps for rows in dropped chunks                                            |
 //! | `aggregates` | materialized views that outlive their rows                                   |
 //! | `late_rows`  | new rows that such a view leaves out                                         |
 //! | `bounds`     | times and ages as a time column stores them                                  |

@@ -90,23 +90,17 @@ pub(crate) async fn drop_chunks(
     session: &Arc<Session>,
     chosen: &Selection,
 ) -> Result<BTreeSet<i64>> {
-    let (hidden, mut dropped) =
-        (Box::pin(chosen.hidden_by_policy(session)).await?, BTreeSet::new());
-    for part in hidden.iter().chain([chosen]) {
-        match expire(session, part, CALL_WAIT_MAX).await? {
-            Outcome::Dropped(times) => dropped.extend(times),
-            Outcome::Held(reason) => {
-                let (table, further) =
-                    (&chosen.table().name, if dropped.is_empty() { "" } else { "further " });
-                let message = format!(
-                    "no {further}chunk of \"{table}\" is dropped, because {reason}. DELETE does not wait"
-                );
-                session.notice(Notice::warning(sqlstate::WARNING, message));
-                break;
-            }
+    match expire(session, chosen, CALL_WAIT_MAX).await? {
+        Outcome::Dropped(times) => Ok(times),
+        Outcome::Held(reason) => {
+            let message = format!(
+                "no chunk of \"{}\" is dropped, because {reason}. DELETE does not wait",
+                chosen.table().name
+            );
+            session.notice(Notice::warning(sqlstate::WARNING, message));
+            Ok(BTreeSet::new())
         }
     }
-    Ok(dropped)
 }
 
 /// Expires the rows of a dropped partition, in the open transaction.
@@ -135,7 +129,7 @@ pub(crate) fn tell_of_downsampling(session: &Session, table: &TableSchema) {
     if !outliving_states(&catalog, table).is_empty() {
         let late = match table.is_plain_series() {
             true => "rows of such times are refused",
-            false => "to load such times again, DELETE them first",
+            false => "a late row counts in them too, and replaces a dropped one with its key",
         };
         session.notice(Notice::plain(format!(
             "the dropped chunks of \"{name}\" keep their downsampled windows, and their disk space until the TTL: {late}"
@@ -363,6 +357,7 @@ async fn remove(
         None => chunks.times,
     };
     for view in chunks.sealing_views() {
+        let times = times.intersect(&chunks.removed_times());
         seal(session, view, times, Removal::InCommit).await?;
     }
     Box::pin(chunks.remove(session)).await?;

@@ -261,13 +261,13 @@ impl TskvScanExec {
     }
 
     /// Returns the scan with those tags as dictionaries that `is_wanted` picks by their places: numbers of series,
-    /// and each series' text once. `None` where it picks none, or rows come from other nodes. The metrics are
-    /// shared.
+    /// and each series' text once. `None` where it picks none, or rows come from other nodes or through a
+    /// sieve. The metrics are shared.
     pub(crate) fn with_dictionaries(&self, is_wanted: impl Fn(usize) -> bool) -> Option<Self> {
         let are_wanted: Vec<bool> =
             (0..self.schema.fields().len()).map(|at| self.is_tag(at) && is_wanted(at)).collect();
-        let is_elsewhere = |scan: &Scan| scan.elsewhere().is_some();
-        if !are_wanted.contains(&true) || self.partitions.iter().flatten().any(is_elsewhere) {
+        let has_strings = |scan: &Scan| matches!(scan, Scan::There(_) | Scan::Sifted(_));
+        if !are_wanted.contains(&true) || self.partitions.iter().flatten().any(has_strings) {
             return None;
         }
         let mut scan = self.clone();

@@ -4,6 +4,7 @@ mod changes;
 pub mod context;
 pub(crate) mod declared;
 pub(crate) mod ends;
+mod hidden_chunks;
 pub mod key_filter;
 mod lookups;
 pub(crate) mod pushdown;
@@ -41,7 +42,7 @@ use crate::scan::{ScanOptions, TskvScanExec};
 use crate::scan_by;
 use crate::stages::{read_from, stage_rows_min};
 use crate::storage_error::storage_error;
-use crate::table::context::{OpenedScan, ScanContext, TransactionScans};
+use crate::table::context::{OpenedScan, ScanContext, StoredRows, TransactionScans};
 use crate::table::key_filter::{JoinKeys, KeyFilter};
 use crate::window_states::history::{self, History};
 
@@ -398,7 +399,12 @@ impl TableRead {
         let min = if reads_expired { i64::MIN } else { database.visible_from(table.id, now) };
         let alive = TimeRange { min, ..TimeRange::ALL };
         request.times = asked.intersect(&alive);
-        let mut scans = self.scans(cluster, options, &request).await?;
+        let mut scans = match database.expired.hidden_before(table.id) {
+            None if self.table.stored_rows(options) != StoredRows::Dropped => {
+                self.scans(cluster, options, &request).await?
+            }
+            _ => Box::pin(self.sifted_scans(cluster, options, &mut request, asked)).await?,
+        };
         let catalog = cluster.catalog();
         let is_thin = |part: &mut ScanPart| history::kept_in(&catalog, table, part).is_some();
         let thin: Vec<ScanPart> = scans.parts.extract_if(.., is_thin).collect();
@@ -420,6 +426,9 @@ impl TableRead {
                 history.add(&catalog, table, Some(band), parts);
             }
             history.is_open = self.table.reads_history;
+            let mut parts = scans.parts.iter().filter(|part| part.scan.counts().series > 0);
+            let late = parts.find(|part| matches!(part.scan, cluster::Scan::Sifted(_)));
+            history.late_from_ns = late.map(|part| part.times.min.max(request.times.min));
             options.context.iter().for_each(|context| context.notices.add(history.notice()));
             self.table.tell_of_uncommitted_rewrite(&catalog, options);
         }

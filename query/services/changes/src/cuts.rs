@@ -18,7 +18,7 @@ use execution::storage_error::storage_error;
 use meta::{Catalog, Formats, Reader, ReaderUpdate};
 use model::time::Span;
 use model::{Points, ReplicaSetId};
-use session::write::expired::are_late;
+use session::write::expired::{are_late, without_put_back};
 use session::write::returned::rows_of;
 use values::error::{Error, Result};
 
@@ -290,6 +290,10 @@ async fn written(
 ) -> Result<Vec<(usize, Rows)>> {
     let schema = &table.schema;
     if schema.keyless {
+        let points = without_put_back(points);
+        if points.rows() == 0 {
+            return Ok(Vec::new());
+        }
         return Ok(vec![(0, Rows::new(RowOperation::Insert, rows_of(schema, &[points])?))]);
     }
     let is_named = |id| points.fields.iter().any(|field| field.id == id);

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use catalog::uses::read_through;
-use meta::Catalog;
+use execution::table::context::StoredRows;
+use meta::{Catalog, Stamp};
 use model::{DatabaseId, TableId, TableSchema, TimeRange};
 
 use crate::state::Session;
@@ -11,20 +12,40 @@ use crate::state::Session;
 /// While it lives, the session's queries see hidden rows, and hypertables take rows past the TTL.
 pub struct ReadingExpired<'a> {
     session: &'a Session,
-    before: bool,
+    before: StoredRows,
 }
 
 impl<'a> ReadingExpired<'a> {
     /// Begins that.
     pub fn begin(session: &'a Session) -> Self {
-        let before = std::mem::replace(&mut session.settings.lock().reads_expired, true);
+        Self::only(session, StoredRows::All)
+    }
+
+    /// Begins that for some of the rows.
+    pub fn only(session: &'a Session, rows: StoredRows) -> Self {
+        let before = std::mem::replace(&mut session.settings.lock().stored_rows, rows);
         Self { session, before }
     }
 }
 
 impl Drop for ReadingExpired<'_> {
     fn drop(&mut self) {
-        self.session.settings.lock().reads_expired = self.before;
+        self.session.settings.lock().stored_rows = self.before;
+    }
+}
+
+/// Returns the stamp that a table gives its late rows now, if it has hidden chunks.
+pub(crate) fn stamp_of(session: &Session, table: &TableSchema) -> Option<Stamp> {
+    session.catalog().database_by_id(table.database)?.expired.stamp(table.id)
+}
+
+/// Divides the rows that a session sees of a table into the kinds that must be written apart, so
+/// that dropped rows stay dropped.
+pub fn kinds_of_rows(session: &Session, table: &TableSchema) -> Vec<StoredRows> {
+    let seen = session.settings.lock().stored_rows;
+    match seen == StoredRows::All && stamp_of(session, table).is_some() {
+        true => vec![StoredRows::Dropped, StoredRows::Undropped],
+        false => vec![seen],
     }
 }
 

@@ -23,6 +23,7 @@ use bytes::Bytes;
 use catalog::settings::role::Loan;
 use cluster::ChangeLock;
 use execution::storage_error::storage_error;
+use execution::table::context::StoredRows;
 use futures::future::BoxFuture;
 use ordinary_tables::changes::Changes;
 use ordinary_tables::read::{Locker, Protects, RowScans};
@@ -117,7 +118,7 @@ impl Drop for Aside<'_> {
 #[derive(Clone, Debug)]
 pub struct Scope {
     /// Entering the scope leaves this as it is: only `ReadingExpired` sets it.
-    pub(crate) reads_expired: bool,
+    pub(crate) stored_rows: StoredRows,
     /// The same: only `Borrowing` sets it.
     pub(crate) loan: Loan,
     settings: SavedSettings,
@@ -356,9 +357,9 @@ impl Session {
 
     pub(crate) fn scope(&self) -> Scope {
         let settings = self.settings.lock().save();
-        let reads_expired = self.settings.lock().reads_expired;
+        let stored_rows = self.settings.lock().stored_rows;
         Scope {
-            reads_expired,
+            stored_rows,
             loan: self.system.loan(),
             settings,
             temporary: self.temporary.save(),

@@ -18,7 +18,7 @@ use values::error::{Error, Result};
 use crate::planning;
 use crate::state::Session;
 use crate::timescale::arguments::Arguments;
-use crate::write::aggregates::{Aggregate, views_over};
+use crate::write::aggregates::Aggregate;
 use crate::write::bounds::{bound_in, integer_bound, time_in};
 
 /// How often the retention policies of a database are applied.
@@ -88,24 +88,6 @@ impl Selection {
             None => age.to_owned(),
         };
         Ok(Self { is_of_policy: true, ..Self::of(session, table, [Some(&bound), None]).await? })
-    }
-
-    /// Returns those of a call that the table's policy has hidden before. A late row may have shown
-    /// them again, and they must keep their windows. Under a view, a call hides all its chunks anyway.
-    ///
-    /// # Errors
-    /// As [`Self::of_call`].
-    pub async fn hidden_by_policy(&self, session: &Arc<Session>) -> Result<Option<Self>> {
-        let (ledger, id) = (&self.database.expired, self.table.id);
-        let hides = ledger.hidden_before(id).is_some()
-            && self.newer_than.is_none()
-            && self.view.is_none()
-            && views_over(session, id).is_empty();
-        let Some(age) = self.table.drop_after().filter(|_| hides) else { return Ok(None) };
-        let ends = ledger.dropped(id).iter().map(|one| one.times.max.saturating_add(1));
-        let end = ends.max().min(self.older_than);
-        let due = Self::of_policy(session, Arc::clone(&self.table), age).await?;
-        Ok(end.map(|end| Self { older_than: due.older_than.min(Some(end)), ..due }))
     }
 
     /// Returns their table.

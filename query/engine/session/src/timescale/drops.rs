@@ -31,6 +31,8 @@ pub struct ChunkDrop {
     pub starts: Vec<i64>,
     /// Their times.
     pub times: TimeRange,
+    /// Earlier rows are not removed: the ledger alone drops the late rows of hidden chunks.
+    removed_from_ns: i64,
     /// Whether `newer_than` spares earlier chunks.
     spares_oldest: bool,
     is_of_policy: bool,
@@ -110,9 +112,10 @@ impl ChunkDrop {
         let hides = keeps_windows && chosen.newer_than.is_none();
         let kept = if hides { outliving_states(&catalog, table) } else { Vec::new() };
         chosen.database = Arc::clone(catalog.database_by_id(table.database).ok_or_else(dropped)?);
+        let removed_from_ns = chosen.database.visible_from(table.id, now_ns);
         // Hiding reaches all earlier times.
-        let first =
-            if kept.is_empty() { chosen.database.visible_from(table.id, now_ns) } else { i64::MIN };
+        let only_removes = kept.is_empty() && !chosen.database.expired.has_late_rows(table.id);
+        let first = if only_removes { removed_from_ns } else { i64::MIN };
         let chunks = chosen.chunks(session).await?;
         let length = table.chunk_ns();
         let start_of = |time: i64| window_of(time, length).min;
@@ -129,8 +132,16 @@ impl ChunkDrop {
         let times = TimeRange { min, max: end.saturating_sub(1) };
         let starts = chunks.iter().map(|chunk| chunk.start_ns).collect();
         let (spares_oldest, is_of_policy) = (chosen.newer_than.is_some(), chosen.is_of_policy);
-        let planned =
-            Self { table: chosen.table, starts, times, spares_oldest, is_of_policy, views, kept };
+        let planned = Self {
+            table: chosen.table,
+            starts,
+            times,
+            removed_from_ns,
+            spares_oldest,
+            is_of_policy,
+            views,
+            kept,
+        };
         Ok((!times.is_empty()).then_some(planned))
     }
 
@@ -157,6 +168,7 @@ impl ChunkDrop {
             table: Arc::clone(table),
             starts: Vec::new(),
             times: TimeRange { min, max },
+            removed_from_ns: i64::MIN,
             spares_oldest: true,
             is_of_policy: false,
             views: views.into_iter().map(|one| one.view).collect(),
@@ -164,9 +176,14 @@ impl ChunkDrop {
         }))
     }
 
+    /// Returns the times whose rows leave storage, unless all are hidden.
+    pub fn removed_times(&self) -> TimeRange {
+        TimeRange { min: self.times.min.max(self.removed_from_ns), ..self.times }
+    }
+
     /// Returns the materialized views that must seal their rows.
     pub fn sealing_views(&self) -> &[Arc<View>] {
-        if self.kept.is_empty() { &self.views } else { &[] }
+        if self.kept.is_empty() && !self.removed_times().is_empty() { &self.views } else { &[] }
     }
 
     /// Returns the reason if those cannot seal yet.
@@ -252,6 +269,11 @@ impl ChunkDrop {
                 [ExpiryCommand::Drop(table, times), ExpiryCommand::Hide(table, times.max + 1)];
             return session.submit_all(both.map(Command::Expiry).into()).await;
         }
+        if self.removed_times().is_empty() {
+            return session
+                .submit_all(vec![Command::Expiry(ExpiryCommand::Drop(table, times))])
+                .await;
+        }
         let catalog = session.database().catalog();
         if !outliving_states(&catalog, &self.table).is_empty() {
             let message = format!(
@@ -262,7 +284,7 @@ impl ChunkDrop {
         }
         let change = if session.database().cluster().enable_formats(Formats::EXPIRY).await {
             session.submit_all(vec![Command::Expiry(ExpiryCommand::Drop(table, times))]).await?;
-            RowChange::Expire { table, times }
+            RowChange::Expire { table, times: self.removed_times() }
         } else {
             let (filter, times) = (SeriesFilter::default(), self.deleted_times(&catalog));
             RowChange::DeleteMatching { table, filter, times }

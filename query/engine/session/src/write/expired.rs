@@ -1,31 +1,42 @@
 //! Writes at times that have expired.
 //!
 //! Rows past the TTL, and dropped chunks that wait to be downsampled, are stored but hidden. Copies
-//! of a table take them along. Invariant: a row that is written after a drop is visible, or refused.
+//! of a table take them along. A row that is written to such chunks gets a stamp, by which scans
+//! tell it from the dropped ones. Invariant: it is visible or refused, and those stay hidden.
+
+use std::sync::Arc;
 
 use cluster::{RowChange, UncommittedChange};
-use datafusion::arrow::array::AsArray;
+use datafusion::arrow::array::{AsArray, UInt64Array};
 use datafusion::arrow::compute::min;
-use datafusion::arrow::datatypes::TimestampNanosecondType;
+use datafusion::arrow::datatypes::{TimestampNanosecondType, UInt64Type};
 use datafusion::arrow::record_batch::RecordBatch;
+use execution::table::context::StoredRows;
 use expressions::functions::stored::to_stored;
-use meta::{Command, ExpiryCommand, Tenant};
+use meta::{Command, ExpiryCommand, Stamp, Tenant};
+use model::points::PointsColumn;
 use model::schema::time_type;
-use model::{ColumnKind, Points, sqlstate};
+use model::{ColumnId, ColumnKind, Points, ValueType, sqlstate};
 use values::error::{Error, Result};
 
 use crate::state::Session;
-use crate::state::notice::Notice;
 use crate::write::points::Target;
+
+/// The stamp of a dropped row that is written again only because a late row of its time has changed.
+// FORMAT: docs/formats/points.md, v1
+pub(super) const PUT_BACK: u64 = 0;
 
 /// Returns whether some rows lie at times at which earlier ones have expired.
 pub fn are_late(database: &meta::Database, rows: &Points) -> bool {
     database.expired.removed(rows.table).iter().any(|times| times.overlaps(&rows.time_range()))
 }
 
-/// Refuses an UPDATE that moves rows into hidden chunks.
+/// Refuses an UPDATE that moves rows into hidden chunks, unless scans look for late rows there.
 pub(super) fn check_visible(database: &meta::Database, rows: &Points) -> Result<()> {
-    if Some(rows.time_range().min) < database.expired.hidden_before(rows.table) {
+    let ledger = &database.expired;
+    if Some(rows.time_range().min) < ledger.hidden_before(rows.table)
+        && !ledger.has_late_rows(rows.table)
+    {
         let message = "a row cannot move into dropped chunks that wait to be downsampled";
         return Err(Error::new(sqlstate::DATETIME_FIELD_OVERFLOW, message)
             .hint("insert it anew, and delete the old one"));
@@ -33,8 +44,8 @@ pub(super) fn check_visible(database: &meta::Database, rows: &Points) -> Result<
     Ok(())
 }
 
-/// Refuses new rows in the hidden chunks of a plain series table. They have no transaction that
-/// could show these chunks again.
+/// Refuses new rows in the hidden chunks of a plain series table. They would merge with the
+/// fields of dropped rows.
 pub(super) fn refuse_hidden(target: &Target, rows: &Points) -> Result<()> {
     let end = target.database.expired.hidden_before(rows.table);
     if end.is_some_and(|end| target.table.is_plain_series() && rows.time_range().min < end) {
@@ -57,38 +68,72 @@ pub(super) fn first_hidden_time(target: &Target, rows: &RecordBatch) -> Result<O
     Ok(min(times.as_primitive::<TimestampNanosecondType>()).filter(|first| *first < end))
 }
 
-/// Shows the hidden chunks again that whole rows are written to, in the open transaction.
-pub(super) async fn reopen_chunks(
+/// Notes in the open transaction that whole rows are written to hidden chunks. Returns whether they are.
+pub(super) async fn note_late_rows(
     session: &Session,
     target: &Target,
     rows: &RecordBatch,
-) -> Result<()> {
-    let Some(from) = first_hidden_time(target, rows)? else { return Ok(()) };
-    target.check_alive(&[from], session.now_ns())?;
-    session.submit_all(vec![Command::Expiry(ExpiryCommand::Reveal(target.table.id, from))]).await?;
-    let message = format!(
-        "a row is late for the dropped chunks of \"{}\", which wait to be downsampled: their rows from its time on are visible until the next drop",
-        target.table.name
-    );
-    session.notice(Notice::warning(sqlstate::WARNING, message));
-    Ok(())
+) -> Result<bool> {
+    let (ledger, table) = (&target.database.expired, target.table.id);
+    let Some((_, stamp)) = first_hidden_time(target, rows)?.zip(ledger.stamp(table)) else {
+        return Ok(false);
+    };
+    let note = ExpiryCommand::NoteLateRows(table, stamp.number);
+    let is_note = |command: &Command| matches!(command, Command::Expiry(own) if *own == note);
+    let has_note = session.deferred().is_some_and(|held| held.commands().iter().any(is_note));
+    // A single statement may count as earlier than a drop beside it. The COMMIT of a block is later.
+    if !ledger.has_late_rows(table) || (session.is_in_block() && !has_note) {
+        session.submit_all(vec![Command::Expiry(note)]).await?;
+    }
+    Ok(true)
 }
 
-/// Warns of an UPDATE of rows that a late one has shown again. Without a key, an Iceberg copy tells
-/// them from those that it has kept only by their values.
-pub(super) fn warn_of_kept_rows(session: &Session, target: &Target, new: &[Points]) {
-    let (ledger, table) = (&target.database.expired, &target.table);
-    let has_key = table.hypertable().is_some_and(|own| own.unique_indexes().next().is_some());
-    if ledger.has_keeping_copy
-        && ledger.hidden_before(table.id).is_some()
-        && table.keyless
-        && !has_key
-        && new.iter().any(|rows| are_late(&target.database, rows))
-    {
-        session.warn_once(format!(
-            "an Iceberg copy with keep_expired will have the changed rows in dropped chunks of \"{}\" twice, unless it has run since they were shown again",
-            table.name
-        ));
+/// Returns rows that are about to be stored, with a stamp if they are late for hidden chunks.
+pub(super) fn stamped(session: &Session, target: &Target, mut points: Vec<Points>) -> Vec<Points> {
+    let settings = session.settings.lock();
+    let own = match settings.stored_rows {
+        StoredRows::Visible | StoredRows::Undropped => {
+            target.database.expired.stamp(target.table.id)
+        }
+        StoredRows::All | StoredRows::Dropped => None,
+    };
+    if let Some(Stamp { before_ns, number }) = settings.copy_stamp.or(own) {
+        let late = points.iter_mut().filter(|rows| rows.time_range().min < before_ns);
+        late.for_each(|rows| add_stamp(rows, Some(number)));
+    }
+    points
+}
+
+/// Returns the rows of a write without the dropped ones that it only puts back, which no reader needs.
+pub fn without_put_back(rows: Points) -> Points {
+    let stamps = rows.fields.iter().find(|field| field.id == ColumnId::STAMP);
+    let Some(stamps) = stamps.and_then(|field| field.values.as_primitive_opt::<UInt64Type>())
+    else {
+        return rows;
+    };
+    let others = (0..).zip(stamps).filter(|(_, stamp)| *stamp != Some(PUT_BACK));
+    rows.select(&others.map(|(row, _)| row).collect::<Vec<u32>>())
+}
+
+/// Gives rows the number of the drop that they follow. Without one they are dropped.
+pub(super) fn add_stamp(rows: &mut Points, number: Option<u64>) {
+    let values = Arc::new(UInt64Array::from(vec![number; rows.rows()]));
+    rows.fields.push(PointsColumn { id: ColumnId::STAMP, value_type: ValueType::U64, values });
+}
+
+/// While it lives, a copy gives its rows the stamp of the original.
+pub(super) struct Stamping<'a>(&'a Session);
+
+impl<'a> Stamping<'a> {
+    pub(super) fn begin(session: &'a Session, stamp: Option<Stamp>) -> Self {
+        session.settings.lock().copy_stamp = stamp;
+        Self(session)
+    }
+}
+
+impl Drop for Stamping<'_> {
+    fn drop(&mut self) {
+        self.0.settings.lock().copy_stamp = None;
     }
 }
 

@@ -15,7 +15,7 @@ use writer::{ChangedRows, ConflictAction, Context, TableDefinition, insert_rows,
 
 use crate::state::Session;
 use crate::write::conflict::Proposal;
-use crate::write::expired::{first_hidden_time, reopen_chunks};
+use crate::write::expired::{first_hidden_time, note_late_rows};
 use crate::write::grouped;
 use crate::write::returned::ROWS_FEW;
 use crate::write::series::{new_points, whole_target};
@@ -54,7 +54,7 @@ pub(super) async fn insert(
             }
         }
         if resolves {
-            reopen_chunks(session, target, &rows).await?;
+            note_late_rows(session, target, &rows).await?;
             return proposal.insert(session).await;
         }
     }

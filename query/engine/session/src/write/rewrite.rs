@@ -14,12 +14,15 @@ use std::time::Duration;
 use cluster::{RowChange, RunningJob, SeriesFilter, UncommittedChange};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
+use datafusion::execution::SendableRecordBatchStream;
 use datafusion::sql::sqlparser::ast;
 use execution::coalesce::coalesce_batches;
 use execution::storage_error::storage_error;
+use execution::table::context::StoredRows;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{AlterTable, Command, Formats, JobPhase, NewColumn};
+use meta::{AlterTable, Command, Formats, JobPhase, NewColumn, Stamp};
 use model::hypertable::Hypertable;
 use model::ordinary::{ColumnType, Relation};
 use model::{ColumnId, TableId, TableSchema, TimeRange};
@@ -33,7 +36,9 @@ use writer::hypertable::written_times::WrittenTimes;
 
 use crate::planning;
 use crate::state::Session;
+use crate::state::hidden_rows::{ReadingExpired, kinds_of_rows, stamp_of};
 use crate::write::commit::commit;
+use crate::write::expired::Stamping;
 use crate::write::ordinary::{copy_rows, paused_rows};
 use crate::write::points::bound_of;
 use catalog::deferred::catalog_conflict;
@@ -69,7 +74,33 @@ struct CopySize {
     bytes: u64,
 }
 
+/// Some rows of the old table.
+pub struct CopiedRows {
+    batch: RecordBatch,
+    /// What keeps those in hidden chunks visible; `None` if they are dropped.
+    stamp: Option<Stamp>,
+}
+
 impl Rewrite<'_> {
+    /// Returns the rows of a query of the old table, which is opened once for each kind of rows.
+    pub async fn read<'a>(
+        &self,
+        session: &Session,
+        open: impl Fn() -> BoxFuture<'a, Result<SendableRecordBatchStream>>,
+    ) -> Result<BoxStream<'static, Result<CopiedRows>>> {
+        let (own, mut parts) = (stamp_of(session, self.old), Vec::new());
+        for kind in kinds_of_rows(session, self.old) {
+            let _kind = ReadingExpired::only(session, kind);
+            let stamp = own.filter(|_| kind != StoredRows::Dropped);
+            let rows = coalesce_batches(open().await?).err_into::<Error>();
+            parts.push(rows.map_ok(move |batch| CopiedRows { batch, stamp }).boxed());
+        }
+        if parts.len() > 1 && stamp_of(session, self.old) != own {
+            return Err(catalog_conflict(format!("chunks of \"{}\" were dropped", self.old.name)));
+        }
+        Ok(stream::iter(parts).flatten().boxed())
+    }
+
     /// Returns the query of what the rows of a series table, with this name, give the columns of its new definition.
     pub fn selection(&self, from: &Fragment) -> Result<Statement> {
         let defined = self.new.as_defined().unwrap_or_default();
@@ -115,10 +146,11 @@ impl Rewrite<'_> {
         &self,
         session: &Arc<Session>,
         copy: &TableSchema,
-        mut rows: BoxStream<'static, Result<RecordBatch>>,
+        mut rows: BoxStream<'static, Result<CopiedRows>>,
     ) -> Result<usize> {
         let mut count = 0;
-        while let Some(batch) = rows.try_next().await? {
+        while let Some(CopiedRows { batch, stamp }) = rows.try_next().await? {
+            let _stamping = Stamping::begin(session, stamp);
             count += batch.num_rows();
             match copy.hypertable() {
                 Some(_) => copy_rows(session, self.old, copy, Some(single(batch))).await?,
@@ -174,7 +206,10 @@ impl Rewrite<'_> {
         let copy = Staged { table, job: &job };
         let copied = job.stage(Box::pin(async {
             match paused {
-                Some(rows) => self.copy_ahead(session, &copy, &[], rows).await.map(drop),
+                Some(rows) => {
+                    let rows = rows.map_ok(|batch| CopiedRows { batch, stamp: None }).boxed();
+                    self.copy_ahead(session, &copy, &[], rows).await.map(drop)
+                }
                 None => self.copy_in_rounds(session, &copy).await,
             }
         }));
@@ -200,7 +235,7 @@ impl Rewrite<'_> {
         session: &Arc<Session>,
         copy: &Staged<'_>,
         mut replaced: &[TimeRange],
-        mut rows: BoxStream<'static, Result<RecordBatch>>,
+        mut rows: BoxStream<'static, Result<CopiedRows>>,
     ) -> Result<CopySize> {
         let (mut has_more, mut count, mut all_bytes) = (true, 0, 0);
         while has_more {
@@ -209,11 +244,11 @@ impl Rewrite<'_> {
                 delete(session, copy.table, *times)?;
             }
             while bytes < PART_BYTES
-                && let Some(batch) = rows.try_next().await?
+                && let Some(part) = rows.try_next().await?
             {
-                bytes += batch.get_array_memory_size();
-                copy.job.add_rows(batch.num_rows());
-                count += self.store(session, copy.table, single(batch)).await?;
+                bytes += part.batch.get_array_memory_size();
+                copy.job.add_rows(part.batch.num_rows());
+                count += self.store(session, copy.table, single(part)).await?;
             }
             has_more = bytes >= PART_BYTES;
             all_bytes += bytes as u64;
@@ -326,7 +361,7 @@ impl Rewrite<'_> {
         &self,
         session: &Arc<Session>,
         times: TimeRange,
-    ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
+    ) -> Result<BoxStream<'static, Result<CopiedRows>>> {
         if session
             .catalog()
             .table_by_id(self.old.id)
@@ -335,8 +370,8 @@ impl Rewrite<'_> {
             return Err(catalog_conflict(format!("table \"{}\" was altered", self.old.name)));
         }
         let (from, params) = rows_within(session, self.old, times)?;
-        let rows = planning::query(session, &self.selection(&from)?, &params).await?;
-        Ok(coalesce_batches(rows).err_into().boxed())
+        let query = self.selection(&from)?;
+        self.read(session, || Box::pin(planning::query(session, &query, &params))).await
     }
 }
 
@@ -363,8 +398,8 @@ fn hide(create: &mut Command) -> Vec<(String, String)> {
     renamed.collect()
 }
 
-fn single(batch: RecordBatch) -> BoxStream<'static, Result<RecordBatch>> {
-    stream::iter([Ok(batch)]).boxed()
+fn single<T: Send + 'static>(rows: T) -> BoxStream<'static, Result<T>> {
+    stream::iter([Ok(rows)]).boxed()
 }
 
 /// Returns what follows FROM in a query of some times of a table, under its present name, and its parameters.

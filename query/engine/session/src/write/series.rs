@@ -16,6 +16,7 @@ use std::sync::Arc;
 use cluster::UncommittedChange;
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::record_batch::RecordBatch;
+use execution::table::context::StoredRows;
 use expressions::functions::stored::to_stored;
 use futures::future::BoxFuture;
 use model::{Column, Points, TableSchema};
@@ -26,10 +27,11 @@ use writer::series::{EqualRows, Key, Replacement, SeriesStore, is_key};
 use writer::{ChangedRows, stale};
 
 use crate::state::Session;
+use crate::state::hidden_rows::ReadingExpired;
 use crate::state::transaction::checks::{Expected, KeyQuery, Matched, NewKeys, Reading};
 use crate::state::transaction::held::{check_unaltered, deletes, writes};
 use crate::write::change::Computed;
-use crate::write::expired::{check_visible, reopen_chunks, warn_of_kept_rows};
+use crate::write::expired::{check_visible, note_late_rows, stamped};
 use crate::write::late_rows;
 use crate::write::new_buckets::make_buckets;
 use crate::write::points::{Target, WriteContext, admit, store, times_of};
@@ -108,7 +110,8 @@ impl SeriesStore for Buffer<'_> {
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let is_stored = |column: &Column| self.target.stored().any(|one| one.id == column.id);
-            let points = points_of(self.target, rows, &is_stored)?;
+            let points =
+                stamped(self.session, self.target, points_of(self.target, rows, &is_stored)?);
             self.computed.lock().0.extend(writes(self.target.database.id, points));
             Ok(())
         })
@@ -122,6 +125,31 @@ impl SeriesStore for Buffer<'_> {
             computed.1 = matched;
             Ok(())
         })
+    }
+}
+
+impl InTransaction<'_> {
+    /// Deletes the dropped rows that have a key of new ones, so that windows count each key once.
+    async fn delete_dropped(&self, target: &Target, rows: &RecordBatch) -> Result<()> {
+        let table = &target.table;
+        let Some(own) = table.hypertable() else { return Ok(()) };
+        let _dropped = ReadingExpired::only(self.0, StoredRows::Dropped);
+        for index in own.unique_indexes() {
+            let place = |id| {
+                let name = &own.column(id)?.name;
+                table.columns.iter().position(|column| column.name == *name)
+            };
+            let key: Vec<usize> = index.leading_columns().filter_map(place).collect();
+            let reading = Reading::begin(self.0);
+            let old = keys::find_equal(self.0, target, &key, rows).await?;
+            drop(reading);
+            if old.num_rows() > 0 {
+                let deleted =
+                    Replacement { old, new: None, assigned: Vec::new(), keys: Vec::new() };
+                self.replace(table, deleted).await?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -152,7 +180,6 @@ impl SeriesStore for InTransaction<'_> {
     ) -> BoxFuture<'a, Result<RecordBatch>> {
         Box::pin(async move {
             let target = whole_target(self.0, table)?;
-            reopen_chunks(self.0, &target, rows).await?;
             // It sees the earlier parts of its statement. Only the writes that follow have checks.
             let reading = Reading::begin(self.0);
             let is_serializable = self.0.settings.lock().is_serializable();
@@ -170,11 +197,8 @@ impl SeriesStore for InTransaction<'_> {
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let (session, target) = (self.0, whole_target(self.0, table)?);
-            // The key of a hidden row is free, if storage then puts the new row in its place.
-            let replaces_hidden = table.hypertable().is_none_or(|own| own.has_only_stored_key());
-            if !replaces_hidden {
-                reopen_chunks(session, &target, rows).await?;
-            }
+            // From then on, the checks of keys read the hidden chunks too.
+            let is_late = note_late_rows(session, &target, rows).await?;
             for key in &keys {
                 let (new, reading) =
                     (NewKeys::of(&target, key, rows, None)?, Reading::begin(session));
@@ -182,10 +206,12 @@ impl SeriesStore for InTransaction<'_> {
                 let query = new.stored.query.clone();
                 reading.finish((&query, &[]), Expected::FreeKeys(new), Vec::new(), false)?;
             }
-            if replaces_hidden {
-                reopen_chunks(session, &target, rows).await?;
+            // Storage itself puts a row in the place of one with its stored key.
+            if is_late && table.hypertable().is_some_and(|own| !own.has_only_stored_key()) {
+                Box::pin(self.delete_dropped(&target, rows)).await?;
             }
-            store(session.database(), &target, new_points(session, &target, rows).await?).await?;
+            let points = stamped(session, &target, new_points(session, &target, rows).await?);
+            store(session.database(), &target, points).await?;
             tokio::task::yield_now().await;
             target.intake.running.upgrade().map_or(Ok(()), |running| running.check())
         })
@@ -232,7 +258,7 @@ pub(super) async fn new_points(
     rows: &RecordBatch,
 ) -> Result<Vec<Points>> {
     let points = points_of(target, rows, &|_| true)?;
-    if !session.settings.lock().reads_expired {
+    if session.settings.lock().stored_rows == StoredRows::Visible {
         points.iter().try_for_each(|rows| target.check_alive(&rows.times, session.now_ns()))?;
         late_rows::check(session, &target.table, &points).await?;
     }
@@ -313,7 +339,6 @@ async fn changes_of(
             NewKeys::of(target, key, updated, Some(old))?.check(session, table, key).await?;
         }
     }
-    warn_of_kept_rows(session, target, &new);
     if has_time {
         new.iter().try_for_each(|rows| target.check_alive(&rows.times, session.now_ns()))?;
         new.iter().try_for_each(|rows| check_visible(database, rows))?;
@@ -338,7 +363,7 @@ async fn changes_of(
         Some(_) if !moves => (Vec::new(), Matched::Named),
         _ => (deletes(database.id, points_of(target, old, &|_| false)?), Matched::Named),
     };
-    changes.extend(writes(database.id, new));
+    changes.extend(writes(database.id, stamped(session, target, new)));
     // Such changes are valid only together.
     let are_linked = has_time || !rows.keys.is_empty();
     Ok((changes, if are_linked { Matched::Count(old.num_rows() as u64) } else { matched }))

@@ -185,8 +185,29 @@ async fn alter_database(
         AlterDatabaseOption::MaxCacheReaders(_) => return Err(fixed("MAX_CACHE_READERS")),
     };
     let mut commands = vec![Command::AlterDatabase { database, change }];
+    warn_of_shown_chunks(session, database, &commands[0]);
     check_hidden_rows(session, database, &mut commands).await?;
     session.submit_all(commands).await.map(|()| Output::Done("ALTER DATABASE"))
+}
+
+/// Warns if a change of DOWNSAMPLE shows dropped chunks again, so that the next drop can seal or remove them.
+fn warn_of_shown_chunks(session: &Session, database: model::DatabaseId, change: &Command) {
+    let before = session.catalog();
+    let Ok(after) = before.with(change) else { return };
+    let hides = |catalog: &Catalog, table| {
+        catalog
+            .database_by_id(database)
+            .is_some_and(|one| one.expired.hidden_before(table).is_some())
+    };
+    let shown =
+        before.tables(database).filter(|one| hides(&before, one.id) && !hides(&after, one.id));
+    for table in shown {
+        let message = format!(
+            "the dropped chunks of \"{}\" that waited to be downsampled are visible until the next drop: drop them before you change their rows",
+            table.name
+        );
+        session.notice(Notice::warning(model::sqlstate::WARNING, message));
+    }
 }
 
 async fn define_retention(

@@ -9,9 +9,7 @@ mod windows;
 use std::sync::Arc;
 
 use cluster::ChangeLog;
-use execution::coalesce::coalesce_batches;
 use execution::storage_error::storage_error;
-use futures::{StreamExt, TryStreamExt};
 use meta::{AlterTable, Command, ExpiringRows};
 use model::ordinary::Relation;
 use model::time::Span;
@@ -202,8 +200,8 @@ async fn copy_at_once(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<Ta
         .ok_or_else(|| Error::internal("it was created"))?;
     if old.is_series() {
         let query = rewrite.selection(&name_of(session, &aside)?)?;
-        let rows = coalesce_batches(checked_rows(session, old, &query).await?);
-        let count = rewrite.store(session, &copy, rows.map_err(Error::from).boxed()).await?;
+        let rows = rewrite.read(session, || Box::pin(checked_rows(session, old, &query))).await?;
+        let count = rewrite.store(session, &copy, rows).await?;
         rewrite.check_keys(session, &copy, &[TimeRange::ALL], count).await?;
     } else {
         copy_rows(session, old, &copy, None).await?;

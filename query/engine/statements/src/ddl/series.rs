@@ -15,7 +15,7 @@ use model::ordinary::{OrdinaryColumn, Relation};
 use model::{Column, ColumnId, ColumnKind, DatabaseId, TableSchema};
 use runtime::access::Need;
 use session::Session;
-use session::state::hidden_rows::ReadingExpired;
+use session::state::hidden_rows::{ReadingExpired, kinds_of_rows};
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
 use session::timescale::chunks::schedule_retention;
@@ -232,7 +232,10 @@ async fn alter_in_place(
     } else if let Some(column) = added {
         let parts = [&name, &Fragment::name(&column.name)];
         let update = Fragment::fill("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NULL", &parts);
-        change::backfill(session, &update.statement()?).await?;
+        for kind in kinds_of_rows(session, old) {
+            let _kind = ReadingExpired::only(session, kind);
+            change::backfill(session, &update.statement()?).await?;
+        }
     }
     // As for the writers, whose checks must not depend on who they are.
     let _imposed = session.impose(model::Dialect::Cnosdb);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use cluster::ReadMark;
 use execution::storage_error::storage_error;
+use execution::table::context::StoredRows;
 use lake::{DataFile, Directory, Run, SourceTable};
 use meta::{Command, DroppedTimes, ExpiryCommand, Formats};
 use model::time::{DAY_NS, SECOND_NS, Span};
@@ -74,6 +75,8 @@ struct Update<'a> {
     is_same_table: bool,
     /// Whether hidden chunks have become visible again.
     hides_less: bool,
+    /// Without `keep_expired`, the days whose rows a drop may have hidden, which no log tells.
+    hidden_days: BTreeSet<i64>,
 }
 
 /// Returns the number of rows that were written.
@@ -113,7 +116,8 @@ pub(super) async fn update(
         check_instants(table, "keep_expired")?;
         check_kept_ttl(&source.database, 0)?;
     }
-    let _expired = progress.keeps_expired.then(|| ReadingExpired::begin(session));
+    let _expired =
+        progress.keeps_expired.then(|| ReadingExpired::only(session, StoredRows::Undropped));
     let mut update = Update::begin(source, run, progress);
     if update.progress.keeps_expired && !update.is_same_table {
         let announced = Vec::from_iter(update.progress.expiring.take());
@@ -122,7 +126,10 @@ pub(super) async fn update(
     update.progress.expiring = options.expiring.or(update.progress.expiring);
     match mark {
         Some(mark) if update.progress.keeps_expired => Box::pin(update.write_keeping(mark)).await?,
-        Some(mark) => Box::pin(update.write_series(mark, BTreeSet::new())).await?,
+        Some(mark) => {
+            let days = std::mem::take(&mut update.hidden_days);
+            Box::pin(update.write_series(mark, days)).await?;
+        }
         None => Box::pin(update.write_ordinary()).await?,
     }
     let Update { source, mut run, progress, .. } = update;
@@ -163,11 +170,15 @@ impl<'a> Update<'a> {
         let has_longer_ttl = progress.ttl.replace(ttl).is_some_and(|before| before < ttl);
         let hides_less = std::mem::replace(&mut progress.hidden_before_ns, hidden) > hidden;
         let last_drop = source.database.expired.dropped(table.id).last().map(|one| one.number);
-        let mut ends_keeping = false;
+        let (mut ends_keeping, mut hidden_days) = (false, BTreeSet::new());
         if !progress.keeps_expired {
             ends_keeping = progress.expired_day.take().is_some();
             run.state.files.retain(|file| !file.is_expired());
-            progress.last_drop = last_drop;
+            if std::mem::replace(&mut progress.last_drop, last_drop) != last_drop {
+                let days =
+                    run.state.files.iter().filter(|file| file.is_of_day()).map(|file| file.day);
+                hidden_days.extend(days.filter(|day| Some(day.saturating_mul(DAY_NS)) < hidden));
+            }
         } else {
             // A promoted standby may lack the last drops, and will use their numbers again.
             progress.last_drop = progress.last_drop.min(last_drop).filter(|_| is_same_table);
@@ -188,6 +199,7 @@ impl<'a> Update<'a> {
             progress,
             is_same_table,
             hides_less,
+            hidden_days,
         }
     }
 
@@ -208,7 +220,6 @@ impl<'a> Update<'a> {
             let ledger = runtime.catalog().database_by_id(database.id).cloned();
             let hidden = ledger.and_then(|one| one.expired.hidden_before(self.source.table.id));
             self.progress.hidden_before_ns = self.progress.hidden_before_ns.max(hidden);
-            self.source.from_ns = self.progress.hidden_before_ns;
             let times: Vec<_> = drops.iter().map(|one| one.times).collect();
             let days = Box::pin(self.run.expire(&times)).await.map_err(lake_error)?;
             Box::pin(self.write_series(mark.clone(), days)).await?;
@@ -336,7 +347,6 @@ impl<'a> Update<'a> {
             Span::Ns(ttl) => Some(runtime.old_by_ns().saturating_sub(ttl).div_euclid(DAY_NS)),
             Span::Infinite => None,
         };
-        let hidden_day = self.progress.hidden_before_ns.map(|end| end.div_euclid(DAY_NS));
         let (files, progress) = (&mut self.run.state.files, &mut self.progress);
         if progress.keeps_expired {
             let has_rows = |id| catalog.bucket(id).is_some_and(|bucket| bucket.thin.is_none());
@@ -352,7 +362,7 @@ impl<'a> Update<'a> {
                 buckets.filter(|one| has_rows(one.id)).map(|one| (one.id, one.times.max)).collect();
         } else {
             (progress.lost_day, progress.buckets) = (None, Vec::new());
-            files.retain(|file| Some(file.day) >= expiring_day.max(hidden_day));
+            files.retain(|file| Some(file.day) >= expiring_day);
         }
         let settled_before = self.expired_before.min(expiring_day);
         let last_hidden = expiring_day.filter(|_| progress.keeps_expired);

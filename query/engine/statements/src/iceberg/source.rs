@@ -31,8 +31,6 @@ pub(super) struct Source<'a> {
     pub(super) database: Arc<Database>,
     pub(super) table: Arc<TableSchema>,
     pub(super) columns: Vec<Column>,
-    /// Earlier rows are not read.
-    pub(super) from_ns: Option<i64>,
     progress: &'a CopyProgress,
 }
 
@@ -47,8 +45,7 @@ impl<'a> Source<'a> {
             .filter(|table| table.name == listed.name && table.is_series() == listed.is_series());
         let found = table.zip(catalog.database_by_id(listed.database).cloned());
         let (table, database) = found.ok_or_else(|| altered(listed))?;
-        let mut source =
-            Self { session, database, table, columns: Vec::new(), from_ns: None, progress };
+        let mut source = Self { session, database, table, columns: Vec::new(), progress };
         let schema =
             source.query(source.select(&source.names()).clause("{0} LIMIT 0"), &[]).await?.schema();
         for ((id, name), field) in columns_of(&source.table).into_iter().zip(schema.fields()) {
@@ -192,7 +189,7 @@ impl<'a> Source<'a> {
         let (time, mut terms) = (Fragment::name(self.table.time_name()), Vec::new());
         // The first and the last day that exist are open on one side.
         let [first, after] = [*days.start(), days.end() + 1].map(|day| day.checked_mul(DAY_NS));
-        for (test, bound) in [("{0} >= {1}", first.max(self.from_ns)), ("{0} < {1}", after)] {
+        for (test, bound) in [("{0} >= {1}", first), ("{0} < {1}", after)] {
             if let Some(bound) = bound {
                 params.push(bound_of(&self.table, bound));
                 terms.push(Fragment::fill(test, &[&time, &Fragment::parameter(params.len())]));

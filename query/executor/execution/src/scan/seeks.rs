@@ -26,7 +26,7 @@ impl TskvScanExec {
         std::mem::take(&mut self.partitions).into_iter().flatten().filter_map(move |scan| {
             let times = match &scan {
                 Scan::Here(scan) => scan.times_held()?,
-                Scan::There(_) | Scan::Widened(_) => TimeRange::ALL,
+                Scan::There(_) | Scan::Widened(_) | Scan::Sifted(_) => TimeRange::ALL,
             };
             Some((Self { partitions: vec![vec![scan]], ..self.clone() }, times))
         })

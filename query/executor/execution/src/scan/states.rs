@@ -157,7 +157,9 @@ impl TskvScanExec {
         if history == 0 && !self.states.is_on {
             return Ok(self);
         }
-        let all = scans.iter().chain(self.partitions.iter().flatten());
+        // History has the late rows of hidden chunks too.
+        let is_needed = |scan: &Scan| history == 0 || !matches!(scan, Scan::Sifted(_));
+        let all = scans.iter().chain(self.partitions.iter().flatten().filter(|one| is_needed(one)));
         let shares: Option<Vec<StateShare>> = all.map(|scan| scan.state_share(&request)).collect();
         let Some(shares) = shares else { return Ok(self) };
         let rows: usize = shares.iter().map(|share| share.in_states).sum();
@@ -165,7 +167,7 @@ impl TskvScanExec {
         if history == 0 && (rows == 0 || rows * 2 < rows_all) {
             return Ok(self);
         }
-        scans.extend(std::mem::take(&mut self.partitions).into_iter().flatten());
+        scans.extend(std::mem::take(&mut self.partitions).into_iter().flatten().filter(is_needed));
         let states = states_about(&scans, step_ns, times).min(rows_all.max(rows));
         self.partitions =
             partition(scans.into_iter().map(|scan| scan.only_states(&request)).collect());

@@ -5,6 +5,7 @@ use datafusion::common::Result;
 use model::TimeRange;
 
 use crate::storage_error::storage_error;
+use crate::table::context::StoredRows;
 use crate::table::{ReadOptions, ReadTable, TskvTable};
 
 impl TskvTable {
@@ -39,7 +40,7 @@ impl TskvTable {
         self
     }
 
-    /// Returns the first time at which a query sees rows.
+    /// Returns the time from which a query sees all stored rows.
     pub fn visible_from(&self, options: &ReadOptions) -> i64 {
         match self.table.reads_expired(options) {
             true => i64::MIN,
@@ -64,6 +65,14 @@ impl TskvTable {
 
 impl ReadTable {
     pub(super) fn reads_expired(&self, options: &ReadOptions) -> bool {
-        self.reads_hidden || options.context.as_ref().is_some_and(|context| context.reads_expired)
+        self.stored_rows(options) != StoredRows::Visible
+    }
+
+    pub(super) fn stored_rows(&self, options: &ReadOptions) -> StoredRows {
+        match &options.context {
+            _ if self.reads_hidden => StoredRows::All,
+            Some(context) => context.stored_rows,
+            None => StoredRows::Visible,
+        }
     }
 }

@@ -19,8 +19,22 @@ pub struct ScanContext {
     pub transaction: Option<TransactionScans>,
     /// What the scans have to tell the user.
     pub notices: ScanNotices,
-    /// Whether they also yield the expired rows that are still stored.
-    pub reads_expired: bool,
+    /// Which rows they yield.
+    pub stored_rows: StoredRows,
+}
+
+/// Which of the stored rows of a series table are read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StoredRows {
+    /// Those that have not expired.
+    #[default]
+    Visible,
+    /// All.
+    All,
+    /// Only the dropped ones that wait to be downsampled.
+    Dropped,
+    /// All others, also those past the TTL.
+    Undropped,
 }
 
 /// The notices of a query's scans. A clone shares them.

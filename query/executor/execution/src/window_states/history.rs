@@ -41,6 +41,8 @@ pub struct History {
     asked: TimeRange,
     /// Whether the scans of its bands were opened.
     pub(crate) is_open: bool,
+    /// The first time at which its scan of rows may have late ones, which lie in the bands too.
+    pub(crate) late_from_ns: Option<i64>,
     parts: Vec<Part>,
     /// The longest steps that would do are named to the user.
     states: Vec<States>,
@@ -127,6 +129,7 @@ impl History {
             table: table.name.clone(),
             asked,
             is_open: false,
+            late_from_ns: None,
             parts: Vec::new(),
             states: bands.iter().flat_map(|band| band.states.clone()).collect(),
             notice: ScanNotice::default(),
@@ -195,6 +198,13 @@ impl History {
         let (usable, others): (Vec<&Part>, Vec<&Part>) = self.parts.iter().partition(|part| {
             covers(part.wanted.as_deref(), need) && (is_whole(part) || has_some_fields(part))
         });
+        // States take the place of all late rows, or else the query reads rows alone.
+        let has_late_rows =
+            |from: i64| usable.iter().any(|one| one.wanted.is_some() && one.read.min <= from);
+        if !self.late_from_ns.is_none_or(has_late_rows) {
+            *self.notice.lock() = Some(self.left_out("its older times", &self.states));
+            return Vec::new();
+        }
         let lacking = others.iter().filter_map(|part| part.kept.as_ref().or(part.wanted.as_ref()));
         let lacking: Vec<States> = lacking.flatten().cloned().collect();
         let which = if usable.is_empty() { "its older times" } else { "its oldest times" };

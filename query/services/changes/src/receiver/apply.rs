@@ -194,7 +194,7 @@ impl<'a> Destination<'a> {
             }
     }
 
-    /// Returns whether rows need an INSERT, which makes their times visible again.
+    /// Returns whether rows need an INSERT, which tells them from the dropped ones.
     fn reaches_hidden_chunks(&self, rows: &RecordBatch) -> bool {
         let end = self.database.expired.hidden_before(self.table.id);
         end.is_some_and(|end| time_range(self.sent, [rows]).is_ok_and(|times| times.min < end))

@@ -6,11 +6,12 @@ use cluster::{RowChange, UncommittedChange};
 use execution::plan_template::scans;
 use meta::States;
 use model::time::{Span, exact_span};
-use model::{ColumnId, TableSchema, TimeRange};
+use model::{ColumnId, TableSchema, TimeRange, sqlstate};
 use values::error::{Error, Result};
 
 use crate::state::notice::Notice;
 use crate::state::transaction::checks::Matched;
+use crate::write::change::published::late_times;
 use crate::write::change::{Change, Computed};
 use crate::write::returned::ChangedRows;
 
@@ -65,10 +66,9 @@ impl History {
             Some(delete) => {
                 let count = change.count().await?;
                 let (rows, matched) = (ChangedRows::counted(count), Matched::Count(count));
-                (
-                    Computed { changes: vec![delete], rows, matched },
-                    "are deleted too, but not counted",
-                )
+                let mut changes = Box::pin(named_deletes(change, self.times)).await?;
+                changes.push(delete);
+                (Computed { changes, rows, matched }, "are deleted too, but not counted")
             }
             None => (
                 change.compute().await?,
@@ -81,6 +81,18 @@ impl History {
         session
             .notice(Notice::plain(format!("the downsampled times of table \"{table}\" {effect}")));
         Ok(computed)
+    }
+}
+
+/// Names the rows of a delete if late ones may be among them, and they are not too many.
+/// Subscriptions send no delete by range for their times.
+async fn named_deletes(change: &Change<'_>, times: TimeRange) -> Result<Vec<UncommittedChange>> {
+    if late_times(change.session, &change.target.table, times).await?.is_empty() {
+        return Ok(Vec::new());
+    }
+    match change.compute().await {
+        Err(error) if error.sqlstate == sqlstate::PROGRAM_LIMIT_EXCEEDED => Ok(Vec::new()),
+        named => named.map(|computed| computed.changes),
     }
 }
 

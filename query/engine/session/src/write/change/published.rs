@@ -66,7 +66,7 @@ pub(super) async fn late_deletes(
 }
 
 /// Returns the expired ranges within some times that have rows again, if a subscription cares.
-async fn late_times(
+pub(super) async fn late_times(
     session: &Arc<Session>,
     table: &TableSchema,
     within: TimeRange,
@@ -77,7 +77,11 @@ async fn late_times(
     let Some(database) = catalog.database_by_id(table.database).filter(|_| is_sent) else {
         return Ok(late);
     };
-    let min = within.min.max(database.visible_from(table.id, session.now_ns()));
+    let min = within.min.max(database.first_visible(table.id, session.now_ns()));
+    // Downsampled buckets have no rows, and refuse a delete of a part of a window.
+    let buckets = catalog.buckets(database.id, within);
+    let thin = buckets.iter().rfind(|bucket| bucket.thin.is_some());
+    let min = thin.map_or(min, |bucket| min.max(bucket.times.max + 1));
     for times in database.expired.removed(table.id) {
         let times = times.intersect(&TimeRange { min, ..within });
         if times.is_empty() {

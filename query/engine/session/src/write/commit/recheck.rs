@@ -125,7 +125,7 @@ impl Session {
             let old = &held[check.changes.clone()];
             self.enter_scope(&check.scope);
             let _borrowed = self.borrow_privileges(check.scope.loan);
-            let _hidden = check.scope.reads_expired.then(|| ReadingExpired::begin(self));
+            let _hidden = ReadingExpired::only(self, check.scope.stored_rows);
             let reading = Reading::at(self, Arc::clone(&changes), check.now_ns);
             let again = self.run_again(&check, old, !revised.is_empty()).await;
             let again = again.map_err(|error| {

@@ -17,6 +17,7 @@ use super::{Rewrite, rows_within};
 use crate::planning;
 use crate::state::Session;
 use crate::write::change::converted;
+use crate::write::expired::stamped;
 use crate::write::ordinary::check_points;
 use crate::write::points::{self, Target, WriteContext};
 use catalog::deferred::catalog_conflict;
@@ -43,7 +44,7 @@ impl Rewrite<'_> {
             points.iter_mut().try_for_each(|points| points::admit(&checked, points))?;
             check_points(session, &checked, &points).await?;
         }
-        points::store(session.database(), &target, points).await
+        points::store(session.database(), &target, stamped(session, &target, points)).await
     }
 
     /// Refuses a copy that has merged some of the rows that were `read` within some times.

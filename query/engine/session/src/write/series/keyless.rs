@@ -11,6 +11,8 @@ use cluster::UncommittedChange;
 use datafusion::arrow::array::{Array, AsArray};
 use datafusion::arrow::compute::{concat, filter_record_batch};
 use datafusion::arrow::record_batch::RecordBatch;
+use execution::table::context::StoredRows;
+use meta::Stamp;
 use model::points::{PointsColumn, SeriesDictionary};
 use model::{Points, TableId, ValueType};
 use values::error::{Error, Result};
@@ -19,9 +21,11 @@ use writer::series::{EqualRows, Gathered};
 use super::keys::for_each_found;
 use super::points_of;
 use crate::state::Session;
+use crate::state::hidden_rows::ReadingExpired;
 use crate::state::transaction::checks::Matched;
 use crate::state::transaction::held::{deletes, writes};
 use crate::write::change::{keys, published};
+use crate::write::expired::{PUT_BACK, add_stamp, are_late};
 use crate::write::points::Target;
 
 /// A command ends with the time at which it has so many bytes of values.
@@ -36,17 +40,33 @@ pub(super) async fn replace(
     old: &RecordBatch,
     updated: Vec<Points>,
 ) -> Result<(Vec<UncommittedChange>, Matched)> {
-    let mut staying = staying(session, target, old).await?;
+    let (mut staying, changed) = (staying(session, target, old).await?, old);
     let mut old = points_of(target, old, &|_| true)?;
     let mut times: Vec<i64> = old.iter().flat_map(|rows| &rows.times).copied().collect();
     times.sort_unstable();
     old.extend_from_slice(&staying);
     let places = old.iter().flat_map(keys).map(|(series, time)| (time, series.into())).collect();
+    let stamp = target.database.expired.stamp(target.table.id);
+    let stamp = stamp.filter(|stamp| times.first().is_some_and(|first| *first < stamp.before_ns));
+    let mut unseen = match stamp {
+        Some(_) => Box::pin(unseen(session, target, changed, &places)).await?,
+        None => Vec::new(),
+    };
+    let sees_dropped = session.settings.lock().stored_rows == StoredRows::Dropped;
+    if sees_dropped {
+        old.extend_from_slice(&unseen);
+    }
     let is_published = published::is_published(session, &target.table);
-    let is_late = old.iter().any(|rows| crate::write::expired::are_late(&target.database, rows));
+    let is_late = old.iter().any(|rows| are_late(&target.database, rows));
     let old_rows = (is_published || is_late).then(|| together(target, old)).transpose()?;
     // What stays comes first, as if updated rows were inserted anew.
     staying.extend(updated);
+    if let Some(Stamp { number, .. }) = stamp {
+        let (own, other) = if sees_dropped { (None, number) } else { (Some(number), PUT_BACK) };
+        staying.iter_mut().for_each(|rows| add_stamp(rows, own));
+        unseen.iter_mut().for_each(|rows| add_stamp(rows, Some(other)));
+        staying.splice(..0, unseen);
+    }
     let mut changes = Vec::new();
     for (old, left) in commands(target, &places, staying)? {
         let old = match &old_rows {
@@ -76,6 +96,37 @@ async fn staying(
     let time = old.schema_ref().index_of(target.table.time_name())?;
     for_each_found(session, target, &[time], old, &mut take).await?;
     Ok(staying)
+}
+
+/// Reads the rows in hidden chunks that the statement does not see, but that a delete of these
+/// places would take: the dropped ones, or else the late ones.
+async fn unseen(
+    session: &Arc<Session>,
+    target: &Target,
+    old: &RecordBatch,
+    places: &BTreeSet<(i64, Box<[u8]>)>,
+) -> Result<Vec<Points>> {
+    let seen = session.settings.lock().stored_rows;
+    let other = match seen {
+        StoredRows::Visible | StoredRows::Undropped => StoredRows::Dropped,
+        StoredRows::Dropped => StoredRows::Undropped,
+        StoredRows::All => return Ok(Vec::new()),
+    };
+    let _other = ReadingExpired::only(session, other);
+    let (mut size, mut unseen) = (Gathered::default(), Vec::new());
+    let mut take = |found: RecordBatch| {
+        size.add(&found, "a change, with all rows of its times,")?;
+        for points in points_of(target, &found, &|_| true)? {
+            let rows = (0..).zip(keys(&points));
+            let rows =
+                rows.filter(|(_, (series, time))| places.contains(&(*time, (*series).into())));
+            unseen.push(points.select(&rows.map(|(row, _)| row).collect::<Vec<u32>>()));
+        }
+        Ok::<_, Error>(())
+    };
+    let time = old.schema_ref().index_of(target.table.time_name())?;
+    for_each_found(session, target, &[time], old, &mut take).await?;
+    Ok(unseen)
 }
 
 /// Returns what is deleted and what is written by each command: the rows of some times, none of which another has.

@@ -117,6 +117,21 @@ pub(super) async fn find(
     Ok(concat_batches(rows.schema_ref(), &all)?)
 }
 
+/// Returns the whole rows that have all of a key in common with some rows. NULL equals nothing.
+pub(super) async fn find_equal(
+    session: &Arc<Session>,
+    target: &Target,
+    key: &[usize],
+    rows: &RecordBatch,
+) -> Result<RecordBatch> {
+    let found = find(session, target, key, rows).await?;
+    let keys_of = |rows: &RecordBatch| series_keys(rows.project(key)?.columns(), false);
+    let (wanted, keys) = (keys_of(rows)?, keys_of(&found)?);
+    let wanted: HashSet<&[u8]> = wanted.iter().flatten().collect();
+    let are_equal = keys.iter().map(|key| Some(key.is_some_and(|key| wanted.contains(key))));
+    Ok(filter_record_batch(&found, &are_equal.collect())?)
+}
+
 impl NewKeys {
     pub(super) fn of(
         target: &Target,
