@@ -240,6 +240,35 @@ class Local(Case):
         self.assertLess(count(self.db, "weekly"), len(before[0]))
         self.assertEqual(self.rows("TABLE monthly ORDER BY 1"), before[1])
 
+    def test_a_backfill_into_dropped_windows_reaches_the_views_above_that_can_add_it(self):
+        sums = "sum(n) AS n, sum(total) AS total, sum(real) AS real, sum(exact) AS exact, max(top) AS top"
+        self.create("daily", DAILY.replace(" FROM", ", sum(v) AS total, sum(v / 2.0::float8) AS real, sum(v::numeric) AS exact FROM"))
+        days = self.queries.pop("daily")
+        self.create("weekly", f"SELECT time_bucket('7 days', day) AS week, {sums} FROM daily GROUP BY 1")
+        weeks = self.queries.pop("weekly").replace("daily", f"({days}) d")
+        self.create("monthly", f"SELECT time_bucket('28 days', week), {sums} FROM weekly GROUP BY 1")
+        self.queries["monthly"] = self.queries["monthly"].replace("weekly", f"({weeks}) w")
+        drops = DROP, DROP.replace("'t'", "'daily'"), DROP.replace("'t'", "'weekly'")
+        run(self.db, *drops)
+        self.write(fill("b", "30, 36", 77))
+        self.assertEqual(self.db.warnings, [])
+        run(self.db, fill("a", "32, 32"))
+        self.assert_warned('"daily" leaves out late rows')
+        self.assert_whole()
+        run(self.db, *drops, "REFRESH MATERIALIZED VIEW monthly")
+        self.assert_whole()
+
+    def test_a_backfill_into_dropped_windows_is_reported_where_it_would_falsify_the_view_above(self):
+        self.create("daily", DAILY)
+        ends = ["avg(n) FROM daily", "count(*) FROM daily", "max(n) FROM daily", "sum(top) FROM daily", "sum(n) FROM daily WHERE top > 1"]
+        for at, end in enumerate(ends):
+            self.create(f"v{at}", f"SELECT time_bucket('7 days', day), {end} GROUP BY 1")
+        before = [self.rows(f"TABLE v{at} ORDER BY 1") for at in range(len(ends))]
+        run(self.db, DROP, DROP.replace("'t'", "'daily'"), fill("b", "30, 30", 77))
+        for at, rows in enumerate(before):
+            self.assertIn(f'"v{at}" leaves out late rows', " ".join(self.db.warnings))
+            self.assertEqual(self.rows(f"TABLE v{at} ORDER BY 1"), rows)
+
     def test_views_with_a_ttl_outlive_the_ttl_of_their_database(self):
         self.create("daily", DAILY)
         self.create("spread", f"SELECT {SHIFTED}, stddev(v) FROM t WHERE w > 0 GROUP BY 1", "ttl = '10y'")

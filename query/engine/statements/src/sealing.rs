@@ -130,7 +130,8 @@ async fn remove_windows(
     let Some((&min, &max)) = windows.first().zip(windows.last()) else { return Ok(windows) };
     watch(session, &own.table()?, own.sealed.table_times(TimeRange { min, max })).await?;
     let ranges = own.sealed.removable(&windows).await?;
-    let edit = own.sealed.remove(&ranges).await?;
+    let uppers: Vec<_> = above.iter().map(|one| &one.sealed).collect();
+    let edit = own.sealed.remove(&ranges, &uppers).await?;
     for range in &ranges {
         for upper in above {
             seal(session, &upper.view, *range, Removal::InCommit).await?;

@@ -3,6 +3,7 @@
 //!
 //! Invariant: each row that reaches the aggregation comes from one row of the source, whatever its other rows are.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::FieldRef;
@@ -39,8 +40,10 @@ pub struct Aggregation {
     pub window: Option<Window>,
     /// Whether the view reads its source nowhere else.
     pub is_alone: bool,
+    /// Whether its source is a view, and it can add a further row for one of that view's groups.
+    pub(crate) is_additive: bool,
     /// From the view's plan to the node.
-    place: Path,
+    pub(crate) place: Path,
     /// From the node's input to the source.
     pub(crate) path: Path,
 }
@@ -68,8 +71,11 @@ impl Aggregation {
                     scans(plan).ok()?.iter().filter(|scan| source_id(scan) == Some(id)).count()
                         == 1;
                 let (node, source, place) = (node.clone(), source.clone(), place.clone());
-                let found = Self { node, source, history, window: None, is_alone, place, path };
-                all.push(Self { window: found.find_window(state), ..found });
+                let (window, is_additive) = (None, false);
+                let found =
+                    Self { node, source, history, window, is_alone, is_additive, place, path };
+                let is_additive = found.find_additivity(plan).unwrap_or(false);
+                all.push(Self { window: found.find_window(state), is_additive, ..found });
             }
         }
         all.into_iter().min_by_key(|found| found.window.is_none())
@@ -121,7 +127,14 @@ impl Aggregation {
 
     /// Returns the node that lies so many steps on the way to the source, and a key as an expression of its columns.
     pub(crate) fn key_at(&self, key: usize, depth: usize) -> Result<(&LogicalPlan, Expr)> {
-        expr_below(&self.node.input, self.node.group_expr[key].clone(), &self.path[..depth])
+        self.traced(self.node.group_expr[key].clone(), 0..depth)
+    }
+
+    /// The same for any expression, from the columns of the node at one depth to those at another.
+    pub(crate) fn traced(&self, expr: Expr, depths: Range<usize>) -> Result<(&LogicalPlan, Expr)> {
+        let above = self.path[..depths.start].iter();
+        let node = above.fold(self.node.input.as_ref(), |node, at| node.inputs()[*at]);
+        expr_below(node, expr, &self.path[depths])
     }
 
     /// Returns the input of the aggregation, with other rows of the same schema in the place of the source.

@@ -3,6 +3,7 @@
 //! | module        | holds                                                              |
 //! |---------------|--------------------------------------------------------------------|
 //! | `aggregation` | the part of a view's plan that is stored                           |
+//! | `additive`    | which views of views can take a backfill into dropped windows      |
 //! | `history`     | a lower view with final rows, as the source of that part           |
 //! | `window`      | the group key that rounds the time                                 |
 //! | `ranges`      | sets of windows                                                    |
@@ -17,6 +18,7 @@
 //! | `sealed`      | the states of expired rows, and the plan that merges them          |
 //! | `node`        | what the sessions of a node share                                  |
 
+mod additive;
 mod aggregation;
 pub mod block;
 mod changes;

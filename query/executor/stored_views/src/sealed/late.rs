@@ -188,10 +188,12 @@ impl Sealed {
     }
 
     pub(super) fn guard_entries(&self, times: TimeRange) -> Vec<Entry> {
-        let (option, has_key) = (self.late_rows_option(), self.source_has_key());
+        let option = self.late_rows_option();
+        // Below an additive view, the lower one keeps the spans of its dropped windows, and decides.
+        let may_repeat = self.source_has_key() && !self.rows.aggregation.is_additive;
         self.table.select(&|entry| {
             let is_guard = match entry.kind {
-                Kind::Times => option.map_or(has_key, |option| option != LateRows::Merge),
+                Kind::Times => option.map_or(may_repeat, |option| option != LateRows::Merge),
                 kind => matches!(kind, Kind::Windows | Kind::Ahead),
             };
             is_guard && !entry.times.intersect(&times).is_empty()

@@ -56,11 +56,12 @@ impl Sealed {
         Ok(ranges)
     }
 
-    /// Returns the edit that removes such ranges, and the spans that then guard no piece.
+    /// Returns the edit that removes such ranges, and the spans that then guard no piece, of its
+    /// own or of an additive view `above` it.
     ///
     /// # Errors
     /// XX001 for damaged states; what the cluster says.
-    pub async fn remove(&self, ranges: &[TimeRange]) -> Result<Edit> {
+    pub async fn remove(&self, ranges: &[TimeRange], above: &[&Self]) -> Result<Edit> {
         let (mut edit, mut left) = (self.table.edit(), Vec::new());
         let stays = |window: i64| !ranges.iter().any(|range| range.contains(window));
         for entry in self.blocks(TimeRange::ALL) {
@@ -75,6 +76,10 @@ impl Sealed {
                 left.extend((rest.num_rows() > 0).then_some(entry.windows));
             }
             edit.removed.push(entry.ids);
+        }
+        for upper in above.iter().filter(|upper| upper.rows.aggregation.is_additive) {
+            let sealed = upper.table.select(&|entry| entry.kind == Kind::Times);
+            left.extend(sealed.iter().map(|entry| entry.times).chain(ranges.iter().copied()));
         }
         let unused = self.table.select(&|entry| {
             matches!(entry.kind, Kind::Times | Kind::Windows | Kind::Ahead)
