@@ -1,4 +1,4 @@
-"""Each place holds what a model says, through writes, deletes, schema changes, expiry, outages, kills, restores and switches.
+"""Each place holds what a model says, through writes, deletes, schema changes, expiry, downsampling, outages, kills, restores and switches.
 
 A seed fixes the events, but not how far each copy has come when the next one begins. A feature that stores or removes data
 gets an event here, or a place in `life_places.py`.
@@ -12,6 +12,7 @@ import random
 import sys
 import time
 
+import life_downsampled
 import psycopg
 import servers
 from feed_kit import eventually
@@ -28,7 +29,7 @@ WIDER = {"int": "bigint", "bigint": "float8", "float8": "float8"}
 ADDENDS = {"int": 0, "bigint": 5_000_000_000, "float8": 0.5}
 WEIGHTS = {
     "write": 8, "update": 3, "move": 1, "delete": 3, "delete_range": 2, "add_column": 1, "widen": 2, "rewrite": 1,
-    "drop_chunks": 3, "policy": 1, "undone_ttl": 1, "ttl": 1, "cool": 1,
+    "drop_chunks": 3, "policy": 1, "undone_ttl": 1, "ttl": 1, "cool": 1, "downsample": 5,
     "outage": 2, "kill": 2, "restore_table": 1, "trial_restore": 1, "switch": 1, "check": 2,
 }
 
@@ -82,6 +83,7 @@ class Life(random.Random):
         self.first_day = (int(time.time()) // (2 * DAY) - BUCKETS - 1) * 2 * DAY
         for table in TABLES:
             self.write(table)
+        self.downsampled = life_downsampled.Downsampled(self, BUCKETS)
         self.check()
 
     def run(self, statement):
@@ -197,6 +199,9 @@ class Life(random.Random):
     def cool(self):
         self.run("COMPACT DATABASE d")
 
+    def downsample(self):
+        self.downsampled.step()
+
     def outage(self):
         name = self.choice(["uplink", "slot_link"])
         self.story.append(f"  of the {name}")
@@ -225,6 +230,7 @@ class Life(random.Random):
             trial.db.execute("RESTORE ALL FROM 'archive' TO LATEST")
             self.expect("a restored cluster", lambda: read(trial.db), self.model.at_edge(), seconds=0)
             self.expect("restored views", lambda: read_views(trial.db), self.model.in_views(), seconds=0)
+            self.expect("restored windows", lambda: life_downsampled.read(trial.db), self.downsampled.wanted(), seconds=0)
             for statement in "UPDATE plain SET n = -1", "UPDATE hyper SET n = -1", "COMPACT DATABASE d":
                 trial.db.execute(statement)
             self.write()
@@ -246,6 +252,8 @@ class Life(random.Random):
         model.settle()
         self.expect("the standby", lambda: read(places.standby.db), model.at_edge())
         self.expect("the standby's views", lambda: read_views(places.standby.db), model.in_views())
+        for site in places.edge, places.standby:
+            self.expect("the downsampled database", lambda db=site.db: life_downsampled.read(db), self.downsampled.wanted())
         for table in VIEWED:
             self.run(f"REFRESH MATERIALIZED VIEW {table}_seconds")
         self.expect("the cloud", lambda: model.certain(read(places.cloud.db)), model.in_archives())

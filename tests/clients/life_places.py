@@ -103,8 +103,11 @@ class Places:
         # A regular run may commit first.
         with contextlib.suppress(psycopg.errors.SerializationFailure):
             self.run(ICEBERG)
+        return self.rows_in_lake("d")
+
+    def rows_in_lake(self, database):
         found = collections.Counter()
-        for hint in self.folder.glob("lake/cnosdb/d/*/metadata/version-hint.text"):
+        for hint in self.folder.glob(f"lake/cnosdb/{database}/*/metadata/version-hint.text"):
             table = hint.parents[1]
             for row in StaticTable.from_metadata(str(table)).scan().to_arrow().to_pylist():
                 # Kept days have their values in a field of their own if Iceberg cannot widen the type.
