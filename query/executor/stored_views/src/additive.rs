@@ -23,7 +23,8 @@ impl Aggregation {
     /// Returns whether it is additive, as a part of the plan of its view.
     pub(crate) fn find_additivity(&self, view: &LogicalPlan) -> Result<bool> {
         let Some(lower) = ViewRows::of_scan(&self.source) else { return Ok(false) };
-        if lower.lower.is_some() && !lower.aggregation.is_additive {
+        // The final rows of a history are not those of the lower aggregation.
+        if self.history.is_some() || (lower.lower.is_some() && !lower.aggregation.is_additive) {
             return Ok(false);
         }
         let keys_count = lower.aggregation.node.group_expr.len();
