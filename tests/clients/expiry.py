@@ -171,6 +171,14 @@ class Local(unittest.TestCase):
         self.hide(f"CREATE TABLE t ({COLUMNS}, r float8 DEFAULT 0, UNIQUE (time, r)) {CHUNKS}")
         run(self.db, fill("b", "14, 14", 10), fill("c", "14, 16, 2", 100) + " ON CONFLICT DO NOTHING")
         self.assertEqual(self.totals(), (7, 128))
+        self.assertRaises(psycopg.errors.UniqueViolation, self.db.execute, "UPDATE t SET time = time - INTERVAL '2 days' WHERE k = 'c'")
+
+    def test_a_drop_takes_no_row_that_an_open_transaction_has_moved_to_hidden_chunks(self):
+        self.hide()
+        run(self.db, fill("late", "15, 15"), "BEGIN", "UPDATE t SET time = time - INTERVAL '15 days' WHERE time::date = current_date - 2")
+        run(self.nodes[0].connect(options=SESSION), DROP)
+        self.assertRaises(psycopg.errors.SerializationFailure, self.db.execute, "COMMIT")
+        self.assertEqual(self.totals(), (5, 21))
 
     def test_a_call_drops_late_rows_after_their_policy_is_gone_and_other_steps_show_no_dropped_rows(self):
         run(self.db, *DOWNSAMPLE, POLICY)

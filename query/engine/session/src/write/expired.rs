@@ -74,10 +74,17 @@ pub(super) async fn note_late_rows(
     target: &Target,
     rows: &RecordBatch,
 ) -> Result<bool> {
+    let is_late = first_hidden_time(target, rows)?.is_some();
+    if is_late {
+        note_late_write(session, target).await?;
+    }
+    Ok(is_late)
+}
+
+/// Notes that for rows which are known to be late.
+pub(super) async fn note_late_write(session: &Session, target: &Target) -> Result<()> {
     let (ledger, table) = (&target.database.expired, target.table.id);
-    let Some((_, stamp)) = first_hidden_time(target, rows)?.zip(ledger.stamp(table)) else {
-        return Ok(false);
-    };
+    let Some(stamp) = ledger.stamp(table) else { return Ok(()) };
     let note = ExpiryCommand::NoteLateRows(table, stamp.number);
     let is_note = |command: &Command| matches!(command, Command::Expiry(own) if *own == note);
     let has_note = session.deferred().is_some_and(|held| held.commands().iter().any(is_note));
@@ -85,7 +92,7 @@ pub(super) async fn note_late_rows(
     if !ledger.has_late_rows(table) || (session.is_in_block() && !has_note) {
         session.submit_all(vec![Command::Expiry(note)]).await?;
     }
-    Ok(true)
+    Ok(())
 }
 
 /// Returns rows that are about to be stored, with a stamp if they are late for hidden chunks.

@@ -31,7 +31,7 @@ use crate::state::hidden_rows::ReadingExpired;
 use crate::state::transaction::checks::{Expected, KeyQuery, Matched, NewKeys, Reading};
 use crate::state::transaction::held::{check_unaltered, deletes, writes};
 use crate::write::change::Computed;
-use crate::write::expired::{check_visible, note_late_rows, stamped};
+use crate::write::expired::{check_visible, note_late_rows, note_late_write, stamped};
 use crate::write::late_rows;
 use crate::write::new_buckets::make_buckets;
 use crate::write::points::{Target, WriteContext, admit, store, times_of};
@@ -323,6 +323,22 @@ pub(super) async fn changes_if_unchanged(
     Ok(changes_of(session, &target, rows).await?.0)
 }
 
+/// Refuses an UPDATE that gives a late row the key of a dropped one, which its windows still count.
+async fn check_dropped_keys(
+    session: &Arc<Session>,
+    target: &Target,
+    rows: &Replacement,
+    updated: &RecordBatch,
+) -> Result<()> {
+    let _dropped = ReadingExpired::only(session, StoredRows::Dropped);
+    for key in &rows.keys {
+        NewKeys::of(target, key, updated, Some(&rows.old))?
+            .check(session, &target.table, key)
+            .await?;
+    }
+    Ok(())
+}
+
 async fn changes_of(
     session: &Arc<Session>,
     target: &Target,
@@ -342,6 +358,14 @@ async fn changes_of(
     if has_time {
         new.iter().try_for_each(|rows| target.check_alive(&rows.times, session.now_ns()))?;
         new.iter().try_for_each(|rows| check_visible(database, rows))?;
+    }
+    if let Some(updated) = &rows.new
+        && Some(times_of(&new).min) < database.expired.hidden_before(table.id)
+    {
+        if has_time {
+            note_late_write(session, target).await?;
+        }
+        Box::pin(check_dropped_keys(session, target, rows, updated)).await?;
     }
     // Programs assign keys their own values too.
     let differs = |Column { name, .. }: &Column| {
