@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use meta::{Bucket, Catalog, Command, ReplicaSet, VnodePlace};
 use model::points::array_bytes;
-use model::{BucketId, DatabaseId, Points, TableSchema};
+use model::{BucketId, DatabaseId, Points, ReplicaSetId, TableSchema};
 use replication::transport::copy_in_place;
 use tskv::wal::WAL_ENTRY_BYTES_MAX;
 use tskv::{Outcome, encode_write};
@@ -299,11 +299,16 @@ impl Cluster {
         (!is_lifted).then_some(pause)
     }
 
-    async fn write_part(&self, part: &SetWrite, consistency: Consistency) -> Result<()> {
-        let id = self.vnodes.next_write(part.replica_set.id);
-        let fields = part.batches.iter().flat_map(|points| &points.fields);
+    /// Encodes rows under the next id of their replica set.
+    fn write_command(&self, set: ReplicaSetId, batches: &[Points]) -> Bytes {
+        let id = self.vnodes.next_write(set);
+        let fields = batches.iter().flat_map(|points| &points.fields);
         let bytes = fields.map(|field| array_bytes(&field.values)).sum();
-        let command = copy_in_place(bytes, || encode_write(id, self.clock.now_ns(), &part.batches));
+        copy_in_place(bytes, || encode_write(id, self.clock.now_ns(), batches))
+    }
+
+    async fn write_part(&self, part: &SetWrite, consistency: Consistency) -> Result<()> {
+        let command = self.write_command(part.replica_set.id, &part.batches);
         let set = (&*part.bucket, &part.replica_set);
         let check = || {
             let catalog = self.meta.catalog();

@@ -45,8 +45,8 @@ class Writer:
         self.db, self.name, self.messages, self.values = db, name, messages, values
         self.acknowledged, self.has_written = [], threading.Event()
 
-    def run(self, stop, may_write):
-        for number in itertools.takewhile(lambda _: may_write.wait() and not stop.is_set(), itertools.count()):
+    def run(self, stop):
+        for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
             keys = [f"{self.name}_{number}_{row}" for row in range(3)]
             rows = ", ".join(f"(timestamptz '2020-01-01Z', '{key}', 1)" for key in keys)
             try:
@@ -125,34 +125,22 @@ class OneNode(unittest.TestCase):
                 with self.subTest(definition, messages=writer.messages):
                     self.assertEqual([key for key in writer.acknowledged if stored.get(key, []) != writer.values], [])
 
-    def is_queue_empty(self):
-        return not self.db.execute("SELECT * FROM cluster_schema.hand_off").fetchall()
-
     def rewrite_beside(self, writers):
-        def has_rewritten():
-            # Queued writes refuse it. On a busy machine the queue empties only while the writers pause.
-            if not self.is_queue_empty():
-                may_write.clear()
-                eventually(self.is_queue_empty)
-            may_write.set()
-            return outcome(self.db, REWRITE) == "ALTER TABLE"
-
-        stop, may_write = threading.Event(), threading.Event()
-        may_write.set()
+        stop = threading.Event()
         with ThreadPoolExecutor(len(writers)) as pool:
-            runs = [pool.submit(writer.run, stop, may_write) for writer in writers]
+            runs = [pool.submit(writer.run, stop) for writer in writers]
             try:
                 for _ in range(REWRITES):
                     self.assertTrue(all(writer.has_written.wait(60) for writer in writers))
                     for writer in writers:
                         writer.has_written.clear()
-                    eventually(has_rewritten)
+                    # Queued writes refuse it for a moment.
+                    eventually(lambda: outcome(self.db, REWRITE) == "ALTER TABLE")
             finally:
                 stop.set()
-                may_write.set()
                 for run in runs:
                     run.result()
-        eventually(self.is_queue_empty)
+        eventually(lambda: not self.db.execute("SELECT * FROM cluster_schema.hand_off").fetchall())
 
 
 class Nodes(OneNode):

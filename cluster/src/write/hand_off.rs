@@ -1,11 +1,11 @@
 //! The hand-off queue: writes of `consistency = 'any'` that no majority could take, kept by this node until one
 //! can.
 //!
-//! Each is a file of its own, made durable before the writer is told; oldest first they are proposed again,
-//! under a fresh id, and so take their place in the order of the log then: over newer values, where there
-//! are such. What is not delivered in time is given up.
+//! Each is a file of its own, made durable before the writer is told; oldest first they are proposed again, many in
+//! one entry, and so take their place in the order of the log then: over newer values, where there are such. What is
+//! not delivered in time is given up.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,9 +17,10 @@ use meta::{Bucket, Catalog, ReplicaSet};
 use model::wire::{Decoded, Write};
 use model::{ErrorKind, NodeId, Points, ReplicaSetId, TableId};
 use parking_lot::Mutex;
+use replication::transport::transfer_time;
 use tokio::time::Instant;
 use tskv::disk::{Disk, read_file, replace_file};
-use tskv::{renumber, rows_written, sealed};
+use tskv::{rows_written, sealed};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -40,6 +41,9 @@ const BLOCK: u64 = 4096;
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// A replica set that had no majority is not asked again for so long.
 const AWAY_TIME: Duration = Duration::from_secs(1);
+/// The most that the files of one delivery take, unless it has only one. Many writers fill the queue at once, so it
+/// would never empty if each write had a round of Raft and a sync of its own.
+const DELIVERY_BYTES_MAX: u64 = 256 * BLOCK;
 
 /// A write that waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,22 +167,35 @@ impl HandOff {
         Ok(decode(&bytes).map_err(Error::internal)?.2)
     }
 
-    /// Lets go of a write. Blocks on the disk.
-    fn remove(&self, number: u64) -> Result<()> {
-        match self.disk.remove(&self.path(number)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(Error::internal(error));
+    /// Returns the rows of writes that wait, in their order. Blocks on the disk.
+    fn rows(&self, numbers: &[u64]) -> Result<Vec<Points>> {
+        let mut rows = Vec::new();
+        for number in numbers {
+            rows.extend(rows_written(&self.command(*number)?).map_err(Error::internal)?);
+        }
+        Ok(rows)
+    }
+
+    /// Lets go of writes. Blocks on the disk.
+    fn remove(&self, numbers: &[u64]) -> Result<()> {
+        for number in numbers {
+            match self.disk.remove(&self.path(*number)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(Error::internal(error));
+                }
+                Ok(()) | Err(_) => self.state.lock().remove(*number),
             }
-            Ok(()) | Err(_) => self.state.lock().remove(number),
         }
         self.disk.sync_folder(&self.folder).map_err(Error::internal)
     }
 
-    /// Puts a write aside that cannot be delivered, for people to look at. Blocks on the disk.
-    fn put_aside(&self, number: u64) -> Result<()> {
-        let path = self.path(number);
-        self.state.lock().remove(number);
-        self.disk.rename(&path, &path.with_extension("refused")).map_err(Error::internal)
+    /// Puts writes aside that cannot be delivered, for people to look at. Blocks on the disk.
+    fn put_aside(&self, numbers: &[u64]) -> Result<()> {
+        numbers.iter().try_for_each(|number| {
+            let path = self.path(*number);
+            self.state.lock().remove(*number);
+            self.disk.rename(&path, &path.with_extension("refused")).map_err(Error::internal)
+        })
     }
 
     /// Does what blocks on the disk.
@@ -217,6 +234,33 @@ impl State {
             self.bytes -= gone.bytes;
         }
     }
+}
+
+/// Writes for one replica set that are delivered as one.
+#[derive(Debug)]
+struct Delivery {
+    replica_set: ReplicaSetId,
+    numbers: Vec<u64>,
+    bytes: u64,
+}
+
+/// Groups writes into deliveries, in the order of their oldest writes.
+fn deliveries(waiting: &[(u64, Waiting)]) -> VecDeque<Delivery> {
+    let mut all = VecDeque::<Delivery>::new();
+    let mut newest = HashMap::<ReplicaSetId, usize>::new();
+    for &(number, Waiting { replica_set, bytes, .. }) in waiting {
+        match newest.get(&replica_set).map(|at| &mut all[*at]) {
+            Some(delivery) if delivery.bytes + bytes <= DELIVERY_BYTES_MAX => {
+                delivery.numbers.push(number);
+                delivery.bytes += bytes;
+            }
+            Some(_) | None => {
+                newest.insert(replica_set, all.len());
+                all.push_back(Delivery { replica_set, numbers: vec![number], bytes });
+            }
+        }
+    }
+    all
 }
 
 /// Returns whether a job is copying a table, or has done so.
@@ -277,81 +321,86 @@ impl Cluster {
             return;
         }
         let age = i64::try_from(self.config.hand_off_max.as_nanos()).unwrap_or(i64::MAX);
+        let (overdue, waiting): (Vec<_>, Vec<_>) = (self.hand_off.waiting().into_iter())
+            .partition(|(_, write)| self.old_by_ns().saturating_sub(write.since_ns) > age);
+        for Delivery { replica_set, numbers, .. } in deliveries(&overdue) {
+            tracing::error!(target: LOG_TARGET, %replica_set, writes = numbers.len(), "a write waited too long and is given up");
+            self.end_wait(numbers, HandOff::remove).await;
+        }
         let mut away = BTreeSet::new();
-        for (number, waiting) in self.hand_off.waiting() {
-            let id = waiting.replica_set;
-            let mut ended: fn(&HandOff, u64) -> Result<()> = HandOff::remove;
-            if self.old_by_ns().saturating_sub(waiting.since_ns) > age {
-                tracing::error!(target: LOG_TARGET, replica_set = %id, "a write waited too long and is given up");
-            } else {
-                if away.contains(&id) {
-                    continue;
-                }
-                let delivered = match catalog.replica_set(id) {
-                    Some((bucket, set)) => Box::pin(self.deliver_one((bucket, set), number)).await,
-                    None => Box::pin(self.deliver_elsewhere(number)).await,
-                };
-                match delivered {
-                    Ok(()) => {}
-                    Err(Error::ReadOnly) => return,
-                    Err(error) if error.kind() == ErrorKind::Unavailable => {
-                        tracing::debug!(target: LOG_TARGET, replica_set = %id, %error, "writes wait on");
-                        away.insert(id);
-                        continue;
-                    }
-                    // Those behind it must not wait for what will never be.
-                    Err(error) => {
-                        tracing::error!(target: LOG_TARGET, replica_set = %id, number, %error, "a write that waited is refused");
-                        ended = HandOff::put_aside;
-                    }
-                }
+        let mut left = deliveries(&waiting);
+        while let Some(Delivery { replica_set, numbers, bytes }) = left.pop_front() {
+            if away.contains(&replica_set) {
+                continue;
             }
-            if let Err(error) = self.hand_off.blocking(move |queue| ended(queue, number)).await {
-                tracing::error!(target: LOG_TARGET, number, %error, "a write that waits no more is kept on");
+            match Box::pin(self.deliver_to(replica_set, numbers.clone())).await {
+                Ok(()) => self.end_wait(numbers, HandOff::remove).await,
+                Err(Error::ReadOnly) => return,
+                Err(error) if error.kind() == ErrorKind::Unavailable => {
+                    tracing::debug!(target: LOG_TARGET, %replica_set, %error, "writes wait on");
+                    away.insert(replica_set);
+                }
+                // Each gets a try of its own, to find the one that is refused.
+                Err(_) if numbers.len() > 1 => {
+                    for number in numbers.into_iter().rev() {
+                        left.push_front(Delivery { replica_set, numbers: vec![number], bytes });
+                    }
+                }
+                // Those behind it must not wait for what will never be.
+                Err(error) => {
+                    tracing::error!(target: LOG_TARGET, %replica_set, number = numbers[0], %error, "a write that waited is refused");
+                    self.end_wait(numbers, HandOff::put_aside).await;
+                }
             }
         }
     }
 
-    /// Returns a write that waits, and its rows.
-    async fn queued(&self, number: u64) -> Result<(Bytes, Vec<Points>)> {
-        let command = self.hand_off.blocking(move |queue| queue.command(number)).await?;
-        let rows = rows_written(&command).map_err(Error::internal)?;
-        Ok((command, rows))
+    async fn end_wait(&self, numbers: Vec<u64>, end: fn(&HandOff, &[u64]) -> Result<()>) {
+        if let Err(error) = self.hand_off.blocking(move |queue| end(queue, &numbers)).await {
+            tracing::error!(target: LOG_TARGET, %error, "a write that waits no more is kept on");
+        }
     }
 
-    async fn deliver_one(self: &Arc<Self>, set: (&Bucket, &ReplicaSet), number: u64) -> Result<()> {
-        let (command, rows) = self.queued(number).await?;
+    async fn deliver_to(self: &Arc<Self>, set: ReplicaSetId, numbers: Vec<u64>) -> Result<()> {
+        let rows = self.hand_off.blocking(move |queue| queue.rows(&numbers)).await?;
+        let catalog = self.meta.catalog();
+        if let Some((bucket, set)) = catalog.replica_set(set) {
+            match self.propose_queued((bucket, set), &rows).await {
+                Err(Error::Ended { .. }) => self.wait_for_end(bucket).await?,
+                proposed => return proposed,
+            }
+        }
+        self.deliver_elsewhere(rows).await
+    }
+
+    async fn propose_queued(&self, set: (&Bucket, &ReplicaSet), rows: &[Points]) -> Result<()> {
         let check = || {
             let catalog = self.meta.catalog();
             rows.iter().try_for_each(|rows| check_not_rewritten(&catalog, rows))?;
             Ok(Some(self.checked_version(&catalog)))
         };
-        // Under its first id it might be taken for one so old that nobody knows whether it was applied.
-        let id = self.vnodes.next_write(set.1.id);
-        let command = renumber(&command, id, self.clock.now_ns()).map_err(Error::internal)?;
-        let proposed =
-            tokio::time::timeout(TIMEOUT, self.propose_checked(set, &command, false, &check)).await;
+        // Under its first id a write might be taken for one so old that nobody knows whether it was applied.
+        let command = self.write_command(set.1.id, rows);
+        let proposed = self.propose_checked(set, &command, false, &check);
         let late = |_| Error::of_kind(ErrorKind::Unavailable, "no majority answers");
-        match proposed.map_err(late)? {
-            Err(Error::Ended { .. }) => {
-                self.wait_for_end(set.0).await?;
-                self.deliver_elsewhere(number).await
-            }
-            proposed => proposed.map(|_| ()),
-        }
+        // It travels to the leader, and from there to the others.
+        let patience = TIMEOUT + 2 * transfer_time(command.len());
+        tokio::time::timeout(patience, proposed).await.map_err(late)?.map(|_| ())
     }
 
-    /// Writes the rows of a write that waits to where they belong by now: its bucket has ended, or is gone.
-    async fn deliver_elsewhere(self: &Arc<Self>, number: u64) -> Result<()> {
-        for points in self.queued(number).await?.1 {
-            let catalog = self.meta.catalog();
-            check_not_rewritten(&catalog, &points)?;
-            // Of a table that was dropped nothing is wanted.
-            let Some(table) = catalog.table_by_id(points.table) else { continue };
-            let rows = (vec![points], [Arc::clone(table)].into());
-            self.write_for(table.database, rows, Consistency::Quorum).await?;
-        }
-        Ok(())
+    /// Writes rows that waited to where they belong by now: their bucket has ended, or is gone.
+    async fn deliver_elsewhere(self: &Arc<Self>, mut rows: Vec<Points>) -> Result<()> {
+        let catalog = self.meta.catalog();
+        rows.iter().try_for_each(|rows| check_not_rewritten(&catalog, rows))?;
+        // Of a table that was dropped nothing is wanted.
+        let table_of = |rows: &Points| Some((rows.table, Arc::clone(catalog.table_by_id(rows.table)?)));
+        let tables: BTreeMap<_, _> = rows.iter().filter_map(table_of).collect();
+        rows.retain(|rows| tables.contains_key(&rows.table));
+        // They come from one replica set, and so from one database.
+        let Some(database) = tables.values().next().map(|table| table.database) else {
+            return Ok(());
+        };
+        self.write_for(database, (rows, tables.into_values().collect()), Consistency::Quorum).await
     }
 
     /// Returns what waits in the queue of this node.
@@ -429,7 +478,7 @@ mod tests {
             let queue = open(&disk.state().crash(seed));
             assert_eq!(queue.waiting(), kept);
             assert_eq!(queue.command(3).unwrap(), [3; 100].as_slice());
-            queue.remove(3).unwrap();
+            queue.remove(&[3]).unwrap();
             queue.keep(ReplicaSetId(8), 6, b"there is place again").unwrap();
             assert_eq!(queue.waiting().last().unwrap().0, 6, "numbers are not used again");
         }
@@ -441,9 +490,19 @@ mod tests {
         for _ in 0..2 {
             let queue = open(&disk);
             queue.keep(ReplicaSetId(7), 1, b"refused").unwrap();
-            queue.put_aside(queue.waiting()[0].0).unwrap();
+            queue.put_aside(&[queue.waiting()[0].0]).unwrap();
         }
         assert_eq!(disk.list(&open(&disk).folder).unwrap().len(), 2);
+    }
+
+    #[test]
+    fn deliveries_are_bounded_and_keep_the_order_of_each_replica_set() {
+        let write = |set, bytes| Waiting { replica_set: ReplicaSetId(set), since_ns: 0, bytes };
+        let (small, large) = (BLOCK, 2 * DELIVERY_BYTES_MAX);
+        let writes = [(7, small), (8, small), (7, small), (7, large), (7, small), (8, small)];
+        let waiting: Vec<_> = (1..).zip(writes.map(|(set, bytes)| write(set, bytes))).collect();
+        let numbers: Vec<_> = deliveries(&waiting).into_iter().map(|one| one.numbers).collect();
+        assert_eq!(numbers, [vec![1, 3], vec![2, 6], vec![4], vec![5]]);
     }
 
     #[test]

@@ -553,11 +553,15 @@ async fn a_write_that_no_majority_takes_is_kept_by_its_node_and_delivered_later(
     let client = nodes.client(leader).await;
     lines(&client, "SET consistency = 'any'").await;
     others.iter().for_each(|node| nodes.pause(*node));
-    for at in 2..=9 {
-        lines(&client, &format!("INSERT INTO r.m (time, v) VALUES ({at}, {at})")).await;
+    // They fill two deliveries, and the last value of each time must win.
+    for surplus in (0..40).rev() {
+        for at in 2..=9 {
+            let insert = format!("INSERT INTO r.m (time, v) VALUES ({at}, {})", at + surplus);
+            lines(&client, &insert).await;
+        }
     }
     let waiting = "SELECT writes FROM cluster_schema.hand_off";
-    assert_eq!(lines(&client, waiting).await, [["8"]]);
+    assert_eq!(lines(&client, waiting).await, [["320"]]);
     nodes.kill(leader);
     others.iter().for_each(|node| nodes.resume(*node));
     nodes.restart(leader);
