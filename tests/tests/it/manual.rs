@@ -1,4 +1,5 @@
-//! The manual is true: its SQL runs as it stands, and its tables have all names that the product knows.
+//! The manual is true: its SQL runs as it stands and gives the printed results, and its tables have all names that the
+//! product knows.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -23,10 +24,34 @@ fn page(name: &str) -> String {
     std::fs::read_to_string(docs().join(name)).unwrap()
 }
 
-/// Returns the SQL of a page.
-fn examples(text: &str) -> String {
-    let blocks = text.split("\n```sql\n").skip(1);
-    blocks.map(|rest| rest.split("\n```").next().unwrap().to_owned() + "\n").collect()
+/// A block of SQL, and the cells of the table that follows it at once, if one does.
+struct Example {
+    sql: String,
+    result: Vec<Vec<String>>,
+}
+
+fn examples(text: &str) -> Vec<Example> {
+    let example = |rest: &str| {
+        let (sql, after) = rest.split_once("\n```").unwrap();
+        let printed = after.strip_prefix("\n\n```text\n").and_then(|it| it.split("\n```").next());
+        Example { sql: sql.to_owned(), result: printed.map(table_cells).unwrap_or_default() }
+    };
+    text.split("\n```sql\n").skip(1).map(example).collect()
+}
+
+/// Reads a table as psql prints it, or one without the rule below its header. Other text has no cells.
+fn table_cells(printed: &str) -> Vec<Vec<String>> {
+    let is_rule = |line: &str| line.starts_with("--") && line.chars().all(|it| "-+".contains(it));
+    if !printed.lines().take(2).any(|line| is_rule(line) || line.contains(" | ")) {
+        return Vec::new();
+    }
+    printed.lines().filter(|line| !is_rule(line)).map(|line| cells(line, '|', "NULL")).collect()
+}
+
+/// Splits a line. NULL becomes an empty cell, as in psql.
+fn cells(line: &str, separator: char, null: &str) -> Vec<String> {
+    let cells = line.split(separator).map(str::trim);
+    cells.map(|cell| if cell == null { "" } else { cell }.to_owned()).collect()
 }
 
 fn cli(server: &Server, arguments: &[&str]) -> String {
@@ -50,37 +75,47 @@ fn pages_in(directory: &Path) -> Vec<PathBuf> {
     pages
 }
 
-/// Returns each page that has SQL, with that SQL: the README, the pages in the order of its links,
+/// Returns each page that has SQL, with its examples: the README, the pages in the order of the manual's index,
 /// and then the others.
-fn scripts_in_reading_order() -> Vec<(PathBuf, String)> {
-    let readme = root().join("README.md");
-    let text = std::fs::read_to_string(&readme).unwrap();
-    let links = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
-    let links: Vec<PathBuf> = links.map(|link| root().join(link)).collect();
+fn scripts_in_reading_order() -> Vec<(PathBuf, Vec<Example>)> {
+    let index = page("README.md");
+    let links = index.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+    let links: Vec<PathBuf> = links.map(|link| docs().join(link)).collect();
     let mut pages = pages_in(&docs());
     pages.sort();
     pages.sort_by_key(|page| links.iter().position(|link| link == page).unwrap_or(links.len()));
-    let scripts = std::iter::once(readme).chain(pages).map(|page| {
-        let sql = examples(&std::fs::read_to_string(&page).unwrap());
-        (page, sql)
+    let scripts = std::iter::once(root().join("README.md")).chain(pages).map(|page| {
+        let examples = examples(&std::fs::read_to_string(&page).unwrap());
+        (page, examples)
     });
-    let scripts: Vec<_> = scripts.filter(|(_, sql)| !sql.is_empty()).collect();
-    assert!(scripts.len() >= 8, "{} pages have SQL", scripts.len());
+    let scripts: Vec<_> = scripts.filter(|(_, examples)| !examples.is_empty()).collect();
+    let all = scripts.iter().flat_map(|(_, examples)| examples);
+    let results = all.filter(|example| !example.result.is_empty()).count();
+    assert!(results >= 8, "{results} examples have a result");
     scripts
 }
 
-fn run_script(server: &Server, page: &Path, sql: &str) {
+/// Runs the examples of a page in one session. Each must end with its printed result.
+fn run_script(server: &Server, page: &Path, examples: &[Example]) {
     println!("{}", page.display());
-    let script = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(script.path(), sql).unwrap();
-    cli(server, &["-f", script.path().to_str().unwrap()]);
+    let folder = tempfile::tempdir().unwrap();
+    let (script, output) = (folder.path().join("script"), |at| folder.path().join(format!("{at}")));
+    let parts = examples.iter().enumerate();
+    let parts = parts.map(|(at, it)| format!("\\o {}\n{}\n", output(at).display(), it.sql));
+    std::fs::write(&script, parts.collect::<String>()).unwrap();
+    cli(server, &["-f", script.to_str().unwrap()]);
+    for (at, Example { sql, result }) in examples.iter().enumerate() {
+        let answer = std::fs::read_to_string(output(at)).unwrap();
+        let rows: Vec<_> = answer.lines().map(|line| cells(line, '\t', "\\N")).collect();
+        assert!(rows.ends_with(result), "{} has another result for\n{sql}\n{answer}", page.display());
+    }
 }
 
 #[test]
 fn all_sql_of_the_manual_runs_in_a_new_database() {
-    for (page, sql) in scripts_in_reading_order() {
+    for (page, examples) in scripts_in_reading_order() {
         let folder = tempfile::tempdir().unwrap();
-        run_script(&Server::start(folder.path()), &page, &sql);
+        run_script(&Server::start(folder.path()), &page, &examples);
     }
 }
 
@@ -92,8 +127,8 @@ fn all_sql_of_the_manual_runs_on_one_server_and_leaves_the_sample_whole() {
     let sample = || cli(&server, &["-c", "SELECT * FROM weather.air ORDER BY origin, time"]);
     let loaded = sample();
     assert_eq!(loaded.lines().skip(1).count(), 26_115);
-    for (page, sql) in scripts_in_reading_order() {
-        run_script(&server, &page, &sql);
+    for (page, examples) in scripts_in_reading_order() {
+        run_script(&server, &page, &examples);
         assert!(sample() == loaded, "{} changes the sample", page.display());
     }
 }
