@@ -393,7 +393,8 @@ impl Cluster {
         let catalog = self.meta.catalog();
         rows.iter().try_for_each(|rows| check_not_rewritten(&catalog, rows))?;
         // Of a table that was dropped nothing is wanted.
-        let table_of = |rows: &Points| Some((rows.table, Arc::clone(catalog.table_by_id(rows.table)?)));
+        let table_of =
+            |rows: &Points| Some((rows.table, Arc::clone(catalog.table_by_id(rows.table)?)));
         let tables: BTreeMap<_, _> = rows.iter().filter_map(table_of).collect();
         rows.retain(|rows| tables.contains_key(&rows.table));
         // They come from one replica set, and so from one database.

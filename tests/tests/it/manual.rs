@@ -107,7 +107,11 @@ fn run_script(server: &Server, page: &Path, examples: &[Example]) {
     for (at, Example { sql, result }) in examples.iter().enumerate() {
         let answer = std::fs::read_to_string(output(at)).unwrap();
         let rows: Vec<_> = answer.lines().map(|line| cells(line, '\t', "\\N")).collect();
-        assert!(rows.ends_with(result), "{} has another result for\n{sql}\n{answer}", page.display());
+        assert!(
+            rows.ends_with(result),
+            "{} has another result for\n{sql}\n{answer}",
+            page.display()
+        );
     }
 }
 
