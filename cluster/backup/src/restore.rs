@@ -9,6 +9,7 @@ pub(crate) mod table;
 
 use std::collections::BTreeMap;
 
+use alerts::{Alert, RecordingRule};
 use cluster::Staging;
 use cold::SentBase;
 use futures::future::BoxFuture;
@@ -247,6 +248,16 @@ fn check_size(excerpt: &Excerpt) -> Result<()> {
     Ok(())
 }
 
+/// Returns whether a schedule is an alert or a recording rule that nodes of 0.3.0 would misread.
+fn has_newer_text(schedule: &Schedule) -> bool {
+    let text = &schedule.definition.text;
+    match schedule.definition.kind {
+        meta::ScheduleKind::Alert => Alert::decode(text).is_ok_and(|one| one.needs_version_2()),
+        meta::ScheduleKind::Rule => RecordingRule::decode(text).needs_version_2(),
+        _ => false,
+    }
+}
+
 /// Returns the version of the formats that the rows need, if older nodes would drop a field of them.
 fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
     let Excerpt { users, tenants, databases, views, .. } = excerpt;
@@ -258,6 +269,7 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
         (Formats::KEY_RULES, indexes.any(|index| index.key_rules.is_some())),
         (Formats::INTEGER_TIMES, excerpt.tables.iter().any(|one| one.has_integer_time())),
         (Formats::SCHEDULED_JOBS, excerpt.schedules.iter().any(|one| one.job.is_some())),
+        (Formats::SCHEDULED_JOBS, excerpt.schedules.iter().any(has_newer_text)),
         (Formats::OWNERSHIP, excerpt.schedules.iter().any(|one| one.progress.is_paused)),
         (Formats::SOURCES, kinds.clone().any(|kind| !kind.is_timed())),
         (

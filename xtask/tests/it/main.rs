@@ -31,7 +31,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("connectors", &["model"]),
     ("lake", &["model", "blob_store"]),
     ("cold", &["model", "tskv", "replication", "meta", "cluster", "blob_store"]),
-    ("backup", &["model", "cold", "rowstore", "tskv", "meta", "cluster", "blob_store"]),
+    ("alerts", &["model"]),
+    ("backup", &["model", "alerts", "cold", "rowstore", "tskv", "meta", "cluster", "blob_store"]),
     ("intake", &["model"]),
     ("heap", &[]),
     ("histogram", &[]),
@@ -75,7 +76,6 @@ const ARROWS: &[(&str, &[&str])] = &[
             "values",
         ],
     ),
-    ("alerts", &["model"]),
     (
         "runtime",
         &[
