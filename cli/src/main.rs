@@ -69,7 +69,7 @@ struct Arguments {
     #[command(subcommand)]
     task: Option<Task>,
     /// Prints help.
-    #[arg(long, action = clap::ArgAction::Help)]
+    #[arg(long, global = true, action = clap::ArgAction::Help)]
     help: Option<bool>,
 }
 
