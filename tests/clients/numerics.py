@@ -95,6 +95,13 @@ class BesidePostgres(unittest.TestCase):
             db.execute(definition)
             self.assertEqual(db.execute("INSERT INTO dumped VALUES (1, 1.50) RETURNING x::text").fetchall(), [("1.50",)])
 
+    def test_a_query_whose_numeric_becomes_a_double_of_a_series_table_warns(self):
+        with psycopg.connect(self.url, autocommit=True) as db:
+            notices = []
+            db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+            db.execute("CREATE TABLE lossy AS SELECT now() AS time, 1::numeric(20, 2) AS long, 1::numeric(8, 2) AS short")
+            self.assertEqual([notice.split('"')[1] for notice in notices if "DOUBLE" in notice], ["long"])
+
     def test_an_enum_is_sent_under_its_oid(self):
         self.db.execute("CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TABLE moods (id serial PRIMARY KEY, m mood)")
         (oid,) = self.db.execute("SELECT oid FROM pg_type WHERE typname = 'mood'").fetchone()

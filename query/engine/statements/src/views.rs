@@ -81,6 +81,14 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
         key_name: None,
     };
     session.submit_all(vec![created]).await?;
+    for field in schema.fields().iter().filter(|field| exceeds_double(field.data_type())) {
+        let message = format!(
+            "the numeric column \"{}\" becomes a DOUBLE, which keeps about {} digits: USING heap keeps all",
+            field.name(),
+            f64::DIGITS
+        );
+        session.notice(Notice::warning(model::sqlstate::WARNING, message));
+    }
     if !table.with_data {
         return Ok(Output::Done("CREATE TABLE AS"));
     }
@@ -97,6 +105,14 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
             }
             Err(error)
         }
+    }
+}
+
+/// Returns whether a type is a numeric that may have more digits than a double keeps.
+fn exceeds_double(form: &DataType) -> bool {
+    match form {
+        DataType::Decimal128(digits, _) => u32::from(*digits) > f64::DIGITS,
+        _ => values::numeric::arrays::is_free(form),
     }
 }
 
