@@ -40,7 +40,8 @@ const fn pairs(
 
 /// Returns how far a counter grew.
 fn increase(values: &[f64]) -> f64 {
-    values.windows(2).map(|pair| grown(pair[0], pair[1])).sum()
+    // `sum` of no floats is -0.
+    values.windows(2).fold(0.0, |total, pair| total + grown(pair[0], pair[1]))
 }
 
 fn grown(from: f64, to: f64) -> f64 {
