@@ -238,7 +238,7 @@ impl History {
         let steps = states.iter().filter(|one| matches!(one, States::Step(_)));
         let advice = match steps.map(States::step_ns).max() {
             Some(step_ns) => format!(
-                "group by a multiple of {} and by tags, with count, sum, avg, min, max, first or last of fields",
+                "group by a multiple of {} and by tags, with count, sum, avg, min, max, first or last of fields, and filter only by time and tags",
                 exact_span(Span::Ns(step_ns))
             ),
             None => "query a materialized view that keeps them".to_owned(),
