@@ -121,11 +121,23 @@ impl<'a> Parts<'a> {
                     self.add_date(date)?;
                     self.add_clock(clock)
                 }
-                _ if word.contains(':') => self.add_clock(word),
+                // Where a date is due, the colon may be that of its zone.
+                _ if word.contains(':')
+                    && (self.awaits_clock()
+                        || word.split('+').next().is_some_and(|own| own.contains(':'))) =>
+                {
+                    self.add_clock(word)
+                }
                 _ if self.awaits_clock() && word.find(['+', '-', '.']) == Some(6) => {
                     self.add_clock(word)
                 }
-                _ => self.add_date(word),
+                // A date with a zone and nothing between: `1500-01-01Z`.
+                _ => match word.find(['+', 'Z', 'z']) {
+                    Some(at) => {
+                        self.add_date(&word[..at]).and_then(|()| self.set_zone(&word[at..]))
+                    }
+                    None => self.add_date(word),
+                },
             },
             // `Jan-08-1999`.
             _ if word
@@ -491,6 +503,8 @@ mod tests {
         }
         let zone = |text| read(text, Wanted::Date, DateOrder::MonthFirst).unwrap().zone;
         assert_eq!(zone("2024-01-01 04:05:06.7-08"), Some("-08"));
+        assert_eq!(zone("1500-01-01Z"), Some("Z"));
+        assert_eq!(zone("1500-01-01+05:30"), Some("+05:30"));
         assert_eq!(zone("2024-01-01 04:05PM Asia/Tokyo"), Some("Asia/Tokyo"));
     }
 }
