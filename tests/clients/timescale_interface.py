@@ -42,6 +42,9 @@ class Interface(WithApplication):
             ("SET timescaledb.default_chunk_time_interval = 'soon'", "22023"),
             ("SET timescaledb.enable_chunk_skipping = perhaps", "22023"),
             ("SELECT set_config('timescaledb.enable_chunk_skipping', 'true', false)", [("on",)]),
+            ("SET timescaledb.restoring = on", None),
+            ("RESET timescaledb.restoring", None),
+            ("SHOW timescaledb.restoring", [("off",)]),
         ])
 
     def test_a_refresh_policy_needs_two_windows_of_its_own(self):
@@ -75,6 +78,8 @@ class Interface(WithApplication):
         self.check([
             ("SELECT relname FROM pg_class, hypertable_detailed_size(oid) WHERE relname IN ('m', 'plain')", [("m",)]),
             ("SELECT hypertable_size('plain'), approximate_row_count(NULL), hypertable_approximate_size(0)", [(None, None, None)]),
+            ("CREATE INDEX by_id ON m (id)", None),
+            ("SELECT hypertable_index_size('by_id'::regclass::oid)", [(0,)]),
             (settings, [(False, None)]),
             ("ALTER TABLE m SET (timescaledb.compress, timescaledb.compress_segmentby = 'id')", None),
             (settings, [(True, "id")]),

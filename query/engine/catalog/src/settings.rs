@@ -467,8 +467,11 @@ impl Settings {
     pub fn get(&self, name: &str) -> Result<String> {
         match Definition::find(name) {
             Some(known) => Ok(shown(&known, &self.written(&known))),
-            None => (self.own(name).or_else(|| self.timescale_default(name).map(str::to_owned)))
-                .ok_or_else(|| unrecognized(name)),
+            // RESET leaves an empty text.
+            None => match (self.own(name), self.timescale_default(name)) {
+                (Some(own), default) if !own.is_empty() || default.is_none() => Ok(own),
+                (_, default) => default.map(str::to_owned).ok_or_else(|| unrecognized(name)),
+            },
         }
     }
 

@@ -35,7 +35,10 @@ impl Arguments {
         for (input, values) in function.inputs().zip(inputs) {
             let value = ScalarValue::try_from_array(values, row)?.cast_to(&DataType::Utf8)?;
             let Some(text) = value.try_as_str().flatten() else { continue };
-            let oid = text.parse().ok().filter(|_| input.name == "relation");
+            let oid = text
+                .parse()
+                .ok()
+                .filter(|_| matches!(input.name.as_str(), "relation" | "index_name"));
             let text = match oid.and_then(|oid| session.names().relation_name(oid)) {
                 Some((schema, name)) => values::quoting::dotted(&[schema, name]),
                 None => text.to_owned(),
