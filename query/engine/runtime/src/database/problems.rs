@@ -120,6 +120,7 @@ async fn find(runtime: &QueryRuntime, timeout: Duration) -> Vec<Problem> {
     let subsystems = [
         ask("node", timeout, of_nodes(runtime).boxed()),
         ask("reader", timeout, of_readers(runtime).boxed()),
+        ask("hand-off", timeout, of_queues(runtime, &catalog).map(Ok).boxed()),
         ask("rejects", timeout, of_rejects(runtime, &catalog).boxed()),
         ask("materialized view", timeout, of_views(runtime, &catalog).map(Ok).boxed()),
         ask("cold storage", timeout, of_cold_storage(runtime, &catalog).map(Ok).boxed()),
@@ -209,6 +210,17 @@ async fn of_readers(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
         }
     }
     Ok(all)
+}
+
+/// Finds the acknowledged writes that no query sees yet.
+async fn of_queues(runtime: &QueryRuntime, catalog: &Catalog) -> Vec<Problem> {
+    let queues = runtime.cluster().handed_off().await.into_iter().map(|queue| {
+        let (set, found) = (queue.replica_set, catalog.replica_set(queue.replica_set));
+        let detail = format!("writes wait on node {} for a majority", queue.node);
+        Problem::new("hand-off", format!("replica set {set}"), State::Behind, detail)
+            .within(found.map(|(bucket, _)| bucket.database))
+    });
+    queues.collect()
 }
 
 /// Finds the tables of rejects that have rows.
