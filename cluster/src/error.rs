@@ -38,6 +38,12 @@ pub enum Error {
         /// The column.
         column: String,
     },
+    /// Chunks were hidden while rows were on their way to them. Those are not stored.
+    #[error("chunks of table \"{table}\" were dropped meanwhile: send the rows again")]
+    ChunksDropped {
+        /// The table.
+        table: String,
+    },
     /// Memory for new rows did not become free in time.
     #[error("no memory for new rows was freed within {seconds} s")]
     Overloaded {
@@ -160,9 +166,10 @@ impl Error {
     /// Returns what a caller can do about it.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Altered { .. } | Self::SnapshotOutdated { .. } | Self::Replaced { .. } => {
-                ErrorKind::Conflict
-            }
+            Self::Altered { .. }
+            | Self::ChunksDropped { .. }
+            | Self::SnapshotOutdated { .. }
+            | Self::Replaced { .. } => ErrorKind::Conflict,
             Self::Meta(error) => error.kind(),
             Self::Storage(error) => error.kind(),
             Self::Replication(error) => error.kind(),

@@ -109,6 +109,7 @@ pub use tskv::{
 pub use write::Consistency;
 use write::hand_off::HandOff;
 use write::series_limit::KnownSeries;
+pub use write::stamps::{PUT_BACK, add_stamp};
 
 /// The service that vnodes of a replica set speak to each other by.
 const VNODES: &str = "vnode-raft";

@@ -4,11 +4,13 @@
 //! - `hand_off`: writes that no majority could take
 //! - `series_limit`: how many series a tenant may have
 //! - `schema_check`: rows checked against a definition that became stricter
+//! - `stamps`: rows checked against a drop that would hide them
 
 pub(crate) mod hand_off;
 pub(crate) mod router;
 pub(crate) mod schema_check;
 pub(crate) mod series_limit;
+pub(crate) mod stamps;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

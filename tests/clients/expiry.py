@@ -89,7 +89,9 @@ class Local(unittest.TestCase):
         run(self.db, "COMPACT DATABASE d", "ALTER DATABASE d SET TTL 'INF'", fill("late", "12, 12"))
         eventually(lambda: count(self.db), 5)
         self.assertEqual(len(self.days()), 20)
-        run(self.db, "SELECT remove_retention_policy('t')", "ALTER DATABASE d SET DOWNSAMPLE 'off'", DROP, fill("late", "19, 19"))
+        run(self.db, "SELECT remove_retention_policy('t')", "ALTER DATABASE d SET DOWNSAMPLE 'off'")
+        self.assertEqual(count(self.db), 5)
+        run(self.db, DROP, fill("late", "19, 19"))
         self.assertEqual(count(self.db), 6)
 
     def test_a_drop_keeps_the_days_that_a_policy_has_hidden_and_a_restored_table_lacks_their_rows(self):
@@ -114,6 +116,8 @@ class Local(unittest.TestCase):
         for conflict in "", " ON CONFLICT DO NOTHING":
             self.assertRaises(psycopg.errors.DatetimeFieldOverflow, self.db.execute, fill("late", "15, 15") + conflict)
         self.assertEqual(len(self.days()), 20)
+        run(self.db, "SELECT remove_retention_policy('t')", "ALTER DATABASE d SET DOWNSAMPLE 'off'", "BEGIN", DROP, fill("late", "15, 15"), "COMMIT")
+        self.assertEqual(count(self.db), 6)
 
     def test_a_drop_spares_the_downsampled_days_and_its_chunks_can_be_loaded_again(self):
         run(self.db, *DOWNSAMPLE, DROP, fill(days="12, 12"))
@@ -179,6 +183,44 @@ class Local(unittest.TestCase):
         run(self.nodes[0].connect(options=SESSION), DROP)
         self.assertRaises(psycopg.errors.SerializationFailure, self.db.execute, "COMMIT")
         self.assertEqual(self.totals(), (5, 21))
+
+    def test_a_block_fails_if_a_drop_has_hidden_the_times_of_its_rows(self):
+        run(self.db, VIEW, KEEP, *DOWNSAMPLE)
+        other = self.nodes[0].connect(options=SESSION)
+        for days, statements in {
+            19: [fill("late", "20, 20")],
+            17: ["UPDATE t SET v = 7 WHERE time < now() - INTERVAL '17 days'"],
+            15: [fill("late", "16, 16"), REWRITE],
+            13: [REWRITE, fill("late", "14, 14")],
+        }.items():
+            with self.subTest(days):
+                run(self.db, "BEGIN", *statements)
+                run(other, DROP.replace("11", str(days)))
+                self.assertRaises(psycopg.errors.SerializationFailure, self.db.execute, "COMMIT")
+        run(self.db, "BEGIN", fill("new", "1, 1"))
+        run(other, DROP)
+        run(self.db, fill("late", "20, 20"), "COMMIT", KEEP)
+        self.assertEqual((self.totals(), self.copied()), ((7, 22), (22, 22)))
+
+    def test_a_copy_that_a_drop_overtakes_has_visible_rows_or_fails(self):
+        other = self.nodes[0].connect(options=SESSION)
+
+        def copy_beside_drop():
+            with self.db.cursor().copy("COPY t (time, k, v) FROM STDIN") as copy:
+                copy.write_row(other.execute("SELECT now() - INTERVAL '15 days', 'late', 1").fetchone())
+                run(other, DROP)
+
+        run(self.db, VIEW, *DOWNSAMPLE)
+        copy_beside_drop()
+        self.assertEqual(count(self.db), 6)
+        run(self.db, "DROP MATERIALIZED VIEW daily", SERIES, fill(days="2, 20, 2"), VIEW)
+        self.assertRaises(psycopg.errors.SerializationFailure, copy_beside_drop)
+
+    def test_many_drops_within_hidden_chunks_take_only_their_late_rows(self):
+        run(self.db, VIEW, DOWNSAMPLE[0], "ALTER DATABASE d SET TTL '100d'", DROP, fill("late", "12, 40"))
+        for day in range(12, 29):
+            run(self.db, f"SELECT drop_chunks('t', older_than => INTERVAL '{day - 1} days', newer_than => INTERVAL '{day + 1} days')")
+        self.assertEqual(count(self.db, "t WHERE k = 'late'"), 12)
 
     def test_a_call_drops_late_rows_after_their_policy_is_gone_and_other_steps_show_no_dropped_rows(self):
         run(self.db, *DOWNSAMPLE, POLICY)
@@ -373,6 +415,28 @@ class ThreeNodes(Local):
     node_count = 3
 
 
+class Absent(unittest.TestCase):
+    def test_the_writes_of_a_node_that_has_missed_a_drop_are_late_rows(self):
+        cluster = self.enterContext(clusters.Cluster(sys.argv[1]))
+        first, data, writer = map(cluster.add, ["meta,query", "data", "query"])
+        db = first.connect(options=SESSION)
+        run(db, "CREATE DATABASE d WITH TTL '100d' DOWNSAMPLE '1d:10y'", f"{KEYED} {CHUNKS}", "ALTER TABLE t SET (upsert = true)", fill(), VIEW)
+        late = writer.connect(options=SESSION)
+        with writer.paused():
+            run(db, DROP.replace("11", "31"))
+            late.pgconn.send_query(fill("stale", "32, 32").encode())
+        self.assertEqual([result.command_tuples for result in iter(late.pgconn.get_result, None)], [1])
+        self.assertEqual(count(db, "t WHERE k = 'stale'"), 1)
+        data.stop()
+        run(late, "SET consistency = 'any'", fill("queued", "20, 20"))
+        self.assertEqual(count(db, "cluster_schema.problems WHERE kind = 'hand-off' AND state = 'behind'"), 1)
+        writer.stop()
+        data.start()
+        run(db, DROP)
+        writer.start()
+        eventually(lambda: (count(db), count(db, "t WHERE k = 'queued'")), (6, 1))
+
+
 class Edge(subscriptions.Servers):
     def setUp(self):
         super().setUp()
@@ -544,6 +608,14 @@ class Subscriber(publications.Publisher):
         run(self.pg, "ALTER SUBSCRIPTION s ENABLE")
         self.wait(lambda: dict(contents(self.pg, "t", "v")), {"t (2,)": 41})
         self.wait(lambda: self.db.execute(DROP) and count(self.db), 10)
+
+    def test_a_publication_of_all_tables_leaves_out_those_of_a_view(self):
+        self.both(KEYED, CHUNKS)
+        self.subscribe("FOR ALL TABLES")
+        self.wait_for_copies()
+        run(self.db, fill(), VIEW, DROP, "SELECT add_retention_policy('daily', INTERVAL '1 year')", fill("after", "1, 1"))
+        run(self.pg, "ALTER SUBSCRIPTION s REFRESH PUBLICATION")
+        self.wait(lambda: count(self.pg), 21)
 
     def test_new_tags_of_a_table_without_a_key_send_no_row_again(self):
         self.both(f"CREATE TABLE t ({COLUMNS})", CHUNKS)

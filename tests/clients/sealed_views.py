@@ -228,6 +228,16 @@ class Local(Case):
             self.assertEqual([self.rows(f"TABLE {view} ORDER BY 1, 2") for view in uppers], before)
         self.assertEqual(self.rejects("merging") + self.rejects("closed"), [])
 
+    def test_a_history_below_another_view_keeps_the_windows_that_still_have_rows(self):
+        (until,) = self.rows("SELECT date_trunc('day', now() - INTERVAL '11 days')::text")[0]
+        run(self.db, f"CREATE TABLE _history_daily (day timestamptz NOT NULL, n bigint, top int) {CHUNKS[:-1]}, tsdb.stored_until = '{until}')")
+        run(self.db, f"INSERT INTO _history_daily SELECT * FROM ({DAILY}) d WHERE day < '{until}'", DROP.replace("11", "31"))
+        self.create("daily", DAILY)
+        run(self.db, "CREATE MATERIALIZED VIEW upper AS SELECT time_bucket('1 day', day), avg(top) FROM daily GROUP BY 1")
+        windows = DROP.replace("'t'", "'daily'").replace("11", "21")
+        run(self.db, windows, DROP.replace("11", "25"), windows)
+        self.assertEqual((count(self.db, "daily"), count(self.db, "upper"), self.rejects("upper")), (12, 20, []))
+
     def test_each_level_of_a_cascade_has_its_own_retention(self):
         self.create("daily", DAILY)
         self.create("weekly", "SELECT time_bucket('7 days', day) AS week, sum(n) AS n, avg(top) FROM daily GROUP BY 1")
@@ -266,7 +276,7 @@ class Local(Case):
         before = [self.rows(f"TABLE v{at} ORDER BY 1") for at in range(len(ends))]
         run(self.db, DROP, DROP.replace("'t'", "'daily'"), fill("b", "30, 30", 77))
         for at, rows in enumerate(before):
-            self.assertIn(f'"v{at}" leaves out late rows', " ".join(self.db.warnings))
+            self.assertIn(f'"v{at}" may leave out late rows', " ".join(self.db.warnings))
             self.assertEqual(self.rows(f"TABLE v{at} ORDER BY 1"), rows)
 
     def test_views_with_a_ttl_outlive_the_ttl_of_their_database(self):

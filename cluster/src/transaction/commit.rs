@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meta::{Command, Formats, NodeLoad};
+use meta::{Catalog, Command, Formats, NodeLoad};
 use model::{DatabaseId, ReplicaSetId, TableId, TableSchema};
 use rowstore::{CONTROL_TABLE, RowChanges};
 use tskv::{adds_rows, encode_transaction, renumber};
@@ -24,6 +24,7 @@ use crate::transaction::table_swap::{bucket_guards, was_replaced};
 use crate::transaction::write_set::{Placed, RowChange, SetChanges, UncommittedChange, load};
 use crate::write::Consistency;
 use crate::write::schema_check::check_tables;
+use crate::write::stamps::check_stamps;
 pub(crate) use two_phase::Coordinator;
 
 /// The most changes to one replica set that are not spilled.
@@ -129,9 +130,12 @@ impl Cluster {
             }
             return self.apply_in_turn(&self.place_changes(&changes).await?.1, lock.as_ref()).await;
         }
+        let check = |catalog: &Catalog| {
+            check_tables(catalog, &made_for).and_then(|()| check_stamps(catalog, &changes, &ddl))
+        };
         for attempt in 1..=ATTEMPTS_MAX {
             let (catalog, mut placed) = self.place_changes(&changes).await?;
-            check_tables(&catalog, &made_for)?;
+            check(&catalog)?;
             let checked = made_for.first().map(|_| self.checked_version(&catalog));
             placed.values_mut().for_each(|changes| changes.checked = checked);
             self.place_rows(&rows, &mut placed).await?;
@@ -147,7 +151,7 @@ impl Cluster {
                 lock = Some(self.lock_sets(&[], &placed, None).await?);
                 // It may have waited for DDL, and under a lock no leader checks its catalog.
                 self.meta.refresh().await;
-                check_tables(&self.meta.catalog(), &made_for)?;
+                check(&self.meta.catalog())?;
             }
             // It may have waited for the transaction that replaced one of its tables.
             if replaceable.iter().any(|table| was_replaced(&self.meta.catalog(), *table)) {

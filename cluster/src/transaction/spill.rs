@@ -16,6 +16,7 @@ use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::transaction::write_set::NO_ID;
 use crate::write::router::split;
+use crate::write::stamps::known_drop;
 
 /// The most that one transaction writes to its file.
 const SPILLED_MIB_MAX: usize = 64 << 10;
@@ -35,6 +36,7 @@ pub struct SpilledRows {
     pub(crate) table: TableId,
     pub(crate) keyless: bool,
     pub(crate) parts: Vec<SpilledPart>,
+    pub(crate) known_drop: Option<u64>,
     rows: usize,
 }
 
@@ -137,13 +139,13 @@ impl Cluster {
     ) -> Result<SpilledRows> {
         let catalog = self.make_missing(database, &points).await?;
         let (table, keyless, rows) = (points.table, points.keyless, points.rows());
-        let mut parts = Vec::new();
+        let (known_drop, mut parts) = (known_drop(&points), Vec::new());
         for part in split(&catalog, database, points)? {
             let (set, times) = (part.replica_set.id, part.points.time_range());
             let command = encode_write(NO_ID, 0, &[part.points]);
             parts.push(file.append(self, set, times, command).await?);
         }
-        Ok(SpilledRows { table, keyless, parts, rows })
+        Ok(SpilledRows { table, keyless, parts, known_drop, rows })
     }
 
     /// Splits the parts again whose buckets have ended.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use meta::{AlterTable, Catalog, Command};
+use meta::{AlterTable, Catalog, Command, ExpiryCommand};
 use model::{ErrorKind, TableId, TableSchema, TimeRange};
 use tskv::{CommitStep, commit_step, rows_written};
 
@@ -20,7 +20,7 @@ use crate::rpc::client::Response;
 pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns commands that refuse a transaction if the database of such a table, or of one that comes to refuse
-/// NULL or to have a column with a default, gets a bucket that `locked` has not.
+/// NULL, to have a column with a default or to hide rows, gets a bucket that `locked` has not.
 pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
     let guard = |command: &Command| {
         let replaced = match command {
@@ -48,6 +48,10 @@ pub(crate) fn bucket_guards(locked: &Catalog, ddl: &[Command]) -> Vec<Command> {
                 let takes_null =
                     |one: &&Arc<TableSchema>| one.column(column).is_some_and(|one| !one.not_null);
                 locked.table_by_id(*table).filter(takes_null)
+            }
+            Command::Expiry(ExpiryCommand::Hide(table, _)) => locked.table_by_id(*table),
+            Command::Expiry(ExpiryCommand::Drop(table, _)) => {
+                locked.late_stamp(*table).and(locked.table_by_id(*table))
             }
             _ => None,
         };

@@ -27,6 +27,7 @@ use crate::error::{Error, Result};
 use crate::replicas::members;
 use crate::rpc::client::{HandedOff, Request, Response, not_answered};
 use crate::write::schema_check::has_successor;
+use crate::write::stamps::{check_stamp, stamp_overtaken};
 use crate::write::{Consistency, fits_an_entry};
 
 /// The name of these messages in `log.filter`.
@@ -336,7 +337,10 @@ impl Cluster {
             match Box::pin(self.deliver_to(replica_set, numbers.clone())).await {
                 Ok(()) => self.end_wait(numbers, HandOff::remove).await,
                 Err(Error::ReadOnly) => return,
-                Err(error) if error.kind() == ErrorKind::Unavailable => {
+                Err(error)
+                    if error.kind() == ErrorKind::Unavailable
+                        || matches!(error, Error::ChunksDropped { .. }) =>
+                {
                     tracing::debug!(target: LOG_TARGET, %replica_set, %error, "writes wait on");
                     away.insert(replica_set);
                 }
@@ -362,7 +366,8 @@ impl Cluster {
     }
 
     async fn deliver_to(self: &Arc<Self>, set: ReplicaSetId, numbers: Vec<u64>) -> Result<()> {
-        let rows = self.hand_off.blocking(move |queue| queue.rows(&numbers)).await?;
+        let mut rows = self.hand_off.blocking(move |queue| queue.rows(&numbers)).await?;
+        stamp_overtaken(self, &mut rows).await?;
         let catalog = self.meta.catalog();
         if let Some((bucket, set)) = catalog.replica_set(set) {
             match self.propose_queued((bucket, set), &rows).await {
@@ -377,6 +382,7 @@ impl Cluster {
         let check = || {
             let catalog = self.meta.catalog();
             rows.iter().try_for_each(|rows| check_not_rewritten(&catalog, rows))?;
+            rows.iter().try_for_each(|rows| check_stamp(&catalog, rows))?;
             Ok(Some(self.checked_version(&catalog)))
         };
         // Under its first id a write might be taken for one so old that nobody knows whether it was applied.

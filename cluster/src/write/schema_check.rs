@@ -13,6 +13,7 @@ use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::HostedVnode;
 use crate::transaction::table_swap::{CATALOG_TIMEOUT, was_replaced};
+use crate::write::stamps::check_stamp;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::stricter";
@@ -26,12 +27,15 @@ pub(crate) fn check_tables(catalog: &Catalog, made_for: &[Arc<TableSchema>]) -> 
 }
 
 /// Refuses rows that were made for these definitions, if they have NULL where that is refused now,
-/// or if their table has a new constraint.
+/// if their table has a new constraint, or if a new drop would hide them.
 pub(crate) fn check_rows(
     catalog: &Catalog,
     made_for: &[Arc<TableSchema>],
     rows: &[Points],
 ) -> Result<()> {
+    if !made_for.is_empty() {
+        rows.iter().try_for_each(|rows| check_stamp(catalog, rows))?;
+    }
     check(catalog, made_for, |table, column| {
         column.not_null && rows.iter().any(|rows| rows.table == table.id && may_break(rows, column))
     })

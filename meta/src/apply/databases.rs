@@ -253,10 +253,10 @@ fn alter_database(
         DatabaseChange::WalMaxFile(bytes) => options.wal_max_file_bytes = Some(*bytes),
         DatabaseChange::Windows(are_on) => options.windows_off = !are_on,
         DatabaseChange::Downsample(steps) => {
-            // The next drop must remove or seal the hidden chunks whose windows may be lost now.
+            // The next drop must seal the hidden chunks whose windows a view may lose now.
             if std::mem::replace(&mut options.downsample, *steps) != *steps {
                 for (table, entry) in &mut database.expired.tables {
-                    if steps.is_off() || catalog.views_with_sets(*table).next().is_some() {
+                    if catalog.views_with_sets(*table).next().is_some() {
                         (entry.hidden_before_ns, entry.has_late_rows) = (None, false);
                     }
                 }

@@ -14,6 +14,9 @@ use crate::catalog::{
 use crate::command::Formats;
 use crate::error::{Error, Result};
 
+/// The most ranges of a table. Only those within hidden chunks, which cannot merge, get so many.
+const DROPS_MAX: usize = 256;
+
 /// A change of the ledger of expiry.
 // FORMAT: docs/formats/meta.md, v6
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +42,8 @@ pub enum ExpiryCommand {
     /// Notes that a view has sealed a table up to a time, ahead of the removal of its rows. An
     /// ordinary table is one that the view joins to these rows.
     SealAhead(TableId, i64),
+    /// Notes that this commit removes the hidden rows before a time.
+    Unhide(TableId, i64),
 }
 
 pub(super) fn apply(
@@ -47,11 +52,12 @@ pub(super) fn apply(
     changes: &mut Changes,
 ) -> Result<()> {
     match command {
-        ExpiryCommand::Drop(table, times) => {
-            edit_table(catalog, table, changes, |entry| entry.note_drop(times))?;
-        }
+        ExpiryCommand::Drop(table, times) => note_drop(catalog, table, times, changes)?,
         ExpiryCommand::Hide(table, end) => edit_table(catalog, table, changes, |entry| {
             entry.hidden_before_ns = entry.hidden_before_ns.max(Some(end));
+        })?,
+        ExpiryCommand::Unhide(table, end) => edit_table(catalog, table, changes, |entry| {
+            entry.hidden_before_ns.take_if(|hidden| *hidden <= end);
         })?,
         ExpiryCommand::NoteLateRows(table, number) => {
             note_late_rows(catalog, table, number, changes)?;
@@ -100,6 +106,27 @@ pub(super) fn apply(
             let former = (!buckets.is_empty()).then_some(FormerTable { id, scales, buckets });
             edit_table(catalog, id, changes, |entry| entry.former.extend(former))?;
         }
+    }
+    Ok(())
+}
+
+fn note_drop(
+    catalog: &Catalog,
+    table: TableId,
+    times: TimeRange,
+    changes: &mut Changes,
+) -> Result<()> {
+    let mut count = 0;
+    edit_table(catalog, table, changes, |entry| {
+        entry.note_drop(times);
+        count = entry.dropped.len();
+    })?;
+    if count > DROPS_MAX {
+        let message = format!(
+            "table \"{}\" has {DROPS_MAX} separate drops among its hidden chunks: drop chunks without newer_than, or use DELETE",
+            table_of(catalog, table)?.name
+        );
+        return Err(Error::refused(ErrorKind::LimitReached, message));
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Bucket, Catalog, Database, Schedule, ScheduleKind};
 
-/// The most ranges of a table. Beyond that, two old ones become one.
+/// The most ranges of a table outside of its hidden chunks. Beyond that, two old ones become one.
 const RANGES_MAX: usize = 16;
 
 /// What has expired in a database.
@@ -169,11 +169,11 @@ impl TableExpiry {
             times.min > i64::MIN || Some(times.max.saturating_add(1)) < self.hidden_before_ns;
         self.dropped.retain(|earlier| !times.covers(&earlier.times));
         self.dropped.push(DroppedTimes { number, times });
-        if self.dropped.len() > RANGES_MAX {
-            // A later number for hidden chunks would drop their late rows.
-            let mut apart = (0..self.dropped.len())
-                .filter(|at| Some(self.dropped[*at].times.min) >= self.hidden_before_ns);
-            let (first, second) = apart.next().zip(apart.next()).unwrap_or((0, 1));
+        // A later number for hidden chunks would drop their late rows.
+        let is_apart = |at: &usize| Some(self.dropped[*at].times.min) >= self.hidden_before_ns;
+        let apart: Vec<usize> = (0..self.dropped.len()).filter(is_apart).collect();
+        if apart.len() > RANGES_MAX {
+            let (first, second) = (apart[0], apart[1]);
             self.dropped[second].times =
                 self.dropped[second].times.hull(&self.dropped[first].times);
             self.dropped.remove(first);
@@ -204,6 +204,11 @@ impl Database {
 }
 
 impl Catalog {
+    /// Returns the stamp that a table gives its late rows, if it has hidden chunks.
+    pub fn late_stamp(&self, table: TableId) -> Option<Stamp> {
+        self.database_by_id(self.table_by_id(table)?.database)?.expired.stamp(table)
+    }
+
     /// Returns all that holds back expiry: for the policy of a table, or else for the TTL.
     pub fn expiry_holds(
         &self,

@@ -46,6 +46,18 @@ fn many_drops_take_few_ranges_and_none_is_forgotten() {
 }
 
 #[test]
+fn drops_within_hidden_chunks_stay_apart_up_to_a_limit() {
+    let hide = [TABLES.to_owned(), r#"{"Expiry": {"Hide": [1, 1000]}}"#.to_owned()];
+    let commands = hide.into_iter().chain((0..300).map(|at| drop_times(2 * at, 2 * at)));
+    let catalog = commands.fold(Catalog::default(), |catalog, json| {
+        catalog.with(&serde_json::from_str::<Command>(&json).unwrap()).unwrap_or(catalog)
+    });
+    let removed = catalog.database_by_id(DatabaseId(1)).unwrap().expired.removed(TableId(1));
+    assert_eq!(removed.len(), 256);
+    assert!(removed.iter().all(|times| times.min == times.max));
+}
+
+#[test]
 fn hidden_chunks_keep_the_number_of_their_drop_through_many_later_ones() {
     let hide = [drop_times(0, 49), r#"{"Expiry": {"Hide": [1, 50]}}"#.to_owned()];
     let ledger =

@@ -47,7 +47,7 @@ enum Outcome {
 /// How a drop meets the rows that others write to its chunks before it commits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LateRows {
-    /// They go too, unless a view or a copy would miss them.
+    /// They go too, unless a view or a copy would miss them, or the chunks are only hidden.
     Expire,
     /// They make COMMIT fail.
     Conflict,
@@ -315,7 +315,10 @@ async fn remove(
     let copies = iceberg::keeping_copies(session, table)?;
     if late == LateRows::Wait {
         chunks.lock(session).await?;
-    } else if late == LateRows::Conflict || !chunks.sealing_views().is_empty() || !copies.is_empty()
+    } else if late == LateRows::Conflict
+        || chunks.hides_rows()
+        || !chunks.sealing_views().is_empty()
+        || !copies.is_empty()
     {
         watch(session, table, chunks.times).await?;
     }

@@ -13,6 +13,7 @@ pub fn storage_error(error: impl Into<cluster::Error>) -> Error {
         cluster::Error::Meta(meta::Error::Unknown(_)) => "40003",
         cluster::Error::Partial { .. } | cluster::Error::CommitUnknown(_) => "40003",
         cluster::Error::Altered { .. }
+        | cluster::Error::ChunksDropped { .. }
         | cluster::Error::SnapshotOutdated { .. }
         | cluster::Error::Replaced { .. } => "40001",
         cluster::Error::ReaderLost(_) => "55000",

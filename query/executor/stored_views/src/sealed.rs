@@ -100,11 +100,13 @@ impl Sealed {
         &self.table.state
     }
 
-    fn windows_of(&self, times: TimeRange) -> TimeRange {
+    /// Returns a range with the windows of some times of its source.
+    pub fn windows_of(&self, times: TimeRange) -> TimeRange {
         self.window().map_or(TimeRange::ALL, |window| window.keys_of(times))
     }
 
-    fn times_of(&self, windows: TimeRange) -> TimeRange {
+    /// Returns a range with the times of some windows in its source.
+    pub fn times_of(&self, windows: TimeRange) -> TimeRange {
         self.window().map_or(TimeRange::ALL, |window| window.times_of(windows))
     }
 

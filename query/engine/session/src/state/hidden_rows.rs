@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use catalog::uses::read_through;
 use execution::table::context::StoredRows;
-use meta::{Catalog, Stamp};
+use meta::Catalog;
 use model::{DatabaseId, TableId, TableSchema, TimeRange};
 
 use crate::state::Session;
@@ -34,16 +34,11 @@ impl Drop for ReadingExpired<'_> {
     }
 }
 
-/// Returns the stamp that a table gives its late rows now, if it has hidden chunks.
-pub(crate) fn stamp_of(session: &Session, table: &TableSchema) -> Option<Stamp> {
-    session.catalog().database_by_id(table.database)?.expired.stamp(table.id)
-}
-
 /// Divides the rows that a session sees of a table into the kinds that must be written apart, so
 /// that dropped rows stay dropped.
 pub fn kinds_of_rows(session: &Session, table: &TableSchema) -> Vec<StoredRows> {
     let seen = session.settings.lock().stored_rows;
-    match seen == StoredRows::All && stamp_of(session, table).is_some() {
+    match seen == StoredRows::All && session.catalog().late_stamp(table.id).is_some() {
         true => vec![StoredRows::Dropped, StoredRows::Undropped],
         false => vec![seen],
     }

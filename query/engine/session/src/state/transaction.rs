@@ -292,7 +292,7 @@ impl Session {
     pub(crate) fn forget_changes(&self) {
         let pool = &self.runtime().memory_pool;
         let mut transaction = self.transaction.lock();
-        transaction.held = Some(Arc::new(WriteSet::new(pool)));
+        transaction.held = Some(Arc::new(WriteSet::new(pool, self.database.catalog())));
         transaction.rows = Some(Arc::new(Changes::new(pool)));
         (transaction.checks, transaction.may_be_committed) = Default::default();
     }
@@ -320,7 +320,7 @@ impl Session {
             return Ok(());
         }
         if self.database.cluster().has_transactions().await {
-            let held = WriteSet::new(&self.runtime().memory_pool);
+            let held = WriteSet::new(&self.runtime().memory_pool, self.database.catalog());
             self.transaction.lock().held = Some(Arc::new(held));
             self.start_row_changes();
             return Ok(());

@@ -20,7 +20,7 @@ use crate::state::Session;
 use crate::state::hidden_rows::ReadingExpired;
 use crate::state::notice::Notice;
 use crate::timescale::chunks::Selection;
-use crate::write::aggregates::aggregates_of;
+use crate::write::aggregates::{aggregates_of, first_frozen_with_rows};
 use crate::write::bounds::time_in;
 
 /// Chunks that are about to be dropped.
@@ -93,12 +93,17 @@ impl ChunkDrop {
         let table = catalog.table(chosen.table.database, &chosen.table.name).ok_or_else(dropped)?;
         session.check(Need::Write(Object::table(table.database, table.id)))?;
         chosen.table = Arc::clone(table);
-        let (asked, mut views) = (chosen.older_than, Vec::new());
         let mut aggregates = aggregates_of(session, table.id).await?;
         // The rows of a history are windows of its view.
         if let Some(view) = catalog.view_kept_in(table) {
             aggregates.extend(aggregates_of(session, view.id).await?);
+            // The view would compute such a window again, and those on top would take it for late.
+            if !aggregates.is_empty() {
+                let first = Box::pin(first_frozen_with_rows(session, view, chosen.times())).await?;
+                chosen.older_than = chosen.older_than.into_iter().chain(first).min();
+            }
         }
+        let (asked, mut views) = (chosen.older_than, Vec::new());
         for aggregate in aggregates {
             if let (Some(asked), None) = (asked, chosen.newer_than) {
                 chosen.older_than =
@@ -112,7 +117,11 @@ impl ChunkDrop {
         let hides = keeps_windows && chosen.newer_than.is_none();
         let kept = if hides { outliving_states(&catalog, table) } else { Vec::new() };
         chosen.database = Arc::clone(catalog.database_by_id(table.database).ok_or_else(dropped)?);
-        let removed_from_ns = chosen.database.visible_from(table.id, now_ns);
+        let unneeded_end = unneeded_hidden_end(&catalog, &chosen).filter(|_| views.is_empty());
+        let removed_from_ns = match unneeded_end {
+            Some(_) => i64::MIN,
+            None => chosen.database.visible_from(table.id, now_ns),
+        };
         // Hiding reaches all earlier times.
         let only_removes = kept.is_empty() && !chosen.database.expired.has_late_rows(table.id);
         let first = if only_removes { removed_from_ns } else { i64::MIN };
@@ -125,7 +134,7 @@ impl ChunkDrop {
             .last()
             .map(|chunk| chunk.end_ns)
             .max(end_of_own_rows(session, table).map(next_start));
-        let Some(end) = end else { return Ok(None) };
+        let Some(end) = end.max(unneeded_end) else { return Ok(None) };
         let latest = if table.has_integer_time() { end } else { end.max(start_of(now_ns)) };
         let end = chosen.older_than.map_or(end, |time| start_of(time).min(latest));
         let min = chosen.newer_than.map_or(first, |time| first.max(next_start(time)));
@@ -179,6 +188,11 @@ impl ChunkDrop {
     /// Returns the times whose rows leave storage, unless all are hidden.
     pub fn removed_times(&self) -> TimeRange {
         TimeRange { min: self.times.min.max(self.removed_from_ns), ..self.times }
+    }
+
+    /// Returns whether the ledger drops rows that stay stored, so that no log orders it against writers.
+    pub fn hides_rows(&self) -> bool {
+        !self.kept.is_empty() || self.times.min < self.removed_from_ns
     }
 
     /// Returns the materialized views that must seal their rows.
@@ -283,7 +297,11 @@ impl ChunkDrop {
             session.notice(Notice::warning(sqlstate::WARNING, message));
         }
         let change = if session.database().cluster().enable_formats(Formats::EXPIRY).await {
-            session.submit_all(vec![Command::Expiry(ExpiryCommand::Drop(table, times))]).await?;
+            let mut notes = vec![ExpiryCommand::Drop(table, times)];
+            if self.removed_times().min == i64::MIN {
+                notes.push(ExpiryCommand::Unhide(table, times.max + 1));
+            }
+            session.submit_all(notes.into_iter().map(Command::Expiry).collect()).await?;
             RowChange::Expire { table, times: self.removed_times() }
         } else {
             let (filter, times) = (SeriesFilter::default(), self.deleted_times(&catalog));
@@ -294,6 +312,16 @@ impl ChunkDrop {
             .add(vec![UncommittedChange { database, change }], &catalog, session.consistency())
             .map(drop)
     }
+}
+
+/// Returns the end of a table's hidden chunks, if all are chosen and no window will be made of them.
+fn unneeded_hidden_end(catalog: &Catalog, chosen: &Selection) -> Option<i64> {
+    let table = &chosen.table;
+    chosen.database.expired.hidden_before(table.id).filter(|end| {
+        chosen.newer_than.is_none()
+            && chosen.older_than.is_none_or(|time| window_of(time, table.chunk_ns()).min >= *end)
+            && outliving_states(catalog, table).is_empty()
+    })
 }
 
 /// Returns a time after all rows that the open transaction has written to a table.

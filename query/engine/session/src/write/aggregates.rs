@@ -128,6 +128,23 @@ pub async fn frozen_windows(session: &Arc<Session>, view: &View) -> Result<TimeR
     Ok(frozen)
 }
 
+/// Returns the first of some windows in the history of a view that still has rows in its source.
+pub(crate) async fn first_frozen_with_rows(
+    session: &Arc<Session>,
+    view: &View,
+    windows: TimeRange,
+) -> Result<Option<i64>> {
+    let windows = frozen_windows(session, view).await?.intersect(&windows);
+    let work = async {
+        let Some(Aggregate { sealed, .. }) = Aggregate::open(session, view).await? else {
+            return Ok(None);
+        };
+        let times = sealed.times_with_rows(sealed.times_of(windows)).await?;
+        Ok((!times.is_empty()).then(|| sealed.windows_of(times).min))
+    };
+    session.computing_view(view, Box::pin(work)).await
+}
+
 impl Aggregate {
     /// Opens a view. Returns `None` if it aggregates no series table and no other view.
     ///

@@ -12,7 +12,7 @@ use std::time::Duration;
 use cluster::{ChangeLock, Consistency, RowChange, Transaction, UncommittedChange};
 use execution::storage_error::{LOCK_LOST, storage_error};
 use futures::future::BoxFuture;
-use meta::Catalog;
+use meta::{Catalog, Command};
 use model::{DatabaseId, ErrorKind, TableId, TimeRange};
 use runtime::database::row_changes::{is_write, merged, points_of};
 use values::error::{Error, Result};
@@ -20,7 +20,7 @@ use values::error::{Error, Result};
 use crate::state::Session;
 use crate::state::transaction::TransactionState;
 use crate::state::transaction::held::{WriteSet, check_unaltered};
-use crate::write::expired::deletes_of_kept_windows;
+use crate::write::expired::{check_rewritten, deletes_of_kept_windows};
 use crate::write::ordinary::check_deferred;
 use catalog::deferred::catalog_conflict;
 use model::sqlstate;
@@ -183,6 +183,14 @@ impl Session {
         }
         self.check_none_was_gone(&changes, &shared)?;
         if let Some(deferred) = self.deferred() {
+            let is_block = self.transaction_state() == TransactionState::Explicit;
+            for command in deferred.commands() {
+                if let Command::CopyGrants { from, .. } = command
+                    && (is_block || changed.contains(&from))
+                {
+                    check_rewritten(from, &held.first_catalog(), &shared)?;
+                }
+            }
             let own = deferred.applied_to(&shared)?;
             let tenant = own.tenant_by_id(self.identity().tenant);
             let of_windows =

@@ -4,27 +4,21 @@
 //! of a table take them along. A row that is written to such chunks gets a stamp, by which scans
 //! tell it from the dropped ones. Invariant: it is visible or refused, and those stay hidden.
 
-use std::sync::Arc;
-
-use cluster::{RowChange, UncommittedChange};
-use datafusion::arrow::array::{AsArray, UInt64Array};
+use catalog::deferred::catalog_conflict;
+use cluster::{PUT_BACK, RowChange, UncommittedChange, add_stamp};
+use datafusion::arrow::array::AsArray;
 use datafusion::arrow::compute::min;
 use datafusion::arrow::datatypes::{TimestampNanosecondType, UInt64Type};
 use datafusion::arrow::record_batch::RecordBatch;
 use execution::table::context::StoredRows;
 use expressions::functions::stored::to_stored;
-use meta::{Command, ExpiryCommand, Stamp, Tenant};
-use model::points::PointsColumn;
+use meta::{Catalog, Command, ExpiryCommand, Stamp, Tenant};
 use model::schema::time_type;
-use model::{ColumnId, ColumnKind, Points, ValueType, sqlstate};
+use model::{ColumnId, ColumnKind, Points, TableId, sqlstate};
 use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::write::points::Target;
-
-/// The stamp of a dropped row that is written again only because a late row of its time has changed.
-// FORMAT: docs/formats/points.md, v1
-pub(super) const PUT_BACK: u64 = 0;
 
 /// Returns whether some rows lie at times at which earlier ones have expired.
 pub fn are_late(database: &meta::Database, rows: &Points) -> bool {
@@ -87,26 +81,24 @@ pub(super) async fn note_late_write(session: &Session, target: &Target) -> Resul
     let Some(stamp) = ledger.stamp(table) else { return Ok(()) };
     let note = ExpiryCommand::NoteLateRows(table, stamp.number);
     let is_note = |command: &Command| matches!(command, Command::Expiry(own) if *own == note);
-    let has_note = session.deferred().is_some_and(|held| held.commands().iter().any(is_note));
-    // A single statement may count as earlier than a drop beside it. The COMMIT of a block is later.
-    if !ledger.has_late_rows(table) || (session.is_in_block() && !has_note) {
+    let lacks_note = session.deferred().is_some_and(|held| !held.commands().iter().any(is_note));
+    // The number of a transaction's own drop is certain only once the catalog has applied it.
+    if !ledger.has_late_rows(table) || lacks_note {
         session.submit_all(vec![Command::Expiry(note)]).await?;
     }
     Ok(())
 }
 
-/// Returns rows that are about to be stored, with a stamp if they are late for hidden chunks.
+/// Returns rows that are about to be stored, with a stamp if they lie in hidden chunks. That of
+/// dropped rows is NULL.
 pub(super) fn stamped(session: &Session, target: &Target, mut points: Vec<Points>) -> Vec<Points> {
     let settings = session.settings.lock();
-    let own = match settings.stored_rows {
-        StoredRows::Visible | StoredRows::Undropped => {
-            target.database.expired.stamp(target.table.id)
-        }
-        StoredRows::All | StoredRows::Dropped => None,
-    };
+    let own = target.database.expired.stamp(target.table.id);
+    let own = own.filter(|_| settings.stored_rows != StoredRows::All);
     if let Some(Stamp { before_ns, number }) = settings.copy_stamp.or(own) {
+        let are_late = settings.copy_stamp.is_some() || settings.stored_rows != StoredRows::Dropped;
         let late = points.iter_mut().filter(|rows| rows.time_range().min < before_ns);
-        late.for_each(|rows| add_stamp(rows, Some(number)));
+        late.for_each(|rows| add_stamp(rows, are_late.then_some(number)));
     }
     points
 }
@@ -122,12 +114,6 @@ pub fn without_put_back(rows: Points) -> Points {
     rows.select(&others.map(|(row, _)| row).collect::<Vec<u32>>())
 }
 
-/// Gives rows the number of the drop that they follow. Without one they are dropped.
-pub(super) fn add_stamp(rows: &mut Points, number: Option<u64>) {
-    let values = Arc::new(UInt64Array::from(vec![number; rows.rows()]));
-    rows.fields.push(PointsColumn { id: ColumnId::STAMP, value_type: ValueType::U64, values });
-}
-
 /// While it lives, a copy gives its rows the stamp of the original.
 pub(super) struct Stamping<'a>(&'a Session);
 
@@ -141,6 +127,15 @@ impl<'a> Stamping<'a> {
 impl Drop for Stamping<'_> {
     fn drop(&mut self) {
         self.0.settings.lock().copy_stamp = None;
+    }
+}
+
+/// Refuses a transaction that writes and rewrites a table in which others have hidden rows since it
+/// began. In the copy, the cluster cannot tell its own rows from the dropped ones.
+pub(super) fn check_rewritten(table: TableId, first: &Catalog, now: &Catalog) -> Result<()> {
+    match now.table_by_id(table).filter(|_| first.late_stamp(table) != now.late_stamp(table)) {
+        Some(old) => Err(catalog_conflict(format!("chunks of \"{}\" were dropped", old.name))),
+        None => Ok(()),
     }
 }
 

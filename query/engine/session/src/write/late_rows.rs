@@ -12,7 +12,7 @@ use stored_views::NodeViews;
 use values::error::{Error, Result};
 
 use crate::state::Session;
-use crate::write::aggregates::{Aggregate, frozen_windows};
+use crate::write::aggregates::{Aggregate, frozen_windows, views_over};
 use crate::write::points::times_of;
 use crate::write::returned::rows_of;
 
@@ -37,6 +37,9 @@ pub(crate) async fn check(session: &Session, table: &TableSchema, points: &[Poin
             Ok(0) | Err(_) => continue,
             Ok(count) => count,
         };
+        // Over another view, only the times of the rows are known.
+        let is_lowest = views_over(session, table.id).iter().any(|one| one.id == view.id);
+        let leaves = if is_lowest { "leaves" } else { "may leave" };
         let (table, view) = (&table.name, &view.name);
         if refuses {
             let message = format!(
@@ -49,7 +52,7 @@ pub(crate) async fn check(session: &Session, table: &TableSchema, points: &[Poin
             .late_rows_count
             .fetch_add(count as u64, Ordering::Relaxed);
         session.warn_once(format!(
-            "materialized view \"{view}\" leaves out late rows of \"{table}\": its sealed windows may count them already, or cannot merge them"
+            "materialized view \"{view}\" {leaves} out late rows of \"{table}\": its sealed windows may count them already, or cannot merge them"
         ));
     }
     Ok(())

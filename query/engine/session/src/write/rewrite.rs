@@ -36,7 +36,7 @@ use writer::hypertable::written_times::WrittenTimes;
 
 use crate::planning;
 use crate::state::Session;
-use crate::state::hidden_rows::{ReadingExpired, kinds_of_rows, stamp_of};
+use crate::state::hidden_rows::{ReadingExpired, kinds_of_rows};
 use crate::write::commit::commit;
 use crate::write::expired::Stamping;
 use crate::write::ordinary::{copy_rows, paused_rows};
@@ -88,14 +88,14 @@ impl Rewrite<'_> {
         session: &Session,
         open: impl Fn() -> BoxFuture<'a, Result<SendableRecordBatchStream>>,
     ) -> Result<BoxStream<'static, Result<CopiedRows>>> {
-        let (own, mut parts) = (stamp_of(session, self.old), Vec::new());
+        let (own, mut parts) = (session.catalog().late_stamp(self.old.id), Vec::new());
         for kind in kinds_of_rows(session, self.old) {
             let _kind = ReadingExpired::only(session, kind);
             let stamp = own.filter(|_| kind != StoredRows::Dropped);
             let rows = coalesce_batches(open().await?).err_into::<Error>();
             parts.push(rows.map_ok(move |batch| CopiedRows { batch, stamp }).boxed());
         }
-        if parts.len() > 1 && stamp_of(session, self.old) != own {
+        if parts.len() > 1 && session.catalog().late_stamp(self.old.id) != own {
             return Err(catalog_conflict(format!("chunks of \"{}\" were dropped", self.old.name)));
         }
         Ok(stream::iter(parts).flatten().boxed())

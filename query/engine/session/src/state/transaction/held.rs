@@ -50,6 +50,8 @@ struct State {
     epoch: u64,
     /// The committed schema of each table when the transaction first changed it.
     tables: HashMap<TableId, Arc<TableSchema>>,
+    /// The committed catalog before the first change.
+    first_catalog: Arc<meta::Catalog>,
     /// The strongest setting of any change.
     consistency: Consistency,
     /// Whether the transaction is one COPY, which commits a part whenever it is full.
@@ -72,7 +74,7 @@ pub struct Holder {
 }
 
 impl WriteSet {
-    pub(super) fn new(pool: &Arc<dyn MemoryPool>) -> Self {
+    pub(super) fn new(pool: &Arc<dyn MemoryPool>, first_catalog: Arc<meta::Catalog>) -> Self {
         Self(Mutex::new(State {
             changes: Arc::default(),
             sealed: Position::default(),
@@ -83,6 +85,7 @@ impl WriteSet {
             additions: 0,
             epoch: 0,
             tables: HashMap::new(),
+            first_catalog,
             consistency: Consistency::default(),
             is_load: false,
             loaded_rows: 0,
@@ -95,6 +98,10 @@ impl WriteSet {
 
     pub fn tables(&self) -> Vec<Arc<TableSchema>> {
         self.0.lock().tables.values().cloned().collect()
+    }
+
+    pub(crate) fn first_catalog(&self) -> Arc<meta::Catalog> {
+        Arc::clone(&self.0.lock().first_catalog)
     }
 
     pub fn consistency(&self) -> Consistency {

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster::UncommittedChange;
+use cluster::{PUT_BACK, UncommittedChange, add_stamp};
 use datafusion::arrow::array::{Array, AsArray};
 use datafusion::arrow::compute::{concat, filter_record_batch};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -25,7 +25,7 @@ use crate::state::hidden_rows::ReadingExpired;
 use crate::state::transaction::checks::Matched;
 use crate::state::transaction::held::{deletes, writes};
 use crate::write::change::{keys, published};
-use crate::write::expired::{PUT_BACK, add_stamp, are_late};
+use crate::write::expired::are_late;
 use crate::write::points::Target;
 
 /// A command ends with the time at which it has so many bytes of values.
