@@ -13,7 +13,7 @@ import unittest
 import psycopg
 from moving_in import MoveTest, texts
 from old_databases import PASSWORD
-from pods import main
+from pods import eventually, main
 from psycopg import errors
 from timescale_stand_in import AIR, chunk, empty_chunk
 
@@ -77,6 +77,24 @@ class Chunks(MoveTest):
         self.wait_until_equal("air")
         self.old.execute(f"{chunk('_hyper_1_1_chunk', 1)}; {dropped('_hyper_1_1_chunk')}")
         assert_kept_rows_stay(self, 73 + 70)
+
+    def test_a_chunk_that_no_survey_has_seen_is_copied_again_only_if_that_removes_no_kept_row(self):
+        c2 = "_timescaledb_internal.c2"
+        self.old.execute(f"{AIR}; {chunk('c2', 2)}")
+        self.subscribe()
+        self.wait_until_equal("air")
+        states = "SELECT state FROM cnosdb_copied_chunks ORDER BY range_start"
+        self.wait_until(lambda: self.new.execute(states).fetchall() == [("copied",)] * 2)
+        self.new.execute("ALTER SUBSCRIPTION s DISABLE")
+        eventually(lambda: not self.old.execute("SELECT FROM pg_replication_slots WHERE active AND database = current_database()").rowcount)
+        # As version 0.3.0 leaves it.
+        self.new.execute("DELETE FROM cnosdb_copied_chunks")
+        more = unsent(f"INSERT INTO {C1} SELECT '2024-01-01Z', 'new' || i FROM generate_series(1, 80) i")
+        self.old.execute(f"{dropped('c1')}; {empty_chunk('c1', 1)}; {more}; {more.replace(C1, c2).replace('01Z', '02Z')}")
+        self.new.execute("ALTER SUBSCRIPTION s ENABLE")
+        self.wait_until_equal("""air WHERE "At" >= '2024-01-02Z'""")
+        self.assertEqual(self.new.execute("SELECT count(v) FROM air").fetchone(), (144,))
+        self.assertEqual(self.new.execute(states).fetchone(), ("kept",))
 
     def test_rows_that_only_move_between_batches_are_no_changes(self):
         self.old.execute(AIR)

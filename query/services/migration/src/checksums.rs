@@ -12,6 +12,7 @@ use values::error::{Error, Result};
 use crate::ledger::{Entry, Ledger, State};
 use crate::load::Load;
 use crate::plan::{Column, Table};
+use crate::postgres::client::Client;
 use crate::postgres::transaction::Transaction;
 use crate::target::{Row, Target};
 use crate::times::{TimeColumn, Times};
@@ -68,6 +69,29 @@ impl Selection {
         let row = target.run("SELECT {0} FROM {1} {2}", &parts).await?.pop();
         row.ok_or_else(|| Error::internal("an aggregate has a row"))
     }
+
+    /// Returns whether PostgreSQL has the key of each row that is here, or without one the row.
+    /// It sends a hash of each.
+    pub(crate) async fn are_all_there(
+        &self,
+        target: &Arc<dyn Target>,
+        client: &mut Client,
+        table: &Table,
+    ) -> Result<bool> {
+        let Some(own) = target.relation(&table.name) else { return Ok(false) };
+        let is_compared = |Column { name, .. }: &&Column| {
+            own.column(name).is_some() && (table.key.is_empty() || table.key.contains(name))
+        };
+        let columns: Vec<_> = table.columns.iter().filter(is_compared).collect();
+        let [here, there] = [text_here, text_there]
+            .map(|text_of| row_text(&columns, text_of).clause("substr(md5({0}), 1, 16)"));
+        let ours = self.row(target, table, &here.clause("string_agg({0}, ',')")).await?;
+        let ours = Fragment::text(&ours.into_iter().flatten().collect::<String>());
+        let theirs = self.query(table, &there);
+        let query =
+            format!("SELECT unnest(string_to_array({ours}, ',')) EXCEPT ALL {theirs} LIMIT 1");
+        Ok(client.query(&query).await?.is_empty())
+    }
 }
 
 impl<'a> Repair<'a> {
@@ -98,7 +122,8 @@ impl<'a> Repair<'a> {
         if tx.row(self.table, times, &selection.query(self.table, &count)).await? != ours {
             return Ok(Some(false));
         }
-        let (here, there) = (self.checksum(text_here), self.checksum(text_there));
+        let [here, there] = [text_here, text_there]
+            .map(|text_of| row_text(&self.columns, text_of).clause(CHECKSUM));
         let query = selection.query(self.table, &there);
         let both =
             join(selection.row(self.target, self.table, &here), tx.row(self.table, times, &query));
@@ -135,17 +160,16 @@ impl<'a> Repair<'a> {
         Ledger(self.target.as_ref()).add_rows(&self.table.name, &self.attempt, 0, state).await?;
         self.target.run("COMMIT", &[]).await.map(drop)
     }
+}
 
-    fn checksum(&self, text_of: fn(&Column) -> &'static str) -> Fragment {
-        let joined =
-            |values: Vec<Fragment>| Fragment::join(", ", values).clause("concat_ws('|', {0})");
-        let value = |column: &&Column| {
-            Fragment::name(&column.name).clause(text_of(column)).clause("coalesce({0} || ';', '')")
-        };
-        let groups = self.columns.chunks(ARGUMENTS_MAX);
-        joined(groups.map(|group| joined(group.iter().map(value).collect())).collect())
-            .clause(CHECKSUM)
-    }
+/// Returns one text for the values that a row has in some columns.
+fn row_text(columns: &[&Column], text_of: fn(&Column) -> &'static str) -> Fragment {
+    let joined = |values: Vec<Fragment>| Fragment::join(", ", values).clause("concat_ws('|', {0})");
+    let value = |column: &&Column| {
+        Fragment::name(&column.name).clause(text_of(column)).clause("coalesce({0} || ';', '')")
+    };
+    let groups = columns.chunks(ARGUMENTS_MAX);
+    joined(groups.map(|group| joined(group.iter().map(value).collect())).collect())
 }
 
 fn conditions(table: &Table, times: Times) -> Vec<Fragment> {

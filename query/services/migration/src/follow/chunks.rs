@@ -6,7 +6,7 @@
 //! of its time has its transaction.
 //!
 //! Unless drops are followed, the rows of dropped chunks are *kept*, also of those that no survey has
-//! seen. Version 0.3.0 noted no chunks, so its rows are *unproven*: if they are too many, they are kept.
+//! seen. Version 0.3.0 noted no chunks, so its rows are *unproven*: if the publisher lacks any, they are kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,6 +25,9 @@ use crate::postgres::log_end;
 use crate::postgres::pgoutput::{Change, Lsn, Relation};
 use crate::target::{Row, Target};
 use crate::times::Times;
+
+/// The most unproven rows of a chunk that are searched at the publisher. More are kept.
+const SEARCHED_ROWS_MAX: i64 = 1_000_000;
 
 /// What the ledger has of the chunks of one table.
 pub(super) struct Chunks {
@@ -291,8 +294,16 @@ impl Chunks {
                 self.store(times, ChunkEntry { state: ChunkState::Copied, files, ..entry }).await?;
             } else if ours.abs_diff(before) > 2 * after.abs_diff(before) {
                 // Writes between the two counts do not explain it. If they may, a later survey decides.
-                let stays = ours > before && !self.is_proven(times);
-                self.mark(times, if stays { ChunkState::Kept } else { ChunkState::Due }).await?;
+                let may_copy = self.is_proven(times)
+                    || (ours < before.min(SEARCHED_ROWS_MAX)
+                        && Box::pin(selection.are_all_there(&self.target, client, table)).await?);
+                if !may_copy && ours < before {
+                    self.target.warn(format!(
+                        "a chunk of \"{}\" lacks rows, and is not copied again because it may have kept ones",
+                        table.name
+                    ));
+                }
+                self.mark(times, if may_copy { ChunkState::Due } else { ChunkState::Kept }).await?;
             } else if have_only_grown(&entry.files, &files) {
                 // An unproven chunk under steady writes is counted again when its files change.
                 self.note_files(times, files).await?;
