@@ -12,7 +12,7 @@ from log_kit import text_of
 DAY = 86_400
 KEYS = {"hyper": ", PRIMARY KEY (time, k)", "events": ""}
 DAYS = "SELECT time_bucket('1 day', time) AS day, count(*) AS copies, sum(n) AS total FROM w.{} GROUP BY 1"
-STEPS = {"write": 4, "update": 2, "delete": 2, "drop_chunks": 3, "rewrite": 1, "restore_table": 1, "thin": 1, "compact": 1}
+STEPS = {"write": 4, "update": 2, "delete": 2, "drop_chunks": 3, "overtake": 1, "rewrite": 1, "restore_table": 1, "thin": 1, "compact": 1}
 
 
 @dataclasses.dataclass
@@ -102,6 +102,19 @@ class Downsampled:
         self.life.run(f"SELECT drop_chunks('w.{table}', older_than => timestamptz '{text_of(end)}')")
         for row in self.visible(table):
             row.is_visible = row.second >= end
+
+    def overtake(self, table):
+        """A drop commits between a write and its COMMIT, which may fail, but must not lose the rows."""
+        edge, before = self.life.places.edge, list(self.rows)
+        with edge.db as writer:
+            self.life.run("BEGIN")
+            self.write(table)
+            written, self.rows = self.rows, before
+            edge.connect()
+            self.drop_chunks(table)
+            with contextlib.suppress(psycopg.errors.SerializationFailure):
+                writer.execute("COMMIT")
+                self.rows = written
 
     def rewrite(self, table):
         self.life.run(f"ALTER TABLE w.{table} ALTER n TYPE bigint USING n + 0")

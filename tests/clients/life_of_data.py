@@ -278,7 +278,10 @@ def main():
     parser.add_argument("--events", type=int, default=25, help="of each seed")
     parser.add_argument("--only", nargs="+", choices=WEIGHTS, default=list(WEIGHTS), help="the kinds of events")
     parser.add_argument("--seconds", type=int, default=120, help="how long a copy may take to catch up")
+    parser.add_argument("--without-views", action="store_true", help="for version 0.3.0, which lacks their options")
     options, failed, longest = parser.parse_args(), [], 0
+    if options.without_views:
+        VIEWED.clear()
     settings = ["wal_retrieve_retry_interval=200", "wal_receiver_status_interval=1"]
     with servers.postgres(settings=settings) as postgres_url:
         for seed in range(options.seed, options.seed + options.count):

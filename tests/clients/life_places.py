@@ -44,7 +44,7 @@ def read_views(db):
     query = " UNION ALL ".join(f"SELECT '{table}', w, total::float8, copies FROM d.{table}_seconds" for table in VIEWED)
     found = collections.Counter()
     with contextlib.suppress(psycopg.errors.UndefinedTable, psycopg.errors.InvalidSchemaName):
-        for table, moment, total, copies in db.execute(query):
+        for table, moment, total, copies in db.execute(query) if query else []:
             found[table, int(moment.timestamp()), total] += copies
     return found
 
