@@ -189,6 +189,14 @@ class Databases(WithApplication):
             self.connect("postgres", "store").execute(f"RESTORE TABLE public.t{n} FROM 'safe'")
             self.assertEqual(outcome(self.connect("guest", "store"), f"TABLE t{n}"), [(n,)])
 
+    def test_a_hypertable_with_only_a_time_can_be_altered_after_a_restore_outside_of_the_mode(self):
+        admin, root = self.connect("postgres"), self.connect("root", "cnosdb")
+        admin.execute("CREATE TABLE t (time timestamptz NOT NULL) WITH (tsdb.hypertable); INSERT INTO t VALUES (now())")
+        backup = admin.execute("BACKUP DATABASE public TO 'safe'").fetchone()[0]
+        root.execute(f"RESTORE DATABASE public AS e FROM 'safe' BACKUP '{backup}'")
+        root.execute("ALTER TABLE e.t RENAME time TO at; ALTER TABLE e.t ADD PRIMARY KEY (at); ALTER TABLE e.t ADD v int")
+        self.assertEqual([outcome(root, sql) for sql in ("SELECT v FROM e.t", "ALTER TABLE e.t DROP v")], [[(None,)], "42P16"])
+
     def test_the_most_specific_stored_setting_wins(self):
         self.admin.execute("""ALTER DATABASE shop SET timezone = 'Asia/Tokyo'; ALTER ROLE app SET timezone TO 'UTC';
             ALTER ROLE app IN DATABASE shop SET TIME ZONE 'Europe/Oslo'; ALTER ROLE app SET cnosdb.server_version = '16.7'""")
