@@ -49,7 +49,22 @@ impl Default for Percentiles {
 impl Percentiles {
     /// Makes an empty sketch.
     pub fn new() -> Self {
-        Self(TDigestMut::new(DIGEST_K).expect("k is at least 10"))
+        Self::with_size(DIGEST_K)
+    }
+
+    /// Makes an empty sketch that keeps up to about twice `size` centroids.
+    pub fn with_size(size: u16) -> Self {
+        Self(TDigestMut::new(size.max(10)).expect("k is at least 10"))
+    }
+
+    /// Returns how many numbers it has got.
+    pub fn count(&self) -> u64 {
+        self.0.total_weight()
+    }
+
+    /// Returns the rank of a value, from 0 to 1; `None` without numbers, or for NaN.
+    pub fn rank(&mut self, value: f64) -> Option<f64> {
+        self.0.rank(value).ok().flatten()
     }
 
     /// Adds a number.
@@ -123,7 +138,17 @@ impl Default for Distinct {
 impl Distinct {
     /// Makes an empty sketch.
     pub fn new() -> Self {
-        Self(HllUnion::new(REGISTERS_LOG2).expect("the size is between 4 and 21"))
+        Self::with_registers_log2(REGISTERS_LOG2)
+    }
+
+    /// Makes an empty sketch with 2^4 to 2^21 registers.
+    pub fn with_registers_log2(log2: u8) -> Self {
+        Self(HllUnion::new(log2.clamp(4, 21)).expect("the size is between 4 and 21"))
+    }
+
+    /// Returns the logarithm of the number of its registers.
+    pub fn registers_log2(&self) -> u8 {
+        self.0.lg_max_k()
     }
 
     /// Adds a value by its bytes.
@@ -189,7 +214,7 @@ impl Distinct {
     /// Other bytes.
     pub fn from_bytes(bytes: &[u8]) -> Decoded<Self> {
         let sketch = HllSketch::deserialize(bytes).map_err(|error| Malformed(error.to_string()))?;
-        let mut distinct = Self::new();
+        let mut distinct = Self::with_registers_log2(sketch.lg_config_k());
         distinct.0.update(&sketch);
         Ok(distinct)
     }

@@ -109,14 +109,15 @@ impl AggregateUDFImpl for Candlestick {
 }
 
 /// A price and when it was.
-type Price = (f64, i64);
+pub type Price = (f64, i64);
 
+/// The first, the highest, the lowest and the last price.
 #[derive(Clone, Copy, Debug)]
-struct Prices {
-    open: Price,
-    high: Price,
-    low: Price,
-    close: Price,
+pub struct Prices {
+    pub open: Price,
+    pub high: Price,
+    pub low: Price,
+    pub close: Price,
 }
 
 #[derive(Debug, Default)]
@@ -127,26 +128,29 @@ struct Candle {
     turnover: f64,
 }
 
-impl Candle {
-    fn join(&mut self, other: Prices) {
-        let Some(own) = &mut self.prices else {
-            self.prices = Some(other);
-            return;
-        };
+impl Prices {
+    /// Adds the prices of further trades.
+    pub fn join(&mut self, other: Self) {
         // Of equal prices the first counts, and of equal times what came first.
-        if other.open.1 < own.open.1 {
-            own.open = other.open;
+        if other.open.1 < self.open.1 {
+            self.open = other.open;
         }
-        if other.close.1 >= own.close.1 {
-            own.close = other.close;
+        if other.close.1 >= self.close.1 {
+            self.close = other.close;
         }
         let earlier = |one: Price, than: Price| one.0 == than.0 && one.1 < than.1;
-        if other.high.0 > own.high.0 || earlier(other.high, own.high) {
-            own.high = other.high;
+        if other.high.0 > self.high.0 || earlier(other.high, self.high) {
+            self.high = other.high;
         }
-        if other.low.0 < own.low.0 || earlier(other.low, own.low) {
-            own.low = other.low;
+        if other.low.0 < self.low.0 || earlier(other.low, self.low) {
+            self.low = other.low;
         }
+    }
+}
+
+impl Candle {
+    fn join(&mut self, other: Prices) {
+        self.prices.get_or_insert(other).join(other);
     }
 }
 

@@ -81,8 +81,8 @@ fn numbers(values: Vec<f64>) -> ArrayRef {
 /// Largest triangle three buckets: S. Steinarsson, "Downsampling Time Series for Visual
 /// Representation", University of Iceland, 2013. First and last point stay; of each bucket between
 /// them that point stays which makes the largest triangle with the one before and the mean of the
-/// next bucket.
-fn lttb(pairs: &Pairs<'_>, wanted: usize) -> Vec<(i64, f64)> {
+/// next bucket. At least three points must be wanted.
+pub fn lttb(pairs: &Pairs<'_>, wanted: usize) -> Vec<(i64, f64)> {
     let count = pairs.times.len();
     let point = |at: usize| (pairs.times[at], pairs.values[at]);
     if count <= wanted {
@@ -136,7 +136,8 @@ fn asap(pairs: &Pairs<'_>, resolution: usize) -> (Vec<i64>, Vec<f64>) {
     (times[..smoothed.len()].to_vec(), smoothed)
 }
 
-fn moving_average(values: &[f64], window: usize) -> Vec<f64> {
+/// Returns the mean of each run of `window` values.
+pub fn moving_average(values: &[f64], window: usize) -> Vec<f64> {
     let mut sum: f64 = values[..window.min(values.len())].iter().sum();
     let mut averages = vec![sum / window as f64];
     for at in window..values.len() {
@@ -147,12 +148,13 @@ fn moving_average(values: &[f64], window: usize) -> Vec<f64> {
 }
 
 /// Returns the standard deviation of the differences of neighbours.
-fn roughness(values: &[f64]) -> f64 {
+pub fn roughness(values: &[f64]) -> f64 {
     let steps: Vec<f64> = values.windows(2).map(|pair| pair[1] - pair[0]).collect();
     moment(&steps, 2).sqrt()
 }
 
-fn kurtosis(values: &[f64]) -> f64 {
+/// Returns the fourth moment over the square of the variance, or 0 without a variance.
+pub fn kurtosis(values: &[f64]) -> f64 {
     let variance = moment(values, 2);
     if variance == 0.0 { 0.0 } else { moment(values, 4) / (variance * variance) }
 }

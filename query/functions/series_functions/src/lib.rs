@@ -34,6 +34,11 @@ use std::sync::Arc;
 
 use datafusion::logical_expr::{AggregateUDF, ScalarUDF};
 
+pub use candlestick::{Price, Prices};
+pub use downsample::{kurtosis, lttb, moving_average, roughness};
+pub use statistics::{Moments, Powers};
+pub use time_ordered::{Pairs, key_number, number_key};
+
 /// Returns the functions that read the results of the aggregates.
 pub fn scalars() -> Vec<Arc<ScalarUDF>> {
     let mut all = Vec::new();

@@ -161,20 +161,21 @@ impl AggregateUDFImpl for StatsAgg {
 
 /// A mean, and sums of the second to the fourth power of the distances to it.
 #[derive(Clone, Copy, Debug, Default)]
-struct Powers {
+pub struct Powers {
     /// The first value. The mean is kept relative to it, because a large mean has no digits left for a small spread.
-    origin: f64,
+    pub origin: f64,
     /// The sum of the distances to `origin`.
-    distances: f64,
-    sums: [f64; 3],
+    pub distances: f64,
+    pub sums: [f64; 3],
 }
 
+/// The count of some pairs, the powers of both numbers, and the sum of the products of their distances.
 #[derive(Clone, Copy, Debug, Default)]
-struct Moments {
-    n: f64,
-    x: Powers,
-    y: Powers,
-    sxy: f64,
+pub struct Moments {
+    pub n: f64,
+    pub x: Powers,
+    pub y: Powers,
+    pub sxy: f64,
 }
 
 impl Powers {
@@ -208,7 +209,8 @@ impl Powers {
 }
 
 impl Moments {
-    fn join(&mut self, other: Self) {
+    /// Adds the moments of at least one further pair.
+    pub fn join(&mut self, other: Self) {
         if self.n == 0.0 {
             *self = other;
             return;

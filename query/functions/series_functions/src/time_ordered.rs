@@ -65,23 +65,23 @@ pub(crate) enum Value {
 
 /// The pairs of a group, in order of time.
 #[derive(Debug)]
-pub(crate) struct Pairs<'a> {
+pub struct Pairs<'a> {
     /// Nanoseconds since the epoch; where the key is a number, what [`key_number`] reads.
-    pub(crate) times: &'a [i64],
+    pub times: &'a [i64],
     /// Numbers; of texts their places in `texts`.
-    pub(crate) values: &'a [f64],
+    pub values: &'a [f64],
     /// The distinct texts.
-    pub(crate) texts: &'a [String],
+    pub texts: &'a [String],
 }
 
 /// Returns a number as an integer of the same order, and back.
-fn number_key(number: f64) -> i64 {
+pub fn number_key(number: f64) -> i64 {
     let bits = number.to_bits() as i64;
     bits ^ (((bits >> 63) as u64) >> 1) as i64
 }
 
 /// Returns the number of a key.
-pub(crate) fn key_number(key: i64) -> f64 {
+pub fn key_number(key: i64) -> f64 {
     f64::from_bits((key ^ (((key >> 63) as u64) >> 1) as i64) as u64)
 }
 
