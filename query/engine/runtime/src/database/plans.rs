@@ -118,6 +118,8 @@ pub struct QueryKind {
     /// What it is called, which `current_user` tells.
     pub user: String,
     pub tenant: String,
+    /// Those of the tenant, which change what some functions mean.
+    pub extensions: Vec<String>,
     pub search_path: Vec<String>,
     pub zone: String,
     /// `MDY` or the like: constants that stay in the plan were read in this order.

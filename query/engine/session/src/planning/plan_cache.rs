@@ -272,11 +272,13 @@ impl Session {
         let zone = self.zone();
         let keeps_order = self.transaction.lock().keeps_order;
         let user = self.settings.lock().session_user().to_owned();
+        let catalog = self.catalog();
         let kind = QueryKind {
             keeps_order,
             identity: self.identity(),
             user,
             tenant: self.tenant_name(),
+            extensions: catalog.tenant_by_id(self.identity().tenant)?.extensions.clone(),
             search_path: self.system.search_path().named().to_vec(),
             zone: zone.name().to_owned(),
             date_order: zone.date_order().name(),
