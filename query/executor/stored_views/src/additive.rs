@@ -66,6 +66,7 @@ impl Aggregation {
             });
             let repeats = below.is_some_and(|below| match below.func.name() {
                 added if added == "count" || SUMS.contains(&added) => SUMS.contains(&name),
+                summary if toolkit::merges_in_any_order(summary) => name == toolkit::ROLLUP,
                 other => other == name && REPEATABLE.contains(&name),
             });
             let has_plain_filter = own

@@ -23,6 +23,8 @@ pub(super) enum Rule {
     Add,
     /// The aggregate is applied to their values.
     Repeat,
+    /// Their values are summaries of the Toolkit, which `rollup` merges.
+    Rollup,
     /// The value is computed from these, of which the first is a count.
     FromStates(Vec<usize>),
     /// One value is chosen: these are the count of its rows, and then the keys of its order.
@@ -68,7 +70,7 @@ impl Measures {
         match &self.rules[aggregate] {
             Rule::FromStates(states) => states.clone(),
             Rule::Choose(others) => [others.as_slice(), &[aggregate]].concat(),
-            Rule::Add | Rule::Repeat | Rule::Never => vec![aggregate],
+            Rule::Add | Rule::Repeat | Rule::Rollup | Rule::Never => vec![aggregate],
         }
     }
 
@@ -111,6 +113,7 @@ impl Measures {
             }
             "count" | "regr_count" | "sum" => Rule::Add,
             "__numeric_sum" | "bit_xor" => Rule::Repeat,
+            _ if toolkit::merges_in_any_order(name) => Rule::Rollup,
             "first_value" | "last_value" => {
                 let mut others = vec![self.place_of(like("count", vec![lit(1_i64)])?)];
                 for key in &params.order_by {

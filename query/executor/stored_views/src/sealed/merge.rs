@@ -110,6 +110,7 @@ impl Sealed {
                     node.schema.field(keys.len() + at).data_type().clone(),
                 ),
                 Rule::Repeat => computed(function.call(vec![own])),
+                Rule::Rollup => computed(call_of(toolkit::ROLLUP, own)?),
                 Rule::FromStates(states) => {
                     // The groups of `corr` have DataFusion's partial results, which are raw sums.
                     let function = if function.name() == "corr" {

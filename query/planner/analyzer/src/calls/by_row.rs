@@ -1,5 +1,5 @@
 //! Window functions that DataFusion's own cannot compute: frames with EXCLUDE, counts that differ from row to row, and
-//! `string_agg` over a frame whose start moves.
+//! `string_agg` or an aggregate of the Toolkit over a frame whose start moves.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ impl Analyzer<'_> {
             ("lead", [_, count] | [_, count, _], _) if is_plain && varies(count) => Computes::Lead,
             (_, [_, ..], Some(function))
                 if excludes
-                    || (name == "string_agg"
+                    || ((name == "string_agg" || toolkit::is_registered_aggregate(name))
                         && is_plain
                         && !window.frame.start_bound.is_unbounded()) =>
             {

@@ -39,6 +39,7 @@ const ARRAYS: [(&str, &str); 15] = [
 pub fn returns_set(name: &str) -> bool {
     matches!(name, "unnest" | "unnest_outer" | "generate_series" | "generate_subscripts")
         || ARRAYS.iter().any(|(own, _)| *own == name)
+        || super::toolkit::returns_set(name)
 }
 
 pub(crate) fn has_set(expr: &Expr) -> bool {

@@ -22,6 +22,7 @@ use values::pg_type as pg;
 
 use super::{Source, alias_name};
 use crate::analyzer::Analyzer;
+use crate::calls::sets::has_set;
 use crate::calls::{Clauses, function_name};
 use crate::catalog::TimeSteps;
 use crate::errors::refuse;
@@ -99,6 +100,25 @@ fn scan_of(name: &str, rows: Arc<dyn TableProvider>) -> Result<Rows> {
     Ok(Rows { plan, columns })
 }
 
+/// Returns the names and the types of a column definition list.
+fn defined_columns(
+    called: &str,
+    alias: Option<&ast::TableAlias>,
+) -> Result<Vec<(String, ast::DataType)>> {
+    let defined = alias
+        .iter()
+        .flat_map(|alias| &alias.columns)
+        .map(|column| Some((fold(&column.name), column.data_type.clone()?)));
+    let Some(defined) = defined.collect::<Option<Vec<_>>>().filter(|defined| !defined.is_empty())
+    else {
+        let message = "a column definition list is required for functions returning \"record\"";
+        return Err(
+            Error::syntax(message).hint(format!("write {called}(…) AS r (a integer, b text)"))
+        );
+    };
+    Ok(defined)
+}
+
 /// WITH ORDINALITY.
 fn numbered(rows: Rows) -> Result<Rows> {
     let Rows { plan, mut columns } = rows;
@@ -145,14 +165,21 @@ impl Analyzer<'_> {
                 return own.rows_from(list, alias);
             }
             let mut clauses = Clauses::default();
-            let arguments = own.arguments(&called, list, &mut clauses)?;
+            let given = own.written_arguments(&called, list, &mut clauses)?;
             refuse(&[(clauses.has_star, "* as an argument of a function in FROM")])?;
+            if let Some(value) = own.analytic_call(&called, &given, &clauses)? {
+                return own.rows_of_value(value, own_name);
+            }
+            let arguments = own.positional(&called, given, &clauses)?;
             match path.as_slice() {
                 [database, _] if called == PROMQL => own.table_function(
                     PROMQL,
                     [vec![Typed::literal(true), Typed::literal(database.as_str())], arguments]
                         .concat(),
                 ),
+                _ if matches!(called.as_str(), "crosstab" | "public.crosstab") => {
+                    own.crosstab(&arguments, &defined_columns(&called, alias)?)
+                }
                 [_, _, _, ..] if called == PROMQL => {
                     Err(Error::syntax("write promql(…) or database.promql(…)"))
                 }
@@ -168,6 +195,13 @@ impl Analyzer<'_> {
             ..Entry::default()
         };
         self.relation_of(if is_numbered { numbered(rows)? } else { rows }, entry, alias)
+    }
+
+    /// Returns the rows of a call that is analyzed. Those of a set of records have its fields.
+    fn rows_of_value(&mut self, value: Typed, name: String) -> Result<Rows> {
+        let has_fields = value.ty.record_fields().is_some() && has_set(&value.expr);
+        let columns = if has_fields { self.named_fields(&value)? } else { vec![(name, value)] };
+        Ok(self.without_table(columns)?.into_relation())
     }
 
     fn rows_of_function(
@@ -262,7 +296,7 @@ impl Analyzer<'_> {
             };
             let (name, value) = (column_name(tree), self.expr(tree)?);
             let is_plain = matches!(value.expr, Expr::Unnest(_) | Expr::Cast(_))
-                && crate::calls::sets::has_set(&value.expr)
+                && has_set(&value.expr)
                 && value.ty.base != typing::RECORD;
             refuse(&[(!is_plain, "ROWS FROM of a function that returns no set of single values")])?;
             let own = name.contains("_array_elements").then(|| "value".to_owned());
@@ -331,20 +365,8 @@ impl Analyzer<'_> {
         document: &Typed,
         alias: Option<&ast::TableAlias>,
     ) -> Result<Vec<(String, Typed)>> {
-        let defined = alias
-            .iter()
-            .flat_map(|alias| &alias.columns)
-            .map(|column| Some((fold(&column.name), column.data_type.as_ref()?)));
-        let Some(defined) =
-            defined.collect::<Option<Vec<_>>>().filter(|defined| !defined.is_empty())
-        else {
-            let message = "a column definition list is required for functions returning \"record\"";
-            return Err(
-                Error::syntax(message).hint(format!("write {called}(…) AS r (a integer, b text)"))
-            );
-        };
         let mut columns = Vec::new();
-        for (name, written) in defined {
+        for (name, ref written) in defined_columns(called, alias)? {
             let reader = match written {
                 ast::DataType::JSON | ast::DataType::JSONB => json::RECORD_JSON,
                 _ if self.cast(Typed::null(), written)?.ty.is_array() => json::RECORD_ARRAY,
@@ -405,8 +427,7 @@ impl Analyzer<'_> {
             return Err(Error::new(INVALID_PARAMETER_VALUE, "step size cannot equal zero"));
         }
         let is_whole = arguments[0].ty.form.is_integer();
-        let reads_rows =
-            |one: &Typed| one.expr.contains_outer() || crate::calls::sets::has_set(&one.expr);
+        let reads_rows = |one: &Typed| one.expr.contains_outer() || has_set(&one.expr);
         let mut rows = if is_whole
             && constants.len() == arguments.len()
             && !constants.iter().any(|one| one.is_null())

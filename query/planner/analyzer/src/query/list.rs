@@ -201,13 +201,16 @@ impl Analyzer<'_> {
                 // Released versions make columns of the fields of a record.
                 Some(("unnest", [argument])) => {
                     let argument = self.expr(argument)?;
-                    if matches!(argument.ty.form, DataType::Struct(_))
+                    let points = self.unnested_summary(&argument)?;
+                    if points.is_none()
+                        && matches!(argument.ty.form, DataType::Struct(_))
                         && !crate::calls::sets::has_set(&argument.expr)
                     {
                         return self.unnested_fields(&argument);
                     }
                     let ty = argument.ty.unmodified();
-                    self.function("unnest", vec![argument.with_type(ty)])?
+                    let items = || self.function("unnest", vec![argument.with_type(ty)]);
+                    points.map_or_else(items, Ok)?
                 }
                 _ => self.expr(tree)?,
             };
