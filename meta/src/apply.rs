@@ -102,6 +102,7 @@ pub(crate) fn apply(catalog: &Catalog, command: Command) -> Result<(Vec<Change>,
     let keeps_records = matches!(command, Command::Role(_) | Command::Uses(_));
     if let Command::DropDatabase { database } | Command::HideDatabase { database, .. } = &command {
         catalog.check_no_outer_parents(*database)?;
+        catalog.check_no_outer_references(*database)?;
     }
     let reply = dispatch(catalog, command, &mut changes)?;
     integer_times::check(catalog, &changes.list)?;

@@ -16,6 +16,7 @@ mod ownership;
 mod partitions;
 mod privileges;
 mod publications;
+mod references;
 mod retention;
 mod rows;
 mod scheduled_jobs;

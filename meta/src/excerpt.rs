@@ -131,6 +131,16 @@ impl Excerpt {
         (self.users, self.tenants) = (Vec::new(), Vec::new());
     }
 
+    /// Drops the foreign keys whose parents are in a database that it lacks, and returns their names.
+    pub fn drop_outer_references(&mut self) -> Vec<String> {
+        let own: BTreeSet<TableId> = self.tables.iter().map(|table| table.id).collect();
+        let tables =
+            self.tables.iter_mut().filter_map(|one| one.relation.as_mut()?.definition_mut());
+        let keys = tables
+            .flat_map(|one| one.foreign_keys.extract_if(.., |key| !own.contains(&key.parent)));
+        keys.map(|key| key.name).collect()
+    }
+
     /// Returns the ids of its tables, sequences, views, indexes and constraints.
     pub fn table_ids(&self) -> Vec<TableId> {
         let mut ids: Vec<TableId> = self.views.iter().map(|view| view.id).collect();

@@ -96,6 +96,8 @@ impl Restore {
             let mut notices = excerpt.place(&catalog, &nodes)?;
             notices.extend(schedule_notices(&mut excerpt, into));
             notices.extend(bases::check_stores(job, &mut excerpt).await?);
+            let left_out = excerpt.drop_outer_references().into_iter();
+            notices.extend(left_out.map(|name| format!("foreign key \"{name}\" is not restored")));
             // What the catalog would refuse at the end, it refuses before any file is read.
             let (tables, views, buckets) = Default::default();
             let mut bare = Box::new(Excerpt { tables, views, buckets, ..excerpt.clone() });

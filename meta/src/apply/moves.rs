@@ -128,6 +128,12 @@ fn tie_to_database(
     };
     for table in catalog.relations(from.id) {
         let is_moved = Some(table.id) == moved;
+        if is_moved && let Some(other) = catalog.joined_across_databases(table) {
+            return Some(format!(
+                "a foreign key joins it to table {}: drop that first",
+                other.name
+            ));
+        }
         if let Some((part, needed)) = links(from, table).find(|(_, one)| moves(*one) != is_moved) {
             let (table, needed) = (&table.name, catalog.describe(needed)?);
             return Some(format!(

@@ -303,9 +303,7 @@ impl Target for TargetSession {
 
     fn is_referenced(&self, name: &str) -> bool {
         let Some(parent) = self.relation(name) else { return false };
-        let catalog = self.session.catalog();
-        let tables = catalog.relations(parent.database).filter_map(|table| table.definition());
-        tables.flat_map(|table| &table.foreign_keys).any(|key| key.parent == parent.id)
+        self.session.catalog().referring_tables(&parent).next().is_some()
     }
 
     fn has_subscription(&self, slot: &str) -> bool {
@@ -340,8 +338,9 @@ impl Target for TargetSession {
     }
 
     fn warn(&self, message: String) {
-        if let Some(client) = &self.client {
-            client.notice(Notice::warning(WARNING, message));
+        match &self.client {
+            Some(client) => client.notice(Notice::warning(WARNING, message)),
+            None => tracing::warn!("{message}"),
         }
     }
 }

@@ -258,8 +258,7 @@ async fn create_table(session: &Arc<Session>, view: &View, name: &Fragment) -> R
 /// Returns whether a write to a table runs no code of its users, which would get the privileges
 /// of whoever drops chunks.
 fn is_inert(catalog: &meta::Catalog, table: &TableSchema) -> bool {
-    let others = catalog.relations(table.database).filter_map(|one| one.definition());
-    others.flat_map(|one| &one.foreign_keys).all(|key| key.parent != table.id)
+    catalog.referring_tables(table).next().is_none()
         && table
             .ordinary()
             .is_some_and(|own| own.triggers.is_empty() && own.expressions().next().is_none())

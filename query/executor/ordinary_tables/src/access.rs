@@ -97,6 +97,17 @@ impl Access {
         }
     }
 
+    /// Takes a snapshot of another database, which is read as this one is.
+    pub async fn beside(&self, cluster: &Cluster, database: DatabaseId) -> Result<Self> {
+        let other = Self::open(cluster, database, Arc::clone(&self.changes)).await?;
+        Ok(Self { is_checked: self.is_checked || self.is_temporary(), ..other })
+    }
+
+    /// Returns the database whose rows it has.
+    pub fn database(&self) -> DatabaseId {
+        self.database
+    }
+
     pub fn temporary(rows: &Arc<TemporaryRows>, changes: Arc<Changes>) -> Self {
         let (database, store) = (DatabaseId::TEMPORARY, Store::Temporary(Arc::clone(rows)));
         Self { database, store, changes, earlier: None, is_checked: false }

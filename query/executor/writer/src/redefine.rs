@@ -391,8 +391,8 @@ async fn check_children<'a>(
     key: &ForeignKey,
 ) -> Result<()> {
     let (ctx, parent) = (writer.ctx, writer.table(key.parent)?);
-    writer.enter(child).await?;
-    writer.enter(&parent).await?;
+    writer.follow_to(child).await?;
+    writer.follow_to(&parent).await?;
     let is_paused = Pause::if_large(ctx, child).await?.is_some();
     if is_paused && !parent.schema.is_series() {
         Pause::begin(ctx, &parent).await?;

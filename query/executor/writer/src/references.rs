@@ -2,7 +2,7 @@
 //!
 //! Both sides read index entries alone, so a new child never conflicts with an update of its parent's other columns.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -97,7 +97,7 @@ impl Context<'_> {
         let (mut removed, mut referred) = (Vec::new(), Vec::new());
         if let Some(old) = old {
             let tables =
-                self.catalog.relations(table.schema.database).filter_map(|one| one.definition());
+                self.catalog.referring_tables(table.schema).filter_map(|one| one.definition());
             let keys = tables.flat_map(|child| &child.foreign_keys).filter(is_due);
             for key in keys.filter(|key| key.parent == table.schema.id) {
                 let columns: Vec<ColumnId> = parent_index(table, key)?.leading_columns().collect();
@@ -228,22 +228,12 @@ impl<'a> Writer<'a> {
     /// Returns the foreign keys that refer to a table, in the order they were created.
     pub(super) fn referring(&self, parent: &Table<'_>) -> Result<Vec<(Table<'a>, &'a ForeignKey)>> {
         let mut found = Vec::new();
-        for table in self.ctx.catalog.relations(parent.schema.database) {
-            let refers = |foreign_key: &&ForeignKey| foreign_key.parent == parent.schema.id;
-            if table
-                .definition()
-                .is_some_and(|table| table.foreign_keys.iter().any(|key| refers(&key)))
-            {
-                let child = self.table(table.id)?;
-                found.extend(
-                    child
-                        .definition
-                        .foreign_keys
-                        .iter()
-                        .filter(refers)
-                        .map(|key| (child.clone(), key)),
-                );
-            }
+        for table in self.ctx.catalog.referring_tables(parent.schema) {
+            let child = self.table(table.id)?;
+            let keys = child.definition.foreign_keys.iter();
+            found.extend(
+                keys.filter(|key| key.parent == parent.schema.id).map(|key| (child.clone(), key)),
+            );
         }
         found.sort_by_key(|(_, foreign_key)| foreign_key.id);
         Ok(found)
@@ -274,19 +264,22 @@ impl<'a> Writer<'a> {
 
     /// Refuses keys that rows refer to and no parent has.
     pub(super) async fn check(&mut self, references: &[Reference]) -> Result<()> {
-        let (mut entries, mut places, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
+        let (home, mut seen) = (self.access.database(), HashSet::new());
+        // For each database, the index entries of parents, and the reference and the row of each.
+        let mut wanted = BTreeMap::<DatabaseId, (Vec<_>, Vec<_>)>::new();
         let mut missing = vec![Vec::new(); references.len()];
         for (at, reference) in references.iter().enumerate() {
             let Some((child, foreign_key)) = self.constraint_of(reference) else { continue };
             let parent = self.table(foreign_key.parent)?;
-            self.enter(&child).await?;
-            self.enter(&parent).await?;
+            self.follow_to(&child).await?;
+            self.follow_to(&parent).await?;
             if parent.schema.is_series() {
                 missing[at] =
                     Box::pin(self.missing_in_hypertable(&child, foreign_key, &reference.keys))
                         .await?;
                 continue;
             }
+            let (entries, places) = wanted.entry(parent.schema.database).or_default();
             let space = parent_index(&parent, foreign_key)?.space;
             for (row, prefix) in
                 index_prefixes(parent.schema.id, space, &reference.keys)?.into_iter().enumerate()
@@ -297,16 +290,19 @@ impl<'a> Writer<'a> {
                 }
             }
         }
-        let parents = self.access.get(&entries).await?;
-        for ((at, row), _) in places.into_iter().zip(parents).filter(|(_, parent)| parent.is_none())
-        {
-            missing[at].push(row);
+        for (database, (entries, places)) in wanted {
+            self.turn_to(database).await?;
+            let found = places.into_iter().zip(self.access.get(&entries).await?);
+            for ((at, row), _) in found.filter(|(_, parent)| parent.is_none()) {
+                missing[at].push(row);
+            }
         }
         for (reference, rows) in references.iter().zip(missing) {
             if rows.is_empty() {
                 continue;
             }
             let Some((child, foreign_key)) = self.constraint_of(reference) else { continue };
+            self.turn_to(child.schema.database).await?;
             self.refuse_children(
                 &child,
                 foreign_key,
@@ -315,7 +311,7 @@ impl<'a> Writer<'a> {
             )
             .await?;
         }
-        Ok(())
+        self.turn_to(home).await
     }
 
     /// Returns `None` if the transaction has dropped the foreign key since.
@@ -358,7 +354,7 @@ impl<'a> Writer<'a> {
 
     async fn act(&mut self, orphans: Orphans<'a>) -> Result<()> {
         let Orphans { child, foreign_key, action, keys, new_keys, depth } = orphans;
-        self.enter(&child).await?;
+        self.follow_to(&child).await?;
         if action == Action::Restrict {
             return self.refuse_children(&child, foreign_key, &keys, Cause::ParentRemoved).await;
         }

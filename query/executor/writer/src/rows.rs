@@ -25,10 +25,12 @@ use crate::triggers::Changed;
 use crate::violations::{self, Shown};
 use crate::{Context, PART_ROWS, Table, stale, take_rows};
 
-/// Writes for one statement, over one snapshot.
+/// Writes for one statement, over one snapshot of each database.
 pub(super) struct Writer<'a> {
     pub(super) ctx: &'a Context<'a>,
     pub(super) access: Access,
+    /// Those of the other databases that foreign keys have led to.
+    other_accesses: Vec<Access>,
     /// The definition that is about to replace the catalog's.
     pub(super) redefined: Option<Table<'a>>,
     /// Foreign key actions that are still to run, and how many actions led to the running one.
@@ -216,6 +218,7 @@ impl<'a> Writer<'a> {
         Ok(Self {
             ctx,
             access,
+            other_accesses: Vec::new(),
             redefined: None,
             orphans,
             depth: 0,
@@ -244,6 +247,24 @@ impl<'a> Writer<'a> {
             Box::pin(self.end_pause(table)).await?;
         }
         Ok(())
+    }
+
+    /// Reads and writes a database from now on.
+    pub(super) async fn turn_to(&mut self, database: DatabaseId) -> Result<()> {
+        if self.access.database() != database {
+            let next = match self.other_accesses.iter().position(|one| one.database() == database) {
+                Some(at) => self.other_accesses.swap_remove(at),
+                None => Box::pin(self.access.beside(self.ctx.cluster, database)).await?,
+            };
+            self.other_accesses.push(std::mem::replace(&mut self.access, next));
+        }
+        Ok(())
+    }
+
+    /// Enters the table at one end of a foreign key, and stays in its database.
+    pub(super) async fn follow_to(&mut self, table: &Table<'_>) -> Result<()> {
+        self.turn_to(table.schema.database).await?;
+        self.enter(table).await
     }
 
     /// Returns a writer whose reads leave no conditions.

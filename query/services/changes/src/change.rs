@@ -163,18 +163,6 @@ pub(crate) fn successor<'a>(
     catalog.table_by_id(table.id).or_else(|| catalog.table_by_id(tenant.successor(table.id)))
 }
 
-/// Returns the tables whose foreign keys refer to one.
-pub(crate) fn children<'a>(
-    catalog: &'a Catalog,
-    parent: &'a TableSchema,
-) -> impl Iterator<Item = &'a Arc<TableSchema>> {
-    catalog.relations(parent.database).filter(move |table| {
-        table
-            .definition()
-            .is_some_and(|it| it.foreign_keys.iter().any(|key| key.parent == parent.id))
-    })
-}
-
 pub(crate) fn column<'a>(batch: &'a RecordBatch, name: &str) -> Result<&'a ArrayRef> {
     batch
         .column_by_name(name)

@@ -28,7 +28,8 @@ use runtime::access::Object;
 
 /// Returns the ordinary tables, the hypertables and the sequences of a database.
 pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Relation> {
-    let tables = catalog.relations(database.id).filter_map(|one| one.definition());
+    let tables = catalog.referring_databases(database.id).flat_map(|one| catalog.relations(one));
+    let tables = tables.filter_map(|one| one.definition());
     let parents: HashSet<TableId> =
         tables.flat_map(|table| &table.foreign_keys).map(|key| key.parent).collect();
     let relation = |one: &Arc<TableSchema>| {

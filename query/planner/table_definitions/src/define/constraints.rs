@@ -229,8 +229,14 @@ impl Draft<'_> {
             ));
         }
         if parent.database != table.database {
-            return Err(Error::unsupported("a foreign key to a table of another database")
-                .hint("create both tables in one database"));
+            let mut reaching = self.scope.catalog.referring_databases(parent.database);
+            if !reaching.any(|one| one == table.database) {
+                return Err(Error::unsupported("a foreign key to a table of another database")
+                    .hint("create both tables in one database"));
+            }
+            if self.get(parent.id)?.is_series() || self.get(table.id)?.is_series() {
+                return Err(hypertable_across_schemas());
+            }
         }
         let own = column_ids(&table, &reference.columns)?;
         let (index, referenced) = referenced_key(&parent, &reference.parent_columns)?;
@@ -270,8 +276,7 @@ impl Draft<'_> {
         for key in &table.definition.foreign_keys {
             check_types(&table, key, &self.table(key.parent)?)?;
         }
-        let refers = |one: &OrdinaryTable| one.foreign_keys.iter().any(|key| key.parent == id);
-        for child in self.tables_where(table.database, refers) {
+        for child in self.tables_referring(table.database, |key| key.parent == id) {
             let mut keys = child.definition.foreign_keys.iter().filter(|key| key.parent == id);
             keys.try_for_each(|key| check_types(&child, key, &table))?;
         }
@@ -322,7 +327,7 @@ impl Draft<'_> {
         depends: impl Fn(&ForeignKey) -> bool,
         (dropped, cascade): (&str, bool),
     ) -> Result<()> {
-        for mut child in self.tables_where(database, |one| one.foreign_keys.iter().any(&depends)) {
+        for mut child in self.tables_referring(database, &depends) {
             for key in child.definition.foreign_keys.extract_if(.., |key| depends(key)) {
                 let dependent = format!("constraint {} on table {}", key.name, child.name);
                 if !cascade {
@@ -621,4 +626,9 @@ fn check_timing(key: &ForeignKey) -> Result<()> {
             .hint("leave one of them out"));
     }
     Ok(())
+}
+
+pub(super) fn hypertable_across_schemas() -> Error {
+    Error::unsupported("a foreign key between a hypertable and a table of another schema")
+        .hint("create both tables in one schema")
 }

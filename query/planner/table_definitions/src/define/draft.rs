@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meta::{AlterTable, Command};
 use model::hypertable::Hypertable;
-use model::ordinary::{OrdinaryColumn, OrdinaryTable, Relation, Sequence};
+use model::ordinary::{ForeignKey, OrdinaryColumn, OrdinaryTable, Relation, Sequence};
 use model::{DatabaseId, TableId, TableSchema};
 use sql::statement::ordinary::{ObjectKind, enum_of_other_schema, unknown_type};
 use values::error::{Error, Result};
@@ -90,6 +90,17 @@ impl<'a> Draft<'a> {
     ) -> Vec<Table> {
         let found = self.relations(database).filter(|one| one.definition().is_some_and(&wanted));
         found.filter_map(Table::of).collect()
+    }
+
+    /// Returns the tables with a foreign key into a database that meets a condition.
+    pub(super) fn tables_referring(
+        &self,
+        database: DatabaseId,
+        wanted: impl Fn(&ForeignKey) -> bool,
+    ) -> Vec<Table> {
+        let refers = |table: &OrdinaryTable| table.foreign_keys.iter().any(&wanted);
+        let databases = self.scope.catalog.referring_databases(database);
+        databases.flat_map(|one| self.tables_where(one, refers)).collect()
     }
 
     pub(super) fn sequence(&self, id: TableId) -> Result<Sequence> {

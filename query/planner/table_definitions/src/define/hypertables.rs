@@ -162,7 +162,12 @@ impl Draft<'_> {
         let table = self.table(id)?;
         check_definition(&table, &hypertable)?;
         // Released versions have no table without a field, and their nodes may hold its rows.
-        if hypertable.definition.columns.len() < 2 && !self.is_postgres_mode(table.database) {
+        let old = self.scope.catalog.table_by_id(id).and_then(|old| old.hypertable());
+        let has_field = |one: &Hypertable| one.definition.columns.len() > 1;
+        if !has_field(&hypertable)
+            && old.is_none_or(has_field)
+            && !self.is_postgres_mode(table.database)
+        {
             let message = format!("hypertable \"{}\" needs a column beside its time", table.name);
             return Err(Error::new(sqlstate::INVALID_TABLE_DEFINITION, message));
         }
@@ -174,7 +179,6 @@ impl Draft<'_> {
         let segment_by = hypertable.segment_by.iter_mut();
         segment_by.for_each(|ids| ids.retain(|id| table.definition.position(*id).is_some()));
         // A layout that was kept for the sake of a materialized view stays until keys or segments change.
-        let old = self.scope.catalog.table_by_id(id).and_then(|old| old.hypertable());
         check_integer_time(&table.name, &hypertable, old)?;
         let best = chosen_layout(&hypertable);
         if old.is_none_or(|old| chosen_layout(old) != best)
@@ -197,9 +201,12 @@ impl Draft<'_> {
     /// Refuses the foreign keys from and to a hypertable that no writer would uphold.
     fn check_references(&self, table: &Table, hypertable: &Hypertable) -> Result<()> {
         let is_series = |id| self.get(id).is_ok_and(TableSchema::is_series);
-        let children = self.tables_where(table.database, |one| {
-            one.foreign_keys.iter().any(|key| key.parent == table.id)
-        });
+        let children = self.tables_referring(table.database, |key| key.parent == table.id);
+        let parents = table.definition.foreign_keys.iter().map(|key| key.parent);
+        let mut joined = parents.chain(children.iter().map(|child| child.id));
+        if joined.any(|id| self.get(id).is_ok_and(|other| other.database != table.database)) {
+            return Err(super::constraints::hypertable_across_schemas());
+        }
         if table.definition.foreign_keys.iter().any(|key| is_series(key.parent))
             || children.iter().any(|child| is_series(child.id))
         {

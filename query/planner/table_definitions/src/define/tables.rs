@@ -99,8 +99,7 @@ impl Draft<'_> {
         let mut waiting = all.clone();
         while let Some(id) = waiting.pop_first() {
             let table = self.table(id)?;
-            let refers = |one: &OrdinaryTable| one.foreign_keys.iter().any(|key| key.parent == id);
-            for child in self.tables_where(table.database, refers) {
+            for child in self.tables_referring(table.database, |key| key.parent == id) {
                 if !all.insert(child.id) {
                     continue;
                 }

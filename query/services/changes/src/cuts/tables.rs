@@ -10,7 +10,7 @@ use model::ordinary::OrdinaryTable;
 use model::{ColumnId, TableId, TableSchema};
 use session::write::rewrite::have_same_columns;
 
-use crate::change::{Selection, Table, children, is_being_filled};
+use crate::change::{Selection, Table, is_being_filled};
 use crate::shape::column_names;
 
 /// What a cut does to tables, beyond the changes that are sent.
@@ -169,7 +169,7 @@ impl CutTables {
     /// Returns whether a table refers to this one, and is not emptied with it. PostgreSQL would refuse the TRUNCATE.
     fn has_staying_child(&self, parent: &TableSchema) -> bool {
         let space = |table: &TableSchema| table.ordinary().map(|it| it.rows);
-        children(&self.catalog, parent).any(|child| {
+        self.catalog.referring_tables(parent).any(|child| {
             self.before.table_by_id(child.id).is_some_and(|old| space(old) == space(child))
         })
     }

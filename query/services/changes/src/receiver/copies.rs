@@ -23,7 +23,7 @@ use super::apply::Destination;
 use super::as_json;
 use super::origins::Origins;
 use crate::body::Step;
-use crate::change::{RangeDelete, children, take_rows, time_range};
+use crate::change::{RangeDelete, take_rows, time_range};
 use crate::key_set::{KeySet, key_hashes};
 use crate::rejects::Reject;
 use crate::texts::Texts;
@@ -230,7 +230,12 @@ impl CopyGuard<'_, '_> {
     }
 
     fn has_children(&self) -> bool {
-        children(&self.destination.session.catalog(), &self.destination.table).next().is_some()
+        self.destination
+            .session
+            .catalog()
+            .referring_tables(&self.destination.table)
+            .next()
+            .is_some()
     }
 
     /// Returns whether a key is stored as it was sent, so that its hash is the sender's.

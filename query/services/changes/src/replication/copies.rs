@@ -7,7 +7,7 @@ use std::sync::Arc;
 use meta::{Catalog, Removals};
 use model::{TableId, TableSchema};
 
-use crate::change::{Selection, Table, children, successor};
+use crate::change::{Selection, Table, successor};
 use crate::expired::expired_times;
 
 pub(super) struct Copies {
@@ -55,7 +55,7 @@ impl Copies {
             if seen.insert(schema.id)
                 && let Some(table) = Table::select(&self.catalog, schema, &self.selection)
             {
-                left.extend(children(&self.catalog, schema));
+                left.extend(self.catalog.referring_tables(schema));
                 family.push(table);
             }
         }

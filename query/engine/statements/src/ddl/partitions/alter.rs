@@ -120,7 +120,7 @@ async fn prepare_drop(
     Ok(names)
 }
 
-/// Drops the tables of a schema whose partitioned table or partitions are in another one.
+/// Drops the tables of a schema that partitioning or a foreign key joins to another one.
 pub(in crate::ddl) async fn drop_across_schemas(
     session: &Arc<Session>,
     schema: DatabaseId,
@@ -131,6 +131,7 @@ pub(in crate::ddl) async fn drop_across_schemas(
             .partitions_of(table)
             .iter()
             .chain(catalog.parent_of(table))
+            .chain(catalog.joined_across_databases(table))
             .any(|one| one.database != schema)
         {
             names.push(path(session, table));
@@ -342,7 +343,8 @@ pub(super) async fn copy_foreign_keys(
     let (catalog, whole) = (session.catalog(), definition(parent)?);
     for key in &whole.foreign_keys {
         let other = catalog.table_by_id(key.parent).ok_or_else(writer::stale)?;
-        if other.database != table.database {
+        let may_span = session.is_postgres_mode() && !other.is_series() && !table.is_series();
+        if other.database != table.database && !may_span {
             let message = format!(
                 "\"{}\" loses the foreign key \"{}\" to another schema",
                 table.name, key.name
