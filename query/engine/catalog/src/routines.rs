@@ -3,6 +3,7 @@
 //! So calls run one at a time whatever the partitions of the plan, and end with their statement.
 //! Results travel as text, which the plan casts: the form of a type depends on the caller's dialect.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, ListBuilder, StringArray, StringBuilder};
@@ -15,7 +16,7 @@ use datafusion::logical_expr::{
 use futures::SinkExt;
 use futures::channel::{mpsc, oneshot};
 use futures::future::BoxFuture;
-use model::routine::{Routine, VOID};
+use model::routine::{Mode, Routine, VOID};
 use model::{DatabaseId, sqlstate};
 use parking_lot::Mutex;
 use values::error::{Error, Result};
@@ -33,6 +34,8 @@ pub struct Callee {
     pub routine: Routine,
     pub database: DatabaseId,
     pub columns: Vec<(String, String)>,
+    /// The same for each type of its inputs that is the row of a table.
+    pub row_types: HashMap<String, Vec<(String, String)>>,
 }
 
 /// What the interpreter is asked to run.
@@ -76,6 +79,17 @@ pub fn row_bytes(row: &[Option<String>]) -> usize {
     size_of::<TextRow>() + size_of_val(row) + row.iter().flatten().map(String::len).sum::<usize>()
 }
 
+/// Returns the name and the type of each column of the table that a stored type names.
+fn row_type(
+    catalog: &meta::Catalog,
+    database: DatabaseId,
+    type_name: &str,
+) -> Option<Vec<(String, String)>> {
+    let name = type_name.strip_prefix('"')?.strip_suffix('"')?.replace("\"\"", "\"");
+    let columns = &catalog.relation(database, &name)?.definition()?.columns;
+    Some(columns.iter().map(|one| (one.name.clone(), one.type_sql())).collect())
+}
+
 impl Callee {
     /// Finds the columns of a function of a database.
     pub fn of(catalog: &meta::Catalog, database: DatabaseId, routine: &Routine) -> Self {
@@ -86,18 +100,23 @@ impl Callee {
             )
         };
         let mut columns: Vec<_> = routine.outputs().enumerate().map(named).collect();
-        let table = routine.returns.strip_prefix('"').and_then(|name| {
-            catalog.relation(database, &name.strip_suffix('"')?.replace("\"\"", "\""))?.definition()
-        });
-        if let Some(table) = table {
-            columns = table.columns.iter().map(|one| (one.name.clone(), one.type_sql())).collect();
+        if let Some(fields) = row_type(catalog, database, &routine.returns) {
+            columns = fields;
         } else if columns.is_empty() {
             columns.push((
                 String::new(),
                 if routine.returns == VOID { "text" } else { &routine.returns }.to_owned(),
             ));
         }
-        Self { routine: routine.clone(), database, columns }
+        // Elsewhere a dump creates functions before tables, and an enum may have a table's name.
+        let takes_rows = catalog
+            .database_by_id(database)
+            .is_some_and(|one| catalog.instance(one.tenant).is_some());
+        let inputs = routine.arguments.iter().filter(|one| takes_rows && one.mode == Mode::In);
+        let row_types = inputs.filter_map(|one| {
+            Some((one.type_name.clone(), row_type(catalog, database, &one.type_name)?))
+        });
+        Self { routine: routine.clone(), database, columns, row_types: row_types.collect() }
     }
 }
 

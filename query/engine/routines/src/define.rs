@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use catalog::routines::Callee;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use meta::{Command, Database};
-use model::routine::{Argument, Language, RECORD, Routine, TRIGGER};
+use model::routine::{Argument, Language, Mode, RECORD, Routine, TRIGGER};
 use model::{DatabaseId, sqlstate};
 use runtime::access::{Need, Object};
 use session::state::notice::Notice;
@@ -40,17 +41,7 @@ pub async fn create(
         return invalid("a polymorphic result needs a polymorphic input");
     }
     Body::of(session, &new)?;
-    let null =
-        |one: &Argument| Ok(cast_to(Expr::value(ast::Value::Null), read_type(&one.type_name)?));
-    let nulls = new
-        .arguments
-        .iter()
-        .filter(|one| !is_polymorphic(&one.type_name))
-        .map(null)
-        .collect::<Result<Vec<_>>>()?;
-    if !nulls.is_empty() {
-        planning::physical_plan(session, &select_values(&nulls), Vec::new()).await?;
-    }
+    check_types(session, &database, &new).await?;
     let old = database
         .routines
         .iter()
@@ -82,6 +73,26 @@ pub async fn create(
         old: old.cloned().map(Box::new),
         new: Some(Box::new(new)),
     })
+}
+
+/// Refuses an argument of an unknown type.
+async fn check_types(session: &Arc<Session>, database: &Database, new: &Routine) -> Result<()> {
+    // A dump may create a function before the table whose rows it takes.
+    let is_restoring = session.setting("check_function_bodies").is_ok_and(|value| value == "off");
+    if is_restoring && session.is_postgres_mode() {
+        return Ok(());
+    }
+    let rows = Callee::of(&session.catalog(), database.id, new).row_types;
+    let is_row = |one: &Argument| one.mode == Mode::In && rows.contains_key(&one.type_name);
+    let checked =
+        new.arguments.iter().filter(|one| !is_polymorphic(&one.type_name) && !is_row(one));
+    let nulls =
+        checked.map(|one| Ok(cast_to(Expr::value(ast::Value::Null), read_type(&one.type_name)?)));
+    let nulls = nulls.collect::<Result<Vec<_>>>()?;
+    if !nulls.is_empty() {
+        planning::physical_plan(session, &select_values(&nulls), Vec::new()).await?;
+    }
+    Ok(())
 }
 
 fn warn_if_hidden(session: &Session, database: &Database, new: &Routine) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::routines::{Answer, Callee, Invocation, TextRow, row_bytes};
 use catalog::settings::role::Loan;
-use datafusion::arrow::array::{ArrayRef, ListBuilder, StringBuilder};
+use datafusion::arrow::array::{ArrayRef, AsArray, ListBuilder, StringBuilder};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::future::{BoxFuture, poll_fn};
@@ -155,6 +155,9 @@ async fn calls(
                         Content::Record { fields, is_null: true, is_typed: true },
                     );
                 }
+                None if let Some(columns) = callee.row_types.get(&argument.type_name) => {
+                    frame.variables.add(&argument.name, row_argument(&value, columns)?);
+                }
                 None => frame.variables.add_value(&argument.name, value),
             }
         }
@@ -168,6 +171,18 @@ async fn calls(
         results.push(frame.rows);
     }
     Ok(results)
+}
+
+/// Returns an argument that is the row of a table, by the names and the types of its columns.
+fn row_argument(row: &Value, columns: &[(String, String)]) -> Result<Content> {
+    let given = row.array.as_struct_opt().filter(|_| !row.is_null());
+    let field = |(name, ty): &(String, String)| {
+        let (array, ty) = (given.and_then(|row| row.column_by_name(name)), Some(read_type(ty)?));
+        let array = array.cloned().unwrap_or_else(|| Value::null(None).array);
+        Ok((name.clone(), Value { array, ty }))
+    };
+    let fields = columns.iter().map(field).collect::<Result<_>>()?;
+    Ok(Content::Record { fields, is_null: given.is_none(), is_typed: true })
 }
 
 async fn run_body(frame: &mut Frame<'_>, body: &Body) -> Result<()> {

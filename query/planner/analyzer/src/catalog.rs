@@ -1,5 +1,6 @@
 //! What the analyzer asks of a session.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
@@ -45,6 +46,11 @@ pub trait Catalog {
         false
     }
 
+    /// Returns whether `CREATE EXTENSION` has created an extension in the tenant.
+    fn has_extension(&self, _name: &str) -> bool {
+        false
+    }
+
     /// Returns whether an object has a name that PostgreSQL would truncate.
     fn has_long_name(&self, _name: &str) -> bool {
         false
@@ -65,6 +71,12 @@ pub trait Catalog {
     /// What is stored does not fit the view.
     fn stored(&self, view: PlannedView, _state: &SessionState) -> Result<(LogicalPlan, bool)> {
         Ok((view.plan, false))
+    }
+
+    /// Returns the columns that name a series of a table, whose time is computed of some columns.
+    /// It may return those too. A tag that is added later comes last.
+    fn series_key(&self, _table: &dyn TableProvider, _time: &[&str]) -> Vec<String> {
+        Vec::new()
     }
 
     /// Returns a table of timestamps, whose rows are made as they are read.
@@ -103,6 +115,8 @@ pub struct Callable {
     pub database: model::DatabaseId,
     /// The name, which may be empty, and the type of each column of its result.
     pub columns: Vec<(String, String)>,
+    /// The same for each type of its inputs that is the row of a table.
+    pub row_types: HashMap<String, Vec<(String, String)>>,
     /// Takes a value that is NULL for rows which do not reach it, then the inputs. In FROM it returns an
     /// array of rows of strings, elsewhere a string.
     pub function: Arc<datafusion::logical_expr::ScalarUDF>,

@@ -180,6 +180,7 @@ impl<'a> Relations<'a> {
             routine,
             database,
             columns,
+            row_types: callee.row_types.clone(),
             function: self.session.routines.calls.function(callee, is_in_from),
         }
     }
@@ -333,6 +334,31 @@ impl Catalog for Relations<'_> {
 
     fn is_postgres_mode(&self) -> bool {
         self.session.is_postgres_mode()
+    }
+
+    fn has_extension(&self, name: &str) -> bool {
+        let catalog = self.session.catalog();
+        let tenant = catalog.tenant_by_id(self.session.identity().tenant);
+        tenant.is_some_and(|tenant| tenant.extensions.iter().any(|one| one == name))
+    }
+
+    fn series_key(&self, table: &dyn TableProvider, time: &[&str]) -> Vec<String> {
+        if let Some(series) = table.downcast_ref::<TskvTable>() {
+            let mut tags = Vec::from_iter(series.definition().tags());
+            tags.sort_by_key(|tag| tag.id);
+            return tags.into_iter().map(|tag| tag.name.clone()).collect();
+        }
+        if let Some(view) = table.downcast_ref::<ViewRows>() {
+            let keys = &table.schema().fields[..view.aggregation.node.group_expr.len()];
+            return keys.iter().map(|key| key.name().clone()).collect();
+        }
+        let Some(rows) = table.downcast_ref::<OrdinaryRows>() else { return Vec::new() };
+        let (times, others): (Vec<_>, Vec<_>) =
+            rows.primary_key().into_iter().partition(|name| time.contains(&name.as_str()));
+        // A sequence or a function gives each row a value of its own.
+        let mut columns = rows.table().ordinary().into_iter().flat_map(|table| &table.columns);
+        let is_generated = columns.any(|one| one.default.is_some() && others.contains(&one.name));
+        if times.is_empty() || is_generated { Vec::new() } else { others }
     }
 
     fn time_steps(&self, steps: TimeSteps) -> Found {

@@ -20,6 +20,7 @@ use super::timescale::Place;
 use crate::analyzer::{Analyzer, Nested};
 use crate::catalog::{Callable, Resolved};
 use crate::errors::refuse;
+use crate::expr::records::only_if;
 use crate::query::{Rows, project};
 use crate::typed::Typed;
 
@@ -116,27 +117,36 @@ impl Analyzer<'_> {
         own_name: &str,
     ) -> Result<Option<Rows>> {
         let Some((callable, all)) = self.routine(name, list, true)? else { return Ok(None) };
-        let row = self.rows_of(rows_of_texts(all), own_name)?;
+        let columns = callable.columns.into_iter().map(|(name, ty)| {
+            Ok((if name.is_empty() { own_name.to_owned() } else { name }, read_type(&ty)?))
+        });
+        self.typed_rows(all, &columns.collect::<Result<Vec<_>>>()?).map(Some)
+    }
+
+    /// Returns the rows of an array of rows of strings, by the name and the type of each column.
+    pub(crate) fn typed_rows(
+        &mut self,
+        texts: Expr,
+        columns: &[(String, ast::DataType)],
+    ) -> Result<Rows> {
+        let row = self.rows_of(rows_of_texts(texts), "unnest")?;
         let rows = self.without_table(vec![("?row?".to_owned(), row)])?;
         let mut list = Vec::new();
-        for ((name, ty), at) in callable.columns.iter().zip(1_i64..) {
+        for ((name, ty), at) in columns.iter().zip(1_i64..) {
             let text = self.implementation(
                 "array_element",
                 vec![rows.values().swap_remove(0), Typed::literal(at)],
             )?;
-            list.push((
-                if name.is_empty() { own_name } else { name.as_str() },
-                self.cast(text, &read_type(ty)?)?,
-            ));
+            list.push((name.as_str(), self.cast(text, ty)?));
         }
         let columns =
             list.iter().map(|(name, value)| self.output((*name).to_owned(), value)).collect();
         let plan = project(rows.plan, list.into_iter().map(|(name, value)| (name, value.expr)))?;
-        Ok(Some(Rows { plan, columns }.into_relation()))
+        Ok(Rows { plan, columns }.into_relation())
     }
 
     /// Chooses among the users' functions of a name that no built-in function has. If none fits, the
-    /// name may be that of a management function of TimescaleDB.
+    /// name may be that of an analytic function, or of a management function of TimescaleDB.
     fn routine(
         &mut self,
         name: &ast::ObjectName,
@@ -154,8 +164,10 @@ impl Analyzer<'_> {
         let candidates = self.candidates(&path, is_in_from);
         let declared = path.last().and_then(|last| Declared::of_call(last, list));
         if !candidates.is_empty() || (is_call && declared.is_none()) {
+            let is_analytic = path.last().is_some_and(|last| super::analytics::has_function(last));
+            let has_other = declared.is_some() || (is_analytic && !is_call);
             match self.fitting_call(&path, candidates, list, is_call) {
-                Err(error) if declared.is_some() && error.sqlstate == UNDEFINED_FUNCTION => {}
+                Err(error) if has_other && error.sqlstate == UNDEFINED_FUNCTION => {}
                 fit => return self.chosen_call(fit?, name, list, is_in_from).map(Some),
             }
         }
@@ -194,7 +206,7 @@ impl Analyzer<'_> {
         is_in_from: bool,
     ) -> Result<(Callable, Expr)> {
         refuse(&[(typed.returns == TRIGGER, "a call of a trigger function")])?;
-        let mut casts = self.implicit_casts(&typed, &given)?;
+        let mut casts = self.implicit_casts(&callable, &typed, &given)?;
         casts.resize(list.len(), None);
         self.report(&Resolved::Call {
             routine: &callable.routine,
@@ -217,10 +229,25 @@ impl Analyzer<'_> {
                     own.expr(&read_expression(input.default.as_deref().unwrap_or("NULL"))?)
                 })?,
             };
-            arguments.push(self.cast(value, &read_type(&input.type_name)?)?.expr);
+            arguments.push(match chosen.row_types.get(&input.type_name) {
+                Some(columns) => self.as_row_of(value, columns)?.expr,
+                None => self.cast(value, &read_type(&input.type_name)?)?.expr,
+            });
         }
         let call = chosen.function.call(arguments);
         Ok((chosen, call))
+    }
+
+    /// Gives the fields of a record the types of a table's columns.
+    fn as_row_of(&mut self, record: Typed, columns: &[(String, String)]) -> Result<Typed> {
+        if record.is_null() {
+            return Typed::null_of(self.usual(pg::TEXT));
+        }
+        let mut fields = Vec::new();
+        for ((_, field), (name, ty)) in self.named_fields(&record)?.into_iter().zip(columns) {
+            fields.push((name.clone(), self.cast(field, &read_type(ty)?)?));
+        }
+        Ok(only_if(record.expr.is_not_null(), self.record(fields)?))
     }
 
     fn best_fit(
@@ -235,7 +262,7 @@ impl Analyzer<'_> {
             let Some(given) = self.inputs_among(&callable.routine, given)? else { continue };
             let Some(typed) = with_types(&callable.routine, &given) else { continue };
             let is_general = typed.is_variadic || typed.arguments != callable.routine.arguments;
-            let Some(distance) = self.distance(&typed, &given)? else { continue };
+            let Some(distance) = self.distance(&callable, &typed, &given)? else { continue };
             fitting.push(Fit { rank: (distance, is_general), callable, typed, given });
         }
         fitting.sort_by_key(|fit| fit.rank);
@@ -299,6 +326,7 @@ impl Analyzer<'_> {
     /// Returns the type to which each argument is cast, unless it has that type.
     fn implicit_casts(
         &mut self,
+        callable: &Callable,
         chosen: &Routine,
         given: &[Given],
     ) -> Result<Vec<Option<ast::DataType>>> {
@@ -307,15 +335,22 @@ impl Analyzer<'_> {
             let mut inputs = chosen.inputs().enumerate();
             let input =
                 inputs.find(|(own, it)| name.as_ref().map_or(*own == at, |name| *name == it.name));
-            let to = read_type(input.map_or("text", |(_, input)| &input.type_name))?;
-            let is_exact = self.cast(Typed::null(), &to)?.ty.oid() == value.ty.oid();
+            let type_name = input.map_or("text", |(_, input)| &input.type_name);
+            let to = read_type(type_name)?;
+            let is_exact = callable.row_types.contains_key(type_name)
+                || self.cast(Typed::null(), &to)?.ty.oid() == value.ty.oid();
             casts.push((!is_exact).then_some(to));
         }
         Ok(casts)
     }
 
     /// Returns how far the arguments are from a function's inputs; `None` if it does not take them.
-    fn distance(&mut self, candidate: &Routine, given: &[Given]) -> Result<Option<usize>> {
+    fn distance(
+        &mut self,
+        callable: &Callable,
+        candidate: &Routine,
+        given: &[Given],
+    ) -> Result<Option<usize>> {
         let (mut distance, mut taken) = (0, 0);
         for (at, input) in candidate.inputs().enumerate() {
             let Some(value) = given_for(given, at, &input.name) else {
@@ -324,7 +359,11 @@ impl Analyzer<'_> {
                 }
                 continue;
             };
-            let Some(own) = self.cast_distance(value, &read_type(&input.type_name)?)? else {
+            let own = match callable.row_types.get(&input.type_name) {
+                Some(columns) => row_distance(value, columns),
+                None => self.cast_distance(value, &read_type(&input.type_name)?)?,
+            };
+            let Some(own) = own else {
                 return Ok(None);
             };
             (distance, taken) = (distance + own, taken + 1);
@@ -354,6 +393,22 @@ impl Analyzer<'_> {
             return Ok(None);
         }))
     }
+}
+
+/// Returns how far a value is from the row of a table. A record has no name, so those of its fields decide.
+fn row_distance(value: &Typed, columns: &[(String, String)]) -> Option<usize> {
+    if value.is_null() {
+        return Some(1);
+    }
+    let fields = value
+        .ty
+        .record_fields()
+        .filter(|all| all.len() == columns.len() && !value.ty.is_array())?;
+    if fields.iter().zip(columns).all(|(field, column)| field.0 == column.0) {
+        return Some(0);
+    }
+    // Those of `ROW(…)`.
+    fields.iter().zip(1..).all(|(field, at)| field.0 == format!("f{at}")).then_some(1)
 }
 
 fn given_for<'g>(given: &'g [Given], at: usize, name: &str) -> Option<&'g Typed> {
