@@ -381,7 +381,7 @@ class Functions(unittest.TestCase):
             notices.clear()
             self.db.execute(statement)
             self.assertEqual(len(notices), 1, statement)
-        self.assertEqual(self.column("SELECT extversion FROM pg_extension WHERE extname = 'timescaledb'"), ["2.20.0-cnosdb"])
+        self.assertEqual(self.column("SELECT extversion FROM pg_extension WHERE extname = 'timescaledb'"), ["2.21.0-cnosdb"])
 
     def test_line_protocol_and_influxql_call_its_time_column_time(self):
         self.node.post(204, "/write?db=public&precision=s", b"m,dev=b n=3i,p=1.5 100")

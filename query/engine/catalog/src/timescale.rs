@@ -21,7 +21,7 @@ use values::error::Error;
 /// The name of the schema.
 pub(crate) const SCHEMA: &str = "timescaledb_information";
 /// The version that `pg_extension` lists: that of the interface, which CnosDB implements itself.
-pub(crate) const VERSION: &str = "2.20.0-cnosdb";
+pub(crate) const VERSION: &str = "2.21.0-cnosdb";
 /// The name of a database's schedule that applies retention policies.
 pub const RETENTION: &str = "retention";
 /// The schema that the names of chunks have.
