@@ -460,6 +460,9 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
             [
                 expressions::functions::scalar(),
                 series_functions::scalars(),
+                toolkit::scalars(),
+                geography::scalars(),
+                forecasts::scalars(),
                 expressions::numeric::scalars(),
                 expressions::wide_times::scalars(),
                 vec![sleep::function()],
@@ -470,6 +473,9 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
             [
                 expressions::functions::aggregate(),
                 series_functions::aggregates(),
+                timelines::aggregates(),
+                toolkit::aggregates(),
+                window_functions::Median::aggregates(),
                 expressions::numeric::aggregates(),
             ]
             .concat(),

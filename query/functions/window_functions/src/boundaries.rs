@@ -21,6 +21,7 @@ pub(crate) enum Boundary {
 }
 
 /// The keys of PARTITION BY or of ORDER BY, and their values in the last row seen.
+#[derive(Debug)]
 pub(crate) struct KeyChanges {
     keys: Vec<Arc<dyn PhysicalExpr>>,
     boundary: Boundary,
@@ -35,15 +36,20 @@ impl KeyChanges {
     /// Marks the rows whose keys differ from those of the row before. The batch has rows.
     pub(crate) fn mark(&mut self, batch: &RecordBatch, marks: &mut [Boundary]) -> Result<()> {
         let keys = self.keys.iter().map(|key| column(key, batch)).collect::<Result<Vec<_>>>()?;
+        self.mark_values(&keys, marks)
+    }
+
+    /// Does the same for keys that are computed.
+    pub(crate) fn mark_values(&mut self, keys: &[ArrayRef], marks: &mut [Boundary]) -> Result<()> {
         let mut is_new = self.last.is_none();
-        for (last, key) in self.last.iter().flatten().zip(&keys) {
+        for (last, key) in self.last.iter().flatten().zip(keys) {
             is_new |= make_comparator(last, key, SortOptions::default())?(0, 0).is_ne();
         }
         if is_new {
             marks[0] = self.boundary;
         }
         if !keys.is_empty() {
-            for rows in &partition(&keys)?.ranges()[1..] {
+            for rows in &partition(keys)?.ranges()[1..] {
                 marks[rows.start] = self.boundary;
             }
         }

@@ -18,6 +18,7 @@ use crate::boundaries::Boundary;
 use crate::calendar::CalendarFrames;
 use crate::frames::FrameBounds;
 use crate::ranks::{Ranking, Ranks};
+use crate::recurrences;
 use crate::shifts::Shift;
 
 /// Takes rows in the window's order, and gives their results in that order. A result may have to
@@ -54,7 +55,7 @@ fn by_columns(call: &dyn WindowExpr, input: &Schema) -> Option<Box<dyn Kernel>> 
         return Some(Box::new(Ranks::new(ranking)));
     }
     if let Some(function) = window_function(call) {
-        return Some(Box::new(Shift::of(function)?));
+        return recurrences::kernel(function).or_else(|| Some(Box::new(Shift::of(function)?)));
     }
     let bounds = FrameBounds::of(call, input).filter(FrameBounds::has_end)?;
     aggregates::kernel(aggregate_function(call)?, bounds, input)

@@ -10,6 +10,8 @@
 //! | `boundaries`  | where partitions and groups of peers begin                      |
 //! | `ranks`       | `row_number`, `rank`, `dense_rank`                              |
 //! | `shifts`      | `lag`, `lead`                                                   |
+//! | `recurrences` | `run_number`, `session_number`, `ema`                           |
+//! | `medians`     | the median of a frame, and the median distance from it          |
 //! | `frames`      | the rows in the frame of each row                               |
 //! | `aggregates`  | what those rows add up to                                       |
 //! | `calendar`    | any other function over days of a zone whose clocks change      |
@@ -23,8 +25,10 @@ mod calendar;
 mod exec;
 mod frames;
 mod kernel;
+mod medians;
 mod rank_filter;
 mod ranks;
+mod recurrences;
 mod shifts;
 
 use std::sync::Arc;
@@ -39,7 +43,9 @@ pub use by_row::{ByRow, Computes};
 pub use calendar::move_filters;
 pub use exec::SortedWindowExec;
 pub use frames::WIDE_INTEGER;
+pub use medians::Median;
 pub use rank_filter::{RankFilterExec, with_rank_filters};
+pub use recurrences::Recurrence;
 
 type Plan = Arc<dyn ExecutionPlan>;
 

@@ -446,13 +446,12 @@ impl Analyzer<'_> {
         Ok(Typed::new(Expr::Case(Case::new(None, branch.into_iter().collect(), both.next())), ty))
     }
 
-    pub(super) fn window_function(
+    /// Refuses a window function at this place, or with such arguments.
+    pub(super) fn check_window_call(
         &mut self,
-        name: &str,
-        arguments: Vec<Typed>,
+        arguments: &[Typed],
         clauses: &Clauses,
-        window: &Window,
-    ) -> Result<Typed> {
+    ) -> Result<()> {
         let clause = self.level()?.clause;
         if !clause.allows_windows() {
             return Err(invalid(format!("window functions are not allowed in {}", clause.name())));
@@ -466,7 +465,17 @@ impl Analyzer<'_> {
                 arguments.iter().any(|argument| has_set(&argument.expr)),
                 "a set-returning function within a window function",
             ),
-        ])?;
+        ])
+    }
+
+    pub(super) fn window_function(
+        &mut self,
+        name: &str,
+        arguments: Vec<Typed>,
+        clauses: &Clauses,
+        window: &Window,
+    ) -> Result<Typed> {
+        self.check_window_call(&arguments, clauses)?;
         match self.by_row(name, &arguments, clauses, window)? {
             Some(value) => Ok(value),
             None => self.library_window(name, arguments, clauses, window),
