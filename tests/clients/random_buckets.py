@@ -223,6 +223,15 @@ def check_views(db):
     assert db.execute("SELECT count(*) FROM zoned").fetchone()[0] < 200
 
 
+def check_calls_that_fill_nothing(db):
+    rows = "FROM (VALUES (1, 5::float8), (25, NULL)) AS v (n, x)"
+    query = f"SELECT time_bucket_gapfill(10, n) AS w, locf(x), interpolate(x) {rows}"
+    assert db.execute(f"{query} ORDER BY n").fetchall() == [(0, 5, 5), (20, None, None)]
+    with contextlib.suppress(psycopg.errors.GroupingError):
+        db.execute(f"SELECT w FROM ({query}) AS q GROUP BY w")
+        raise AssertionError("the gaps of a subquery's buckets stay in silence")
+
+
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("binary", type=os.path.abspath)
@@ -249,6 +258,7 @@ def main():
                 counts["different"] += 1
                 print(f"in {case[0]}: {case[1]}\n  {difference(found, case[2])}")
         check_views(db)
+        check_calls_that_fill_nothing(db)
     print(dict(counts))
     if counts["different"] or counts["equal"] < 0.95 * counts.total():
         sys.exit(1)

@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, Int64Array, UInt32Array};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int8Array, Int64Array, UInt32Array};
 use datafusion::arrow::compute::{SortOptions, concat_batches, partition, take};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -78,7 +78,7 @@ pub fn plan(
 }
 
 /// Returns the value of an expression without columns.
-fn value_of(expr: &Arc<dyn PhysicalExpr>) -> Result<ScalarValue> {
+pub(crate) fn value_of(expr: &Arc<dyn PhysicalExpr>) -> Result<ScalarValue> {
     let one_row = RecordBatch::try_from_iter([("row", ScalarValue::Boolean(None).to_array()?)])?;
     ScalarValue::try_from_array(&expr.evaluate(&one_row)?.into_array(1)?, 0)
 }
@@ -131,7 +131,7 @@ impl ExecutionPlan for GapFillExec {
         let roles = &self.filling.roles;
         let of = |wanted: Role| (0..roles.len()).filter(move |at| roles[*at] == wanted);
         let options = SortOptions { descending: false, nulls_first: false };
-        let sorted = of(Role::Key).chain(of(Role::Time)).map(|at| {
+        let sorted = of(Role::Key).chain(of(Role::Side)).chain(of(Role::Time)).map(|at| {
             let column = Arc::new(Column::new(schema.field(at).name(), at));
             PhysicalSortRequirement::new(column, Some(options))
         });
@@ -197,6 +197,8 @@ struct Walk {
     columns: Vec<ArrayRef>,
     /// The position of each row's window.
     windows: Int64Array,
+    /// The column of [`Role::Side`].
+    sides: Option<Int8Array>,
     groups: std::vec::IntoIter<Range<usize>>,
     group: Option<Group>,
     /// The first window, and the last position at which one may begin.
@@ -205,7 +207,7 @@ struct Walk {
 
 /// Where the walk is in a group.
 struct Group {
-    /// Those that have a window.
+    /// Those that have a window, and are passed on.
     rows: Range<usize>,
     /// The first row that does not lie before the range.
     first_within: usize,
@@ -213,7 +215,8 @@ struct Group {
     window: Option<i64>,
     /// The row that comes next.
     row: usize,
-    /// For each column that skips NULLs, the row at which its search has arrived.
+    /// For each column that skips NULLs, the row at which its search has arrived. For each that is
+    /// the same in all windows, its row.
     found: Vec<Option<usize>>,
 }
 
@@ -228,8 +231,8 @@ impl Group {
     ) -> Option<usize> {
         let (found, rows) = (&mut self.found[at], &self.rows);
         match role {
-            Role::Time | Role::Null => own,
-            Role::Key => Some(rows.start),
+            Role::Time | Role::Null | Role::Side => own,
+            Role::Key | Role::BeforeRange | Role::AfterRange => *found,
             Role::Previous => own.or(self.row.checked_sub(1)).filter(|row| rows.contains(row)),
             Role::PreviousWithin => {
                 own.or(self.row.checked_sub(1).filter(|row| *row >= self.first_within))
@@ -261,7 +264,11 @@ impl Walk {
             false => partition(&keys)?.ranges(),
         };
         let windows = calendar.positions(&columns[time])?;
-        let found = || windows.iter().flatten();
+        let sides = roles.iter().position(|role| *role == Role::Side);
+        let sides: Option<Int8Array> = sides.map(|at| columns[at].as_primitive().clone());
+        let side = |row: usize| sides.as_ref().map_or(0, |sides| sides.value(row));
+        let found =
+            || windows.iter().enumerate().filter_map(|(row, at)| at.filter(|_| side(row) == 0));
         let bounds = filling.values.iter().map(|one| Ok(calendar.bound(&value_of(one)?)));
         let mut bounds = bounds.collect::<Result<Vec<_>>>()?.into_iter();
         let TimeLimits { first, last } = filling.bounds.limits(&mut bounds);
@@ -279,12 +286,14 @@ impl Walk {
         }
         // Without keys there is one group, also of no rows.
         let has_range = first.zip(last).is_some_and(|(from, to)| from <= to);
-        groups.retain(|rows| !rows.is_empty() || (keys.is_empty() && has_range));
+        let has_begun = |rows: &Range<usize>| !rows.is_empty() && side(rows.start) <= 0;
+        groups.retain(|rows| has_begun(rows) || (keys.is_empty() && has_range));
         Ok(Self {
             filling,
             schema,
             columns,
             windows,
+            sides,
             groups: groups.into_iter(),
             group: None,
             span,
@@ -292,19 +301,25 @@ impl Walk {
     }
 
     fn next_group(&mut self) -> Option<Group> {
-        let mut rows = self.groups.next()?;
+        let all = self.groups.next()?;
+        let mut rows = self.sides.as_ref().map_or(all.clone(), |sides| {
+            let start_of = |side| sides.values()[all.clone()].partition_point(|own| *own < side);
+            all.start + start_of(0)..all.start + start_of(1)
+        });
+        let columns = self.filling.roles.iter().zip(&self.columns);
+        let found = columns.map(|(role, column)| match role {
+            Role::Key => Some(all.start),
+            Role::BeforeRange => (all.start..rows.start).rfind(|row| column.is_valid(*row)),
+            Role::AfterRange => (rows.end..all.end).find(|row| column.is_valid(*row)),
+            _ => None,
+        });
+        let found = found.collect();
         // NULL sorts last.
         rows.end -= usize::from(!rows.is_empty() && self.windows.is_null(rows.end - 1));
         let window = (self.span.0 <= self.span.1).then_some(self.span.0);
         let before = self.windows.values()[rows.clone()].partition_point(|at| *at < self.span.0);
         let first_within = rows.start + before;
-        Some(Group {
-            row: rows.start,
-            first_within,
-            rows,
-            window,
-            found: vec![None; self.columns.len()],
-        })
+        Some(Group { row: rows.start, first_within, rows, window, found })
     }
 
     fn next_batch(&mut self) -> Result<Option<RecordBatch>> {

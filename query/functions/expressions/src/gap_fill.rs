@@ -19,7 +19,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, ScalarUDF, UserDefinedLogicalN
 use values::error::Error;
 
 pub use bounds::{Bounds, TimeLimits};
-pub use line::line;
+pub use line::{finite_times, line};
 pub(crate) use markers::misplaced;
 pub use markers::{INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL, marker};
 pub use windows::{Calendar, Windows};
@@ -43,6 +43,12 @@ pub enum Role {
     PreviousValue,
     /// In place of NULL, the first value after it.
     NextValue,
+    /// An `Int8` that is negative before the range, and positive after it. Such rows are not passed on.
+    Side,
+    /// In every row, the last value among the rows before the range.
+    BeforeRange,
+    /// In every row, the first value among the rows after the range.
+    AfterRange,
 }
 
 /// Returns the functions of gap filling for the registry of a session.

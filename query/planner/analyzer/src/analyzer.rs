@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::SessionState;
@@ -115,6 +116,8 @@ pub(crate) struct Analyzer<'a> {
     /// The items of FROM that need a mark. The first analysis finds them, and a second one adds it.
     pub(crate) marked: HashSet<String>,
     pub(crate) readings: Vec<crate::Reading>,
+    /// The forms of the calls of `time_bucket_gapfill` that fill nothing.
+    pub(crate) unfilled_forms: HashSet<DataType>,
     pub(crate) warning: Option<String>,
     names: UniqueNames,
     depths: [usize; 4],
@@ -202,6 +205,7 @@ impl<'a> Analyzer<'a> {
             keyed_types: HashMap::new(),
             marked: HashSet::new(),
             readings: Vec::new(),
+            unfilled_forms: HashSet::new(),
             warning: None,
             names: UniqueNames::default(),
             depths: [0; 4],

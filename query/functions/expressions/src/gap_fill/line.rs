@@ -40,8 +40,11 @@ fn unfit() -> Error {
     Error::unsupported("interpolation of these types")
 }
 
-/// Returns integers, or nanoseconds. An infinity is no point of a line.
-fn numbers(times: &ArrayRef) -> Result<Vec<Option<i128>>> {
+/// Returns integers, or the nanoseconds of times; `None` for an infinity.
+///
+/// # Errors
+/// 0A000 for other types.
+pub fn finite_times(times: &ArrayRef) -> Result<Vec<Option<i128>>> {
     if times.data_type().is_integer() {
         let integers = cast(times, &DataType::Int64)?;
         return Ok(integers
@@ -114,7 +117,8 @@ impl ScalarUDFImpl for Line {
             DataType::Timestamp(..) if is_timescale => 1_000,
             _ => 1,
         };
-        let times = numbers(window)?.into_iter().zip(numbers(start)?).zip(numbers(end)?);
+        let times =
+            finite_times(window)?.into_iter().zip(finite_times(start)?).zip(finite_times(end)?);
         let distances = times.map(|((window, start), end)| {
             Some(Distances { since: (window? - start?) / unit, until: (end? - window?) / unit })
         });
@@ -128,7 +132,9 @@ impl ScalarUDFImpl for Line {
             _ => filled::<Float64Type>(values, &distances, |low, high, to| {
                 let whole = (to.since + to.until) as f64;
                 Ok(match is_timescale {
-                    true if low == high => low,
+                    _ if low == high => low,
+                    // The difference of an infinity and a number would be added to that infinity.
+                    false if low.is_infinite() => low + high,
                     true => (low * to.until as f64 + high * to.since as f64) / whole,
                     false => low + to.since as f64 / whole * (high - low),
                 })

@@ -12,9 +12,10 @@ use crate::functions::time_window::TIME_WINDOW_GAPFILL;
 
 /// Its arguments are the width, the time, the zone, the start and the finish.
 pub const TIME_BUCKET_GAPFILL: &str = "time_bucket_gapfill";
-/// Its arguments are the value, the value before the range, and whether NULL is filled too.
+/// Its arguments are the value, the value before the range, whether NULL is filled too, and the lookback.
 pub const LOCF: &str = "locf";
-/// Its arguments are the value, and the time and the value of a point before the range and of one after it.
+/// Its arguments are the value, the time and the value of a point before the range and of one after it,
+/// and the lookback.
 pub const INTERPOLATE: &str = "interpolate";
 
 /// Returns one of these functions with a type of result. An argument that was not given is NULL without a type.

@@ -40,8 +40,8 @@ fn misuse(name: &str) -> Error {
     let arguments = match name {
         TIME_BUCKET => "width, time [, zone | origin | offset]",
         TIME_BUCKET_GAPFILL => "width, time [, zone] [, start, finish]",
-        LOCF => "value [, prev] [, treat_null_as_missing]",
-        _ => "value [, prev] [, next]",
+        LOCF => "value [, prev | lookback => interval] [, treat_null_as_missing]",
+        _ => "value [, prev [, next] | lookback => interval]",
     };
     unfit(name).hint(format!("write {name}({arguments})"))
 }
@@ -89,8 +89,8 @@ impl Analyzer<'_> {
             (TIME_BUCKET_GAPFILL, [width, time, rest @ ..]) if rest.len() <= 3 => {
                 self.filled_bucket(width, time, rest)
             }
-            (LOCF, [value, rest @ ..]) if rest.len() <= 2 => self.carried(value, rest),
-            (INTERPOLATE, [value, rest @ ..]) if rest.len() <= 2 => self.interpolated(value, rest),
+            (LOCF, [value, rest @ ..]) if rest.len() <= 3 => self.carried(value, rest),
+            (INTERPOLATE, [value, rest @ ..]) if rest.len() <= 3 => self.interpolated(value, rest),
             (TIME_BUCKET | TIME_BUCKET_GAPFILL | LOCF | INTERPOLATE, _) => Err(misuse(name)),
             _ => return Ok(None),
         };
@@ -300,6 +300,17 @@ impl Analyzer<'_> {
         Ok(plain_cast(self.expand(cast, vec![bound.clone()])?, &time_type()))
     }
 
+    /// Returns the lookback of `locf` or `interpolate`. It takes the place of their first `point_count` options.
+    fn lookback(&mut self, name: &str, options: &[Typed], point_count: usize) -> Result<Expr> {
+        match given(options, 2) {
+            None => Ok(Expr::default()),
+            Some(_) if (0..point_count).any(|at| given(options, at).is_some()) => Err(misuse(name)),
+            Some(reach) => {
+                Ok(self.distance_of_times("lookback", reach.clone(), &reach.ty.form)?.expr)
+            }
+        }
+    }
+
     /// `locf`.
     fn carried(&mut self, value: &Typed, rest: &[Typed]) -> Result<Typed> {
         let (value, earlier) = match given(rest, 0) {
@@ -320,8 +331,9 @@ impl Analyzer<'_> {
             None => lit(!self.follows_timescale()),
         };
         let form = value.ty.form.clone();
-        let call =
-            marker(LOCF, form.clone()).call(vec![value.expr.clone(), earlier.expr, fills_nulls]);
+        let all =
+            vec![value.expr.clone(), earlier.expr, fills_nulls, self.lookback(LOCF, rest, 1)?];
+        let call = marker(LOCF, form.clone()).call(all);
         Ok(Self::inherit(Typed::of_form(call, form), &value.ty))
     }
 
@@ -348,6 +360,7 @@ impl Analyzer<'_> {
             };
             all.extend([time.expr.clone(), self.argument_as(INTERPOLATE, value, &form)?]);
         }
+        all.push(self.lookback(INTERPOLATE, points, 2)?);
         let line = Typed::of_form(marker(INTERPOLATE, form.clone()).call(all), form);
         if line.ty.form == ty.form { Ok(line) } else { self.convert(line, &ty) }
     }

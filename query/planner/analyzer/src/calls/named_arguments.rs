@@ -4,6 +4,7 @@ use expressions::gap_fill::{INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL};
 use model::sqlstate::UNDEFINED_FUNCTION;
 use values::error::{Error, Result};
 
+use super::Arguments;
 use crate::analyzer::Analyzer;
 use crate::typed::Typed;
 
@@ -11,8 +12,8 @@ const OF_PATHS: &str = "target, path, vars = '{}', silent = false";
 
 /// Functions whose implementations do not name their arguments: the names, and what stands for one that is left out.
 const DECLARED: [(&str, &str); 13] = [
-    (INTERPOLATE, "value, prev = NULL, next = NULL"),
-    (LOCF, "value, prev = NULL, treat_null_as_missing = NULL"),
+    (INTERPOLATE, "value, prev = NULL, next = NULL, lookback = NULL"),
+    (LOCF, "value, prev = NULL, treat_null_as_missing = NULL, lookback = NULL"),
     ("jsonb_insert", "jsonb_in, path, replacement, insert_after = false"),
     ("jsonb_path_exists", OF_PATHS),
     ("jsonb_path_match", OF_PATHS),
@@ -38,11 +39,16 @@ const DECLARED: [(&str, &str); 13] = [
 /// Returns the name of each argument of a function of [`DECLARED`], and its default.
 fn declared(called: &str) -> Option<Vec<(String, Option<&'static str>)>> {
     let (_, list) = DECLARED.iter().find(|(name, _)| *name == called.trim_end_matches("_tz"))?;
+    Some(parameters(list))
+}
+
+/// Reads a list such as `value, prev = NULL`.
+fn parameters(list: &'static str) -> Vec<(String, Option<&'static str>)> {
     let argument = |text: &'static str| match text.split_once(" = ") {
         Some((name, default)) => (name.to_owned(), Some(default)),
         None => (text.to_owned(), None),
     };
-    Some(list.split(", ").map(argument).collect())
+    list.split(", ").map(argument).collect()
 }
 
 impl Analyzer<'_> {
@@ -56,6 +62,26 @@ impl Analyzer<'_> {
         let known = declared(called).unwrap_or_else(|| {
             self.argument_names(called).into_iter().map(|name| (name, None)).collect()
         });
+        self.placed(called, &known, Arguments { values, named })
+    }
+
+    /// Returns the arguments in the order of a list such as `value, prev = NULL`, with its defaults.
+    pub(super) fn by_parameters(
+        &mut self,
+        called: &str,
+        list: &'static str,
+        given: &Arguments,
+    ) -> Result<Vec<Typed>> {
+        self.placed(called, &parameters(list), given.clone())
+    }
+
+    fn placed(
+        &mut self,
+        called: &str,
+        known: &[(String, Option<&'static str>)],
+        given: Arguments,
+    ) -> Result<Vec<Typed>> {
+        let Arguments { values, named } = given;
         let undefined = |what: &str, name: &str| {
             Error::new(UNDEFINED_FUNCTION, format!("function {called} {what} argument \"{name}\""))
         };

@@ -5,6 +5,8 @@
 
 mod bounds;
 mod fills;
+mod lookback;
+mod unfilled;
 
 use std::sync::Arc;
 
@@ -22,6 +24,7 @@ use values::error::{Error, Result};
 
 use self::bounds::{Derived, is_computable};
 use self::fills::Fills;
+use self::lookback::Lookback;
 use super::extended;
 use super::select::Block;
 use crate::analyzer::Analyzer;
@@ -55,6 +58,13 @@ impl<'e> Arguments<'e> {
             TIME_BUCKET_GAPFILL => Self { zone: at(2), range: [at(3), at(4)], ..plain },
             _ => Self { time: first, width: second, slide: at(2), origin: at(3), ..plain },
         })
+    }
+
+    /// Returns whether the shape of the windows needs parameters that have no values yet.
+    fn lack_parameters(&self) -> bool {
+        let shapes = [Some(self.width), self.slide, self.origin, self.zone];
+        let is_open = |part: &Expr| Ok(matches!(part, Expr::Placeholder(_)));
+        shapes.into_iter().flatten().any(|shape| shape.exists(is_open).unwrap_or(false))
     }
 }
 
@@ -91,14 +101,12 @@ impl Analyzer<'_> {
         let keys = node.group_expr.iter().enumerate();
         let calls: Vec<_> = keys.filter_map(|(at, key)| Some((at, gap_fill_call(key)?))).collect();
         let (at, call) = match calls[..] {
-            [] => return Ok(plan),
+            [] => return self.check_unfilled_keys(node).map(|()| plan),
             [only] => only,
             _ => return Err(Error::unsupported("gap filling of several windows at once")),
         };
         let arguments = Arguments::of(call)?;
-        let shapes = [Some(arguments.width), arguments.slide, arguments.origin, arguments.zone];
-        let is_open = |part: &Expr| Ok(matches!(part, Expr::Placeholder(_)));
-        if shapes.into_iter().flatten().any(|shape| shape.exists(is_open).unwrap_or(false)) {
+        if arguments.lack_parameters() {
             // Without the values of its parameters a statement is only described, and the calls have the right types.
             self.is_specific = true;
             return Ok(plan);
@@ -116,10 +124,18 @@ impl Analyzer<'_> {
         keys[at] = windows.start_of(arguments.time.clone()).alias(field.name());
         let mut roles = vec![Role::Key; keys.len()];
         roles[at] = Role::Time;
-        roles.resize(node.schema.fields().len(), Role::Null);
-        let groups = Aggregate::try_new(Arc::clone(&node.input), keys, node.aggr_expr.clone())?;
+        let mut rows = Arc::clone(&node.input);
+        if let Some(lookback) = Lookback::of(block)? {
+            let (wider, side) = self.with_lookback(&rows, &arguments, &lookback)?;
+            rows = Arc::new(wider);
+            keys.push(side.alias(self.unique_name("?side?")));
+            roles.push(Role::Side);
+        }
+        roles.resize(keys.len() + node.aggr_expr.len(), Role::Null);
+        let groups = Aggregate::try_new(rows, keys, node.aggr_expr.clone())?;
         let mut input = LogicalPlan::Aggregate(groups);
         let mut fills = Fills::new(input.schema(), at, self.follows_timescale());
+        fills.has_empty_windows = super::timelines::has_timelines(node);
         fills.replace_calls(block)?;
         let (filled_roles, values) = fills.into_columns();
         if !values.is_empty() {
@@ -198,7 +214,7 @@ impl Analyzer<'_> {
     }
 
     /// Computes an expression with the kernels that a query would get; `None` if it needs rows or parameters.
-    fn evaluated(&self, expr: &Expr) -> Result<Option<ScalarValue>> {
+    pub(crate) fn evaluated(&self, expr: &Expr) -> Result<Option<ScalarValue>> {
         let needs_rows = |part: &Expr| {
             Ok(matches!(
                 part,

@@ -191,6 +191,7 @@ impl Analyzer<'_> {
             None => plan,
         };
         let plan = self.grouped(plan, groups, &mut block)?;
+        self.replace_unfilled_calls(plan.schema(), &mut block)?;
         let plan = filtered(plan, block.having.take())?;
         let has_qualify = block.qualify.is_some();
         let (plan, has_windows) = self.windowed(plan, block.exprs())?;

@@ -23,15 +23,17 @@ pub(super) struct Fills<'s> {
     window: Expr,
     /// Whether no line is drawn across a window whose value is NULL.
     is_timescale: bool,
+    /// Whether the aggregation has rows for windows without readings, whose NULLs are gaps too.
+    pub(super) has_empty_windows: bool,
     columns: Vec<(Role, Expr)>,
 }
 
-fn as_call(expr: &Expr) -> Option<&ScalarFunction> {
+pub(super) fn as_call(expr: &Expr) -> Option<&ScalarFunction> {
     let Expr::ScalarFunction(call) = expr else { return None };
     [LOCF, INTERPOLATE].contains(&call.name()).then_some(call)
 }
 
-fn is_given(argument: &Expr) -> bool {
+pub(super) fn is_given(argument: &Expr) -> bool {
     !argument.as_literal().is_some_and(ScalarValue::is_null)
 }
 
@@ -43,7 +45,7 @@ impl<'s> Fills<'s> {
     /// Takes the columns of the aggregation, and the place of its window.
     pub(super) fn new(schema: &'s DFSchema, at: usize, is_timescale: bool) -> Self {
         let window = Expr::Column(Column::from(schema.qualified_field(at)));
-        Self { schema, window, is_timescale, columns: Vec::new() }
+        Self { schema, window, is_timescale, has_empty_windows: false, columns: Vec::new() }
     }
 
     /// Returns the role of each column, and its value in the rows of the aggregation.
@@ -64,16 +66,28 @@ impl<'s> Fills<'s> {
                     let error = Error::new(GROUPING_ERROR, message);
                     return Err(error.hint("fill the gaps in a subquery").into());
                 }
-                let filled = match call.args.as_slice() {
-                    [value, earlier, fills_nulls] => self.carried(value, earlier, fills_nulls)?,
-                    [value, start, low, end, high] => self.on_line(value, [start, low], [end, high])?,
-                    _ => return Err(Error::internal("a call of gap filling lacks arguments").into()),
-                };
+                let filled = self.filled(call)?;
                 Ok(Transformed::new(filled, true, TreeNodeRecursion::Jump))
             });
             *expr = replaced?.data;
         }
         Ok(())
+    }
+
+    fn filled(&mut self, call: &ScalarFunction) -> Result<Expr> {
+        match call.args.as_slice() {
+            [value, _, fills_nulls, lookback] if is_given(lookback) => {
+                let earlier = self.column(Role::BeforeRange, value);
+                self.carried(value, &earlier, fills_nulls)
+            }
+            [value, earlier, fills_nulls, _] => self.carried(value, earlier, fills_nulls),
+            [value, .., lookback] if is_given(lookback) => self.on_line_across_range(value),
+            [value, start, low, end, high, _] => {
+                let (start, end) = (self.as_window(start)?, self.as_window(end)?);
+                self.on_line(value, [&start, low], [&end, high])
+            }
+            _ => Err(Error::internal("a call of gap filling lacks arguments")),
+        }
     }
 
     fn column(&mut self, role: Role, value: &Expr) -> Expr {
@@ -87,7 +101,9 @@ impl<'s> Fills<'s> {
 
     fn carried(&mut self, value: &Expr, earlier: &Expr, fills_nulls: &Expr) -> Result<Expr> {
         let fills_nulls = match fills_nulls {
-            Expr::Literal(ScalarValue::Boolean(flag), _) => *flag == Some(true),
+            Expr::Literal(ScalarValue::Boolean(flag), _) => {
+                *flag == Some(true) || self.has_empty_windows
+            }
             // The statement is only described.
             Expr::Placeholder(_) => false,
             _ => {
@@ -111,9 +127,19 @@ impl<'s> Fills<'s> {
         previous.clone().is_null().and(self.column(Role::PreviousWithin, &window).is_null())
     }
 
+    fn on_line_across_range(&mut self, value: &Expr) -> Result<Expr> {
+        let time = when(value.clone().is_not_null(), self.window.clone()).end()?;
+        let [[start, low], [end, high]] = [Role::BeforeRange, Role::AfterRange]
+            .map(|role| [self.column(role, &time), self.column(role, value)]);
+        let line = self.on_line(value, [&start, &low], [&end, &high])?;
+        // A range within one window has both points at the same time.
+        let has_no_line = start.eq(end).and(self.column(Role::Null, value).is_null());
+        Ok(when(has_no_line, low).otherwise(line)?)
+    }
+
     fn on_line(&mut self, value: &Expr, earlier: [&Expr; 2], later: [&Expr; 2]) -> Result<Expr> {
         let window = self.window.clone();
-        let (roles, time) = match self.is_timescale {
+        let (roles, time) = match self.is_timescale && !self.has_empty_windows {
             true => ([Role::Previous, Role::Next], window.clone()),
             false => (
                 [Role::PreviousValue, Role::NextValue],
@@ -128,9 +154,8 @@ impl<'s> Fills<'s> {
                     Role::Previous => self.lacks_start(&value),
                     _ => time.clone().is_null(),
                 };
-                let outer_time = self.as_window(outer_time)?;
-                for (own, outer) in [(time, outer_time), (value, outer_value.clone())] {
-                    arguments.push(when(is_missing.clone(), outer).otherwise(own)?);
+                for (own, outer) in [(time, outer_time), (value, outer_value)] {
+                    arguments.push(when(is_missing.clone(), outer.clone()).otherwise(own)?);
                 }
             } else {
                 arguments.extend([time, value]);
@@ -142,6 +167,9 @@ impl<'s> Fills<'s> {
 
     /// Gives the time of a point the form of the windows.
     fn as_window(&self, time: &Expr) -> Result<Expr> {
+        if !is_given(time) {
+            return Ok(time.clone());
+        }
         let (own, form) = (time.get_type(self.schema)?, self.window.get_type(self.schema)?);
         let is_time = |form: &DataType| matches!(form, DataType::Timestamp(..) | DataType::Date32);
         if (own.is_integer() && form.is_integer()) || (is_time(&own) && is_time(&form)) {
