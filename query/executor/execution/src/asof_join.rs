@@ -1,5 +1,6 @@
 //! ASOF JOIN: each row of the left side with that row of the right side whose time is nearest on the
-//! side that MATCH_CONDITION names, among those whose keys are equal; NULLs where there is none.
+//! side that MATCH_CONDITION names, among those whose keys are equal; NULLs where there is none
+//! within the tolerance.
 //!
 //! The analyzer writes it as a left join whose condition calls a marker; the rule puts a node in its place.
 
@@ -10,7 +11,7 @@ use std::sync::Arc;
 
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
-use datafusion::common::{DFSchemaRef, JoinType, Result};
+use datafusion::common::{DFSchemaRef, JoinType, Result, ScalarValue};
 use datafusion::logical_expr::builder::build_join_schema;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::utils::split_conjunction;
@@ -35,6 +36,8 @@ pub struct AsOfJoin {
     /// The times, of the left and of the right, and how the left one compares.
     times: (Expr, Expr),
     op: Operator,
+    /// The greatest distance of the times, in nanoseconds unless they are integers.
+    tolerance: Option<u64>,
     schema: DFSchemaRef,
 }
 
@@ -50,9 +53,10 @@ impl AsOfJoin {
         (left, right): (LogicalPlan, LogicalPlan),
         keys: Vec<(Expr, Expr)>,
         (times, op): ((Expr, Expr), Operator),
+        tolerance: Option<u64>,
     ) -> Result<Self> {
         let schema = build_join_schema(left.schema(), right.schema(), &JoinType::Left)?;
-        Ok(Self { left, right, keys, times, op, schema: Arc::new(schema) })
+        Ok(Self { left, right, keys, times, op, tolerance, schema: Arc::new(schema) })
     }
 }
 
@@ -76,6 +80,7 @@ impl UserDefinedLogicalNodeCore for AsOfJoin {
 
     fn fmt_for_explain(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "AsOfJoin: {} {} {}", self.times.0, self.op, self.times.1)?;
+        self.tolerance.iter().try_for_each(|most| write!(f, ", tolerance={most}"))?;
         self.keys.iter().try_for_each(|(left, right)| write!(f, ", {left} = {right}"))
     }
 
@@ -90,7 +95,7 @@ impl UserDefinedLogicalNodeCore for AsOfJoin {
         let mut keys: Vec<(Expr, Expr)> =
             exprs.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
         let times = keys.pop().ok_or_else(wrong)?;
-        Self::new((left, right), keys, (times, self.op))
+        Self::new((left, right), keys, (times, self.op), self.tolerance)
     }
 
     fn necessary_children_exprs(&self, output: &[usize]) -> Option<Vec<Vec<usize>>> {
@@ -113,10 +118,11 @@ pub fn plan_asof_joins(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPl
     plan.rewrite_up_with_subqueries(&mut rewrite).data()
 }
 
-fn marked(expr: &Expr) -> Option<&Expr> {
+/// Returns the condition of a marker, and its other arguments.
+fn marked(expr: &Expr) -> Option<(&Expr, &[Expr])> {
     match expr {
         Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == MATCH_FUNCTION => {
-            args.first()
+            args.split_first()
         }
         _ => None,
     }
@@ -144,9 +150,13 @@ fn join_of(join: &Join) -> Result<LogicalPlan> {
         }
     };
     let mut keys: Vec<(Expr, Expr)> = join.on.clone();
-    let mut matched = None;
+    let (mut matched, mut tolerance) = (None, None);
     for conjunct in join.filter.as_ref().map(split_conjunction).unwrap_or_default() {
-        let (expr, is_match) = marked(conjunct).map_or((conjunct, false), |inner| (inner, true));
+        let (expr, is_match) =
+            marked(conjunct).map_or((conjunct, false), |(inner, _)| (inner, true));
+        if let Some((_, [Expr::Literal(ScalarValue::UInt64(most), _)])) = marked(conjunct) {
+            tolerance = *most;
+        }
         let Expr::BinaryExpr(BinaryExpr { left, op, right }) = expr else {
             return Err(refused(is_match).into());
         };
@@ -164,7 +174,7 @@ fn join_of(join: &Join) -> Result<LogicalPlan> {
     }
     let matched = matched.ok_or_else(|| refused(true))?;
     let sides = (join.left.as_ref().clone(), join.right.as_ref().clone());
-    let node = Arc::new(AsOfJoin::new(sides, keys, matched)?);
+    let node = Arc::new(AsOfJoin::new(sides, keys, matched, tolerance)?);
     Ok(LogicalPlan::Extension(Extension { node }))
 }
 

@@ -480,6 +480,8 @@ pub(super) fn add_names(tables: &ast::TableWithJoins, names: &mut Vec<ast::Ident
             TableFactor::Table { alias: Some(alias), .. }
             | TableFactor::Derived { alias: Some(alias), .. }
             | TableFactor::Function { alias: Some(alias), .. }
+            | TableFactor::Pivot { alias: Some(alias), .. }
+            | TableFactor::Unpivot { alias: Some(alias), .. }
             | TableFactor::UNNEST { alias: Some(alias), .. }
             | TableFactor::NestedJoin { alias: Some(alias), .. } => names.push(alias.name.clone()),
             TableFactor::Table { name, .. } => {

@@ -1,6 +1,7 @@
 //! FROM: tables, views, subqueries and functions become a plan and a scope. Each has a qualifier of its own in the plan.
 
 mod computed_rows;
+mod crosstab;
 mod functions;
 mod joins;
 mod samples;
@@ -177,8 +178,12 @@ impl Analyzer<'_> {
                 Err(Error::unsupported("JSON_TABLE"))
             }
             ast::TableFactor::XmlTable { .. } => Err(Error::unsupported("XMLTABLE")),
-            ast::TableFactor::Pivot { .. } | ast::TableFactor::Unpivot { .. } => {
-                Err(Error::unsupported("PIVOT or UNPIVOT"))
+            ast::TableFactor::Pivot { table, alias, .. }
+            | ast::TableFactor::Unpivot { table, alias, .. } => {
+                self.count_relations(1)?;
+                let source = self.factor(table, before)?;
+                let rows = self.reshaped(source, factor)?.into_relation();
+                self.relation_of(rows, Entry::default(), alias.as_ref())
             }
             ast::TableFactor::MatchRecognize { .. } => Err(Error::unsupported("MATCH_RECOGNIZE")),
             ast::TableFactor::SemanticView { .. } => Err(Error::unsupported("SEMANTIC_VIEW")),

@@ -8,12 +8,14 @@ mod latest;
 mod list;
 pub(crate) mod literal_rows;
 pub(crate) mod order;
+mod pivots;
 mod released_names;
 pub(crate) mod select;
 mod set_operations;
 pub(crate) mod set_returning;
 mod shared;
 mod ties;
+mod timelines;
 mod windows;
 pub(crate) mod with;
 

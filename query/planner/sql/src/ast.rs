@@ -231,6 +231,8 @@ pub fn name_of(relation: &ast::TableFactor) -> Option<ast::Ident> {
     match relation {
         ast::TableFactor::Table { alias: Some(alias), .. }
         | ast::TableFactor::Function { alias: Some(alias), .. }
+        | ast::TableFactor::Pivot { alias: Some(alias), .. }
+        | ast::TableFactor::Unpivot { alias: Some(alias), .. }
         | ast::TableFactor::Derived { alias: Some(alias), .. } => Some(alias.name.clone()),
         ast::TableFactor::Table { name, .. } => name.0.last()?.as_ident().cloned(),
         _ => None,

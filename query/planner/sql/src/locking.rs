@@ -128,26 +128,19 @@ impl LockedRelations {
     }
 
     fn add_joins(&mut self, from: &ast::TableWithJoins, of: Option<&str>) {
-        let is_meant = |name: Option<String>| of.is_none() || of == name.as_deref();
-        let named = |alias: &Option<ast::TableAlias>| alias.as_ref().map(|alias| fold(&alias.name));
-        for item in
-            std::iter::once(&from.relation).chain(from.joins.iter().map(|join| &join.relation))
-        {
-            match item {
-                ast::TableFactor::Table { name, alias, args: None, .. } => {
-                    let name = parts(name).unwrap_or_default();
-                    if is_meant(named(alias).or_else(|| name.last().cloned())) {
-                        self.names.push(name);
-                    }
-                }
-                ast::TableFactor::Derived { subquery, alias, .. } if is_meant(named(alias)) => {
-                    self.add_body(&subquery.body, None);
-                }
-                ast::TableFactor::NestedJoin { table_with_joins, .. } => {
-                    self.add_joins(table_with_joins, of);
-                }
-                _ => {}
-            }
+        self.add_item(&from.relation, of);
+        from.joins.iter().for_each(|join| self.add_item(&join.relation, of));
+    }
+
+    fn add_item(&mut self, item: &ast::TableFactor, of: Option<&str>) {
+        use ast::TableFactor::{Derived, NestedJoin, Pivot, Table, Unpivot};
+        match item {
+            NestedJoin { table_with_joins, .. } => self.add_joins(table_with_joins, of),
+            _ if of.is_some() && of != crate::ast::name_of(item).as_ref().map(fold).as_deref() => {}
+            Table { name, args: None, .. } => self.names.push(parts(name).unwrap_or_default()),
+            Derived { subquery, .. } => self.add_body(&subquery.body, None),
+            Pivot { table, .. } | Unpivot { table, .. } => self.add_item(table, None),
+            _ => {}
         }
     }
 }

@@ -37,6 +37,7 @@ mod tables;
 mod temporary;
 mod tenants;
 pub mod timescale;
+pub mod tolerance;
 mod transactions;
 pub mod traversals;
 mod upkeep;

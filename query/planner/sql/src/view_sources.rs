@@ -51,12 +51,13 @@ pub fn reading(catalog: &Catalog, view: &View, (database, name): (&str, &str)) -
     names.into_iter().filter_map(note).collect()
 }
 
-/// Returns whether the query of a view has a word, or a join that may mean any column.
+/// Returns whether the query of a view has a word, or a join or a pivot that may mean any column.
 pub fn mentions(view: &View, name: &str) -> bool {
     let tokens = Tokenizer::new(&DIALECT, &view.definition).tokenize().unwrap_or_default();
     tokens.into_iter().any(|token| match token {
         Token::Word(word) => {
-            word.keyword == Keyword::NATURAL || fold(&word.into_ident(Span::empty())) == name
+            matches!(word.keyword, Keyword::NATURAL | Keyword::PIVOT | Keyword::UNPIVOT)
+                || fold(&word.into_ident(Span::empty())) == name
         }
         _ => false,
     })

@@ -46,6 +46,7 @@ struct Compared {
     left: PhysicalExprs,
     right: PhysicalExprs,
     op: Operator,
+    tolerance: Option<u64>,
 }
 
 /// Makes the physical node.
@@ -67,6 +68,7 @@ pub fn plan(
         left: physical(pairs().map(|pair| &pair.0).collect(), node.left.schema())?,
         right: physical(pairs().map(|pair| &pair.1).collect(), node.right.schema())?,
         op: node.op,
+        tolerance: node.tolerance,
     };
     let schema = Arc::clone(node.schema.inner());
     Ok(Arc::new(AsOfJoinExec::new((Arc::clone(left), Arc::clone(right)), schema, compared)))
@@ -102,9 +104,10 @@ impl AsOfJoinExec {
 
 impl DisplayAs for AsOfJoinExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Compared { left, right, op } = &self.compared;
+        let Compared { left, right, op, tolerance } = &self.compared;
         let (time, keys) = (left.len() - 1, left.iter().zip(right).take(left.len() - 1));
         write!(f, "AsOfJoinExec: {} {op} {}", left[time], right[time])?;
+        tolerance.iter().try_for_each(|most| write!(f, ", tolerance={most}"))?;
         keys.into_iter().try_for_each(|(left, right)| write!(f, ", {left} = {right}"))
     }
 }
@@ -233,12 +236,16 @@ impl Table {
         schema: &SchemaRef,
     ) -> Result<RecordBatch> {
         let (keys, times) = keys_and_times(left, &compared.left)?;
+        let tolerance = compared.tolerance.unwrap_or(u64::MAX);
         let mut matches = vec![None; left.num_rows()];
         for (key, rows) in keys.runs() {
             let Some(candidates) = self.times.get(key) else { continue };
             let mut cursor = 0;
             for row in rows.filter(|row| times.is_valid(*row)) {
-                matches[row] = nearest(candidates, times.value(row), compared.op, &mut cursor);
+                let time = times.value(row);
+                matches[row] = nearest(candidates, time, compared.op, &mut cursor)
+                    .filter(|(found, _)| found.abs_diff(time) <= tolerance)
+                    .map(|(_, partner)| partner);
             }
         }
         let rows = UInt32Array::from(matches);
@@ -250,9 +257,14 @@ impl Table {
     }
 }
 
-/// Returns the row whose time is nearest to `time` on the side that `op` names.
+/// Returns the time that is nearest to `time` on the side that `op` names, and its row.
 /// The search begins at `cursor`, where the last one ended, because times mostly ascend.
-fn nearest(times: &[(i64, u32)], time: i64, op: Operator, cursor: &mut usize) -> Option<u32> {
+fn nearest(
+    times: &[(i64, u32)],
+    time: i64,
+    op: Operator,
+    cursor: &mut usize,
+) -> Option<(i64, u32)> {
     let passes_equal = matches!(op, Operator::GtEq | Operator::Lt);
     let is_before = |one: &(i64, u32)| one.0 < time || (passes_equal && one.0 == time);
     let is_ahead = times[..*cursor].last().is_none_or(is_before);
@@ -262,7 +274,7 @@ fn nearest(times: &[(i64, u32)], time: i64, op: Operator, cursor: &mut usize) ->
         _ => times.partition_point(is_before),
     };
     let looks_back = matches!(op, Operator::GtEq | Operator::Gt);
-    times.get(cursor.checked_sub(usize::from(looks_back))?).map(|one| one.1)
+    times.get(cursor.checked_sub(usize::from(looks_back))?).copied()
 }
 
 /// The runs of rows with one key, without those in which a key is NULL: these equal none.
@@ -316,7 +328,7 @@ mod tests {
     fn the_nearest_time_lies_on_the_side_asked_for() {
         let times = [(10, 0), (20, 1), (20, 2), (30, 3)];
         for cursor in 0..=times.len() {
-            let nearest = |time, op| nearest(&times, time, op, &mut { cursor });
+            let nearest = |time, op| nearest(&times, time, op, &mut { cursor }).map(|one| one.1);
             assert_eq!(nearest(20, Operator::GtEq), Some(2));
             assert_eq!(nearest(20, Operator::Gt), Some(0));
             assert_eq!(nearest(20, Operator::LtEq), Some(1));

@@ -8,14 +8,12 @@ use datafusion::logical_expr::{
 
 use values::error::Error;
 
-/// The marker around what MATCH_CONDITION says.
+/// The marker around what MATCH_CONDITION says. A tolerance is its second argument, a `UInt64`.
 pub const MATCH_FUNCTION: &str = "__as_of_match";
 
 /// Makes the marker.
 pub(crate) fn marker() -> ScalarUDF {
-    ScalarUDF::from(Marker {
-        signature: Signature::exact(vec![DataType::Boolean], Volatility::Stable),
-    })
+    ScalarUDF::from(Marker { signature: Signature::variadic_any(Volatility::Stable) })
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]

@@ -1,7 +1,7 @@
 //! Joins: their conditions, the columns that USING merges, and items that read the columns of those before them.
 
-use datafusion::common::{Column, JoinType, TableReference};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Operator};
+use datafusion::common::{Column, DFSchema, JoinType, TableReference};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Operator};
 use datafusion::sql::sqlparser::ast::{self, JoinConstraint, JoinOperator};
 use expressions::functions::asof_match::MATCH_FUNCTION;
 use model::sqlstate::{
@@ -250,8 +250,8 @@ impl Analyzer<'_> {
             self.within(Level::of(beside(&[&left.scope, &right.scope]), Clause::On), |own| {
                 conditions.extend(on.map(|on| own.filter_condition(on, "JOIN/ON")).transpose()?);
                 if let Some(nearest) = nearest {
-                    let nearest = Typed::boolean(own.condition(nearest, "MATCH_CONDITION")?);
-                    conditions.push(own.implementation(MATCH_FUNCTION, vec![nearest])?.expr);
+                    let both = left.plan.schema().join(right.plan.schema())?;
+                    conditions.push(own.match_condition(nearest, &both)?);
                 }
                 Ok(())
             })?;
@@ -291,6 +291,19 @@ impl Analyzer<'_> {
             named.ty = typing::SqlType::of_form(named.ty.form.clone());
         }
         Ok(Source { plan, scope })
+    }
+
+    /// Analyzes the MATCH_CONDITION of an ASOF JOIN, with its TOLERANCE.
+    fn match_condition(&mut self, written: &ast::Expr, sides: &DFSchema) -> Result<Expr> {
+        let (condition, tolerance) = sql::parser::tolerance::split(written);
+        let mut arguments = vec![Typed::boolean(self.condition(condition, "MATCH_CONDITION")?)];
+        // The rule that plans the join refuses any other condition.
+        if let (Some(tree), Expr::BinaryExpr(times)) = (tolerance, &arguments[0].expr) {
+            let (value, form) = (self.expr(tree)?, times.left.get_type(sides)?);
+            let most = self.constant_length("TOLERANCE", value, &form).at(tree)?;
+            arguments.push(Typed::literal(most));
+        }
+        Ok(self.implementation(MATCH_FUNCTION, arguments)?.expr)
     }
 
     fn join_plan(

@@ -160,7 +160,10 @@ impl SkippingQuery {
             {
                 Ok(None)
             }
-            TableFactor::Derived { .. } | TableFactor::NestedJoin { .. } => {
+            TableFactor::Derived { .. }
+            | TableFactor::NestedJoin { .. }
+            | TableFactor::Pivot { .. }
+            | TableFactor::Unpivot { .. } => {
                 let error = Error::unsupported("SKIP LOCKED of a subquery in FROM");
                 Err(error.hint("write the clause in the subquery, or name a table after OF"))
             }

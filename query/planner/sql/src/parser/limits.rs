@@ -224,6 +224,8 @@ fn links(token: &Token) -> bool {
                 | Keyword::INTERSECT
                 | Keyword::EXCEPT
                 | Keyword::JOIN
+                | Keyword::PIVOT
+                | Keyword::UNPIVOT
                 | Keyword::IS
                 | Keyword::LIKE
                 | Keyword::CASE

@@ -6,7 +6,8 @@ use values::error::{Error, Result};
 use values::quoting;
 
 use super::{
-    elements, from_items, insert, latest_on, limits, merge, qualified, spellings, traversals,
+    elements, from_items, insert, latest_on, limits, merge, qualified, spellings, tolerance,
+    traversals,
 };
 
 pub(super) fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan>> {
@@ -19,9 +20,8 @@ pub(super) fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<To
     plan_format(&mut tokens);
     let tokens = traversals::rewrite(crate::locking::tokens::rewrite(tokens));
     values::token::check()?;
-    latest_on::rewrite(insert::rewrite(from_items::rewrite(merge::rewrite(elements::rewrite(
-        tokens,
-    )))))
+    let tokens = insert::rewrite(from_items::rewrite(merge::rewrite(elements::rewrite(tokens))));
+    tolerance::rewrite(latest_on::rewrite(tokens)?)
 }
 
 /// Joins texts with a line end between them to one, as SQL has it, and refuses others side by side: the second would be

@@ -73,6 +73,18 @@ impl VisitorMut for Escapes {
                 with_offset_alias.iter_mut().for_each(identifier);
                 alias
             }
+            TableFactor::Pivot { aggregate_functions, value_source, alias, .. } => {
+                aliases(aggregate_functions);
+                if let ast::PivotValueSource::List(values) = value_source {
+                    aliases(values);
+                }
+                alias
+            }
+            TableFactor::Unpivot { name, columns, alias, .. } => {
+                identifier(name);
+                aliases(columns);
+                alias
+            }
             TableFactor::Derived { alias, .. } | TableFactor::TableFunction { alias, .. } => alias,
             // The planner refuses the others.
             _ => return ControlFlow::Continue(()),
@@ -121,6 +133,10 @@ fn identifier(name: &mut Ident) {
     if let Some(quote @ ('"' | '\'')) = name.quote_style {
         name.value = name.value.replace(quote, &String::from_iter([quote, quote]));
     }
+}
+
+fn aliases(list: &mut [ast::ExprWithAlias]) {
+    list.iter_mut().filter_map(|one| one.alias.as_mut()).for_each(identifier);
 }
 
 fn object_name(name: &mut ObjectName) {

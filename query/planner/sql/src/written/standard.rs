@@ -1,6 +1,7 @@
 //! Writes as SQL has them the clauses that the syntax tree carries in quoted names, so that PostgreSQL reads our views.
 //!
-//! It undoes what [`crate::exclusion`], [`latest_on`], [`traversals`], [`from_items`] and `parser::spellings` do to tokens.
+//! It undoes what [`crate::exclusion`], [`latest_on`], [`tolerance`], [`traversals`], [`from_items`]
+//! and `parser::spellings` do to tokens.
 
 use datafusion::sql::sqlparser::ast::Ident;
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -9,7 +10,7 @@ use values::quoting;
 
 use crate::dialect::DIALECT;
 use crate::exclusion::Exclusion;
-use crate::parser::{from_items, latest_on, traversals};
+use crate::parser::{from_items, latest_on, tolerance, traversals};
 
 /// A token, or a pair of parentheses with what they hold.
 struct Part {
@@ -49,7 +50,7 @@ pub(super) fn text(exact: &str) -> Option<String> {
                 continue;
             }
             Token::RParen => {
-                let within = with_latest_on(parts);
+                let within = with_latest_on(with_tolerances(parts));
                 (parts, part) = around.pop()?;
                 part.text += &closed(&within);
                 part.within = within;
@@ -63,7 +64,7 @@ pub(super) fn text(exact: &str) -> Option<String> {
         }
         parts.push(part);
     }
-    Some(joined(&with_latest_on(parts)))
+    Some(joined(&with_latest_on(with_tolerances(parts))))
 }
 
 fn tokens(text: &str) -> Option<Vec<Part>> {
@@ -89,6 +90,28 @@ fn joined(parts: &[Part]) -> String {
 
 fn items(parts: &[Part]) -> Vec<String> {
     parts.split(|part| part.token == Token::Comma).map(joined).collect()
+}
+
+/// Moves each TOLERANCE from its MATCH_CONDITION to the end of its join.
+fn with_tolerances(parts: Vec<Part>) -> Vec<Part> {
+    const FOLLOWERS: &str = ", ANTI ASOF CROSS EXCEPT FETCH FOR FULL GROUP HAVING INNER INTERSECT \
+        JOIN LEFT LIMIT NATURAL OFFSET ORDER QUALIFY RIGHT SEMI UNION WHERE WINDOW";
+    let (mut written, mut waiting) = (Vec::<Part>::new(), None);
+    for mut part in parts {
+        let word = part.text.trim_start();
+        written.extend(waiting.take_if(|_| FOLLOWERS.split(' ').any(|one| one == word)));
+        if let [name, arguments] = part.within.as_slice()
+            && name.quoted_name() == Some(tolerance::TOLERANCE)
+            && let [condition, distance] = items(&arguments.within).as_slice()
+        {
+            let text = format!(" TOLERANCE {distance}");
+            waiting = Some(Part { token: Token::EOF, text, within: Vec::new() });
+            part.text = format!(" ({condition})");
+        }
+        written.push(part);
+    }
+    written.extend(waiting);
+    written
 }
 
 /// Moves each LATEST ON from the TOP of its SELECT to its own place.
