@@ -11,6 +11,7 @@ use datafusion::logical_expr::{LogicalPlan, UserDefinedLogicalNode};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
 use expressions::gap_fill::GapFill;
+use timelines::node::Spread;
 
 use crate::apply::{self, Apply};
 use crate::asof_join::{self, AsOfJoin};
@@ -19,6 +20,9 @@ use crate::gap_fill;
 use crate::lazy_conditions::lazy_plan;
 use crate::opaque_terms::with_opaque_terms;
 use crate::plan_nodes::PlannedPlan;
+use crate::timelines::exec as spread;
+use crate::timelines::neighbours::seek_neighbours;
+use crate::unordered_frames::with_serial_windows;
 use crate::window_states::history::{mark_windowed, may_have_history};
 
 /// DataFusion's planner, with our nodes.
@@ -40,12 +44,16 @@ impl Planner {
     ) -> PlannedPlan<'a> {
         Box::pin(async move {
             let planner = DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Nodes)]);
+            let near = seek_neighbours(plan, session).await?;
+            let plan = near.as_ref().unwrap_or(plan);
             let marked =
                 may_have_history(plan)?.then(|| mark_windowed(plan.clone())).transpose()?;
             let plan = marked.as_ref().unwrap_or(plan);
             let lazy = lazy_plan(plan)?;
             let plan = lazy.as_ref().unwrap_or(plan);
             let opaque = with_opaque_terms(plan)?;
+            let serial = with_serial_windows(plan, session)?;
+            let session = serial.as_ref().map_or(session, |state| state);
             planner.create_physical_plan(opaque.as_ref().unwrap_or(plan), session).await
         })
     }
@@ -72,6 +80,9 @@ impl ExtensionPlanner for Nodes {
         }
         if let (Some(node), [input]) = (node.as_any().downcast_ref::<Apply>(), inputs) {
             return apply::plan(node, Arc::clone(input), session, context).map(Some);
+        }
+        if let (Some(node), [input]) = (node.as_any().downcast_ref::<Spread>(), inputs) {
+            return spread::plan(node, Arc::clone(input), session, context).map(Some);
         }
         match node.as_any().downcast_ref::<AsOfJoin>() {
             Some(node) => asof_join::plan(node, inputs, session).map(Some),

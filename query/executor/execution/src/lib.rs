@@ -10,6 +10,7 @@
 //! | `statistics_aggregate` | groups that statistics of files answer                        |
 //! | `window_states`        | groups by windows of time that stored states answer           |
 //! | `gap_fill`             | rows for windows in which there was none                      |
+//! | `timelines`            | aggregates that see across the edges of windows               |
 //! | `time_series`          | `generate_series` of timestamps in FROM                       |
 //! | `apply`                | subqueries that run for each outer row                        |
 //! | `range_join`           | joins of a value with the ranges that hold it                 |
@@ -18,6 +19,7 @@
 //! | `widening`             | the first rows by time, from as few times as possible         |
 //! | `lazy_conditions`      | AND and OR that keep rows from a term which would fail        |
 //! | `opaque_terms`         | terms of filters that the physical planner must not look into |
+//! | `unordered_frames`     | the order of rows for a ROWS frame that names none            |
 //! | `extension_planner`    | physical nodes of our own logical ones                        |
 //! | `plan_nodes`           | what our nodes of plans share                                 |
 //! | `async_methods`        | async methods of traits, in a form that compiles quickly      |
@@ -49,5 +51,7 @@ pub mod statistics_aggregate;
 pub mod storage_error;
 pub mod table;
 pub mod time_series;
+pub mod timelines;
+mod unordered_frames;
 pub mod widening;
 pub mod window_states;

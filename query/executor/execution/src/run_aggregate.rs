@@ -43,6 +43,8 @@ use datafusion::physical_plan::{
 };
 use expressions::walk::Walk;
 use futures::{StreamExt, TryStreamExt, stream};
+use timelines::aggregate::READINGS;
+use timelines::options::SERIES;
 use values::error::Error;
 
 use crate::plan_nodes::{each_once, recomputed};
@@ -177,7 +179,15 @@ fn rows_to_fold(aggregate: &AggregateExec) -> Arc<dyn ExecutionPlan> {
     let input = aggregate.input();
     let Some(scan) = input.downcast_ref::<TskvScanExec>() else { return Arc::clone(input) };
     let keys = aggregate.group_expr().expr().iter().map(|(key, _)| Arc::clone(key));
-    let arguments = aggregate.aggr_expr().iter().flat_map(inputs_of);
+    let arguments = aggregate.aggr_expr().iter().flat_map(|function| {
+        // To a summary of readings, the strings that name its series are keys too.
+        let is_key = |at: usize, input: &Arc<dyn PhysicalExpr>| {
+            let is_string = input.data_type(&scan.schema()).is_ok_and(|form| form.is_string());
+            function.fun().name() == READINGS && at >= SERIES && input.is::<Column>() && is_string
+        };
+        let inputs = inputs_of(function).into_iter().enumerate();
+        inputs.filter_map(move |(at, input)| (!is_key(at, &input)).then_some(input))
+    });
     let filters = aggregate.filter_expr().iter().flatten().map(Arc::clone);
     let worked_on = keys.filter(|key| !key.is::<Column>()).chain(arguments).chain(filters);
     let columns: HashSet<Column> = worked_on.flat_map(|expr| collect_columns(&expr)).collect();
@@ -463,7 +473,7 @@ impl RunAggregator {
     }
 }
 
-fn is_same_key(last: &[ArrayRef], keys: &[ArrayRef]) -> Result<bool> {
+pub(crate) fn is_same_key(last: &[ArrayRef], keys: &[ArrayRef]) -> Result<bool> {
     for (last, key) in last.iter().zip(keys) {
         let compare = make_comparator(last, key, SortOptions::default())?;
         if compare(0, 0).is_ne() {

@@ -66,6 +66,8 @@ pub(crate) struct ReadTable {
     reads_history: bool,
     /// Whether it yields the expired rows that are still stored, and no downsampled states.
     reads_hidden: bool,
+    /// Whether the query has not asked for these times, so that it misses no downsampled ones.
+    is_outside_range: bool,
     key_filters: Vec<KeyFilter>,
     ends: Option<ends::NeededEnds>,
 }
@@ -232,6 +234,7 @@ impl TskvTable {
                 schema,
                 reads_history: false,
                 reads_hidden: false,
+                is_outside_range: false,
                 key_filters: Vec::new(),
                 ends: None,
             },
@@ -267,6 +270,12 @@ impl TskvTable {
     /// Returns the table as an aggregation by windows of time reads it.
     pub(crate) fn with_history(&self) -> Self {
         Self { table: ReadTable { reads_history: true, ..self.table.clone() }, ..self.clone() }
+    }
+
+    /// Returns the table as it is read for the neighbours of a query's range.
+    pub(crate) fn outside_range(mut self) -> Self {
+        self.table.is_outside_range = true;
+        self
     }
 
     /// Returns whether its database has a TTL or a downsampled bucket.
@@ -417,8 +426,8 @@ impl TableRead {
             ),
             false => Vec::new(),
         };
-        let mut history =
-            History::new(&catalog, (table, asked), &bands, thin).filter(|_| !reads_expired);
+        let mut history = History::new(&catalog, (table, asked), &bands, thin)
+            .filter(|_| !reads_expired && !self.table.is_outside_range);
         if let Some(history) = &mut history {
             for band in bands.iter().filter(|_| self.table.reads_history) {
                 let request = ScanRequest { times: band.times, ..request.clone() };
@@ -435,6 +444,7 @@ impl TableRead {
         let tags: Vec<String> = table.tags().map(|tag| tag.name.clone()).collect();
         let bucket_times =
             scans.parts.iter().fold(TimeRange::EMPTY, |all, part| all.hull(&part.times));
+        let bucket_starts = scans.parts.iter().map(|part| part.times.min).collect();
         let options = ScanOptions {
             tags: &tags,
             time: table.time_name(),
@@ -444,9 +454,9 @@ impl TableRead {
             stage_rows_min: options.stage_rows_min,
         };
         let scan = TskvScanExec::new(&table.name, request, scans, options)?;
-        let is_on = !database.options.windows_off;
+        let (is_on, unused) = (!database.options.windows_off, StateUse::default());
         let states =
-            StateUse { is_on, asked, bucket_times, tags, history, query: None, reading: None };
+            StateUse { is_on, asked, bucket_times, bucket_starts, tags, history, ..unused };
         let scan = if self.table.key_filters.is_empty() { scan } else { scan.estimated() };
         Ok(Some(self.seek_ends(scan.with_state_use(states), bound_values)))
     }

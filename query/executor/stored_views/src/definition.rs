@@ -28,7 +28,8 @@ use crate::rows::ViewRows;
 use crate::sides::Side;
 
 /// Functions that take instants, and ask no setting of the session.
-const OF_INSTANTS: [&str; 12] = [
+const OF_INSTANTS: [&str; 13] = [
+    timelines::aggregate::READINGS,
     "time_bucket",
     "date_bin",
     TIMEZONE,
@@ -266,7 +267,10 @@ impl Survey {
                 .get(5)
                 .is_none_or(|zone| zone.as_literal().is_some_and(ScalarValue::is_null)),
             Expr::ScalarFunction(call) => OF_INSTANTS.contains(&call.name()),
-            Expr::AggregateFunction(call) => OF_INSTANTS.contains(&call.func.name()),
+            Expr::AggregateFunction(call) => {
+                let name = call.func.name();
+                OF_INSTANTS.contains(&name) || toolkit::is_registered_aggregate(name)
+            }
             Expr::TryCast(_) | Expr::WindowFunction(_) => false,
             _ => true,
         };

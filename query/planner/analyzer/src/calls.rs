@@ -1,6 +1,7 @@
 //! Calls as they are written: their arguments and clauses, and the forms that SQL spells with keywords.
 
 mod aggregates;
+pub(crate) mod analytics;
 mod buckets;
 mod by_row;
 mod definitions;
@@ -10,6 +11,7 @@ mod extensions;
 mod finished;
 mod floats;
 mod frames;
+pub(crate) mod geography;
 mod implementations;
 mod keys;
 mod named_arguments;
@@ -18,8 +20,11 @@ mod overloads;
 mod postgresql;
 mod routines;
 pub(crate) mod sets;
+mod signals;
+mod timelines;
 mod times;
 mod timescale;
+pub(crate) mod toolkit;
 mod variadic;
 mod wide_times;
 mod windows;
@@ -44,6 +49,13 @@ pub(crate) use windows::named_windows;
 /// Functions that the optimizer writes as a CASE which names their arguments twice.
 const COALESCES: [&str; 4] = ["coalesce", "nvl", "nvl2", "ifnull"];
 
+/// The arguments of a call: first those without a name.
+#[derive(Clone)]
+pub(crate) struct Arguments {
+    pub(crate) values: Vec<Typed>,
+    pub(crate) named: Vec<(String, Typed)>,
+}
+
 /// What a call has beside its arguments.
 #[derive(Clone, Default)]
 pub(crate) struct Clauses {
@@ -62,7 +74,15 @@ pub(crate) struct Clauses {
 pub(crate) fn function_name(name: &ast::ObjectName) -> Result<String> {
     Ok(match parts(name)?.as_slice() {
         [schema, name] if schema == PG_CATALOG || schema == "information_schema" => name.clone(),
-        [schema, name] if schema == "public" && extensions::has_function(name) => name.clone(),
+        [schema, name]
+            if schema == "public"
+                && (extensions::has_function(name) || analytics::is_in_public(name)) =>
+        {
+            name.clone()
+        }
+        [schema, name] if schema == ::geography::SCHEMA && analytics::has_function(name) => {
+            name.clone()
+        }
         path => path.join("."),
     })
 }
@@ -151,32 +171,46 @@ impl Analyzer<'_> {
             return Ok(value);
         }
         // Within an aggregate, a name is never an alias of the select list.
-        let is_aggregate = self.is_aggregate(&called, list.len());
+        let is_aggregate =
+            self.is_aggregate(&called, list.len()) || analytics::is_aggregate(&called);
         let prefers_aliases = self.level()?.prefers_aliases;
         self.level()?.prefers_aliases &= !is_aggregate;
         clauses.within_group = self.sort_keys(within_group)?;
-        let mut arguments = match called.as_str() {
+        let given = match called.as_str() {
             "coalesce" => self.nested(Nested::Coalesces, |own| {
-                own.arguments(&called, flattened(list), &mut clauses)
+                own.written_arguments(&called, flattened(list), &mut clauses)
             })?,
-            other if COALESCES.contains(&other) => {
-                self.nested(Nested::Coalesces, |own| own.arguments(&called, list, &mut clauses))?
-            }
-            _ => self.arguments(&called, list, &mut clauses)?,
+            other if COALESCES.contains(&other) => self.nested(Nested::Coalesces, |own| {
+                own.written_arguments(&called, list, &mut clauses)
+            })?,
+            _ => self.written_arguments(&called, list, &mut clauses)?,
         };
         clauses.order = self.sort_keys(order)?;
-        arguments.extend(clauses.within_group.iter().map(|key| key.value.clone()));
         clauses.filter =
             filter.as_deref().map(|filter| self.condition(filter, "FILTER")).transpose()?;
         clauses.window = over.as_ref().map(|over| self.window(over)).transpose()?;
         self.level()?.prefers_aliases = prefers_aliases;
+        self.resolved_call(&called, given, &clauses)
+    }
+
+    /// Finds the function of a call whose arguments and clauses are analyzed.
+    fn resolved_call(
+        &mut self,
+        called: &str,
+        given: Arguments,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        if let Some(value) = self.analytic_call(called, &given, clauses)? {
+            return Ok(value);
+        }
+        let mut arguments = self.positional(called, given, clauses)?;
+        arguments.extend(clauses.within_group.iter().map(|key| key.value.clone()));
         match called.strip_prefix(OWN).and_then(|rest| rest.strip_prefix('.')) {
             Some(own) if self.context.arguments.is_some() => self.implementation(own, arguments),
-            _ if sql::parameters::COUNTING.contains(&called.as_str()) => Ok(Typed {
-                origin: Origin::Count,
-                ..self.overloaded(&called, arguments, &clauses)?
-            }),
-            _ => self.overloaded(&called, arguments, &clauses),
+            _ if sql::parameters::COUNTING.contains(&called) => {
+                Ok(Typed { origin: Origin::Count, ..self.overloaded(called, arguments, clauses)? })
+            }
+            _ => self.overloaded(called, arguments, clauses),
         }
     }
 
@@ -218,10 +252,24 @@ impl Analyzer<'_> {
         list: impl IntoIterator<Item = &'t ast::FunctionArg>,
         clauses: &mut Clauses,
     ) -> Result<Vec<Typed>> {
+        let given = self.written_arguments(called, list, clauses)?;
+        self.positional(called, given, clauses)
+    }
+
+    /// Analyzes the arguments of a call.
+    pub(crate) fn written_arguments<'t>(
+        &mut self,
+        called: &str,
+        list: impl IntoIterator<Item = &'t ast::FunctionArg>,
+        clauses: &mut Clauses,
+    ) -> Result<Arguments> {
         let (mut values, mut named) = (Vec::new(), Vec::new());
         for argument in list {
             match name_and_value(argument)? {
-                (Some(name), Ok(tree)) => named.push((name, self.expr(tree)?)),
+                (Some(name), Ok(tree)) => {
+                    let bounds = self.written_bounds(called, tree)?;
+                    named.push((name, bounds.map_or_else(|| self.expr(tree), Ok)?));
+                }
                 (None, _) if !named.is_empty() => {
                     return Err(Error::syntax("positional argument cannot follow named argument"));
                 }
@@ -243,6 +291,16 @@ impl Analyzer<'_> {
                 }
             }
         }
+        Ok(Arguments { values, named })
+    }
+
+    pub(crate) fn positional(
+        &mut self,
+        called: &str,
+        given: Arguments,
+        clauses: &Clauses,
+    ) -> Result<Vec<Typed>> {
+        let Arguments { values, named } = given;
         if named.is_empty() {
             return Ok(values);
         }
@@ -260,6 +318,9 @@ impl Analyzer<'_> {
     }
 
     fn argument(&mut self, called: &str, tree: &ast::Expr) -> Result<Typed> {
+        if let Some(bounds) = self.written_bounds(called, tree)? {
+            return Ok(bounds);
+        }
         let value = self.expr(tree)?;
         match bare(tree) {
             ast::Expr::Identifier(name)

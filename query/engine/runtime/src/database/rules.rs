@@ -161,6 +161,8 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         // The rest matches the final sorts, limits and partial aggregates.
         needed(Physical("generated_order", own::generated_order::keep_order)),
         faster(Physical("far_pages", own::far_pages::spill_large_offset)),
+        // Before the rules that remove exchanges, because it changes the number of partitions.
+        faster(Physical("fold_readings", execution::timelines::ordered::fold_readings)),
         // Before `aggregate_runs`, which replaces the partial aggregate that it looks for.
         faster(Physical("known_groups", execution::statistics_aggregate::use_statistics)),
         // After `use_statistics`, which adds partitions.

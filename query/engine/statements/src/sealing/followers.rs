@@ -27,7 +27,8 @@ impl Followers {
             return Ok(Self::default());
         };
         let has_using = matches!(&step.rows, Some(RowsChange::Keep(using)) if !using.is_empty());
-        if !has_using && !has_new_type(old, new) {
+        let has_same_tags = old.tags().map(|tag| tag.id).eq(new.tags().map(|tag| tag.id));
+        if !has_using && !has_new_type(old, new) && has_same_tags {
             return Ok(Self::default());
         }
         let all = Self::of(session, old.id).await?;

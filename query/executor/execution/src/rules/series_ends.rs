@@ -21,7 +21,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
-    Aggregate, Expr, Filter, Join, JoinType, LogicalPlan, Operator, Sort,
+    Aggregate, Expr, Filter, Join, JoinType, LogicalPlan, Operator, Sort, SortExpr,
 };
 use datafusion::optimizer::OptimizerConfig;
 
@@ -44,6 +44,11 @@ impl Mark {
         self.path.push(input);
         self
     }
+
+    fn put_into(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let path = Vec::from_iter(self.path.iter().rev().copied());
+        with_table(plan, &path, &|_| Arc::new(self.table.clone()))
+    }
 }
 
 /// Tells the scans below a node which rows it needs.
@@ -56,10 +61,17 @@ pub fn seek_series_ends(
         other => Vec::from_iter(of_only_input(other).map(|mark| mark.below(0))),
     };
     for mark in &marks {
-        let path = Vec::from_iter(mark.path.iter().rev().copied());
-        plan = with_table(plan, &path, &|_| Arc::new(mark.table.clone()))?;
+        plan = mark.put_into(plan)?;
     }
     Ok(Transformed::new_transformed(plan, !marks.is_empty()))
+}
+
+/// Returns a plan that may leave out all but the first rows of each key by a sort of the time.
+pub(crate) fn with_ends(plan: &LogicalPlan, keys: &[Expr], order: SortExpr) -> Option<LogicalPlan> {
+    let mut demand = Demand::any_row();
+    demand.order_by(plan, &[order], |sort| !sort.asc)?;
+    demand.add_keys(plan, keys)?;
+    demand.pass_to(plan)?.put_into(plan.clone()).ok()
 }
 
 fn of_only_input(plan: &LogicalPlan) -> Option<Mark> {

@@ -55,6 +55,8 @@ pub(crate) struct StateUse {
     pub(crate) asked: TimeRange,
     /// The times of the buckets that are read.
     pub(crate) bucket_times: TimeRange,
+    /// The first time of each of them.
+    pub(crate) bucket_starts: Vec<i64>,
     /// The table's tags, in order.
     pub(crate) tags: Vec<String>,
     pub(crate) history: Option<History>,
@@ -79,6 +81,7 @@ impl Default for StateUse {
             is_on: false,
             asked: TimeRange::EMPTY,
             bucket_times: TimeRange::EMPTY,
+            bucket_starts: Vec::new(),
             tags: Vec::new(),
             history: None,
             query: None,
@@ -90,6 +93,10 @@ impl Default for StateUse {
 impl TskvScanExec {
     pub(crate) fn with_state_use(self, states: StateUse) -> Self {
         Self { states, ..self }
+    }
+
+    pub(crate) fn state_use(&self) -> &StateUse {
+        &self.states
     }
 
     /// Returns whether it yields states.

@@ -21,6 +21,8 @@ use expressions::walk::{Walk, WalkPlan};
 use model::time::{DAY_NS, SECOND_NS};
 use model::{TimeRange, sqlstate};
 use serde::{Deserialize, Serialize};
+use timelines::aggregate::READINGS;
+use timelines::options::SERIES;
 use values::error::{Error, Result};
 use values::numeric::arrays::{cast, is_free};
 use values::time_zone::Zone;
@@ -48,6 +50,9 @@ pub(super) struct Layout {
     zone: String,
     /// The sum of the windows of the samples.
     windows: Option<i64>,
+    /// The columns that name the series of readings, by the names that they had at first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    series: Vec<String>,
 }
 
 /// Why the plan of a view is another one.
@@ -88,6 +93,12 @@ impl Sealed {
     async fn carry_over(&self, new: &Self, change: Change) -> Result<Edit> {
         let mut edit = self.table.edit();
         let Some(old) = self.layout().await? else { return Ok(edit) };
+        if let Some((own, other)) = self.series_names().zip(new.series_names())
+            && own != other
+        {
+            let error = self.cannot_follow("other columns would name the series of their readings");
+            return Err(error.hint("name the present ones in the view's query, with series => (…)"));
+        }
         let mut layout = Layout { next_slot: old.next_slot, ..new.first_layout()? };
         let (old_names, old_texts) = (self.names()?, self.texts(change)?);
         let (names, texts) = (new.names()?, new.texts(change)?);
@@ -148,6 +159,13 @@ impl Sealed {
         Ok(edit)
     }
 
+    /// Returns the columns that name the series within its summaries of readings, if it has any.
+    fn series_names(&self) -> Option<Vec<&str>> {
+        let summary = self.measures.calls.iter().find(|call| call.func.name() == READINGS)?;
+        let columns = summary.params.args.iter().skip(SERIES).filter_map(Expr::try_as_col);
+        Some(columns.map(|column| column.name()).collect())
+    }
+
     /// Returns the stored layout, unless nothing is sealed.
     pub(super) async fn layout(&self) -> Result<Option<Layout>> {
         let entry = match self.table.select(&|entry| entry.kind == Kind::Layout).as_slice() {
@@ -183,6 +201,7 @@ impl Sealed {
             next_slot,
             zone: self.zone(),
             windows: self.sampled_windows(),
+            series: self.series_names().into_iter().flatten().map(str::to_owned).collect(),
         })
     }
 
@@ -198,6 +217,12 @@ impl Sealed {
         };
         if layout.keys != self.rows.aggregation.node.group_expr.len() {
             return Err(mismatch(format!("{} group keys", layout.keys)));
+        }
+        let has_moved = |(at, name)| {
+            layout.series.iter().position(|one| one == name).is_some_and(|own| own != at)
+        };
+        if self.series_names().into_iter().flatten().enumerate().any(has_moved) {
+            return Err(mismatch(format!("series by ({})", layout.series.join(", "))));
         }
         let mut slots: Vec<_> = (0..layout.keys).map(|at| at.to_string()).collect();
         for (at, name) in self.names()?.iter().enumerate() {
@@ -272,8 +297,10 @@ impl Sealed {
             let function = call.func.name().split(' ').next().unwrap_or_default();
             let (function, params) = (function.trim_start_matches(NUMERIC), &call.params);
             let distinct = if params.distinct { "distinct " } else { "" };
-            let mut name =
-                format!("{function}({distinct}{})", numbered(params.args.iter().collect())?);
+            // The tags that name a series are left out, because a write may add one.
+            let arguments =
+                params.args.iter().take(if function == READINGS { SERIES } else { usize::MAX });
+            let mut name = format!("{function}({distinct}{})", numbered(arguments.collect())?);
             if !params.order_by.is_empty() {
                 name = format!(
                     "{name} order({})",

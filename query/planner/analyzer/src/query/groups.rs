@@ -22,7 +22,7 @@ use values::error::{Error, Result};
 use super::list::Item;
 use super::order::{named_item, written_item};
 use super::select::Block;
-use super::{equal_rows, extended, set_returning};
+use super::{equal_rows, extended, set_returning, timelines};
 use crate::analyzer::{Analyzer, UniqueNames};
 use crate::catalog::{Mention, Resolved};
 use crate::errors::{INVALID_RECURSION, Located};
@@ -561,10 +561,11 @@ impl Analyzer<'_> {
             aggregates.push(count(lit(1_i64)));
         }
         let node = Aggregate::try_new(Arc::new(input), groups, aggregates)?;
-        if has_sets {
-            without_set_number(LogicalPlan::Aggregate(node))
-        } else {
-            self.with_gaps_filled(equal_rows::grouped(node, &functions)?, block)
-        }
+        let has_timelines = timelines::has_timelines(&node);
+        let plan = match has_sets {
+            true => without_set_number(LogicalPlan::Aggregate(node))?,
+            false => self.with_gaps_filled(equal_rows::grouped(node, &functions)?, block)?,
+        };
+        if has_timelines { self.with_timelines(plan) } else { Ok(plan) }
     }
 }

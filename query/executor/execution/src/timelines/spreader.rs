@@ -1,0 +1,193 @@
+//! Collects the runs of each series from batches of groups, and yields their pieces as batches.
+//!
+//! It holds the runs of one combination of the keys that tell series apart, and of one batch.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, Float64Array, Int64Array, UInt64Array, make_comparator,
+    new_null_array,
+};
+use datafusion::arrow::compute::{cast, interleave, partition};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::Result;
+use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::physical_plan::ExecutionPlan;
+use timelines::calendar::ticks;
+use timelines::pieces::{GroupRun, Piece, pieces};
+use timelines::summary::entries;
+
+use super::exec::SpreadExec;
+use crate::gap_fill::value_of;
+use crate::run_aggregate::is_same_key;
+
+const BATCH_ROWS: usize = 8_192;
+const TIES: &str = "a series has different readings at the same time, of which only the greatest \
+    counts: if they come from different sources, name these with series => column";
+const MOVES: &str = "a series has several values in a column of GROUP BY, and each step counts for its \
+    earlier one: if that column tells series apart, add it to series => (…)";
+
+pub(super) struct Spreader {
+    node: SpreadExec,
+    /// The keys of the batches that runs and pieces refer to, from the one with `first_batch` on.
+    keys: Vec<Vec<ArrayRef>>,
+    first_batch: usize,
+    /// The series keys of the last row, and the batch in which they begin.
+    open_keys: Option<(Vec<ArrayRef>, usize)>,
+    /// For each measure, the runs of each series with these keys.
+    open: Vec<BTreeMap<Box<[u8]>, Vec<GroupRun>>>,
+    /// Complete series and their pieces, each with its measure.
+    complete: VecDeque<(usize, Vec<GroupRun>)>,
+    pieces: VecDeque<(usize, Piece)>,
+    runs_count: usize,
+    memory: MemoryReservation,
+}
+
+impl Spreader {
+    pub(super) fn new(node: SpreadExec, memory: MemoryReservation) -> Self {
+        Self {
+            open: vec![BTreeMap::new(); node.measures.len()],
+            node,
+            keys: Vec::new(),
+            first_batch: 0,
+            open_keys: None,
+            complete: VecDeque::new(),
+            pieces: VecDeque::new(),
+            runs_count: 0,
+            memory,
+        }
+    }
+
+    /// Takes the summaries of some groups, and returns the rest of their rows. No piece may be left.
+    pub(super) fn add(&mut self, groups: &RecordBatch) -> Result<RecordBatch> {
+        if let Some((_, needed)) = self.open_keys {
+            self.keys.drain(..needed - self.first_batch);
+            self.first_batch = needed;
+        }
+        let (columns, batch) = (groups.columns(), self.first_batch + self.keys.len());
+        self.keys.push(columns[..self.node.keys_count].to_vec());
+        let series_keys = &columns[..self.node.series_keys_count];
+        let stretches = match series_keys {
+            [] => std::iter::once(0..groups.num_rows()).collect(),
+            _ => partition(series_keys)?.ranges(),
+        };
+        for rows in stretches {
+            let keys = Vec::from_iter(series_keys.iter().map(|key| key.slice(rows.start, 1)));
+            match &self.open_keys {
+                Some((open, _)) if rows.start == 0 && is_same_key(open, &keys)? => {}
+                _ => {
+                    self.complete_open_series();
+                    self.open_keys = Some((keys, batch));
+                }
+            }
+            self.add_runs(columns, batch, rows)?;
+        }
+        self.reserve()?;
+        let (schema, mut kept) = (self.node.schema(), columns[..=self.node.time].to_vec());
+        let of_pieces = schema.fields()[kept.len()..].iter();
+        kept.extend(of_pieces.map(|field| new_null_array(field.data_type(), groups.num_rows())));
+        Ok(RecordBatch::try_new(schema, kept)?)
+    }
+
+    fn add_runs(&mut self, columns: &[ArrayRef], batch: usize, rows: Range<usize>) -> Result<()> {
+        let (times, mut has_ties) = (&columns[self.node.time], false);
+        for (summaries, open) in columns[self.node.time + 1..].iter().zip(&mut self.open) {
+            let summaries = summaries.as_binary::<i64>();
+            for row in rows.clone().filter(|row| summaries.is_valid(*row)) {
+                let (group, is_outside) = ((batch, row), times.is_null(row));
+                for entry in entries(summaries.value(row)) {
+                    let entry = entry?;
+                    has_ties |= entry.has_ties && !is_outside;
+                    let runs = entry.runs().map(|run| GroupRun { run, group, is_outside });
+                    self.runs_count += runs.len();
+                    match open.get_mut(entry.series) {
+                        Some(known) => known.extend(runs),
+                        None => drop(open.insert(entry.series.into(), runs.collect())),
+                    }
+                }
+            }
+        }
+        if has_ties {
+            self.node.notices.add_late(TIES.to_owned());
+        }
+        Ok(())
+    }
+
+    fn complete_open_series(&mut self) {
+        for (measure, open) in self.open.iter_mut().enumerate() {
+            self.complete.extend(std::mem::take(open).into_values().map(|runs| (measure, runs)));
+        }
+    }
+
+    fn reserve(&self) -> Result<()> {
+        let pieces_bytes = self.pieces.capacity() * size_of::<(usize, Piece)>();
+        self.memory.try_resize(self.runs_count * size_of::<GroupRun>() + pieces_bytes)
+    }
+
+    /// Notes that no more groups come, and returns the next pieces.
+    pub(super) fn finish(&mut self) -> Result<Option<RecordBatch>> {
+        self.complete_open_series();
+        self.next_pieces()
+    }
+
+    /// Returns pieces of the series that are complete, if any are left.
+    pub(super) fn next_pieces(&mut self) -> Result<Option<RecordBatch>> {
+        let ends =
+            self.node.measures.iter().map(|(_, until)| {
+                Ok(ticks(&value_of(until)?.to_array()?)?.iter().next().flatten())
+            });
+        let ends = ends.collect::<Result<Vec<_>>>()?;
+        while self.pieces.len() < BATCH_ROWS
+            && let Some((measure, mut runs)) = self.complete.pop_front()
+        {
+            if self.moves(&runs)? {
+                self.node.notices.add_late(MOVES.to_owned());
+            }
+            let rule = self.node.measures[measure].0;
+            let found = pieces(&mut runs, rule, ends[measure], &mut self.node.calendar)?;
+            self.pieces.extend(found.into_iter().map(|piece| (measure, piece)));
+            self.runs_count -= runs.len();
+        }
+        self.reserve()?;
+        let next = Vec::from_iter(self.pieces.drain(..BATCH_ROWS.min(self.pieces.len())));
+        (!next.is_empty()).then(|| self.batch_of(&next)).transpose()
+    }
+
+    /// Returns whether the runs of a series differ in a key.
+    fn moves(&self, runs: &[GroupRun]) -> Result<bool> {
+        let Some(&GroupRun { group: (batch, row), .. }) = runs.first() else { return Ok(false) };
+        for at in self.node.series_keys_count..self.node.keys_count {
+            let key = |batch: usize| &self.keys[batch - self.first_batch][at];
+            for same in runs.chunk_by(|one, next| one.group.0 == next.group.0) {
+                let order = make_comparator(key(batch), key(same[0].group.0), Default::default())?;
+                if same.iter().any(|one| order(row, one.group.1).is_ne()) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    fn batch_of(&self, measured: &[(usize, Piece)]) -> Result<RecordBatch> {
+        let (schema, pieces) = (self.node.schema(), || measured.iter().map(|(_, piece)| piece));
+        let groups =
+            Vec::from_iter(pieces().map(|one| (one.group.0 - self.first_batch, one.group.1)));
+        let mut columns = Vec::new();
+        for at in 0..self.node.keys_count {
+            let keys = Vec::from_iter(self.keys.iter().map(|batch| batch[at].as_ref()));
+            columns.push(interleave(&keys, &groups)?);
+        }
+        let aggregates = schema.fields()[self.node.keys_count..self.node.time].iter();
+        columns.extend(aggregates.map(|field| new_null_array(field.data_type(), groups.len())));
+        let times = Int64Array::from_iter_values(pieces().map(|piece| piece.time));
+        columns.extend([
+            cast(&times, schema.field(self.node.time).data_type())?,
+            Arc::new(UInt64Array::from_iter_values(measured.iter().map(|(at, _)| *at as u64))),
+            Arc::new(Float64Array::from_iter_values(pieces().map(|piece| piece.amount))),
+            Arc::new(Float64Array::from_iter_values(pieces().map(|piece| piece.covered))),
+        ]);
+        Ok(RecordBatch::try_new(schema, columns)?)
+    }
+}

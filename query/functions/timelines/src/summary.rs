@@ -1,0 +1,89 @@
+//! The tracks of one group as bytes: the partial and the final result of the aggregate.
+// FORMAT: docs/formats/readings.md, v1
+
+use model::sqlstate::DATA_CORRUPTED;
+use values::error::{Error, Result};
+
+use crate::curve::Reading;
+use crate::run::Run;
+use crate::track::Track;
+
+const VERSION: u8 = 1;
+const READING_BYTES: usize = 16;
+const RUN_BYTES: usize = 2 * READING_BYTES + 24;
+
+/// One series within a summary.
+pub struct Entry<'a> {
+    /// What tells it from the other series of its group.
+    pub series: &'a [u8],
+    /// Whether two different readings had one time.
+    pub has_ties: bool,
+    readings: &'a [u8],
+    runs: &'a [u8],
+}
+
+/// Appends a closed track to a summary, unless it is empty.
+pub(crate) fn write(series: &[u8], track: &Track, out: &mut Vec<u8>) {
+    if track.readings.is_empty() && track.runs.is_empty() {
+        return;
+    }
+    let reading = |one: &Reading| [one.time.to_le_bytes(), one.value.to_le_bytes()];
+    let counts = [series.len(), track.readings.len(), track.runs.len()];
+    out.extend_from_slice(&[VERSION, u8::from(track.has_ties)]);
+    out.extend_from_slice(counts.map(|count| (count as u64).to_le_bytes()).as_flattened());
+    out.extend_from_slice(series);
+    for one in &track.readings {
+        out.extend_from_slice(reading(one).as_flattened());
+    }
+    for run in &track.runs {
+        out.extend_from_slice(reading(&run.first).as_flattened());
+        out.extend_from_slice(reading(&run.last).as_flattened());
+        let numbers = [run.amount, run.peak, run.mark.unwrap_or(f64::NAN)];
+        out.extend_from_slice(numbers.map(f64::to_le_bytes).as_flattened());
+    }
+}
+
+/// Returns the entries of a summary. Damage gives XX001, and ends them.
+pub fn entries(mut summary: &[u8]) -> impl Iterator<Item = Result<Entry<'_>>> {
+    std::iter::from_fn(move || {
+        let entry = (!summary.is_empty()).then(|| Entry::take(&mut summary))?;
+        Some(entry.ok_or_else(|| {
+            summary = &[];
+            Error::new(
+                DATA_CORRUPTED,
+                "a stored summary of readings is damaged, or of a later version",
+            )
+        }))
+    })
+}
+
+fn reading(words: &[[u8; 8]]) -> Reading {
+    Reading { time: i64::from_le_bytes(words[0]), value: f64::from_le_bytes(words[1]) }
+}
+
+impl<'a> Entry<'a> {
+    fn take(bytes: &mut &'a [u8]) -> Option<Self> {
+        let &[VERSION, ties] = bytes.split_off(..2)? else { return None };
+        let counts = bytes.split_off(..24)?.as_chunks().0;
+        let mut part = |at: usize, each_bytes: usize| {
+            let count = usize::try_from(u64::from_le_bytes(counts[at])).ok()?;
+            bytes.split_off(..count.checked_mul(each_bytes)?)
+        };
+        let (series, readings, runs) = (part(0, 1)?, part(1, READING_BYTES)?, part(2, RUN_BYTES)?);
+        Some(Self { series, has_ties: ties != 0, readings, runs })
+    }
+
+    /// A final result has none.
+    pub(crate) fn readings(&self) -> impl Iterator<Item = Reading> {
+        self.readings.chunks_exact(READING_BYTES).map(|bytes| reading(bytes.as_chunks().0))
+    }
+
+    pub fn runs(&self) -> impl ExactSizeIterator<Item = Run> {
+        self.runs.chunks_exact(RUN_BYTES).map(|bytes| {
+            let words = bytes.as_chunks().0;
+            let [amount, peak, mark] = [4, 5, 6].map(|at| f64::from_le_bytes(words[at]));
+            let mark = (!mark.is_nan()).then_some(mark);
+            Run { first: reading(words), last: reading(&words[2..]), amount, peak, mark }
+        })
+    }
+}

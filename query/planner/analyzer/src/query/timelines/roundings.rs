@@ -1,0 +1,407 @@
+//! Finds the *roundings* of the time within keys and conditions: the parts that decide their value
+//! and that, between two changes of the clocks, never return to a value that they have left.
+//!
+//! Invariant: an expression is constant while its roundings are. Any other use of the time is refused.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::execution::FunctionRegistry;
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::{
+    BinaryExpr, Case, Expr, ExprSchemable, LogicalPlanBuilder, Operator, binary_expr, ident, lit,
+    scalar_subquery,
+};
+use expressions::rules::timestamps::zone_named;
+use expressions::walk::Walk;
+use model::time::{DAY_NS, SECOND_NS};
+use timelines::calendar::tick_ns;
+use timelines::node::TIME;
+use timelines::scalars::Scalar;
+use values::error::Result;
+use values::moment::is_zoned;
+use values::numeric::arrays::{KEY_FUNCTION, is_free};
+use values::time_zone::Zone;
+
+use super::readings::{Readings, unknown_bounds};
+use super::{push_new, refusal};
+use crate::analyzer::Analyzer;
+use crate::typed::Typed;
+
+/// The changes of the clocks are found for so many days from 1970 on, if they are so far apart.
+const SEARCHED_DAYS: i64 = 130 * 365;
+const SAMPLED_DAYS: i64 = 14;
+
+/// How an expression that never turns back follows the time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Course {
+    Steady,
+    InSteps,
+}
+
+/// What an operation does with its one operand that depends on the time.
+enum Operation {
+    Keeps,
+    Rounds,
+    Casts,
+    /// Adds or subtracts a constant.
+    Shifts,
+    Divides,
+    /// Takes a part, such as the hour.
+    Extracts(String),
+}
+
+pub(super) struct Roundings<'r, 'a> {
+    pub(super) analyzer: &'r mut Analyzer<'a>,
+    readings: &'r Readings<'r>,
+    /// The column [`TIME`] alone.
+    schema: DFSchema,
+    zones: Vec<Zone>,
+    /// By how much an instant is moved before a clock is read.
+    shifts_ns: Vec<i64>,
+}
+
+fn has_time(expr: &Expr) -> bool {
+    expr.column_refs().iter().any(|column| column.name == TIME)
+}
+
+fn operands(expr: &Expr) -> Vec<&Expr> {
+    let mut all = Vec::new();
+    let walked = expr.apply_children(&mut |operand| {
+        all.push(operand);
+        Ok(TreeNodeRecursion::Continue)
+    });
+    walked.map(|_| all).unwrap_or_default()
+}
+
+/// Returns a comparison with the side that has the time on the left.
+fn comparison(expr: &Expr) -> Option<(&Expr, Operator, &Expr)> {
+    use Operator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let Expr::BinaryExpr(BinaryExpr { left, op: op @ (Eq | NotEq | Gt | GtEq | Lt | LtEq), right }) =
+        expr
+    else {
+        return None;
+    };
+    match (has_time(left), has_time(right)) {
+        (true, false) => Some((left, *op, right)),
+        (false, true) => Some((right, op.swap()?, left)),
+        _ => None,
+    }
+}
+
+fn operation_of_call(call: &ScalarFunction, at: usize) -> Option<Operation> {
+    let unit = |at: usize| Some(call.args.get(at)?.as_literal()?.try_as_str()??.to_lowercase());
+    Some(match (call.name(), at) {
+        ("time_bucket" | "__time_bucket" | "date_bin" | "date_trunc", 1)
+        | ("__time_bin" | "__time_truncate", 2)
+        | ("floor" | "ceil" | "round" | "trunc" | "__numeric_div", 0)
+        | ("__numeric_floor" | "__numeric_ceil" | "__numeric_round" | "__numeric_trunc", 0) => {
+            Operation::Rounds
+        }
+        ("timezone", 1)
+        | (
+            "__time_atzone" | "__time_ofepoch" | "__time_finite" | "__time_round"
+            | "__time_plusdays",
+            2,
+        )
+        | ("__epoch_of" | "to_timestamp" | KEY_FUNCTION, 0)
+        | (
+            "__time_since" | "__numeric_+" | "__numeric_-" | "__numeric_*" | "__numeric_scaled",
+            _,
+        )
+        | ("__float_add" | "__float_subtract" | "__float_multiply", _) => Operation::Keeps,
+        ("__time_cast" | "__time_bound", 2) | ("hidden_cast" | "__numeric_cast" | "to_date", 0) => {
+            Operation::Casts
+        }
+        ("__time_plus" | "__time_minus", 2) => Operation::Shifts,
+        ("__numeric_/" | "__float_divide", 0) => Operation::Divides,
+        ("__time_part", 2) if unit(3)? == "epoch" => Operation::Keeps,
+        ("__time_part", 2) => Operation::Extracts(unit(3)?),
+        ("date_part", 1) => Operation::Extracts(unit(0)?),
+        _ => return None,
+    })
+}
+
+/// Returns what an expression does, and with which operand. Its other operands are constants.
+fn operation(expr: &Expr) -> Option<(Operation, &Expr)> {
+    // This is how the dialect `postgresql` truncates to hours of a zone.
+    if let Expr::Case(Case { expr: None, when_then_expr, else_expr: Some(rounded) }) = expr
+        && let [(is_short, _), (_, instant)] = &when_then_expr[..]
+        && matches!(operands(is_short).first(), Some(unit) if !unit.any_column_refs())
+        && rounded.exists(|part| Ok(part == &**instant)).ok()?
+    {
+        return Some((Operation::Keeps, rounded));
+    }
+    let mut varying =
+        operands(expr).into_iter().enumerate().filter(|(_, one)| one.any_column_refs());
+    let (at, operand) = varying.next().filter(|_| varying.next().is_none())?;
+    let operation = match expr {
+        Expr::Cast(_) => Operation::Casts,
+        Expr::BinaryExpr(BinaryExpr { op: Operator::Plus | Operator::Minus, .. }) => {
+            Operation::Shifts
+        }
+        Expr::BinaryExpr(BinaryExpr { op: Operator::Multiply, .. }) => Operation::Keeps,
+        Expr::BinaryExpr(BinaryExpr { op: Operator::Divide, .. }) if at == 0 => Operation::Divides,
+        Expr::ScalarFunction(call) => operation_of_call(call, at)?,
+        _ => return None,
+    };
+    Some((operation, operand))
+}
+
+impl<'r, 'a> Roundings<'r, 'a> {
+    pub(super) fn new(analyzer: &'r mut Analyzer<'a>, readings: &'r Readings<'r>) -> Result<Self> {
+        let time = vec![Field::new(TIME, readings.form.clone(), true)];
+        let schema = DFSchema::from_unqualified_fields(time.into(), Default::default())?;
+        Ok(Self { analyzer, readings, schema, zones: Vec::new(), shifts_ns: vec![0] })
+    }
+
+    fn form(&self, expr: &Expr) -> Option<DataType> {
+        expr.get_type(&self.schema).ok()
+    }
+
+    /// Returns how a traced expression follows the time; `None` if it may turn back.
+    #[recursive::recursive]
+    fn course(&mut self, expr: &Expr) -> Option<Course> {
+        if *expr == ident(TIME) {
+            return Some(if self.readings.form == DataType::Date32 {
+                Course::InSteps
+            } else {
+                Course::Steady
+            });
+        }
+        let (operation, operand) = operation(expr).filter(|_| !expr.is_volatile())?;
+        let (below, from, to) = (self.course(operand)?, self.form(operand)?, self.form(expr)?);
+        let constants =
+            operands(expr).into_iter().filter_map(|one| self.analyzer.evaluated(one).ok()?);
+        let constants = Vec::from_iter(constants);
+        let has_months = |one: &ScalarValue| matches!(one, ScalarValue::IntervalMonthDayNano(Some(span)) if span.months != 0);
+        let rounds = match operation {
+            Operation::Extracts(_) => return None,
+            // The last days of a month all lead to the last of a shorter one.
+            Operation::Shifts if constants.iter().any(has_months) => return None,
+            Operation::Casts if !(tick_ns(&to).is_some() || to.is_numeric() || is_free(&to)) => {
+                return None;
+            }
+            Operation::Casts => to == DataType::Date32 || (to.is_integer() && !from.is_integer()),
+            Operation::Divides => to.is_integer(),
+            Operation::Rounds => true,
+            Operation::Keeps | Operation::Shifts => false,
+        };
+        if is_zoned(&from) != is_zoned(&to)
+            || (is_zoned(&from) && !matches!(operation, Operation::Casts))
+        {
+            self.note_clocks(expr, &constants);
+        }
+        Some(if rounds { Course::InSteps } else { below })
+    }
+
+    /// Notes whose clocks an operation on instants may read.
+    fn note_clocks(&mut self, expr: &Expr, constants: &[ScalarValue]) {
+        let name = if let Expr::ScalarFunction(call) = expr { call.name() } else { "" };
+        if matches!(name, "date_bin" | "__epoch_of") {
+            return;
+        }
+        let named = constants.iter().rev().find_map(|one| zone_named(one.try_as_str()??));
+        let zone = named.unwrap_or_else(|| self.analyzer.zone.clone());
+        if !zone.is_utc() && self.zones.iter().all(|known| known.name() != zone.name()) {
+            self.zones.push(zone);
+        }
+        // The first interval of a bucket is its width.
+        for constant in constants.iter().skip(usize::from(name.ends_with("bucket"))) {
+            if let ScalarValue::IntervalMonthDayNano(Some(span)) = constant {
+                let ns =
+                    i64::from(span.days).saturating_mul(DAY_NS).saturating_add(span.nanoseconds);
+                push_new(&mut self.shifts_ns, ns);
+                push_new(&mut self.shifts_ns, ns.saturating_neg());
+            }
+        }
+    }
+
+    /// Adds the roundings of a traced expression to a list.
+    #[recursive::recursive]
+    pub(super) fn collect(&mut self, expr: &Expr, found: &mut Vec<Expr>) -> Result<()> {
+        if !has_time(expr)
+            || matches!(expr, Expr::IsNull(one) | Expr::IsNotNull(one) if **one == ident(TIME))
+        {
+            return Ok(());
+        }
+        if self.course(expr) == Some(Course::InSteps) {
+            push_new(found, expr.clone());
+            return Ok(());
+        }
+        if let Some((time, op, bound)) = comparison(expr) {
+            if let Some(instant) = self.instant_of_clock(time) {
+                self.collect_unit("day", instant, found)?;
+                return self.collect_bound(time, op, bound, found);
+            }
+            if self
+                .course(time)
+                .is_some_and(|course| course == Course::Steady || !bound.any_column_refs())
+            {
+                return self.collect_bound(time, op, bound, found);
+            }
+        }
+        if let Some((Operation::Extracts(unit), instant)) = operation(expr)
+            && self.is_steady_timestamp(instant)
+        {
+            let units = [
+                ("min", "minute"),
+                ("h", "hour"),
+                ("d", "day"),
+                ("iso", "day"),
+                ("w", "day"),
+                ("mon", "month"),
+                ("q", "month"),
+                ("y", "year"),
+            ];
+            if let Some((_, unit)) = units.iter().find(|(start, _)| unit.starts_with(start)) {
+                return self.collect_unit(unit, instant, found);
+            }
+        }
+        if *expr == ident(TIME) {
+            let hint =
+                "round the time with time_bucket, date_bin, date_trunc, ::date or extract first";
+            return Err(refusal("tell where the windows of a group or a condition end", hint));
+        }
+        operands(expr).into_iter().try_for_each(|operand| self.collect(operand, found))
+    }
+
+    fn is_steady_timestamp(&mut self, expr: &Expr) -> bool {
+        self.course(expr) == Some(Course::Steady)
+            && matches!(self.form(expr), Some(DataType::Timestamp(..)))
+    }
+
+    /// Returns the timestamp whose time of day an expression is.
+    fn instant_of_clock<'e>(&mut self, expr: &'e Expr) -> Option<&'e Expr> {
+        let (Operation::Casts, instant) = operation(expr)? else { return None };
+        (matches!(self.form(expr)?, DataType::Time64(_)) && self.is_steady_timestamp(instant))
+            .then_some(instant)
+    }
+
+    fn collect_unit(&mut self, unit: &str, instant: &Expr, found: &mut Vec<Expr>) -> Result<()> {
+        let instant = Typed::of_form(instant.clone(), instant.get_type(&self.schema)?);
+        let start =
+            self.analyzer.expand("date_trunc($1, $2)", vec![Typed::literal(unit), instant])?;
+        self.collect(&start.expr, found)
+    }
+
+    /// Adds what tells whether a time has reached a bound, and if need be whether it has passed it.
+    fn collect_bound(
+        &mut self,
+        time: &Expr,
+        op: Operator,
+        bound: &Expr,
+        found: &mut Vec<Expr>,
+    ) -> Result<()> {
+        let is_half_open = matches!(op, Operator::GtEq | Operator::Lt);
+        let tests = [(Operator::GtEq, Scalar::BoundsReached), (Operator::Gt, Scalar::BoundsPassed)];
+        for (test, counter) in tests.into_iter().take(if is_half_open { 1 } else { 2 }) {
+            let is_countable = |form: DataType| {
+                tick_ns(&form).is_some() || form.is_integer() || matches!(form, DataType::Time64(_))
+            };
+            let rounding = match bound.any_column_refs() {
+                false if !bound.is_volatile() => binary_expr(time.clone(), test, bound.clone()),
+                true if op != Operator::Eq && self.form(time).is_some_and(is_countable) => {
+                    counter.call(vec![time.clone(), self.all_values(bound)?])
+                }
+                _ => return Err(unknown_bounds()),
+            };
+            push_new(found, rounding);
+        }
+        Ok(())
+    }
+
+    /// Returns a subquery with the sorted values that an expression of a joined table has.
+    fn all_values(&self, bound: &Expr) -> Result<Expr> {
+        let ((rows, bound), state) = (self.readings.partner(bound)?, self.analyzer.state);
+        let all = state.udaf("array_agg")?.call(vec![bound]).alias("?all?");
+        let sorted =
+            state.udf("array_sort")?.call(vec![ident("?all?"), lit("ASC"), lit("NULLS FIRST")]);
+        let rows = LogicalPlanBuilder::from(rows.clone()).aggregate(Vec::<Expr>::new(), [all])?;
+        Ok(scalar_subquery(Arc::new(rows.project([sorted.alias("?bounds?")])?.build()?)))
+    }
+
+    /// Returns a term as its lower and its upper bound, if it holds for one range of times.
+    pub(super) fn bounds(&mut self, term: &Expr) -> Option<[Option<Expr>; 2]> {
+        let (time, op, bound) = comparison(term)?;
+        let (course, form) = (self.course(time)?, self.form(time)?);
+        let is_cast = operation(time).is_none_or(|(how, operand)| {
+            matches!(how, Operation::Casts) && *operand == ident(TIME)
+        });
+        // A clock that is put back passes a bound twice.
+        let rises = match tick_ns(&form) {
+            Some(_) => {
+                course == Course::InSteps
+                    || is_zoned(&form) == is_zoned(&self.readings.form)
+                    || self.zones.is_empty()
+            }
+            None => is_cast,
+        };
+        let compared = |op| Some(binary_expr(time.clone(), op, bound.clone()));
+        match op {
+            _ if !rises => None,
+            Operator::Gt | Operator::GtEq => Some([compared(op), None]),
+            Operator::Lt | Operator::LtEq => Some([None, compared(op)]),
+            Operator::Eq => Some([compared(Operator::GtEq), compared(Operator::LtEq)]),
+            _ => None,
+        }
+    }
+
+    /// Returns a condition that holds for the moment after a time, which is what a piece covers. So
+    /// BETWEEN gains no nanosecond. `traced` traces a part of it.
+    pub(super) fn for_pieces(
+        &mut self,
+        condition: Expr,
+        traced: &dyn Fn(&Expr) -> Result<Expr>,
+    ) -> Result<Expr> {
+        let rewritten = condition.transform_up(|mut part| {
+            if let Expr::BinaryExpr(BinaryExpr { left, op, right }) = &mut part {
+                let (time, open) = match op {
+                    Operator::Gt => (left, Operator::GtEq),
+                    Operator::LtEq => (left, Operator::Lt),
+                    Operator::Lt => (right, Operator::LtEq),
+                    Operator::GtEq => (right, Operator::Gt),
+                    _ => return Ok(Transformed::no(part)),
+                };
+                let time = traced(time)?;
+                let is_steady_integer = self.course(&time) == Some(Course::Steady)
+                    && self.form(&time).is_some_and(|form| form.is_integer());
+                if is_steady_integer
+                    || self.is_steady_timestamp(&time)
+                    || self.instant_of_clock(&time).is_some()
+                {
+                    *op = open;
+                }
+            }
+            Ok(Transformed::yes(part))
+        });
+        Ok(rewritten?.data)
+    }
+
+    /// Returns the times at which a rounding that has been collected may turn back.
+    pub(super) fn cuts(&self) -> Vec<i64> {
+        let Some(tick_ns) = tick_ns(&self.readings.form) else { return Vec::new() };
+        let changes = self.zones.iter().flat_map(clock_changes_ns);
+        let shifted =
+            |ns: i64| self.shifts_ns.iter().map(move |by| ns.saturating_add(*by) / tick_ns);
+        let mut cuts = Vec::from_iter(changes.flat_map(shifted));
+        cuts.sort_unstable();
+        cuts
+    }
+}
+
+fn clock_changes_ns(zone: &Zone) -> impl Iterator<Item = i64> {
+    let (offset, sample) =
+        (|second: i64| zone.offset_at(second * SECOND_NS), SAMPLED_DAYS * DAY_NS / SECOND_NS);
+    (0..SEARCHED_DAYS / SAMPLED_DAYS).filter_map(move |at| {
+        let (mut low, mut high) = (at * sample, (at + 1) * sample);
+        let before = Some(offset(low)).filter(|before| *before != offset(high))?;
+        while low + 1 < high {
+            let middle = low.midpoint(high);
+            if offset(middle) == before { low = middle } else { high = middle }
+        }
+        Some(high * SECOND_NS)
+    })
+}
