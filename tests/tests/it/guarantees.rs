@@ -100,6 +100,26 @@ fn random_views_equal_their_query_over_all_rows_ever_kept() {
 }
 
 #[test]
+fn the_windows_of_consumption_and_weighted_aggregates_equal_a_plain_reference() {
+    run_script("random_timelines.py", &["--queries=8"]);
+}
+
+#[test]
+fn consumption_warns_of_mixed_series_and_fits_the_other_features() {
+    run_script("consumption.py", &[]);
+}
+
+#[test]
+fn runs_scores_lookbacks_and_pivots_agree_with_their_judges() {
+    run_script("random_signals.py", &[]);
+}
+
+#[test]
+fn foreign_keys_across_schemas_behave_as_in_postgresql() {
+    run_script("across_schemas.py", &[]);
+}
+
+#[test]
 fn a_view_notices_rows_that_a_node_has_lost() {
     run_script("view_positions.py", &[]);
 }
@@ -366,7 +386,7 @@ fn cold_rows_in_a_store_answer_as_those_on_disk() {
 #[test]
 fn expiry_loses_nothing_that_windows_and_copies_must_keep() {
     let is_long = std::env::var_os("CNOSDB_FEED_KILLS").is_some();
-    run_script("expiry.py", if is_long { &[] } else { &["Local", "Edge", "Subscriber"] });
+    run_script("expiry.py", if is_long { &[] } else { &["Local", "Absent", "Edge", "Subscriber"] });
 }
 
 #[test]
