@@ -17,6 +17,7 @@ use query::{Encoding, Error, NULL_LENGTH, TypedColumn};
 
 use crate::connection::wire_error;
 use crate::encode::{Form, Style, put_value};
+use crate::float_digits;
 
 /// The most rows that are encoded at a time; their bytes stay in the CPU's cache.
 const CHUNK_ROWS: usize = 256;
@@ -92,6 +93,11 @@ impl RowEncoder {
 
     fn begin(&mut self, batch: &RecordBatch) -> Result<(), Error> {
         self.columns = self.style.columns(batch)?;
+        if let Some(extra_digits) = self.style.extra_float_digits {
+            let all = self.columns.iter_mut().zip(&self.forms);
+            all.filter(|(_, form)| **form == Form::Text)
+                .for_each(|(column, _)| float_digits::round(column, extra_digits));
+        }
         self.rows_left = 0..batch.num_rows();
         Ok(())
     }
@@ -302,7 +308,12 @@ mod tests {
             let named = arrays.into_iter().enumerate().map(|(at, array)| (at.to_string(), array));
             let batch = RecordBatch::try_from_iter(named).unwrap().slice(2, rows - 2);
             let encoding = if random.random_bool(0.7) { Encoding::Utf8 } else { Encoding::Latin1 };
-            let style = Style { zone: Zone::default(), encoding, nanoseconds: random.random() };
+            let style = Style {
+                zone: Zone::default(),
+                encoding,
+                nanoseconds: random.random(),
+                extra_float_digits: None,
+            };
             let columns = style.columns(&batch).unwrap();
             let mut encoder = RowEncoder::new(forms.clone(), style);
             encoder.begin(&batch).unwrap();
@@ -331,7 +342,12 @@ mod tests {
     fn rows_without_columns_are_sent() {
         let options = RecordBatchOptions::new().with_row_count(Some(300));
         let batch = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &options);
-        let style = Style { zone: Zone::default(), encoding: Encoding::Utf8, nanoseconds: false };
+        let style = Style {
+            zone: Zone::default(),
+            encoding: Encoding::Utf8,
+            nanoseconds: false,
+            extra_float_digits: None,
+        };
         let mut encoder = RowEncoder::new(Vec::new(), style);
         encoder.begin(&batch.unwrap()).unwrap();
         let rows: Vec<DataRow> = std::iter::from_fn(|| encoder.next_row().unwrap()).collect();

@@ -18,6 +18,7 @@
 //! | `replication` | replication commands, and the stream of a slot                        |
 //! | `data_rows`  | batches to DataRow messages, column by column                          |
 //! | `encode`     | Arrow columns to text and binary fields                                |
+//! | `float_digits` | floats that `extra_float_digits` rounds                              |
 //! | `decode`     | parameters                                                             |
 //! | `types`      | Arrow's types and PostgreSQL's                                         |
 //!
@@ -33,6 +34,7 @@ mod decode;
 mod dispatch;
 mod encode;
 mod extended;
+mod float_digits;
 mod inbox;
 mod outlet;
 mod places;

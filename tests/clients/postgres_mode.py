@@ -61,6 +61,19 @@ class WithApplication(unittest.TestCase):
 
 
 class BesidePostgresql(unittest.TestCase):
+    def test_extra_float_digits_round_texts_and_no_binary_values(self):
+        numbers = "0,-0,100,2.5,0.30000000000000004,-123456.78901234567,999999.9,0.000099996,1e-5,1e15,3e38,NaN,-inf,NULL"
+
+        def values(url):
+            with psycopg.connect(url.replace("/cnosdb", "/postgres"), autocommit=True) as db:
+                for digits, binary in (0, False), (-3, False), (-12, False), (-15, False), (1, False), (-3, True):
+                    db.execute(f"SET extra_float_digits = {digits}")
+                    result = db.execute(f"SELECT x, x::real FROM unnest('{{{numbers}}}'::float8[]) x", binary=binary).pgresult
+                    yield [result.get_value(row, at) for row in range(result.ntuples) for at in (0, 1)]
+
+        with node.started(sys.argv[1], MODE) as own, servers.postgres() as judge:
+            self.assertEqual(list(values(own.url)), list(values(judge)))
+
     def test_statements_have_the_same_outcomes_and_dumps_go_both_ways(self):
         own = self.enterContext(node.started(sys.argv[1], MODE)).url.replace("/cnosdb", "/postgres")
         judge = self.enterContext(servers.postgres()).replace("/cnosdb", "/postgres")

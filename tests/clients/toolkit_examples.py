@@ -5,7 +5,7 @@
 CHECKOUT is a clone of github.com/timescale/timescaledb-toolkit. An example counts if the Toolkit's own tests compare
 its rows, and it calls a stable function. It does not count if it is a pipeline, names the experimental schema, or reads
 rows that came from there. Cells are compared as text, to the length that the example names. Rows are compared in order
-if the query has ORDER BY. CnosDB ignores `extra_float_digits`, so this script rounds floats where a page sets that.
+if the query has ORDER BY. The server runs in PostgreSQL mode.
 """
 
 import dataclasses
@@ -13,11 +13,10 @@ import pathlib
 import re
 import sys
 
+import node
 import psycopg
-import servers
 
 SHARE_MIN = 0.9
-FLOAT8 = 701
 PIPELINES = "timeseries_pipeline_elements.md"
 
 
@@ -63,12 +62,6 @@ def difference(connection, example):
         rows = [[cell[: example.lengths.get(at)] for at, cell in enumerate(row)] for row in rows]
         return rows if "ORDER BY" in example.sql.upper() else sorted(rows)
 
-    def cell_at(row, at):
-        text = (result.get_value(row, at) or b"").decode()
-        is_rounded = text and result.ftype(at) == FLOAT8 and extra_digits <= 0
-        return f"{float(text):.{sys.float_info.dig + extra_digits}g}" if is_rounded else text
-
-    extra_digits = int(connection.execute("SHOW extra_float_digits").fetchone()[0])
     try:
         result = connection.execute(example.sql).pgresult
     except psycopg.Error as error:
@@ -76,7 +69,7 @@ def difference(connection, example):
     if example.rows is None:
         return None
     columns, rows = range(result.nfields), range(result.ntuples)
-    found = compared([cell_at(row, at) for at in columns] for row in rows)
+    found = compared([(result.get_value(row, at) or b"").decode() for at in columns] for row in rows)
     if len(found) != len(example.rows):
         return f"{len(found)} rows instead of {len(example.rows)}"
     pairs = zip(found, compared(example.rows), strict=True)
@@ -86,8 +79,8 @@ def difference(connection, example):
 def outcomes_of(page, url, stable):
     """Yields for each example that counts whether it gives its result."""
     with psycopg.connect(url, autocommit=True) as connection:
-        database = "page_" + re.sub(r"\W", "_", page.stem.lower())
-        for setup in f"CREATE DATABASE {database}", f"USE {database}", "SET cnosdb.dialect = postgresql":
+        schema = "page_" + re.sub(r"\W", "_", page.stem.lower())
+        for setup in f"CREATE SCHEMA {schema}", f"SET search_path = {schema}":
             connection.execute(setup)
         earlier = []
         for example in examples_of(page.read_text()):
@@ -105,7 +98,8 @@ def main():
     binary, checkout = sys.argv[1], pathlib.Path(sys.argv[2])
     stable = set(re.findall(r"(\w+)\(", (checkout / "extension/src/stabilization_info.rs").read_text()))
     pages = sorted(page for page in checkout.glob("docs/*.md") if page.name != PIPELINES)
-    with servers.cnosdb(binary) as url:
+    with node.started(binary, "postgres = true\n") as server:
+        url = server.url.replace("/cnosdb", "/postgres")
         with psycopg.connect(url, autocommit=True) as connection:
             connection.execute("CREATE EXTENSION timescaledb")
             connection.execute("CREATE EXTENSION timescaledb_toolkit")
