@@ -85,6 +85,7 @@ fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
     let columns = schema.fields().iter().map(|field| {
         let exact = column_of_query(field, Dialect::Postgresql, &enums);
         let column_type = match exact {
+            _ if views::has_summary(field) => ColumnType::Native(field.data_type().clone()),
             // A `regclass` or the like keeps its name, and an `oid` its number.
             _ if values::named::reads_otherwise(values::pg_type::type_oid(field)) => {
                 ColumnType::Text

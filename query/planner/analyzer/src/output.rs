@@ -152,19 +152,24 @@ impl Analyzer<'_> {
         Ok((plan, Arc::new(Schema::new(fields))))
     }
 
+    /// A summary of the Toolkit keeps its type, because a table may be made of the answer.
+    fn is_answered_as_record(&self, ty: &SqlType) -> bool {
+        self.is_written_as_record(ty) && toolkit::summary_kind(&ty.element().form).is_none()
+    }
+
     /// Writes the records of an answer, and its arrays of `char(n)`, as PostgreSQL does.
     fn as_answered(&mut self, mut rows: Rows) -> Result<Rows> {
         let lacks_blanks = |ty: &SqlType| ty.is_array() && matches!(ty.detail, Detail::Width(_));
         if !rows
             .columns
             .iter()
-            .any(|column| self.is_written_as_record(&column.ty) || lacks_blanks(&column.ty))
+            .any(|column| self.is_answered_as_record(&column.ty) || lacks_blanks(&column.ty))
         {
             return Ok(rows);
         }
         let mut exprs = Vec::new();
         for (value, column) in rows.values().into_iter().zip(&mut rows.columns) {
-            let Typed { expr, ty, origin: _ } = match self.is_written_as_record(&value.ty) {
+            let Typed { expr, ty, origin: _ } = match self.is_answered_as_record(&value.ty) {
                 true => self.answered_records(value)?,
                 false if lacks_blanks(&value.ty) => self.padded(value)?,
                 false => value,

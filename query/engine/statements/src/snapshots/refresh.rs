@@ -18,7 +18,7 @@ use table_definitions::define::column_of_query;
 use values::error::{Error, Result};
 use writer::Refill;
 
-use crate::views::columns_of_statement;
+use crate::views::{columns_of_statement, refuse_summaries};
 
 /// Refreshes a snapshot. Subscribers get only the difference, whatever was asked for.
 pub(super) async fn run(
@@ -73,6 +73,7 @@ pub(super) async fn columns_of(
     query: &ast::Query,
 ) -> Result<Vec<NewColumn>> {
     let schema = Box::pin(columns_of_statement(session, of_query(Box::new(query.clone())))).await?;
+    refuse_summaries(&schema)?;
     let catalog = session.catalog();
     let enums = catalog.database_by_id(database).map_or(&[][..], |one| &one.enums);
     schema.fields().iter().map(|field| column_of_query(field, session.dialect(), enums)).collect()
