@@ -59,6 +59,9 @@ fn malformed() -> Error {
 
 /// Returns the text of a binary value that is read by way of its text.
 fn text_of(bytes: &[u8], sent: &Type, encoding: Encoding) -> Result<String> {
+    if let Some(ty) = query::extension_types::of_oid(sent.oid().cast_signed()) {
+        return query::extension_types::from_binary(bytes, ty).ok_or_else(malformed);
+    }
     Ok(match *sent {
         Type::UUID => {
             let hex: String = array::<16>(bytes)?.iter().map(|b| format!("{b:02x}")).collect();
@@ -121,7 +124,7 @@ fn binary_list(bytes: &[u8], item: &DataType, encoding: Encoding) -> Result<Scal
     };
     let dimensions = number()?;
     let (_nulls, element) = (number()?, number()?);
-    let sent = Type::from_oid(element.cast_unsigned()).unwrap_or(Type::UNKNOWN);
+    let sent = crate::types::known_type(element.cast_unsigned()).unwrap_or(Type::UNKNOWN);
     if dimensions == 0 {
         return Ok(list(&[], item));
     }

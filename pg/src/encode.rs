@@ -14,6 +14,7 @@ use query::{
     wire_count,
 };
 
+use crate::float_digits;
 use crate::types::wire_type;
 
 /// How the values of a column are written.
@@ -29,6 +30,8 @@ pub(crate) enum Form {
     BinaryTid,
     /// As a network address of the type with this OID, of a text.
     BinaryAddress(i32),
+    /// As a type of an extension, of a text.
+    BinaryExtension(model::extension_type::ExtensionType),
     /// With the OID of elements whose form does not tell it.
     BinaryArray(u32),
 }
@@ -53,7 +56,8 @@ impl Form {
             }
             Some(Type::UUID) => Self::BinaryUuid,
             Some(Type::JSONB) => Self::BinaryJsonb,
-            _ => Self::Binary,
+            _ => query::extension_types::of_oid(type_oid.cast_signed())
+                .map_or(Self::Binary, Self::BinaryExtension),
         }
     }
 }
@@ -66,6 +70,8 @@ pub(crate) struct Style {
     pub(crate) encoding: Encoding,
     /// Whether times have nine digits of a second, not PostgreSQL's six.
     pub(crate) nanoseconds: bool,
+    /// The setting of this name, if it rounds floats.
+    pub(crate) extra_float_digits: Option<i32>,
 }
 
 impl Style {
@@ -75,6 +81,7 @@ impl Style {
             zone: session.zone(),
             encoding: session.client_encoding(),
             nanoseconds: session.sends_nanoseconds(),
+            extra_float_digits: float_digits::of(session),
         }
     }
 
@@ -125,6 +132,21 @@ pub(crate) fn put_field(
     Ok(())
 }
 
+/// Writes the bytes that a function makes of a value's text, and returns their length.
+fn put_converted(
+    column: &TypedColumn,
+    row: usize,
+    out: &mut BytesMut,
+    convert: impl Fn(&str) -> Result<Vec<u8>, query::Error>,
+) -> Result<i32, query::Error> {
+    let start = out.len();
+    column.put_text(row, out)?;
+    let bytes = convert(query::utf8(&out[start..])?)?;
+    out.truncate(start);
+    out.put_slice(&bytes);
+    Ok(bytes.len() as i32)
+}
+
 /// Writes the bytes of a value, and returns the length that is sent for it.
 ///
 /// # Errors
@@ -161,11 +183,14 @@ pub(crate) fn put_value(
             return Ok((out.len() - start) as i32);
         }
         Form::BinaryAddress(type_oid) => {
-            column.put_text(row, out)?;
-            let bytes = query::address::to_binary(query::utf8(&out[start..])?, type_oid)?;
-            out.truncate(start);
-            out.put_slice(&bytes);
-            return Ok(bytes.len() as i32);
+            return put_converted(column, row, out, |text| {
+                query::address::to_binary(text, type_oid)
+            });
+        }
+        Form::BinaryExtension(ty) => {
+            return put_converted(column, row, out, |text| {
+                query::extension_types::to_binary(text, ty)
+            });
         }
         Form::BinaryUuid => return put_uuid(column, row, out),
         Form::BinaryJsonb => {

@@ -26,7 +26,7 @@ use crate::connection::{Connection, Socket, wire_error};
 use crate::data_rows::data_rows;
 use crate::encode::{Form, Style};
 use crate::simple::{copying, fields, row_description, tag, tag_of_rows};
-use crate::types::{arrow_type, is_same, wire_type};
+use crate::types::{arrow_type, is_same, known_type, wire_type};
 use crate::{copy, decode};
 
 /// A prepared statement, as pgwire keeps it.
@@ -77,7 +77,7 @@ impl Connection {
         let declared: Vec<Option<Type>> = message
             .type_oids
             .iter()
-            .map(|oid| Type::from_oid(*oid).filter(|t| *t != Type::UNKNOWN))
+            .map(|oid| known_type(*oid).filter(|t| *t != Type::UNKNOWN))
             .collect();
         let types: Vec<_> =
             declared.iter().map(|found| found.as_ref().and_then(arrow_type)).collect();
@@ -306,7 +306,10 @@ fn named_type(name: &str) -> Option<Type> {
         "_oid" => Type::OID_ARRAY,
         "_numeric" => Type::NUMERIC_ARRAY,
         "_varchar" => Type::VARCHAR_ARRAY,
-        _ => return None,
+        _ => {
+            let (oid, _) = query::extension_types::listed().find(|(_, own)| *own == name)?;
+            known_type(oid.unsigned_abs())?
+        }
     })
 }
 

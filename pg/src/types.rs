@@ -3,11 +3,19 @@
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use pgwire::api::Type;
 use pgwire::api::results::{FieldFormat, FieldInfo};
-use query::{modifier, origin, type_oid};
+use query::{extension_types, modifier, origin, type_oid};
 
 /// Returns the type a column has on the wire; what has none there goes as text.
 pub(crate) fn wire_type(field: &Field) -> Type {
-    Type::from_oid(type_oid(field).unsigned_abs()).unwrap_or(Type::TEXT)
+    known_type(type_oid(field).unsigned_abs()).unwrap_or(Type::TEXT)
+}
+
+/// Finds one of PostgreSQL's own types, or one of an extension.
+pub(crate) fn known_type(oid: u32) -> Option<Type> {
+    Type::from_oid(oid).or_else(|| {
+        let (_, name) = extension_types::listed().find(|(own, _)| own.unsigned_abs() == oid)?;
+        Some(Type::new(name.to_owned(), oid, Type::TEXT.kind().clone(), "public".to_owned()))
+    })
 }
 
 /// Returns whether values of two types are sent alike. Only the description of a query tells that an array has OIDs.

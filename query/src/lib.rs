@@ -86,6 +86,7 @@ pub use values::array::ELEMENTS_MAX;
 pub use values::bytes::numeric_text;
 pub use values::declared::uuid;
 pub use values::error::{Error, Result};
+pub use values::extension_types;
 pub use values::infinity::bound as time_bound;
 pub use values::long_texts::TextUse;
 pub use values::moment::{Moment, wide_form, wire_count};

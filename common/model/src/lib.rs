@@ -19,6 +19,7 @@
 //! | `labels`     | the columns of a metric's samples and labels                      |
 //! | `time`       | time ranges and durations as people write them                    |
 //! | `windows`    | windows of time, and which window states a table shall have       |
+//! | `extension_type` | `geometry`, `geography`, `cube` and `ltree`                   |
 //! | `shape`      | what a column of geometries holds                                 |
 //! | `size`       | sizes in bytes as people write them                               |
 //! | `placement`  | buckets and shards                                                |
@@ -42,6 +43,7 @@ pub mod comments;
 pub mod declared;
 pub mod dialect;
 pub mod error;
+pub mod extension_type;
 pub mod generations;
 pub mod hypertable;
 pub mod ids;

@@ -7,6 +7,7 @@
 use arrow::datatypes::DataType;
 use serde::{Deserialize, Serialize};
 
+use crate::extension_type::ExtensionType;
 use crate::hypertable::Hypertable;
 use crate::ids::{ColumnId, TableId};
 use crate::partitions::Partitioning;
@@ -209,6 +210,8 @@ pub enum ColumnType {
     Macaddr,
     /// `oid`, up to 2^31 - 1.
     Oid,
+    /// A type of PostGIS, `cube` or `ltree`.
+    Extension(ExtensionType),
 }
 
 /// What `CREATE TYPE … AS ENUM` has defined.
@@ -651,6 +654,15 @@ impl ColumnType {
         }
     }
 
+    /// Returns the type of its values or their elements, if that is one of an extension.
+    pub fn extension_type(&self) -> Option<ExtensionType> {
+        match self {
+            Self::Array(element) => element.extension_type(),
+            Self::Extension(own) => Some(*own),
+            _ => None,
+        }
+    }
+
     /// Returns the precision and the scale of a `numeric` that was declared with them.
     pub fn digits(&self) -> Option<(i32, i32)> {
         match *self {
@@ -664,6 +676,7 @@ impl ColumnType {
     pub fn fits_tag(&self) -> bool {
         self.is_integer()
             || self.is_address()
+            || *self == Self::Extension(ExtensionType::Ltree)
             || matches!(
                 self,
                 Self::Text | Self::Varchar(_) | Self::Char(_) | Self::Uuid | Self::Enum(_)
@@ -701,6 +714,7 @@ impl ColumnType {
             Self::Cidr => "cidr",
             Self::Macaddr => "macaddr",
             Self::Oid => "oid",
+            Self::Extension(own) => return own.to_string(),
             Self::Json => "json",
             Self::Jsonb => "jsonb",
             Self::Native(DataType::UInt64) => "bigint unsigned",

@@ -46,6 +46,39 @@ impl Shape {
         }
     }
 
+    /// Returns the name that GeoJSON and PostGIS' catalog give it.
+    pub fn title(self) -> &'static str {
+        match self {
+            Self::Point => "Point",
+            Self::LineString => "LineString",
+            Self::Polygon => "Polygon",
+            Self::MultiPoint => "MultiPoint",
+            Self::MultiLineString => "MultiLineString",
+            Self::MultiPolygon => "MultiPolygon",
+            Self::GeometryCollection => "GeometryCollection",
+        }
+    }
+
+    /// Returns its number in well-known binary.
+    pub fn code(self) -> u32 {
+        self as u32 + 1
+    }
+
+    /// Undoes [`Self::code`].
+    pub fn of_code(code: u32) -> Option<Self> {
+        Self::ALL.into_iter().find(|shape| shape.code() == code)
+    }
+
+    /// Returns the shape that all its members have.
+    pub fn member(self) -> Option<Self> {
+        match self {
+            Self::MultiPoint => Some(Self::Point),
+            Self::MultiLineString => Some(Self::LineString),
+            Self::MultiPolygon => Some(Self::Polygon),
+            _ => None,
+        }
+    }
+
     /// Returns the shape of a name in any letters.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|shape| shape.name().eq_ignore_ascii_case(name))

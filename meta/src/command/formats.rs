@@ -99,6 +99,8 @@ impl Formats {
     pub const POSTGRES_MODE: u32 = 6;
     /// The first version with columns of `inet`, `cidr`, `macaddr` and `oid`.
     pub const ADDRESSES: u32 = 6;
+    /// The first version with the types of PostGIS, `cube` and `ltree`, and with their extensions.
+    pub const EXTENSION_TYPES: u32 = 6;
     /// The first version with jobs.
     pub const JOBS: u32 = 6;
     /// The first version with scheduled jobs.

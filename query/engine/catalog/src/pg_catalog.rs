@@ -17,7 +17,8 @@
 //! | `partitions` | partitioned tables and their partitions                                 |
 //! | `sequences` | the rows of `pg_sequence` and `pg_sequences`                             |
 //! | `listings`  | the tenant's rows of `pg_tables`, `pg_views`, `pg_indexes` …             |
-//! | `server`    | users, settings, running statements, extensions, time zones              |
+//! | `server`    | users, settings, running statements, time zones                          |
+//! | `extensions` | extensions and their types                                              |
 //! | `prepared`  | the prepared statements of the session                                   |
 //! | `sessions`  | advisory locks, idle connections                                         |
 //! | `replication` | publications and replication slots                                     |
@@ -37,6 +38,7 @@ mod dependencies;
 mod dumped_types;
 pub mod enums;
 pub mod exported;
+mod extensions;
 pub(crate) mod instance;
 pub mod listings;
 pub mod names;

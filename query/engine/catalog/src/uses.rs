@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meta::{Catalog, Command, Database, Dependent, StoredText, Used, Uses, UsesCommand};
+use model::extension_type::ExtensionType;
 use model::routine::TRIGGER;
 use model::{DatabaseId, TableId, TableSchema, TenantId};
 use runtime::access::{Identity, Need, Object, check};
@@ -91,7 +92,9 @@ pub fn by_names(catalog: &Catalog, dependent: Dependent) -> Binding {
         let read = names::renamed(&form, &text, &|kind, path| {
             let (objects, found) =
                 (resolve(catalog, dependent, kind, path), &mut found.borrow_mut());
-            found.is_complete &= !objects.is_empty() || is_built_in(kind, path);
+            let is_of_extension = kind == NameKind::Type
+                && path.last().and_then(|name| ExtensionType::named(name)).is_some();
+            found.is_complete &= !objects.is_empty() || is_of_extension || is_built_in(kind, path);
             found.uses.objects.extend(objects.into_iter().map(|object| (part.clone(), object)));
             None
         });

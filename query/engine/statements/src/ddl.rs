@@ -108,7 +108,9 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
             Box::pin(tables::create_table_like(session, (name, *if_not_exists), like)).await
         }
         Def::AlterTable { name, if_exists, actions } => {
-            Box::pin(tables::alter_table(session, name, *if_exists, actions)).await
+            let actions: Vec<_> =
+                actions.iter().map(|one| crate::extensions::in_action(session, one)).collect();
+            Box::pin(tables::alter_table(session, name, *if_exists, &actions)).await
         }
         Def::RenameDatabase { name, to, tag } => {
             names::rename_database(session, name, to).await.map(|()| Output::Done(tag))

@@ -170,13 +170,14 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         let inherits = custom.inherits.name();
         lines.push(format!("CREATE ROLE IF NOT EXISTS {} INHERIT {inherits}", quoting::name(role)));
     }
-    object_lines(catalog, tenant, numbers, lines);
+    // Extensions decide what the names in definitions mean.
     lines.extend(
         tenant
             .extensions
             .iter()
             .map(|name| format!("CREATE EXTENSION IF NOT EXISTS {}", quoting::name(name))),
     );
+    object_lines(catalog, tenant, numbers, lines);
     lines.extend(
         tenant.has_timescale.then(|| "CREATE EXTENSION IF NOT EXISTS timescaledb".to_owned()),
     );

@@ -1,4 +1,4 @@
-//! DO and CALL, the definitions of functions and extensions, and the statements that run within a function.
+//! DO and CALL, the definitions of functions, and the statements that run within a function.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,21 +12,20 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{Command, Formats, TenantChange};
+use meta::{Command, Formats};
 use model::routine::{Routine, Volatility};
 use model::sqlstate;
 use routines::{Executed, define};
 use runtime::access::Need;
 use session::Session;
 use session::planning::uses::{keep_overloads, submit_record};
-use session::state::notice::Notice;
 use session::state::prepared::Prepared;
 use session::state::routines::Caller;
 use session::state::transaction::TransactionState;
 use session::write::copy::CopyOut;
 use sql::statement::Statement;
 use sql::statement::definition::{Definition, MaterializedView};
-use sql::statement::routines::{CALLED, INDEX_EXTENSIONS, RoutineStatement, Signature};
+use sql::statement::routines::{CALLED, RoutineOption, RoutineStatement, Signature};
 use sql::timescale_functions::PROVIDED;
 use values::error::{Error, Result};
 
@@ -36,7 +35,7 @@ use crate::ddl::skip;
 use crate::execute::run_refreshed;
 use crate::nodes::require_formats;
 use crate::output::Output;
-use crate::{audit, transaction};
+use crate::{audit, extensions, transaction};
 
 pub(crate) fn interpret<'a>(
     session: &'a Arc<Session>,
@@ -377,6 +376,12 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
     match statement {
         RoutineStatement::Do(body) => routines::run_block(session, run_nested, body).await,
         RoutineStatement::Call { .. } => Err(Error::internal("a CALL has a result")),
+        RoutineStatement::Alter(function, options)
+            if sets_path_of_built_in(session, function, options) =>
+        {
+            skip(session, "function", &function.name.join("."), "needs no search_path", "");
+            Ok(())
+        }
         RoutineStatement::Alter(function, options) => {
             Box::pin(alter(session, function, |routine| {
                 options.iter().for_each(|one| one.apply(routine))
@@ -404,54 +409,20 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
             }
             Ok(())
         }
-        RoutineStatement::Extension { name, is_created, may_skip } => {
-            change_extension(session, name, *is_created, *may_skip).await
-        }
+        RoutineStatement::Extension(change) => Box::pin(extensions::change(session, change)).await,
+        RoutineStatement::UpdateExtension(name) => extensions::update(session, name),
     }
 }
 
-async fn change_extension(
+/// Returns whether ALTER FUNCTION only tells a function of an extension where its others are.
+fn sets_path_of_built_in(
     session: &Session,
-    name: &String,
-    is_created: bool,
-    may_skip: bool,
-) -> Result<()> {
-    let tenant = session.identity().tenant;
-    let exists = name == "plpgsql"
-        || session.catalog().tenant_by_id(tenant).is_some_and(|one| one.extensions.contains(name));
-    let (sqlstate, state) = if exists {
-        (sqlstate::DUPLICATE_OBJECT, "already exists")
-    } else {
-        (sqlstate::UNDEFINED_OBJECT, "does not exist")
-    };
-    match (exists == is_created, may_skip) {
-        (true, false) => {
-            return Err(Error::new(sqlstate, format!("extension \"{name}\" {state}")));
-        }
-        (true, true) => {
-            skip(session, "extension", name, state, "");
-            return Ok(());
-        }
-        _ if name == "plpgsql" => return Err(Error::unsupported("dropping plpgsql")),
-        _ => session.check(Need::Extend)?,
-    }
-    if is_created && INDEX_EXTENSIONS.contains(&name.as_str()) {
-        session.notice(Notice::plain(format!(
-            "extension \"{name}\" adds nothing: all indexes are ordered ones"
-        )));
-    }
-    require_formats(
-        session,
-        Formats::HYPERTABLES,
-        if is_created { "CREATE EXTENSION" } else { "DROP EXTENSION" },
-    )
-    .await?;
-    session
-        .submit_all(vec![Command::AlterTenant {
-            tenant,
-            change: TenantChange::Extension(name.clone(), is_created),
-        }])
-        .await
+    function: &Signature,
+    options: &[RoutineOption],
+) -> bool {
+    matches!(options, [RoutineOption::Setting(meta::SettingChange::One(name, _))] if name == "search_path")
+        && function.name.last().is_some_and(|name| geography::named(name).next().is_some())
+        && session.routines_named(&function.name).is_empty()
 }
 
 /// Changes the options or the comment of a function.
@@ -486,12 +457,15 @@ async fn create_function(
     }
     if matches!(command, Command::DefineRoutine { old: None, .. }) {
         keep_overloads(session, &database, &routine.name).await?;
+        if !command.is_temporary() {
+            extensions::keep_calls(session, &routine.name).await?;
+        }
     }
     session.submit_all(vec![command]).await?;
     submit_record(session, meta::Dependent::Functions(database.id)).await
 }
 
-async fn drop_function(
+pub(crate) async fn drop_function(
     session: &Arc<Session>,
     function: &Signature,
     tag: &str,

@@ -37,6 +37,7 @@ pub mod event_tables;
 pub mod execute;
 pub mod expiry;
 mod explain;
+mod extensions;
 mod external;
 mod functions;
 pub mod iceberg;

@@ -168,6 +168,7 @@ fn arrow_type(sql_type: &ast::DataType) -> Result<DataType> {
             match sql::ast::parts(name)?.pop().unwrap_or_default().as_str() {
                 "aclitem" | "bpchar" | "char" | "cidr" | "inet" | "macaddr" | "name" | "pg_lsn"
                 | "pg_node_tree" => DataType::Utf8,
+                own if model::extension_type::ExtensionType::named(own).is_some() => DataType::Utf8,
                 object if expressions::functions::objects::cast_function(object).is_some() => {
                     DataType::Int32
                 }

@@ -26,6 +26,7 @@ use table_definitions::define::undecided::lacks_time;
 use values::error::{Error, Result};
 use values::pg_type::{UUID, type_oid};
 use values::quoting;
+use values::sql_type::SqlType;
 
 use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::ordinary::apply_ddl;
@@ -56,6 +57,7 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
         return Err(exists(name));
     }
     let schema = named_columns(session, table).await?;
+    refuse_summaries(&schema)?;
     // The new table is about to hide those of its name that come later in the search path.
     let mut table = TableAs { name: vec![database.name.clone(), name.to_owned()], ..table.clone() };
     qualify_name(session, &mut table.query, name)?;
@@ -69,6 +71,9 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
             .await;
     }
     let columns = new_columns(&schema, &table.tags)?;
+    if let Some(ty) = columns.iter().find_map(|one| one.exact_type.as_ref()?.extension_type()) {
+        crate::extensions::require_readers(session, ty).await?;
+    }
     if keyless {
         session.check_all_read(|reads| reads.catalog >= meta::Formats::KEYLESS).await?;
     }
@@ -105,6 +110,26 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
             }
             Err(error)
         }
+    }
+}
+
+/// Refuses to store summaries of the Toolkit, because no accessor would read their text.
+pub(crate) fn refuse_summaries(schema: &Schema) -> Result<()> {
+    let Some(field) = schema.fields().iter().find(|one| has_summary(one)) else { return Ok(()) };
+    let what =
+        format!("storing the summaries of column \"{}\" in a table or a snapshot", field.name());
+    Err(Error::unsupported(what).hint(
+        "store the results of accessors, or keep the summaries in a view or a continuous aggregate",
+    ))
+}
+
+/// Returns whether the values of a column are summaries of the Toolkit, or contain some.
+pub(crate) fn has_summary(field: &Field) -> bool {
+    match field.data_type() {
+        form if toolkit::summary_kind(form).is_some() => true,
+        DataType::Struct(fields) => fields.iter().any(|field| has_summary(field)),
+        DataType::List(item) => has_summary(item),
+        _ => false,
     }
 }
 
@@ -454,7 +479,10 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
                 DataType::Date32 => Some(DeclaredType::Date),
                 _ => (type_oid(field) == UUID).then_some(DeclaredType::Uuid),
             },
-            exact_type: None,
+            exact_type: SqlType::of_field(field)
+                .extension_type()
+                .filter(|_| !tags.contains(field.name()))
+                .map(model::ordinary::ColumnType::Extension),
             default: None,
         })
     };

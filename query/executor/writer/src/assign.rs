@@ -193,6 +193,10 @@ fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<Arr
             numerics::cast(values, &wanted)?
         }
         (from, To::I16 | To::I32 | To::I64) if from.is_numeric() => integers(values, to, zone)?,
+        (From::Binary, To::Extension(own)) if own.extension() == "postgis" => {
+            let hex = |bytes: Option<&[u8]>| values::extension_types::from_binary(bytes?, *own);
+            read(&values.as_binary::<i32>().iter().map(hex).collect(), to, zone)?
+        }
         (from, To::Oid) if from.is_integer() => read(&texts(values, zone)?, to, zone)?,
         (from, To::F32 | To::F64) if from.is_numeric() => floats(values, to, zone)?,
         (from, To::Numeric(_)) if from.is_numeric() => {
@@ -255,6 +259,9 @@ fn read(texts: &StringArray, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
         ColumnType::Inet | ColumnType::Cidr | ColumnType::Macaddr => {
             let type_oid = SqlType::of_stored(to).base;
             mapped(texts, |text| values::address::canonical(text, type_oid).map(Cow::from))
+        }
+        ColumnType::Extension(own) => {
+            mapped(texts, |text| values::extension_types::canonical(text, *own).map(Cow::from))
         }
         ColumnType::Oid => Ok(Arc::new(each::<_, Int32Array>(texts, oid)?)),
         ColumnType::Json => mapped(texts, |text| json::parse(text).map(|_| text.into())),

@@ -28,6 +28,7 @@ pub(super) fn text_of(bytes: &[u8], column_type: &ColumnType) -> Option<String> 
         ColumnType::Inet | ColumnType::Cidr | ColumnType::Macaddr => {
             values::address::from_binary(bytes, SqlType::of_stored(column_type).base)?
         }
+        ColumnType::Extension(own) => values::extension_types::from_binary(bytes, *own)?,
         ColumnType::Oid => u32::from_be_bytes(bytes.try_into().ok()?).to_string(),
         ColumnType::Bytes => format!("\\x{}", hex()),
         ColumnType::Date => time(i32::from_be_bytes(bytes.try_into().ok()?).into(), column_type),

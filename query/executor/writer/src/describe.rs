@@ -308,7 +308,7 @@ fn parameter_type(column_type: &ColumnType) -> (DataType, Option<&'static str>) 
         ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => "numeric",
         ColumnType::Varchar(_) => "varchar",
         ColumnType::Uuid => "uuid",
-        other if other.has_addresses_or_oids() => {
+        other if other.has_addresses_or_oids() || other.extension_type().is_some() => {
             let ty = values::sql_type::SqlType::of_stored(other);
             return (arrow_type(other), Some(values::pg_type::name(ty.oid())));
         }

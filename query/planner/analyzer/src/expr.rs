@@ -11,6 +11,7 @@ mod columns;
 mod comparisons;
 mod conversions;
 mod elements;
+mod extension_types;
 mod input;
 mod intervals;
 pub(crate) mod keys;

@@ -9,7 +9,6 @@ use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Placeholder;
 use model::sqlstate::UNDEFINED_PARAMETER;
 use typing::{Dialect, SqlType, UNKNOWN};
-use values::address::is_address;
 use values::error::{Error, Result};
 use values::named::is_reg;
 use values::parameter::placeholder;
@@ -64,7 +63,7 @@ impl<'a> SlotCheck<'a> {
         parameter.read_as.iter().all(|ty| {
             let Ok(read) = self.0.input(text, ty) else { return false };
             // The plan itself converts a value of another form, and spells UUIDs, addresses and documents.
-            let is_converted = ty.base == pg::UUID || is_address(ty.base) || ty.is_json();
+            let is_converted = ty.base == pg::UUID || pg::is_always_told(ty.base) || ty.is_json();
             let literal = read.expr.as_literal().filter(|_| !is_converted);
             literal.is_none_or(|read| read == value || read.data_type() != value.data_type())
         })
@@ -179,7 +178,7 @@ impl Analyzer<'_> {
             });
             found.told = match wanted.oid() {
                 pg::OID => Some("oid"),
-                oid if is_address(wanted.base) => Some(pg::name(oid)),
+                oid if pg::is_always_told(wanted.base) => Some(pg::name(oid)),
                 pg::UUID if is_postgresql => Some("uuid"),
                 pg::JSON if is_postgresql => Some("json"),
                 pg::JSONB if is_postgresql => Some("jsonb"),

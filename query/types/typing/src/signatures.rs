@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
 
 use values::export::{array_of, element_of, number, rows, type_row};
+use values::pg_type::{GEOGRAPHY, GEOMETRY};
 
 use crate::UNKNOWN;
 
@@ -31,7 +32,8 @@ pub(crate) struct Signatures {
 impl Signatures {
     fn read() -> Self {
         let implicit = rows("pg_cast", 5).filter(|row| row[4] == "i");
-        let implicit_casts = implicit.map(|row| (number(row[1]), number(row[2]))).collect();
+        let implicit = implicit.map(|row| (number(row[1]), number(row[2])));
+        let implicit_casts = implicit.chain([(GEOMETRY, GEOGRAPHY)]).collect();
 
         let mut operators: HashMap<_, Vec<_>> = HashMap::new();
         for row in rows("pg_operator", 10) {

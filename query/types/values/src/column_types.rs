@@ -73,6 +73,9 @@ impl SqlType {
             (ColumnType::Array(element), _) => return Self::of_stored(element).array(),
             (ColumnType::Enum(own), _) => return Self::of_enum(&enums::definition(own)),
             (ColumnType::Native(form), _) => return Self::of_form(form.clone()),
+            (ColumnType::Extension(own), _) => {
+                (own.modifier().map_or(TypeModifier::None, TypeModifier::Shape), Detail::None)
+            }
             (ColumnType::Varchar(Some(most)), _) => (length(most), Detail::None),
             (ColumnType::Char(width), _) => (length(width), Detail::Width(*width)),
             (_, Some((precision, scale))) => (TypeModifier::Digits(precision, scale), Detail::None),
@@ -87,6 +90,9 @@ impl SqlType {
         if let Some(item) = self.item() {
             let element = item.stored(enums).filter(|_| !item.is_array());
             return element.map(Box::new).map(ColumnType::Array);
+        }
+        if let Some(own) = self.extension_type() {
+            return Some(ColumnType::Extension(own));
         }
         let is_own = |one: &&EnumType| self.labels.as_deref() == Some(&enums::definition(one));
         Some(match (self.base, self.modifier, self.detail) {
@@ -151,6 +157,7 @@ fn base(stored: &ColumnType) -> i32 {
         ColumnType::Char(_) => pg::BPCHAR,
         // Not among the plain types: a table that is made of a query holds an `oid` as in released versions.
         ColumnType::Oid => pg::OID,
+        ColumnType::Extension(own) => crate::extension_types::oid(*own),
         ColumnType::FreeNumeric(_) => pg::NUMERIC,
         ColumnType::WideTimestamp | ColumnType::WideTimestampTz => base(&stored.narrow()),
         _ => {

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use model::extension_type::ExtensionType;
+
+use crate::extension_types;
+use crate::pg_type::GEOMETRY;
 use crate::sql_type::ENUM;
 
 const ENUM_ARRAY: i32 = -2;
@@ -28,6 +32,11 @@ static TYPES: LazyLock<BTreeMap<i32, TypeRow>> = LazyLock::new(|| {
     let own = TypeRow { category: b'E', is_preferred: false, name: "enum", element: 0, array: 0 };
     types.insert(ENUM_ARRAY, TypeRow { category: ARRAYS, name: "_enum", element: ENUM, ..own });
     types.insert(ENUM, TypeRow { array: ENUM_ARRAY, ..own });
+    for ty in ExtensionType::ALL {
+        let (element, (array, name)) = (extension_types::oid(ty), extension_types::array(ty));
+        types.insert(element, TypeRow { category: b'U', name: ty.name(), array, ..own });
+        types.insert(array, TypeRow { category: ARRAYS, name, element, ..own });
+    }
     types
 });
 
@@ -54,14 +63,14 @@ pub fn number(field: &str) -> i32 {
     field.parse().unwrap_or_default()
 }
 
-/// Finds one of PostgreSQL's own types, or the one that stands for all enums.
+/// Finds one of PostgreSQL's own types, one of an extension, or the one that stands for all enums.
 pub fn type_row(oid: i32) -> Option<&'static TypeRow> {
     TYPES.get(&oid)
 }
 
 /// Returns the OID of one of PostgreSQL's own types by its name in `pg_type`, such as `int4`.
 pub fn type_named(name: &str) -> Option<i32> {
-    TYPES.range(0..).find(|(_, row)| row.name == name).map(|(oid, _)| *oid)
+    TYPES.range(0..GEOMETRY).find(|(_, row)| row.name == name).map(|(oid, _)| *oid)
 }
 
 /// Returns the type of the elements of an array type.

@@ -9,15 +9,16 @@ use wkt::Wkt;
 use wkt::types::Dimension;
 
 use crate::error::{Error, Result};
+use crate::spatial::{ewkb, ewkt};
 
 /// How deep collections may stand in collections.
-const DEPTH_MAX: usize = 32;
+pub(crate) const DEPTH_MAX: usize = 32;
 /// The longest text of a shape, in bytes.
 const TEXT_BYTES_MAX: usize = 256 << 10;
 /// The most parts of a shape, places and rings: each is compared with all others to know it is valid.
 const PARTS_MAX: usize = 1_000;
 /// Places lie within these bounds, so that no product of coordinates overflows.
-const COORDINATE_MAX: f64 = 1e15;
+pub(crate) const COORDINATE_MAX: f64 = 1e15;
 
 /// Reads a text.
 ///
@@ -80,6 +81,12 @@ pub(crate) fn shape_of(wkt: &Wkt<f64>) -> Shape {
         Wkt::MultiPolygon(_) => Shape::MultiPolygon,
         Wkt::GeometryCollection(_) => Shape::GeometryCollection,
     }
+}
+
+/// Returns PostGIS' string of a shape as well-known text; `None` for any other string.
+pub fn text_of_ewkb(text: &str) -> Option<String> {
+    let value = ewkb::read(&ewkb::from_hex(text)?).ok()?;
+    Some(ewkt::write(&value, ewkb::Flavour::Extended, usize::MAX))
 }
 
 /// Refuses a text that a column of shapes does not hold.

@@ -10,6 +10,7 @@
 //! | `column_types`, `declared`                         | the types that tables store for columns          |
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
 //! | `address`                                          | `inet`, `cidr` and `macaddr`                     |
+//! | `extension_types`, `spatial`, `cube`, `ltree`      | the types of PostGIS and of other extensions     |
 //! | `numeric`                                          | numerics with any number of digits               |
 //! | `patterns`                                         | times and numbers by the patterns of `to_char`   |
 //! | `strict`                                           | literals that the dialect `postgresql` refuses   |
@@ -27,12 +28,14 @@ pub mod address;
 pub mod array;
 pub mod bytes;
 pub mod column_types;
+pub mod cube;
 pub mod date_style;
 pub mod date_time;
 pub mod declared;
 pub mod enums;
 pub mod error;
 pub mod export;
+pub mod extension_types;
 pub mod floats;
 pub mod geometry;
 pub mod infinity;
@@ -41,6 +44,7 @@ pub mod interval_style;
 pub mod json;
 pub mod json_path;
 pub mod long_texts;
+pub mod ltree;
 pub mod moment;
 pub mod named;
 pub mod numeric;
@@ -50,6 +54,7 @@ pub mod pg_type;
 pub mod quoting;
 pub mod regex;
 mod session_option;
+pub mod spatial;
 pub mod sql_type;
 pub mod strict;
 pub mod text;

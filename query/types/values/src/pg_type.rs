@@ -41,6 +41,8 @@ oids! {
     REGPROC_ARRAY = 1008, TEXT_ARRAY = 1009, VARCHAR_ARRAY = 1015, INT8_ARRAY = 1016, FLOAT4_ARRAY = 1021,
     FLOAT8_ARRAY = 1022, OID_ARRAY = 1028, ACLITEM_ARRAY = 1034, TIMESTAMP_ARRAY = 1115, DATE_ARRAY = 1182,
     TIMESTAMPTZ_ARRAY = 1185, INTERVAL_ARRAY = 1187, NUMERIC_ARRAY = 1231, REGCLASS_ARRAY = 2210, REGTYPE_ARRAY = 2211,
+    // PostgreSQL has no fixed OIDs for the types of extensions. Each is followed by that of its arrays.
+    GEOMETRY = 16_010, GEOMETRY_ARRAY = 16_011, GEOGRAPHY = 16_012, CUBE = 16_014, LTREE = 16_016, LQUERY = 16_018,
 }
 
 /// A type of arrays whose form does not tell the type of their elements.
@@ -56,7 +58,7 @@ impl ArrayOids {
     /// Finds a built-in one by the type of its elements.
     pub fn of_element(element: i32) -> Option<Self> {
         let is_untold = is_reg(element)
-            || is_address(element)
+            || is_always_told(element)
             || matches!(element, BPCHAR | JSON | JSONB | NAME | OID | TID | TIME | UUID | VARCHAR);
         Some(Self { element, array: array_of(element).filter(|_| is_untold)? })
     }
@@ -65,6 +67,11 @@ impl ArrayOids {
     pub fn of_array(array: i32) -> Option<Self> {
         Self::of_element(element_of(array)?).filter(|found| found.array == array)
     }
+}
+
+/// Returns whether a type is held as strings, and told to the clients of both dialects.
+pub fn is_always_told(oid: i32) -> bool {
+    is_address(oid) || crate::extension_types::of_oid(oid).is_some()
 }
 
 /// Returns the name of a type in SQL and in messages, if `pg_type` has another.
@@ -100,7 +107,8 @@ pub(crate) fn is_array_of(form: &DataType, element: i32) -> bool {
 
 /// Returns whether the values of a type are held in a form.
 pub fn is_held_in(oid: i32, form: &DataType) -> bool {
-    match ArrayOids::of_array(oid).filter(|array| reads_otherwise(oid) || is_address(array.element))
+    match ArrayOids::of_array(oid)
+        .filter(|array| reads_otherwise(oid) || is_always_told(array.element))
     {
         Some(array) => is_array_of(form, array.element),
         None => arrow_type(oid) == *form,
@@ -178,7 +186,7 @@ pub(crate) fn oid_of(data_type: &DataType) -> i32 {
         DataType::List(item) | DataType::LargeList(item) => match type_oid(item) {
             // Released versions send these as texts.
             TIME | VARCHAR | BPCHAR | UUID | JSON | JSONB | TID | XID => TEXT_ARRAY,
-            element if reads_otherwise(element) || is_address(element) => TEXT_ARRAY,
+            element if reads_otherwise(element) || is_always_told(element) => TEXT_ARRAY,
             element => array_of(element).unwrap_or(TEXT_ARRAY),
         },
         _ => TEXT,

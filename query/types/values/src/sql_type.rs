@@ -10,6 +10,7 @@ mod reach;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use model::extension_type::ExtensionType;
 use model::schema::TIME_ZONE;
 
 use crate::enums;
@@ -32,8 +33,8 @@ pub const ENUM: i32 = -1;
 /// The form of a `numeric` whose digits nothing tells.
 const NUMERIC_FORM: DataType = DataType::Decimal128(38, 10);
 
-/// The types with values here, beside those of OIDs and arrays.
-const SUPPORTED: [i32; 26] = [
+/// The types with values here, beside those of OIDs, addresses, extensions and arrays.
+const SUPPORTED: [i32; 23] = [
     pg::BOOL,
     pg::BYTEA,
     pg::CHAR,
@@ -54,9 +55,6 @@ const SUPPORTED: [i32; 26] = [
     pg::INTERVAL,
     pg::TID,
     pg::UUID,
-    pg::INET,
-    pg::CIDR,
-    pg::MACADDR,
     pg::JSON,
     pg::JSONB,
     ENUM,
@@ -139,7 +137,7 @@ impl SqlType {
                 other => arrow_type(other),
             },
         );
-        (SUPPORTED.contains(&oid) || usual.is_object()).then_some(usual)
+        (SUPPORTED.contains(&oid) || pg::is_always_told(oid) || usual.is_object()).then_some(usual)
     }
 
     /// Returns any type of the catalog. One without values here has no form.
@@ -194,6 +192,13 @@ impl SqlType {
     /// Returns whether it is one `inet` or `cidr`.
     pub fn is_ip(&self) -> bool {
         crate::address::is_ip(self.base) && !self.is_array()
+    }
+
+    /// Returns the type of its values or their elements, if that is one of an extension.
+    pub fn extension_type(&self) -> Option<ExtensionType> {
+        let bare = crate::extension_types::of_oid(self.base)?;
+        let TypeModifier::Shape(modifier) = self.modifier else { return Some(bare) };
+        Some(bare.with_modifier(Some(modifier)))
     }
 
     /// Returns whether it is one `pg_lsn`.

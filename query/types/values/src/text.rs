@@ -341,7 +341,7 @@ fn put_long_unsigned(value: u64, out: &mut BytesMut) {
 
 /// Writes a double. Most measurements are whole or have few decimals, and need no search for the shortest digits.
 #[inline(always)]
-fn put_double(value: f64, out: &mut BytesMut) {
+pub(crate) fn put_double(value: f64, out: &mut BytesMut) {
     let whole = value as i64;
     if (whole as f64).to_bits() == value.to_bits() && value.abs() < 1e15 {
         put_integer(whole, out);

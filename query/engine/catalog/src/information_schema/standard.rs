@@ -194,7 +194,9 @@ impl Source<'_> {
         let data_type = match found {
             Some(found) if found.is_array => Some("ARRAY".to_owned()),
             _ if enums::is_array(column.type_oid) => Some("ARRAY".to_owned()),
-            _ if own.is_some() => Some("USER-DEFINED".to_owned()),
+            _ if own.is_some() || values::extension_types::of_oid(column.type_oid).is_some() => {
+                Some("USER-DEFINED".to_owned())
+            }
             _ => types::written(self.exported, column.type_oid, None),
         };
         let (precision, radix, scale) = match column.type_oid {

@@ -266,7 +266,7 @@ impl Exported {
         reserved.contains(name)
     }
 
-    /// Returns the types, ordered by OID as they were exported.
+    /// Returns the types, ordered by OID as they were exported. Those of extensions are in no schema.
     pub fn types(&self) -> &[TypeRow] {
         self.types.get_or_init(|| {
             let row = |row: Vec<&str>| TypeRow {
@@ -276,7 +276,11 @@ impl Exported {
                 element: number(row[13]),
                 is_array: row[7] == "A" && row[14] == "0",
             };
-            self.rows("pg_type").map(row).collect()
+            let of_extensions = values::extension_types::listed().map(|(oid, name)| {
+                let element = values::export::element_of(oid).unwrap_or_default();
+                TypeRow { oid, name: name.to_owned(), schema: 0, element, is_array: element != 0 }
+            });
+            self.rows("pg_type").map(row).chain(of_extensions).collect()
         })
     }
 

@@ -118,6 +118,10 @@ impl CatalogNames {
     }
 
     fn type_of(&self, text: &str) -> Result<Option<i32>> {
+        Ok(self.type_in_schemas(text)?.or_else(|| super::extensions::find_type(text)))
+    }
+
+    fn type_in_schemas(&self, text: &str) -> Result<Option<i32>> {
         if let Some(found) = types::find(exported()?, text) {
             return Ok(Some(found));
         }

@@ -67,6 +67,7 @@ pub(super) fn add(
         "pg_type" => {
             objects.relations.iter().for_each(|one| row_type(rows, one, catalog));
             enums::types(rows, &objects.enums, catalog);
+            super::extensions::add_types(rows, &texts.names.system, objects);
         }
         "pg_proc" => super::routines::add_functions(rows, objects, exported, catalog),
         "pg_trigger" => super::routines::add_triggers(rows, objects),
@@ -201,8 +202,8 @@ fn attributes(
         let identity = identity.map(|when| if when == "ALWAYS" { "a" } else { "d" });
         let of_type = exported().ok().and_then(|exported| exported.type_by_oid(column.type_oid));
         let is_array = of_type.map_or(enums::is_array(column.type_oid), |row| row.is_array);
-        // An enum is laid out as an OID.
-        let like = if is_array { TEXT_ARRAY } else { OID };
+        // An enum is laid out as an OID, and a type of an extension as an array.
+        let like = if is_array || of_type.is_some() { TEXT_ARRAY } else { OID };
         let layout = layouts.get(&column.type_oid).or_else(|| layouts.get(&like));
         let part = |at: usize| layout.map(|layout| layout[at].as_str()).into();
         let noted = dumped.and_then(|dumped| dumped.modifier(oid, at));

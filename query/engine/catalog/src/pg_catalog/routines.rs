@@ -205,7 +205,11 @@ pub(super) fn add_functions(
     exported: &Exported,
     catalog: &meta::Catalog,
 ) {
-    let type_oid = |name: &str| types::find(exported, name).unwrap_or(values::pg_type::TEXT);
+    let type_oid = |name: &str| {
+        types::find(exported, name)
+            .or_else(|| super::extensions::find_type(name))
+            .unwrap_or(values::pg_type::TEXT)
+    };
     for one in &objects.functions {
         let (defined, language) = (
             &one.defined,

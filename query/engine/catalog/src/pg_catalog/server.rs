@@ -1,4 +1,4 @@
-//! What pg_catalog says of the server rather than of tables: users, settings, what runs, extensions, time zones.
+//! What pg_catalog says of the server rather than of tables: users, settings, what runs, time zones.
 
 use std::sync::Arc;
 
@@ -7,18 +7,12 @@ use std::sync::atomic::Ordering;
 
 use values::zone_rules;
 
-use crate::pg_catalog::SystemCatalog;
-use crate::pg_catalog::exported::{Exported, PG_CATALOG_OID};
-use crate::pg_catalog::objects::{ALIAS_OID, OWNER_OID, PUBLIC, schema_oid, tenant_oid, user_oid};
+use crate::pg_catalog::exported::Exported;
+use crate::pg_catalog::objects::{ALIAS_OID, OWNER_OID, tenant_oid, user_oid};
 use crate::pg_catalog::rows::{Cell, Rows};
+use crate::pg_catalog::{SystemCatalog, extensions};
 use crate::settings::definition::Definition;
-use crate::timescale;
 use runtime::database::running;
-
-/// Among those of PostgreSQL's own objects, so that pg_dump leaves the extension out.
-const TIMESCALE_OID: i32 = 16_000;
-/// Where the OIDs of other extensions begin, which pg_dump writes.
-const EXTENSIONS_OID: i32 = 1 << 27;
 
 /// What `pg_database` says of all databases: UTF-8, the order of bytes, the tablespace `pg_default`.
 pub(super) const DATABASE_FACTS: [(&str, &str); 5] = [
@@ -55,29 +49,12 @@ pub(super) fn add(
             rows.add(names.into_iter().chain([("numbackends", running.into())]));
         }
         "pg_timezone_names" => zones(rows, system.database.now_ns()),
-        "pg_available_extensions" => {
-            rows.add([
-                ("name", "plpgsql".into()),
-                ("default_version", "1.0".into()),
-                ("installed_version", "1.0".into()),
-                ("comment", "PL/pgSQL procedural language".into()),
-            ]);
-            if has_timescale(system) {
-                rows.add([
-                    ("name", "timescaledb".into()),
-                    ("default_version", timescale::VERSION.into()),
-                    ("installed_version", timescale::VERSION.into()),
-                    ("comment", "The interface of TimescaleDB, implemented by CnosDB".into()),
-                ]);
-            }
-        }
+        "pg_available_extensions" => extensions::add_available(rows, system),
         "pg_extension"
-            if system
-                .catalog()
-                .tenant_by_id(system.identity.tenant)
-                .is_some_and(|one| one.has_timescale || !one.extensions.is_empty()) =>
+            if extensions::timescale(system).is_some()
+                || !extensions::created(system).is_empty() =>
         {
-            extensions(rows, system, exported)
+            extensions::add_installed(rows, system, exported)
         }
         "pg_available_extension_versions" => rows.add([
             ("name", "plpgsql".into()),
@@ -92,39 +69,6 @@ pub(super) fn add(
         _ => return false,
     }
     true
-}
-
-fn extensions(rows: &mut Rows<'_>, system: &SystemCatalog, exported: &Exported) {
-    let catalog = system.catalog();
-    let others = catalog
-        .tenant_by_id(system.identity.tenant)
-        .into_iter()
-        .flat_map(|tenant| &tenant.extensions);
-    let others = others.zip(EXTENSIONS_OID..).map(|(name, oid)| (oid, name.as_str(), "1.0"));
-    let built_in = exported
-        .fields("pg_extension", [0])
-        .filter_map(|[oid]| Some((oid.parse::<i32>().ok()?, "plpgsql", "1.0")));
-    for (oid, name, version) in built_in.chain(others).chain(has_timescale(system).then_some((
-        TIMESCALE_OID,
-        "timescaledb",
-        timescale::VERSION,
-    ))) {
-        // PostgreSQL cannot restore pgcrypto into pg_catalog, which has a function of the same name.
-        let schema =
-            catalog.database(system.identity.tenant, PUBLIC).filter(|_| name == "pgcrypto");
-        rows.add([
-            ("oid", oid.into()),
-            ("extname", name.into()),
-            ("extowner", 10.into()),
-            ("extnamespace", schema.map_or(PG_CATALOG_OID, |one| schema_oid(one.id)).into()),
-            ("extrelocatable", false.into()),
-            ("extversion", version.into()),
-        ]);
-    }
-}
-
-fn has_timescale(system: &SystemCatalog) -> bool {
-    system.catalog().tenant_by_id(system.identity.tenant).is_some_and(|tenant| tenant.has_timescale)
 }
 
 /// The tenant, and nothing else: others do not exist for who is here.

@@ -24,6 +24,7 @@ pub fn written(exported: &Exported, oid: i32, modifier: Option<i32>) -> Option<S
     Some(match TypeModifier::of_number(oid, given) {
         TypeModifier::Length(length) => format!("{name}({length})"),
         TypeModifier::Digits(precision, scale) => format!("{name}({precision},{scale})"),
+        TypeModifier::Shape(shape) => format!("{name}({shape})"),
         // They follow the first word.
         TypeModifier::SecondDigits(digits) => name.replacen(' ', &format!("({digits}) "), 1),
         _ if given >= 0 && matches!(oid, pg::BIT | pg::VARBIT) => format!("{name}({given})"),

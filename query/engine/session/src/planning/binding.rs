@@ -67,6 +67,7 @@ pub fn check_enums(session: &Session, ddl: &Ddl, database: DatabaseId) -> Result
         match session.database_of_enum(&name) {
             Some(found) if found.id == database || is_borrowed => Ok(()),
             Some(_) => Err(enum_of_other_schema(&own.name)),
+            None if model::extension_type::ExtensionType::named(&own.name).is_some() => Ok(()),
             None => Err(Error::new(
                 UNDEFINED_OBJECT,
                 format!("type \"{}\" does not exist", name.join(".")),

@@ -326,12 +326,15 @@ pub fn admit(table: &TableSchema, points: &mut Points) -> Result<()> {
                 Arc::new(spelt.map_err(|error| in_column(error.into(), column))?);
         }
         if let Some(shape) = column.shape {
-            let texts = points.fields[at].values.as_string::<i32>();
+            let given = points.fields[at].values.as_string::<i32>().iter();
+            let spelt = |text| geometry::text_of_ewkb(text).unwrap_or_else(|| text.to_owned());
+            let texts: StringArray = given.map(|text| text.map(spelt)).collect();
             let check = || {
                 let mut texts = texts.iter().flatten();
                 texts.try_for_each(|text| geometry::check(text, shape, column))
             };
             beside_the_network(check)?;
+            points.fields[at].values = Arc::new(texts);
         }
         if column.codec.is_lossy() {
             model::lossy::reduce(points, at, column.codec);

@@ -321,6 +321,9 @@ async fn require_readers(session: &Session, planned: &Plan) -> Result<()> {
             let feature = "a column of type inet, cidr, macaddr or oid";
             crate::nodes::require_formats(session, meta::Formats::ADDRESSES, feature).await?;
         }
+        if let Some(ty) = table.columns.iter().find_map(|one| one.column_type.extension_type()) {
+            crate::extensions::require_readers(session, ty).await?;
+        }
         if table.triggers.iter().any(|trigger| trigger.function_database.is_some()) {
             let feature = "a trigger whose function is in another database";
             crate::nodes::require_formats(session, meta::Formats::POSTGRES_MODE, feature).await?;

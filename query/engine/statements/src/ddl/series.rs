@@ -103,6 +103,9 @@ pub(super) async fn check_columns(
     database: DatabaseId,
     columns: &[Column],
 ) -> Result<()> {
+    if let Some(ty) = columns.iter().find_map(|one| one.exact_type.as_ref()?.extension_type()) {
+        crate::extensions::require_readers(session, ty).await?;
+    }
     if columns.iter().any(|column| column.exact_type.is_some()) {
         let what = "a field of this type in a series table";
         require_formats(session, Formats::HYPERTABLES, what).await?;

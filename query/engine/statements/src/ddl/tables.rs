@@ -43,7 +43,7 @@ pub(super) async fn create_table(session: &Arc<Session>, create: &CreateTable) -
     } else {
         KindRule::ByColumns
     };
-    match storage::choose(create, rule)? {
+    match storage::choose(&crate::extensions::in_table(session, create), rule)? {
         Storage::Defined(ddl) => define_ordinary(session, &ddl).await,
         Storage::Series(new) => {
             create_series(session, (&create.table.name, create.table.if_not_exists), &new).await

@@ -2,7 +2,7 @@
 //! distances and areas are Euclidean, binary forms are well-known binary (8 there). As in PostGIS, NULL
 //! makes NULL, the distance of an empty shape is NULL, and invalid shapes have measures but no matrix.
 
-mod large_polygons;
+pub mod large_polygons;
 
 use std::sync::Arc;
 
@@ -59,6 +59,16 @@ const FUNCTIONS: [(&str, Compute); 18] = [
     ("st_geomfromtext", Compute::Normal),
     ("st_astext", Compute::Normal),
 ];
+
+/// Returns the matrix of two valid shapes.
+pub fn relate(left: &Geometry<f64>, right: &Geometry<f64>) -> IntersectionMatrix {
+    left.relate(right)
+}
+
+/// Returns the distance of two shapes whose lines all have segments; `None` if one is empty.
+pub fn distance(left: &Geometry<f64>, right: &Geometry<f64>) -> Option<f64> {
+    (!left.is_empty() && !right.is_empty()).then(|| Euclidean.distance(left, right))
+}
 
 pub(super) fn scalar() -> Vec<Arc<ScalarUDF>> {
     let make = |at| {
@@ -123,19 +133,12 @@ impl ScalarUDFImpl for OfShapes {
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;
         let array: ArrayRef = match self.compute() {
             Compute::Relation(holds) => {
-                let answer =
-                    |left: &_, right: &Geometry<f64>| Some(holds(&Relate::relate(left, right)));
+                let answer = |left: &_, right: &Geometry<f64>| Some(holds(&relate(left, right)));
                 Arc::new(pairs(&arrays, valid_shape, answer)?.into_iter().collect::<BooleanArray>())
             }
-            Compute::Distance => {
-                let answer = |left: &Geometry<f64>, right: &Geometry<f64>| {
-                    let found = !left.is_empty() && !right.is_empty();
-                    found.then(|| Euclidean.distance(left, right))
-                };
-                Arc::new(
-                    pairs(&arrays, measurable_shape, answer)?.into_iter().collect::<Float64Array>(),
-                )
-            }
+            Compute::Distance => Arc::new(
+                pairs(&arrays, measurable_shape, distance)?.into_iter().collect::<Float64Array>(),
+            ),
             Compute::Measure(measure) => {
                 let found = each(&arrays[0], |text| Ok(measure(&shape(text)?)))?;
                 Arc::new(found.into_iter().map(Option::flatten).collect::<Float64Array>())

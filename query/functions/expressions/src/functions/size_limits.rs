@@ -131,7 +131,7 @@ pub(super) fn check_rows(rows: usize, bytes: impl Fn(usize) -> i64) -> Result<()
 ///
 /// # Errors
 /// 54000 if no array holds so much, 53200 if the server has no room, 57014 if the statement was stopped.
-pub(super) fn check_batch(total_bytes: usize, added_bytes: usize) -> values::error::Result<()> {
+pub fn check_batch(total_bytes: usize, added_bytes: usize) -> values::error::Result<()> {
     if total_bytes > BATCH_BYTES_MAX {
         return Err(too_large());
     }

@@ -585,7 +585,7 @@ impl Analyzer<'_> {
 
     /// `pg_typeof`: the type that a client would be told.
     fn type_of(&mut self, value: &Typed) -> Result<Typed> {
-        if !self.is_postgresql() {
+        if !self.is_postgresql() && value.ty.extension_type().is_none() {
             return self.implementation("pg_typeof", vec![Self::narrowed(value.clone())]);
         }
         let name =

@@ -40,6 +40,7 @@ impl Analyzer<'_> {
             return self.expand("$1::pg_lsn", arguments);
         }
         self.name_own_zone(name, &mut arguments);
+        self.with_geojson(name, &mut arguments)?;
         if let Some(value) = self.subscripts_from_zero(name, &arguments)? {
             return Ok(value);
         }

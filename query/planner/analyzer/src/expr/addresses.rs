@@ -38,7 +38,7 @@ const CALLS: [(&str, &[i32], &str, i32); 21] = [
     ("-", &[INET, INT8], "__inet_minus", INET),
 ];
 
-fn is_text(type_oid: i32) -> bool {
+pub(super) fn is_text(type_oid: i32) -> bool {
     matches!(type_oid, TEXT | pg::VARCHAR | pg::BPCHAR | pg::NAME)
 }
 

@@ -474,6 +474,10 @@ impl Analyzer<'_> {
         while array.ty.dimensions() > 1 && !value.ty.is_array() {
             array = self.implementation("flatten", vec![array])?;
         }
+        if value.ty.extension_type().is_some() && !matches!(symbol, "=" | "<>") {
+            let what = format!("{} {symbol} ANY or ALL of a computed array", value.ty.name());
+            return Err(Error::unsupported(what).hint("join with unnest of the array"));
+        }
         if let Some(operator) = pattern_operator(symbol) {
             return self.matches_array([value, array], operator, is_all);
         }

@@ -155,8 +155,8 @@ impl Analyzer<'_> {
         };
         cast.ty.reach = reach(&cast.ty);
         // The dialect `cnosdb` does not apply every modifier.
-        cast.ty.modifier =
-            if self.is_postgresql() { target.declared() } else { TypeModifier::None };
+        let is_applied = self.is_postgresql() || matches!(target.modifier, Modifier::Shape(_));
+        cast.ty.modifier = if is_applied { target.declared() } else { TypeModifier::None };
         if matches!(cast.origin, Origin::Quoted(_) | Origin::Count) {
             cast.origin = Origin::Computed;
         }
@@ -200,7 +200,7 @@ impl Analyzer<'_> {
         let array = self.convert(value, &ty)?;
         let is_modified = match target.modifier {
             Modifier::None | Modifier::Digits => false,
-            Modifier::FreeDigits(..) => true,
+            Modifier::FreeDigits(..) | Modifier::Shape(_) => true,
             _ => self.is_postgresql(),
         };
         if !is_modified || array.is_null() {
@@ -281,6 +281,7 @@ impl Analyzer<'_> {
             Modifier::LogPosition => {
                 Ok(value.with_type(ty.with_detail(typing::Detail::LogPosition)))
             }
+            Modifier::Shape(shape) => self.fit_shape(value, shape),
             Modifier::Path => self.implementation("__jsonpath", vec![value]),
             Modifier::Digits => self.convert(value, &ty),
             Modifier::FreeDigits(precision, scale) => super::numerics::free_call(

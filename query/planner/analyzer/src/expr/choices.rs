@@ -295,7 +295,11 @@ impl Analyzer<'_> {
         common.detail = if are_positions { Detail::LogPosition } else { common_detail(&values) };
         let converted = values.into_iter().map(|value| {
             let has_char = value.ty.base == pg::BPCHAR && self.is_postgresql();
-            let is_respelled = has_char || (value.ty.base, common.base) == (pg::CIDR, pg::INET);
+            let is_respelled = has_char
+                || matches!(
+                    (value.ty.base, common.base),
+                    (pg::CIDR, pg::INET) | (pg::GEOMETRY, pg::GEOGRAPHY)
+                );
             match value.ty.form == common.form && !value.ty.is_unknown() && !is_respelled {
                 true => Ok(value.with_type(common.clone())),
                 false => self.convert_exactly(value, &common),

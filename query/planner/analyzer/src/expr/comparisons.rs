@@ -206,6 +206,10 @@ impl Analyzer<'_> {
     /// Replaces values whose forms do not compare as their types do.
     fn compared_values(&mut self, values: Vec<Typed>, is_equality: bool) -> Result<Vec<Typed>> {
         let values = self.with_addresses(values)?;
+        let values = self.with_extension_type(values)?;
+        if !is_equality {
+            super::extension_types::check_order(&values)?;
+        }
         if !is_equality && values.iter().all(|value| value.ty.is_ip()) {
             return values.into_iter().map(|value| self.address_key(value)).collect();
         }

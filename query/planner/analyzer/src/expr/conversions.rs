@@ -175,6 +175,9 @@ impl Analyzer<'_> {
 
     /// Makes a value one of another type where Arrow's cast would give another result.
     fn by_function(&mut self, value: &Typed, to: &SqlType) -> Result<Option<Typed>> {
+        if let Some(converted) = self.convert_extension(value, to)? {
+            return Ok(Some(converted));
+        }
         if let Some(converted) = self.convert_address(value, to)? {
             return Ok(Some(converted));
         }

@@ -3,7 +3,6 @@
 use datafusion::logical_expr::{Volatility, ident};
 use expressions::functions::each_element::{self, ELEMENT};
 use typing::{ENUM, RECORD, Reach, SqlType};
-use values::address::is_address;
 use values::error::Result;
 use values::named::{is_reg, reads_otherwise};
 use values::numeric::arrays::can_cast;
@@ -47,8 +46,8 @@ impl Analyzer<'_> {
             return false;
         }
         if matches!(to.base, ENUM | pg::TID)
-            || is_address(from.base)
-            || is_address(to.base)
+            || pg::is_always_told(from.base)
+            || pg::is_always_told(to.base)
             || (is_text && is_reg(to.base))
             || (reads_otherwise(from.base) && to.form.is_string())
         {

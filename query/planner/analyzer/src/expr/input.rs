@@ -152,7 +152,10 @@ impl Analyzer<'_> {
 
     /// Reads a value of a type that is held as a text.
     fn text_input(&mut self, text: &str, ty: &SqlType) -> Result<Typed> {
-        let mut expr = lit(text);
+        let mut expr = match values::extension_types::of_oid(ty.base) {
+            Some(own) => lit(values::extension_types::canonical(text, own)?),
+            None => lit(text),
+        };
         match (ty.base, &ty.labels) {
             (pg::TID, _) => expr = lit(values::tid::Tid::parse(text)?.sortable()),
             (pg::INET | pg::CIDR | pg::MACADDR, _) => {

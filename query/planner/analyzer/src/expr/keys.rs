@@ -78,6 +78,7 @@ impl Analyzer<'_> {
     /// Replaces values, and the elements of arrays, by what they are compared by.
     pub(crate) fn element_keys(&mut self, values: Vec<Typed>) -> Result<Vec<Typed>> {
         let values = self.with_addresses(values)?;
+        let values = self.with_extension_type(values)?;
         let mut values = self.with_tids(values)?;
         if values.iter().any(|value| value.ty.base == pg::BPCHAR) && self.is_postgresql() {
             let texts = |value: Typed| match value.ty.base {

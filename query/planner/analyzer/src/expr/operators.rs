@@ -131,7 +131,13 @@ impl Analyzer<'_> {
             }
             _ => {}
         }
-        let (first, second) = (self.expr(left)?, self.expr(right)?);
+        let first = self.expr(left)?;
+        if symbol == "->"
+            && let Some(value) = self.arrow_accessor(&first, right)?
+        {
+            return Ok(value);
+        }
+        let second = self.expr(right)?;
         let mut value = self.operator(first, &symbol, second).after(left)?;
         if matches!(op, BinaryOperator::PGCustomBinaryOperator(_)) && value.ty.base == pg::INT4 {
             value.ty = SqlType::of_form(value.ty.form);
@@ -142,6 +148,9 @@ impl Analyzer<'_> {
     pub(crate) fn operator(&mut self, left: Typed, symbol: &str, right: Typed) -> Result<Typed> {
         if let Some(op) = comparison(symbol) {
             return self.compare(left, op, right).map(Typed::boolean);
+        }
+        if let Some(value) = self.extension_operator(&left, symbol, &right)? {
+            return Ok(value);
         }
         if let Some(pattern) = pattern_operator(symbol) {
             return self.matches(left, pattern, right);

@@ -2,6 +2,7 @@
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::sql::sqlparser::ast;
+use model::extension_type::{ExtensionType, ShapeModifier};
 use model::ordinary::ColumnType;
 use model::sqlstate::UNDEFINED_OBJECT;
 use sql::ast::{element_type, parts};
@@ -9,6 +10,7 @@ use sql::statement::ordinary::{WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ};
 use typing::{BPCHAR, SqlType, TypeModifier};
 use values::column_types::{self, LENGTH_MAX};
 use values::error::{Error, Result};
+use values::extension_types;
 use values::moment::wide_form;
 use values::pg_type as pg;
 use values::types::short_name;
@@ -43,6 +45,7 @@ pub(super) enum Modifier {
     LogPosition,
     /// None, but the type is `inet` or `cidr`, to which the dialect `cnosdb` casts only addresses.
     Address(i32),
+    Shape(ShapeModifier),
 }
 
 impl Target {
@@ -57,6 +60,7 @@ impl Target {
                 TypeModifier::Digits(precision.into(), scale.into())
             }
             Modifier::Precision(digits @ ..=6) => TypeModifier::SecondDigits(digits as i32),
+            Modifier::Shape(shape) => TypeModifier::Shape(shape),
             _ => TypeModifier::None,
         }
     }
@@ -118,9 +122,7 @@ impl Analyzer<'_> {
                 let Target { ty, modifier } = self.target(element)?;
                 return Ok(Target { ty: ty.array(), modifier });
             }
-            Sql::Custom(name, arguments) => {
-                return self.named_type(&parts(name)?, !arguments.is_empty());
-            }
+            Sql::Custom(name, arguments) => return self.custom_type(&parts(name)?, arguments),
             other => {
                 let written = other.to_string().to_lowercase();
                 let (name, has_arguments) =
@@ -154,6 +156,18 @@ impl Analyzer<'_> {
             _ => (column_types::arrow_type(&declared), Modifier::Digits),
         };
         Ok(Target { ty: SqlType::of_form(form), modifier })
+    }
+
+    /// The users' enums and tables go before the types of extensions.
+    fn custom_type(&mut self, path: &[String], arguments: &[String]) -> Result<Target> {
+        let named = self.named_type(path, !arguments.is_empty());
+        let (Err(_), Some(ty)) = (&named, path.last().and_then(|name| ExtensionType::named(name)))
+        else {
+            return named;
+        };
+        let shape = extension_types::with_arguments(ty, arguments)?.modifier();
+        let modifier = shape.map_or(Modifier::None, Modifier::Shape);
+        Ok(Target { ty: self.usual(extension_types::oid(ty)), modifier })
     }
 
     fn named_type(&mut self, path: &[String], has_arguments: bool) -> Result<Target> {

@@ -3,7 +3,7 @@
 use datafusion::sql::sqlparser::ast::{self, DataType};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use model::ordinary::ColumnType;
+use model::ordinary::{ColumnType, EnumType};
 use model::routine::{
     Argument, Event, Language, Mode, RECORD, Routine, TRIGGER, Trigger, VOID, Volatility,
 };
@@ -16,14 +16,11 @@ use crate::parser::ordinary::types::converted;
 use crate::parser::{Parsed, expect, name, object_name, take, take_all, word};
 use crate::statement::ordinary::{Ddl, TableAction};
 use crate::statement::routines::{
-    CALLED, INDEX_EXTENSIONS, RoutineOption, RoutineStatement, Signature, TriggerAction,
-    is_polymorphic,
+    CALLED, EXTENSIONS, ExtensionChange, INDEX_EXTENSIONS, RoutineOption, RoutineStatement,
+    Signature, TriggerAction, is_polymorphic,
 };
 use crate::statement::{Definition, Statement};
 use crate::written::written_expression;
-
-/// The extensions whose functions are built in.
-const EXTENSIONS: [&str; 3] = ["plpgsql", "pgcrypto", "uuid-ossp"];
 
 const VOLATILITIES: [(&str, Volatility); 3] = [
     ("IMMUTABLE", Volatility::Immutable),
@@ -32,12 +29,12 @@ const VOLATILITIES: [(&str, Volatility); 3] = [
 ];
 
 pub(super) fn is_next(p: &Parser<'_>) -> bool {
-    let is_extension = |at| matches!(&p.peek_nth_token_ref(at).token, Token::Word(word) if EXTENSIONS.iter().chain(&INDEX_EXTENSIONS).any(|one| word.value.eq_ignore_ascii_case(one)));
+    let is_extension = |at| matches!(&p.peek_nth_token_ref(at).token, Token::Word(word) if EXTENSIONS.iter().map(|(name, _)| name).chain(&INDEX_EXTENSIONS).any(|one| word.value.eq_ignore_ascii_case(one)));
     match (word(p, 0).as_str(), word(p, if word(p, 1) == "OR" { 3 } else { 1 }).as_str()) {
         ("DO", _) | (_, "FUNCTION" | "PROCEDURE" | "ROUTINE") | ("CREATE" | "DROP", "TRIGGER") => {
             true
         }
-        ("CREATE" | "DROP", "EXTENSION") => (2..)
+        (_, "EXTENSION") => (2..)
             .find(|at| !["IF", "NOT", "EXISTS"].contains(&word(p, *at).as_str()))
             .is_some_and(is_extension),
         _ => false,
@@ -62,14 +59,20 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
             cascade(p);
             return Ok(of_table(table, TriggerAction::Drop { name, if_exists }));
         }
+        ("alter", "extension") => {
+            let name = name(p)?;
+            expect(p, "UPDATE")?;
+            take(p, "TO").then(|| string(p)).transpose()?;
+            RoutineStatement::UpdateExtension(name)
+        }
         (_, "extension") => {
             let (may_skip, name) = (if_not_exists(p) || if_exists(p), name(p)?);
             take(p, "WITH");
             while take(p, "SCHEMA") || take(p, "VERSION") {
                 p.advance_token();
             }
-            cascade(p);
-            RoutineStatement::Extension { name, is_created: verb == "create", may_skip }
+            let (is_created, cascade) = (verb == "create", cascade(p));
+            RoutineStatement::Extension(ExtensionChange { name, is_created, may_skip, cascade })
         }
         ("create", _) => {
             let name = object_name(p)?;
@@ -185,6 +188,10 @@ fn type_name(written: &DataType) -> Parsed<String> {
         match of {
             ColumnType::Varchar(_) | ColumnType::Char(_) => ColumnType::Varchar(None),
             ColumnType::Numeric(_) => ColumnType::Numeric(None),
+            ColumnType::Extension(own) => ColumnType::Enum(Box::new(EnumType {
+                name: own.name().to_owned(),
+                ..EnumType::default()
+            })),
             ColumnType::Array(element) => ColumnType::Array(Box::new(bare(*element))),
             other => other,
         }

@@ -34,7 +34,7 @@ fn extension(p: &mut Parser<'_>) -> Parsed<()> {
     match name(p)?.as_str() {
         "timescaledb" => Ok(()),
         other => Err(Error::unsupported(format!("the extension \"{other}\""))
-            .hint("the extensions are timescaledb, plpgsql, pgcrypto and uuid-ossp")
+            .hint("pg_available_extensions lists those beside timescaledb")
             .into()),
     }
 }

@@ -545,10 +545,20 @@ impl fmt::Display for ColumnAction {
     }
 }
 
+/// Returns whether a type is `GEOMETRY(shape [, 0])`, in which series tables keep well-known text.
+pub fn is_series_geometry(written: &ast::DataType) -> bool {
+    let ast::DataType::Custom(name, arguments) = written else { return false };
+    let [shape, system @ ..] = arguments.as_slice() else { return false };
+    name.to_string().eq_ignore_ascii_case("geometry")
+        && model::Shape::named(shape).is_some()
+        && (system.is_empty() || system == ["0"])
+}
+
 /// Returns the error of a type that no column of an ordinary table can have.
 pub fn unknown_type(name: impl fmt::Display) -> values::error::Error {
     let hint = "ordinary tables have boolean, numbers, texts, bytea, date, time, timestamp, interval, uuid, json, \
-                inet, cidr, macaddr, oid, arrays of these, and the enums of their database";
+                inet, cidr, macaddr, oid, geometry, geography, cube, ltree, arrays of these, \
+                and the enums of their database";
     values::error::Error::unsupported(format!("type {name}")).hint(hint)
 }
 

@@ -18,6 +18,19 @@ pub const CALLED: &str = "?call";
 /// The types that follow those of a call's arguments, each with that of its arrays.
 pub const POLYMORPHIC: [(&str, &str); 2] =
     [("anyelement", "anyarray"), ("anycompatible", "anycompatiblearray")];
+/// The extensions whose functions are built in, with the versions of their interfaces.
+pub const EXTENSIONS: [(&str, &str); 10] = [
+    ("plpgsql", "1.0"),
+    ("cube", "1.5"),
+    ("earthdistance", "1.1"),
+    ("ltree", "1.2"),
+    ("pgcrypto", "1.0"),
+    ("postgis", "3.3.2"),
+    ("postgis_topology", "3.3.2"),
+    ("tablefunc", "1.0"),
+    ("timescaledb_toolkit", "1.21.0"),
+    ("uuid-ossp", "1.0"),
+];
 /// The extensions that only add kinds of indexes.
 pub const INDEX_EXTENSIONS: [&str; 3] = ["btree_gin", "btree_gist", "bloom"];
 
@@ -46,12 +59,19 @@ pub enum RoutineStatement {
     },
     /// ALTER FUNCTION … OWNER TO, which changes nothing.
     Owner(Signature),
-    /// `may_skip`: IF EXISTS or IF NOT EXISTS.
-    Extension {
-        name: String,
-        is_created: bool,
-        may_skip: bool,
-    },
+    Extension(ExtensionChange),
+    /// ALTER EXTENSION … UPDATE, which changes nothing.
+    UpdateExtension(String),
+}
+
+/// CREATE EXTENSION or DROP EXTENSION.
+#[derive(Clone, Debug)]
+pub struct ExtensionChange {
+    pub name: String,
+    pub is_created: bool,
+    /// IF EXISTS or IF NOT EXISTS.
+    pub may_skip: bool,
+    pub cascade: bool,
 }
 
 /// An option that CREATE FUNCTION and ALTER FUNCTION share.
@@ -131,8 +151,9 @@ impl RoutineStatement {
             Self::Create { .. } => "CREATE FUNCTION",
             Self::Drop { tag, .. } => tag,
             Self::Owner(_) | Self::Alter(..) => "ALTER FUNCTION",
-            Self::Extension { is_created: true, .. } => "CREATE EXTENSION",
-            Self::Extension { .. } => "DROP EXTENSION",
+            Self::Extension(change) if change.is_created => "CREATE EXTENSION",
+            Self::UpdateExtension(_) => "ALTER EXTENSION",
+            Self::Extension(_) => "DROP EXTENSION",
         }
     }
 
@@ -147,7 +168,9 @@ impl RoutineStatement {
             Self::Drop { functions, .. } => {
                 functions.iter().map(|one| dotted(&one.name)).collect::<Vec<_>>().join(", ")
             }
-            Self::Extension { name, .. } => name.clone(),
+            Self::Extension(ExtensionChange { name, .. }) | Self::UpdateExtension(name) => {
+                name.clone()
+            }
         };
         format!("{} {object}", self.tag())
     }

@@ -3,6 +3,7 @@
 use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::sql::sqlparser::ast;
 use model::Dialect;
+use model::extension_type::ExtensionType;
 use model::ordinary::{ColumnType, EnumType};
 use sql::statement::ordinary::FREE_NUMERIC;
 use sql::statement::ordinary::NewColumn;
@@ -33,7 +34,7 @@ pub fn temporary_type(field: &Field, dialect: Dialect) -> ColumnType {
     let (form, is_postgresql) = (field.data_type(), dialect == Dialect::Postgresql);
     match (type_of(field), form) {
         (_, DataType::Null) => ColumnType::Text,
-        (Ok(address), _) if address.is_address() => address,
+        (Ok(own), _) if own.is_address() || own.extension_type().is_some() => own,
         (_, DataType::Int32) => ColumnType::I32,
         (_, DataType::Utf8) if !is_postgresql => ColumnType::Text,
         (Ok(usual), DataType::Timestamp(TimeUnit::Nanosecond, _)) => usual,
@@ -49,7 +50,7 @@ pub fn temporary_type(field: &Field, dialect: Dialect) -> ColumnType {
 pub(super) fn type_of(field: &Field) -> Result<ColumnType> {
     let form = field.data_type();
     let exact = SqlType::of_field(field);
-    let stored = if values::address::is_address(exact.base) {
+    let stored = if values::pg_type::is_always_told(exact.base) {
         exact.stored(&[])
     } else if let DataType::List(item) | DataType::LargeList(item) = form {
         let element = Some(type_of(item)?).filter(|one| !matches!(one, ColumnType::Array(_)));
@@ -72,7 +73,10 @@ pub(super) fn built_in(written: &ColumnType, enums: &[EnumType]) -> ColumnType {
         ColumnType::Array(element) => ColumnType::Array(Box::new(built_in(element, enums))),
         ColumnType::Enum(named) if enums.iter().all(|own| own.name != named.name) => {
             let all = [ColumnType::Inet, ColumnType::Cidr, ColumnType::Macaddr, ColumnType::Oid];
-            all.into_iter().find(|one| one.sql() == named.name).unwrap_or_else(|| written.clone())
+            all.into_iter()
+                .find(|one| one.sql() == named.name)
+                .or(ExtensionType::named(&named.name).map(ColumnType::Extension))
+                .unwrap_or_else(|| written.clone())
         }
         other => other.clone(),
     }
@@ -103,6 +107,10 @@ pub(super) fn is_assignable(from: &ColumnType, to: &ColumnType) -> bool {
         | (ColumnType::Inet, ColumnType::Cidr)
         | (ColumnType::Cidr, ColumnType::Inet)
         | (Json | Jsonb, Json | Jsonb) => true,
+        (ColumnType::Extension(from), ColumnType::Extension(to)) => {
+            from.extension() == to.extension()
+        }
+        (from, ColumnType::Extension(ExtensionType::Geometry(_))) => is_text(from),
         (ColumnType::Oid, other) | (other, ColumnType::Oid) if other.is_integer() => true,
         _ => from == to || is_text(to) || (is_number(from) && is_number(to)),
     }

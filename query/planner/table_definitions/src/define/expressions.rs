@@ -88,6 +88,7 @@ fn may_be(found: &ColumnType, wanted: &ColumnType) -> bool {
             ColumnType::Text,
             ColumnType::Uuid | ColumnType::Json | ColumnType::Jsonb | ColumnType::Enum(_),
         ) => true,
+        (ColumnType::Text, ColumnType::Extension(_)) => true,
         (ColumnType::Text, _) if wanted.is_address() || *wanted == ColumnType::Oid => true,
         (ColumnType::Array(found), ColumnType::Array(wanted)) => may_be(found, wanted),
         _ => is_assignable(found, wanted),
@@ -266,6 +267,7 @@ impl Draft<'_> {
                 } else if scalar.is_none()
                     && !matches!(place, Place::Default(_))
                     && self.is_routine(table, &name)
+                    && sql::ast::parts(&function.name)? != [geography::SCHEMA, &name]
                 {
                     refused("0A000", "a function of CREATE FUNCTION")
                 } else if function.over.is_some() {

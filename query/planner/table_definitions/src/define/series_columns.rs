@@ -3,7 +3,9 @@
 use datafusion::sql::sqlparser::ast::{DataType, ExactNumberInfo};
 use model::sqlstate::{DATATYPE_MISMATCH, INVALID_TABLE_DEFINITION, UNDEFINED_COLUMN};
 use model::{Codec, Column, ColumnId, ColumnKind, DeclaredType, Shape, ValueType};
-use sql::statement::ordinary::{Constraint, NewColumn, NewDefault, Rule, Spelling};
+use sql::statement::ordinary::{
+    Constraint, NewColumn, NewDefault, Rule, Spelling, is_series_geometry,
+};
 use values::error::{Error, Result};
 use values::types::no_tag_type;
 
@@ -28,6 +30,7 @@ pub(super) fn series_column(new: &NewColumn) -> Result<Column> {
         default,
     };
     let Some(written) = &new.written else { return into_tag(column) };
+    let built_in = super::conversions::built_in(&new.column_type, &[]);
     match (&written.sql, own_type(&written.sql)) {
         (DataType::Timestamp(..), _) if new.name == "time" => {
             (column.kind, column.not_null) = (ColumnKind::Time, true);
@@ -38,10 +41,17 @@ pub(super) fn series_column(new: &NewColumn) -> Result<Column> {
         (_, Some((own, _))) => column.kind = ColumnKind::Field(own),
         (DataType::Date, _) => column.declared = Some(DeclaredType::Date),
         (DataType::Uuid, _) => column.declared = Some(DeclaredType::Uuid),
-        (DataType::Custom(_, arguments), _) if is_geometry(&written.sql) => {
-            column.shape = Some(shape(arguments)?);
+        (DataType::Custom(_, arguments), _) if is_series_geometry(&written.sql) => {
+            column.shape = Shape::named(&arguments[0]);
         }
+        _ if built_in.extension_type().is_some() => column.exact_type = Some(built_in),
         (other, _) if written.refusal.is_some() || new.column_type.enum_type().is_some() => {
+            // The error of a wrong modifier says more.
+            let refusal = written
+                .refusal
+                .clone()
+                .filter(|_| other.to_string().to_lowercase().starts_with("geo"));
+            refusal.map_or(Ok(()), Err)?;
             let hint =
                 "use BIGINT, BIGINT UNSIGNED, DOUBLE, BOOLEAN, STRING, DATE, UUID or GEOMETRY";
             return Err(Error::unsupported(format!("type {other}")).hint(hint));
@@ -63,7 +73,8 @@ pub(super) fn widening(new: &NewColumn) -> Option<String> {
 
 /// Returns whether a column has a word or a type that asks for a series table.
 pub(super) fn asks_for_series(new: &NewColumn) -> bool {
-    let is_own = |sql: &DataType| is_geometry(sql) || matches!(sql, DataType::BigIntUnsigned(_));
+    let is_own =
+        |sql: &DataType| is_series_geometry(sql) || matches!(sql, DataType::BigIntUnsigned(_));
     matches!(new.spelling, Spelling::Tag | Spelling::Field)
         || new.written.as_ref().is_some_and(|written| is_own(&written.sql))
 }
@@ -149,26 +160,5 @@ fn own_type(written: &DataType) -> Option<(ValueType, bool)> {
             (ValueType::Str, true)
         }
         _ => return None,
-    })
-}
-
-fn is_geometry(written: &DataType) -> bool {
-    matches!(written, DataType::Custom(name, _) if name.to_string().eq_ignore_ascii_case("geometry"))
-}
-
-/// Reads the shape and the reference system of `GEOMETRY(shape, 0)`: shapes lie in a plane.
-fn shape(arguments: &[String]) -> Result<Shape> {
-    let (name, system) = match arguments {
-        [name] => (name, "0"),
-        [name, system] => (name, system.as_str()),
-        _ => return Err(Error::syntax("GEOMETRY needs its shape: GEOMETRY(POINT, 0)")),
-    };
-    if system != "0" {
-        let message = format!("spatial reference system {system}");
-        return Err(Error::unsupported(message).hint("shapes lie in a plane: system 0"));
-    }
-    Shape::named(name).ok_or_else(|| {
-        let known = Shape::ALL.map(Shape::name).join(", ");
-        Error::new("22023", format!("no shape \"{name}\"")).hint(format!("there are {known}"))
     })
 }

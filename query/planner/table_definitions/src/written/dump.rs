@@ -167,6 +167,10 @@ pub(super) fn own_spelling(column_type: &ColumnType, mut written: String) -> Str
         };
         written = written.replace(zone, "").replace("timestamp", name);
     }
+    // Without its schema, `geometry(Point)` may mean the type of well-known texts.
+    if written.starts_with("geometry(") && !written.contains(',') {
+        written.insert_str(0, "public.");
+    }
     let is_free = has_free(&arrow_type(column_type)) && !written.contains('(');
     if is_free { written.replace("numeric", FREE_NUMERIC) } else { written }
 }

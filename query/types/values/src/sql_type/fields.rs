@@ -8,7 +8,6 @@ use datafusion::arrow::datatypes::Field;
 use model::Dialect;
 
 use super::{Detail, NUMERIC_FORM, Reach, SqlType, TypeModifier, UNKNOWN, innermost, is_vector};
-use crate::address::is_address;
 use crate::enums;
 use crate::export::element_of;
 use crate::pg_type::{self as pg, ArrayOids, pg_metadata, type_oid};
@@ -43,7 +42,7 @@ impl SqlType {
         let is_told = is_exact
             || self.reach != Reach::Nowhere
             || self.base == pg::TID
-            || is_address(self.base);
+            || pg::is_always_told(self.base);
         if let Some(definition) = self.labels.as_deref() {
             field.set_metadata(enums::metadata(definition.to_owned()));
         } else if is_told

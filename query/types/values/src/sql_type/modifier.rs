@@ -1,6 +1,7 @@
 //! The length or the digits in parentheses after the name of a type, and their number in `atttypmod`.
 
 use datafusion::arrow::datatypes::DataType;
+use model::extension_type::ShapeModifier;
 
 use crate::pg_type as pg;
 
@@ -18,6 +19,8 @@ pub enum TypeModifier {
     Digits(i32, i32),
     /// The digits of a second in a `time` or a `timestamp`.
     SecondDigits(i32),
+    /// The shapes of a `geometry` or a `geography`.
+    Shape(ShapeModifier),
 }
 
 impl TypeModifier {
@@ -40,6 +43,7 @@ impl TypeModifier {
                 Self::Digits((counted >> 16) & 0xffff, ((counted & 0x7ff) ^ 0x400) - 0x400)
             }
             pg::TIME | pg::TIMETZ | pg::TIMESTAMP | pg::TIMESTAMPTZ => Self::SecondDigits(number),
+            pg::GEOMETRY | pg::GEOGRAPHY => Self::Shape(ShapeModifier::of_number(number)),
             _ => Self::None,
         }
     }
@@ -51,6 +55,7 @@ impl TypeModifier {
             Self::Length(length) => length.saturating_add(HEADER),
             Self::Digits(precision, scale) => (precision << 16) + (scale & 0x7ff) + HEADER,
             Self::SecondDigits(digits) => digits,
+            Self::Shape(shape) => shape.number(),
         }
     }
 }

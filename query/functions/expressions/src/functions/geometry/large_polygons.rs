@@ -14,7 +14,7 @@ use values::token;
 const POINTS_MIN: usize = 1_000;
 
 /// Refuses a shape that has no defined interior.
-pub(super) fn check_valid(shape: &Geometry<f64>) -> Result<()> {
+pub fn check_valid(shape: &Geometry<f64>) -> Result<()> {
     match shape {
         _ if shape.coords_count() < POINTS_MIN => values::geometry::check_valid(shape),
         Geometry::Polygon(polygon) => check_polygon(polygon),

@@ -122,6 +122,9 @@ fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, KeyOrder)> {
     let key = if is_at_parenthesis(p, 0) || is_at_parenthesis(p, 1) {
         let dialect = named_ahead(p);
         with_dialect(p.parse_prefix()?, dialect)
+    } else if p.peek_nth_token_ref(1).token == Token::Period && is_at_parenthesis(p, 3) {
+        let (dialect, function) = (named_ahead(p), p.parse_object_name(false)?);
+        with_dialect(p.parse_function(function)?, dialect)
     } else {
         ast::Expr::Identifier(p.parse_identifier()?)
     };

@@ -8,7 +8,8 @@ use super::is_at_parenthesis;
 use crate::parser::{Parsed, hypertables, name, object_name, take, take_all, word};
 
 /// What the names of the parameters of tables, columns and indexes begin with.
-const PARAMETERS: [&str; 10] = [
+const PARAMETERS: [&str; 11] = [
+    "autosummarize",
     "autovacuum_",
     "deduplicate_items",
     "fastupdate",

@@ -5,13 +5,14 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token};
+use model::extension_type::ExtensionType;
 use model::ordinary::{ColumnType, EnumType, SECOND_DIGITS_MAX};
 use values::column_types::LENGTH_MAX;
 use values::error::{Error, Result};
 
 use crate::parser::{Parsed, fold, take, word};
 use crate::statement::ordinary::{
-    FREE_NUMERIC, WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ, WrittenType, unknown_type,
+    FREE_NUMERIC, WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ, WrittenType, is_series_geometry, unknown_type,
 };
 
 /// Returns the type of the `serial` or one of its kin that comes next, without reading it.
@@ -119,6 +120,11 @@ pub(in crate::parser) fn converted(written: &DataType) -> Result<ColumnType> {
                 ("uuid", true) => ColumnType::Uuid,
                 _ => ColumnType::Enum(Box::new(EnumType { name, ..EnumType::default() })),
             }
+        }
+        Sql::Custom(name, arguments) if !is_series_geometry(written) => {
+            let bare = crate::ast::parts(name)?.pop().and_then(|name| ExtensionType::named(&name));
+            let bare = bare.ok_or_else(|| unknown_type(written))?;
+            ColumnType::Extension(values::extension_types::with_arguments(bare, arguments)?)
         }
         other => return Err(unknown_type(other)),
     })

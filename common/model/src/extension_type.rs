@@ -1,0 +1,113 @@
+//! The types of columns that PostgreSQL gets from extensions.
+// FORMAT: docs/formats/meta.md, version 6
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::shape::Shape;
+
+/// A type of an extension. Its values are stored as the strings that PostgreSQL prints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExtensionType {
+    /// PostGIS' shapes in a plane.
+    Geometry(Option<ShapeModifier>),
+    /// PostGIS' shapes on the Earth.
+    Geography(Option<ShapeModifier>),
+    /// A point or a box of any dimensions.
+    Cube,
+    /// A path of labels.
+    Ltree,
+    /// A pattern of such paths.
+    Lquery,
+}
+
+/// The part of `geometry(PointZ, 4326)` in parentheses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShapeModifier {
+    /// `None` admits any shape.
+    pub shape: Option<Shape>,
+    /// Whether positions have a height.
+    pub has_z: bool,
+    /// The spatial reference system; 0 admits any.
+    pub srid: i32,
+}
+
+impl ExtensionType {
+    /// All of them, without modifiers.
+    pub const ALL: [Self; 5] =
+        [Self::Geometry(None), Self::Geography(None), Self::Cube, Self::Ltree, Self::Lquery];
+
+    /// Returns the type of a name. `earth` is another name of `cube`.
+    pub fn named(name: &str) -> Option<Self> {
+        let found = Self::ALL.into_iter().find(|one| one.name() == name);
+        found.or((name == "earth").then_some(Self::Cube))
+    }
+
+    /// Returns its name in `pg_type`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Geometry(_) => "geometry",
+            Self::Geography(_) => "geography",
+            Self::Cube => "cube",
+            Self::Ltree => "ltree",
+            Self::Lquery => "lquery",
+        }
+    }
+
+    /// Returns the extension that has it in PostgreSQL.
+    pub fn extension(self) -> &'static str {
+        match self {
+            Self::Geometry(_) | Self::Geography(_) => "postgis",
+            Self::Cube => "cube",
+            Self::Ltree | Self::Lquery => "ltree",
+        }
+    }
+
+    /// Returns its modifier.
+    pub fn modifier(self) -> Option<ShapeModifier> {
+        match self {
+            Self::Geometry(modifier) | Self::Geography(modifier) => modifier,
+            _ => None,
+        }
+    }
+
+    /// Replaces the modifier of a type that can have one.
+    #[must_use]
+    pub fn with_modifier(self, modifier: Option<ShapeModifier>) -> Self {
+        match self {
+            Self::Geometry(_) => Self::Geometry(modifier),
+            Self::Geography(_) => Self::Geography(modifier),
+            other => other,
+        }
+    }
+}
+
+impl ShapeModifier {
+    /// Returns it as PostGIS has it in `atttypmod`.
+    pub fn number(self) -> i32 {
+        let code = self.shape.map_or(0, Shape::code).cast_signed();
+        (self.srid << 8) | (code << 2) | (i32::from(self.has_z) << 1)
+    }
+
+    /// Undoes [`Self::number`].
+    pub fn of_number(number: i32) -> Self {
+        let shape = Shape::of_code((number.cast_unsigned() & 0xff) >> 2);
+        Self { shape, has_z: number & 2 != 0, srid: number >> 8 }
+    }
+}
+
+impl fmt::Display for ExtensionType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())?;
+        self.modifier().map_or(Ok(()), |modifier| write!(f, "({modifier})"))
+    }
+}
+
+impl fmt::Display for ShapeModifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.shape.map_or("Geometry", Shape::title))?;
+        f.write_str(if self.has_z { "Z" } else { "" })?;
+        if self.srid == 0 { Ok(()) } else { write!(f, ",{}", self.srid) }
+    }
+}

@@ -1,0 +1,285 @@
+//! A function with PostgreSQL's types, and how it runs over a batch. NULL makes NULL.
+//!
+//! A constant or large shape is read and prepared once in a batch, because a geofence meets many rows.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::HashMap;
+use std::hash::{Hash, Hasher};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Float64Array, Int32Array, StringArray,
+};
+use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type};
+use datafusion::logical_expr::{
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use expressions::functions::scalar_if;
+use expressions::functions::size_limits::check_batch;
+use values::error::Result;
+use values::pg_type as pg;
+use values::spatial::{self, Spatial, invalid};
+use values::sql_type::SqlType;
+
+/// The length of a stored point with its height and SRID. Points are faster to read than to look up.
+const POINT_BYTES_MAX: usize = 66;
+
+/// One signature of a function or an operator.
+#[derive(Debug)]
+pub struct Function {
+    pub(crate) names: &'static [&'static str],
+    /// The OIDs of the types of its parameters.
+    pub takes: &'static [i32],
+    /// The name of the last parameter, if that may be left out.
+    pub option: Option<&'static str>,
+    make: Make,
+}
+
+type Code<T> = fn(&Row<'_>) -> Result<Option<T>>;
+
+/// The type of a result, and the code that computes it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Make {
+    Bool(Code<bool>),
+    Integer(Code<i32>),
+    Double(Code<f64>),
+    Bytes(Code<Vec<u8>>),
+    /// The string of the type with this OID.
+    Text(i32, Code<String>),
+    Geometry(Code<Spatial>),
+    Geography(Code<Spatial>),
+}
+
+/// A shape, and what has been derived from it.
+pub(crate) struct Operand {
+    pub(crate) value: Spatial,
+    pub(crate) planar: OnceCell<geo::Geometry>,
+    pub(crate) validity: OnceCell<Result<()>>,
+    pub(crate) spherical: OnceCell<Result<crate::sphere::Outline>>,
+}
+
+/// The arguments of a call in one row.
+pub(crate) struct Row<'a> {
+    /// A constant has one element.
+    arrays: &'a [ArrayRef],
+    index: usize,
+    constants: Vec<OnceCell<Result<Rc<Operand>>>>,
+    large_shapes: RefCell<HashMap<&'a str, Result<Rc<Operand>>>>,
+}
+
+pub(crate) const fn function(
+    names: &'static [&'static str],
+    takes: &'static [i32],
+    make: Make,
+) -> Function {
+    Function { names, takes, option: None, make }
+}
+
+impl Function {
+    /// Returns the OID of its result's type.
+    pub fn returns(&self) -> i32 {
+        match self.make {
+            Make::Bool(_) => pg::BOOL,
+            Make::Integer(_) => pg::INT4,
+            Make::Double(_) => pg::FLOAT8,
+            Make::Bytes(_) => pg::BYTEA,
+            Make::Text(oid, _) => oid,
+            Make::Geometry(_) => pg::GEOMETRY,
+            Make::Geography(_) => pg::GEOGRAPHY,
+        }
+    }
+
+    /// Returns the function of a plan. Its name has its types, and is that in the registry.
+    pub fn implementation(&'static self) -> Arc<ScalarUDF> {
+        let types: Vec<_> = self.takes.iter().map(|oid| pg::name(*oid).replace(' ', "_")).collect();
+        let name = format!("__{}_of_{}", self.names[0], types.join("_"));
+        let signature = Signature::user_defined(Volatility::Immutable);
+        Arc::new(ScalarUDF::from(Implementation { name, signature, function: self }))
+    }
+
+    /// Returns whether a call may have so many arguments.
+    pub fn admits(&self, count: usize) -> bool {
+        count == self.takes.len() || (self.option.is_some() && count + 1 == self.takes.len())
+    }
+
+    pub(crate) const fn optional(self, last: &'static str) -> Self {
+        Self { option: Some(last), ..self }
+    }
+}
+
+impl<'a> Row<'a> {
+    pub(crate) fn has(&self, at: usize) -> bool {
+        at < self.arrays.len()
+    }
+
+    pub(crate) fn text(&self, at: usize) -> &'a str {
+        self.arrays[at].as_string::<i32>().value(self.place(at))
+    }
+
+    pub(crate) fn bytes(&self, at: usize) -> &'a [u8] {
+        self.arrays[at].as_binary::<i32>().value(self.place(at))
+    }
+
+    pub(crate) fn number(&self, at: usize) -> f64 {
+        self.arrays[at].as_primitive::<Float64Type>().value(self.place(at))
+    }
+
+    pub(crate) fn integer(&self, at: usize) -> i64 {
+        self.arrays[at].as_primitive::<Int64Type>().value(self.place(at))
+    }
+
+    pub(crate) fn integer_or(&self, at: usize, default: i64) -> i64 {
+        if self.has(at) { self.integer(at) } else { default }
+    }
+
+    pub(crate) fn is_false(&self, at: usize) -> bool {
+        self.has(at) && !self.arrays[at].as_boolean().value(self.place(at))
+    }
+
+    pub(crate) fn list(&self, at: usize) -> ArrayRef {
+        self.arrays[at].as_list::<i32>().value(self.place(at))
+    }
+
+    /// Gives a shape the reference system of an argument, unless that is left out.
+    pub(crate) fn with_srid(&self, at: usize, value: Spatial) -> Result<Option<Spatial>> {
+        let srid = spatial::srid(self.integer_or(at, value.srid.into()))?;
+        Ok(Some(Spatial { srid, ..value }))
+    }
+
+    /// Reads the first argument.
+    pub(crate) fn shape(&self) -> Result<Spatial> {
+        Spatial::parse(self.text(0))
+    }
+
+    pub(crate) fn operand(&self, at: usize) -> Result<Rc<Operand>> {
+        let text = self.text(at);
+        let read = || {
+            let (planar, validity, spherical) = Default::default();
+            Ok(Rc::new(Operand { value: Spatial::parse(text)?, planar, validity, spherical }))
+        };
+        if self.arrays[at].len() == 1 {
+            self.constants[at].get_or_init(read).clone()
+        } else if text.len() > POINT_BYTES_MAX {
+            self.large_shapes.borrow_mut().entry(text).or_insert_with(read).clone()
+        } else {
+            read()
+        }
+    }
+
+    /// Reads the first two arguments, which must have one reference system.
+    pub(crate) fn pair(&self) -> Result<[Rc<Operand>; 2]> {
+        let [left, right] = [self.operand(0)?, self.operand(1)?];
+        check_srids([left.value.srid, right.value.srid]).map(|()| [left, right])
+    }
+
+    fn place(&self, at: usize) -> usize {
+        self.index.min(self.arrays[at].len() - 1)
+    }
+}
+
+pub(crate) fn check_srids([one, other]: [i32; 2]) -> Result<()> {
+    if one == other {
+        return Ok(());
+    }
+    Err(invalid(format!("operation on mixed SRID geometries: {one} and {other}"))
+        .hint("give both the same one with ST_SetSRID"))
+}
+
+#[derive(Debug)]
+struct Implementation {
+    name: String,
+    signature: Signature,
+    function: &'static Function,
+}
+
+impl PartialEq for Implementation {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for Implementation {}
+
+impl Hash for Implementation {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.name.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for Implementation {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn coerce_types(&self, found: &[DataType]) -> datafusion::common::Result<Vec<DataType>> {
+        if !self.function.admits(found.len()) {
+            return datafusion::common::plan_err!("{} takes other arguments", self.name);
+        }
+        Ok(self.function.takes[..found.len()].iter().map(|oid| SqlType::of(*oid).form).collect())
+    }
+
+    fn return_type(&self, _: &[DataType]) -> datafusion::common::Result<DataType> {
+        values::token::check()?;
+        Ok(pg::arrow_type(self.function.returns()))
+    }
+
+    fn invoke_with_args(
+        &self,
+        call: ScalarFunctionArgs,
+    ) -> datafusion::common::Result<ColumnarValue> {
+        // The engine does not ask for the types of a call without arguments.
+        self.coerce_types(&call.args.iter().map(ColumnarValue::data_type).collect::<Vec<_>>())?;
+        let arrays = call
+            .args
+            .iter()
+            .map(|one| one.to_array(1))
+            .collect::<datafusion::common::Result<Vec<_>>>()?;
+        let made: ArrayRef = match self.function.make {
+            Make::Bool(code) => Arc::new(BooleanArray::from(each(&arrays, code)?)),
+            Make::Integer(code) => Arc::new(Int32Array::from(each(&arrays, code)?)),
+            Make::Double(code) => Arc::new(Float64Array::from(each(&arrays, code)?)),
+            Make::Bytes(code) => Arc::new(BinaryArray::from_iter(each_sized(&arrays, code)?)),
+            Make::Text(_, code) => Arc::new(StringArray::from(each_sized(&arrays, code)?)),
+            Make::Geometry(code) | Make::Geography(code) => {
+                let stored = |row: &Row<'_>| code(row)?.as_ref().map(Spatial::stored).transpose();
+                Arc::new(StringArray::from(each_sized(&arrays, stored)?))
+            }
+        };
+        scalar_if(&call.args, made)
+    }
+}
+
+fn each<T>(
+    arrays: &[ArrayRef],
+    mut code: impl FnMut(&Row<'_>) -> Result<Option<T>>,
+) -> Result<Vec<Option<T>>> {
+    let count = arrays.iter().map(Array::len).find(|count| *count != 1).unwrap_or(1);
+    let constants = vec![OnceCell::new(); arrays.len()];
+    let mut row = Row { arrays, index: 0, constants, large_shapes: RefCell::default() };
+    let made = (0..count).map(|index| {
+        values::token::check()?;
+        row.index = index;
+        let has_null = arrays.iter().enumerate().any(|(at, array)| array.is_null(row.place(at)));
+        if has_null { Ok(None) } else { code(&row) }
+    });
+    made.collect()
+}
+
+/// Does [`each`] for results whose bytes must fit one array.
+fn each_sized<T: AsRef<[u8]>>(
+    arrays: &[ArrayRef],
+    code: impl Fn(&Row<'_>) -> Result<Option<T>>,
+) -> Result<Vec<Option<T>>> {
+    let mut total_bytes = 0;
+    each(arrays, |row| {
+        let made = code(row)?;
+        let bytes = made.as_ref().map_or(0, |made| made.as_ref().len());
+        total_bytes += bytes;
+        check_batch(total_bytes, bytes).map(|()| made)
+    })
+}
