@@ -268,11 +268,28 @@ fn from_binary(bytes: &[u8]) -> Result<String> {
     if has_empty_polygon(&read) {
         return Err(invalid("a part of it is empty".to_owned()).into());
     }
+    if has_member_with_srid(&read) {
+        return Err(invalid("a point within it has an SRID".to_owned()).into());
+    }
     let mut text = String::new();
     wkt::to_wkt::write_geometry(&mut text, &read).map_err(|why| invalid(why.to_string()))?;
     // As texts are read: the same limits hold.
     parse(&text)?;
     Ok(text)
+}
+
+/// Returns whether a point of a multipoint has an SRID. The library expects none, and reads too far.
+fn has_member_with_srid(shape: &wkb::reader::Wkb<'_>) -> bool {
+    const HAS_SRID: u8 = 0x20;
+    match shape.as_type() {
+        GeometryType::MultiPoint(all) => {
+            let flags_at = if all.buf()[0] == 0 { 1 } else { 4 };
+            let flags = |at| all.buf().get(all.point_offset(at) as usize + flags_at);
+            (0..).map_while(flags).any(|flags| flags & HAS_SRID != 0)
+        }
+        GeometryType::GeometryCollection(all) => all.geometries().any(has_member_with_srid),
+        _ => false,
+    }
 }
 
 /// Returns whether a shape of polygons has one without rings.
