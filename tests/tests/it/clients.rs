@@ -416,3 +416,8 @@ fn psql_connects_over_tls_and_checks_the_certificate() {
         Command::new("python3").args(["-c", fetch, certificate.as_str(), url.as_str()]).output();
     assert_eq!(check(&fetched.unwrap()), "200\n");
 }
+
+#[test]
+fn geography_gives_the_answers_of_postgis() {
+    python("geography.py", &[binary("cnosdb").display().to_string()]);
+}

@@ -84,7 +84,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "expressions",
         ],
     ),
-    ("table_definitions", &["model", "meta", "values", "sql"]),
+    ("table_definitions", &["geography", "model", "meta", "values", "sql"]),
     ("ordinary_tables", &["cluster", "execution", "expressions", "model", "sql", "values"]),
     (
         "stored_views",
@@ -248,6 +248,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "statements",
         &[
+            "analyzer",
+            "toolkit",
             "geography",
             "stored_views",
             "feeds",
