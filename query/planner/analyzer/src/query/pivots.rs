@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use datafusion::common::Column;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{self, ExprWithAlias};
 use expressions::walk::Walk;
@@ -25,7 +25,7 @@ use crate::catalog::Mention;
 use crate::errors::{Located, refuse};
 use crate::expr::Choice;
 use crate::from::Source;
-use crate::scope::{Clause, Level};
+use crate::scope::{Clause, Level, outer_columns, subquery_of};
 use crate::typed::Typed;
 
 /// `PIVOT (aggregates FOR keys IN (categories) DEFAULT ON NULL (default))`.
@@ -191,7 +191,16 @@ impl Analyzer<'_> {
 
     /// Returns a select list of the columns that none of some values reads.
     fn unread_columns(&mut self, values: &[Typed]) -> Result<Block<'static>> {
-        let read: HashSet<&Column> = values.iter().flat_map(|one| one.expr.column_refs()).collect();
+        let mut read = HashSet::new();
+        for value in values {
+            value.expr.apply(|part| {
+                read.extend(part.try_as_col().cloned());
+                if let Some(plan) = subquery_of(part) {
+                    read.extend(outer_columns(plan)?);
+                }
+                Ok(TreeNodeRecursion::Continue)
+            })?;
+        }
         let mut block = Block::default();
         for named in self.level()?.scope.columns.clone() {
             if !read.contains(&named.column) && !is_hidden(&named.name) {
