@@ -178,8 +178,22 @@ impl Analyzer<'_> {
                 Err(Error::unsupported("JSON_TABLE"))
             }
             ast::TableFactor::XmlTable { .. } => Err(Error::unsupported("XMLTABLE")),
-            ast::TableFactor::Pivot { table, alias, .. }
-            | ast::TableFactor::Unpivot { table, alias, .. } => {
+            ast::TableFactor::Pivot {
+                table,
+                alias,
+                aggregate_functions: _,
+                value_column: _,
+                value_source: _,
+                default_on_null: _,
+            }
+            | ast::TableFactor::Unpivot {
+                table,
+                alias,
+                value: _,
+                name: _,
+                columns: _,
+                null_inclusion: _,
+            } => {
                 self.count_relations(1)?;
                 let source = self.factor(table, before)?;
                 let rows = self.reshaped(source, factor)?.into_relation();

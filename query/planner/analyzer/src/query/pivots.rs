@@ -68,12 +68,12 @@ impl Pivot<'_> {
             None => {}
         }
         let mut call = aggregate.expr.clone();
-        if let ast::Expr::Function(ast::Function { filter, over, .. }) = &mut call {
-            refuse(&[(over.is_some(), "a window function in PIVOT")])?;
+        if let ast::Expr::Function(function) = &mut call {
+            refuse(&[(function.over.is_some(), "a window function in PIVOT")])?;
             let tests = self.keys.iter().zip(values).map(|(key, value)| {
                 Box::new(ast::Expr::IsNotDistinctFrom(key.clone().into(), value.clone().into()))
             });
-            *filter = tests.chain(filter.take()).reduce(|left, right| {
+            function.filter = tests.chain(function.filter.take()).reduce(|left, right| {
                 Box::new(ast::Expr::BinaryOp { left, op: ast::BinaryOperator::And, right })
             });
         }
