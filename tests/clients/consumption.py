@@ -66,4 +66,6 @@ class Consumption(unittest.TestCase):
 
 if __name__ == "__main__":
     BINARY = sys.argv.pop(1)
-    unittest.main()
+    if not unittest.main(exit=False).result.wasSuccessful():
+        sys.exit(1)
+    print("ok")
