@@ -315,10 +315,10 @@ impl Session {
         self: &Arc<Self>,
         query: &DfStatement,
         params: Vec<ScalarValue>,
-        explained: Option<&explained::Planning>,
+        mut explained: Option<&explained::Planning>,
     ) -> Result<(SendableRecordBatchStream, SchemaRef)> {
         let transaction = self.transaction_scans();
-        let scans = self.scan_context(transaction.clone());
+        let mut scans = self.scan_context(transaction.clone());
         while let Some((plan, columns)) = self.kept_plan(query, &params, &scans).await {
             if !scans.view.confirm().await.map_err(storage_error)? {
                 continue;
@@ -332,35 +332,43 @@ impl Session {
                 columns,
             ));
         }
-        let (mut state, notices) =
-            (self.state_to_run(&BoundValues::default())?, scans.notices.clone());
-        let (plan, columns) = self.consistent_plan(&mut state, (query, &params), scans).await?;
-        if let Some(explained) = explained {
-            explained.end();
-        }
-        if !stages::has_stages(&plan)? {
-            let rows = execute_stream(interruptible(with_build_keys(plan)?)?, state.task_ctx())?;
-            return Ok((self.telling(notices, rows), columns));
-        }
-        let plan = interruptible(stages::finished(plan, &mut state).await?)?;
-        let mut rows = self.telling(notices, execute_stream(plan, state.task_ctx())?);
-        let schema = rows.schema();
-        match rows.next().await {
-            // What found no memory would find none again.
-            Some(Err(error)) if is_out_of_memory(&error) => return Err(error.into()),
-            Some(Err(error)) => tracing::info!(%error, "a query is done once more, without stages"),
-            Some(Ok(first)) => {
-                let rest = rows.map(|batch| batch.map_err(stages::explain_lost_node));
-                let rows = stream::once(async { Ok(first) }).chain(rest);
-                return Ok((Box::pin(RecordBatchStreamAdapter::new(schema, rows)), columns));
+        let (mut state, mut may_shuffle) = (self.state_to_run(&BoundValues::default())?, true);
+        // At most three attempts: with shuffles, with other stages, and with none.
+        loop {
+            let notices = scans.notices.clone();
+            let (plan, columns) = self.consistent_plan(&mut state, (query, &params), scans).await?;
+            if let Some(explained) = explained.take() {
+                explained.end();
             }
-            None => return Ok((Box::pin(EmptyRecordBatchStream::new(schema)), columns)),
+            if !stages::has_stages(&plan)? {
+                let rows =
+                    execute_stream(interruptible(with_build_keys(plan)?)?, state.task_ctx())?;
+                return Ok((self.telling(notices, rows), columns));
+            }
+            let plan = interruptible(stages::finished(plan, &mut state).await?)?;
+            let mut rows = self.telling(notices, execute_stream(plan, state.task_ctx())?);
+            let schema = rows.schema();
+            match rows.next().await {
+                // What found no memory would find none again.
+                Some(Err(error)) if is_out_of_memory(&error) => return Err(error.into()),
+                Some(Err(error)) if may_shuffle && stages::is_refused_shuffle(&error) => {
+                    tracing::info!(%error, "a query is done once more, without shuffles");
+                    (state, may_shuffle) =
+                        (self.state_with_stages(&BoundValues::default(), Some(0))?, false);
+                }
+                Some(Err(error)) => {
+                    tracing::info!(%error, "a query is done once more, without stages");
+                    state = self.state()?;
+                }
+                Some(Ok(first)) => {
+                    let rest = rows.map(|batch| batch.map_err(stages::explain_lost_node));
+                    let rows = stream::once(async { Ok(first) }).chain(rest);
+                    return Ok((Box::pin(RecordBatchStreamAdapter::new(schema, rows)), columns));
+                }
+                None => return Ok((Box::pin(EmptyRecordBatchStream::new(schema)), columns)),
+            }
+            scans = self.scan_context(transaction.clone());
         }
-        let (mut state, scans) = (self.state()?, self.scan_context(transaction));
-        let notices = scans.notices.clone();
-        let (plan, columns) = self.consistent_plan(&mut state, (query, &params), scans).await?;
-        let rows = execute_stream(interruptible(with_build_keys(plan)?)?, state.task_ctx())?;
-        Ok((self.telling(notices, rows), columns))
     }
 
     pub(crate) fn scan_context(&self, transaction: Option<TransactionScans>) -> Arc<ScanContext> {
@@ -421,10 +429,19 @@ impl Session {
 
     /// Makes the state of a query that other nodes may do a part of.
     pub(crate) fn state_to_run(&self, bound: &BoundValues) -> Result<SessionState> {
+        // The default, -1, is no count.
+        let shuffle_rows_min = self.settings.lock().get(SHUFFLE_ROWS)?.parse().ok();
+        self.state_with_stages(bound, shuffle_rows_min)
+    }
+
+    fn state_with_stages(
+        &self,
+        bound: &BoundValues,
+        shuffle_rows_min: Option<usize>,
+    ) -> Result<SessionState> {
         let mut state = self.state_with(bound)?;
         if let Some(rows_min) = self.stage_rows_min()? {
             let from = self.settings.lock().read_from();
-            let shuffle_rows_min = self.settings.lock().get(SHUFFLE_ROWS)?.parse().unwrap_or(0);
             let thresholds = stages::StageThresholds { rows_min, shuffle_rows_min };
             stages::allow(&mut state, self.identity().tenant, thresholds, from)?;
         }

@@ -55,6 +55,8 @@ const SMALL_ROWS: usize = 8_192;
 const WANTED_SHARE: usize = 8;
 /// From this many rows of each series on, folding a series costs less than hashing its rows.
 const SERIES_ROWS_LONG: usize = 8;
+/// Another node counts the rows of all series. Each chosen one is taken to have at most so many in a bucket.
+const SERIES_ROWS_ASSUMED: usize = 4_096;
 /// From this many series on, the work for each of them is worth avoiding.
 const SERIES_MANY: usize = 1_024;
 /// The longest order that a scan declares: 256 tags and the time. Each projection of DataFusion compares all prefixes
@@ -299,6 +301,20 @@ impl TskvScanExec {
     /// Returns about how many rows it decodes.
     pub fn rows_decoded(&self) -> usize {
         self.partitions.iter().flatten().map(Scan::rows_about).sum()
+    }
+
+    /// Returns about how many rows will come, also from other nodes.
+    pub(crate) fn rows_estimated(&self) -> usize {
+        let of_scan = |scan: &Scan| match scan.rows_expected() {
+            Some(rows) => rows,
+            None if self.request.filter.is_empty() => scan.rows_about(),
+            None => scan.rows_about().min(scan.counts().series * SERIES_ROWS_ASSUMED),
+        };
+        if self.last_rows {
+            self.series()
+        } else {
+            self.partitions.iter().flatten().map(of_scan).sum()
+        }
     }
 
     /// Divides the scan among the nodes that read, this one first, with as many partitions each.

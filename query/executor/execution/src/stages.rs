@@ -6,6 +6,7 @@
 //! | `cut`        | where a plan is cut: what lies below runs where the rows are |
 //! | `chain`      | the operators above a scan, as a stage                       |
 //! | `shuffle`    | aggregates and joins that query nodes share                  |
+//! | `estimates`  | whether that pays                                            |
 //! | `round_trip` | whether a plan would arrive unchanged                        |
 //! | `codec`      | a scan on its way                                            |
 //! | `worker`     | what this node does for the stages of others                 |
@@ -19,6 +20,7 @@ mod chain;
 mod codec;
 mod cut;
 mod errors;
+mod estimates;
 mod round_trip;
 mod shuffle;
 pub mod worker;
@@ -41,8 +43,9 @@ use datafusion::physical_plan::analyze::AnalyzeExec;
 use datafusion::prelude::SessionConfig;
 use datafusion_distributed::grpc::{BoxCloneSyncChannel, create_worker_client};
 use datafusion_distributed::{
-    ChannelResolver, DistributedExt, DistributedLeafExec, NetworkBoundaryExt, RouteTasksEvent,
-    RouteTasksEventResponse, SessionStateBuilderExt, Worker, WorkerChannel, WorkerResolver,
+    ChannelResolver, DistributedExt, DistributedLeafExec, NetworkBoundaryExt, NetworkShuffleExec,
+    RouteTasksEvent, RouteTasksEventResponse, SessionStateBuilderExt, Worker, WorkerChannel,
+    WorkerResolver,
 };
 use expressions::rules::checked_arithmetic::checked_functions;
 use expressions::walk::Walk;
@@ -50,14 +53,16 @@ use meta::{Formats, Node, NodeState};
 use model::sqlstate::CANNOT_CONNECT_NOW;
 use model::{NodeId, TenantId};
 use tokio::runtime::Handle;
-use tonic::codegen::http::{HeaderName, HeaderValue};
+use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue};
 use tonic::transport::Channel;
 use url::Url;
 use values::error::Error;
 
 use crate::scan::TskvScanExec;
 use crate::stages::cut::CutStages;
-use crate::stages::worker::{BUILD_HEADER, RuntimeOf, TENANT_HEADER, ZONE_HEADER, build_name};
+use crate::stages::worker::{
+    BUILD_HEADER, OTHER_BUILD, RuntimeOf, TENANT_HEADER, ZONE_HEADER, build_name,
+};
 
 pub use worker::{NewToken, StageService};
 
@@ -74,7 +79,7 @@ extensions_options! {
         /// From how many rows on other nodes work on what they read; where nothing is said, from none.
         pub rows_min: usize, default = usize::MAX
         /// From how many such rows query nodes share aggregates and joins; 0 is never.
-        pub shuffle_rows_min: usize, default = 0
+        pub shuffle_rows_min: Option<usize>, default = Some(0)
         /// Whether any replica may be read, of what is as old in milliseconds; empty: those that lead.
         pub any_stale_ms: Option<u64>, default = None
     }
@@ -90,10 +95,9 @@ pub fn stage_rows_min(options: &ConfigOptions) -> usize {
     options.extensions.get::<StageOptions>().map_or(usize::MAX, |options| options.rows_min)
 }
 
-/// Returns from how many rows on other nodes a query has shuffles, if it may have any.
+/// Returns [`StageThresholds::shuffle_rows_min`].
 fn shuffle_rows_min(options: &ConfigOptions) -> Option<usize> {
-    let stages = options.extensions.get::<StageOptions>()?;
-    (stages.shuffle_rows_min > 0).then(|| stages.shuffle_rows_min.max(stages.rows_min))
+    options.extensions.get::<StageOptions>().map_or(Some(0), |stages| stages.shuffle_rows_min)
 }
 
 /// From how many rows on other nodes a query is distributed.
@@ -101,15 +105,23 @@ fn shuffle_rows_min(options: &ConfigOptions) -> Option<usize> {
 pub struct StageThresholds {
     /// For stages on the nodes that read.
     pub rows_min: usize,
-    /// For shuffles; 0 is never.
-    pub shuffle_rows_min: usize,
+    /// For shuffles; 0 is never, and with `None` estimates decide.
+    pub shuffle_rows_min: Option<usize>,
 }
+
+/// The headers of each request for a stage of a query.
+struct StageHeaders(HeaderMap);
 
 /// Keeps a query from having stages.
 pub fn forbid(options: &mut ConfigOptions) {
     if let Some(stages) = options.extensions.get_mut::<StageOptions>() {
         stages.rows_min = usize::MAX;
     }
+}
+
+/// Returns whether a node of another build has refused a query because of its shuffles.
+pub fn is_refused_shuffle(error: &DataFusionError) -> bool {
+    error.to_string().contains(OTHER_BUILD)
 }
 
 /// Returns which replicas a query reads; those that lead where nothing is said.
@@ -143,19 +155,11 @@ pub fn allow(
     });
     let zone = config.options().execution.time_zone.clone().unwrap_or_default();
     let zone = HeaderValue::try_from(zone).map_err(|error| Error::internal(error.to_string()))?;
-    let mut headers = vec![
+    let headers = HeaderMap::from_iter([
         (HeaderName::from_static(ZONE_HEADER), zone),
         (HeaderName::from_static(TENANT_HEADER), HeaderValue::from(tenant.0)),
-    ];
-    if shuffle_rows_min > 0 {
-        let build = HeaderValue::try_from(build_name());
-        let build = build.map_err(|error| Error::internal(error.to_string()))?;
-        headers.push((HeaderName::from_static(BUILD_HEADER), build));
-        config =
-            config.with_distributed_worker_connection_buffer_budget_bytes(SHUFFLE_BUFFER_BYTES)?;
-    }
-    let headers = headers.into_iter().collect();
-    *state.config_mut() = config.with_distributed_passthrough_headers(headers)?;
+    ]);
+    *state.config_mut() = config.with_extension(Arc::new(StageHeaders(headers)));
     // Functions are made with these: of other options they would be others.
     let options = Arc::clone(state.config().options());
     state.execution_props_mut().config_options = Some(options);
@@ -274,11 +278,19 @@ pub async fn finished(
     plan: Arc<dyn ExecutionPlan>,
     state: &mut SessionState,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    // What was read where is told by EXPLAIN ANALYZE alone: to wait for it takes time.
-    if plan.is::<AnalyzeExec>() {
-        let config = state.config().clone();
-        *state.config_mut() = config.with_distributed_metrics_collection(true)?;
+    let mut config = state.config().clone();
+    let mut headers =
+        config.get_extension::<StageHeaders>().map(|own| own.0.clone()).unwrap_or_default();
+    if plan.exists(|node| Ok(node.is::<NetworkShuffleExec>()))? {
+        let build = HeaderValue::try_from(build_name());
+        let build = build.map_err(|error| Error::internal(error.to_string()))?;
+        headers.insert(HeaderName::from_static(BUILD_HEADER), build);
+        config =
+            config.with_distributed_worker_connection_buffer_budget_bytes(SHUFFLE_BUFFER_BYTES)?;
     }
+    // What was read where is told by EXPLAIN ANALYZE alone: to wait for it takes time.
+    config = config.with_distributed_metrics_collection(plan.is::<AnalyzeExec>())?;
+    *state.config_mut() = config.with_distributed_passthrough_headers(headers)?;
     let mut builder = SessionStateBuilder::new()
         .with_config(SessionConfig::new())
         .with_query_planner(Arc::new(Planned(plan)))
@@ -321,6 +333,11 @@ struct QueryNodes {
 }
 
 impl QueryNodes {
+    /// Returns whether the cluster has no node of an older release, which would refuse a shuffle.
+    fn are_upgraded(&self) -> bool {
+        self.cluster.upgrade().is_some_and(|all| all.catalog().uses_formats(Formats::OWN.catalog))
+    }
+
     /// Returns this node, then the living query nodes of its data center.
     fn living(&self) -> Vec<NodeId> {
         let Some(cluster) = self.cluster.upgrade() else { return vec![self.own] };

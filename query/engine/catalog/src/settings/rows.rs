@@ -226,7 +226,7 @@ pub(super) const ROWS: [&str; 361] = [
     "min_parallel_index_scan_size|integer|8kB|user|0|715827882||64|Query Tuning / Planner Cost Constants",
     "min_parallel_table_scan_size|integer|8kB|user|0|715827882||1024|Query Tuning / Planner Cost Constants",
     "min_remote_stage_rows|integer||user|0|4294967295||10000|CnosDB",
-    "min_shuffle_rows|integer||user|0|4294967295||0|CnosDB",
+    "min_shuffle_rows|integer||user|-1|4294967295||-1|CnosDB",
     "min_wal_size|integer|MB|sighup|2|2147483647||80|Write-Ahead Log / Checkpoints",
     "old_snapshot_threshold|integer|min|postmaster|-1|86400||-1|Resource Usage / Asynchronous Behavior",
     "parallel_leader_participation|bool||user||||on|Resource Usage / Asynchronous Behavior",

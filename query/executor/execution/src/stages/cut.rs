@@ -52,12 +52,7 @@ impl PhysicalOptimizerRule for CutStages {
             return plan.replace_children(analyzed?, recomputed());
         }
         let round_trip = RoundTrip { known: &self.known, options };
-        let shuffles = shuffle_rows_min(options).map(|rows_min| Shuffles {
-            own: self.nodes.own,
-            node_count: self.nodes.living().len(),
-            rows_min,
-            round_trip,
-        });
+        let shuffles = self.shuffles(round_trip);
         if let Some(shuffles) = &shuffles
             && let Some(shared) = shuffles.share(&plan, None)?
         {
@@ -99,6 +94,19 @@ impl CutStages {
     /// Makes the rule of a node; `known` has the functions that other nodes know.
     pub(super) fn new(nodes: QueryNodes, known: SessionState) -> Self {
         Self { nodes, known }
+    }
+
+    /// Returns the planner of shuffles, if the query may have any.
+    fn shuffles<'a>(&self, round_trip: RoundTrip<'a>) -> Option<Shuffles<'a>> {
+        let chosen = shuffle_rows_min(round_trip.options);
+        let is_allowed = chosen.map_or_else(|| self.nodes.are_upgraded(), |rows| rows > 0);
+        is_allowed.then(|| Shuffles {
+            own: self.nodes.own,
+            node_count: self.nodes.living().len(),
+            rows_min: chosen.unwrap_or(1).max(stage_rows_min(round_trip.options)),
+            asks_estimates: chosen.is_none(),
+            round_trip,
+        })
     }
 
     /// Returns the plan as a stage of the nodes that read; `None` where it had better run here.

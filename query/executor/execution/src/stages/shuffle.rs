@@ -24,6 +24,7 @@ use model::NodeId;
 use crate::plan_nodes::recomputed;
 use crate::scan::TskvScanExec;
 use crate::stages::chain::{ScanChain, Stage, step};
+use crate::stages::estimates::is_worth_sharing;
 use crate::stages::round_trip::RoundTrip;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -35,6 +36,8 @@ pub(super) struct Shuffles<'a> {
     pub(super) node_count: usize,
     /// How many rows one of the scans must read on other nodes.
     pub(super) rows_min: usize,
+    /// Whether the estimates must favour a shuffle too.
+    pub(super) asks_estimates: bool,
     pub(super) round_trip: RoundTrip<'a>,
 }
 
@@ -57,6 +60,9 @@ impl Shuffles<'_> {
             Ok(scan.is_some_and(|scan| scan.rows_elsewhere() >= self.rows_min))
         };
         if self.node_count < 2 || !is_partitioned(plan) || !plan.exists(is_large)? {
+            return Ok(None);
+        }
+        if self.asks_estimates && !plan.exists(|node| Ok(is_worth_sharing(node)))? {
             return Ok(None);
         }
         let Some(mut plan) = self.above_shuffles(plan)? else { return Ok(None) };

@@ -30,8 +30,10 @@ use crate::stages::errors::send_codes;
 pub(super) const ZONE_HEADER: &str = "x-cnosdb-time-zone";
 /// What a request says of whose query it is: memory is counted as that tenant's.
 pub(super) const TENANT_HEADER: &str = "x-cnosdb-tenant";
-/// The sender's build, if its query may have shuffles.
+/// The sender's build, if its query has shuffles.
 pub(super) const BUILD_HEADER: &str = "x-cnosdb-build";
+/// What a node of another build refuses. Older releases use the same words.
+pub(super) const OTHER_BUILD: &str = "a shuffle between different builds";
 /// Gives the memory of a tenant's queries.
 pub(super) type RuntimeOf = Arc<dyn Fn(TenantId) -> Arc<RuntimeEnv> + Send + Sync>;
 /// Makes a token that the node's watchdog knows.
@@ -90,7 +92,7 @@ impl StageSessions {
             options.execution.time_zone = Some(zone.to_owned());
         }
         if told(BUILD_HEADER).is_some_and(|build| build != build_name()) {
-            return Err(Error::unsupported("a shuffle between different builds").into());
+            return Err(Error::unsupported(OTHER_BUILD).into());
         }
         let tenant = told(TENANT_HEADER).and_then(|id| id.parse().ok()).map(TenantId);
         let tenant = tenant.ok_or_else(|| Error::internal("a stage of no tenant"))?;

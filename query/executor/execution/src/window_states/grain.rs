@@ -34,7 +34,7 @@ pub(crate) struct Grain {
 
 impl Grain {
     /// Returns the grain of expressions together; `None` if one depends on a field, on the exact time or on chance.
-    pub(super) fn of_all<'a>(
+    pub(crate) fn of_all<'a>(
         exprs: impl IntoIterator<Item = &'a Expression>,
         scan: &TskvScanExec,
     ) -> Option<Self> {
@@ -43,6 +43,12 @@ impl Grain {
             grain.join(Self::of(expr, scan)?);
         }
         Some(grain)
+    }
+
+    /// Returns about how many windows some times have; `None` if time does not matter.
+    pub(crate) fn window_count(&self, times: TimeRange) -> Option<usize> {
+        let whole = times.max.saturating_sub(times.min).max(0).checked_div(self.step_ns)?;
+        Some(whole.unsigned_abs() as usize + 1)
     }
 
     fn of(expr: &Expression, scan: &TskvScanExec) -> Option<Self> {
