@@ -16,6 +16,8 @@
 //! | `stored_rows` | their rows, in memory and on disk |
 //! | `inner` | the plan of an inner query, which is kept for all its runs |
 //! | `seek` | the first rows by time for many outer rows, without a run for each |
+//! | `sets` | the same for set-returning functions |
+//! | `members` | members of documents, read before those functions repeat their rows |
 //! | `exec` | the operator |
 
 pub mod counted;
@@ -24,10 +26,12 @@ mod inner;
 mod joined;
 mod lateral;
 pub mod lower;
+pub mod members;
 mod newest;
 mod on;
 pub mod parameters;
 mod seek;
+mod sets;
 mod shared;
 mod stored_rows;
 
@@ -48,6 +52,9 @@ use crate::plan_nodes::{each_once, only, places_of};
 
 pub use exec::plan;
 pub use inner::TakesParameters;
+
+/// Begins the names of the last columns of an input, if they only feed parameters. The node does not pass them on.
+const ARGUMENT_PREFIX: &str = "?argument?";
 
 /// Adds to each row of `input` what `inner` returns for the values of that row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -107,7 +114,16 @@ impl Apply {
             Output::Array(name) => column(name, true)?,
             Output::Rows { keeps_all } => {
                 let join_type = if *keeps_all { JoinType::Left } else { JoinType::Inner };
-                build_join_schema(input.schema(), inner.schema(), &join_type)?
+                let passed = input.schema().iter().take(passed_count(&input, &outer));
+                let passed = passed.map(|(table, field)| (table.cloned(), Arc::clone(field)));
+                let left = match passed_count(&input, &outer) < input.schema().fields().len() {
+                    true => &DFSchema::new_with_metadata(
+                        passed.collect(),
+                        input.schema().metadata().clone(),
+                    )?,
+                    false => input.schema().as_ref(),
+                };
+                build_join_schema(left, inner.schema(), &join_type)?
             }
         };
         Ok(Self {
@@ -122,8 +138,16 @@ impl Apply {
     }
 
     fn width(&self) -> usize {
-        self.input.schema().fields().len()
+        passed_count(&self.input, &self.outer)
     }
+}
+
+/// Returns how many columns of its input a node passes on.
+fn passed_count(input: &LogicalPlan, outer: &[Expr]) -> usize {
+    let columns = outer.iter().filter_map(Expr::try_as_col);
+    let arguments =
+        columns.filter(|one| one.relation.is_none() && one.name.starts_with(ARGUMENT_PREFIX));
+    input.schema().fields().len() - arguments.count()
 }
 
 impl UserDefinedLogicalNodeCore for Apply {

@@ -1,5 +1,5 @@
 //! The operator that runs an inner query for the values of each outer row. Rows with equal values share a run, unless it
-//! is volatile. Seeks take the place of the runs where the query allows that.
+//! is volatile. Seeks or sets take the place of the runs where the query allows that.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -32,11 +32,12 @@ use datafusion::physical_plan::{
     PlanProperties, ReplaceChildrenOptions,
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use model::points::batch_bytes;
+use model::points::{array_bytes, batch_bytes};
 use tokio::task::coop::consume_budget;
 use values::error::Error;
 
 use crate::apply::inner::InnerQuery;
+use crate::apply::sets::InnerRows;
 use crate::apply::shared::SharedRows;
 use crate::apply::stored_rows::StoredRows;
 use crate::apply::{Apply, Output};
@@ -51,6 +52,11 @@ const ARRAY_BYTES: usize = 192;
 const ROWS_WANTED: usize = 8_192;
 /// Each has a copy of its outer row, which may be a large document. Those of a batch take about this much at most.
 const COPIES_BYTES_MAX: usize = 16 << 20;
+/// An outer row with more copies is measured. The others count as much as the mean one.
+const COPIES_FEW: usize = 16;
+/// Sets are computed for at most so many outer rows at once, and for fewer if the last ones took more than these bytes.
+const SETS_MAX: usize = 256;
+const SETS_BYTES_WANTED: usize = 1 << 20;
 
 /// Makes the physical node.
 ///
@@ -67,20 +73,31 @@ pub fn plan(
     let outer = node.outer.iter().map(|expr| {
         create_physical_expr(&lazy_value(expr.clone(), schema)?, schema, props, context)
     });
-    let made = ApplyExec::new(
-        input,
-        outer.collect::<Result<_>>()?,
-        Arc::new(InnerQuery::new(node, session)?),
-        node.output.clone(),
-        Arc::clone(node.schema.inner()),
+    let properties = PlanProperties::new(
+        EquivalenceProperties::new(Arc::clone(node.schema.inner())),
+        Partitioning::UnknownPartitioning(1),
+        EmissionType::Incremental,
+        Boundedness::Bounded,
     );
-    Ok(Arc::new(ApplyExec { is_guarded: node.is_guarded, shared: node.shared.clone(), ..made }))
+    Ok(Arc::new(ApplyExec {
+        input,
+        width: node.width(),
+        outer: outer.collect::<Result<_>>()?,
+        inner: Arc::new(InnerQuery::new(node, session)?),
+        is_guarded: node.is_guarded,
+        shared: node.shared.clone(),
+        output: node.output.clone(),
+        properties: Arc::new(properties),
+        metrics: ExecutionPlanMetricsSet::new(),
+    }))
 }
 
 /// Adds what an inner query gives to each row.
 #[derive(Clone, Debug)]
 pub(crate) struct ApplyExec {
     input: Arc<dyn ExecutionPlan>,
+    /// How many columns of the input it passes on.
+    width: usize,
     outer: Vec<Arc<dyn PhysicalExpr>>,
     inner: Arc<InnerQuery>,
     is_guarded: bool,
@@ -91,31 +108,6 @@ pub(crate) struct ApplyExec {
 }
 
 impl ApplyExec {
-    fn new(
-        input: Arc<dyn ExecutionPlan>,
-        outer: Vec<Arc<dyn PhysicalExpr>>,
-        inner: Arc<InnerQuery>,
-        output: Output,
-        schema: SchemaRef,
-    ) -> Self {
-        let properties = PlanProperties::new(
-            EquivalenceProperties::new(schema),
-            Partitioning::UnknownPartitioning(1),
-            EmissionType::Incremental,
-            Boundedness::Bounded,
-        );
-        Self {
-            input,
-            outer,
-            inner,
-            is_guarded: false,
-            shared: None,
-            output,
-            properties: Arc::new(properties),
-            metrics: ExecutionPlanMetricsSet::new(),
-        }
-    }
-
     /// Returns the rows of an inner query that other nodes read too. The first reader runs it.
     ///
     /// `input` has one row without columns, or none if a condition without columns was pushed into it.
@@ -148,7 +140,8 @@ impl DisplayAs for ApplyExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let outer: Vec<String> = self.outer.iter().map(ToString::to_string).collect();
         let seeks = if self.inner.seeks.is_some() { ", seeks" } else { "" };
-        write!(f, "ApplyExec: {}, outer=[{}]{seeks}", self.output, outer.join(", "))
+        let sets = if self.inner.sets.is_some() { ", sets" } else { "" };
+        write!(f, "ApplyExec: {}, outer=[{}]{seeks}{sets}", self.output, outer.join(", "))
     }
 }
 
@@ -214,7 +207,7 @@ impl ExecutionPlan for ApplyExec {
             self.outer.iter().map(|outer| outer.data_type(&input.schema()).map(SortField::new));
         let converter = RowConverter::new(read.collect::<Result<_>>()?)?;
         let memory = MemoryConsumer::new("ApplyExec").register(context.memory_pool());
-        let added = schema.fields().iter().skip(self.input.schema().fields().len());
+        let added = schema.fields().iter().skip(self.width);
         let added: Vec<_> = added.map(|field| field.as_ref().clone().with_nullable(true)).collect();
         let count = |name: &'static str| MetricBuilder::new(&self.metrics).counter(name, partition);
         let runs = Runs {
@@ -227,6 +220,7 @@ impl ExecutionPlan for ApplyExec {
             runs: 0,
             added: Arc::new(Schema::new(added)),
             sought: Some(HashMap::new()),
+            set_count: self.inner.sets.as_ref().map(|_| 1),
             inner_runs: count("inner_runs"),
             rows_sought: count("rows_sought"),
             current: None,
@@ -235,6 +229,8 @@ impl ExecutionPlan for ApplyExec {
             let next = runs.next(&mut input).await?;
             Ok(next.map(|batch| (batch, (input, runs))))
         });
+        let batches = MetricBuilder::new(&self.metrics).output_batches(partition);
+        let rows = rows.inspect_ok(move |_| batches.add(1));
         Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows.boxed())))
     }
 }
@@ -243,12 +239,12 @@ impl ExecutionPlan for ApplyExec {
 struct OuterRows {
     batch: RecordBatch,
     outer: Vec<ArrayRef>,
-    /// The values of each row as bytes.
+    /// The values of each row as bytes, if it needs a run.
     keys: Vec<Box<[u8]>>,
     /// The first row that is not answered yet.
     next: usize,
-    /// What is left of its answer, if a batch has ended within that.
-    rest: Option<RecordBatch>,
+    /// What is left of the answers before it, if a batch has ended within those.
+    rest: Option<InnerRows>,
 }
 
 /// What a run gave, and its number.
@@ -272,6 +268,8 @@ struct Runs {
     added: SchemaRef,
     /// What seeks have found for the next outer values; `None` once they have failed.
     sought: Option<HashMap<Box<[u8]>, RecordBatch>>,
+    /// For how many outer rows sets are computed next; `None` if the query has none, or they have failed.
+    set_count: Option<usize>,
     inner_runs: Count,
     rows_sought: Count,
     current: Option<OuterRows>,
@@ -288,7 +286,7 @@ impl Runs {
                     None => return Ok(None),
                 },
             };
-            if self.memory.size() > ANSWERS_BYTES_MAX {
+            if self.memory.size() > ANSWERS_BYTES_MAX && rows.rest.is_none() {
                 self.forget();
             }
             let made = match self.node.output {
@@ -330,14 +328,15 @@ impl Runs {
             values::token::check()?;
         }
         let outer = outer.into_iter().collect::<Result<Vec<_>>>()?;
-        let keys = match outer.is_empty() {
-            true => vec![Box::default(); count],
-            false => {
-                let rows = self.converter.convert_columns(&outer)?;
-                rows.iter().map(|row| Box::from(row.as_ref())).collect()
-            }
-        };
+        let keys = if self.set_count.is_some() { Vec::new() } else { self.keys(&outer, count)? };
         Ok(OuterRows { batch, outer, keys, next: 0, rest: None })
+    }
+
+    fn keys(&self, outer: &[ArrayRef], count: usize) -> Result<Vec<Box<[u8]>>> {
+        if outer.is_empty() {
+            return Ok(vec![Box::default(); count]);
+        }
+        Ok(self.converter.convert_columns(outer)?.iter().map(|row| row.as_ref().into()).collect())
     }
 
     /// Returns the answer for a row, after a run if there is none yet.
@@ -483,50 +482,88 @@ impl Runs {
         Ok(RecordBatch::try_new(Arc::clone(&self.schema), columns)?)
     }
 
-    /// Returns outer rows beside the rows of the inner query, about [`ROWS_WANTED`].
+    /// Returns outer rows beside the rows of the inner query, at most [`ROWS_WANTED`].
     async fn rows_of(&mut self, mut rows: OuterRows, keeps_all: bool) -> Result<RecordBatch> {
-        let (mut outer, mut inner) = (Vec::new(), Vec::new());
-        let (mean_bytes, mut room) = (batch_bytes(&rows.batch) / rows.keys.len(), COPIES_BYTES_MAX);
-        while rows.next < rows.keys.len() && outer.len() < ROWS_WANTED && room > 0 {
-            let mut answer = match rows.rest.take() {
-                Some(rest) => rest,
-                None => self.answer(&rows, rows.next).await?.rows,
-            };
-            if answer.num_rows() == 0 && keeps_all {
-                let nulls = answer
-                    .schema()
-                    .fields()
-                    .iter()
-                    .map(|field| new_null_array(field.data_type(), 1))
-                    .collect();
-                answer = RecordBatch::try_new(answer.schema(), nulls)?;
+        consume_budget().await;
+        values::token::check()?;
+        let all = match rows.rest.take() {
+            Some(rest) => rest,
+            None => {
+                let first = rows.next as u32;
+                let found = match self.rows_of_sets(&mut rows)? {
+                    Some(found) => found,
+                    None => self.rows_of_runs(&mut rows).await?,
+                };
+                if keeps_all { found.padded(first..rows.next as u32)? } else { found }
             }
-            let row_bytes = mean_bytes.max(rows.keys[rows.next].len()).max(1);
-            let taken = answer.num_rows().min(room.div_ceil(row_bytes));
-            room = room.saturating_sub(taken * row_bytes);
-            outer.extend(std::iter::repeat_n(rows.next as u32, taken));
-            if taken < answer.num_rows() {
-                consume_budget().await;
-                values::token::check()?;
-                rows.rest = Some(answer.slice(taken, answer.num_rows() - taken));
-                inner.push(answer.slice(0, taken));
-            } else {
-                inner.push(answer);
-                rows.next += 1;
-            }
-        }
-        let count = outer.len();
-        let outer = UInt32Array::from(outer);
-        let left = take_arrays(rows.batch.columns(), &outer, None)?;
-        let columns = match inner.first() {
-            Some(first) => concat_batches(&first.schema(), &inner)?.columns().to_vec(),
-            None => return Err(Error::internal("there is an outer row").into()),
         };
-        if rows.next < rows.keys.len() {
+        let passed = &rows.batch.columns()[..self.node.width];
+        let count = copies_that_fit(passed, all.owners.values());
+        let (now, rest) = (all.slice(0, count), all.slice(count, all.owners.len() - count));
+        let columns = [take_arrays(passed, &now.owners, None)?, now.columns].concat();
+        rows.rest = Some(rest).filter(|rest| !rest.owners.is_empty());
+        if rows.rest.is_some() || rows.next < rows.batch.num_rows() {
             self.current = Some(rows);
         }
-        let columns = left.into_iter().chain(columns).collect();
         let options = RecordBatchOptions::new().with_row_count(Some(count));
         Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?)
     }
+
+    /// Answers the next outer rows together, if the query allows that.
+    fn rows_of_sets(&mut self, rows: &mut OuterRows) -> Result<Option<InnerRows>> {
+        let (Some(sets), Some(wanted)) = (&self.node.inner.sets, self.set_count) else {
+            return Ok(None);
+        };
+        let count = wanted.min(rows.batch.num_rows() - rows.next);
+        let owners = (rows.next as u32..).take(count).collect();
+        match sets.rows(&rows.outer, owners, &self.memory) {
+            Ok(found) => {
+                let fitting = count * SETS_BYTES_WANTED / self.memory.size().max(1);
+                self.set_count = Some(fitting.clamp(1, SETS_MAX.min(2 * wanted)));
+                rows.next += count;
+                Ok(Some(found))
+            }
+            Err(error) => {
+                tracing::debug!(%error, "a function in FROM runs for each row");
+                self.memory.free();
+                self.set_count = None;
+                rows.keys = self.keys(&rows.outer, rows.batch.num_rows())?;
+                Ok(None)
+            }
+        }
+    }
+
+    /// Answers the next outer rows one by one, until they fill a batch.
+    async fn rows_of_runs(&mut self, rows: &mut OuterRows) -> Result<InnerRows> {
+        let (mut owners, mut answers) = (Vec::new(), Vec::new());
+        while rows.next < rows.keys.len() && owners.len() < ROWS_WANTED {
+            let answer = self.answer(rows, rows.next).await?.rows;
+            owners.resize(owners.len() + answer.num_rows(), rows.next as u32);
+            answers.push(answer);
+            rows.next += 1;
+        }
+        let columns = concat_batches(&self.added, &answers)?.columns().to_vec();
+        Ok(InnerRows { owners: owners.into(), columns })
+    }
+}
+
+/// Returns how many inner rows make a batch, if each gets a copy of the outer row that `owners` names.
+fn copies_that_fit(outer: &[ArrayRef], owners: &[u32]) -> usize {
+    let mean_bytes: usize = outer.iter().map(|column| array_bytes(column) / column.len()).sum();
+    let bytes_of = |column: &ArrayRef, row| match column.as_list_opt::<i32>() {
+        Some(lists) => array_bytes(&lists.value(row)),
+        None => array_bytes(&column.slice(row, 1)),
+    };
+    let (mut count, mut room) = (0, COPIES_BYTES_MAX);
+    for copies in owners[..owners.len().min(ROWS_WANTED)].chunk_by(PartialEq::eq) {
+        let bytes = match copies.len() > COPIES_FEW {
+            true => outer.iter().map(|column| bytes_of(column, copies[0] as usize)).sum(),
+            false => mean_bytes,
+        };
+        if copies.len() * bytes >= room {
+            return count + room.div_ceil(bytes);
+        }
+        (count, room) = (count + copies.len(), room - copies.len() * bytes);
+    }
+    count
 }

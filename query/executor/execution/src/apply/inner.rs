@@ -27,6 +27,7 @@ use values::error::Error;
 
 use crate::apply::parameters::{OuterValues, reads_parameters};
 use crate::apply::seek::SeekQuery;
+use crate::apply::sets::SetQuery;
 use crate::apply::{Apply, is_volatile};
 use crate::cancellation::interruptible;
 use crate::plan_nodes::PlannedPlan;
@@ -52,6 +53,8 @@ pub(super) struct InnerQuery {
     pub(super) is_volatile: bool,
     /// Answers many outer rows at once, if the query allows that.
     pub(super) seeks: Option<SeekQuery>,
+    /// Does the same for set-returning functions.
+    pub(super) sets: Option<SetQuery>,
     pub(super) state: SessionState,
     values: OuterValues,
     /// Where its tables are read; `None` where it reads none of the cluster.
@@ -83,6 +86,7 @@ impl InnerQuery {
         let plan = state.optimizer().optimize(plan.data()?, &state, |_, _| {})?;
         expect_scans(&plan, state.config())?;
         let seeks = SeekQuery::of(node, &plan, &state);
+        let sets = SetQuery::of(node, &plan, &state);
         // Storage is asked with the values themselves.
         let plan = plan.rewrite_up_with_subqueries(&mut |node| match node {
             LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
@@ -92,6 +96,7 @@ impl InnerQuery {
             plan: plan.data()?,
             is_volatile: is_volatile(inner),
             seeks,
+            sets,
             state,
             values,
             cluster,

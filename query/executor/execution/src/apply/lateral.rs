@@ -6,7 +6,8 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinType, Result, ScalarValue};
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
-    Expr, Extension, Filter, Join, LogicalPlan, LogicalPlanBuilder, Subquery, SubqueryAlias,
+    Expr, ExprSchemable, Extension, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection,
+    Subquery, SubqueryAlias, ident,
 };
 use expressions::rules::walk::for_each_expression;
 use expressions::walk::Walk;
@@ -16,7 +17,8 @@ use crate::apply::joined::{Wanted, is_joined};
 use crate::apply::lower::lower_expressions;
 use crate::apply::newest::{NewestRows, newest_rows};
 use crate::apply::parameters::Parameters;
-use crate::apply::{Apply, Output, is_volatile, newest, on};
+use crate::apply::sets::has_sets;
+use crate::apply::{ARGUMENT_PREFIX, Apply, Output, is_volatile, newest, on};
 
 /// Lowers a join whose right side reads columns of the left one, and subqueries in the condition of a join.
 pub(super) fn lower(join: Join) -> Result<Transformed<LogicalPlan>> {
@@ -58,13 +60,29 @@ pub(super) fn lower(join: Join) -> Result<Transformed<LogicalPlan>> {
     }
     let mut parameters = Parameters::of(&join.left);
     let inner = parameters.bind(inner)?;
-    let outer = parameters.outer;
-    let input = Arc::unwrap_or_clone(join.left);
+    let mut outer = parameters.outer;
+    let mut input = Arc::unwrap_or_clone(join.left);
+    if has_sets(&inner) {
+        input = with_arguments(input, &mut outer)?;
+    }
     let apply = Apply::try_new(input, Arc::new(inner), outer, Output::Rows { keeps_all })?;
     let applied = LogicalPlan::Extension(Extension { node: Arc::new(apply) });
     let Some(condition) = condition else { return Ok(Transformed::yes(applied)) };
     let filter = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(applied))?);
     lower_expressions(filter).map(|lowered| Transformed::yes(lowered.data))
+}
+
+/// Gives the outer values that may be large columns of their own. Unless the query reads an array elsewhere too, it is
+/// then not copied for each of its elements.
+fn with_arguments(input: LogicalPlan, outer: &mut [Expr]) -> Result<LogicalPlan> {
+    let mut columns: Vec<Expr> = input.schema().columns().into_iter().map(Expr::Column).collect();
+    for (at, value) in outer.iter_mut().enumerate() {
+        if value.try_as_col().is_some() && !value.get_type(input.schema())?.is_primitive() {
+            let name = format!("{ARGUMENT_PREFIX}{at}");
+            columns.push(std::mem::replace(value, ident(&name)).alias(name));
+        }
+    }
+    Projection::try_new(columns, Arc::new(input)).map(LogicalPlan::Projection)
 }
 
 /// Returns a join with the newest row that belongs to each row, where a subquery asks for that.

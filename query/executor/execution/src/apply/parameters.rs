@@ -118,7 +118,7 @@ pub(super) fn parameter_name(at: usize) -> String {
 }
 
 /// Returns the number of a parameter.
-fn number(placeholder: &Placeholder) -> Option<usize> {
+pub(super) fn number(placeholder: &Placeholder) -> Option<usize> {
     placeholder.id.strip_prefix(PREFIX)?.parse().ok()
 }
 
