@@ -49,6 +49,8 @@ class Plans(Shapes):
         if not names or self.random() < 0.5:
             return super().condition(names, depth)
         x, operator = self.column(names), self.choice(["=", "=", "=", "<", ">="])
+        if self.random() < 0.15:
+            return f"{x} {operator} (SELECT b FROM keyed WHERE a = {self.bare()})"
         return self.choice([f"{x} {operator} {self.bare()}", f"{self.coarse(x)} {operator} {self.constant()}", self.lists(x)])
 
     def lists(self, x):
@@ -99,6 +101,8 @@ class Plans(Shapes):
             lambda: (f"SELECT a, b {rows} ORDER BY {self.total_order(is_keyed)}{limit}", is_keyed),
             lambda: (f"SELECT a, b {rows} ORDER BY {self.total_order(is_keyed)}{limit}", is_keyed),
             lambda: (f"SELECT a, unnest(ARRAY[a, b]) AS b {rows}", False),
+            lambda: (f"SELECT a, u AS b {rows}, unnest(ARRAY[a, b]) u", False),
+            lambda: (f"SELECT a, u AS b {rows} LEFT JOIN unnest(ARRAY[a, b]) WITH ORDINALITY f (u, n) ON u > a AND n > 1", is_keyed),
             lambda: (f"SELECT s.a, k.b {rows} {self.choice(['JOIN', 'LEFT JOIN'])} keyed k ON k.a = s.b", is_keyed),
             lambda: (f"({query}) UNION ALL ({self.pipeline(self.randrange(steps))[0]})", False),
         )

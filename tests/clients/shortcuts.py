@@ -72,6 +72,10 @@ QUERIES = [
     "SELECT count(*) FROM makers WHERE EXISTS (SELECT FROM items WHERE id = {i} AND n < 25)",
     "SELECT ts, r FROM (SELECT ts, rank() OVER (PARTITION BY maker ORDER BY ts) r FROM sales WHERE maker = {m}) x WHERE r <= {r} ORDER BY 1, 2",
     "SELECT n FROM items WHERE id = {i} UNION ALL SELECT n FROM sales WHERE item = {i} ORDER BY 1",
+    "SELECT count(*), sum(n) FROM sales WHERE maker = (SELECT max(id) FROM makers WHERE id <= 50 AND id <> {m} AND region <> {r}) - 20",
+    "SELECT count(*) FROM items WHERE maker = (SELECT min(id) FROM makers WHERE id > {m}) AND id > (SELECT count(*) FROM makers WHERE region = {r})",
+    "SELECT sum(n) FROM sales WHERE ts > (SELECT max(ts) FROM sales) - interval '1 hour' AND n > {r}",
+    "SELECT count(*), count(item), min(n), max(ts) FROM sales",
 ]
 WITHOUT_SLOTS = ["SELECT count(*) FROM makers m JOIN items i ON i.maker = m.id WHERE m.id IN (1, 2, 3, {r}) AND i.maker IN ({r}, 2, 1, 9)"]
 CHANGES = [
@@ -219,6 +223,60 @@ class Reads(Beside):
         for template in [*QUERIES, CHANGES[2], CHANGES[6]]:
             statement = of_shop(random.Random(SEED), template)
             self.assertTrue(any(reuses_a_plan(statement) for _ in range(6)), statement)
+
+    def test_a_cached_plan_runs_its_subquery_each_time(self):
+        query = "SELECT count(*), sum(n) FROM sales WHERE maker = (SELECT maker FROM chosen WHERE n = {})"
+        self.both("CREATE TABLE chosen (n int, maker int)", "INSERT INTO chosen VALUES (1, 5), (2, 6), (3, NULL), (4, 1), (4, 2)")
+        self.both(*map(query.format, (1, 1, 2, 3, 4, 5)), "UPDATE chosen SET maker = 9 WHERE n = 1", query.format(1))
+        self.assertIn("Plan Cached: true", self.explained(query.format(1)))
+
+    def test_a_cached_plan_of_totals_follows_the_rows(self):
+        query = "SELECT count(*), count(n), min(n), max(ts) FROM totals"
+        self.create("totals", "ts timestamptz, n bigint")
+        self.both("INSERT INTO totals SELECT to_timestamp(g) FROM generate_series(1, 9000) g")
+        for change in "UPDATE totals SET n = 4 WHERE ts < to_timestamp(3)", "INSERT INTO totals VALUES (to_timestamp(1e6), 2)", "DELETE FROM totals":
+            self.ours.execute("COMPACT DATABASE public")
+            self.both(*[query] * 3)
+            self.assertIn("Plan Cached: true", self.explained(query))
+            self.both(change, query)
+
+    def test_functions_in_from_run_for_many_rows_at_once(self):
+        values = "g, nullif(g % 5, 3), CASE WHEN g % 7 > 0 THEN (ARRAY[g, NULL, 2])[1:g % 4] END, jsonb_build_object('k', jsonb_build_array(g, 'x'))"
+        self.both("CREATE TABLE nested (id int PRIMARY KEY, n int, a int[], j jsonb)", f"INSERT INTO nested SELECT {values} FROM generate_series(1, 40) g")
+        calls = "generate_series(1, n)", "unnest(a)", "unnest(a, ARRAY[n])", "jsonb_array_elements(j -> 'k')", "jsonb_each_text(j)", "generate_subscripts(a, 1)"
+        for call in calls:
+            for join in f", {call} f", f"LEFT JOIN {call} WITH ORDINALITY f ON ordinality < n":
+                query = f"SELECT id, a, to_jsonb(ROW(f.*))::text FROM nested {join} ORDER BY 1, md5(ROW(f.*)::text)"
+                self.both(query, with_types=False)
+                self.assertIn("inner_runs=0", self.explained(query))
+        self.both("SELECT count(*) FROM nested, generate_series(1, 4 / n)", "SELECT sum(x) FROM nested, generate_series(1, 4 / n) x WHERE n <> 0", with_types=False)
+
+    def test_an_array_is_not_copied_for_each_of_its_elements(self):
+        self.both("CREATE TABLE long AS SELECT array_agg(g) AS a, jsonb_agg(g) AS j FROM generate_series(1, 16000) g")
+        for call in "unnest(a)", "jsonb_array_elements_text(j)":
+            query = f"SELECT j ->> 1, max(x::int), count(j -> 2) FROM long, {call} x WHERE x::int > 3 GROUP BY 1"
+            self.both(query)
+            self.assertRegex(self.explained(query), "ApplyExec.*output_batches=2,")
+
+    def test_constants_that_are_applied_after_an_aggregate_change_no_digit_and_no_error(self):
+        rng, limits = random.Random(SEED), {"s": 2**15, "i": 2**31, "b": 2**63}
+        plain = self.enterContext(self.node.connect(options="-c cnosdb.optimizer=off"))
+        self.both("CREATE TABLE terms (k int, s smallint, i int, b bigint, d numeric(15, 3))")
+        for k in range(12):
+            integers = [rng.choice(["NULL", limit - 3, 2 - limit, 7, -9] if k % 4 > 1 else ["NULL", k, -5]) for limit in limits.values()]
+            self.both(f"INSERT INTO terms VALUES ({k % 4}, {', '.join(map(str, integers))}, {rng.uniform(-1, 1) * 10**k:.3f})")
+        for number in range(10 * ROUNDS):
+            dialect, x = ("cnosdb", "postgresql")[number % 2], rng.choice("sib")
+            terms = [rng.choice(["{} + {}", "{} - {}", "{1} - {0}", "{} * {}"]).format(x, f"({c})::smallint") for c in rng.sample(range(-3, 4), 4)]
+            sums = f"SELECT count(*), sum({'), sum('.join(terms)}) FROM terms WHERE k = {rng.randrange(5)}"
+            quotient = f"{rng.choice('ddi')} / {rng.choice(['0.23', '-7.0', '1e9', '0.0'])}"
+            extremes = f"SELECT k, min({quotient})::text, max({quotient})::text, max(d) FROM terms GROUP BY {rng.choice(['k', 'ROLLUP (k)'])} ORDER BY 1"
+            for db in self.ours, plain:
+                db.execute(f"SET cnosdb.dialect = {dialect}")
+            for query in sums, extremes:
+                self.assertEqual(outcome(self.ours, query), outcome(plain if dialect == "cnosdb" else self.judge, query), query)
+        self.assertIn("linear_sum", self.explained("SELECT sum(s + 1), sum(s + 2), sum(3 - s), sum(s * 4) FROM terms"))
+        self.assertIn("aggr=[min(terms.d)", self.explained("SELECT max(d / -0.5) FROM terms"))
 
     def test_a_scan_decodes_only_what_was_written_and_skips_by_extremes(self):
         self.ours.execute(f"CREATE TABLE log (id int PRIMARY KEY, n int); INSERT INTO log SELECT g, g FROM generate_series(1, {ITEMS}) g")

@@ -481,8 +481,7 @@ impl Session {
         let Analyzed { plan, columns, .. } =
             self.analyze(state, query, self.dialect(), Parameters::Values(params)).await?;
         let columns = origins::with_modifiers(self, &plan, &columns);
-        let physical =
-            ordinary_tables::read::join_keys::physical_plan(state, &plan, None).await?.plan;
+        let physical = ordinary_tables::read::join_keys::physical_plan(state, &plan).await?.plan;
         if execution::apply::has_inner_queries(&physical) {
             ViewRows::pin_sealed(&plan, state).await?;
         }

@@ -158,7 +158,9 @@ pub fn layouts(
     plan.apply(|node| {
         if let Some(scan) = node.downcast_ref::<TskvScanExec>() {
             // Of rows that are known a plan may tell all before it runs.
-            fits &= scan.reopening().is_some() && !scan.is_known() && !scan.has_left_out();
+            fits &= scan.reopening().is_some()
+                && (scan.has_cached_totals() || !scan.is_known())
+                && !scan.has_left_out();
             layouts.push(scan.layout());
         } else if !node.is::<FilterExec>() {
             fits &= (is_plain(node) || is_reusable(node)) && !has_slots(node)?;

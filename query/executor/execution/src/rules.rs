@@ -1,5 +1,7 @@
 //! Rules for plans: ours, and what stands in the place of DataFusion's where those make wrong plans.
 
+pub mod cached_totals;
+pub mod constants_last;
 pub mod early_rows;
 pub mod false_orders;
 pub mod far_pages;

@@ -113,8 +113,18 @@ pub struct TskvScanExec {
     statistics: Arc<Statistics>,
     /// How to read again, where that may be asked for.
     reopening: Option<Arc<TableRead>>,
+    cache_use: CacheUse,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
+}
+
+/// What a cached plan takes from a scan.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum CacheUse {
+    None,
+    Rows,
+    /// Totals of all rows, which the statistics of each run may answer.
+    Totals,
 }
 
 /// What of a scan a plan is made for: with another scan of this layout it is as good.
@@ -123,6 +133,7 @@ pub struct ScanLayout {
     partitions: usize,
     orderings: Vec<LexOrdering>,
     pub is_small: bool,
+    has_known_totals: bool,
     is_cold: bool,
     is_of_states: bool,
     tags_of_states: Option<usize>,
@@ -167,6 +178,7 @@ impl TskvScanExec {
             partitions,
             orderings: self.orderings(),
             is_small,
+            has_known_totals: self.has_cached_totals() && self.is_known() && !is_small,
             is_cold: self.is_cold,
             is_of_states: self.is_of_states(),
             tags_of_states: self.tags_that_tell_states_apart().map(<[_]>::len),
@@ -242,7 +254,7 @@ impl TskvScanExec {
 
     /// Returns another scan with the changes that physical rules have made to this one.
     pub fn like(&self, other: Self) -> Option<Self> {
-        let other = Self { any_order: self.any_order, ..other };
+        let other = Self { any_order: self.any_order, cache_use: self.cache_use, ..other };
         let other = if self.is_held { other.held() } else { other };
         let other = if self.by_first_tag { other.by_first_tag()? } else { other };
         match &self.states.query {
@@ -415,6 +427,7 @@ impl TskvScanExec {
             node: sent.node,
             statistics: Arc::new(Statistics::new_unknown(&schema)),
             reopening: None,
+            cache_use: CacheUse::None,
             properties: properties(&schema, partitions.len(), orderings),
             partitions,
             schema,
@@ -459,6 +472,7 @@ impl TskvScanExec {
             node: None,
             statistics,
             reopening: None,
+            cache_use: CacheUse::None,
             properties: properties(&schema, partitions.len(), Vec::new()),
             partitions,
             schema,

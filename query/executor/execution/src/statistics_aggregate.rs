@@ -28,6 +28,7 @@ use expressions::functions::stored::from_stored;
 use expressions::walk::Walk;
 
 use crate::plan_nodes::{recomputed, time_of_window};
+use crate::rules::cached_totals;
 use crate::rules::series_partitions::is_exchange;
 use crate::run_aggregate::{StretchAggregateExec, is_final, is_plain};
 use crate::scan::TskvScanExec;
@@ -44,7 +45,7 @@ pub fn use_statistics(
     plan: Arc<dyn ExecutionPlan>,
     _: &ConfigOptions,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    left_out(plan)
+    if cached_totals::is_marked(&plan) { Ok(plan) } else { left_out(plan) }
 }
 
 /// Returns a plan that leaves out row groups whose statistics tell enough.

@@ -137,17 +137,26 @@ impl ReadOptions {
 /// The values that parameters of a query stand for while it is planned, once they are known: of a filter
 /// that compares with one, storage can tell by the value whether it answers it.
 #[derive(Clone, Debug, Default)]
-pub struct BoundValues(Arc<OnceLock<Vec<ScalarValue>>>);
+pub struct BoundValues {
+    constants: Arc<OnceLock<Vec<ScalarValue>>>,
+    with_subqueries: Arc<OnceLock<Vec<ScalarValue>>>,
+}
 
 impl BoundValues {
     /// Makes them known, once.
     pub fn set(&self, values: Vec<ScalarValue>) {
-        self.0.get_or_init(|| values);
+        self.constants.get_or_init(|| values);
+    }
+
+    /// Adds the values of subqueries, once. Returns all.
+    pub fn extend(&self, values: &[ScalarValue]) -> &[ScalarValue] {
+        let constants = self.known().unwrap_or_default();
+        self.with_subqueries.get_or_init(|| [constants, values].concat())
     }
 
     /// Returns them, if they are known.
     pub fn known(&self) -> Option<&[ScalarValue]> {
-        self.0.get().map(Vec::as_slice)
+        self.with_subqueries.get().or(self.constants.get()).map(Vec::as_slice)
     }
 }
 

@@ -6,7 +6,7 @@
 mod build_keys;
 mod claimed;
 mod column_cache;
-mod compared_subqueries;
+pub mod compared_subqueries;
 mod ctid;
 mod first_rows;
 pub mod join_keys;

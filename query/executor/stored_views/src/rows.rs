@@ -235,6 +235,6 @@ impl TableProvider for ViewRows {
 /// Plans a query that runs within a statement.
 pub(crate) fn physical_plan<'a>(state: &'a SessionState, plan: &'a LogicalPlan) -> PlannedPlan<'a> {
     Box::pin(async move {
-        interruptible(with_build_keys(join_keys::physical_plan(state, plan, None).await?.plan)?)
+        interruptible(with_build_keys(join_keys::physical_plan(state, plan).await?.plan)?)
     })
 }

@@ -7,6 +7,7 @@ use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::physical_plan::ExecutionPlan;
 use execution::plan_template::{self, leaves, with_leaves};
+use execution::rules::cached_totals;
 use execution::scan::{ScanLayout, TskvScanExec};
 use execution::statistics_aggregate;
 use model::TableSchema;
@@ -82,7 +83,8 @@ impl PlanCache {
         let mut bytes = key_bytes;
         if let CacheEntry::Cached(query) = &known {
             let plans = query.plans.lock();
-            let all = plans.iter().flat_map(|one| one.key_queries.iter().chain([&one.plan]));
+            let all = plans.iter().flat_map(|one| one.subqueries.iter().chain([one.as_ref()]));
+            let all = all.flat_map(|one| one.key_queries.iter().chain([&one.plan]));
             bytes +=
                 all.map(plan_bytes).sum::<usize>() + plans.len() * TEXT_FACTOR * kind.text.len();
         }
@@ -161,14 +163,7 @@ pub struct CachedQuery {
 
 impl CachedQuery {
     pub fn plan_for(&self, scans: &PlanScans) -> Option<Arc<CachedPlan>> {
-        let layouts: Vec<ScanLayout> = scans.series.iter().map(TskvScanExec::layout).collect();
-        let sizes = scans.sizes();
-        let are_near =
-            |(one, other): (&usize, &usize)| one.max(other) / one.min(other) < SIZE_FACTOR;
-        let fits = |kept: &&Arc<CachedPlan>| {
-            kept.layouts == layouts && kept.sizes.iter().zip(&sizes).all(are_near)
-        };
-        self.plans.lock().iter().find(fits).map(Arc::clone)
+        self.plans.lock().iter().find(|kept| kept.fits(scans)).map(Arc::clone)
     }
 
     pub fn any_plan(&self) -> Option<Arc<CachedPlan>> {
@@ -177,7 +172,7 @@ impl CachedQuery {
 
     pub fn has_room(&self) -> bool {
         let plans = self.plans.lock();
-        plans.len() < LAYOUTS_MAX || plans.iter().any(|plan| !plan.sizes.is_empty())
+        plans.len() < LAYOUTS_MAX || plans.iter().any(|plan| plan.can_be_outgrown())
     }
 
     /// Adds the plans of another that ask the same of storage: for one's scans the other's can be taken.
@@ -187,7 +182,7 @@ impl CachedQuery {
             let scans = PlanScans::of(&plan.plan);
             let fits =
                 plans.first().is_none_or(|first| scans.ask_same_as(&PlanScans::of(&first.plan)));
-            if !plan.sizes.is_empty() {
+            if plan.can_be_outgrown() {
                 // Tables grow, so the newest plan knows best which key queries are worth their time.
                 plans.truncate(if fits { LAYOUTS_MAX - 1 } else { 0 });
                 plans.insert(0, plan);
@@ -209,6 +204,8 @@ pub struct NamedTable {
 pub struct CachedPlan {
     pub plan: Arc<dyn ExecutionPlan>,
     pub key_queries: Vec<Arc<dyn ExecutionPlan>>,
+    /// Their values fill the slots after those of the constants.
+    pub subqueries: Vec<CachedPlan>,
     layouts: Vec<ScanLayout>,
     sizes: Vec<usize>,
     /// Whether it read few rows when it was made.
@@ -227,7 +224,27 @@ impl CachedPlan {
         let key_queries =
             key_queries.iter().map(|query| Some(emptied(query)?.0)).collect::<Option<_>>()?;
         let is_small = layouts.iter().all(|layout| layout.is_small) && scans.others_read_little();
-        Some(Self { plan, key_queries, layouts, sizes: scans.sizes(), is_small })
+        Some(Self {
+            plan,
+            key_queries,
+            subqueries: Vec::new(),
+            layouts,
+            sizes: scans.sizes(),
+            is_small,
+        })
+    }
+
+    /// Returns whether it was made for scans like these.
+    pub fn fits(&self, scans: &PlanScans) -> bool {
+        let are_near =
+            |(one, other): (usize, &usize)| one.max(*other) / one.min(*other) < SIZE_FACTOR;
+        self.layouts.len() == scans.series.len()
+            && scans.series.iter().zip(&self.layouts).all(|(scan, own)| scan.layout() == *own)
+            && scans.sizes().into_iter().zip(&self.sizes).all(are_near)
+    }
+
+    fn can_be_outgrown(&self) -> bool {
+        !self.sizes.is_empty() || !self.subqueries.is_empty()
     }
 }
 
@@ -269,7 +286,7 @@ impl PlanScans {
     /// Returns whether statistics may answer the query, or downsampled times pass through a join.
     pub fn need_own_plan(&self) -> bool {
         self.series.iter().any(|scan| {
-            (scan.is_known() && !scan.is_small())
+            (scan.is_known() && !scan.is_small() && !scan.has_cached_totals())
                 || (self.count() > 1 && scan.times_with_history().is_some())
         })
     }
@@ -285,7 +302,7 @@ impl PlanScans {
         let plan = with_leaves(with_leaves(Arc::clone(plan), self.rows)?, self.views)?;
         let series = &mut self.series.into_iter();
         let plan = plan_template::filled_by_size(&plan, series, Some(constants), is_small)?;
-        let plan = with_rank_filters(plan)?;
+        let plan = cached_totals::answer(with_rank_filters(plan)?)?;
         // It adds a partition, which a join or a union above is not made for.
         if is_one { statistics_aggregate::left_out(plan) } else { Ok(plan) }
     }

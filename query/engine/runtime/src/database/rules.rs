@@ -91,6 +91,17 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             Some(TopDown),
             execution::lazy_conditions::put_safe_terms_first,
         )),
+        faster(Logical(
+            "members_first",
+            Some(TopDown),
+            execution::apply::members::read_members_first,
+        )),
+        // Before the next two, which change the calls that it looks for.
+        faster(Logical(
+            "constants_last",
+            Some(BottomUp),
+            execution::rules::constants_last::apply_constants_last,
+        )),
         // Before the next one, so that shared parts are words too.
         faster(Logical("numeric_words", Some(BottomUp), expressions::numeric::pass_words)),
         faster(logical::common_subexpr_eliminate::CommonSubexprEliminate::new()),
@@ -133,8 +144,11 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
     vec![
         // First, while an aggregate still stands directly above its scan. Only it reads downsampled times.
         needed(Physical("window_states", execution::window_states::use_states)),
+        faster(Physical("cached_totals", own::cached_totals::mark_scan)),
         needed(OutputRequirements::new_add_mode()),
-        faster(Only::new(statistics, guarded::has_plain_totals)),
+        faster(Only::new(statistics, |plan| {
+            guarded::has_plain_totals(plan) && !own::cached_totals::is_marked(plan)
+        })),
         needed(Physical("sorts_below_calls", own::requirements::keep_sorts_below_calls)),
         faster(Physical("slot_estimates", own::slot_estimates::estimate_filters)),
         faster(own::join_order::JoinOrder(ordinary_tables::read::RowScanExec::is_unique)),

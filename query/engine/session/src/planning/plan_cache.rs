@@ -19,7 +19,8 @@ use analyzer::{Analyzed, Parameter, Parameters, SlotCheck};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::{ScalarValue, TableReference};
 use datafusion::execution::{SessionState, TaskContext};
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::sql::parser::Statement as DfStatement;
 use execution::plan_template;
@@ -27,7 +28,7 @@ use execution::table::BoundValues;
 use execution::table::context::ScanContext;
 use futures::future::BoxFuture;
 use ordinary_tables::STORED_SCHEMA;
-use ordinary_tables::read::{Selection, join_keys};
+use ordinary_tables::read::{Selection, compared_subqueries, join_keys};
 use parking_lot::Mutex;
 use sql::normalize::{Constant, NormalizedQuery, is_moving, normalize};
 use values::error::Result;
@@ -164,13 +165,50 @@ async fn template_of(
     plan: &LogicalPlan,
     state: &SessionState,
     Sources { tables, catalog }: Sources,
-    (types, values): (Vec<Parameter>, &[ScalarValue]),
+    (types, bound): (Vec<Parameter>, &BoundValues),
     columns: SchemaRef,
 ) -> Result<Option<Planned>> {
-    let narrowed = join_keys::physical_plan(state, plan, Some(values)).await?;
-    let Some(kept) = CachedPlan::of(&narrowed) else { return Ok(None) };
+    let (mut plan, constants) = (state.optimize(plan)?, bound.known().unwrap_or_default());
+    let found = compared_subqueries::find(state, &plan)?;
+    if !found.is_empty() && !compared_subqueries::can_be_parameters(&plan)? {
+        return Ok(None);
+    }
+    let (mut subqueries, mut values, mut parameters) = (Vec::new(), Vec::new(), Vec::new());
+    for subquery in found {
+        let query = compared_subqueries::value_query(subquery)?;
+        let field = Arc::clone(&query.schema().fields()[0]);
+        let Some((kept, filled)) = cached_and_filled(query, state, constants).await? else {
+            return Ok(None);
+        };
+        let value = compared_subqueries::read_value(filled, state.task_ctx()).await?;
+        let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
+        subqueries.push(kept);
+        values.push(value);
+        let name = format!("${}", constants.len() + values.len());
+        parameters
+            .push((subquery, Expr::Placeholder(Placeholder::new_with_field(name, Some(field)))));
+    }
+    let values = bound.extend(&values);
+    if !parameters.is_empty() {
+        plan = compared_subqueries::replace(state, &plan, &parameters)?;
+    }
+    let Some((mut kept, filled)) = cached_and_filled(plan, state, values).await? else {
+        return Ok(None);
+    };
+    kept.subqueries = subqueries;
     let plans = Mutex::new(vec![Arc::new(kept)]);
     let kept = CachedQuery { tables, catalog, types, columns, described: OnceLock::new(), plans };
+    Ok(Some((kept, filled)))
+}
+
+/// Returns the plan with slots of an optimized query, and the same filled with these values.
+async fn cached_and_filled(
+    plan: LogicalPlan,
+    state: &SessionState,
+    values: &[ScalarValue],
+) -> Result<Option<(CachedPlan, Arc<dyn ExecutionPlan>)>> {
+    let narrowed = join_keys::of_optimized(state, plan, Some(values)).await?;
+    let Some(kept) = CachedPlan::of(&narrowed) else { return Ok(None) };
     Ok(Some((kept, PlanScans::of(&narrowed.plan).fill(&narrowed.plan, values)?)))
 }
 
@@ -364,9 +402,9 @@ impl Session {
             return Ok(None);
         }
         let Some(values) = asked.values(&types, self) else { return Ok(None) };
-        bound.set(values.clone());
+        bound.set(values);
         let columns = origins::with_modifiers(self, &plan, &columns);
-        template_of(&plan, &state, sources, (types, &values), columns).await
+        template_of(&plan, &state, sources, (types, &bound), columns).await
     }
 
     /// Finds what a query names; `None` if one is a file, or no table or view of the tenant.

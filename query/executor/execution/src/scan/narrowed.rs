@@ -9,12 +9,24 @@ use datafusion::common::stats::Precision;
 use datafusion::physical_expr::expressions::Column;
 use model::TimeRange;
 
-use super::{TskvScanExec, ascending, properties};
+use super::{CacheUse, TskvScanExec, ascending, properties};
 
 impl TskvScanExec {
     /// Returns the scan for a plan that is kept. Few rows are sooner read than counted by a new plan.
     pub(crate) fn for_kept_plan(self, read: TableRead) -> Self {
-        if self.is_small() { self.estimated() } else { self }.reopened_by(read)
+        let scan = if self.is_small() { self.estimated() } else { self };
+        Self { cache_use: CacheUse::Rows, ..scan.reopened_by(read) }
+    }
+
+    /// Returns the scan for a cached plan of totals; `None` if its plan is not for the cache.
+    pub(crate) fn for_cached_totals(&self) -> Option<Self> {
+        (self.cache_use == CacheUse::Rows && !self.is_of_states())
+            .then(|| Self { cache_use: CacheUse::Totals, ..self.clone() })
+    }
+
+    /// Returns whether its plan asks for its statistics in each run.
+    pub fn has_cached_totals(&self) -> bool {
+        self.cache_use == CacheUse::Totals
     }
 
     /// Returns the scan without exact statistics, from which a plan could take its answer.

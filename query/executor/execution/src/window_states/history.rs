@@ -382,7 +382,7 @@ pub(crate) fn may_have_history(plan: &LogicalPlan) -> Result<bool> {
     reads_table(plan, &TskvTable::may_have_history)
 }
 
-fn reads_table(plan: &LogicalPlan, test: &dyn Fn(&TskvTable) -> bool) -> Result<bool> {
+pub(crate) fn reads_table(plan: &LogicalPlan, test: &dyn Fn(&TskvTable) -> bool) -> Result<bool> {
     let mut found = false;
     plan.inspect_with_subqueries(&mut |node| {
         if let LogicalPlan::TableScan(scan) = node

@@ -1,17 +1,20 @@
 //! Computes the subquery of `column = (SELECT …)` while the query is planned, and puts its value in its place.
 //!
 //! Scans are opened during planning, so only then can that value choose series, times or entries of an index.
+//! A cached plan has a slot for the value, and keeps the plan of the subquery.
 //! Invariant: a subquery that fails or reads much stays as it is, and none runs while commits wait for the statement.
+
+use std::sync::Arc;
 
 use datafusion::arrow::compute::concat_batches;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::datasource::source_as_provider;
-use datafusion::execution::SessionState;
+use datafusion::execution::{SessionState, TaskContext};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, Subquery};
-use datafusion::physical_plan::collect;
+use datafusion::physical_plan::{ExecutionPlan, collect};
 use execution::cancellation::interruptible;
 use execution::plan_template::leaves;
 use execution::plan_template::scans;
@@ -28,31 +31,84 @@ const SUBQUERIES_MAX: usize = 8;
 /// The most rows that each may read.
 const ROWS_MAX: usize = 1 << 20;
 
-/// Returns an optimized plan with the values of such subqueries, optimized again; `None` if it has none.
-pub(super) async fn with_values(
-    state: &SessionState,
-    plan: &LogicalPlan,
-) -> Result<Option<LogicalPlan>> {
+/// Returns the subqueries of an optimized plan that may be computed early.
+///
+/// # Errors
+/// None that is known.
+pub fn find<'a>(state: &SessionState, plan: &'a LogicalPlan) -> Result<Vec<&'a Subquery>> {
     // A plan without a view is only looked at, and must show all its scans. Scans that lock must do so first.
     if state.config().get_extension::<ScanContext>().is_none_or(|scans| scans.view.is_repeated())
         || !RowScans::of(state.config())?.are_unchecked()
     {
-        return Ok(None);
+        return Ok(Vec::new());
     }
-    let (subqueries, mut values) = (compared_subqueries(plan)?, Vec::new());
+    let subqueries = compared_subqueries(plan)?;
     // Only a constant bound reaches downsampled windows, and an answer must not depend on the size of a subquery.
-    if subqueries.is_empty() || plan.exists(|node| Ok(is_downsampled(node)))? {
+    let is_barred = !subqueries.is_empty() && plan.exists(|node| Ok(is_downsampled(node)))?;
+    Ok(if is_barred { Vec::new() } else { subqueries })
+}
+
+/// Returns the query of enough rows of a subquery to tell its value.
+///
+/// # Errors
+/// None that is known.
+pub fn value_query(subquery: &Subquery) -> Result<LogicalPlan> {
+    LogicalPlanBuilder::from(Arc::clone(&subquery.subquery)).limit(0, Some(2))?.build()
+}
+
+/// Runs the plan of a [`value_query`]. Returns `None` if it would read too much, or has several rows.
+///
+/// # Errors
+/// Those of the query.
+pub async fn read_value(
+    plan: Arc<dyn ExecutionPlan>,
+    context: Arc<TaskContext>,
+) -> Result<Option<ScalarValue>> {
+    let of_series: usize = scans(&plan).iter().map(|scan| scan.rows_decoded()).sum();
+    let of_others: Option<usize> =
+        leaves::<RowScanExec>(&plan).into_iter().map(RowScanExec::rows_expected).sum();
+    if has_stages(&plan)? || of_others.is_none_or(|rows| rows + of_series > ROWS_MAX) {
         return Ok(None);
     }
-    for subquery in subqueries {
-        let value = value_of(state, subquery).await.ok().flatten();
-        values.extend(value.map(|value| (Expr::ScalarSubquery(subquery.clone()), value)));
+    let schema = plan.schema();
+    let rows = concat_batches(&schema, &collect(interruptible(plan)?, context).await?)?;
+    match rows.num_rows() {
+        0 => ScalarValue::try_new_null(schema.field(0).data_type()).map(Some),
+        1 => ScalarValue::try_from_array(rows.column(0), 0).map(Some),
+        _ => Ok(None),
     }
-    if values.is_empty() {
-        return Ok(None);
-    }
+}
+
+/// Returns whether scans are narrowed as well by parameters as by the values of the subqueries. The optimizer moves a
+/// cast from a column only to a value.
+///
+/// # Errors
+/// None that is known.
+pub fn can_be_parameters(plan: &LogicalPlan) -> Result<bool> {
+    let is_column = |side: &Expr| side.try_as_col().is_some();
+    Ok(terms_of_tables(plan)?.into_iter().all(|term| match term {
+        Expr::BinaryExpr(both)
+            if both.op.swap().is_some() && (is_column(&both.left) || is_column(&both.right)) =>
+        {
+            true
+        }
+        other => is_plain(other),
+    }))
+}
+
+/// Returns an optimized plan with expressions in the places of subqueries, optimized again.
+///
+/// # Errors
+/// What cannot be computed of a value.
+pub fn replace(
+    state: &SessionState,
+    plan: &LogicalPlan,
+    values: &[(&Subquery, Expr)],
+) -> Result<LogicalPlan> {
     let put = |part: Expr| {
-        let known = values.iter().find(|(subquery, _)| *subquery == part);
+        let known = values
+            .iter()
+            .find(|(known, _)| matches!(&part, Expr::ScalarSubquery(one) if one == *known));
         Ok(known.map_or(Transformed::no(part), |(_, value)| Transformed::yes(value.clone())))
     };
     let plan = plan.clone().transform_down(|node| {
@@ -60,13 +116,26 @@ pub(super) async fn with_values(
         let filter = Filter::try_new(filter.predicate.transform_up(put)?.data, filter.input)?;
         Ok(Transformed::yes(LogicalPlan::Filter(filter)))
     })?;
-    // What cannot be computed of a value is an error only for the rows that reach it.
-    Ok(state.optimizer().optimize(plan.data, state, |_, _| {}).ok())
+    state.optimizer().optimize(plan.data, state, |_, _| {})
 }
 
-/// Returns the subqueries in conditions on one column of a table.
-fn compared_subqueries(plan: &LogicalPlan) -> Result<Vec<&Subquery>> {
-    let (mut terms, mut found) = (Vec::new(), Vec::new());
+/// Returns an optimized plan with the values of such subqueries, optimized again; `None` if it has none.
+pub(super) async fn with_values(
+    state: &SessionState,
+    plan: &LogicalPlan,
+) -> Result<Option<LogicalPlan>> {
+    let mut values = Vec::new();
+    for subquery in find(state, plan)? {
+        let value = value_of(state, subquery).await.ok().flatten();
+        values.extend(value.map(|value| (subquery, value)));
+    }
+    // What cannot be computed of a value is an error only for the rows that reach it.
+    Ok(if values.is_empty() { None } else { replace(state, plan, &values).ok() })
+}
+
+/// Returns the terms of the filters right above tables.
+fn terms_of_tables(plan: &LogicalPlan) -> Result<Vec<&Expr>> {
+    let mut terms = Vec::new();
     plan.apply(|node| {
         if let LogicalPlan::Filter(filter) = node
             && is_stored_table(&filter.input)
@@ -75,7 +144,13 @@ fn compared_subqueries(plan: &LogicalPlan) -> Result<Vec<&Subquery>> {
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    for term in terms {
+    Ok(terms)
+}
+
+/// Returns the subqueries in conditions on one column of a table.
+fn compared_subqueries(plan: &LogicalPlan) -> Result<Vec<&Subquery>> {
+    let mut found = Vec::new();
+    for term in terms_of_tables(plan)? {
         term.apply(|part| {
             if let Expr::ScalarSubquery(subquery) = part
                 && found.len() < SUBQUERIES_MAX
@@ -120,26 +195,10 @@ fn is_self_contained(plan: &LogicalPlan) -> bool {
         && plan.inputs().into_iter().all(is_self_contained)
 }
 
-/// Runs a subquery, unless it reads too much. `None` also if it has several rows.
 async fn value_of(state: &SessionState, subquery: &Subquery) -> Result<Option<Expr>> {
-    let query = LogicalPlanBuilder::from(LogicalPlan::clone(&subquery.subquery))
-        .limit(0, Some(2))?
-        .build()?;
+    let query = value_query(subquery)?;
     let plan = state.query_planner().create_physical_plan(&query, state).await?;
-    let of_series: usize = scans(&plan).iter().map(|scan| scan.rows_decoded()).sum();
-    let of_others: Option<usize> =
-        leaves::<RowScanExec>(&plan).into_iter().map(RowScanExec::rows_expected).sum();
-    if has_stages(&plan)? || of_others.is_none_or(|rows| rows + of_series > ROWS_MAX) {
-        return Ok(None);
-    }
-    let (schema, field) = (plan.schema(), query.schema().field(0));
-    let rows = collect(interruptible(plan)?, state.task_ctx()).await?;
-    let rows = concat_batches(&schema, &rows)?;
-    let value = match rows.num_rows() {
-        0 => ScalarValue::try_new_null(field.data_type())?,
-        1 => ScalarValue::try_from_array(rows.column(0), 0)?,
-        _ => return Ok(None),
-    };
-    let metadata = Some(FieldMetadata::new_from_field(field)).filter(|all| !all.is_empty());
-    Ok(Some(Expr::Literal(value, metadata)))
+    let metadata =
+        Some(FieldMetadata::new_from_field(query.schema().field(0))).filter(|all| !all.is_empty());
+    Ok(read_value(plan, state.task_ctx()).await?.map(|value| Expr::Literal(value, metadata)))
 }

@@ -67,21 +67,32 @@ struct Planner<'a> {
     keys: Vec<Option<ArrayRef>>,
 }
 
-/// Optimizes a query and makes its physical plan. If its parameters stand for `constants`, all
+/// Optimizes a query and makes its physical plan.
+///
+/// # Errors
+/// Those of planning.
+pub fn physical_plan<'a>(
+    state: &'a SessionState,
+    plan: &'a LogicalPlan,
+) -> BoxFuture<'a, Result<NarrowedPlan>> {
+    Box::pin(async move { of_optimized(state, state.optimize(plan)?, None).await })
+}
+
+/// Makes the physical plan of an optimized query. If its parameters stand for `constants`, all
 /// plans have slots for them.
 ///
 /// # Errors
 /// Also a parameter in a place that cannot have a slot.
-pub fn physical_plan<'a>(
+pub fn of_optimized<'a>(
     state: &'a SessionState,
-    plan: &'a LogicalPlan,
+    plan: LogicalPlan,
     constants: Option<&'a [ScalarValue]>,
 ) -> BoxFuture<'a, Result<NarrowedPlan>> {
     Box::pin(async move {
         let scans = RowScans::of(state.config())?;
         let mut planner =
             Planner { state, scans, constants, key_queries: Vec::new(), keys: Vec::new() };
-        let plan = planner.narrowed(state.optimize(plan)?).await;
+        let plan = planner.narrowed(plan).await;
         planner.scans.opened.lock().clear();
         Ok(NarrowedPlan { plan: plan?, key_queries: planner.key_queries })
     })

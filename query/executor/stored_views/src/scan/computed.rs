@@ -46,7 +46,7 @@ impl Computed {
         let elsewhere = leaves(&plan).into_iter().map(TskvScanExec::rows_elsewhere).max();
         if elsewhere.is_some_and(|rows| rows >= reading.options.stage_rows_min.max(1)) {
             let mut state = Box::new(reading.state_with_stages()?);
-            let cut = join_keys::physical_plan(&state, query, None).await?.plan;
+            let cut = join_keys::physical_plan(&state, query).await?.plan;
             if stages::has_stages(&cut)? {
                 let cut = Box::pin(stages::finished(cut, &mut state)).await?;
                 staged = Some((interruptible(cut)?, state.task_ctx()));

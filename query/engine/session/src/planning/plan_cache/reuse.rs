@@ -13,8 +13,8 @@ use execution::table::context::ScanContext;
 use execution::table::key_filter::JoinKeys;
 use execution::table::{BoundValues, ReadOptions};
 use futures::future::BoxFuture;
-use ordinary_tables::read::{RowScanExec, RowScans, join_keys};
-use runtime::database::plans::{CacheEntry, CachedQuery, PlanScans, QueryKind};
+use ordinary_tables::read::{RowScanExec, RowScans, compared_subqueries, join_keys};
+use runtime::database::plans::{CacheEntry, CachedPlan, CachedQuery, PlanScans, QueryKind};
 use runtime::database::threads::leave_connection_thread;
 use stored_views::{ChangedWindows, Reading, ViewScanExec, WindowPlans, reads_little};
 use values::error::Result;
@@ -57,6 +57,35 @@ impl<'a> Reuse<'a> {
         if !any.is_small {
             leave_connection_thread().await;
         }
+        if !any.subqueries.is_empty() {
+            return Box::pin(self.fill_after_subqueries(kept, &any)).await;
+        }
+        let scans = self.open(&any).await?;
+        let found = kept.plan_for(&scans)?;
+        scans.fill(&found.plan, self.values).ok()
+    }
+
+    /// Runs the subqueries first, under the conditions of [`compared_subqueries::find`].
+    async fn fill_after_subqueries(&self, kept: &CachedQuery, any: &CachedPlan) -> Option<Plan> {
+        self.row_scans().filter(|_| !self.context.view.is_repeated())?;
+        let mut values = self.values.to_vec();
+        for subquery in &any.subqueries {
+            let scans = self.open(subquery).await.filter(|scans| subquery.fits(scans))?;
+            let plan = scans.fill(&subquery.plan, self.values).ok()?;
+            if !reads_little(&plan) {
+                leave_connection_thread().await;
+            }
+            let value = compared_subqueries::read_value(plan, self.session.context_to_run()).await;
+            values.push(value.ok()?.filter(|value| !value.is_null())?);
+        }
+        let (options, row_scans) = (self.options.clone(), self.row_scans.clone());
+        let scans = Reuse { values: &values, options, row_scans, ..*self }.open(any).await?;
+        let has_history = scans.series.iter().any(|scan| scan.times_with_history().is_some());
+        let found = kept.plan_for(&scans).filter(|_| !has_history)?;
+        scans.fill(&found.plan, &values).ok()
+    }
+
+    async fn open(&self, any: &CachedPlan) -> Option<PlanScans> {
         let (views, mut keys) = (self.open_views(&any.plan).await?, Vec::new());
         for query in &any.key_queries {
             let query = with_leaves(Arc::clone(query), self.open_rows(query, &keys).await?).ok()?;
@@ -68,10 +97,7 @@ impl<'a> Reuse<'a> {
         }
         let rows = self.open_rows(&any.plan, &keys).await?;
         let series = self.open_series(&any.plan, &keys).await?;
-        let scans =
-            Some(PlanScans { series, rows, views }).filter(|scans| !scans.need_own_plan())?;
-        let found = kept.plan_for(&scans)?;
-        scans.fill(&found.plan, self.values).ok()
+        Some(PlanScans { series, rows, views }).filter(|scans| !scans.need_own_plan())
     }
 
     /// Scans of ordinary tables lock their rows only when they are planned.
@@ -129,7 +155,7 @@ impl<'a> Reuse<'a> {
         let Some(query) = changed.query(rows, &state).await? else { return Ok(None) };
         // Its name belongs to the plan around it, so it holds as long as that does.
         let (sources, columns) = (Sources::default(), Arc::clone(query.schema().inner()));
-        template_of(&query, &state, sources, (Vec::new(), self.values), columns).await
+        template_of(&query, &state, sources, (Vec::new(), &bound), columns).await
     }
 }
 
