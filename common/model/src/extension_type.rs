@@ -30,6 +30,10 @@ pub enum ExtensionType {
     TimeTz,
     /// A range. Its instants are stored in UTC.
     Range(RangeKind),
+    /// The lexemes of a document, for full-text search.
+    TsVector,
+    /// A query of such lexemes.
+    TsQuery,
 }
 
 /// The type of the bounds of a range.
@@ -62,7 +66,7 @@ pub struct ShapeModifier {
 
 impl ExtensionType {
     /// All of them, without modifiers.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 17] = [
         Self::Geometry(None),
         Self::Geography(None),
         Self::Cube,
@@ -78,6 +82,8 @@ impl ExtensionType {
         Self::Range(RangeKind::Date),
         Self::Range(RangeKind::Timestamp),
         Self::Range(RangeKind::TimestampTz),
+        Self::TsVector,
+        Self::TsQuery,
     ];
 
     /// Returns whether PostgreSQL has it without any extension.
@@ -119,6 +125,8 @@ impl ExtensionType {
             Self::Range(RangeKind::Date) => "daterange",
             Self::Range(RangeKind::Timestamp) => "tsrange",
             Self::Range(RangeKind::TimestampTz) => "tstzrange",
+            Self::TsVector => "tsvector",
+            Self::TsQuery => "tsquery",
         }
     }
 
@@ -129,7 +137,7 @@ impl ExtensionType {
             Self::Cube => "cube",
             Self::Ltree | Self::Lquery => "ltree",
             Self::Citext | Self::Hstore => self.name(),
-            Self::Point | Self::TimeTz | Self::Range(_) => "",
+            Self::Point | Self::TimeTz | Self::Range(_) | Self::TsVector | Self::TsQuery => "",
         }
     }
 

@@ -1,5 +1,5 @@
 //! The functions and operators of PostGIS, `cube`, `earthdistance`, `ltree` and `hstore`, and those of
-//! ranges and `point`, which are held in the same way.
+//! ranges, `point` and full-text search, which are held in the same way.
 //!
 //! | module         | holds                                                   |
 //! |----------------|---------------------------------------------------------|
@@ -14,6 +14,7 @@
 //! | `ranges`       | ranges                                                  |
 //! | `points`       | `point`                                                 |
 //! | `pairs`        | `hstore`                                                |
+//! | `text_search`  | `tsvector` and `tsquery`                                |
 //! | `paths`        | `ltree`                                                 |
 //!
 //! The analyzer chooses among the signatures. A new function is a row in one of these modules, a
@@ -32,6 +33,7 @@ mod plane;
 mod points;
 mod ranges;
 mod sphere;
+mod text_search;
 
 use std::sync::Arc;
 
@@ -65,6 +67,7 @@ fn all() -> impl Iterator<Item = &'static Function> {
         ranges::ALL,
         points::ALL,
         pairs::ALL,
+        text_search::ALL,
     ];
     tables.into_iter().flatten()
 }

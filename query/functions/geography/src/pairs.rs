@@ -64,7 +64,7 @@ fn read(row: &Row<'_>, at: usize) -> Result<Hstore> {
     Hstore::parse(row.text(at))
 }
 
-fn texts(row: &Row<'_>, at: usize) -> Vec<Option<String>> {
+pub(crate) fn texts(row: &Row<'_>, at: usize) -> Vec<Option<String>> {
     row.list(at).as_string::<i32>().iter().map(|text| text.map(str::to_owned)).collect()
 }
 

@@ -22,6 +22,7 @@ mod postgresql;
 mod routines;
 pub(crate) mod sets;
 mod signals;
+mod text_search;
 mod timelines;
 mod times;
 mod timescale;

@@ -11,6 +11,7 @@ use crate::hstore::Hstore;
 use crate::point::Point;
 use crate::range::Range;
 use crate::spatial::{self, Spatial, WGS_84, ewkb, invalid};
+use crate::text_search::{Query, Vector};
 use crate::time_tz::TimeTz;
 use crate::time_zone::Zone;
 use crate::{ltree, pg_type as pg};
@@ -30,6 +31,8 @@ pub fn oid(ty: ExtensionType) -> i32 {
         ExtensionType::Hstore => pg::HSTORE,
         ExtensionType::Point => pg::POINT,
         ExtensionType::TimeTz => pg::TIMETZ,
+        ExtensionType::TsVector => pg::TSVECTOR,
+        ExtensionType::TsQuery => pg::TSQUERY,
         ExtensionType::Range(RangeKind::Int4) => pg::INT4RANGE,
         ExtensionType::Range(RangeKind::Int8) => pg::INT8RANGE,
         ExtensionType::Range(RangeKind::Numeric) => pg::NUMRANGE,
@@ -49,7 +52,11 @@ pub fn array(ty: ExtensionType) -> (i32, &'static str) {
         ExtensionType::Lquery => "_lquery",
         ExtensionType::Citext => "_citext",
         ExtensionType::Hstore => "_hstore",
-        ExtensionType::Point | ExtensionType::TimeTz | ExtensionType::Range(_) => {
+        ExtensionType::Point
+        | ExtensionType::TimeTz
+        | ExtensionType::Range(_)
+        | ExtensionType::TsVector
+        | ExtensionType::TsQuery => {
             let array = crate::export::array_of(oid(ty)).unwrap_or_default();
             return (array, pg::name(array));
         }
@@ -97,6 +104,8 @@ pub fn canonical(text: &str, ty: ExtensionType, zone: &Zone) -> Result<String> {
         ExtensionType::Citext => Ok(text.to_owned()),
         ExtensionType::Hstore => Ok(Hstore::parse(text)?.text()),
         ExtensionType::Point => Ok(Point::parse(text)?.text()),
+        ExtensionType::TsVector => Vector::parse(text)?.stored(),
+        ExtensionType::TsQuery => Query::parse(text)?.stored(),
         ExtensionType::TimeTz => Ok(TimeTz::parse(text, zone)?.text()),
         ExtensionType::Range(kind) => Ok(Range::parse(text, kind, zone)?.stored()),
         ExtensionType::Geometry(modifier) => Spatial::parse(text)?.fit(modifier)?.stored(),
@@ -128,6 +137,8 @@ pub fn to_binary(text: &str, ty: ExtensionType) -> Result<Vec<u8>> {
         ExtensionType::Citext => Ok(text.into()),
         ExtensionType::Hstore => Ok(Hstore::parse(text)?.to_binary()),
         ExtensionType::Point => Ok(Point::parse(text)?.to_binary()),
+        ExtensionType::TsVector => Ok(Vector::parse(text)?.to_binary()),
+        ExtensionType::TsQuery => Ok(Query::parse(text)?.to_binary()),
         ExtensionType::TimeTz => Ok(TimeTz::of_stored(text)?.to_binary()),
         ExtensionType::Range(kind) => Ok(Range::of_stored(text, kind)?.to_binary()),
         ExtensionType::Geometry(_) | ExtensionType::Geography(_) => {
@@ -146,6 +157,8 @@ pub fn from_binary(bytes: &[u8], ty: ExtensionType) -> Option<String> {
         ExtensionType::Citext => utf8(bytes),
         ExtensionType::Hstore => Some(Hstore::from_binary(bytes)?.text()),
         ExtensionType::Point => Some(Point::from_binary(bytes)?.text()),
+        ExtensionType::TsVector => Vector::from_binary(bytes)?.stored().ok(),
+        ExtensionType::TsQuery => Query::from_binary(bytes)?.stored().ok(),
         ExtensionType::TimeTz => Some(TimeTz::from_binary(bytes)?.text()),
         ExtensionType::Range(kind) => Some(Range::from_binary(bytes, kind)?.stored()),
         ExtensionType::Geometry(_) | ExtensionType::Geography(_) => Some(ewkb::to_hex(bytes)),

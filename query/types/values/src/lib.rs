@@ -12,6 +12,7 @@
 //! | `address`                                          | `inet`, `cidr` and `macaddr`                     |
 //! | `extension_types`, `spatial`, `cube`, `ltree`      | the types of PostGIS and of other extensions     |
 //! | `range`, `point`, `time_tz`, `hstore`, `record`    | further types that are held as their strings     |
+//! | `text_search`                                      | `tsvector` and `tsquery`                         |
 //! | `numeric`                                          | numerics with any number of digits               |
 //! | `patterns`                                         | times and numbers by the patterns of `to_char`   |
 //! | `strict`                                           | literals that the dialect `postgresql` refuses   |
@@ -63,6 +64,7 @@ pub mod spatial;
 pub mod sql_type;
 pub mod strict;
 pub mod text;
+pub mod text_search;
 pub mod tid;
 pub mod time_tz;
 pub mod time_zone;

@@ -60,8 +60,23 @@ impl Analyzer<'_> {
         {
             return self.shifted_or(name, [value, offset, otherwise].map(Typed::clone), clauses);
         }
+        self.by_signature(name, arguments, clauses)
+    }
+
+    fn by_signature(
+        &mut self,
+        name: &str,
+        arguments: Vec<Typed>,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
         let types: Vec<SqlType> = arguments.iter().map(|argument| argument.ty.clone()).collect();
         let resolved = resolve_function(name, &types.iter().map(SqlType::oid).collect::<Vec<_>>());
+        if let Ok(resolved) = &resolved
+            && !clauses.has_any()
+            && let Some(value) = self.text_search_call(name, &arguments, resolved)?
+        {
+            return Ok(value);
+        }
         let has_literals = arguments.iter().any(|argument| argument.is_quoted());
         let attempts: &[Attempt] = match &resolved {
             Err(Unresolved::Ambiguous)

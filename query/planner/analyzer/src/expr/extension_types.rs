@@ -128,6 +128,9 @@ impl Analyzer<'_> {
         if let Some(value) = self.range_operator(left, symbol, right)? {
             return Ok(Some(value));
         }
+        if let Some(value) = self.text_search_operator(left, symbol, right)? {
+            return Ok(Some(value));
+        }
         if let Some(value) = self.time_tz_operator(left, symbol, right)? {
             return Ok(Some(value));
         }

@@ -392,6 +392,7 @@ impl Analyzer<'_> {
                 self.by_arrow(value, Operator::BitwiseXor, ones)?
                     .ok_or_else(|| no_operator(None, "~", &ty))
             }
+            UnaryOperator::PGPrefixFactorial => self.spelled("tsquery_not", [tree]),
             UnaryOperator::PGAbs => self.spelled("abs", [tree]),
             UnaryOperator::PGSquareRoot | UnaryOperator::PGCubeRoot => {
                 let mut value = self.expr(tree)?;
@@ -410,7 +411,6 @@ impl Analyzer<'_> {
             | UnaryOperator::BangNot
             | UnaryOperator::Hash
             | UnaryOperator::PGPostfixFactorial
-            | UnaryOperator::PGPrefixFactorial
             | UnaryOperator::QuestionDash
             | UnaryOperator::QuestionPipe => {
                 Err(no_operator(None, &op.to_string(), &self.expr(tree)?.ty))

@@ -98,6 +98,8 @@ pub(in crate::parser) fn converted(written: &DataType) -> Result<ColumnType> {
         Sql::Time(None | Some(6), _) => ColumnType::Extension(ExtensionType::TimeTz),
         Sql::Timestamp(..) => ColumnType::TimestampTz,
         Sql::Interval { fields: None, .. } => ColumnType::Interval,
+        Sql::TsVector => ColumnType::Extension(ExtensionType::TsVector),
+        Sql::TsQuery => ColumnType::Extension(ExtensionType::TsQuery),
         Sql::Uuid => ColumnType::Uuid,
         Sql::JSON => ColumnType::Json,
         Sql::JSONB => ColumnType::Jsonb,
