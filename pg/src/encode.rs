@@ -332,7 +332,10 @@ fn binary_list(
     out: &mut BytesMut,
 ) -> Result<(), query::Error> {
     let (mut items, mut lengths) = (Arc::clone(items), vec![items.len()]);
-    while let Some(lists) = items.as_list_opt::<i32>() {
+    // An `int2vector` or an `oidvector` is one element, and is written as an array itself.
+    let vectors = [(Type::INT2_VECTOR, Type::INT2), (Type::OID_VECTOR, Type::OID)];
+    let inner = vectors.iter().find(|(own, _)| Some(own.oid()) == element).map(|(_, of)| of.oid());
+    while let Some(lists) = items.as_list_opt::<i32>().filter(|_| inner.is_none()) {
         let length = if lists.is_empty() { 0 } else { lists.value_length(0) };
         if lists.null_count() > 0 || (0..lists.len()).any(|row| lists.value_length(row) != length) {
             let message = "multidimensional arrays must have sub-arrays with matching dimensions";
@@ -353,7 +356,7 @@ fn binary_list(
         out.put_i32(length as i32);
         out.put_i32(1);
     }
-    let form = (Form::binary(element), encoding);
+    let form = (inner.map_or_else(|| Form::binary(element), Form::BinaryArray), encoding);
     (0..items.len()).try_for_each(|row| put_field(&column, row, form, out))
 }
 

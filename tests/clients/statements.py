@@ -179,8 +179,8 @@ class BesidePostgres(Beside):
 
     def test_a_handler_that_hides_a_refusal_warns(self):
         notices = notices_of(self.ours)
-        self.ours.execute("DO $$ BEGIN PERFORM to_tsvector('a'); EXCEPTION WHEN others THEN NULL; END $$")
-        self.assertRegex(notices[0], "a handler has caught: .*to_tsvector")
+        self.ours.execute("DO $$ BEGIN PERFORM xmlcomment('a'); EXCEPTION WHEN others THEN NULL; END $$")
+        self.assertRegex(notices[0], "a handler has caught: .*xmlcomment")
 
     def test_cascade_drops_the_views_of_a_sequence(self):
         self.both("CREATE SEQUENCE shown; CREATE VIEW of_shown AS SELECT * FROM shown", "DROP SEQUENCE shown CASCADE", "DROP VIEW of_shown")

@@ -40,6 +40,7 @@ use std::sync::Arc;
 use datafusion::logical_expr::ScalarUDF;
 
 pub use function::Function;
+pub use text_search::check_configuration;
 
 /// The schema by which a call reaches one of these functions although a user's has its name.
 pub const SCHEMA: &str = "pg_extension";

@@ -85,6 +85,11 @@ pub(crate) static ALL: &[Function] = &[
     function(&["__ts_numnode"], &[TSQUERY], Integer(|row| Ok(Some(query(row, 0)?.nodes().count() as i32)))),
 ];
 
+/// Refuses a configuration of full-text search that is not built.
+pub fn check_configuration(name: &str) -> Result<()> {
+    Configuration::named(name).map(drop)
+}
+
 fn language(row: &Row<'_>) -> Result<Configuration> {
     Configuration::named(row.text(0))
 }

@@ -1,4 +1,5 @@
-//! Window functions that need to know their own row: frames with `EXCLUDE`, and counts that differ from row to row.
+//! Window functions that need to know their own row: frames with `EXCLUDE` or with computed bounds,
+//! and counts that differ from row to row.
 //!
 //! They see a whole partition, and are asked for its rows in order. An aggregate keeps the states of blocks of rows,
 //! and of blocks of blocks, so a frame costs the logarithm of its length.
@@ -6,9 +7,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray};
-use datafusion::arrow::compute::{filter, partition};
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int64Type, Schema};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, make_comparator};
+use datafusion::arrow::compute::{SortOptions, filter, partition};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Float64Type, Int64Type, Schema};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
 use datafusion::logical_expr::{
@@ -22,7 +23,7 @@ use values::error::Error;
 /// The rows of a block, and the blocks of the next larger one.
 const BLOCK: usize = 32;
 
-/// A call. Its arguments: those of the function, its FILTER, and the keys of the window's order.
+/// A call. Its arguments: those of the function, its FILTER, those of a [`KeyRange`], and the keys of the window's order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ByRow {
     pub computes: Computes,
@@ -31,6 +32,15 @@ pub struct ByRow {
     pub excludes_row: bool,
     pub excludes_ties: bool,
     pub returns: DataType,
+    pub range: Option<KeyRange>,
+}
+
+/// A frame that three arguments give: the key of the order, and its first and last value in the frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct KeyRange {
+    pub order: SortOptions,
+    pub has_start: bool,
+    pub has_end: bool,
 }
 
 /// What such a call computes. A count is the second argument, and a `bigint`.
@@ -52,8 +62,34 @@ impl ByRow {
             u8::from(self.excludes_row),
             u8::from(self.excludes_ties)
         );
+        let name = self.range.iter().fold(name, |name, own| {
+            format!("{name}_{}{}", u8::from(own.has_start), u8::from(own.has_end))
+        });
         Function { call: self, name, signature: Signature::variadic_any(Volatility::Immutable) }
             .into()
+    }
+}
+
+impl KeyRange {
+    /// Returns the frame of each row of a partition.
+    fn frames(self, arguments: &[ArrayRef; 3]) -> Result<Vec<Range<usize>>> {
+        let [keys, first, last] = arguments.each_ref().map(|own| -> ArrayRef {
+            let Some(floats) = own.as_primitive_opt::<Float64Type>() else {
+                return Arc::clone(own);
+            };
+            // Arrow tells -0 from 0, and one NaN from another.
+            Arc::new(
+                floats.unary::<_, Float64Type>(|x| if x.is_nan() { f64::NAN } else { x + 0.0 }),
+            )
+        });
+        let to_first = make_comparator(&keys, &first, self.order)?;
+        let to_last = make_comparator(&keys, &last, self.order)?;
+        let rows = Vec::from_iter(0..keys.len());
+        let frame = |&row| {
+            let start = rows.partition_point(|at| self.has_start && to_first(*at, row).is_lt());
+            start..rows.partition_point(|at| !self.has_end || to_last(*at, row).is_le())
+        };
+        Ok(rows.iter().map(frame).collect())
     }
 }
 
@@ -93,6 +129,7 @@ impl WindowUDFImpl for Function {
             blocks,
             row: 0,
             peers: Vec::new(),
+            frames: Vec::new(),
         }))
     }
 }
@@ -105,6 +142,8 @@ struct Evaluator {
     blocks: Option<Blocks>,
     row: usize,
     peers: Vec<Range<usize>>,
+    /// Those of a [`KeyRange`].
+    frames: Vec<Range<usize>>,
 }
 
 impl Evaluator {
@@ -131,13 +170,18 @@ impl PartitionEvaluator for Evaluator {
     }
 
     fn evaluate(&mut self, values: &[ArrayRef], frame: &Range<usize>) -> Result<ScalarValue> {
-        let ((arguments, keys), row) =
+        let ((arguments, mut keys), row) =
             (values[..self.width].split_at(self.call.argument_count + 1), self.row);
+        if let (0, Some(range), Some((own, rest))) =
+            (row, self.call.range, keys.split_first_chunk())
+        {
+            (self.frames, keys) = (range.frames(own)?, rest);
+        }
         if row == 0 && self.call.excludes_ties && !keys.is_empty() {
             self.peers = partition(keys)?.ranges();
         }
         self.row += 1;
-        let [before, own, after] = self.parts(row, frame);
+        let [before, own, after] = self.parts(row, self.frames.get(row).unwrap_or(frame));
         if let Some(blocks) = &mut self.blocks {
             return blocks.value(arguments, [before, own, after]);
         }

@@ -39,7 +39,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::physical_plan::ExecutionPlan;
 use expressions::walk::Walk;
 
-pub use by_row::{ByRow, Computes};
+pub use by_row::{ByRow, Computes, KeyRange};
 pub use calendar::move_filters;
 pub use exec::SortedWindowExec;
 pub use frames::WIDE_INTEGER;

@@ -29,6 +29,7 @@ pub(crate) mod subqueries;
 mod time_tz;
 mod type_names;
 mod user_types;
+mod vectors;
 pub(crate) mod wide_times;
 
 use datafusion::arrow::datatypes::DataType;

@@ -26,8 +26,11 @@ pub fn pairs(assignments: &[ast::Assignment]) -> Result<Vec<(ast::ObjectName, Ex
 
 /// Returns a record with another value of one field, as `SET record.field = value` assigns it.
 pub fn with_field(record: Expr, field: &str, value: Expr) -> Expr {
-    let access_chain = vec![ast::AccessExpr::Dot(Expr::Identifier(quoted(field)))];
-    let part = Expr::CompoundFieldAccess { root: Box::new(record), access_chain };
+    with_part(record, vec![ast::AccessExpr::Dot(Expr::Identifier(quoted(field)))], value)
+}
+
+pub(crate) fn with_part(whole: Expr, access_chain: Vec<ast::AccessExpr>, value: Expr) -> Expr {
+    let part = Expr::CompoundFieldAccess { root: Box::new(whole), access_chain };
     Expr::Prefixed { prefix: quoted(WITH_PART), value: Box::new(Expr::Tuple(vec![part, value])) }
 }
 
@@ -64,7 +67,7 @@ fn row_values(row: &Expr, count: usize) -> Result<Vec<Expr>> {
 }
 
 /// Returns the number of a query's columns, if its text tells.
-fn width_of(query: &ast::Query) -> Option<usize> {
+pub(crate) fn width_of(query: &ast::Query) -> Option<usize> {
     let items = &query.body.as_select()?.projection;
     let is_one = |item: &SelectItem| {
         matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. })
@@ -74,8 +77,18 @@ fn width_of(query: &ast::Query) -> Option<usize> {
 
 /// Returns one column of a subquery as a subquery of its own.
 fn column_of(query: &ast::Query, at: usize, count: usize) -> Expr {
-    let name = |at: usize| quoted(&format!("?{at}?"));
-    let columns = (0..count).map(|at| ast::TableAliasColumnDef { name: name(at), data_type: None });
+    let item = SelectItem::UnnamedExpr(Expr::Identifier(numbered_column(at)));
+    Expr::Subquery(Box::new(select_of(query, count, vec![item])))
+}
+
+pub(crate) fn numbered_column(at: usize) -> ast::Ident {
+    quoted(&format!("?{at}?"))
+}
+
+/// Selects from a query of `count` columns, which [`numbered_column`] names.
+pub(crate) fn select_of(query: &ast::Query, count: usize, items: Vec<SelectItem>) -> ast::Query {
+    let columns = (0..count)
+        .map(|at| ast::TableAliasColumnDef { name: numbered_column(at), data_type: None });
     let alias = ast::TableAlias {
         explicit: true,
         name: quoted("?row?"),
@@ -90,8 +103,8 @@ fn column_of(query: &ast::Query, at: usize, count: usize) -> Expr {
     };
     let mut outer = template();
     if let ast::SetExpr::Select(select) = outer.body.as_mut() {
-        select.projection = vec![SelectItem::UnnamedExpr(Expr::Identifier(name(at)))];
+        select.projection = items;
         select.from = vec![ast::TableWithJoins { relation, joins: Vec::new() }];
     }
-    Expr::Subquery(Box::new(outer))
+    outer
 }

@@ -15,6 +15,7 @@ pub mod from_items;
 mod habits;
 mod hypertables;
 pub mod insert;
+mod inserted_parts;
 pub mod latest_on;
 pub mod lexical;
 pub mod limits;
@@ -41,6 +42,7 @@ pub mod timescale;
 pub mod tolerance;
 mod transactions;
 pub mod traversals;
+mod unicode_names;
 mod upkeep;
 pub(crate) mod with_change;
 
@@ -88,7 +90,7 @@ pub fn parse_tokens(
     text: &str,
     grammar: Grammar,
 ) -> Result<Vec<Statement>> {
-    let tokens = rewrites::rewritten(tokens, text)?;
+    let tokens = rewrites::rewritten(tokens, text, grammar)?;
     let parser = DFParserBuilder::new(tokens).with_dialect(&DIALECT);
     let mut parser = parser.with_recursion_limit(RECURSION_MAX).build().map_err(Error::from)?;
     let mut statements = Vec::new();
@@ -413,7 +415,7 @@ fn standard(statement: ast::Statement) -> Parsed<Statement> {
         Sql::Query(query) => {
             with_change::change(&query)?.unwrap_or_else(|| crate::ast::of_query(query))
         }
-        Sql::Insert(insert) => Statement::Insert(Box::new(insert)),
+        Sql::Insert(insert) => Statement::Insert(inserted_parts::with_whole_columns(insert)?),
         Sql::Delete(delete) => Statement::Delete(Box::new(delete)),
         Sql::Update(update) => Statement::Update(Box::new(update)),
         Sql::Call(call) => routines::call(call)?,
@@ -469,7 +471,9 @@ fn insert(p: &mut Parser<'_>) -> Parsed<Statement> {
     let token = p.next_token();
     // `INTO` may be left out; the parser calls that another dialect's `INSERT TABLE`.
     match p.parse_insert(token)? {
-        ast::Statement::Insert(insert) => Ok(Statement::Insert(Box::new(insert))),
+        ast::Statement::Insert(insert) => {
+            Ok(Statement::Insert(inserted_parts::with_whole_columns(insert)?))
+        }
         other => Err(Error::unsupported(other).into()),
     }
 }

@@ -15,7 +15,8 @@ mod signatures;
 pub use common::{common_type, have_one_category};
 pub use model::Dialect;
 pub use overloads::{
-    Resolved, Unresolved, has_function, is_built_in, resolve_function, resolve_operator,
+    Resolved, Unresolved, has_function, is_built_in, operator_of, resolve_function,
+    resolve_operator,
 };
 pub use values::export::type_named;
 pub use values::sql_type::{

@@ -51,6 +51,11 @@ pub fn is_built_in(state: &datafusion::execution::SessionState, name: &str) -> b
         || state.aggregate_functions().contains_key(name)
 }
 
+/// Returns the symbol of the operator that one of PostgreSQL's functions implements.
+pub fn operator_of(function: &str) -> Option<&'static str> {
+    SIGNATURES.symbols.get(function).copied()
+}
+
 /// Chooses among the functions of a name.
 pub fn resolve_function(name: &str, actual: &[i32]) -> Result<Resolved, Unresolved> {
     choose(candidates(SIGNATURES.functions.get(name), actual.len()), actual)

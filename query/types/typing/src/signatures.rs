@@ -26,6 +26,8 @@ pub(crate) struct Signature {
 pub(crate) struct Signatures {
     implicit_casts: HashSet<(i32, i32)>,
     pub(crate) operators: HashMap<&'static str, Vec<Signature>>,
+    /// The operators, by the names of their functions.
+    pub(crate) symbols: HashMap<&'static str, &'static str>,
     pub(crate) functions: HashMap<&'static str, Vec<Signature>>,
 }
 
@@ -36,7 +38,9 @@ impl Signatures {
         let implicit_casts = implicit.chain([(GEOMETRY, GEOGRAPHY)]).collect();
 
         let mut operators: HashMap<_, Vec<_>> = HashMap::new();
-        for row in rows("pg_operator", 10) {
+        let (mut by_code, mut symbols) = (HashMap::new(), HashMap::new());
+        for row in rows("pg_operator", 13) {
+            by_code.insert(row[12], row[1]);
             let operands = [number(row[7]), number(row[8])];
             let arguments = operands.into_iter().filter(|oid| *oid != 0).collect();
             let signature =
@@ -45,6 +49,7 @@ impl Signatures {
         }
         let mut functions: HashMap<_, Vec<_>> = HashMap::new();
         for row in rows("pg_proc", 20) {
+            symbols.extend(by_code.get(row[0]).map(|symbol| (row[1], *symbol)));
             functions.entry(row[1]).or_default().push(Signature {
                 arguments: row[19].split_whitespace().map(number).collect(),
                 returns: number(row[18]),
@@ -52,7 +57,7 @@ impl Signatures {
                 defaults: row[17].parse().unwrap_or_default(),
             });
         }
-        Self { implicit_casts, operators, functions }
+        Self { implicit_casts, operators, symbols, functions }
     }
 
     pub(crate) fn category(&self, oid: i32) -> u8 {

@@ -1,5 +1,5 @@
 //! Dates and times in all the ways PostgreSQL reads them: `January 8, 1999`, `8-Jan-99`, `1/8/1999`, `1999.008`,
-//! `J2451187`, `04:05 PM`, `99 BC`. `DateStyle` decides the order of day, month and a short year.
+//! `J2451187`, `Y1999M01D08`, `04:05 PM`, `99 BC`. `DateStyle` decides the order of day, month and a short year.
 //!
 //! Texts in the form of ISO 8601 are read faster by `time_zone`, which asks here about all others.
 
@@ -112,9 +112,15 @@ impl<'a> Parts<'a> {
             self.pieces.push(Piece::Month(month));
             return Ok(());
         }
+        // `08JAN1999`.
+        let name = lower.trim_matches(|c: char| c.is_ascii_digit());
+        if month(name).is_some() {
+            return self.add_date(lower.replace(name, &format!("-{name}-")).trim_matches('-'));
+        }
         match word.as_bytes()[0] {
             b'+' | b'-' if is_digit(1) && self.has_any() => self.set_zone(word),
             b'J' | b'j' if is_digit(1) => self.add_julian(&word[1..]),
+            b'Y' | b'y' if is_digit(1) => self.add_labelled(word),
             b'T' | b't' if is_digit(1) => self.add_clock(&word[1..]),
             b'0'..=b'9' => match word.split_once(['T', 't']) {
                 Some((date, clock)) if clock.starts_with(|c: char| c.is_ascii_digit()) => {
@@ -166,6 +172,24 @@ impl<'a> Parts<'a> {
             self.of_day = Some((share * (DAY_NS / 1_000) as f64) as i64 * 1_000);
         }
         if rest.is_empty() { Ok(()) } else { self.add(rest) }
+    }
+
+    /// Adds `Y1999M01D08`, which `H04M05S06.7` and an offset may follow.
+    fn add_labelled(&mut self, word: &'a str) -> Result<(), Fault> {
+        let (fields, zone) = word.split_at(word.find(['+', '-']).unwrap_or(word.len()));
+        let labels = fields.replace(|c: char| !c.is_alphabetic(), "").to_lowercase();
+        let numbers: Vec<_> =
+            fields.split(char::is_alphabetic).filter(|own| !own.is_empty()).collect();
+        let clock = match (labels.as_str(), numbers.len()) {
+            ("ymd", 3) => None,
+            ("ymdhms" | "ymdhmms", 6) if self.of_day.is_none() => {
+                Some(of_clock(&numbers[3..].join(":"))?)
+            }
+            _ => return Err(Fault::Syntax),
+        };
+        self.of_day = clock.or(self.of_day);
+        self.add_date(&format!("{:0>4}-{}", numbers[0], numbers[1..3].join("-")))?;
+        if zone.is_empty() { Ok(()) } else { self.set_zone(zone) }
     }
 
     fn has_any(&self) -> bool {

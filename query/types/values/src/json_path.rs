@@ -5,6 +5,7 @@
 
 mod evaluate;
 mod numbers;
+mod object_ids;
 mod text;
 mod times;
 
@@ -70,6 +71,8 @@ enum Step {
     /// `.**{1 to 2}`: the value and all below it, at these depths. [`DEEPEST`] alone means the values without parts.
     Descendants(RangeInclusive<usize>),
     Method(Method),
+    /// `.keyvalue()`.
+    Pairs,
     /// `.datetime()`, with its pattern.
     DateTime(Option<String>),
 }
@@ -363,7 +366,11 @@ impl<'a> Reader<'a> {
                     }
                     Some(name) if self.sign("(") => {
                         self.expect(")")?;
-                        Step::Method(self.method(&name)?)
+                        if name == "keyvalue" {
+                            Step::Pairs
+                        } else {
+                            Step::Method(self.method(&name)?)
+                        }
                     }
                     Some(name) => Step::Field(name),
                     None => Step::Field(self.quoted()?),
@@ -412,9 +419,6 @@ impl<'a> Reader<'a> {
             "abs" => Method::Abs,
             "ceiling" => Method::Ceiling,
             "floor" => Method::Floor,
-            "keyvalue" => {
-                return Err(Error::unsupported(format!("jsonpath method .{name}()")));
-            }
             _ => return Err(self.invalid()),
         })
     }

@@ -21,6 +21,7 @@ use crate::error::Error;
 use crate::numeric::arrays::{self as numerics, has_free, replace_free};
 use crate::pg_type::{self as pg, ArrayOids};
 use crate::range::Range;
+use crate::sql_type::is_vector;
 use crate::text::put_list;
 use crate::tid::Tid;
 use crate::time_zone::Zone;
@@ -199,7 +200,8 @@ fn element_texts(
     objects: Option<&dyn ObjectNames>,
     zone: &Zone,
 ) -> Result<ArrayRef, Error> {
-    let Some(lists) = values.as_list_opt::<i32>() else {
+    let is_array = pg::is_array_of(values.data_type(), element) || !is_vector(element);
+    let Some(lists) = values.as_list_opt::<i32>().filter(|_| is_array) else {
         return Ok(Arc::new(texts(values, element, objects, zone)?));
     };
     let items = element_texts(lists.values(), element, objects, zone)?;

@@ -6,14 +6,14 @@
 use std::collections::HashMap;
 
 use datafusion::arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
-use datafusion::common::utils::base_type;
+use datafusion::common::utils::{base_type, list_ndims};
 use model::schema::TIME_ZONE;
 
 use crate::address::is_address;
 use crate::export::{array_of, element_of, type_row};
 use crate::named::{is_named, is_reg, reads_otherwise};
 use crate::numeric::arrays::is_free;
-use crate::sql_type::TypeModifier;
+use crate::sql_type::{TypeModifier, is_vector};
 
 /// The key of a field's metadata that holds the OID of its type.
 pub const PG_TYPE: &str = "pg.type";
@@ -61,6 +61,7 @@ impl ArrayOids {
     pub fn of_element(element: i32) -> Option<Self> {
         let is_untold = is_reg(element)
             || is_always_told(element)
+            || is_vector(element)
             || matches!(element, BPCHAR | JSON | JSONB | NAME | OID | TID | TIME | UUID | VARCHAR);
         Some(Self { element, array: array_of(element).filter(|_| is_untold)? })
     }
@@ -104,7 +105,10 @@ pub fn name(oid: i32) -> &'static str {
 }
 
 pub(crate) fn is_array_of(form: &DataType, element: i32) -> bool {
-    matches!(form, DataType::List(_)) && base_type(form) == arrow_type(element)
+    let own = arrow_type(element);
+    matches!(form, DataType::List(_))
+        && list_ndims(form) > list_ndims(&own)
+        && base_type(form) == base_type(&own)
 }
 
 /// Returns whether the values of a type are held in a form.

@@ -147,7 +147,7 @@ impl SqlType {
 
     /// Returns PostgreSQL's OID, which for an array is that of the array type.
     pub fn oid(&self) -> i32 {
-        match self.is_array() && !is_vector(self.base) {
+        match self.is_array() && !self.is_vector() {
             true => array_of(self.base).unwrap_or(pg::TEXT_ARRAY),
             false => self.base,
         }
@@ -186,7 +186,12 @@ impl SqlType {
 
     /// Returns whether it is an `int2vector` or an `oidvector`, whose subscripts begin at 0.
     pub fn is_vector(&self) -> bool {
-        is_vector(self.base)
+        is_vector(self.base) && self.dimensions() < 2
+    }
+
+    /// Returns whether it is an array of such vectors.
+    pub fn has_vectors(&self) -> bool {
+        is_vector(self.base) && !self.is_vector()
     }
 
     /// Returns whether it is one `inet` or `cidr`.
@@ -232,6 +237,7 @@ impl SqlType {
     pub fn item(&self) -> Option<Self> {
         let form = item(&self.form)?.clone();
         let base = match self.base {
+            vector if self.has_vectors() => vector,
             pg::INT2VECTOR => pg::INT2,
             pg::OIDVECTOR => pg::OID,
             other => other,
@@ -283,7 +289,7 @@ impl SqlType {
     }
 }
 
-fn is_vector(oid: i32) -> bool {
+pub(crate) fn is_vector(oid: i32) -> bool {
     matches!(oid, pg::INT2VECTOR | pg::OIDVECTOR)
 }
 

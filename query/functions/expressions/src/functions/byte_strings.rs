@@ -1,14 +1,26 @@
-//! The functions of texts that `bytea` has too, and its bits.
+//! The functions of texts that `bytea` has too, its bits, and numbers as bytes or as a `pg_lsn`.
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType::{Binary, Boolean, Int64};
+use datafusion::arrow::datatypes::DataType::{Binary, Boolean, Float64, Int64};
 use datafusion::logical_expr::ScalarUDF;
+use model::sqlstate::INVALID_PARAMETER_VALUE;
 use values::error::{Error, Result};
 
 use crate::functions::by_row::{Definition, Make, Row, Takes, function};
 
-static ALL: [Definition; 5] = [
+static ALL: [Definition; 7] = [
+    Definition { name: "__lsn_of", takes: Takes::Texts(1, 1), make: Make::Text(log_position) },
+    Definition {
+        name: "__float_bytes",
+        takes: Takes::Types(&[Float64, Int64], 2),
+        make: Make::Bytes(|row| {
+            Ok(Some(match row.whole(1) {
+                Some(4) => (row.number(0) as f32).to_be_bytes().into(),
+                _ => row.number(0).to_be_bytes().into(),
+            }))
+        }),
+    },
     Definition {
         name: "__bytes_length",
         takes: Takes::Types(&[Binary], 1),
@@ -40,6 +52,12 @@ static ALL: [Definition; 5] = [
 
 pub(super) fn scalar() -> impl Iterator<Item = Arc<ScalarUDF>> {
     ALL.iter().map(function)
+}
+
+fn log_position(row: &Row<'_>) -> Result<Option<String>> {
+    let outside = |_| Error::new(INVALID_PARAMETER_VALUE, "pg_lsn out of range");
+    let bytes: u64 = row.text(0).parse().map_err(outside)?;
+    Ok(Some(format!("{:X}/{:X}", bytes >> 32, bytes as u32)))
 }
 
 fn part(row: &Row<'_>) -> Result<Option<Vec<u8>>> {

@@ -27,9 +27,11 @@ pub const ELEMENT: &str = "element";
 /// An expression that reads anything but [`ELEMENT`].
 pub fn function(body: Expr, from: DataType, state: &SessionState) -> Result<ScalarUDF> {
     let name = format!("each_element[{body}]");
+    let element_dimensions = list_ndims(&from);
     let columns = Schema::new(vec![Field::new(ELEMENT, from, true)]);
     let Compiled { body, to, volatility } = compile(body, columns, state)?;
-    Ok(EachElement { name, body, to, signature: Signature::any(1, volatility) }.into())
+    Ok(EachElement { name, body, to, element_dimensions, signature: Signature::any(1, volatility) }
+        .into())
 }
 
 #[derive(Debug, Eq)]
@@ -37,6 +39,8 @@ struct EachElement {
     name: String,
     body: Arc<dyn PhysicalExpr>,
     to: DataType,
+    /// Above 0 if the elements are the inner arrays.
+    element_dimensions: u64,
     signature: Signature,
 }
 
@@ -54,7 +58,9 @@ impl std::hash::Hash for EachElement {
 
 impl EachElement {
     fn compute(&self, values: &ArrayRef) -> Result<ArrayRef> {
-        if values.as_list_opt::<i32>().is_none() {
+        if values.as_list_opt::<i32>().is_none()
+            || list_ndims(values.data_type()) == self.element_dimensions
+        {
             let elements =
                 RecordBatch::try_from_iter_with_nullable([(ELEMENT, Arc::clone(values), true)])?;
             return self.body.evaluate(&elements)?.into_array(values.len());
@@ -81,7 +87,8 @@ impl ScalarUDFImpl for EachElement {
 
     fn return_type(&self, forms: &[DataType]) -> Result<DataType> {
         let dimensions = forms.first().map_or(0, list_ndims);
-        Ok((0..dimensions).fold(self.to.clone(), |item, _| DataType::new_list(item, true)))
+        Ok((self.element_dimensions..dimensions)
+            .fold(self.to.clone(), |item, _| DataType::new_list(item, true)))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {

@@ -45,6 +45,11 @@ pub(crate) fn series([first, last, step]: [&ArrayRef; 3]) -> Result<ArrayRef> {
                 let error = Error::new(PROGRAM_LIMIT_EXCEEDED, "a series of numerics is too long");
                 return Err(error.hint("multiply a series of integers by the step"));
             }
+            // A further step might overflow.
+            if next == last {
+                all.push(Some(next));
+                break;
+            }
             let following = add(&next, &step)?;
             all.push(Some(std::mem::replace(&mut next, following)));
         }

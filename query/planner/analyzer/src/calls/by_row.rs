@@ -1,4 +1,4 @@
-//! Window functions that DataFusion's own cannot compute: frames with EXCLUDE, counts that differ from row to row, and
+//! Window functions that DataFusion's own cannot compute: frames with EXCLUDE or computed bounds, counts that differ from row to row, and
 //! `string_agg` or an aggregate of the Toolkit over a frame whose start moves.
 
 use std::sync::Arc;
@@ -42,20 +42,20 @@ impl Analyzer<'_> {
         clauses: &Clauses,
         window: &Window,
     ) -> Result<Option<Typed>> {
-        let (excludes, is_plain) = (
-            window.exclusion.is_some(),
+        let (has_own_frame, is_plain) = (
+            window.exclusion.is_some() || window.computed.is_some(),
             !clauses.is_distinct && clauses.nulls != Some(NullTreatment::IgnoreNulls),
         );
         let computes = match (name, arguments, self.state.aggregate_functions().get(name)) {
-            ("first_value", [_], _) if excludes => Computes::First,
-            ("last_value", [_], _) if excludes => Computes::Last,
-            ("nth_value", [_, count], _) if excludes || (is_plain && varies(count)) => {
+            ("first_value", [_], _) if has_own_frame => Computes::First,
+            ("last_value", [_], _) if has_own_frame => Computes::Last,
+            ("nth_value", [_, count], _) if has_own_frame || (is_plain && varies(count)) => {
                 Computes::Nth
             }
             ("lag", [_, count] | [_, count, _], _) if is_plain && varies(count) => Computes::Lag,
             ("lead", [_, count] | [_, count, _], _) if is_plain && varies(count) => Computes::Lead,
             (_, [_, ..], Some(function))
-                if excludes
+                if has_own_frame
                     || ((name == "string_agg" || toolkit::is_registered_aggregate(name))
                         && is_plain
                         && !window.frame.start_bound.is_unbounded()) =>
@@ -64,7 +64,7 @@ impl Analyzer<'_> {
             }
             _ => return Ok(None),
         };
-        refuse(&[(!is_plain, "DISTINCT or IGNORE NULLS with EXCLUDE")])?;
+        refuse(&[(!is_plain, "DISTINCT or IGNORE NULLS with EXCLUDE, or with such a RANGE")])?;
         let (mut args, returns) = if let Computes::Aggregate(function) = &computes {
             let (args, fields) = fit(function.as_ref(), arguments.to_vec())?;
             (
@@ -96,8 +96,10 @@ impl Analyzer<'_> {
             ),
             excludes_ties: matches!(window.exclusion, Some(Exclusion::Ties | Exclusion::Group)),
             returns: returns.clone(),
+            range: window.computed.as_ref().map(|own| own.range),
         };
         args.push(clauses.filter.clone().unwrap_or_else(|| lit(true)));
+        args.extend(window.computed.iter().flat_map(|own| own.keys.clone()));
         args.extend(window.peer_keys.iter().cloned());
         let mut call = WindowFunction::new(
             WindowFunctionDefinition::WindowUDF(Arc::new(function.function(name))),

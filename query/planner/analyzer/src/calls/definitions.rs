@@ -21,6 +21,7 @@ use super::Clauses;
 use super::implementations::unfit;
 use super::postgresql::check_constants;
 use crate::analyzer::Analyzer;
+use crate::errors::refuse;
 use crate::expr::Choice;
 use crate::expr::casts::is_half;
 use crate::expr::numerics::{free_call, freed};
@@ -295,6 +296,15 @@ impl Analyzer<'_> {
                 self.expand("(regexp_match($1, $2))[1]", both)?
             }
             ("array_fill", [value, lengths]) => self.filled(value, lengths)?,
+            ("array_fill", [value, lengths, bounds]) => {
+                let ones = Self::items(bounds).filter(|all| {
+                    all.iter()
+                        .all(|one| one.expr.as_literal().is_some_and(|own| own.to_string() == "1"))
+                });
+                let fits = ones.map(|all| all.len()) == Self::items(lengths).map(|all| all.len());
+                refuse(&[(!fits, "an array whose lower bound is not 1")])?;
+                self.filled(value, lengths)?
+            }
             ("encode" | "decode", [value, format]) => return self.coded(name, value, format),
             ("round", [number]) if number.ty.base != pg::NUMERIC && is_half(&number.expr) => {
                 let double = cast(number.expr.clone(), number.ty.form.clone());

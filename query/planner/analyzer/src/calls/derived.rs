@@ -13,10 +13,9 @@ use crate::analyzer::Analyzer;
 use crate::scope::Clause;
 use crate::typed::Typed;
 
-/// The functions behind operators. JDBC programs call those of `?`, which is their placeholder.
-const OPERATORS: [(&str, &str); 12] = [
-    ("booleq", "="),
-    ("boolne", "<>"),
+/// The functions behind operators that take strings for documents too. JDBC programs call those of
+/// `?`, which is their placeholder.
+const OPERATORS: [(&str, &str); 10] = [
     ("jsonb_concat", "||"),
     ("jsonb_contained", "<@"),
     ("jsonb_contains", "@>"),
@@ -67,6 +66,9 @@ impl Analyzer<'_> {
             ("timezone", [pg::INTERVAL, pg::TIMESTAMPTZ]) => "timezone('UTC', $2) + $1",
             ("timezone", [pg::INTERVAL, pg::TIMESTAMP]) => "timezone('UTC', $2 - $1)",
             ("timezone", [_, _]) => return self.at_abbreviation(&arguments[0], &arguments[1]),
+            ("numeric_inc", [pg::NUMERIC]) => "$1::cnosdb_numeric + 1",
+            ("booland_statefunc", [pg::BOOL, pg::BOOL]) => "$1::integer + $2::integer = 2",
+            ("boolor_statefunc", [pg::BOOL, pg::BOOL]) => "$1::integer + $2::integer > 0",
             ("timestamp", [pg::DATE, pg::TIME]) => "$1 + $2",
             // Released versions take months from a column that the optimizer finds to be constant.
             ("date_bin", [pg::INTERVAL, _, _])
@@ -131,6 +133,12 @@ impl Analyzer<'_> {
                 "__bytes_length($1)"
             }
             ("bit_length", [pg::BYTEA]) if self.is_postgresql() => "__bytes_length($1) * 8",
+            ("int2send", [pg::INT2]) => "decode(lpad(to_hex($1::bigint & 65535), 4, '0'), 'hex')",
+            ("int4send", [pg::INT4]) => "substr(int8send($1::bigint), 5)",
+            ("int8send", [pg::INT8]) => "decode(lpad(to_hex($1), 16, '0'), 'hex')",
+            ("float4send", [pg::FLOAT4]) => "__float_bytes($1, 4)",
+            ("float8send", [pg::FLOAT8]) => "__float_bytes($1, 8)",
+            ("uuid_send", [pg::UUID]) => "decode(replace($1::text, '-', ''), 'hex')",
             ("btrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, true, true)",
             ("ltrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, true, false)",
             ("rtrim", [pg::BYTEA, pg::BYTEA]) => "__bytes_trim($1, $2, false, true)",

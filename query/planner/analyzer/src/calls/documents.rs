@@ -16,6 +16,7 @@ use super::Clauses;
 use super::implementations::unfit;
 use crate::analyzer::Analyzer;
 use crate::expr::records::record_type;
+use crate::query::order::SortKey;
 use crate::typed::Typed;
 
 const MAKERS: [&str; 8] = [
@@ -148,6 +149,20 @@ impl Analyzer<'_> {
         arguments: Vec<Typed>,
         clauses: &Clauses,
     ) -> Result<Typed> {
+        // The last value of a key stays, so DISTINCT only sorts the pairs.
+        if name == "jsonb_object_agg" && clauses.is_distinct {
+            let keys = arguments.iter().cloned().map(|value| SortKey {
+                value,
+                is_ascending: true,
+                has_nulls_first: false,
+            });
+            let order = clauses.order.iter().cloned().chain(keys).collect();
+            return self.document_aggregate(
+                name,
+                arguments,
+                &Clauses { is_distinct: false, order, ..clauses.clone() },
+            );
+        }
         let found = AGGREGATES.iter().find(|known| (known.0, known.1) == (name, arguments.len()));
         // Keys and values would be sorted apart from each other.
         let (.., document) = found

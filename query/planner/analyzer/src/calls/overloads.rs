@@ -36,15 +36,19 @@ impl Analyzer<'_> {
         mut arguments: Vec<Typed>,
         clauses: &Clauses,
     ) -> Result<Typed> {
-        if matches!((name, arguments.as_slice()), ("pg_lsn", [text]) if text.is_quoted()) {
-            return self.expand("$1::pg_lsn", arguments);
+        match (name, arguments.as_slice()) {
+            ("pg_lsn", [text]) if text.is_quoted() => return self.expand("$1::pg_lsn", arguments),
+            ("pg_lsn", [number]) if number.ty.is_number() => {
+                return self.expand("__lsn_of(round($1::cnosdb_numeric)::text)::pg_lsn", arguments);
+            }
+            _ => {}
         }
         if let Some(value) = self.derived_extension_call(name, &arguments, clauses)? {
             return Ok(value);
         }
         self.name_own_zone(name, &mut arguments);
         self.with_geojson(name, &mut arguments)?;
-        if let Some(value) = self.subscripts_from_zero(name, &arguments)? {
+        if let Some(value) = self.vector_call(name, &arguments)? {
             return Ok(value);
         }
         if let ("lag" | "lead", Some(value), false) =
@@ -110,6 +114,14 @@ impl Analyzer<'_> {
                 Ok(Err(error)) => return Err(invalid.unwrap_or(error)),
             }
         }
+        // `int4mul(a, b)` is an operator.
+        if let (Ok(resolved), Some(symbol), false) =
+            (&resolved, typing::operator_of(name), clauses.has_any())
+            && let [left, right] =
+                self.fitted(arguments.clone(), resolved, Attempt::All)?.as_slice()
+        {
+            return self.operator(left.clone(), symbol, right.clone());
+        }
         // `int4(x)` is a cast.
         if let ([value], Some(ty)) =
             (arguments.as_slice(), typing::type_named(name).and_then(|oid| self.supported(oid)))
@@ -117,25 +129,6 @@ impl Analyzer<'_> {
             return self.cast_as(value.clone(), ty);
         }
         Err(invalid.unwrap_or_else(|| self.no_function(name, &types, resolved.err(), hint)))
-    }
-
-    /// Computes a function that returns subscripts of an array, if those begin at 0.
-    fn subscripts_from_zero(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
-        if !arguments.first().is_some_and(|array| array.ty.is_from_zero()) {
-            return Ok(None);
-        }
-        let text = match (name, arguments.len(), self.is_postgresql()) {
-            ("array_lower", 2, _) => "(array_length($1, $2) * 0)::integer",
-            ("array_upper", 2, _) => "(array_length($1, $2) - 1)::integer",
-            ("array_dims", 1, true) => "'[0:' || array_upper($1, 1) || ']'",
-            ("array_position", 2, true) => "(array_position($1, $2) - 1)::integer",
-            ("array_position", 3, true) => "(array_position($1, $2, $3 + 1) - 1)::integer",
-            ("array_positions", _, true) => {
-                return Err(Error::unsupported("array_positions of a vector"));
-            }
-            _ => return Ok(None),
-        };
-        self.expand(text, arguments.to_vec()).map(Some)
     }
 
     /// Returns whether a default may lose digits in the type of the value that it stands for.

@@ -153,7 +153,7 @@ impl Analyzer<'_> {
                 }
                 self.implementation(name, all)?
             }
-            ("current_timestamp" | "localtime" | "localtimestamp", [digits]) => {
+            ("current_time" | "current_timestamp" | "localtime" | "localtimestamp", [digits]) => {
                 let Some(ScalarValue::Int32(Some(digits @ 0..))) = digits.expr.as_literal() else {
                     return Ok(None);
                 };

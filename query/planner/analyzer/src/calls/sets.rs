@@ -69,7 +69,7 @@ impl Analyzer<'_> {
             }
             ("unnest" | "unnest_outer", [array]) => {
                 let mut array = array.clone();
-                while array.ty.dimensions() > 1 && self.is_postgresql() {
+                while array.ty.dimensions() > 1 && self.is_postgresql() && !array.ty.has_vectors() {
                     array = Self::inherit(
                         self.implementation("flatten", vec![array.clone()])?,
                         &array.ty,

@@ -43,7 +43,12 @@ impl Analyzer<'_> {
         }
         for (value, &oid) in arguments.iter().zip(&resolved.arguments) {
             all.push(match oid {
-                REGCONFIG => self.configuration_name(value)?,
+                REGCONFIG => {
+                    let name = self.configuration_name(value)?;
+                    // A table must not get an expression that every write fails on.
+                    name.text().map_or(Ok(()), geography::check_configuration)?;
+                    name
+                }
                 _ => self.as_declared(value.clone(), oid, &[])?,
             });
         }

@@ -27,7 +27,7 @@ use values::moment::{is_wide, narrow_form};
 use values::pg_type as pg;
 
 use super::Clauses;
-use super::frames::{frame_between, without_overflow};
+use super::frames::{ComputedRange, frame_between, without_overflow, written_number};
 use super::implementations::{fit, refusal, unfit};
 use super::sets::has_set;
 use crate::analyzer::Analyzer;
@@ -47,6 +47,8 @@ pub(crate) struct Window {
     pub(super) exclusion: Option<Exclusion>,
     /// What the peers of a row have in common, if the frame has an exclusion.
     pub(super) peer_keys: Vec<Expr>,
+    /// The bounds of a RANGE that DataFusion cannot compute. They take the place of `frame`.
+    pub(super) computed: Option<ComputedRange>,
 }
 
 type Definitions = [(String, ast::WindowSpec)];
@@ -150,7 +152,10 @@ fn has_window(expr: &Expr) -> bool {
     expr.exists(|part| Ok(matches!(part, Expr::WindowFunction(_)))).unwrap_or(false)
 }
 
-fn check_bounds(start: &ast::WindowFrameBound, end: &ast::WindowFrameBound) -> Result<()> {
+pub(super) fn check_bounds(
+    start: &ast::WindowFrameBound,
+    end: &ast::WindowFrameBound,
+) -> Result<()> {
     use ast::WindowFrameBound::{CurrentRow, Following, Preceding};
     Err(invalid(match (start, end) {
         (Following(None), _) => "frame start cannot be UNBOUNDED FOLLOWING",
@@ -224,12 +229,17 @@ impl Analyzer<'_> {
             .map(|key| Ok(self.equality_key(key.value.clone())?.expr))
             .collect::<Result<_>>()?;
         let usual = usual_frame(&keys);
-        let frame = self.frame(window_frame.as_ref().unwrap_or(&usual), &mut keys)?;
+        let written = window_frame.as_ref().unwrap_or(&usual);
+        let computed = self.computed_range(written, &keys)?;
+        let frame = match computed {
+            Some(_) => ComputedRange::outer_frame(),
+            None => self.frame(written, &mut keys)?,
+        };
         let mut order = self.sorts(keys)?;
         if frame.units == WindowFrameUnits::Range && order.is_empty() {
             order.push(lit(1_u64).sort(true, false));
         }
-        Ok(Window { partitions, order, frame, exclusion, peer_keys })
+        Ok(Window { partitions, order, frame, exclusion, peer_keys, computed })
     }
 
     /// Analyzes a frame, and gives the key of a RANGE the form in which its bounds are computed.
@@ -371,20 +381,14 @@ impl Analyzer<'_> {
         Ok(make(offset.cast_to(form).or_else(|_| ScalarValue::try_new_null(form))?))
     }
 
-    fn offset(
+    pub(super) fn offset(
         &mut self,
         tree: &ast::Expr,
         units: WindowFrameUnits,
         ty: &SqlType,
     ) -> Result<ScalarValue> {
         let is_span = ty.oid() == pg::INTERVAL;
-        let mut value = match tree {
-            // The parser takes any quoted offset for an interval.
-            ast::Expr::Interval(interval) if !is_span && interval.leading_field.is_none() => {
-                self.expr(&interval.value)?
-            }
-            other => self.expr(other)?,
-        };
+        let mut value = self.expr(if is_span { tree } else { written_number(tree) })?;
         // Released versions take a number for months.
         if let (true, Origin::Number(months)) = (is_span && !self.is_postgresql(), &value.origin) {
             value = Typed::quoted(&format!("{months} months"));
@@ -418,9 +422,6 @@ impl Analyzer<'_> {
         {
             offset if offset.is_null() => {
                 Err(Error::new(NULL_VALUE_NOT_ALLOWED, "frame offset must not be null"))
-            }
-            offset if self.is_postgresql() && float(&offset) == Some(f64::INFINITY) => {
-                Err(Error::unsupported("an infinite offset of a frame").hint("write UNBOUNDED"))
             }
             offset if offset < zero || float(&offset).is_some_and(f64::is_nan) => Err(Error::new(
                 INVALID_PRECEDING_OR_FOLLOWING_SIZE,
@@ -528,6 +529,7 @@ impl Analyzer<'_> {
             frame: window_frame,
             exclusion: _,
             peer_keys: _,
+            computed: _,
         } = window.clone();
         let (filter, null_treatment, distinct) =
             (remaining_filter(fun.name(), &mut args, clauses), clauses.nulls, clauses.is_distinct);

@@ -4,9 +4,10 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::functions_nested::expr_fn::make_array;
-use datafusion::logical_expr::{Expr, lit};
+use datafusion::logical_expr::{Expr, ident, lit};
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::array_search::{self, HAS_ELEMENT};
+use expressions::functions::each_element::{self, ELEMENT};
 use expressions::functions::nth_value;
 use model::sqlstate::{DATATYPE_MISMATCH, WRONG_OBJECT_TYPE};
 use sql::parser::fold;
@@ -55,6 +56,7 @@ impl Analyzer<'_> {
             items.iter().any(|one| one.ty.is_array() && Self::items(one).is_none())
         };
         if !self.is_postgresql()
+            || array.ty.has_vectors()
             || array.expr.is_volatile()
             || !Self::items(&array).is_some_and(is_computed)
         {
@@ -148,34 +150,20 @@ impl Analyzer<'_> {
                 matches!(access, ast::AccessExpr::Subscript(ast::Subscript::Slice { .. }))
             })
             .count();
-        refuse(&[(
-            slices > 0 && chain.len() > 1 && value.ty.dimensions() > 1 && self.is_postgresql(),
-            "a slice of several dimensions",
-        )])?;
+        if slices > 0 && chain.len() > 1 && value.ty.dimensions() > 1 && self.is_postgresql() {
+            return self.slice_of_dimensions(value, chain);
+        }
         for (at, access) in chain.iter().enumerate() {
             if at > 0 {
                 self.height += 1;
                 value = super::at_height(value, self.height);
             }
-            value = match access {
-                ast::AccessExpr::Dot(ast::Expr::Identifier(name)) => {
-                    self.field(value, &fold(name))?
-                }
-                ast::AccessExpr::Dot(index)
-                | ast::AccessExpr::Subscript(ast::Subscript::Index { index }) => {
-                    let index = self.expr(index)?;
-                    self.subscript(value, index)?
-                }
-                ast::AccessExpr::Subscript(ast::Subscript::Slice {
-                    lower_bound,
-                    upper_bound,
-                    stride,
-                }) => self.slice(value, [lower_bound, upper_bound, stride].map(Option::as_ref))?,
-            };
+            value = self.accessed(value, access)?;
         }
         // In PostgreSQL, too few subscripts find no element.
         let lacks_subscripts = slices == 0
             && value.ty.is_array()
+            && !value.ty.is_vector()
             && matches!(chain.last(), Some(ast::AccessExpr::Subscript(_)));
         if lacks_subscripts
             && self.is_postgresql()
@@ -184,6 +172,22 @@ impl Analyzer<'_> {
             return Typed::null_of(value.ty.element());
         }
         Ok(value)
+    }
+
+    pub(super) fn accessed(&mut self, value: Typed, access: &ast::AccessExpr) -> Result<Typed> {
+        match access {
+            ast::AccessExpr::Dot(ast::Expr::Identifier(name)) => self.field(value, &fold(name)),
+            ast::AccessExpr::Dot(index)
+            | ast::AccessExpr::Subscript(ast::Subscript::Index { index }) => {
+                let index = self.expr(index)?;
+                self.subscript(value, index)
+            }
+            ast::AccessExpr::Subscript(ast::Subscript::Slice {
+                lower_bound,
+                upper_bound,
+                stride,
+            }) => self.slice(value, [lower_bound, upper_bound, stride].map(Option::as_ref)),
+        }
     }
 
     fn position_in_array(&mut self, index: Typed) -> Result<Typed> {
@@ -241,6 +245,46 @@ impl Analyzer<'_> {
         }
         let element = self.implementation("array_element", vec![value, index])?;
         Ok(if element.ty.form == item.form { element.with_type(item) } else { element })
+    }
+
+    /// `a[1:2][3:4]`. Beside a slice, `[n]` means `[1:n]`.
+    fn slice_of_dimensions(
+        &mut self,
+        mut array: Typed,
+        chain: &[ast::AccessExpr],
+    ) -> Result<Typed> {
+        let (ty, mut item) = (array.ty.clone(), array.ty.clone());
+        let empty = self.array_of(Vec::new(), ty.item().unwrap_or_else(|| ty.element()))?;
+        for (depth, access) in chain.iter().enumerate() {
+            let bounds = match access {
+                ast::AccessExpr::Subscript(ast::Subscript::Index { index }) if item.is_array() => {
+                    [None, Some(index), None]
+                }
+                ast::AccessExpr::Subscript(ast::Subscript::Slice {
+                    lower_bound,
+                    upper_bound,
+                    stride,
+                }) if item.is_array() => [lower_bound, upper_bound, stride].map(Option::as_ref),
+                _ => return Err(Error::unsupported("a slice beyond the dimensions of its array")),
+            };
+            if depth == 0 {
+                array = self.slice(array, bounds)?;
+            } else {
+                for bound in self.exprs(bounds.into_iter().flatten())? {
+                    let computed = || Error::unsupported("a computed slice of an inner dimension");
+                    let constant = self.constant(&bound.expr)?.filter(|_| !bound.is_parameter());
+                    if constant.ok_or_else(computed)?.is_null() {
+                        return Typed::null_of(ty);
+                    }
+                }
+                let body = self.slice(Typed::new(ident(ELEMENT), item.clone()), bounds)?;
+                let function = each_element::function(body.expr, item.form.clone(), self.state)?;
+                array.expr = function.call(vec![array.expr]);
+            }
+            item = item.item().unwrap_or(item);
+        }
+        let text = "CASE WHEN own.cardinality($1) = 0 THEN $2 ELSE $1 END";
+        Ok(self.expand(text, vec![array, empty])?.with_type(ty))
     }
 
     fn slice(

@@ -50,7 +50,10 @@ impl Analyzer<'_> {
         tree: &ast::Expr,
         written: &ast::DataType,
     ) -> Result<Typed> {
-        if super::rows::is_row(tree) && written.to_string().eq_ignore_ascii_case("record") {
+        let is_null = matches!(tree, ast::Expr::Value(own) if own.value == ast::Value::Null);
+        if (is_null || super::rows::is_row(tree))
+            && written.to_string().eq_ignore_ascii_case("record")
+        {
             return self.expr(tree);
         }
         if let Some(value) =
@@ -179,11 +182,10 @@ impl Analyzer<'_> {
     fn cast_to_array(&mut self, value: Typed, target: &Target) -> Result<Typed> {
         let element = Target { ty: target.ty.element(), modifier: target.modifier };
         if target.ty.is_vector() {
-            if !value.ty.is_array() {
-                return Err(Error::unsupported("this cast to a vector").hint("cast an array"));
-            }
-            let array = self.cast_as(value, element.ty.array())?;
-            return Ok(Typed::new(array.expr, SqlType::new(target.ty.base, array.ty.form)));
+            return self.cast_to_vector(value, &target.ty);
+        }
+        if target.ty.has_vectors() && !value.ty.is_array() {
+            return Err(Error::unsupported("this cast to vectors").hint("write ARRAY[…]"));
         }
         if let Some(text) =
             value.text().filter(|_| value.ty.form.is_string() && !value.is_parameter())
@@ -313,6 +315,9 @@ impl Analyzer<'_> {
         else {
             return Ok(value);
         };
+        if value.ty.is(pg::TIMETZ) {
+            return self.round_time_tz(value, digits);
+        }
         if matches!(value.ty.form, DataType::Timestamp(..)) && self.is_postgresql()
             || values::moment::is_wide(&value.ty.form)
         {

@@ -91,6 +91,9 @@ impl Analyzer<'_> {
         }
         let of_type = |value: ScalarValue| Ok(Typed::new(Expr::Literal(value, None), ty.clone()));
         match &ty.form {
+            _ if ty.is_vector() && !text.contains('{') => {
+                self.cast_to_vector(Typed::quoted(text), ty)
+            }
             _ if ty.is_array() => self.array_input(text, ty),
             _ if ty.is_object() => self.convert(Typed::literal(text), ty),
             DataType::Utf8 => self.text_input(text, ty),

@@ -18,17 +18,32 @@ impl Analyzer<'_> {
             return Err(Error::syntax("a subscript is expected"));
         };
         let (whole, value) = (self.expr(root)?, self.expr(value)?);
+        self.assigned(whole, access_chain, value)
+    }
+
+    fn assigned(
+        &mut self,
+        whole: Typed,
+        access_chain: &[AccessExpr],
+        value: Typed,
+    ) -> Result<Typed> {
+        if let [first, rest @ ..] = access_chain
+            && !rest.is_empty()
+            && whole.ty.base == typing::RECORD
+        {
+            let outer = self.copy(&whole)?;
+            let part = self.accessed(outer, first)?;
+            let part = self.assigned(part, rest, value)?;
+            return self.assigned(whole, &access_chain[..1], part);
+        }
         let ty = whole.ty.clone();
         let changed = match ty.oid() {
             _ if ty.is_array() => self.array_with(whole, access_chain, value)?,
-            typing::RECORD
-                if let [AccessExpr::Dot(Expr::Identifier(name))] = access_chain.as_slice() =>
-            {
+            typing::RECORD if let [AccessExpr::Dot(Expr::Identifier(name))] = access_chain => {
                 self.record_with(&whole, &sql::parser::fold(name), value)?
             }
             pg::HSTORE
-                if let [AccessExpr::Subscript(Subscript::Index { index })] =
-                    access_chain.as_slice() =>
+                if let [AccessExpr::Subscript(Subscript::Index { index })] = access_chain =>
             {
                 let all = vec![whole, self.expr(index)?, value];
                 self.expand("coalesce($1, '') || hstore(ARRAY[$2::text, $3::text])", all)?

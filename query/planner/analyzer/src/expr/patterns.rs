@@ -69,6 +69,11 @@ impl Analyzer<'_> {
                 pattern,
             );
         }
+        if escape.is_some_and(|escape| escape.value == ast::Value::Null) {
+            let value = self.expr(tree)?;
+            self.expr(pattern)?;
+            return self.matches_as_written(value, operator, Typed::null());
+        }
         let escape = escape.map_or(Some(BACKSLASH.to_owned()), |escape| {
             escape.value.clone().into_string().filter(|_| !is_any)
         });
@@ -78,7 +83,11 @@ impl Analyzer<'_> {
         if self.is_postgresql() {
             of_like("", &escape)?;
         }
-        let (value, pattern) = (self.expr(tree)?, self.expr(pattern)?);
+        let (mut value, mut pattern) = (self.expr(tree)?, self.expr(pattern)?);
+        if kind == Pattern::Like && value.ty.is(pg::BYTEA) && pattern.ty.is(pg::BYTEA) {
+            value = self.implementation("__bytes_as_letters", vec![value])?;
+            pattern = self.implementation("__bytes_as_letters", vec![pattern])?;
+        }
         let pattern = match (kind, pattern.text()) {
             (Pattern::Similar, Some(text)) if escape.chars().count() <= 1 => {
                 Typed::quoted(&of_similar(text, escape.chars().next()))

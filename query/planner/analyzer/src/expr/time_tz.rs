@@ -19,6 +19,10 @@ impl Analyzer<'_> {
         self.convert(text, to).map(Some)
     }
 
+    pub(super) fn round_time_tz(&mut self, value: Typed, digits: u64) -> Result<Typed> {
+        self.expand(&format!("($1::time({digits})::text || {OFFSET})::timetz"), vec![value])
+    }
+
     pub(super) fn time_tz_operator(
         &mut self,
         left: &Typed,

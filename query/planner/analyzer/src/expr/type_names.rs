@@ -108,10 +108,7 @@ impl Analyzer<'_> {
             }
             Sql::Timestamp(digits, Tz | WithTimeZone) => (pg::TIMESTAMPTZ, precision(digits)),
             Sql::Timestamp(digits, _without_zone) => (pg::TIMESTAMP, precision(digits)),
-            Sql::Time(None | Some(6), Tz | WithTimeZone) => (pg::TIMETZ, Modifier::None),
-            Sql::Time(_, Tz | WithTimeZone) => {
-                return Err(Error::unsupported("a precision of time with time zone"));
-            }
+            Sql::Time(digits, Tz | WithTimeZone) => (pg::TIMETZ, precision(digits)),
             Sql::Time(digits, _without_zone) => (pg::TIME, precision(digits)),
             Sql::Interval { fields: None, precision: None } => (pg::INTERVAL, Modifier::None),
             Sql::Interval { fields, precision } => {
@@ -192,6 +189,8 @@ impl Analyzer<'_> {
             }
             (None, Some(_)) if TEXTS.contains(&name) => Some(self.usual(pg::TEXT)),
             (None, Some(oid @ (pg::INT2VECTOR | pg::OIDVECTOR))) => Some(self.usual(oid)),
+            (None, Some(_)) if name == "sql_identifier" => Some(self.usual(pg::NAME)),
+            (None, Some(_)) if name == "character_data" => Some(self.usual(pg::VARCHAR)),
             (None, Some(oid)) => self.supported(oid),
             (None, None) if name == sql::statement::ordinary::FREE_NUMERIC => {
                 Some(SqlType::of_form(values::numeric::arrays::free_form()))

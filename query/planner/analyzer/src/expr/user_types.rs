@@ -87,6 +87,15 @@ impl Analyzer<'_> {
         written: &ast::DataType,
         cast: &dyn Fn(&mut Self, &ast::DataType) -> Result<Typed>,
     ) -> Result<Option<Typed>> {
+        if let ast::DataType::Custom(name, _) = written
+            && sql::ast::parts(name)? == ["information_schema", "cardinal_number"]
+        {
+            let number = cast(self, &ast::DataType::Integer(None))?;
+            let check = "($1 >= 0) IS NOT FALSE, 'cardinal_number', 'cardinal_number_domain_check'";
+            return self
+                .expand(&format!("CASE WHEN {DOMAIN_CHECK}({check}) THEN $1 END"), vec![number])
+                .map(Some);
+        }
         let Some(domain) = self.user_type_named(written) else { return Ok(None) };
         let Some((column, _)) = domain.domain() else { return Ok(None) };
         self.is_specific = true;

@@ -32,7 +32,7 @@ use crate::scope::{Clause, Entry, Level};
 use crate::typed::Typed;
 
 /// A function with so many arguments, as a query of them (`templates`).
-const QUERIES: [(&str, usize, &str); 15] = [
+const QUERIES: [(&str, usize, &str); 16] = [
     ("_pg_expandarray", 1, "SELECT e.x, e.n FROM (SELECT _pg_expandarray($1) AS e) AS elements"),
     ("aclexplode", 1, "SELECT e.grantor::oid, e.grantee::oid, e.privilege_type, e.is_grantable FROM (SELECT aclexplode($1) AS e) AS privileges"),
     ("pg_available_extension_versions", 0, "SELECT * FROM pg_catalog.pg_available_extension_versions"),
@@ -52,6 +52,8 @@ const QUERIES: [(&str, usize, &str); 15] = [
         FROM pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_inherits i ON i.inhrelid = c.oid
         WHERE (c.relispartition OR c.relkind IN ('p', 'I')) AND (c.oid = $1::regclass OR i.inhparent = $1::regclass)"),
     ("pg_prepared_statement", 0, "SELECT * FROM pg_catalog.pg_prepared_statements"),
+    ("pg_sequence_parameters", 1, "SELECT seqstart AS start_value, seqmin AS minimum_value, seqmax AS maximum_value, seqincrement AS increment,
+        seqcycle AS cycle_option, seqcache AS cache_size, seqtypid AS data_type FROM pg_catalog.pg_sequence WHERE seqrelid = $1::oid"),
     ("pg_show_all_settings", 0, "SELECT * FROM pg_catalog.pg_settings"),
     ("pg_timezone_abbrevs", 0, "SELECT * FROM pg_catalog.pg_timezone_abbrevs"),
     ("pg_timezone_names", 0, "SELECT * FROM pg_catalog.pg_timezone_names"),
@@ -262,17 +264,13 @@ impl Analyzer<'_> {
                 }
                 columns
             }
-            _ if populates(called) => self.populated_fields(called, &arguments)?,
-            _ => match RECORDS.iter().find(|(known, _)| *known == called) {
-                Some((_, source)) => {
-                    let document = self.function(source, arguments)?;
-                    self.record_columns(called, &document, alias)?
-                }
-                None => vec![(
-                    if called.contains("_array_elements") { "value".to_owned() } else { own_name },
-                    self.function(called, arguments)?,
-                )],
-            },
+            _ if populates(called) || RECORDS.iter().any(|(known, _)| *known == called) => {
+                self.document_columns(called, arguments, alias)?
+            }
+            _ => vec![(
+                if called.contains("_array_elements") { "value".to_owned() } else { own_name },
+                self.function(called, arguments)?,
+            )],
         };
         let mut expanded = Vec::new();
         for (name, value) in columns {
@@ -357,6 +355,25 @@ impl Analyzer<'_> {
         let plan =
             project(plan, list.iter().map(|(name, value)| (name.as_str(), value.expr.clone())))?;
         Ok(Rows { plan, columns })
+    }
+
+    /// Reads the columns of a document: those of a record, or else those that the alias defines.
+    fn document_columns(
+        &mut self,
+        called: &str,
+        mut arguments: Vec<Typed>,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<Vec<(String, Typed)>> {
+        let mut plain = called.to_owned();
+        if populates(called) && arguments.first().is_some_and(|base| base.ty.form.is_null()) {
+            plain = called.replace("populate", "to");
+            arguments.remove(0);
+        }
+        let Some((_, source)) = RECORDS.iter().find(|(known, _)| *known == plain) else {
+            return self.populated_fields(called, &arguments);
+        };
+        let document = self.function(source, arguments)?;
+        self.record_columns(called, &document, alias)
     }
 
     /// Reads the columns that an alias defines of a document.

@@ -15,7 +15,7 @@ use crate::parser::insert::{is, significant};
 /// The prefix of `(a[i], v)`, which is `a` with another part.
 pub const WITH_PART: &str = "?with part?";
 /// No name in a statement has these quotes.
-const MARK_QUOTE: char = '[';
+pub(super) const MARK_QUOTE: char = '[';
 /// The most parts that a statement assigns. Each is one level of an expression.
 const PARTS_MAX: usize = 64;
 
@@ -27,13 +27,7 @@ pub fn whole_columns(written: &[Assignment]) -> Result<Cow<'_, [Assignment]>> {
     let is_mark = |one: &Assignment| matches!(&one.target, AssignmentTarget::ColumnName(name) if name.0[0].as_ident().is_some_and(|name| name.quote_style == Some(MARK_QUOTE)));
     match written.iter().filter(|one| is_mark(one)).count() {
         0 => return Ok(written.into()),
-        1..=PARTS_MAX => {}
-        _ => {
-            return Err(Error::new(
-                "54001",
-                format!("more than {PARTS_MAX} elements are assigned"),
-            ));
-        }
+        count => check_part_count(count)?,
     }
     let column = |one: &Assignment| match &one.target {
         AssignmentTarget::ColumnName(name) => parts(name).ok(),
@@ -112,7 +106,14 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     [&written[..], &tokens[copied..]].concat()
 }
 
-fn nesting(one: &TokenWithSpan) -> i32 {
+pub(super) fn check_part_count(count: usize) -> Result<()> {
+    if count > PARTS_MAX {
+        return Err(Error::new("54001", format!("more than {PARTS_MAX} elements are assigned")));
+    }
+    Ok(())
+}
+
+pub(super) fn nesting(one: &TokenWithSpan) -> i32 {
     i32::from(matches!(one.token, Token::LParen | Token::LBracket))
         - i32::from(matches!(one.token, Token::RParen | Token::RBracket))
 }
@@ -132,11 +133,14 @@ fn alias_at<'a>(mut words: &[(usize, &'a TokenWithSpan)]) -> Option<&'a TokenWit
 
 /// Returns the place of the `=` behind subscripts, if these come next.
 fn subscripts_end(words: &[(usize, &TokenWithSpan)]) -> Option<usize> {
-    let mut depth = 0;
+    let (mut depth, mut is_field) = (0, false);
     let at = words.iter().position(|(_, one)| {
-        let is_outside = depth <= 0 && one.token != Token::LBracket;
+        let is_outside =
+            depth <= 0 && !is_field && !matches!(one.token, Token::LBracket | Token::Period);
+        is_field = one.token == Token::Period;
         depth += nesting(one);
         is_outside || is(one, "SET")
     })?;
-    (at > 0 && words[at].1.token == Token::Eq).then_some(words[at].0)
+    let has_subscript = words[..at].iter().any(|(_, one)| one.token == Token::LBracket);
+    (has_subscript && words[at].1.token == Token::Eq).then_some(words[at].0)
 }

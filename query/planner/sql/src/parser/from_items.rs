@@ -5,6 +5,7 @@
 //! | `a JOIN b JOIN c ON x ON y`      | `a JOIN (b JOIN c ON x) ON y`      |
 //! | `USING (id) AS j`                | `USING (id, "?alias?j")`           |
 //! | `ROWS FROM (f(), g())`           | `rows_from(f(), g())`              |
+//! | `f() AS (a integer)`             | `f() AS f (a integer)`             |
 //! | `TABLE t`, where a query begins  | `SELECT * FROM t`                  |
 
 mod extract;
@@ -52,7 +53,7 @@ impl Joins {
 }
 
 pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    let tokens = extract::rewrite(tokens);
+    let tokens = with_function_aliases(extract::rewrite(tokens));
     if !tokens.iter().any(|one| matches!(keyword(&one.token), K::JOIN | K::ROWS | K::TABLE)) {
         return tokens;
     }
@@ -138,6 +139,40 @@ pub(super) fn check_target(statement: &Statement) -> Result<()> {
         return Err(Error::syntax("the table of UPDATE or DELETE takes no TABLESAMPLE"));
     }
     Ok(())
+}
+
+/// Puts the name of a function before a column definition list that has no alias.
+fn with_function_aliases(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let (mut called, mut closed, mut replaced) = (Vec::new(), None, HashMap::new());
+    let mut before = &Token::EOF;
+    for (at, one) in significant(&tokens) {
+        match (before, &one.token) {
+            (_, Token::LParen) => called.push(before),
+            (_, Token::RParen) => {
+                closed = called.pop().filter(|name| keyword(name) == K::NoKeyword)
+            }
+            (Token::RParen, own)
+                if keyword(own) == K::AS && begins_definitions(&tokens[at + 1..]) =>
+            {
+                replaced.extend(closed.map(|name| (at, vec![own.clone(), name.clone()])));
+            }
+            _ => {}
+        }
+        before = &one.token;
+    }
+    with_replacements(tokens, replaced)
+}
+
+/// Returns whether `(name type` comes next, and not the query of `WITH w (a) AS (…)`.
+fn begins_definitions(tokens: &[TokenWithSpan]) -> bool {
+    let mut next = significant(tokens).map(|(_, one)| &one.token);
+    let [Some(Token::LParen), Some(Token::Word(first)), Some(Token::Word(_))] =
+        std::array::from_fn(|_| next.next())
+    else {
+        return false;
+    };
+    ![K::SELECT, K::WITH, K::TABLE, K::VALUES, K::FROM, K::INSERT, K::UPDATE, K::DELETE, K::MERGE]
+        .contains(&first.keyword)
 }
 
 fn with_replacements(

@@ -63,9 +63,7 @@ pub fn inference(name: &ast::ObjectName) -> Result<Option<(Vec<Expr>, Option<Exp
 /// Rewrites these clauses in all statements of a text.
 pub(super) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     for start in 0..tokens.len() {
-        if is(&tokens[start], "INSERT")
-            && let Some(pair) = parentheses_of_query(&tokens[start..])
-        {
+        if let Some(pair) = parentheses_of_query(&tokens[start..]) {
             for at in pair {
                 tokens[start + at].token = Token::Whitespace(Whitespace::Space);
             }
@@ -96,15 +94,30 @@ pub(super) fn significant(
     tokens.iter().enumerate().filter(|(_, token)| !matches!(token.token, Token::Whitespace(_)))
 }
 
-/// Finds the parentheses around the query of an INSERT, if the parser would expect columns in them.
-fn parentheses_of_query(insert: &[TokenWithSpan]) -> Option<[usize; 2]> {
-    let mut rest = significant(insert).skip(1).peekable();
+/// Finds the parenthesis behind the table, if some tokens begin an INSERT.
+pub(super) fn list_start(insert: &[TokenWithSpan]) -> Option<usize> {
+    let mut rest = significant(is(&insert[0], "INSERT").then_some(insert)?).skip(1).peekable();
     rest.next_if(|(_, token)| is(token, "INTO"))?;
     rest.next()?;
     while rest.next_if(|(_, token)| token.token == Token::Period || is(token, "AS")).is_some() {
         rest.next()?;
     }
-    let (open, _) = rest.next_if(|(_, token)| token.token == Token::LParen)?;
+    rest.next_if(|(_, token)| token.token == Token::LParen).map(|(open, _)| open)
+}
+
+pub(super) fn text_of(tokens: &[TokenWithSpan]) -> String {
+    let parts = tokens.iter().map(|token| match &token.token {
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => quoting::text(text),
+        Token::Word(word) if word.quote_style.is_some() => quoting::name(&word.value),
+        other => other.to_string(),
+    });
+    parts.collect()
+}
+
+/// Finds the parentheses around the query of an INSERT, if the parser would expect columns in them.
+fn parentheses_of_query(insert: &[TokenWithSpan]) -> Option<[usize; 2]> {
+    let open = list_start(insert)?;
+    let mut rest = significant(insert).skip_while(|(at, _)| *at <= open).peekable();
     rest.peek().filter(|(_, first)| {
         is(first, "WITH") || is(first, "VALUES") || first.token == Token::LParen
     })?;
@@ -163,12 +176,7 @@ fn inference_at(tokens: &[TokenWithSpan]) -> Option<(usize, Vec<Token>)> {
     if target[close].token == Token::RParen && significant(&target[1..close]).all(is_of_list) {
         return None;
     }
-    let text = target[..=close].iter().map(|token| match &token.token {
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => quoting::text(text),
-        Token::Word(word) if word.quote_style.is_some() => quoting::name(&word.value),
-        other => other.to_string(),
-    });
-    let name = Token::make_word(&text.collect::<String>(), Some(INFERENCE_QUOTE));
+    let name = Token::make_word(&text_of(&target[..=close]), Some(INFERENCE_QUOTE));
     Some((
         end,
         ["ON", "CONFLICT", "ON", "CONSTRAINT"]

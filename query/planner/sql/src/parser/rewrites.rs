@@ -6,14 +6,20 @@ use values::error::{Error, Result};
 use values::quoting;
 
 use super::{
-    elements, from_items, insert, latest_on, limits, merge, qualified, spellings, tolerance,
-    traversals,
+    Grammar, elements, from_items, insert, inserted_parts, latest_on, limits, merge, qualified,
+    spellings, tolerance, traversals, unicode_names,
 };
 
-pub(super) fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan>> {
+pub(super) fn rewritten(
+    tokens: Vec<TokenWithSpan>,
+    text: &str,
+    grammar: Grammar,
+) -> Result<Vec<TokenWithSpan>> {
     let tokens = crate::dump_notes::applied(tokens)?;
     limits::check(&tokens)?;
-    let tokens = joined_texts(tokens, text)?;
+    let mut tokens = joined_texts(tokens, text)?;
+    unicode_names::unescape(&mut tokens)?;
+    inserted_parts::mark(&mut tokens, grammar);
     let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));
     values::token::check()?;
     let mut tokens = names_alone(qualified::without_schema(tokens));

@@ -11,6 +11,8 @@
 //! | `EXISTS (SELECT)`                  | `EXISTS (SELECT 1)`                |
 //! | `SELECT top`                       | a name, not the clause `TOP n`     |
 //! | `GROUP BY cube`, `rollup`          | a name, unless a list follows      |
+//! | `ESCAPE '!'::text`                 | `ESCAPE '!'`                       |
+//! | `t.*::text`                        | `coalesce(t.*)::text`              |
 //! | `x LIKE SOME (a)`                  | `x LIKE ANY (a)`                   |
 //! | `x LIKE ALL (a)`                   | `x ~~ ALL (a)`                     |
 
@@ -28,9 +30,12 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     use Keyword::{
         ALL, CUBE, ESCAPE, EXCLUDE, EXISTS, FOLLOWING, PRECEDING, ROLLUP, SOME, TOP, TRIM, USING,
     };
-    let has_fields = tokens
-        .windows(2)
-        .any(|pair| matches!((&pair[0].token, &pair[1].token), (Token::RParen, Token::Period)));
+    let has_fields = tokens.windows(2).any(|pair| {
+        matches!(
+            (&pair[0].token, &pair[1].token),
+            (Token::RParen, Token::Period) | (Token::Mul, Token::DoubleColon)
+        )
+    });
     if !has_fields
         && !tokens.iter().any(|one| {
             matches!(
@@ -113,8 +118,24 @@ fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, 
             (1, vec![Token::Word(Word { keyword: K::NoKeyword, ..name.clone() })])
         }
 
-        ([K::LIKE | K::ILIKE, K::SOME, ..], [like, _, Token::LParen, _]) => {
-            (2, vec![like.clone(), Token::make_keyword("ANY")])
+        ([K::ESCAPE, _, _, K::TEXT | K::BYTEA], [escape, text, Token::DoubleColon, _])
+            if is_text(text) =>
+        {
+            (4, vec![escape.clone(), text.clone()])
+        }
+        (_, [name @ Token::Word(_), Token::Period, Token::Mul, Token::DoubleColon]) => (
+            3,
+            vec![
+                Token::make_keyword("coalesce"),
+                Token::LParen,
+                name.clone(),
+                Token::Period,
+                Token::Mul,
+                Token::RParen,
+            ],
+        ),
+        ([K::UNBOUNDED, ..], [Token::Word(name), Token::LParen | Token::Period, ..]) => {
+            (1, vec![Token::Word(Word { keyword: K::NoKeyword, ..name.clone() })])
         }
         ([K::USING, ..], [_, Token::Lt, ..]) => (2, word("ASC")),
         ([K::USING, ..], [_, Token::Gt, ..]) => (2, word("DESC")),
@@ -134,6 +155,16 @@ fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, 
             if last.value.eq_ignore_ascii_case("others") =>
         {
             (3, Vec::new())
+        }
+        _ => return quantified_like(next),
+    })
+}
+
+fn quantified_like(next: [&Token; WINDOW]) -> Option<(usize, Vec<Token>)> {
+    use Keyword as K;
+    Some(match (next.map(keyword), next) {
+        ([K::LIKE | K::ILIKE, K::SOME, ..], [like, _, Token::LParen, _]) => {
+            (2, vec![like.clone(), Token::make_keyword("ANY")])
         }
         ([K::LIKE, K::ALL, ..], [_, _, Token::LParen, _]) => (1, vec![Token::DoubleTilde]),
         ([K::ILIKE, K::ALL, ..], [_, _, Token::LParen, _]) => (1, vec![Token::DoubleTildeAsterisk]),

@@ -50,7 +50,8 @@ pub(crate) fn bare_change(query: &ast::Query) -> Option<Statement> {
 /// Lets a change read the queries of a WITH. The name of the changed table never means one of them.
 pub(crate) fn within(with: &ast::With, statement: Statement) -> Result<Statement> {
     Ok(match statement {
-        Statement::Insert(mut insert) => {
+        Statement::Insert(insert) => {
+            let mut insert = super::inserted_parts::with_whole_columns(*insert)?;
             insert.on = inlined(insert.on.take(), with)?;
             insert.returning = inlined(insert.returning.take(), with)?;
             insert.source = insert.source.take().map(|source| under(with, source));

@@ -1,4 +1,4 @@
-//! Follows a path through a document, depth first. Parts of the document are borrowed, never copied.
+//! Follows a path through a document, depth first. Parts of the document are borrowed; only `.keyvalue()` copies them.
 //!
 //! A document that does not fit the path makes a condition unknown. Faults of the path and limits are errors there too.
 
@@ -7,9 +7,11 @@ use std::cell::Cell;
 use std::ops::RangeInclusive;
 
 use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive};
+use model::sqlstate::SQL_JSON_OBJECT_NOT_FOUND;
 
 use crate::error::{Error, Result};
 use crate::json::{Json, Part};
+use crate::json_path::object_ids::Documents;
 use crate::json_path::{
     DEEPEST, Method, Node, Path, Step, Value, Walk, is_mismatch, numbers, times,
 };
@@ -39,7 +41,19 @@ impl Path {
 
     fn scope<'a, T>(&self, walk: &'a Walk<'a>, run: impl FnOnce(Scope<'_, 'a>) -> T) -> T {
         let (is_strict, work, current) = (self.is_strict, &Cell::new(0), &Cow::Borrowed(walk.root));
-        run(Scope { walk, work, is_strict, skips_missing: !is_strict, current, last: 0 })
+        let variables = Documents::new(walk.variables, 1, None);
+        let (documents, last_document) =
+            (&Documents::new(walk.root, 0, Some(&variables)), &Cell::new(1));
+        run(Scope {
+            walk,
+            work,
+            documents,
+            last_document,
+            is_strict,
+            skips_missing: !is_strict,
+            current,
+            last: 0,
+        })
     }
 }
 
@@ -47,6 +61,8 @@ impl Path {
 struct Scope<'s, 'a> {
     walk: &'a Walk<'a>,
     work: &'s Cell<usize>,
+    documents: &'s Documents<'s>,
+    last_document: &'s Cell<u64>,
     is_strict: bool,
     /// In `lax` mode, and after `.**`.
     skips_missing: bool,
@@ -136,11 +152,11 @@ impl<'a> Scope<'_, 'a> {
     fn operands(&self, node: &'a Node) -> Result<Vec<Value<'a>>> {
         let mut found = Vec::new();
         for value in self.values(node)? {
-            match elements(&value).filter(|_| !self.is_strict) {
-                Some(parts) => {
-                    parts.iter().try_for_each(|part| self.steps(borrowed(part), &[], &mut found))?
+            match *value {
+                Json::Array(_) if !self.is_strict => {
+                    self.steps(value, &[Step::AnyElement], &mut found)?
                 }
-                None => found.push(value),
+                _ => found.push(value),
             }
         }
         Ok(found)
@@ -159,6 +175,9 @@ impl<'a> Scope<'_, 'a> {
             found.push(value);
             return Ok(());
         };
+        if let Cow::Owned(made @ (Json::Array(_) | Json::Object(_))) = &value {
+            return self.steps_in_copy(made, steps, found);
+        }
         let takes_array = matches!(
             step,
             Step::AnyElement
@@ -171,6 +190,58 @@ impl<'a> Scope<'_, 'a> {
         };
         self.charge(parts.len())?;
         parts.iter().try_for_each(|part| self.step(borrowed(part), step, rest, found))
+    }
+
+    /// Follows steps through a document that the path has made.
+    fn steps_in_copy(
+        &self,
+        made: &Json<'_>,
+        steps: &[Step],
+        found: &mut Vec<Value<'a>>,
+    ) -> Result<()> {
+        self.last_document.update(|number| number + 1);
+        let documents = &Documents::new(made, self.last_document.get(), Some(self.documents));
+        let Self { walk, work, last_document, is_strict, skips_missing, last, .. } = *self;
+        let (current, mut own) = (&Cow::Borrowed(&**self.current), Vec::new());
+        Scope { walk, work, documents, last_document, is_strict, skips_missing, current, last }
+            .steps(Cow::Borrowed(made), steps, &mut own)?;
+        own.iter().try_for_each(|value| self.steps(Cow::Owned(self.copy(value)?), &[], found))
+    }
+
+    fn copy(&self, value: &Json<'_>) -> Result<Json<'static>> {
+        let text = |text: &str| self.charge(text.len()).map(|()| Cow::Owned(text.to_owned()));
+        let part =
+            |part: &Part<'_>| self.charge(1).and_then(|()| self.copy(&part.value)).map(Part::from);
+        Ok(match value {
+            Json::Null => Json::Null,
+            Json::Bool(holds) => Json::Bool(*holds),
+            Json::Number(digits) => Json::Number(text(digits)?),
+            Json::Text(own) => Json::Text(text(own)?),
+            Json::DateTime(time) => Json::DateTime(*time),
+            Json::Array(all) => Json::Array(all.iter().map(part).collect::<Result<_>>()?),
+            Json::Object(all) => Json::Object(
+                all.iter().map(|(key, own)| Ok((text(key)?, part(own)?))).collect::<Result<_>>()?,
+            ),
+        })
+    }
+
+    fn pairs(
+        &self,
+        object: &Json<'_>,
+        mut next: impl FnMut(Value<'a>) -> Result<()>,
+    ) -> Result<()> {
+        let (Json::Object(fields), Some(id)) = (object, self.documents.id(object)) else {
+            let message = "jsonpath item method .keyvalue() can only be applied to an object";
+            return Err(Error::new(SQL_JSON_OBJECT_NOT_FOUND, message));
+        };
+        fields.iter().try_for_each(|(key, part)| {
+            let pair = [
+                ("id", Json::Number(id.to_string().into())),
+                ("key", Json::Text(key.to_string().into())),
+                ("value", self.copy(&part.value)?),
+            ];
+            next(Cow::Owned(Json::Object(pair.map(|(name, own)| (name.into(), own.into())).into())))
+        })
     }
 
     fn step(
@@ -213,6 +284,7 @@ impl<'a> Scope<'_, 'a> {
                 Some(parts) => parts.iter().map(borrowed).try_for_each(next),
                 None => next(value),
             },
+            (Step::Pairs, _) => self.pairs(&value, next),
             (Step::Elements(ranges), _) => self.subscripted(&value, ranges, next),
             (Step::Filter(condition), _) => {
                 let holds = Scope { current: &value, ..*self }.holds(condition)?;
@@ -407,7 +479,7 @@ fn borrowed<'a>(part: &'a Part<'a>) -> Value<'a> {
     Cow::Borrowed(&part.value)
 }
 
-/// Returns the elements of an array. A value that a path computed is never one.
+/// Returns the elements of an array that is borrowed.
 fn elements<'a>(value: &Value<'a>) -> Option<&'a [Part<'a>]> {
     match *value {
         Cow::Borrowed(Json::Array(parts)) => Some(parts),

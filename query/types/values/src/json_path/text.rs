@@ -110,6 +110,7 @@ impl Step {
         };
         match self {
             Self::Field(name) => format!(".{}", quoted(name)),
+            Self::Pairs => ".keyvalue()".to_owned(),
             Self::AnyField => ".*".to_owned(),
             Self::AnyElement => "[*]".to_owned(),
             Self::Elements(places) => {
