@@ -190,8 +190,12 @@ impl Access {
     pub async fn get(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
         let mut values = Vec::with_capacity(keys.len());
         let (mut places, mut asked) = (Vec::new(), Vec::new());
+        // The keys of a load often lie beyond all that it has written.
+        let may_be_own = keys.len() < 2
+            || self.is_temporary()
+            || self.changes.has_written_among(self.database, keys);
         for (at, key) in keys.iter().enumerate() {
-            let own = self.written(key);
+            let own = may_be_own.then(|| self.written(key)).flatten();
             if own.is_none() {
                 places.push(at);
                 asked.push(key.clone());

@@ -205,6 +205,18 @@ impl Changes {
         Some((key.clone(), value))
     }
 
+    /// Returns whether the transaction has written a key from the least to the greatest of these.
+    pub(crate) fn has_written_among(&self, database: DatabaseId, keys: &[Bytes]) -> bool {
+        let Some((least, greatest)) = keys.iter().min().zip(keys.iter().max()) else {
+            return false;
+        };
+        let state = self.0.lock();
+        state
+            .databases
+            .get(&database)
+            .is_some_and(|held| held.writes.range::<Bytes, _>(least..=greatest).next().is_some())
+    }
+
     /// Returns the transaction's own writes within a range, in order.
     pub(crate) fn written_in(&self, database: DatabaseId, range: &KeyRange) -> Vec<Written> {
         let state = self.0.lock();

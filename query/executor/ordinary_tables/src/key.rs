@@ -28,6 +28,8 @@ use crate::row::RowId;
 
 /// The most bytes of the values in an index entry.
 const INDEX_KEY_BYTES_MAX: usize = 8 << 10;
+/// Most keys have fewer bytes.
+const KEY_BYTES_USUAL: usize = 64;
 /// The table of keys that outlive their tables' other keys.
 const SYSTEM: TableId = TableId(0);
 const SEQUENCES: SpaceId = SpaceId(1);
@@ -97,10 +99,13 @@ pub fn index_prefixes(
 ) -> Result<Vec<IndexPrefix>> {
     let values = values.iter().map(widened).collect::<Result<Vec<_>>>()?;
     let bytes_max = if table.is_temporary() { usize::MAX } else { INDEX_KEY_BYTES_MAX };
+    let mut bytes = Vec::with_capacity(KEY_BYTES_USUAL);
     let prefix = |row| {
-        let mut bytes = key(table, space, &[]);
+        bytes.clear();
+        bytes.extend_from_slice(&table.0.to_be_bytes());
+        bytes.extend_from_slice(&space.0.to_be_bytes());
         let has_null = put_row(&values, row, bytes_max, &mut bytes)?;
-        Ok(IndexPrefix { bytes: bytes.into_boxed_slice().into(), has_null })
+        Ok(IndexPrefix { bytes: Bytes::copy_from_slice(&bytes), has_null })
     };
     (0..values.first().map_or(0, |column| column.len())).map(prefix).collect()
 }

@@ -471,15 +471,16 @@ fn keeps_keys(table: &Table<'_>, old: &RecordBatch, new: Option<&RecordBatch>) -
 
 /// Returns the rows whose key has no NULL and is not their key in `others`.
 fn differing(keys: &[ArrayRef], others: Option<&[ArrayRef]>) -> Result<Vec<usize>> {
-    if others
-        .is_some_and(|others| keys.iter().zip(others).all(|(key, other)| Arc::ptr_eq(key, other)))
-    {
+    let Some(others) = others else {
+        let is_whole = |row: &usize| keys.iter().all(|key| key.is_valid(*row));
+        return Ok((0..keys.first().map_or(0, |key| key.len())).filter(is_whole).collect());
+    };
+    if keys.iter().zip(others).all(|(key, other)| Arc::ptr_eq(key, other)) {
         return Ok(Vec::new());
     }
     let encoded = |keys| index_prefixes(TableId(0), SpaceId(0), keys);
-    let (keys, others) = (encoded(keys)?, others.map(encoded).transpose()?);
-    let differs =
-        |row: usize| others.as_ref().is_none_or(|others| others[row].bytes != keys[row].bytes);
+    let (keys, others) = (encoded(keys)?, encoded(others)?);
+    let differs = |row: usize| others[row].bytes != keys[row].bytes;
     Ok((0..keys.len()).filter(|row| !keys[*row].has_null && differs(*row)).collect())
 }
 

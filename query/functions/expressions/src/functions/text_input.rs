@@ -168,9 +168,8 @@ fn checked<T>(text: &str, number: Option<(T, f64)>, of: &str) -> error::Result<T
     let Some((number, value)) = number else {
         return Err(Error::new("22P02", format!("invalid input syntax for type {of}: \"{text}\"")));
     };
-    let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
-    let has_digits = mantissa.bytes().any(|byte| matches!(byte, b'1'..=b'9'));
-    if has_digits && (value == 0.0 || value.is_infinite()) {
+    let mut mantissa = text.bytes().take_while(|byte| !matches!(byte, b'e' | b'E'));
+    if (value == 0.0 || value.is_infinite()) && mantissa.any(|byte| matches!(byte, b'1'..=b'9')) {
         return Err(Error::new("22003", format!("\"{text}\" is out of range for type {of}")));
     }
     Ok(number)
