@@ -3,6 +3,9 @@
 //!
 //! A key is known by 128 bits of XXH3 under a salt that nobody outside can know, so that no two keys that
 //! are met are taken for one another.
+//!
+//! Senders write their series in turn. A cache that forgot the least recently used key would then know none as soon as
+//! one did not fit, so this one forgets keys at random.
 
 use std::collections::HashMap;
 
@@ -10,19 +13,18 @@ use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 use twox_hash::XxHash3_128;
 
-/// Parts with a lock of their own.
-const SHARDS: usize = 16;
+/// The fewest parts with a lock of their own. There are less than twice as many.
+const SHARDS_MIN: usize = 16;
 /// Bytes of memory where nobody says otherwise.
 const BYTES: usize = 100 << 20;
-/// The least keys of a generation of a shard.
-const GENERATION_KEYS_MIN: usize = 1 << 10;
+const SHARD_SLOTS_MIN: usize = 1 << 11;
 
 /// Bytes of a slot of a map: mark, id, and the byte of control that hashbrown keeps for it.
 const SLOT_BYTES: usize = size_of::<(Mark, u32)>() + 1;
 
-/// What a key is known by.
+/// What a key is known by. A `u128` would need padding beside the id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Mark(u64, u64);
+pub(super) struct Mark([u8; 16]);
 
 /// Tells the keys of one index from those of others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -31,9 +33,8 @@ pub(crate) struct Salt(u64);
 /// The ids of keys met lately.
 #[derive(Debug)]
 pub struct SeriesCache {
-    shards: Vec<Mutex<Generations>>,
-    /// Keys of a generation of a shard.
-    generation_keys: usize,
+    shards: Vec<Mutex<Shard>>,
+    shard_keys_max: usize,
 }
 
 /// What the cache holds, and how often it knew what it was asked.
@@ -49,11 +50,9 @@ pub struct SeriesCacheTotals {
     pub misses: u64,
 }
 
-/// When the young one is full it becomes the old one, and what was old is forgotten.
 #[derive(Debug, Default)]
-struct Generations {
-    young: HashMap<Mark, u32, RandomState>,
-    old: HashMap<Mark, u32, RandomState>,
+struct Shard {
+    ids: HashMap<Mark, u32, RandomState>,
     hits: u64,
     misses: u64,
 }
@@ -64,27 +63,21 @@ impl Default for SeriesCache {
     }
 }
 
-impl Mark {
-    fn shard(self) -> usize {
-        (self.0 % SHARDS as u64) as usize
-    }
-}
-
 impl Salt {
     pub(super) fn mark(self, key: &[u8]) -> Mark {
-        let hash = XxHash3_128::oneshot_with_seed(self.0, key);
-        Mark((hash >> 64) as u64, hash as u64)
+        Mark(XxHash3_128::oneshot_with_seed(self.0, key).to_le_bytes())
     }
 }
 
 impl SeriesCache {
     /// Makes a cache that takes about so many bytes of memory at most.
     pub fn new(bytes: usize) -> Self {
-        // Two generations, and maps that are up to twice as large as what is in them.
-        let keys = bytes / (4 * SLOT_BYTES * SHARDS);
+        // A map has a power of two of slots, and fills seven eighths. So the number of maps makes up the size.
+        let slots = (bytes / SLOT_BYTES).max(SHARDS_MIN * SHARD_SLOTS_MIN);
+        let shard_slots = 1 << (slots / SHARDS_MIN).ilog2();
         Self {
-            shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
-            generation_keys: keys.max(GENERATION_KEYS_MIN),
+            shards: (0..slots / shard_slots).map(|_| Mutex::default()).collect(),
+            shard_keys_max: shard_slots / 8 * 7,
         }
     }
 
@@ -94,21 +87,21 @@ impl SeriesCache {
     }
 
     fn get(&self, mark: Mark) -> Option<u32> {
-        self.shard(mark).lock().get(mark, self.generation_keys)
+        self.shard(mark).lock().get(mark)
     }
 
     /// Returns the ids of keys. Without a lock between two lookups, the processor waits for their memory together.
     pub(super) fn get_all(&self, marks: &[Mark]) -> Vec<Option<u32>> {
-        if marks.len() < 4 * SHARDS {
+        if marks.len() < 4 * self.shards.len() {
             return marks.iter().map(|mark| self.get(*mark)).collect();
         }
-        let mut places: [Vec<usize>; SHARDS] = Default::default();
-        marks.iter().enumerate().for_each(|(at, mark)| places[mark.shard()].push(at));
+        let mut places = vec![Vec::new(); self.shards.len()];
+        marks.iter().enumerate().for_each(|(at, mark)| places[self.shard_number(*mark)].push(at));
         let mut ids = vec![None; marks.len()];
         for (shard, places) in self.shards.iter().zip(places) {
             let mut shard = shard.lock();
             for at in places {
-                ids[at] = shard.get(marks[at], self.generation_keys);
+                ids[at] = shard.get(marks[at]);
             }
         }
         ids
@@ -117,7 +110,7 @@ impl SeriesCache {
     /// Returns the id of a recent key. It counts no miss, because its caller then asks [`Self::get_all`].
     pub(super) fn try_get(&self, mark: Mark) -> Option<u32> {
         let mut shard = self.shard(mark).lock();
-        let known = shard.young.get(&mark).copied();
+        let known = shard.ids.get(&mark).copied();
         shard.hits += u64::from(known.is_some());
         known
     }
@@ -127,8 +120,8 @@ impl SeriesCache {
         let mut totals = SeriesCacheTotals::default();
         for shard in &self.shards {
             let shard = shard.lock();
-            totals.keys += shard.young.len() + shard.old.len();
-            totals.bytes += (shard.young.capacity() + shard.old.capacity()) * SLOT_BYTES;
+            totals.keys += shard.ids.len();
+            totals.bytes += shard.ids.capacity() / 7 * 8 * SLOT_BYTES;
             totals.hits += shard.hits;
             totals.misses += shard.misses;
         }
@@ -136,36 +129,36 @@ impl SeriesCache {
     }
 
     pub(super) fn put(&self, mark: Mark, id: u32) {
-        self.shard(mark).lock().put(mark, id, self.generation_keys);
+        self.shard(mark).lock().put(mark, id, self.shard_keys_max);
     }
 
     #[cfg(test)]
     pub(super) fn forget(&self) {
-        self.shards.iter().for_each(|shard| *shard.lock() = Generations::default());
+        self.shards.iter().for_each(|shard| *shard.lock() = Shard::default());
     }
 
-    fn shard(&self, mark: Mark) -> &Mutex<Generations> {
-        &self.shards[mark.shard()]
+    fn shard(&self, mark: Mark) -> &Mutex<Shard> {
+        &self.shards[self.shard_number(mark)]
+    }
+
+    fn shard_number(&self, Mark([first, second, ..]): Mark) -> usize {
+        (usize::from(u16::from_le_bytes([first, second])) * self.shards.len()) >> u16::BITS
     }
 }
 
-impl Generations {
-    fn get(&mut self, mark: Mark, keys_max: usize) -> Option<u32> {
-        let known = self.young.get(&mark).copied();
-        let known = known.or_else(|| {
-            let id = self.old.get(&mark).copied()?;
-            self.put(mark, id, keys_max);
-            Some(id)
-        });
+impl Shard {
+    fn get(&mut self, mark: Mark) -> Option<u32> {
+        let known = self.ids.get(&mark).copied();
         *(if known.is_some() { &mut self.hits } else { &mut self.misses }) += 1;
         known
     }
 
     fn put(&mut self, mark: Mark, id: u32, keys_max: usize) {
-        if self.young.len() >= keys_max {
-            self.old = std::mem::take(&mut self.young);
+        if self.ids.len() >= keys_max {
+            // Each new map has another seed, and so another order.
+            self.ids = std::mem::take(&mut self.ids).into_iter().skip(keys_max / 4).collect();
         }
-        self.young.insert(mark, id);
+        self.ids.insert(mark, id);
     }
 }
 
@@ -173,21 +166,35 @@ impl Generations {
 mod tests {
     use super::*;
 
-    #[test]
-    fn what_was_met_lately_is_known_and_memory_is_bounded() {
-        let bytes = 8 << 20;
-        let cache = SeriesCache::new(bytes);
-        let (salt, other) = (cache.salt(), cache.salt());
-        let all = 4 * SHARDS * cache.generation_keys;
-        for n in 0..all {
-            cache.put(salt.mark(&n.to_le_bytes()), n as u32);
+    const SMALL: usize = 1 << 20;
+
+    /// Writes new series in turn, and returns the share that is known in the last round.
+    fn known_in_the_end(cache: &SeriesCache, series: u32) -> f64 {
+        let (salt, mut known) = (cache.salt(), 0);
+        for _ in 0..10 {
+            known = 0;
+            for id in 0..series {
+                let mark = salt.mark(&id.to_le_bytes());
+                let found = cache.get(mark).inspect(|found| assert_eq!(*found, id));
+                found.map_or_else(|| cache.put(mark, id), |_| known += 1);
+            }
         }
-        let last = all - 1;
-        assert_eq!(cache.get(salt.mark(&last.to_le_bytes())), Some(last as u32));
-        assert_eq!(cache.get(other.mark(&last.to_le_bytes())), None);
-        let totals = cache.totals();
-        assert!(totals.keys <= 2 * SHARDS * cache.generation_keys, "{totals:?}");
-        assert!(totals.bytes <= bytes, "{totals:?}");
-        assert_eq!((totals.hits, totals.misses), (1, 1));
+        assert!(cache.totals().bytes <= SMALL, "{:?}", cache.totals());
+        f64::from(known) / f64::from(series)
+    }
+
+    #[test]
+    fn thirty_bytes_for_each_series_keep_all_of_them() {
+        let cache = SeriesCache::new(SMALL);
+        assert_eq!(known_in_the_end(&cache, 35_000), 1.0);
+        assert_eq!((cache.totals().hits, cache.totals().misses), (9 * 35_000, 35_000));
+        assert_eq!(cache.get(cache.salt().mark(&0_u32.to_le_bytes())), None);
+    }
+
+    #[test]
+    fn a_cache_that_is_too_small_knows_a_part_and_makes_room_for_later_series() {
+        let cache = SeriesCache::new(SMALL);
+        assert!(known_in_the_end(&cache, 50_000) > 0.3);
+        assert!(known_in_the_end(&cache, 20_000) > 0.9);
     }
 }
