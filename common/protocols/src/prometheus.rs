@@ -1,11 +1,13 @@
 //! The protocol buffers of remote write 1.0 and 2.0 and of remote read, with the fields that are used here.
 
 pub mod histograms;
+mod sent_series;
 
 use bytes::Bytes;
 use prost::Message;
 
 use histograms::HistogramSample;
+pub use sent_series::SentSeries;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct WriteRequest {
@@ -37,26 +39,6 @@ pub struct Metadata2 {
     pub help_ref: u32,
     #[prost(uint32, tag = "4")]
     pub unit_ref: u32,
-}
-
-/// A [`TimeSeries`] of a write. Its labels are not copied out of the request.
-#[derive(Clone, PartialEq, Message)]
-pub struct SentSeries {
-    #[prost(message, repeated, tag = "1")]
-    pub labels: Vec<SentLabel>,
-    #[prost(message, repeated, tag = "2")]
-    pub samples: Vec<Sample>,
-    /// Each is a [`HistogramSample`]. They are decoded one after another.
-    #[prost(bytes = "bytes", repeated, tag = "4")]
-    pub histograms: Vec<Bytes>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct SentLabel {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub name: Bytes,
-    #[prost(bytes = "bytes", tag = "2")]
-    pub value: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]

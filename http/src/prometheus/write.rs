@@ -6,13 +6,12 @@ use std::collections::HashSet;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use histogram::Histogram;
 use model::labels::{HISTOGRAM, tag_of};
 use model::time::MILLISECOND_NS;
 use prost::Message;
 use protocols::prometheus::histograms::HistogramSample;
-use protocols::prometheus::{Metadata, Sample, SentLabel, SentSeries, WriteRequest, WriteRequest2};
+use protocols::prometheus::{Metadata, Sample, SentSeries, WriteRequest, WriteRequest2};
 use protocols::samples::Samples;
 
 use super::metadata::Description;
@@ -87,7 +86,7 @@ fn samples_of(call: &AuthenticatedRequest) -> Result<Decoded, Failure> {
     let mut parameters = content_type(&call.headers).filter_map(|pair| pair.split_once('='));
     let proto = parameters.find(|(name, _)| name.eq_ignore_ascii_case("proto"));
     match proto.map_or(VERSION_1, |(_, name)| name.trim_matches('"')) {
-        VERSION_1 => of_version_1(message(call, WRITE_BYTES_MAX)?),
+        VERSION_1 => of_version_1(&message(call, WRITE_BYTES_MAX)?),
         VERSION_2 => of_version_2(&message(call, WRITE_BYTES_MAX)?),
         other => {
             let message = format!("message \"{other}\" is neither {VERSION_1} nor {VERSION_2}");
@@ -96,20 +95,19 @@ fn samples_of(call: &AuthenticatedRequest) -> Result<Decoded, Failure> {
     }
 }
 
-fn of_version_1(request: WriteRequest) -> Result<Decoded, Failure> {
+fn of_version_1(request: &WriteRequest) -> Result<Decoded, Failure> {
     let (mut samples, mut refused) = (Samples::default(), Refused::default());
     let (mut series, mut histograms) = (SentSeries::default(), 0);
-    for bytes in request.timeseries {
-        series.clear();
-        series.merge(bytes).map_err(malformed)?;
+    for bytes in &request.timeseries {
+        series.decode(bytes).map_err(malformed)?;
         histograms += series.histograms.len();
         check_histograms(histograms)?;
-        let mut labels = Vec::with_capacity(series.labels.len());
-        for SentLabel { name, value } in &series.labels {
-            let text = |bytes| str::from_utf8(bytes).map_err(malformed);
-            labels.push((text(name)?, text(value)?));
-        }
-        refused.note(add_series(&mut samples, labels, &series.samples, &series.histograms));
+        refused.note(add_series(
+            &mut samples,
+            &mut series.labels,
+            &series.samples,
+            &series.histograms,
+        ));
     }
     let described = |it: &Metadata| Description::new(&it.metric, it.kind, [&it.help, &it.unit]);
     Ok((samples, refused, request.metadata.iter().filter_map(described).collect()))
@@ -133,14 +131,14 @@ fn of_version_2(request: &WriteRequest2) -> Result<Decoded, Failure> {
         // Version 2 forbids a success if anything was dropped; version 1 does not specify exemplars.
         refused.exemplars += series.exemplars.len();
         let label = |pair: &[u32]| Ok((symbol(pair.first())?, symbol(pair.get(1))?));
-        let labels: Vec<_> =
+        let mut labels: Vec<_> =
             series.labels_refs.chunks(2).map(label).collect::<Result<_, Failure>>()?;
         let name = labels.iter().find(|(label, _)| *label == NAME).map(|(_, name)| *name);
         if let Some((name, it)) = name.zip(series.metadata).filter(|(name, _)| seen.insert(*name)) {
             let texts = [symbol(Some(&it.help_ref))?, symbol(Some(&it.unit_ref))?];
             descriptions.extend(Description::new(name, it.kind, texts));
         }
-        refused.note(add_series(&mut samples, labels, &series.samples, &series.histograms));
+        refused.note(add_series(&mut samples, &mut labels, &series.samples, &series.histograms));
     }
     Ok((samples, refused, descriptions))
 }
@@ -189,9 +187,9 @@ impl Refused {
 
 fn add_series(
     samples: &mut Samples,
-    mut labels: Vec<(&str, &str)>,
+    labels: &mut Vec<(&str, &str)>,
     values: &[Sample],
-    histograms: &[Bytes],
+    histograms: &[impl AsRef<[u8]>],
 ) -> Result<(), String> {
     labels.sort_unstable_by_key(|(name, _)| *name);
     if let Some(pair) = labels.windows(2).find(|pair| pair[0].0 == pair[1].0) {
@@ -218,7 +216,7 @@ fn add_series(
     }
     let (mut valid, mut outcome) = (Vec::new(), Ok(()));
     for bytes in histograms {
-        match stored_histogram(bytes) {
+        match stored_histogram(bytes.as_ref()) {
             Ok(sample) => valid.push(sample),
             Err(why) => {
                 outcome = Err(format!("a native histogram of \"{metric}\" is invalid: {why}"))

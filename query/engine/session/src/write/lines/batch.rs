@@ -132,10 +132,13 @@ pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> 
     let mut tags: Vec<_> = table.tags().map(|tag| (tag, sent_name(table, tag))).collect();
     tags.sort_by_key(|(tag, _)| tag.id);
     let mut values = Vec::with_capacity(tags.len());
+    let mut sent_tags = Vec::with_capacity(tags.len());
     for series in &batch.series {
         values.clear();
+        sent_tags.clear();
+        sent_tags.extend(series.iter());
         for (tag, sent) in &tags {
-            let value = series.iter().find(|(name, _)| name == sent || *name == tag.name);
+            let value = sent_tags.iter().find(|(name, _)| name == sent || *name == tag.name);
             let value = match value {
                 Some((_, value)) => Some(spelling(tag.declared, value)?),
                 None => match defaults.text(tag, target)? {

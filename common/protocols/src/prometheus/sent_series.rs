@@ -1,0 +1,91 @@
+//! Decodes a series of remote write 1.0 in place. A derived decoder would copy each label, or count references to it.
+
+use std::error::Error;
+
+use prost::Message;
+use prost::encoding::{
+    DecodeContext, WireType, check_wire_type, decode_key, decode_varint, skip_field,
+};
+
+use super::Sample;
+
+type Decoded<T> = Result<T, Box<dyn Error>>;
+
+/// A [`TimeSeries`](super::TimeSeries) that borrows from its request.
+#[derive(Debug, Default)]
+pub struct SentSeries<'a> {
+    pub labels: Vec<(&'a str, &'a str)>,
+    pub samples: Vec<Sample>,
+    /// Each is a [`HistogramSample`](super::histograms::HistogramSample).
+    pub histograms: Vec<&'a [u8]>,
+}
+
+impl<'a> SentSeries<'a> {
+    /// Replaces this series by the one in a message, and keeps its memory.
+    ///
+    /// # Errors
+    /// The message is malformed, or a label is not UTF-8.
+    pub fn decode(&mut self, mut message: &'a [u8]) -> Decoded<()> {
+        self.labels.clear();
+        self.samples.clear();
+        self.histograms.clear();
+        let rest = &mut message;
+        while !rest.is_empty() {
+            match decode_key(rest)? {
+                (1, kind) => self.labels.push(label(delimited(kind, rest)?)?),
+                (2, kind) => self.samples.push(Sample::decode(delimited(kind, rest)?)?),
+                (4, kind) => self.histograms.push(delimited(kind, rest)?),
+                (number, kind) => skip_field(kind, number, rest, DecodeContext::default())?,
+            }
+        }
+        Ok(())
+    }
+}
+
+fn label(mut message: &[u8]) -> Decoded<(&str, &str)> {
+    let (mut name, mut value, rest) = (&[][..], &[][..], &mut message);
+    while !rest.is_empty() {
+        match decode_key(rest)? {
+            (1, kind) => name = delimited(kind, rest)?,
+            (2, kind) => value = delimited(kind, rest)?,
+            (number, kind) => skip_field(kind, number, rest, DecodeContext::default())?,
+        }
+    }
+    Ok((str::from_utf8(name)?, str::from_utf8(value)?))
+}
+
+/// Takes the bytes of a string or a message.
+#[inline]
+fn delimited<'a>(kind: WireType, rest: &mut &'a [u8]) -> Decoded<&'a [u8]> {
+    check_wire_type(WireType::LengthDelimited, kind)?;
+    let length = usize::try_from(decode_varint(rest)?)?;
+    Ok(rest.split_off(..length).ok_or("a field is longer than its message")?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::prometheus::{Label, TimeSeries};
+
+    #[test]
+    fn a_message_with_any_one_byte_changed_is_read_as_the_derived_decoder_reads_it() {
+        let labels = [("__name__", "up"), ("city", "Zürich"), ("empty", "")];
+        let labels = labels.map(|(name, value)| Label { name: name.into(), value: value.into() });
+        let samples = vec![Sample { value: 0.5, timestamp: -1 }, Sample::default()];
+        let whole = TimeSeries { labels: labels.into(), samples, histograms: Vec::new() };
+        let whole = whole.encode_to_vec();
+        for (at, byte) in (0..whole.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+            let mut message = whole.clone();
+            message[at] = byte;
+            let mut ours = SentSeries::default();
+            let is_read = ours.decode(&message).is_ok();
+            let Ok(theirs) = TimeSeries::decode(&*message) else {
+                // Ours leaves histograms for later.
+                assert!(!is_read || !ours.histograms.is_empty(), "{message:?}");
+                continue;
+            };
+            let labels = Vec::from_iter(theirs.labels.iter().map(|it| (&*it.name, &*it.value)));
+            assert_eq!((is_read, ours.labels, ours.samples), (true, labels, theirs.samples));
+        }
+    }
+}
