@@ -67,6 +67,7 @@ has java javac || to_install+=(default-jdk-headless)
 python3 -c 'import ensurepip' 2>/dev/null || to_install+=(python3-venv)
 
 to_unpack=()
+has mosquitto_pub || to_unpack+=(mosquitto-clients)
 has_postgresql || to_unpack+=(postgresql)
 has prometheus promtool || to_unpack+=(prometheus)
 has vmalert || to_unpack+=(victoria-metrics)
