@@ -17,7 +17,7 @@ use datafusion::datasource::{TableProvider, source_as_provider};
 use datafusion::logical_expr::expr_rewriter::{normalize_cols, normalize_sorts};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
-    Distinct, DistinctOn, Expr, Extension, LogicalPlan, LogicalPlanBuilder, SortExpr,
+    Distinct, DistinctOn, Expr, Extension, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr,
     TableProviderFilterPushDown, UserDefinedLogicalNodeCore,
 };
 use expressions::walk::WalkPlan;
@@ -93,7 +93,9 @@ pub(crate) fn newest(distinct: DistinctOn) -> Result<Transformed<LogicalPlan>> {
     });
     let named: Vec<Expr> = named.collect();
     // The rows are in this order already; without saying so it may be lost above.
-    Ok(Transformed::yes(LogicalPlanBuilder::from(first).sort(order)?.project(named)?.build()?))
+    // The builder's `sort` would take a computed key for a column that the node has made of it.
+    let sorted = LogicalPlan::Sort(Sort { expr: order, input: Arc::new(first), fetch: None });
+    Ok(Transformed::yes(LogicalPlanBuilder::from(sorted).project(named)?.build()?))
 }
 
 /// Returns the keys' number and the order, where the newest row of each series is all that can matter.
