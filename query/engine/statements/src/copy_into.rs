@@ -43,11 +43,12 @@ pub(crate) async fn copy_from(
     copy: &CopyInto,
     uploaded: Option<Location>,
 ) -> Result<Output> {
+    let mut listed = None;
     if let CopyIntoWhat::Table { table, .. } = &copy.what
         && session.relation_named(table).is_none()
         && Options::of(copy)?.creates
     {
-        create_table(session, copy, table, uploaded.clone()).await?;
+        listed = Some(create_table(session, copy, table, uploaded.clone()).await?);
     }
     if let CopyIntoWhat::Table { table, .. } = &copy.what
         && let Ok((_, table)) = session.user_table(table)
@@ -59,7 +60,7 @@ pub(crate) async fn copy_from(
     let run = async move {
         match &copy.what {
             CopyIntoWhat::Table { table, columns } => {
-                import(&session, &copy, (table, columns), uploaded).await
+                import(&session, &copy, (table, columns), uploaded, listed).await
             }
             CopyIntoWhat::Location(source) => export(&session, &copy, source).await,
             CopyIntoWhat::Database(name) if moving_in::reads_database(&session, &copy) => {
@@ -81,12 +82,13 @@ pub(crate) async fn copy_from(
     AbortOnDrop(threads.spawn(values::token::inherit(Box::pin(run)))).finish().await
 }
 
-/// Runs COPY INTO a table.
-pub(crate) async fn import(
+/// Runs COPY INTO a table. `listed` has the files if the table was created for them.
+async fn import(
     session: &Arc<Session>,
     copy: &CopyInto,
     (table, columns): (&[String], &[String]),
     uploaded: Option<Location>,
+    listed: Option<Listing>,
 ) -> Result<Output> {
     let ordinary = table_named(session, table);
     let (database, table) = match &ordinary {
@@ -95,7 +97,10 @@ pub(crate) async fn import(
     };
     session.check(Need::insert(Object::table(database.id, table.id)))?;
     let is_uploaded = uploaded.is_some();
-    let (location, mut form, files) = find_files(session, copy, uploaded).await?;
+    let Listing { location, mut form, files } = match listed {
+        Some(listed) => listed,
+        None => find_files(session, copy, uploaded).await?,
+    };
     let Options { is_preview, .. } = Options::of(copy)?;
     if ordinary.is_some() && !form.reading.tidy.is_asked() {
         refuse_value_options(&form.reading)?;
@@ -136,12 +141,18 @@ pub(crate) async fn import(
     Ok(Output::Affected("COPY", Box::pin(import.files(&files)).await?))
 }
 
-/// Returns the files of a load, of which there is at least one.
+/// The files of a load, of which there is at least one.
+struct Listing {
+    location: Location,
+    form: FileForm,
+    files: Vec<ObjectMeta>,
+}
+
 async fn find_files(
     session: &Session,
     copy: &CopyInto,
     uploaded: Option<Location>,
-) -> Result<(Location, FileForm, Vec<ObjectMeta>)> {
+) -> Result<Listing> {
     if uploaded.is_none() {
         session.check(Need::Govern)?;
     }
@@ -155,7 +166,7 @@ async fn find_files(
     if files.is_empty() {
         return Err(Error::new("58P01", format!("there is no file at \"{}\"", copy.url)));
     }
-    Ok((location, form, files))
+    Ok(Listing { location, form, files })
 }
 
 /// Designs a table for the first file of a load.
@@ -164,14 +175,20 @@ pub(crate) async fn design(
     copy: &CopyInto,
     uploaded: Option<Location>,
 ) -> Result<Design> {
-    let (location, mut form, files) = find_files(session, copy, uploaded).await?;
+    design_for(session, &find_files(session, copy, uploaded).await?).await
+}
+
+async fn design_for(
+    session: &Session,
+    Listing { location, form, files }: &Listing,
+) -> Result<Design> {
+    let mut form = form.clone();
     session.complete_options(&mut form.reading);
     let first = file_label(files[0].location.as_ref());
     if files.iter().any(|file| file_label(file.location.as_ref()) != first) {
         form.reading.tidy.file_tag.get_or_insert_with(|| FILE_TAG.to_owned());
     }
-    let file =
-        InputFile { session, location: &location, form: &form, object: &files[0], progress: None };
+    let file = InputFile { session, location, form: &form, object: &files[0], progress: None };
     file.design().await.map_err(|error| in_file(error, &files[0].location))
 }
 
@@ -180,10 +197,12 @@ fn create_table<'a>(
     copy: &'a CopyInto,
     name: &'a [String],
     uploaded: Option<Location>,
-) -> BoxFuture<'a, Result<()>> {
-    Box::pin(
-        async move { create::create(session, name, &design(session, copy, uploaded).await?).await },
-    )
+) -> BoxFuture<'a, Result<Listing>> {
+    Box::pin(async move {
+        let listed = find_files(session, copy, uploaded).await?;
+        create::create(session, name, &design_for(session, &listed).await?).await?;
+        Ok(listed)
+    })
 }
 
 /// Runs COPY INTO a location.

@@ -27,6 +27,15 @@ pub(super) struct FollowedTable {
     pub(super) revision: Revision,
     pub(super) chunks: Chunks,
     changes: Option<Changes>,
+    projection: Option<Projection>,
+}
+
+/// A relation as it was last sent, and without its generated columns.
+struct Projection {
+    sent: Arc<Relation>,
+    stored: Arc<Relation>,
+    /// The places of those columns, each after the removal of the earlier ones.
+    removed: Vec<usize>,
 }
 
 impl FollowedTable {
@@ -46,6 +55,7 @@ impl FollowedTable {
             types: entry.types,
             revision: entry.revision,
             changes: None,
+            projection: None,
         })
     }
 
@@ -122,11 +132,18 @@ impl FollowedTable {
     }
 
     fn without_generated(
-        &self,
+        &mut self,
         sent: &Arc<Relation>,
         change: &mut Change,
     ) -> Result<Arc<Relation>> {
-        let mut relation = Arc::clone(sent);
+        let known = self.projection.take().filter(|known| Arc::ptr_eq(&known.sent, sent));
+        let projection = known.map_or_else(|| self.project(sent), Ok)?;
+        projection.removed.iter().try_for_each(|at| change.remove(*at))?;
+        Ok(Arc::clone(&self.projection.insert(projection).stored))
+    }
+
+    fn project(&self, sent: &Arc<Relation>) -> Result<Projection> {
+        let (mut relation, mut removed) = (Arc::clone(sent), Vec::new());
         for column in &self.published.sent_generated {
             let Some(at) = relation.names.iter().position(|one| one == column) else { continue };
             if relation.identity.contains(&at) && !relation.is_identity_full {
@@ -134,9 +151,10 @@ impl FollowedTable {
                 return Err(needs_copy(&self.published.name, &reason)
                     .hint("give it REPLICA IDENTITY FULL in PostgreSQL, and copy it again"));
             }
-            Arc::make_mut(&mut relation).remove(at, change)?;
+            Arc::make_mut(&mut relation).remove(at);
+            removed.push(at);
         }
-        Ok(relation)
+        Ok(Projection { sent: Arc::clone(sent), stored: relation, removed })
     }
 
     fn is_set_up_for(&self, relation: &Arc<Relation>) -> bool {

@@ -73,27 +73,34 @@ pub(crate) enum Change {
 }
 
 impl Relation {
-    /// Removes a column from itself and from a change.
-    pub(crate) fn remove(&mut self, at: usize, change: &mut Change) -> Result<()> {
-        let close_up = |places: &mut Vec<usize>| {
-            places.retain(|place| *place != at);
-            places.iter_mut().for_each(|place| *place -= usize::from(*place > at));
-        };
-        let rows = match change {
-            Change::Insert(row) | Change::Delete(row) => [Some(row), None],
-            Change::Update { old, new, unchanged } => {
-                close_up(unchanged);
+    /// Removes a column.
+    pub(crate) fn remove(&mut self, at: usize) {
+        close_up(&mut self.identity, at);
+        self.names.remove(at);
+        self.types.remove(at);
+    }
+}
+
+impl Change {
+    /// Removes the value of a column.
+    pub(crate) fn remove(&mut self, at: usize) -> Result<()> {
+        let rows = match self {
+            Self::Insert(row) | Self::Delete(row) => [Some(row), None],
+            Self::Update { old, new, unchanged } => {
+                close_up(unchanged, at);
                 [old.as_mut(), Some(new)]
             }
         };
         for row in rows.into_iter().flatten() {
-            (row.len() == self.names.len()).then(|| row.remove(at)).ok_or_else(malformed)?;
+            (at < row.len()).then(|| row.remove(at)).ok_or_else(malformed)?;
         }
-        close_up(&mut self.identity);
-        self.names.remove(at);
-        self.types.remove(at);
         Ok(())
     }
+}
+
+fn close_up(places: &mut Vec<usize>, removed: usize) {
+    places.retain(|place| *place != removed);
+    places.iter_mut().for_each(|place| *place -= usize::from(*place > removed));
 }
 
 pub(crate) fn decode(mut fields: Fields) -> Result<Message> {
