@@ -1,6 +1,7 @@
 """A backup of catalog version 6 with ranges, domains, composites and the types of extensions still opens.
+So does one of PostgreSQL mode, with a superuser and further dimensions.
 
-Usage: stored_types.py BINARY [--write]
+Usage: stored_types.py BINARY [--write] [--write-instance]
 """
 
 import shutil
@@ -11,6 +12,7 @@ from addresses_and_spellings import answer
 from clusters import Cluster
 
 FIXTURE = Path(__file__).parent / "fixtures/types"
+INSTANCE = FIXTURE.with_name("instance")
 VALUES = {
     "int4range": "[1,5)",
     "tstzrange": '["2026-01-05 00:00:00+00",)',
@@ -36,9 +38,35 @@ def write(db, store):
     shutil.copytree(store, FIXTURE)
 
 
+def write_instance(node, store):
+    node.connect().execute("CREATE TENANT works WITH mode = 'postgresql'")
+    db = node.connect(dbname="works")
+    db.execute("CREATE USER chief SUPERUSER; CREATE USER clerk")
+    db.execute("CREATE TABLE m (time timestamptz NOT NULL, id int, n int NOT NULL) WITH (tsdb.hypertable)")
+    for dimension in "by_hash('id', 4)", "by_range('n', 1000)":
+        db.execute(f"SELECT add_dimension('m', {dimension})")
+    db.execute("BACKUP ALL TO 'instance'")
+    shutil.copytree(store, INSTANCE, ignore=shutil.ignore_patterns("leases"))
+
+
+def an_instance_keeps_its_superuser_and_dimensions(node, store):
+    shutil.copytree(INSTANCE, store, dirs_exist_ok=True)
+    node.connect().execute("RESTORE ALL FROM 'instance'")
+    db = node.connect(dbname="works", user="chief")
+    roles = db.execute("SELECT rolname, rolsuper FROM pg_authid WHERE rolname LIKE 'c%'")
+    assert dict(roles.fetchall()) == {"chief": True, "clerk": False}
+    dimensions = "SELECT column_name, num_partitions, integer_interval FROM timescaledb_information.dimensions ORDER BY 1"
+    assert db.execute(dimensions).fetchall() == [("id", 4, None), ("n", None, 1000), ("time", None, None)]
+
+
 with Cluster(sys.argv[1]) as cluster:
-    store = cluster.folder / "old"
-    db = cluster.add(settings=f"[stores.old]\nurl = '{store}'").connect(options="-c cnosdb.dialect=postgresql")
+    store, of_instance = cluster.folder / "old", cluster.folder / "instance"
+    node = cluster.add(settings=f"[stores.old]\nurl = '{store}'\n[stores.instance]\nurl = '{of_instance}'")
+    if "--write-instance" in sys.argv:
+        write_instance(node, of_instance)
+    else:
+        an_instance_keeps_its_superuser_and_dimensions(node, of_instance)
+    db = node.connect(options="-c cnosdb.dialect=postgresql")
     if "--write" in sys.argv:
         write(db, store)
     shutil.copytree(FIXTURE, store, dirs_exist_ok=True)
