@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 use super::fields::{FieldType, is_missing};
 use super::headings::{
-    IDENTITY_WORDS, OCCURRENCE, STATE_WORDS, has_word, is_among, may_number_rows, unused,
+    IDENTITY_WORDS, LABEL_WORDS, OCCURRENCE, STATE_WORDS, has_word, is_among, may_number_rows,
+    unused,
 };
 use super::key::{self, Candidate, Claim, hash_of};
 use super::zones::BY_FILE;
@@ -96,6 +97,9 @@ struct ColumnSurvey {
     last_integer: Option<i64>,
     /// Whether an integer was not the one before it plus one.
     has_jump: bool,
+    /// Bit `n` is set if a value is written as `n.9` is, and if one is written `n.10`.
+    short_versions: u64,
+    tenth_versions: u64,
     /// A hash for each row, as long as it may be a tag.
     hashes: Vec<u64>,
 }
@@ -187,6 +191,10 @@ impl Design {
         let is_typed = |own: &DesignColumn| {
             own.sql_type != "TEXT" && other(own).is_some_and(|other| other.sql_type == "TEXT")
         };
+        let is_label = |own: &DesignColumn| {
+            own.sql_type == "TEXT"
+                && other(own).is_some_and(|other| other.sql_type == FieldType::Double.sql())
+        };
         let gains = [
             (of_role(self, Role::Time) != of_role(literal, Role::Time), "another time"),
             (
@@ -194,6 +202,7 @@ impl Design {
                 "times in the zone that the file names",
             ),
             (self.stored().any(is_typed), "numbers or times instead of strings"),
+            (self.stored().any(is_label), "labels such as 1.10 instead of numbers"),
             (self.stored().any(|own| other(own).is_none()), "plain names"),
             (of_role(self, Role::Tag) != of_role(literal, Role::Tag), "other tags"),
             (self.has_key && !literal.has_key, "a key, so that a second export doubles no rows"),
@@ -436,9 +445,11 @@ impl ColumnSurvey {
             _ => column.values.type_of(text),
         };
         // The ids `12E3` and `1.10` are no numbers.
-        let is_code = found == FieldType::Double && column.name.ends_with("_id");
+        let is_code = found == FieldType::Double
+            && column.name.rsplit('_').next().is_some_and(|word| is_among(word, LABEL_WORDS));
         let found = if is_code { FieldType::Text } else { found };
         self.found = Some(self.found.map_or(found, |own| own.widened(found)));
+        self.note_version(text);
         self.value_count += 1;
         self.longest = self.longest.max(text.len());
         match column.values.number(text).and_then(|number| number.parse::<f64>().ok()) {
@@ -452,9 +463,24 @@ impl ColumnSurvey {
         }
     }
 
+    fn note_version(&mut self, text: &str) {
+        let Some((major, minor)) = text.split_once('.') else { return };
+        let bit = || major.parse().ok().and_then(|major| 1_u64.checked_shl(major)).unwrap_or(0);
+        match minor.as_bytes() {
+            [_] => self.short_versions |= bit(),
+            [b'1'..=b'9', b'0'] => self.tenth_versions |= bit(),
+            _ => {}
+        }
+    }
+
     fn doubt(&self, column: &FileColumn) -> Option<String> {
         let name = &column.name;
+        // A device writes either all last zeros or none.
+        let has_versions = self.short_versions & self.tenth_versions != 0;
         match (&self.odd, self.sentinel) {
+            _ if has_versions && self.found == Some(FieldType::Double) => Some(format!(
+                "column \"{name}\" holds numbers, so 1.10 is 1.1; if they are labels, name it in the option tags, or create the table first"
+            )),
             _ if is_identity(column) => None,
             (Some(odd), _) if is_number(odd) || self.number_count * 10 >= self.value_count => {
                 let remedy = column

@@ -17,6 +17,8 @@ pub(super) const END_WORDS: &str = "to end until stop endtime bis ende fin hasta
 /// Words for what a row comes from.
 pub(super) const IDENTITY_WORDS: &str = "id station stn sensor device meter logger serial site host \
     machine room location symbol ticker mmsi imei vehicle channel mpan mprn nmi deviceid stationid sensorid";
+/// The last words of headings whose values are labels, even if they look like fractions.
+pub(super) const LABEL_WORDS: &str = "id version firmware revision label code chapter sku";
 /// Words for what changes from row to row.
 pub(super) const STATE_WORDS: &str = "status state flag flags quality qc mode alarm error event \
     note notes comment comments remarks remark message description condition conditions unit units zustand estado eor cd";
