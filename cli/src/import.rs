@@ -11,7 +11,7 @@ mod arguments;
 mod literal;
 
 use intake::tidy::design::{Design, Role};
-use intake::tidy::headings::{FILE_TAG, OCCURRENCE, file_label};
+use intake::tidy::headings::{FILE_TAG, file_label};
 
 use crate::client::{Client, until_interrupted};
 use crate::output::{print_error, print_line};
@@ -33,11 +33,18 @@ pub(crate) async fn run(
 ) -> Result<(), String> {
     let mut import = Import { client, arguments: Arguments::parse(typed)?, printed: Vec::new() };
     let columns = import.column_names().await?;
-    let is_filled = columns.iter().any(|name| [FILE_TAG, OCCURRENCE].contains(&name.as_str()));
-    if is_interactive || is_filled || !import.arguments.may_be_literal() {
+    let tidies = is_interactive || !import.arguments.may_be_literal();
+    // A script that runs twice may rely on 42P07, because its rows would double.
+    let may_add = tidies || import.arguments.tidies().is_some();
+    if !columns.is_empty() && !may_add {
+        import.tell(
+            "NOTICE:  to add rows to a table that exists, give tidy=true or tidy=false".to_owned(),
+        );
+    }
+    if tidies {
         import.arguments.set_default("tidy", "true");
     }
-    if columns.is_empty() {
+    if columns.is_empty() || !may_add {
         import.into_new_table().await
     } else {
         import

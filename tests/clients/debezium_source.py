@@ -73,7 +73,7 @@ class Debezium(unittest.TestCase):
         db = self.cluster.add(settings=settings).connect(options="-c cnosdb.dialect=postgresql")
         for name in "copied", "followed":
             db.execute(f"COPY INTO DATABASE {name} FROM 'old'")
-        db.execute("DELETE FROM followed.t; CREATE SOURCE s FROM 'bus' INTO DATABASE followed WITH (topic = t, format = debezium)")
+        db.execute("DELETE FROM followed.t; CREATE SOURCE s FROM 'bus' INTO DATABASE followed WITH (topic = t, format = debezium, shapes = text)")
         eventually(lambda: rows(db, "SHOW SOURCES")[0]["state"] == "running")
         broker.send("t", events)
         eventually(lambda: rows(db, "SHOW SOURCES")[0]["messages"] == str(len(events)))

@@ -79,7 +79,7 @@ def loggers_share_a_table_and_overlaps_double_no_row():
     Path(folder, "north_2024-03-14.csv").write_text(logged(1, 6, 7))
     Path(folder, "south_2024-03-14.csv").write_text(logged(2, 6, 7))
     cli("\\import *_2024-*.csv halls")
-    assert "1 of the rows replaced" in load("north_2024-03-15.csv", logged(1, 7, 8), "halls")
+    assert "1 of the rows replaced" in load("north_2024-03-15.csv", logged(1, 7, 8), "halls tidy=true")
     expect("SELECT file, count(temp_c), min(time)::text FROM halls GROUP BY 1 ORDER BY 1",
            ("north", 3, "2024-03-14 04:00:00+00"), ("south", 2, "2024-03-14 04:00:00+00"))
     expect("SELECT col_description('halls'::regclass, 2)", ("Temp, °C (LGR S/N: 1)",))
@@ -91,7 +91,8 @@ def loggers_share_a_table_and_overlaps_double_no_row():
 def a_script_keeps_its_table_and_is_told_of_the_better_one():
     text = "Time (UTC+2);Energy (kWh)\n2024-03-14 06:00;1,5\n"
     assert "tidy=true gives times in the zone" in load("kept.csv", text, "")
-    said = load("kept.csv", text, "")
+    assert "42P07" in load("kept.csv", text, "", succeeds=False)
+    said = load("kept.csv", text, "tidy=false")
     db.execute("CREATE TABLE numbered (ts timestamptz, kwh float8, id serial PRIMARY KEY)")
     assert "only a serial one" in load("numbered.csv", "ts,kwh\n2024-03-14 06:00,1.5\n")
     assert "has no key" in said and "names a zone" in said, said
@@ -157,6 +158,13 @@ def a_second_export_keeps_columns_and_units_apart():
 def ids_and_rising_values_are_kept():
     load("gas.csv", "line,time,NO,device_id\n1,2024-03-14,11,12E3\n2,2024-03-14,12,1.10\n")
     expect("SELECT line, no, device_id FROM gas ORDER BY 1", (1, 11, "12E3"), (2, 12, "1.10"))
+    text = "time,Firmware Version,app,v\n2024-03-14,1.10,2.9,9.80\n2024-03-15,1.10,2.10,10.1\n"
+    said = load("fleet.csv", text)
+    assert '"app" holds numbers' in said and '"v" holds' not in said, said
+    expect("SELECT DISTINCT firmware_version FROM fleet", ("1.10",))
+    assert "labels such as 1.10" in load("fleet.csv", text, "preview=true")
+    load("tagged.csv", text, "tidy=true tags=app")
+    expect("SELECT app FROM tagged ORDER BY time", ("2.9",), ("2.10",))
 
 
 def rows_are_found_within_json():

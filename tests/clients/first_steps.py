@@ -111,7 +111,7 @@ def import_files():
     expect(last + "air_2024", [("2024-02-01 07:00:00+00", 7.25)])
     load("wide.csv", AIR.encode("utf-16"), "public.Wide")
     expect(last + "wide", [("2024-02-01 07:00:00+00", 7.25)])
-    assert "4 of the rows replaced" in load("wide.csv", AIR)
+    assert "4 of the rows replaced" in load("wide.csv", AIR, "tidy=false")
     expect("SELECT count(*) FROM wide", [(4,)])
 
     assert "would replace each other" in load("twice.csv", AIR + "01.02.2024 07:00;b;9\n")

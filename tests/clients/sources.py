@@ -218,6 +218,16 @@ class OneNode(Sources):
         self.db.execute("ALTER SOURCE s SET (precision = us)")
         until(lambda: self.query("SELECT n FROM m WHERE time = '1970-01-02'") == [(7,)])
 
+    def test_a_shape_of_debezium_stays_json_unless_text_is_asked_for(self):
+        point = {"x": 1.0, "y": 2.0, "wkb": "AQEAAAAAAAAAAADwPwAAAAAAAABA"}
+        schema = {"fields": [{"field": "after", "fields": [{"field": "p", "name": "io.debezium.data.geometry.Point"}]}]}
+        event = {"op": "c", "source": {"connector": "postgresql"}, "after": {"id": 1, "p": point}}
+        for name, option in ("kept", ""), ("written", ", shapes = text"):
+            self.db.execute(f"CREATE TABLE {name} (id int PRIMARY KEY, p text)")
+            self.read(name, [json.dumps({"schema": schema, "payload": event})], name, "format = debezium" + option)
+            self.db.execute("DROP SOURCE s")
+        self.assertEqual(self.db.execute("SELECT k.p::json, w.p FROM kept k, written w").fetchall(), [(point, "(1,2)")])
+
     def test_debezium_finds_keys_as_they_are_stored_and_leaves_generated_columns_alone(self):
         self.db.execute(
             "CREATE TYPE mood AS ENUM ('ok'); CREATE TABLE t (a char(4), b timestamptz(0), c numeric(4, 1), d real, "

@@ -149,7 +149,14 @@ impl Types {
                 Some(_) => None,
                 None => Encoding::implied(column, maker.options.precision, name, text)?,
             };
-            if let Some(encoding) = self.encodings.get(name).or(implied.as_ref()) {
+            let keeps_json = |encoding: &Encoding| {
+                matches!(encoding, Encoding::Shape { .. })
+                    && !maker.options.writes_shapes_as_text
+                    && matches!(pg_type::type_oid(column), pg_type::TEXT | pg_type::VARCHAR)
+            };
+            if let Some(encoding) = self.encodings.get(name).or(implied.as_ref())
+                && !keeps_json(encoding)
+            {
                 *text = self.as_copied(encoding, text, column).ok_or_else(|| invalid(name))?;
             }
         }

@@ -65,6 +65,8 @@ pub struct BrokerOptions {
     pub zone: Option<String>,
     pub stops_on_error: bool,
     pub ignores_unknown_keys: bool,
+    /// Whether a column of text gets Debezium's shapes as a copy writes them, instead of as JSON.
+    pub writes_shapes_as_text: bool,
     /// One for each wildcard of MQTT's filters; else one for the whole topic.
     pub topic_columns: Vec<String>,
     /// Those of the fields of CSV; empty for the table's.
@@ -94,7 +96,7 @@ pub fn is_json(column: &Field) -> bool {
 pub(super) fn newer_option(source: &Source) -> Option<&str> {
     let is_newer = |(name, value): &(&String, &String)| match name.as_str() {
         "format" => !["json", "csv", "debezium", "line_protocol"].contains(&&*value.to_lowercase()),
-        QUERY | "compression" | "on_conflict" | "tombstones" | "timezone" => true,
+        QUERY | "compression" | "on_conflict" | "tombstones" | "timezone" | "shapes" => true,
         other => ["topic_pattern", "start_time", "start_offsets"].contains(&other),
     };
     source.options.iter().find(is_newer).map(|(name, _)| name.as_str())
@@ -163,6 +165,8 @@ impl BrokerOptions {
             stops_on_error: unread.choice("on_error", &[("reject", false), ("stop", true)])?,
             ignores_unknown_keys: has_columns
                 && unread.choice("unknown_keys", &[("reject", false), ("ignore", true)])?,
+            writes_shapes_as_text: format == Format::Debezium
+                && unread.choice("shapes", &[("json", false), ("text", true)])?,
             topic_columns: if source.table.is_some() {
                 unread.list("topic_columns")
             } else {
