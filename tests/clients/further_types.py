@@ -40,6 +40,12 @@ WITH_PARAMETERS = [
     ("UPDATE stays SET days = %b WHERE k = 2 RETURNING days", [DateRange(None, date(1999, 1, 1))]),
     ("SELECT name FROM people WHERE name = %s", ["ALICE"]),
     ("SELECT name FROM people WHERE name = %s", ["bob"]),
+    ("SELECT name FROM people WHERE name = %b", ["bob"]),
+    ("SELECT name FROM people WHERE name = ANY (%b)", [["bob", "alice"]]),
+    ("SELECT name FROM people WHERE name = ANY (%t)", [["bob"]]),
+    ("UPDATE people SET team = team WHERE name = %b RETURNING name", ["bob"]),
+    ("UPDATE people SET team = team WHERE name = %b RETURNING name", ["Bob"]),
+    ("UPDATE people SET team = team WHERE name = %t RETURNING name", ["bob"]),
     ("SELECT name FROM people WHERE tags @> %s", ["a=>1"]),
 ]
 NAMESAKES = [
@@ -147,7 +153,12 @@ def a_type_is_not_taken_for_one_of_another_schema(db, judge):
 
 def records_and_filled_gaps_compare_values_and_not_their_texts(db):
     rows = "(VALUES (0, 'a'::citext, int4range(10, 11)), (1, 'A', int4range(9, 11))) AS t (k, c, r)"
+    db.execute("CREATE TYPE level AS ENUM ('low', 'high'); CREATE TYPE mark AS (l level, n int)")
+    db.execute("CREATE TABLE marks (k int PRIMARY KEY, m mark); INSERT INTO marks VALUES (0, '(high,1)'), (1, '(low,1)')")
     for query, expected in [
+        ("SELECT k FROM marks ORDER BY m", [(1,), (0,)]),
+        ("SELECT k FROM (SELECT * FROM marks) s WHERE m > '(low,1)'", [(0,)]),
+        ("SELECT k FROM marks WHERE m > ROW('low'::level, 1)", [(0,)]),
         (f"SELECT count(DISTINCT ROW(c, 1)) FROM {rows}", [(1,)]),
         (f"SELECT k FROM {rows} ORDER BY ROW(r, k)", [(1,), (0,)]),
         (f"SELECT k FROM {rows} WHERE c = ANY (ARRAY['A'])", [(1,)]),

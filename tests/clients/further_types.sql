@@ -62,6 +62,12 @@ INSERT INTO alike VALUES (1, 1, '(,)'), (2, 1, '(,)')
 -- point and timetz
 SELECT point(1, 2.5), ' ( 1e20 , -0 ) '::point, point '3,4' <-> '(0,0)', (point(1, 2))[1], (point(1, 2))[2], point(1, 2) + point(1, 1), point(1, 2) ~= point(1, 2.0000001), point(1, 2) <> point(1, 3)
 SELECT '(1,2,3)'::point
+SELECT DISTINCT point(1, 2)
+SELECT point(k, 2) FROM spans GROUP BY 1
+SELECT point(k, 2) FROM spans ORDER BY 1
+SELECT count(DISTINCT point(1, 2))
+SELECT point(1, 2) UNION SELECT point(1, 2)
+SELECT point(1, 2) UNION ALL SELECT point(1, 2)
 SELECT timetz '10:00+05:30', '04:05:06.5 PST'::timetz::time, date '2026-01-01' + timetz '23:00-03', timetz '23:00+01' + interval '2 hours', timetz '10:00+02' < '09:00+00', timestamptz '2026-07-01 10:00Z'::timetz
 
 -- citext
@@ -77,6 +83,9 @@ SELECT lower(team), count(*), min(name), max(name), count(DISTINCT team) FROM pe
 SELECT a.name, b.name FROM people a JOIN people b USING (team) WHERE a.name IN (SELECT upper(name)::citext FROM people) ORDER BY 1, 2
 SELECT count(*) FROM (SELECT team FROM people UNION SELECT 'BLUE') s
 SELECT p.name FROM (VALUES ('Bob'::text), ('ALICE')) v (n) JOIN people p ON p.name = v.n
+PREPARE typed (text, citext) AS SELECT name = $1, name = $2, name LIKE $1 FROM people ORDER BY name
+EXECUTE typed('BOB', 'BOB')
+DO 'DECLARE t text := ''BOB''; c citext := t; BEGIN ASSERT c <> ''bob''::text AND c = ''bob''; DELETE FROM people WHERE name = t; ASSERT NOT found; END'
 
 -- hstore
 SELECT tags, tags -> 'a', tags['a'], tags ? 'b c', defined(tags, 'b c'), tags @> 'a=>1', tags || 'a=>"\"", zz=>null', tags - 'a'::text, tags - 'a=>2', delete(tags, 'a'), akeys(tags), avals(tags), tags::jsonb, to_json(tags), tags ?| ARRAY['a', 'z'], tags -> ARRAY['a', 'z'], slice(tags, ARRAY['a']) FROM people ORDER BY name
@@ -110,6 +119,22 @@ SELECT column_name, d.data_type, d.numeric_scale, domain_name FROM information_s
 CREATE FUNCTION less(a amount, s sign) RETURNS amount LANGUAGE plpgsql AS 'DECLARE b amount := a; BEGIN b := b - 2; RETURN b; END'
 SELECT less(3, 'A')
 SELECT less(1, 'A')
+SELECT less(3, 'ABCD')
+DO 'DECLARE b orders.b%TYPE := 1; again b%TYPE; BEGIN again := b; again := 10; END'
+DO 'DECLARE c orders.c%TYPE; BEGIN END'
+DO 'DECLARE c sign := ''ABCD''; BEGIN END'
+DO 'DECLARE o orders%ROWTYPE; BEGIN ASSERT o.c IS NULL; SELECT * INTO o FROM orders WHERE false; o.b := 1; END'
+DO 'DECLARE o orders%ROWTYPE; BEGIN SELECT * INTO o FROM orders; o.b := -1; END'
+DO 'DECLARE o orders; BEGIN o := ROW(1, 1, 1, NULL, 1); END'
+SELECT * FROM json_populate_recordset(NULL::orders, '[{"b": 1.005, "c": "A"}]')
+SELECT * FROM json_populate_record(NULL::orders, NULL)
+SELECT * FROM json_populate_record(NULL::orders, '{"b": 10, "c": "A"}')
+SELECT * FROM json_populate_record(NULL::orders, '{"c": "ABCD"}')
+SELECT * FROM json_populate_record(NULL::orders, '{}')
+SELECT jsonb_populate_record(o, '{"b": 2}')::text FROM orders o
+SELECT jsonb_populate_record(o, '{"b": -2}')::text FROM orders o
+SELECT ROW(1, 1, 1, 'a', 1)::orders::text
+SELECT '(1,1,1,,1)'::orders::text
 
 -- Types of another schema
 CREATE SCHEMA kinds
@@ -155,6 +180,15 @@ CREATE FUNCTION all_readings() RETURNS SETOF reading LANGUAGE sql AS 'SELECT r F
 SELECT doubled(r)::text, (doubled('(4,a,)')).n FROM probes ORDER BY k
 SELECT * FROM all_readings()
 SELECT * FROM jsonb_populate_record(NULL::reading, '{"n": 1}')
+CREATE TYPE sized AS (v varchar(2), c char(2), at timestamp(0), vs varchar(1)[], r reading)
+SELECT ROW('abc', 'abc', '2026-01-01 00:00:00.7', '{ab}', ROW(1, 'long', NULL))::sized::text, '("a   ",a,,{a},)'::sized::text, ARRAY[ROW(1, 'long', NULL)]::reading[]::text
+SELECT '(abc,,,,)'::sized::text
+SELECT '(,abc,,,)'::sized::text
+SELECT '(,,,{ab},)'::sized::text
+SELECT '(,,,,"(1,long,)")'::sized::text
+SELECT format('{"(%s,long,)"}', k)::reading[]::text FROM probes
+SELECT doubled(ROW(1, 'long', NULL))::text
+SELECT * FROM jsonb_populate_record(NULL::reading, '{"unit": "long"}')
 CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.k := (NEW.r).n; RETURN NEW; END'
 CREATE TRIGGER stamp BEFORE INSERT ON probes FOR EACH ROW EXECUTE FUNCTION stamp()
 INSERT INTO probes VALUES (0, '(77,a,)') RETURNING k, r::text

@@ -16,6 +16,8 @@ use values::time_zone::Zone;
 
 use crate::SessionCatalogs;
 use crate::external::ExternalTable;
+use crate::information_schema::InformationSchema;
+use crate::system_schemas::ClusterSchema;
 use crate::views::ViewShape;
 use runtime::access::{Identity, Need, Object, check, check_sequence};
 
@@ -121,6 +123,21 @@ pub fn read_by(schema: Arc<dyn SchemaProvider>, reader: Option<UserId>) -> Arc<d
     let mut catalogs = own.catalogs.clone();
     catalogs.identity = Identity::of_view(user, catalogs.identity.tenant);
     Arc::new(DatabaseSchema { catalogs, database: Arc::clone(&own.database) })
+}
+
+/// Returns a schema as a view reads it in PostgreSQL mode: without what only administrators see.
+pub fn confined(schema: Arc<dyn SchemaProvider>) -> Arc<dyn SchemaProvider> {
+    let confine = |own: &SessionCatalogs| SessionCatalogs {
+        identity: Identity { is_confined: true, ..own.identity },
+        ..own.clone()
+    };
+    if let Some(ClusterSchema(own)) = schema.downcast_ref() {
+        Arc::new(ClusterSchema(confine(own)))
+    } else if let Some(InformationSchema(own)) = schema.downcast_ref() {
+        Arc::new(InformationSchema(confine(own)))
+    } else {
+        schema
+    }
 }
 
 /// The ordinary tables of a tenant by their ids, with their rows as they are stored. UPDATE, DELETE and SKIP LOCKED read these.

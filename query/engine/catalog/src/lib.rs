@@ -35,7 +35,7 @@ use runtime::access::Identity;
 use runtime::database::QueryRuntime;
 use system_schemas::{CLUSTER_SCHEMA, USAGE_SCHEMA};
 
-pub use database_schema::{in_zone, read_by};
+pub use database_schema::{confined, in_zone, read_by};
 pub use pg_catalog::SystemCatalog;
 
 pub(crate) const INFORMATION_SCHEMA: &str = "information_schema";

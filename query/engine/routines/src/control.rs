@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use model::sqlstate;
 use session::state::notice::Notice;
 use sql::fragment::Fragment;
-use sql::statement::routines::{RoutineStatement, read_type};
+use sql::statement::routines::RoutineStatement;
 use values::error::{Error, Result};
 
 use crate::conditions::{self, catches, sqlstate_of};
@@ -114,7 +114,7 @@ impl Frame<'_> {
             Declared::Type(ty) if let Some(name) = self.table_of(ty) => {
                 record(self.row_type(&name).await?)
             }
-            Declared::Type(ty) => Content::Scalar(Value::null(Some(ty.clone()))),
+            Declared::Type(ty) => Content::Scalar(self.null_of(ty)?),
             Declared::Alias(of) => return self.variables.add_alias(&declaration.name, of),
             Declared::Cursor(number) => {
                 self.declare_cursor(*number);
@@ -130,6 +130,8 @@ impl Frame<'_> {
         self.variables.all[at].not_null = declaration.not_null;
         if let Some(default) = &declaration.default {
             self.assign(&hidden, default).await?;
+        } else if let Content::Scalar(null) = &self.variables.all[at].content {
+            self.assigned(null.clone(), null).await?;
         }
         let variable = &mut self.variables.all[at];
         (variable.name, variable.is_constant) = (declaration.name.clone(), declaration.is_constant);
@@ -152,11 +154,24 @@ impl Frame<'_> {
         Some(database.enums.iter().find(|one| Some(&one.name) == name.last())?.fields()?.to_vec())
     }
 
+    /// Returns a NULL of a type. That of a domain has the base type.
+    pub(crate) fn null_of(&self, ty: &ast::DataType) -> Result<Value> {
+        if let ast::DataType::Custom(name, _) = ty
+            && let Ok(path) = sql::ast::parts(name)
+            && let Some(home) = self.session.database_of_enum(&path)
+            && let Some(own) = home.enums.iter().find(|one| Some(&one.name) == path.last())
+            && let Some((column, _)) = own.domain()
+        {
+            return Ok(Value { domain: Some(name.clone()), ..Value::of_column(column, &home)? });
+        }
+        Ok(Value::null(Some(ty.clone())))
+    }
+
     async fn null_like(&self, name: &[String]) -> Result<Value> {
         if let Some((at, None)) = self.variables.find(name)
             && let Content::Scalar(value) = &self.variables.all[at].content
         {
-            return Ok(Value::null(value.ty.clone()));
+            return Ok(Value { domain: value.domain.clone(), ..Value::null(value.ty.clone()) });
         }
         let (table, column) = name.split_at(name.len() - 1);
         let found = self.row_type(table).await?.into_iter().find(|(own, _)| *own == column[0]);
@@ -164,14 +179,15 @@ impl Frame<'_> {
     }
 
     pub(crate) async fn row_type(&self, table: &[String]) -> Result<Fields> {
-        let defined = self
-            .session
-            .relation_named(table)
-            .and_then(|found| Some(found.definition()?.columns.clone()));
-        if let Some(columns) = defined.or_else(|| self.composite_fields(table)) {
+        let defined = self.session.relation_named(table).and_then(|found| {
+            let home = self.session.catalog().database_by_id(found.database).cloned()?;
+            Some((found.definition()?.columns.clone(), home))
+        });
+        let composite = || self.composite_fields(table).zip(self.session.database_of_enum(table));
+        if let Some((columns, home)) = defined.or_else(composite) {
             return columns
                 .iter()
-                .map(|one| Ok((one.name.clone(), Value::null(Some(read_type(&one.type_sql())?)))))
+                .map(|one| Ok((one.name.clone(), Value::of_column(one, &home)?)))
                 .collect();
         }
         let query = Fragment::dotted(table).clause("SELECT * FROM {0} LIMIT 0").statement()?;

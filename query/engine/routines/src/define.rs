@@ -46,6 +46,11 @@ pub async fn create(
     if is_polymorphic(&new.returns) && !new.inputs().any(|one| is_polymorphic(&one.type_name)) {
         return invalid("a polymorphic result needs a polymorphic input");
     }
+    if session.is_postgres_mode() {
+        for default in new.arguments.iter().filter_map(|one| one.default.as_ref()) {
+            sql::statement::routines::check_default(&sql::written::read_expression(default)?)?;
+        }
+    }
     Body::of(session, &new)?;
     check_types(session, &database, &new).await?;
     let old = database

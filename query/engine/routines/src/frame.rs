@@ -221,6 +221,15 @@ impl<'a> Frame<'a> {
         Box::pin(self.computed(expression, &params, ty)).await
     }
 
+    /// Converts a value for the place of another, and checks it against the domain of that place.
+    pub(crate) async fn assigned(&self, value: Value, place: &Value) -> Result<Value> {
+        let value = self.converted(value, place.ty.as_ref()).await?;
+        if let Some(name) = place.domain.clone() {
+            self.converted(value.clone(), Some(&ast::DataType::Custom(name, Vec::new()))).await?;
+        }
+        Ok(Value { domain: place.domain.clone(), ..value })
+    }
+
     async fn computed(
         &self,
         expression: Expr,
@@ -236,7 +245,7 @@ impl<'a> Frame<'a> {
             by_formulas(self.session, &[], &[&expression], params, self.session.now_ns())?.pop()
         });
         let mut value = match array {
-            Some(array) => Value { array, ty: None },
+            Some(array) => Value::new(array, None),
             None => {
                 let outcome = self.run_bound(&select_values(&[expression]), params, 1).await?;
                 let only = outcome
@@ -372,8 +381,8 @@ impl<'a> Frame<'a> {
         };
         for (position, target) in targets.iter().enumerate() {
             let (at, old) = self.place(target)?;
-            if let Some(ty) = old.map(|old| old.ty.clone()) {
-                let value = self.converted(nth(position), ty.as_ref()).await?;
+            if let Some(old) = old.cloned() {
+                let value = self.assigned(nth(position), &old).await?;
                 if value.is_null() && self.variables.all[at].not_null {
                     return Err(Error::new(
                         sqlstate::NULL_VALUE_NOT_ALLOWED,
@@ -388,9 +397,15 @@ impl<'a> Frame<'a> {
             {
                 match &row {
                     Some(row) if !is_typed => fields.clone_from(row),
+                    // A query without a row gives NULLs, whatever the domains say.
+                    _ if row.iter().flatten().all(|(_, value)| value.is_null()) => {
+                        for (at, (_, old)) in fields.iter_mut().enumerate() {
+                            old.array = self.converted(nth(at), old.ty.as_ref()).await?.array;
+                        }
+                    }
                     _ => {
                         for (at, (_, old)) in fields.iter_mut().enumerate() {
-                            *old = self.converted(nth(at), old.ty.as_ref()).await?;
+                            *old = self.assigned(nth(at), old).await?;
                         }
                     }
                 }
@@ -411,7 +426,8 @@ impl<'a> Frame<'a> {
     pub(crate) async fn emit(&mut self, expression: Option<&Expr>) -> Result<()> {
         let row = match (expression, self.columns.as_slice()) {
             (Some(expression), [ty]) if self.variables.record(expression).is_none() => {
-                vec![(String::new(), self.value(expression, Some(ty)).await?)]
+                let base = self.null_of(ty)?.ty;
+                vec![(String::new(), self.value(expression, base.as_ref()).await?)]
             }
             (Some(expression), all) => self
                 .record_of(expression, all.len())

@@ -141,7 +141,7 @@ async fn calls(
         frame.variables.prefers_columns = routine.language == Language::Sql;
         let mut inputs = arguments[1..].iter();
         for (argument, ty) in routine.arguments.iter().zip(&types) {
-            let mut value = Value::null(Some(ty.clone()));
+            let mut value = frame.null_of(ty)?;
             if argument.is_input()
                 && let Some(values) = inputs.next()
             {
@@ -184,7 +184,7 @@ fn row_argument(row: &Value, columns: &[(String, String)]) -> Result<Content> {
     let field = |(name, ty): &(String, String)| {
         let (array, ty) = (given.and_then(|row| row.column_by_name(name)), Some(read_type(ty)?));
         let array = array.cloned().unwrap_or_else(|| Value::null(None).array);
-        Ok((name.clone(), Value { array, ty }))
+        Ok((name.clone(), Value::new(array, ty)))
     };
     let fields = columns.iter().map(field).collect::<Result<_>>()?;
     Ok(Content::Record { fields, is_null: given.is_none(), is_typed: true })
@@ -272,10 +272,9 @@ async fn fire(
     }
     let mut arguments = ListBuilder::new(StringBuilder::new());
     arguments.append_value(trigger.arguments.iter().map(Some));
-    frame.variables.add_value(
-        "tg_argv",
-        Value { array: Arc::new(arguments.finish()), ty: Some(read_type("text[]")?) },
-    );
+    frame
+        .variables
+        .add_value("tg_argv", Value::new(Arc::new(arguments.finish()), Some(read_type("text[]")?)));
     frame.variables.add_value(
         "tg_nargs",
         Value::integer(trigger.arguments.len().try_into().unwrap_or(i32::MAX)),

@@ -10,7 +10,8 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{
     self, Expr, FunctionArg, FunctionArgExpr, SelectItem, VisitorMut,
 };
-use model::sqlstate;
+use model::ordinary::OrdinaryColumn;
+use model::{DatabaseId, sqlstate};
 use sql::ast::{cast_to, parts, quoted, template};
 use sql::fragment::Fragment;
 use sql::parser::fold;
@@ -31,6 +32,8 @@ pub(crate) struct Value {
     pub array: ArrayRef,
     /// `None` if it has no name in SQL.
     pub ty: Option<ast::DataType>,
+    /// The domain over that type, which checks each value that is assigned.
+    pub domain: Option<ast::ObjectName>,
 }
 
 pub(crate) type Fields = Vec<(String, Value)>;
@@ -69,23 +72,35 @@ pub(crate) struct Variables {
 }
 
 impl Value {
+    pub(crate) fn new(array: ArrayRef, ty: Option<ast::DataType>) -> Self {
+        Self { array, ty, domain: None }
+    }
+
     pub(crate) fn text(text: &str) -> Self {
-        Self { array: Arc::new(StringArray::from(vec![text])), ty: Some(ast::DataType::Text) }
+        Self::new(Arc::new(StringArray::from(vec![text])), Some(ast::DataType::Text))
     }
 
     pub(crate) fn integer(number: i32) -> Self {
-        Self {
-            array: Arc::new(Int32Array::from(vec![number])),
-            ty: Some(ast::DataType::Integer(None)),
-        }
+        Self::new(Arc::new(Int32Array::from(vec![number])), Some(ast::DataType::Integer(None)))
     }
 
     pub(crate) fn boolean(value: bool) -> Self {
-        Self { array: Arc::new(BooleanArray::from(vec![value])), ty: Some(ast::DataType::Boolean) }
+        Self::new(Arc::new(BooleanArray::from(vec![value])), Some(ast::DataType::Boolean))
     }
 
     pub(crate) fn null(ty: Option<ast::DataType>) -> Self {
-        Self { array: Arc::new(StringArray::new_null(1)), ty }
+        Self::new(Arc::new(StringArray::new_null(1)), ty)
+    }
+
+    /// Returns a NULL with the type and the domain of a column of a database.
+    pub(crate) fn of_column(column: &OrdinaryColumn, home: &meta::Database) -> Result<Self> {
+        let mut column = column.clone();
+        for own in column.user_types_mut().filter(|_| home.id != DatabaseId::TEMPORARY) {
+            own.database.get_or_insert_with(|| home.name.clone());
+        }
+        let path = column.domain.as_ref().map(|own| own.database.iter().chain([&own.name]));
+        let domain = path.map(|path| Vec::from_iter(path.map(|part| quoted(part))).into());
+        Ok(Self { domain, ..Self::null(Some(read_type(&column.type_sql())?)) })
     }
 
     pub(crate) fn is_null(&self) -> bool {
@@ -168,11 +183,7 @@ pub(crate) fn fields_of(rows: &RecordBatch, row: usize) -> Fields {
         };
         (
             field.name().clone(),
-            if row < values.len() {
-                Value { array: values.slice(row, 1), ty }
-            } else {
-                Value::null(ty)
-            },
+            if row < values.len() { Value::new(values.slice(row, 1), ty) } else { Value::null(ty) },
         )
     };
     rows.schema_ref().fields().iter().zip(rows.columns()).map(field).collect()

@@ -21,6 +21,7 @@ use crate::backups;
 use crate::ddl::{api_tokens, undecided};
 use crate::describe_rows::complete;
 use crate::supervision::Preparation;
+use crate::text_parameters::{cast_compared, text_type};
 use crate::transaction;
 use crate::{copy_into, explain, show};
 use runtime::database::threads::{caught, run_inline_first};
@@ -65,6 +66,7 @@ async fn prepare_text(
     if let Statement::Query(query) = &mut statement {
         cast_selected(query, oids);
     }
+    cast_compared(session, &mut statement, &Vec::from_iter(oids.iter().copied().map(text_type)));
     let prepare = |statement: Statement| {
         if !is_planned(&statement) {
             return caught(prepare_statement(session, statement, declared)).boxed();

@@ -42,9 +42,12 @@ pub(crate) async fn prepare(
 async fn describe(
     session: &Session,
     types: &[ast::DataType],
-    statement: Statement,
+    mut statement: Statement,
 ) -> Result<Prepared> {
-    let declared = types.iter().map(|sql_type| arrow_type(sql_type).map(Some));
+    crate::text_parameters::cast_compared(session, &mut statement, types);
+    // A `citext` gets the type of its place, because as a text it would make the case count.
+    let is_citext = |ty: &ast::DataType| ty.to_string().to_lowercase().ends_with("citext");
+    let declared = types.iter().map(|ty| (!is_citext(ty)).then(|| arrow_type(ty)).transpose());
     let declared = declared.collect::<Result<Vec<_>>>()?;
     let prepared = prepare::prepare_statement(session, statement, &declared).await?;
     Ok(planning::integers::described(prepared))

@@ -42,6 +42,7 @@ use values::error::{Error, Result};
 use crate::analyzer::{Analyzer, Nested};
 use crate::errors::refuse;
 use crate::expr::bare;
+use crate::expr::extension_types::check_equality;
 use crate::query::order::SortKey;
 use crate::templates::OWN;
 use crate::typed::{Origin, Typed};
@@ -213,6 +214,7 @@ impl Analyzer<'_> {
         given: Arguments,
         clauses: &Clauses,
     ) -> Result<Typed> {
+        check_equality(given.values.iter().filter(|_| clauses.is_distinct).map(|one| &one.ty))?;
         if let Some(value) = self.analytic_call(called, &given, clauses)? {
             return Ok(value);
         }

@@ -24,6 +24,11 @@ pub trait Catalog {
     /// Finds an enum, a domain or a composite type.
     fn user_type(&self, name: &[String]) -> Option<UserType>;
 
+    /// Returns the columns of an ordinary table or a hypertable, by the path of its [`Relation`].
+    fn columns(&self, _path: &[String]) -> Vec<model::ordinary::OrdinaryColumn> {
+        Vec::new()
+    }
+
     /// Returns the users' functions of a name, to be called in FROM or elsewhere.
     fn routines(&self, _name: &[String], _is_in_from: bool) -> Vec<Callable> {
         Vec::new()

@@ -273,7 +273,8 @@ impl Analyzer<'_> {
                     .filter(is_system)
                     .cloned();
                 self.reads_files |= ignores_case;
-                let entry = Entry { path, system_table, ..Entry::default() };
+                let entry =
+                    Entry { table_path: path.clone(), path, system_table, ..Entry::default() };
                 self.scan((name, rows), entry, (&key, ignores_case && self.folds_files), alias)
             }
         }

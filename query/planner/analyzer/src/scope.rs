@@ -34,6 +34,8 @@ pub(crate) struct Named {
 pub(crate) struct Entry {
     /// Its alias, or the parts of its full name; empty for a subquery without an alias.
     pub(crate) path: Vec<String>,
+    /// The parts of its full name, if it is a table.
+    pub(crate) table_path: Vec<String>,
     pub(crate) columns: Vec<Named>,
     /// Its primary key, which makes its other columns one value for each group.
     pub(crate) key: Vec<Column>,

@@ -141,7 +141,10 @@ impl<'a> Relations<'a> {
             return Ok(Arc::clone(found));
         }
         let ([tenant, database, name], reader) = key.clone();
-        let database = catalog::read_by(self.database(&tenant, &database)?, reader);
+        let mut database = catalog::read_by(self.database(&tenant, &database)?, reader);
+        if reader.is_some() && self.report.is_none() && self.session.is_postgres_mode() {
+            database = catalog::confined(database);
+        }
         if !database.table_exist(&name) {
             let names = database.table_names();
             let hint = self.session.hint_of_missing(&name, names.iter().map(String::as_str));
@@ -311,6 +314,11 @@ impl Catalog for Relations<'_> {
                 all.next().filter(|_| name.len() == 1 && all.next().is_none())
             },
         )
+    }
+
+    fn columns(&self, path: &[String]) -> Vec<model::ordinary::OrdinaryColumn> {
+        let table = self.session.relation_named(path);
+        table.and_then(|table| Some(table.definition()?.columns.clone())).unwrap_or_default()
     }
 
     fn routines(&self, name: &[String], is_in_from: bool) -> Vec<Callable> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray, ListArray, RecordBatch, StringArray};
 use datafusion::arrow::datatypes::{DataType, Field};
-use model::sqlstate::INVALID_PARAMETER_VALUE;
+use model::sqlstate::{INVALID_PARAMETER_VALUE, STRING_DATA_RIGHT_TRUNCATION};
 use unicode_normalization::UnicodeNormalization;
 use values::error::{Error, Result};
 use values::quoting::truncated;
@@ -15,10 +15,17 @@ use crate::functions::size_limits::check;
 
 /// Fills a string up with blanks to a number of characters.
 pub const PADDED: &str = "__padded";
+/// Refuses a string that has more than blanks beyond a length. Its last argument names the type.
+pub const FITTED: &str = "__fitted";
 /// Truncates a string as the type `name` does.
 pub const NAME: &str = "__name";
 
-pub(super) static ALL: [Definition; 4] = [
+pub(super) static ALL: [Definition; 5] = [
+    Definition {
+        name: FITTED,
+        takes: Takes::Types(&[DataType::Utf8, DataType::Int64, DataType::Utf8], 3),
+        make: Make::Text(fitted),
+    },
     Definition {
         name: PADDED,
         takes: Takes::Types(&[DataType::Utf8, DataType::Int64], 2),
@@ -66,6 +73,15 @@ fn trimmed(values: &ArrayRef) -> ArrayRef {
     }
     let Some(texts) = values.as_string_opt::<i32>() else { return Arc::clone(values) };
     Arc::new(texts.iter().map(|text| Some(text?.trim_end_matches(' '))).collect::<StringArray>())
+}
+
+fn fitted(row: &Row<'_>) -> Result<Option<String>> {
+    let (text, length) = (row.text(0), row.whole(1).unwrap_or_default());
+    if text.trim_end_matches(' ').chars().count() as i64 > length {
+        let message = format!("value too long for type {}({length})", row.text(2));
+        return Err(Error::new(STRING_DATA_RIGHT_TRUNCATION, message));
+    }
+    Ok(Some(text.to_owned()))
 }
 
 fn padded(row: &Row<'_>) -> Result<Option<String>> {

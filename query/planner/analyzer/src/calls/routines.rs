@@ -8,7 +8,9 @@ use model::sqlstate::{
     AMBIGUOUS_COLUMN, AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION, WRONG_OBJECT_TYPE,
 };
 use sql::ast::parts;
-use sql::statement::routines::{CALLED, POLYMORPHIC, UNLESS_COLUMN, VARIABLE, read_type};
+use sql::statement::routines::{
+    CALLED, POLYMORPHIC, UNLESS_COLUMN, VARIABLE, check_default, read_type,
+};
 use sql::timescale_functions::{Declared, PROVIDED};
 use sql::written::read_expression;
 use typing::common_type;
@@ -17,11 +19,12 @@ use values::pg_type as pg;
 
 use super::name_and_value;
 use super::timescale::Place;
-use crate::analyzer::{Analyzer, Nested};
+use crate::analyzer::{Analyzer, Context, Nested};
 use crate::catalog::{Callable, Resolved};
 use crate::errors::refuse;
 use crate::expr::records::only_if;
 use crate::query::{Rows, project};
+use crate::scope::{Clause, Level};
 use crate::typed::Typed;
 
 /// An argument, with its name if one is written.
@@ -247,7 +250,7 @@ impl Analyzer<'_> {
             let value = match given_for(&given, at, &input.name) {
                 Some(value) => value.clone(),
                 None => self.nested(Nested::Views, |own| {
-                    own.expr(&read_expression(input.default.as_deref().unwrap_or("NULL"))?)
+                    own.default_argument(input.default.as_deref().unwrap_or("NULL"))
                 })?,
             };
             arguments.push(match chosen.row_types.get(&input.type_name) {
@@ -256,11 +259,27 @@ impl Analyzer<'_> {
                     self.as_row_of(record, columns)?.expr
                 }
                 Some(columns) => self.as_row_of(value, columns)?.expr,
+                None if self.user_type_named(&read_type(&input.type_name)?).is_some() => {
+                    self.assigned(value, &read_type(&input.type_name)?)?.expr
+                }
                 None => self.cast(value, &read_type(&input.type_name)?)?.expr,
             });
         }
         let call = chosen.function.call(arguments);
         Ok((chosen, call))
+    }
+
+    /// Analyzes a default. It becomes a part of the caller's query, so in PostgreSQL mode it sees
+    /// neither tables nor that query's columns.
+    fn default_argument(&mut self, text: &str) -> Result<Typed> {
+        let tree = read_expression(text)?;
+        if !self.catalog.is_postgres_mode() {
+            return self.expr(&tree);
+        }
+        check_default(&tree)?;
+        let (dialect, reader) = (self.context.dialect, self.context.reader);
+        let levels = vec![Level::empty(Clause::Where)];
+        self.apart(Context { dialect, reader, levels, ..Context::default() }, |own| own.expr(&tree))
     }
 
     /// Gives the fields of a record the types of a table's columns.
@@ -270,7 +289,7 @@ impl Analyzer<'_> {
         }
         let mut fields = Vec::new();
         for ((_, field), (name, ty)) in self.named_fields(&record)?.into_iter().zip(columns) {
-            fields.push((name.clone(), self.cast(field, &read_type(ty)?)?));
+            fields.push((name.clone(), self.assigned(field, &read_type(ty)?)?));
         }
         Ok(only_if(record.expr.is_not_null(), self.record(fields)?))
     }

@@ -202,6 +202,15 @@ impl Analyzer<'_> {
         {
             return Err(no_cast(&value.ty, &target.ty));
         }
+        // The elements of `ARRAY[…]` were cast already.
+        if !self.declared_fields(&target.ty).is_empty()
+            && value.ty.fields != target.ty.fields
+            && !value.is_null()
+        {
+            let texts = self.usual(pg::TEXT).array();
+            let array = if value.ty.is_array() { value } else { self.convert(value, &texts)? };
+            return self.each_element(array, &|own, one| own.cast_to(one, &element));
+        }
         // `int[][]` is the type `int[]`: a text has its own dimensions.
         let mut ty =
             if value.ty.form.is_string() { element.ty.clone().array() } else { target.ty.clone() };
@@ -243,6 +252,9 @@ impl Analyzer<'_> {
     }
 
     fn cast_to_scalar(&mut self, mut value: Typed, target: &Target) -> Result<Typed> {
+        if let Some(record) = self.cast_to_record(&value, &target.ty)? {
+            return Ok(record);
+        }
         let mut ty = self.wide_enough(target.ty.clone(), &value);
         let is_column = matches!(value.expr, Expr::Column(_));
         match (&ty.form, target.modifier) {

@@ -14,6 +14,7 @@ use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
+use super::extension_types::{check_equality, check_order};
 use super::keys::key_of;
 use super::literals::{decimal, double};
 use super::rows::{is_row, row_operands};
@@ -208,7 +209,7 @@ impl Analyzer<'_> {
         let values = self.with_addresses(values)?;
         let values = self.with_extension_type(values)?;
         if !is_equality {
-            super::extension_types::check_order(&values)?;
+            check_order(&values)?;
         }
         if !is_equality && values.iter().all(|value| value.ty.is_ip()) {
             return values.into_iter().map(|value| self.address_key(value)).collect();
@@ -220,9 +221,12 @@ impl Analyzer<'_> {
             return Ok(values);
         }
         let values = self.with_tids(values)?;
-        if values.iter().all(|value| {
-            self.has_nested_keys(&value.ty) && value.ty.dimensions() == values[0].ty.dimensions()
-        }) {
+        if values.iter().any(|value| self.has_nested_keys(&value.ty))
+            && values.iter().all(|value| {
+                (self.has_nested_keys(&value.ty) || value.ty.is(typing::RECORD))
+                    && value.ty.dimensions() == values[0].ty.dimensions()
+            })
+        {
             let (values, _) = self.unify(values, super::Choice::List("compared"))?;
             return Ok(values.into_iter().map(key_of).collect());
         }
@@ -346,6 +350,7 @@ impl Analyzer<'_> {
 
     /// Returns a value whose bytes are equal where the given ones are equal.
     pub(crate) fn equality_key(&self, value: Typed) -> Result<Typed> {
+        check_equality([&value.ty])?;
         match value.ty.form {
             DataType::Interval(_) => {
                 Ok(Typed::of_form(length_of(value.expr), DataType::Decimal128(38, 0)))
@@ -376,6 +381,7 @@ impl Analyzer<'_> {
     }
 
     pub(crate) fn typed_sort_key(&mut self, value: Typed) -> Result<Typed> {
+        check_equality([&value.ty])?;
         match value.ty.labels.clone().filter(|_| !value.ty.is_array()) {
             Some(definition) => {
                 self.implementation(enums::RANK, vec![value, Typed::literal(&*definition)])

@@ -96,10 +96,10 @@ impl Analyzer<'_> {
             return Ok(number);
         }
         if to.fields.is_some() && value.ty.oid() == typing::RECORD && !to.is_array() {
-            return self.convert_record(value, to);
+            return self.convert_record(value, to, &[]);
         }
         if to.fields.is_some() && value.ty.form.is_string() && !to.is_array() {
-            return self.record_input(value, to);
+            return self.record_input(value, to, &[]);
         }
         if value.ty.form.is_string()
             && to.is_array()

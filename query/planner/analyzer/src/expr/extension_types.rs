@@ -1,6 +1,7 @@
 //! Casts, operators and comparisons of the types of extensions, and of those that are held like them.
 
 use model::extension_type::{ExtensionType, ShapeModifier};
+use model::sqlstate::UNDEFINED_FUNCTION;
 use typing::SqlType;
 use values::error::{Error, Result};
 use values::pg_type::{self as pg, GEOGRAPHY, GEOMETRY, LTREE};
@@ -14,6 +15,13 @@ use crate::typed::Typed;
 fn is_of_extension(ty: &SqlType) -> bool {
     // A `citext` has the casts and the operators of a text.
     ty.extension_type().is_some() && !ty.is_array() && ty.base != pg::CITEXT
+}
+
+/// Refuses to group, sort or tell apart the values of a type that has no equality.
+pub(crate) fn check_equality<'t>(types: impl IntoIterator<Item = &'t SqlType>) -> Result<()> {
+    let Some(ty) = types.into_iter().find(|ty| ty.base == pg::POINT) else { return Ok(()) };
+    let message = format!("could not identify an equality operator for type {}", ty.name());
+    Err(Error::new(UNDEFINED_FUNCTION, message).hint("use its coordinates, or cast it to text"))
 }
 
 /// Refuses `<` and its like for those of these types that have no order.
@@ -150,9 +158,11 @@ impl Analyzer<'_> {
         let Some(common) = types.max_by_key(|ty| ty.is(GEOGRAPHY)) else {
             return Ok(values);
         };
+        let is_untyped =
+            |one: &Typed| one.is_parameter() && (one.ty.is_unknown() || one.ty.is_array());
         // Beside another type of strings, the case of a `citext` counts.
         let is_mixed = common.is(pg::CITEXT)
-            && values.iter().any(|one| one.ty.base != pg::CITEXT && !one.is_parameter());
+            && values.iter().any(|one| one.ty.base != pg::CITEXT && !is_untyped(one));
         let common = if is_mixed { self.usual(pg::TEXT) } else { common };
         let convert = |value: Typed| match value.ty.base == common.base {
             true => Ok(value),

@@ -141,7 +141,7 @@ impl Analyzer<'_> {
                     .cast_to(&ty.form)?,
             ),
             DataType::Struct(_) if ty.fields.is_some() => {
-                self.record_input(Typed::literal(text), ty)
+                self.record_input(Typed::literal(text), ty, &[])
             }
             DataType::Struct(_) => Err(Error::unsupported("input of anonymous composite types")),
             form => of_type(ScalarValue::from(text).cast_to(form).map_err(|_| invalid(text, ty))?),

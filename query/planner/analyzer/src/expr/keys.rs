@@ -60,7 +60,7 @@ impl Analyzer<'_> {
             DataType::Utf8 if values::address::is_ip(ty.base) || keyed_extension(ty).is_some() => {
                 true
             }
-            DataType::Struct(_) if has_keyed_extension(ty) => true,
+            DataType::Struct(_) if ty.fields.is_some() => true,
             DataType::Utf8 | DataType::Struct(_) => {
                 self.is_postgresql() && matches!(ty.base, pg::BPCHAR | pg::JSONB | ENUM | RECORD)
             }

@@ -4,6 +4,7 @@ use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::logical_expr::{Case, Expr};
 use expressions::functions::json;
 use expressions::functions::record_input::RECORD_FIELDS;
+use model::ordinary::OrdinaryColumn;
 use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 use values::named::{TEXT, VALUE};
@@ -48,7 +49,7 @@ impl Analyzer<'_> {
     /// Returns the type of the rows of a table, if the session may read one of that name.
     pub(super) fn row_type(&mut self, path: &[String]) -> Option<SqlType> {
         let name: Vec<_> = path.iter().map(|part| sql::ast::quoted(part)).collect();
-        let Relation::Table { rows, .. } =
+        let Relation::Table { rows, path, .. } =
             self.catalog.relation(&name, self.context.reader).ok()?
         else {
             return None;
@@ -59,17 +60,37 @@ impl Analyzer<'_> {
             .fields()
             .iter()
             .filter(|field| !super::rows::HIDDEN.contains(&field.name().as_str()));
-        Some(record_type(
+        let ty = record_type(
             columns
                 .map(|field| {
                     (field.name().clone(), SqlType::of_column(field, self.context.dialect))
                 })
                 .collect(),
-        ))
+        );
+        self.note_row_type(&ty, &path);
+        Some(ty)
+    }
+
+    /// Casts a record or its text to a type whose columns restrict their values; `None` for any other cast.
+    pub(super) fn cast_to_record(&mut self, value: &Typed, to: &SqlType) -> Result<Option<Typed>> {
+        let columns = self.declared_fields(to);
+        if columns.is_empty() || value.is_null() {
+            return Ok(None);
+        }
+        let value = self.infer(value.clone(), to);
+        if value.ty.is(typing::RECORD) {
+            return self.convert_record(value, to, &columns).map(Some);
+        }
+        value.ty.form.is_string().then(|| self.record_input(value, to, &columns)).transpose()
     }
 
     /// Converts a record field by field. Arrow would match the fields by their names.
-    pub(super) fn convert_record(&mut self, record: Typed, to: &SqlType) -> Result<Typed> {
+    pub(super) fn convert_record(
+        &mut self,
+        record: Typed,
+        to: &SqlType,
+        columns: &[OrdinaryColumn],
+    ) -> Result<Typed> {
         let (own, wanted) = (self.fields_of(&record)?, to.record_fields().unwrap_or_default());
         if own.len() != wanted.len() {
             return Err(
@@ -80,6 +101,7 @@ impl Analyzer<'_> {
             return Typed::null_of(to.clone());
         }
         if record.ty.form == to.form
+            && columns.is_empty()
             && own
                 .iter()
                 .zip(&wanted)
@@ -87,11 +109,12 @@ impl Analyzer<'_> {
         {
             return Ok(record.with_type(to.clone()));
         }
-        let fields = own
-            .into_iter()
-            .zip(wanted)
-            .map(|(field, (name, ty))| Ok((name, self.convert_exactly(field, &ty)?)));
-        let fields = fields.collect::<Result<_>>()?;
+        let mut fields = Vec::new();
+        for (field, (name, ty)) in own.into_iter().zip(wanted) {
+            let column = columns.get(fields.len());
+            let value = self.as_field(field, &ty, column)?;
+            fields.push((name, self.within_column(value, column)?));
+        }
         let converted = self.record(fields)?.with_type(to.clone());
         let is_written =
             matches!(&record.expr, Expr::ScalarFunction(call) if call.name() == "named_struct");
@@ -99,16 +122,21 @@ impl Analyzer<'_> {
     }
 
     /// Reads the text of a record.
-    pub(super) fn record_input(&mut self, text: Typed, to: &SqlType) -> Result<Typed> {
+    pub(super) fn record_input(
+        &mut self,
+        text: Typed,
+        to: &SqlType,
+        columns: &[OrdinaryColumn],
+    ) -> Result<Typed> {
         let (wanted, mut fields) = (to.record_fields().unwrap_or_default(), Vec::new());
         let texts =
             self.implementation(RECORD_FIELDS, vec![text, Typed::literal(wanted.len() as i64)])?;
         for ((name, ty), at) in wanted.into_iter().zip(1_i64..) {
             let place = vec![self.copy(&texts)?, Typed::literal(at)];
-            fields.push((
-                name,
-                self.convert_exactly(self.implementation("array_element", place)?, &ty)?,
-            ));
+            let column = columns.get(fields.len());
+            let value =
+                self.field_input(self.implementation("array_element", place)?, &ty, column)?;
+            fields.push((name, self.within_column(value, column)?));
         }
         Ok(only_if(texts.expr.is_not_null(), self.record(fields)?.with_type(to.clone())))
     }
@@ -160,8 +188,9 @@ impl Analyzer<'_> {
             document = self.function(&format!("{prefix}_array_elements"), vec![document])?;
         }
         let mut fields = self.named_fields(base)?;
-        for ((name, field), (_, declared)) in
-            fields.iter_mut().zip(base.ty.record_fields().unwrap_or_default())
+        let columns = self.declared_fields(&base.ty);
+        for (at, ((name, field), (_, declared))) in
+            fields.iter_mut().zip(base.ty.record_fields().unwrap_or_default()).enumerate()
         {
             let reader = match &field.ty {
                 ty if ty.base == typing::RECORD => {
@@ -174,8 +203,11 @@ impl Analyzer<'_> {
                 _ => json::RECORD_TEXT,
             };
             let place = vec![self.copy(&document)?, Typed::literal(name.as_str())];
-            let read =
-                self.convert_exactly(self.implementation(reader, place.clone())?, &declared)?;
+            let read = self.field_input(
+                self.implementation(reader, place.clone())?,
+                &declared,
+                columns.get(at),
+            )?;
             let read = self.padded(read)?.expr;
             field.expr = if base.is_null() {
                 read
@@ -189,6 +221,14 @@ impl Analyzer<'_> {
                     Some(Box::new(field.expr.clone())),
                 ))
             };
+            if columns.get(at).is_some_and(|column| column.domain.is_some()) {
+                let has_row = self
+                    .copy(base)?
+                    .expr
+                    .is_not_null()
+                    .or(self.copy(&document)?.expr.is_not_null());
+                *field = only_if(has_row, self.within_column(field.clone(), columns.get(at))?);
+            }
         }
         Ok(fields)
     }

@@ -121,7 +121,7 @@ impl Analyzer<'_> {
         prepare: fn(&mut Self, Typed) -> Result<Typed>,
     ) -> Result<Typed> {
         let (up, entry) = self.required_entry(name)?;
-
+        let table_path = entry.table_path.clone();
         let mut columns = self.values_of(entry, up);
         if entry.is_scalar {
             return Ok(columns.swap_remove(0).1);
@@ -147,6 +147,9 @@ impl Analyzer<'_> {
             .map(|(name, value)| Ok((name, prepare(self, value)?)))
             .collect::<Result<_>>()?;
         let mut row = self.record(fields)?;
+        if !table_path.is_empty() {
+            self.note_row_type(&row.ty, &table_path);
+        }
         if let Some(found) = balanced(found, Expr::or) {
             row = super::records::only_if(found, row);
         }

@@ -39,6 +39,7 @@ impl Analyzer<'_> {
         let field =
             |one: &OrdinaryColumn| Ok((one.name.clone(), self.field_type(&one.column_type)?));
         let ty = record_type(fields.iter().map(field).collect::<Result<_>>()?);
+        self.declared_fields.borrow_mut().add(&ty, fields);
         let mut known = self.composites.borrow_mut();
         if known.iter().all(|(other, _)| other != own) {
             known.push((own.clone(), ty.clone()));
@@ -98,7 +99,6 @@ impl Analyzer<'_> {
         }
         let Some(domain) = self.user_type_named(written) else { return Ok(None) };
         let Some((column, _)) = domain.domain() else { return Ok(None) };
-        self.is_specific = true;
         let mut column = column.clone();
         if let ast::DataType::Custom(name, _) = written
             && let [.., schema, _] = sql::ast::parts(name)?.as_slice()
@@ -107,15 +107,21 @@ impl Analyzer<'_> {
         }
         let base = read_type(&column.type_sql())?;
         let value = self.nested(Nested::Views, |own| cast(own, &base))?;
+        self.checked_once(value, &domain).map(Some)
+    }
+
+    /// Checks a value of the base type of a domain, without computing a volatile one twice.
+    pub(super) fn checked_once(&mut self, value: Typed, domain: &UserType) -> Result<Typed> {
+        self.is_specific = true;
         if !value.expr.is_volatile() || value.ty.form.is_nested() {
-            return self.within_domain(value, &domain).map(Some);
+            return self.within_domain(value, domain);
         }
         // As the element of an array, it is computed once.
         let ty = value.ty.clone().array();
         let array = self.implementation("array_repeat", vec![value, Typed::literal(1_i64)])?;
         let checked =
-            self.each_element(array.with_type(ty), &|own, one| own.within_domain(one, &domain))?;
-        self.expand("$1[1]", vec![checked]).map(Some)
+            self.each_element(array.with_type(ty), &|own, one| own.within_domain(one, domain))?;
+        self.expand("$1[1]", vec![checked])
     }
 
     fn within_domain(&mut self, value: Typed, domain: &UserType) -> Result<Typed> {
@@ -151,7 +157,7 @@ impl Analyzer<'_> {
         if let Some(own) = composite_of(field) {
             let ty = self.of_user_type(&own)?;
             let mut record =
-                self.each_element(named.value(), &|own, text| own.record_input(text, &ty))?;
+                self.each_element(named.value(), &|own, text| own.record_input(text, &ty, &[]))?;
             record.ty = SqlType { form: with_elements(&named.ty, &ty.form), ..ty };
             self.stored_records.insert(named.column.clone(), record);
         }

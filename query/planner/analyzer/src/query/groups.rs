@@ -27,6 +27,7 @@ use crate::analyzer::{Analyzer, UniqueNames};
 use crate::catalog::{Mention, Resolved};
 use crate::errors::{INVALID_RECURSION, Located};
 use crate::expr::bare;
+use crate::expr::extension_types::check_equality;
 use crate::scope::{Clause, Scope, means, outer_columns, subquery_of};
 
 /// The most grouping sets of a query, as in PostgreSQL.
@@ -450,6 +451,7 @@ impl Analyzer<'_> {
             Some(at) => items[at].value.clone(),
             None => self.expr(tree)?,
         };
+        check_equality([&ty])?;
         if let Some(function) = self.keyed_type(&ty) {
             self.keyed_types.insert(key.clone(), function);
         }

@@ -23,6 +23,7 @@ use crate::analyzer::Analyzer;
 use crate::calls::sets::has_set;
 use crate::errors::{Located, refuse, wrong_argument};
 use crate::expr::bare;
+use crate::expr::extension_types::check_equality;
 use crate::expr::numerics::keyed;
 use crate::scope::{Clause, Entry, Level, Scope, means, subquery_of};
 use crate::typed::Typed;
@@ -202,6 +203,7 @@ impl Analyzer<'_> {
         self.level()?.prefers_aliases = false;
         for tree in on {
             let (value, item) = self.sorted_value(&block.items, tree, "DISTINCT ON")?;
+            check_equality([&value.ty])?;
             block.distinct_on.push(Sorting {
                 key: SortKey { value, is_ascending: true, has_nulls_first: false },
                 item,
@@ -273,6 +275,7 @@ impl Analyzer<'_> {
         block: Block<'_>,
         is_distinct: bool,
     ) -> Result<LogicalPlan> {
+        check_equality(block.items.iter().filter(|_| is_distinct).map(|item| &item.value.ty))?;
         let width = block.items.len();
         let functions: Vec<_> =
             block.items.iter().map(|item| self.keyed_type(&item.value.ty)).collect();

@@ -16,6 +16,7 @@ use super::{Output, Rows, extended};
 use crate::analyzer::Analyzer;
 use crate::errors::refuse;
 use crate::expr::Choice;
+use crate::expr::extension_types::check_equality;
 use crate::typed::Typed;
 
 /// Returns the columns of some rows as values. A literal without a type stands there as it is.
@@ -129,6 +130,8 @@ impl Analyzer<'_> {
             }
             _ => self.plan_names(&columns),
         };
+        let compares = op != SetOperator::Union || !is_all;
+        check_equality(columns.iter().filter(|_| compares).map(|column| &column.ty))?;
         let [mut first, second] = sides;
         let functions: Vec<_> = columns.iter().map(|column| self.keyed_type(&column.ty)).collect();
         let right = renamed(right.plan, second, &own)?;

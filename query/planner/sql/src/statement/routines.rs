@@ -1,5 +1,7 @@
 //! Statements about users' functions, triggers and extensions, as parsed.
 
+use std::ops::ControlFlow;
+
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use model::routine::{Routine, Trigger};
@@ -187,4 +189,21 @@ pub fn read_type(name: &str) -> Result<ast::DataType> {
     parser
         .and_then(|mut parser| parser.parse_data_type())
         .map_err(|error| Error::parser(&error, ""))
+}
+
+/// Checks the default of an argument as PostgreSQL does.
+///
+/// # Errors
+/// 0A000 if it has a subquery.
+pub fn check_default(default: &ast::Expr) -> Result<()> {
+    struct Queries;
+    impl ast::Visitor for Queries {
+        type Break = Error;
+
+        fn pre_visit_query(&mut self, _: &ast::Query) -> ControlFlow<Error> {
+            let error = Error::unsupported("a subquery in the default of an argument");
+            ControlFlow::Break(error.hint("move it into a function"))
+        }
+    }
+    crate::visit::visit(default, &mut Queries).break_value().map_or(Ok(()), Err)
 }
