@@ -94,6 +94,8 @@ impl Timetable {
                 retry: None,
             });
             entry.schedule = Arc::clone(schedule);
+            // An archive takes the first backup of its schedule, and records that itself.
+            entry.progress.succeeded = entry.progress.succeeded.or(schedule.progress.succeeded);
             if entry.is_job() {
                 entry.progress.clone_from(&schedule.progress);
             }

@@ -53,6 +53,8 @@ pub(crate) struct Node {
     /// The task of `health`, which is among `tasks`.
     monitor: AbortHandle,
     status_addr: Option<SocketAddr>,
+    /// The options of psql that name the first user and its database.
+    login: String,
     shutdown_timeout: Duration,
     /// The status port, the monitor, and the renewal of the certificate.
     tasks: JoinSet<()>,
@@ -138,6 +140,7 @@ impl Node {
             None => None,
         };
         health.set_starting("asking the other nodes what it has missed");
+        let login = first_login(&database.catalog());
         let monitor = tasks.spawn(Arc::clone(&health).monitor(database));
         Ok(Self {
             membership,
@@ -148,6 +151,7 @@ impl Node {
             health,
             monitor,
             status_addr,
+            login,
             shutdown_timeout: Duration::from_secs(config.shutdown.seconds.into()),
             tasks,
             _lock: lock,
@@ -177,7 +181,7 @@ impl Node {
             if let Some(addr) = front.telnet_addr {
                 lines.push(format!("OpenTSDB's lines are taken on {addr}"));
             }
-            lines.push(format!("Ready. Connect with:  psql -h {host} -p {port} -U root -d cnosdb"));
+            lines.push(format!("Ready. Connect with:  psql -h {host} -p {port} {}", self.login));
         } else {
             lines.push("Ready. This node serves no clients.".to_owned());
         }
@@ -548,6 +552,16 @@ fn cluster_config(
             },
         },
     }
+}
+
+/// Returns the options of psql for the founder of PostgreSQL mode, or else for `root`.
+fn first_login(catalog: &meta::Catalog) -> String {
+    let founded = catalog.tenants().find_map(|tenant| {
+        let founder = catalog.user_by_id(tenant.postgres.as_ref()?.founder?)?;
+        Some((founder.name.as_str(), tenant.name.as_str()))
+    });
+    let (user, database) = founded.unwrap_or((meta::FIRST_USER, meta::FIRST_TENANT));
+    format!("-U {user} -d {database}")
 }
 
 fn refuse_directory_of_postgresql(disk: &dyn Disk, directory: &Path) -> Result<(), String> {

@@ -11,6 +11,7 @@ import sys
 import unittest
 
 import node
+import psycopg
 import requests
 from pods import PodTest, eventually, main, start
 
@@ -125,6 +126,15 @@ class Statements(OneNode):
         self.assertEqual(one(self.db, "SELECT value FROM usage_schema.coord_rows_in WHERE database = 'd'"), 3001)
         inserted = self.db.execute("SELECT relname, n_tup_ins FROM pg_stat_user_tables").fetchall()
         self.assertEqual(dict(inserted), {"m": 2, "cpu": 3001})
+
+    def test_lines_that_a_rate_refuses_are_not_counted(self):
+        self.db.execute("ALTER TENANT cnosdb SET coord_data_in remote_max = 1 remote_refill = 1 remote_interval = 3600000")
+        stored = sum(requests.post(f"{self.node.http}/write?db=public", "m v=1 1").ok for _ in range(3))
+        self.assertLess(stored, 3)
+        self.assertEqual(one(self.db, "SELECT n_tup_ins FROM pg_stat_user_tables"), stored)
+
+    def test_the_name_of_the_tenant_as_a_database_gets_a_hint(self):
+        self.assertRaisesRegex(psycopg.Error, 'is the tenant.*"public"', self.db.execute, "ALTER DATABASE cnosdb SET TTL '1d'")
 
     def test_the_history_survives_a_restart_without_secrets(self):
         self.db.execute("SELECT 'fast'")

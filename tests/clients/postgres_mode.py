@@ -160,6 +160,7 @@ class Databases(WithApplication):
         for statement in "ALTER SCHEMA public SET TTL '10d'", "DELETE FROM devices WHERE id = 'a'":
             self.app.execute(statement)
         self.assertEqual(outcome(self.app, "ALTER SCHEMA public SET TTL 'INF'"), "23503")
+        self.assertEqual(outcome(self.app, "SELECT ttl FROM information_schema.databases"), [("10d",)])
 
     def test_no_backup_is_taken_of_partitions_without_their_rows(self):
         self.app.execute("CREATE TABLE t (k int) PARTITION BY LIST (k); CREATE SCHEMA s")
@@ -336,6 +337,21 @@ class Roles(WithApplication):
                 self.assertEqual(outcome(db, text), "42501", text)
         root.execute("ALTER ROLE chief NOSUPERUSER")
         self.assertEqual(outcome(chief, "DROP DATABASE more"), "42501")
+
+    def test_the_view_or_default_of_a_customer_shows_an_administrator_no_other_tenant(self):
+        root = self.connect("root")
+        root.execute("CREATE TENANT gone; DROP TENANT gone AFTER '1d'")
+        self.app.execute("CREATE VIEW dropped AS SELECT name FROM information_schema.resource_status")
+        self.assertEqual(outcome(root, "SELECT name FROM information_schema.resource_status"), [("gone",)])
+        self.assertEqual(outcome(root, "TABLE dropped"), [])
+        names = "SELECT max(user_name) FROM cluster_schema.users"
+        root.execute(f"CREATE VIEW v AS {names}; ALTER VIEW v OWNER TO app")
+        self.app.execute(f"CREATE FUNCTION f() RETURNS text LANGUAGE sql AS '{names}'")
+        self.assertEqual([outcome(root, query) for query in ("TABLE v", "SELECT f()")], ["42501"] * 2)
+        with_default = "CREATE FUNCTION g(s text DEFAULT ({})) RETURNS text LANGUAGE sql AS 'SELECT s'"
+        self.assertEqual(outcome(self.app, with_default.format(names)), "0A000")
+        self.app.execute(with_default.format("user_name"))
+        self.assertEqual(outcome(root, "SELECT g() FROM cluster_schema.users"), "42703")
 
     def test_http_has_the_same_privileges(self):
         def write(status, user, line):
@@ -572,7 +588,7 @@ class Container(unittest.TestCase):
         for _ in range(2):
             with subprocess.Popen(HERE / "../../packaging/container-start.sh", env=environment, stdout=subprocess.PIPE, text=True) as server:
                 try:
-                    next(line for line in server.stdout if line.startswith("Ready"))
+                    self.assertIn("-U app -d postgres", next(line for line in server.stdout if line.startswith("Ready")))
                     with psycopg.connect(f"postgresql://app:secret@127.0.0.1:{port}/shop") as db:
                         self.assertEqual(outcome(db, "SELECT n FROM t ORDER BY n"), [(1,), (2,)])
                 finally:

@@ -124,6 +124,7 @@ class Recovery(LogTest):
         run(db, ["CREATE TABLE secret_table (v BIGINT, TAGS(k))"])
         self.refused(db, "BACKUP ALL TO 'archive' EVERY '1 day' LOG '1 hour'", "22023")
         archive(db, ARCHIVE.replace("ALL", "DATABASE d"))
+        eventually(lambda: bool(rows(db, "SHOW SCHEDULES")[0]["last_run"]))
         ann = pod.connect(user="ann", password="long-enough")
         denied = [ARCHIVE, FOLLOW, "SHOW RESTORE POINTS FROM 'archive'", "RESTORE TABLE d.m AS d.n FROM 'archive' TO LATEST"]
         for statement in *denied, "ALTER SYSTEM DEMOTE", "ALTER SYSTEM PROMOTE FORCE", "SELECT pg_promote()":

@@ -11,6 +11,7 @@ import { stepsOf } from "../web/result/plan";
 import { extentOf, pointsOf } from "../web/result/points";
 import { chartDataOf } from "../web/result/series";
 import { delimited, jsonObjects } from "../web/text/delimited";
+import { retention } from "../web/text/format";
 import { influxqlTokens, spanOf, sqlTokens, statementAt } from "../web/text/tokens";
 import { expandMacros } from "../web/time/macros";
 import { instantOf, timestampText } from "../web/time/zone";
@@ -192,4 +193,9 @@ test("a replica set without a majority is told apart from one that lacks a repli
     ["2 no majority", "1 degraded", "3 whole"],
   );
   assert.equal(problemsOf(nodes, sets, []).length, 3);
+});
+
+test("a TTL of whole days is shown in days", () => {
+  const described = ["11months 30days 3h 50m 24s", "1d", "1day 1440ms", "INF"];
+  assert.deepEqual(described.map(retention), ["365 days", "1 day", "1day 1440ms", "for ever"]);
 });

@@ -10,7 +10,8 @@ use blob_store::NamedStore;
 use cluster::{ChangeLog, CutStream};
 use futures::future::BoxFuture;
 use meta::{
-    Command, NewReader, PrimaryJournal, Reader, ReaderName, ReaderState, ReaderUpdate, RoleCommand,
+    Command, NewReader, PrimaryJournal, Progress, Reader, ReaderName, ReaderState, ReaderUpdate,
+    RoleCommand, ScheduleKind,
 };
 use model::DatabaseId;
 use serde::{Deserialize, Serialize};
@@ -376,7 +377,25 @@ impl Writer<'_> {
             patience: BACKUP_PAUSE,
             archive: Some(reader),
         };
-        take(self.job, &log.store, &wanted).await.map(drop)
+        let list = take(self.job, &log.store, &wanted).await?;
+        self.record_first_run(list.time_ns).await;
+        Ok(())
+    }
+
+    /// Lets a schedule that has not run yet show the backup that was taken in its name.
+    async fn record_first_run(&self, time_ns: i64) {
+        let catalog = self.job.meta.catalog();
+        let found = catalog.schedules().find(|one| {
+            let own = &one.definition;
+            (own.kind, own.database) == (ScheduleKind::Backup, self.archive.database)
+                && own.name == self.archive.reader.name
+        });
+        let Some(schedule) = found.filter(|one| one.progress.succeeded.is_none()) else { return };
+        let progress = Progress { succeeded: Some(time_ns), ..schedule.progress.clone() };
+        let record = Command::RecordProgress(vec![(schedule.id, progress)]);
+        if let Err(error) = self.job.meta.submit(&record).await {
+            tracing::debug!(%error, "SHOW SCHEDULES does not show the first backup");
+        }
     }
 }
 

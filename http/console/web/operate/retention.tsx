@@ -3,6 +3,7 @@
 import type { JSX } from "preact";
 import type { NamedRow } from "../api/result";
 import { rights } from "../app/session";
+import { retention } from "../text/format";
 import { literal, name } from "../text/quote";
 import { Button, Page } from "../ui/parts";
 import { type Field, openForm } from "../ui/statement_form";
@@ -81,7 +82,7 @@ export function RetentionScreen(): JSX.Element {
         statement="SELECT database_name, ttl, downsample, shard, replica FROM information_schema.databases ORDER BY 1"
         columns={[
           { name: "database_name", title: "Database" },
-          { name: "ttl", title: "Rows are kept", show: (ttl) => (ttl === "INF" ? "for ever" : ttl) },
+          { name: "ttl", title: "Rows are kept", show: retention },
           { name: "downsample" },
           { name: "shard", title: "Shards" },
           { name: "replica", title: "Replicas" },

@@ -8,7 +8,7 @@ import { rights } from "../app/session";
 import { runTab } from "../query/runs";
 import { openQuery } from "../query/tabs";
 import { Grid } from "../result/grid";
-import { bytes, counted, grouped, heading } from "../text/format";
+import { bytes, counted, grouped, heading, retention } from "../text/format";
 import { literal, name } from "../text/quote";
 import { useLoaded } from "../ui/hooks";
 import { Button, Card, Code, FailureNote, Page, Scrolling, Stat } from "../ui/parts";
@@ -96,7 +96,7 @@ function Details({ table, own }: { table: Table; own: TableColumn[] }): JSX.Elem
           <Stat label="Rows" value={count && grouped(Number(count))} />
           <Stat label="Size" value={size && bytes(Number(size))} />
           {isSeries && <Stat label="Series" value={series && atLeast(series.count)} />}
-          {isSeries && <Stat label="Rows are kept" value={ttl === "INF" ? "for ever" : ttl} />}
+          {isSeries && <Stat label="Rows are kept" value={ttl && retention(ttl)} />}
         </div>
       )}
       <Card

@@ -2,7 +2,7 @@
 
 use meta::{Catalog, DatabaseOptions, GrantObject, Level, PlacementPolicy};
 use model::size::bytes_in_words;
-use model::time::{Span, span_in_words};
+use model::time::{Span, exact_span, span_in_words};
 
 /// Writes an instant.
 pub fn time_text(ns: i64) -> String {
@@ -27,12 +27,13 @@ pub const OPTIONS: [&str; 13] = [
     "downsample",
 ];
 
-/// Returns the values of [`OPTIONS`].
-pub fn options_in_words(options: &DatabaseOptions) -> Vec<String> {
+/// Returns the values of [`OPTIONS`]. Released versions write a year as `11months 30days 3h 50m 24s`.
+pub fn options_in_words(options: &DatabaseOptions, is_postgres_mode: bool) -> Vec<String> {
+    let written = if is_postgres_mode { exact_span } else { span_in_words };
     vec![
-        span_in_words(options.ttl),
+        written(options.ttl),
         format!("{}{}", options.shards, if options.auto_shards { " (auto)" } else { "" }),
-        span_in_words(Span::Ns(options.vnode_duration_ns)),
+        written(Span::Ns(options.vnode_duration_ns)),
         options.replicas.to_string(),
         options.precision.sql().to_owned(),
         options.max_memcache_bytes.map(bytes_in_words).unwrap_or_default(),

@@ -213,7 +213,10 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
         Show::Users => user_lines(session)?,
         Show::Database(name) => {
             session.check(Need::See)?;
-            vec![options_in_words(&session.user_database(name)?.options)]
+            vec![options_in_words(
+                &session.user_database(name)?.options,
+                session.is_postgres_mode(),
+            )]
         }
         Show::Table(name) => {
             session.check(Need::See)?;

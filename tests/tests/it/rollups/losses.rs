@@ -79,4 +79,9 @@ async fn a_restore_of_expired_rows_warns_and_a_longer_ttl_shows_them() {
     assert_eq!(plant.rows("SELECT count(*) FROM again.m").await, [["1"]]);
     plant.user.run(remedy).await;
     assert_eq!(plant.rows("SELECT count(*) FROM again.m").await, all);
+
+    plant.user.run("ALTER DATABASE public SET DOWNSAMPLE '1h:INF'").await;
+    plant.user.run("BACKUP DATABASE public TO 'coarse/'").await;
+    let restore = "RESTORE DATABASE public AS coarse FROM 'coarse/'";
+    plant.user.is_told(restore, "queries see only their downsampled windows").await;
 }

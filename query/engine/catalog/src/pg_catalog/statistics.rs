@@ -1,5 +1,7 @@
 //! The views of what this node has counted since its start: statements, transactions, scans and rows.
 
+use std::sync::Arc;
+
 use cluster::census::Activity;
 use meta::{Catalog, Tenant};
 use model::TableId;
@@ -57,9 +59,15 @@ const TABLE_ZEROS: [&str; 5] =
     ["n_tup_hot_upd", "vacuum_count", "autovacuum_count", "analyze_count", "autoanalyze_count"];
 
 impl SystemCatalog {
-    /// Counts rows that the session loads into a series table.
-    pub fn count_inserted(&self, points: &model::Points) {
-        self.count_rows(points.table, Activity::Inserted, points.rows() as u64);
+    /// Returns what counts some rows of series tables, to be called once they are stored.
+    pub fn insert_counter(self: &Arc<Self>, all: &[model::Points]) -> impl FnOnce() + use<> {
+        let counts = Vec::from_iter(all.iter().map(|one| (one.table, one.rows() as u64)));
+        let system = Arc::clone(self);
+        move || {
+            for (table, count) in counts {
+                system.count_rows(table, Activity::Inserted, count);
+            }
+        }
     }
 
     /// Counts rows that the session has written to a table.

@@ -138,6 +138,17 @@ impl Session {
         );
         let names = catalog.databases(self.identity.tenant).map(|one| one.name.as_str());
         Err(match nearest(name, names) {
+            _ if name == self.tenant_name() => {
+                let (outer, inner) = if self.is_postgres_mode() {
+                    ("database", "schema")
+                } else {
+                    ("tenant", "database")
+                };
+                let own = self.database_name();
+                error.hint(format!(
+                    "\"{name}\" is the {outer}; the current {inner} within it is \"{own}\""
+                ))
+            }
             Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),
             None => error,
         })

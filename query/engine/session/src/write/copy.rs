@@ -333,8 +333,11 @@ impl SeriesCopy {
         // Here and not in the task, which nobody could stop.
         check_points(&self.session, &target.table, &points).await?;
         make_buckets(&database, &target, &points).await?;
-        points.iter().for_each(|points| self.session.system.count_inserted(points));
-        self.storing = Some(tokio::spawn(async move { store(&database, &target, points).await }));
+        let count = self.session.system.insert_counter(&points);
+        self.storing =
+            Some(tokio::spawn(
+                async move { store(&database, &target, points).await.map(|()| count()) },
+            ));
         Ok(())
     }
 

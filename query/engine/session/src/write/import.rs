@@ -171,8 +171,8 @@ impl Import {
             return first.lock().take(target, &points);
         }
         make_buckets(self.session.database(), target, &points).await?;
-        points.iter().for_each(|points| self.session.system.count_inserted(points));
-        store(self.session.database(), target, points).await
+        let count = self.session.system.insert_counter(&points);
+        store(self.session.database(), target, points).await.map(|()| count())
     }
 
     /// Adds to an error how much was stored before it, if anything was.

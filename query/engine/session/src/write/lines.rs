@@ -251,7 +251,9 @@ async fn store(
         let size = admit_bytes(session, &all).await?;
         let catalog = session.database().catalog();
         made_for.iter().try_for_each(|table| check_unaltered(&catalog, table))?;
+        let count = session.system.insert_counter(&all);
         holder.add(writes(database.id, all), &catalog, session.consistency())?;
+        count();
         session.write_usage().count(database.id, size);
         return Ok(());
     }
@@ -272,17 +274,18 @@ async fn write(
 ) -> Result<()> {
     let size = admit_bytes(session, &all).await?;
     let cluster = session.database().cluster();
+    let count = session.system.insert_counter(&all);
     cluster
         .write_for(database.id, (all, made_for), session.consistency())
         .await
         .map_err(storage_error)?;
+    count();
     session.write_usage().count(database.id, size);
     Ok(())
 }
 
-/// Counts the rows of each table, and waits for the tenant's rate. Returns the rows and the bytes.
+/// Waits for the tenant's rate. Returns the rows and the bytes.
 async fn admit_bytes(session: &Session, all: &[Points]) -> Result<(u64, u64)> {
-    all.iter().for_each(|points| session.system.count_inserted(points));
     let (rows, bytes) =
         all.iter().map(size).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
     session.admission().take(RateGroup::CoordDataIn, bytes).await.map(|()| (rows, bytes))

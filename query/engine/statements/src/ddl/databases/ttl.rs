@@ -75,7 +75,16 @@ pub(crate) async fn protect_restored(
         database.ttl_grace = has_grace.then(|| database.grace_for(Span::Infinite, now));
         let way_back = way_back(has_grace, &set_ttl_statement(database, Span::Infinite));
         let (name, rows) = (&database.name, rows_past(ttl, now));
-        warnings.push(format!("in database \"{name}\", restored {rows} are past the TTL, and no query sees them. {way_back}"));
+        let (seen, lost) = match database.options.downsample.longest() > Some(ttl) {
+            true => (
+                "queries see only their downsampled windows",
+                ". Rows that were downsampled before the backup stay so",
+            ),
+            false => ("no query sees them", ""),
+        };
+        warnings.push(format!(
+            "in database \"{name}\", restored {rows} are past the TTL, and {seen}. {way_back}{lost}"
+        ));
     }
     warnings.extend(crate::expiry::protect_restored(session, excerpt).await);
     warnings
