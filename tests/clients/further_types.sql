@@ -133,6 +133,7 @@ SELECT * FROM json_populate_record(NULL::orders, '{"c": "ABCD"}')
 SELECT * FROM json_populate_record(NULL::orders, '{}')
 SELECT jsonb_populate_record(o, '{"b": 2}')::text FROM orders o
 SELECT jsonb_populate_record(o, '{"b": -2}')::text FROM orders o
+DO $$DECLARE o orders; BEGIN o := jsonb_populate_record(o, '{"c": "A"}'); SELECT * INTO o FROM jsonb_populate_record(o, '{"k": 7}'); ASSERT o.c || o.k = 'A7'; END$$
 SELECT ROW(1, 1, 1, 'a', 1)::orders::text
 SELECT '(1,1,1,,1)'::orders::text
 

@@ -15,7 +15,7 @@ use model::{DatabaseId, sqlstate};
 use sql::ast::{cast_to, parts, quoted, template};
 use sql::fragment::Fragment;
 use sql::parser::fold;
-use sql::statement::routines::{UNLESS_COLUMN, VARIABLE, read_type};
+use sql::statement::routines::{NAMED_ROW, UNLESS_COLUMN, VARIABLE, read_type};
 use sql::visit::{SyntaxNode, visit_mut};
 use typing::SqlType;
 use values::error::{Error, Result};
@@ -418,6 +418,22 @@ impl Binding<'_> {
         Some(self.variables.record_named(&name)?.0.iter().map(field).collect())
     }
 
+    /// Gives `json_populate_record` and its like the names of a record's fields.
+    fn name_fields(&self, function: &ast::ObjectName, arguments: &mut [FunctionArg]) {
+        if let [FunctionArg::Unnamed(FunctionArgExpr::Expr(record)), _] = arguments
+            && let Some(name) = name_of(record)
+            && let Some((fields, _)) = self.variables.record_named(&name)
+            && function.to_string().to_lowercase().contains("_populate_record")
+        {
+            let pair = |(field, _): &(String, Value)| {
+                let path = name.iter().chain([field]).map(|part| quoted(part)).collect();
+                let label = ast::Value::SingleQuotedString(field.clone());
+                [Expr::value(label), Expr::CompoundIdentifier(path)]
+            };
+            *record = call(NAMED_ROW, fields.iter().flat_map(pair).collect());
+        }
+    }
+
     /// Rewrites the forms whose parts the walk would misread.
     fn respell(&self, expression: &mut Expr) {
         match expression {
@@ -426,6 +442,7 @@ impl Binding<'_> {
                 args: ast::FunctionArguments::List(list),
                 ..
             }) => {
+                self.name_fields(name, &mut list.args);
                 let is_row = name.to_string().eq_ignore_ascii_case("row");
                 let plain = |value| FunctionArg::Unnamed(FunctionArgExpr::Expr(value));
                 list.args = std::mem::take(&mut list.args)
@@ -539,6 +556,13 @@ impl VisitorMut for Binding<'_> {
 
     fn post_visit_query(&mut self, _: &mut ast::Query) -> ControlFlow<Error> {
         self.tables.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<Error> {
+        if let ast::TableFactor::Table { name, args: Some(list), .. } = factor {
+            self.name_fields(name, &mut list.args);
+        }
         ControlFlow::Continue(())
     }
 

@@ -9,7 +9,7 @@ use model::sqlstate::{
 };
 use sql::ast::parts;
 use sql::statement::routines::{
-    CALLED, POLYMORPHIC, UNLESS_COLUMN, VARIABLE, check_default, read_type,
+    CALLED, NAMED_ROW, POLYMORPHIC, UNLESS_COLUMN, VARIABLE, check_default, read_type,
 };
 use sql::timescale_functions::{Declared, PROVIDED};
 use sql::written::read_expression;
@@ -62,6 +62,11 @@ impl Analyzer<'_> {
             }
             .map(Some);
         }
+        if called == NAMED_ROW
+            && let Some((_, arguments)) = sql::ast::call(call)
+        {
+            return self.named_row(&arguments).map(Some);
+        }
         let ast::FunctionArguments::List(list) = &call.args else { return Ok(None) };
         let Some((callable, result)) = self.routine(&call.name, &list.args, false)? else {
             return Ok(None);
@@ -101,6 +106,15 @@ impl Analyzer<'_> {
             return self.cast(text, &read_type(&callable.columns[0].1)?).map(Some);
         };
         self.returned_row(&callable, all, is_composite)
+    }
+
+    fn named_row(&mut self, arguments: &[&ast::Expr]) -> Result<Typed> {
+        let mut fields = Vec::new();
+        for [name, value] in arguments.as_chunks::<2>().0 {
+            let name = self.expr(name)?.text().unwrap_or_default().to_owned();
+            fields.push((name, self.expr(value)?));
+        }
+        self.record(fields)
     }
 
     /// Reads the row or the rows of a function outside of FROM. A composite value of NULLs is NULL.

@@ -14,6 +14,8 @@ use crate::dialect::DIALECT;
 pub const VARIABLE: &str = "?variable";
 /// The same, but such a column comes first.
 pub const UNLESS_COLUMN: &str = "?unless_column";
+/// Makes a record of names and values, which alternate.
+pub const NAMED_ROW: &str = "?named_row";
 
 /// Stands before the name of a procedure in the query that CALL becomes.
 pub const CALLED: &str = "?call";
