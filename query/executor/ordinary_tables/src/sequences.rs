@@ -35,6 +35,8 @@ struct Block {
     /// The definition that it was taken under.
     version: u32,
     name: String,
+    /// The table that owned the sequence then.
+    owner: Option<TableId>,
     next: i64,
     left: usize,
     /// The number that was handed out last.
@@ -65,6 +67,13 @@ impl Sequences {
         // RENAME takes two versions, and leaves the numbers as they are.
         if block.version + 2 == sequence.version && block.name != sequence.name {
             (block.version, block.name) = (sequence.version, sequence.name.clone());
+        }
+        // A rewrite hands it to the copy of its table, and leaves them too.
+        let owner = definition(sequence)?.owner.map(|(table, _)| table);
+        if block.version + 1 == sequence.version
+            && block.owner.zip(owner).is_some_and(|(old, new)| old != new)
+        {
+            (block.version, block.owner) = (sequence.version, owner);
         }
         let mut numbers = Vec::with_capacity(count);
         while numbers.len() < count {
@@ -183,6 +192,7 @@ async fn take_block(
                 return Ok(Block {
                     version: sequence.version,
                     name: sequence.name.clone(),
+                    owner: defined.owner.map(|(table, _)| table),
                     next,
                     left,
                     given: next,
