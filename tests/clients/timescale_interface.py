@@ -16,6 +16,14 @@ class Interface(WithApplication):
         for query, answer in answers:
             self.assertEqual(outcome(self.app, query), answer, query)
 
+    def check_notices(self, patterns):
+        notices = []
+        self.app.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        for query, pattern in patterns:
+            notices.clear()
+            self.app.execute(query)
+            self.assertRegex(" ".join(notices), pattern, query)
+
     def test_a_hypertable_of_times_alone_keeps_each_row(self):
         self.app.execute("""CREATE TABLE ticks (at timestamptz NOT NULL) WITH (tsdb.hypertable);
             INSERT INTO ticks VALUES ('2020-01-01Z'), ('2020-01-01Z'), ('2020-01-02Z'), ('2021-01-01Z');
@@ -69,6 +77,12 @@ class Interface(WithApplication):
             ("SELECT add_dimension('m', 'id')", "22023"),
             ("SELECT set_number_partitions('m', 0)", "22023"),
             ("SELECT time_bucket_gapfill('1 day', at) FROM m WHERE at > '2019-12-01Z' GROUP BY 1", "22023"),
+            ("SELECT time_bucket_gapfill('1 day', at, NULL, '2020-01-01Z', '2020-01-03Z') FROM m GROUP BY 1", "22023"),
+            ("SELECT time_bucket_gapfill(2, id) FROM m WHERE id > (SELECT min(n) FROM plain) AND id < 9 GROUP BY 1", "22023"),
+            ("SELECT time_bucket_gapfill(2, id, 0, (SELECT max(n) FROM plain)) FROM m GROUP BY 1", "22023"),
+            ("SELECT time_bucket_gapfill(2, id, NULL, 3) FROM m WHERE id > 0 GROUP BY 1 ORDER BY 1", [(0,), (2,)]),
+            ("SELECT count(*) FROM m WHERE at > '2020-01-01Z' GROUP BY time_bucket_gapfill('1 day', at, finish => '2020-01-02Z')", [(None,)]),
+            ("CREATE MATERIALIZED VIEW v WITH (tsdb.continuous) AS SELECT time_bucket('1 day', at) FROM m GROUP BY 1 FOR SHARE", "0A000"),
         ])
 
     def test_only_hypertables_have_sizes_and_settings_are_listed_as_set(self):
@@ -81,9 +95,17 @@ class Interface(WithApplication):
             ("CREATE INDEX by_id ON m (id)", None),
             ("SELECT hypertable_index_size('by_id'::regclass::oid)", [(0,)]),
             (settings, [(False, None)]),
+            ("SELECT total_chunks FROM hypertable_compression_stats('m')", []),
             ("ALTER TABLE m SET (timescaledb.compress, timescaledb.compress_segmentby = 'id')", None),
             (settings, [(True, "id")]),
+            ("SELECT total_chunks FROM hypertable_compression_stats('m')", [(1,)]),
         ])
+        self.check_notices([
+            ("SELECT * FROM chunk_compression_stats('m')", "each chunk counts as compressed"),
+            ("SELECT range_end FROM timescaledb_information.chunks WHERE is_compressed", "each chunk counts as compressed"),
+            ("SELECT range_end, show_chunks('m') FROM timescaledb_information.chunks", "^$"),
+        ])
+        self.check([("ALTER TABLE m SET (timescaledb.compress = false)", None), (settings, [(False, None)])])
 
     def test_further_dimensions_are_listed_for_every_role_and_follow_their_columns(self):
         self.app.execute("CREATE TABLE d (at timestamptz, id int, n smallint, v int); SELECT create_hypertable('d', 'at', 'id', 2)")
@@ -98,7 +120,12 @@ class Interface(WithApplication):
             ALTER TABLE d RENAME id TO device; ALTER TABLE d SET (tsdb.segmentby = 'device')""")
         listed = "SELECT column_name, num_partitions, integer_interval FROM timescaledb_information.dimensions ORDER BY dimension_number"
         self.assertEqual(outcome(self.guest, listed), [("at", None, None), ("device", 3, None), ("n", None, 20)])
-        self.check([("ALTER TABLE d DROP n", None), ("SELECT num_dimensions FROM timescaledb_information.hypertables", [(2,)])])
+        self.check([
+            ("ALTER TABLE d DROP n", "42P16"),
+            ("SELECT num_dimensions FROM timescaledb_information.hypertables NATURAL JOIN _timescaledb_catalog.hypertable", [(3,)]),
+            ("SELECT column_name FROM _timescaledb_catalog.dimension WHERE num_slices = 3", [("device",)]),
+        ])
+        self.check_notices([("SELECT show_chunks('d')", "only the time divides chunks")])
 
     def test_orderby_is_checked_and_follows_its_columns(self):
         self.app.execute(f"{READINGS}; ALTER TABLE m ADD v int; ALTER TABLE m SET (tsdb.segmentby = 'id', tsdb.orderby = 'at')")
@@ -128,6 +155,22 @@ class Interface(WithApplication):
             self.connect("app").execute("INSERT INTO m VALUES ('2022-01-01Z', 2)")
         self.check([("SELECT id FROM m", [(2,)]), ("SELECT set_config('timezone', 'us/central', false)", [("US/Central",)])])
 
+    def test_a_statement_lists_the_chunks_that_it_drops(self):
+        self.app.execute(READINGS)
+        # The argument of show_chunks needs the result of drop_chunks, so it runs second.
+        both = "SELECT gone = show_chunks(left('m' || gone, 1)) FROM drop_chunks('m', now()) AS gone"
+        self.check([(both, [(True,)]), ("SELECT show_chunks('m')", [])])
+        self.check_notices([(both, "its own statement drops")])
+
+    def test_rows_of_one_time_keep_their_order_for_last_and_get_serial_numbers_without_a_gap(self):
+        self.app.execute(f"{READINGS}, ('2020-01-01Z', 2)")
+        self.check([
+            ("SELECT first(id, at), last(id, at) FROM m", [(1, 1)]),
+            ("SELECT last(v, k) FROM (VALUES ('a', 1), ('b', 2), ('c', 2), ('d', NULL)) AS t (v, k)", [("b",)]),
+            ("ALTER TABLE m ADD n serial", None),
+            ("INSERT INTO m VALUES ('2020-01-02Z') RETURNING n", [(3,)]),
+        ])
+
     def test_an_aggregate_tells_of_ignored_options_and_of_the_chunks_that_it_keeps(self):
         notices = []
         self.app.add_notice_handler(lambda notice: notices.append(notice.message_primary))
@@ -135,6 +178,18 @@ class Interface(WithApplication):
             CREATE MATERIALIZED VIEW yearly WITH (tsdb.continuous) AS SELECT time_bucket('1 year', at), count(*) FROM m GROUP BY 1""")
         self.check([("SELECT drop_chunks('m', timestamptz '2020-06-01Z')", [])])
         self.assertRegex(" ".join(notices), "materialized_only.*keeps 2 of these chunks")
+        spelled = """ SELECT time_bucket('1 year'::interval, m.at) AS time_bucket,
+    count(*) AS count
+   FROM m
+  GROUP BY (time_bucket('1 year'::interval, m.at));"""
+        self.check([("SELECT view_definition FROM timescaledb_information.continuous_aggregates", [(spelled,)])])
+        self.check_notices([
+            ("SELECT show_chunks('yearly')", "no hypertable of its own"),
+            ("SELECT * FROM timescaledb_information.dimensions", "no hypertable of its own"),
+            ("SELECT materialized_only FROM timescaledb_information.continuous_aggregates", "always current"),
+            ("SELECT drop_chunks('m', now())", "^$"),
+            ("CALL refresh_continuous_aggregate('yearly', NULL, NULL)", "keeps the windows of dropped chunks"),
+        ])
 
     def test_a_function_repeats_a_single_row_of_values(self):
         self.app.execute("CREATE TABLE s (id serial, n int, note text, twice bigint)")
@@ -150,6 +205,7 @@ class Interface(WithApplication):
             (f"SELECT time_bucket_gapfill(5, n) {rows} WHERE n > 1 AND n < 2 GROUP BY 1", [(0,)]),
             (f"SELECT time_bucket_gapfill(5, n) {rows} WHERE n > 4 AND n < 5 GROUP BY 1", []),
             (f"SELECT time_bucket_gapfill(2, n, 2, 5), interpolate(min(n), (0, 0)::record) {rows} GROUP BY 1 ORDER BY 1", [(2, 2), (4, 4)]),
+            (f"SELECT time_bucket_gapfill(2, n, 6, 8), locf(nullif(min(n), 4), 9, true) {rows} GROUP BY 1 ORDER BY 1", [(4, None), (6, 9)]),
         ])
 
     def test_the_width_of_a_bucket_takes_the_type_that_its_time_needs(self):

@@ -3,6 +3,7 @@
 //! A chunk is only a name for an interval of time that has rows. Storage knows buckets instead.
 
 pub mod jobs;
+pub mod notices;
 pub(crate) mod views;
 
 use std::collections::{BTreeMap, HashMap};
@@ -16,9 +17,13 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::execute_stream;
 use execution::table::{BoundValues, TskvTable};
 use futures::TryStreamExt;
+use model::hypertable::Hypertable;
 use model::{ColumnKind, DatabaseId, TableId, TableSchema, TenantId};
 use runtime::database::QueryRuntime;
+use table_definitions::listed_options::{COMPRESS, OrderKey};
 use values::error::Error;
+
+use crate::settings::texts::switch;
 
 /// The name of the schema.
 pub(crate) const SCHEMA: &str = "timescaledb_information";
@@ -140,6 +145,14 @@ pub async fn chunks_of(
         .into_iter()
         .map(|(at, rows_count)| Chunk { rows_count, ..chunk(at, length) })
         .collect())
+}
+
+/// Returns whether the options of a hypertable would make TimescaleDB compress it.
+pub fn asks_for_compression(table: &Hypertable) -> bool {
+    match COMPRESS.iter().find_map(|name| table.options.get(*name)) {
+        Some(value) => switch(value) == Some("on"),
+        None => table.segment_by.is_some() || !OrderKey::all_of(table).is_empty(),
+    }
 }
 
 /// Returns the chunk of a number, among those of some length.

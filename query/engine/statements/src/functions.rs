@@ -80,6 +80,7 @@ async fn run_with_calls(
     let _nested = session.routines.nest(|own| {
         own.may_commit &= matches!(statement, Statement::Routine(one) if one.runs_body());
         own.caller = caller_of(statement);
+        own.dropped_chunks = Arc::default();
     });
     session
         .serving_calls(Box::pin(async move {

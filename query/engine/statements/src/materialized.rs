@@ -71,7 +71,7 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             let old = catalog
                 .view(database, own)
                 .filter(|view| *or_replace && view.materialized.is_some());
-            check_owns_series(session, query)?;
+            check_query(session, query)?;
             check_nodes(session, "CREATE MATERIALIZED VIEW").await?;
             let set = set_of(session, database, query).await?;
             if let Some(old) = old {
@@ -119,10 +119,14 @@ pub(super) fn refresh(session: &Session, name: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// In PostgreSQL mode, refuses a view of another role's series, whose expiry would wait for it.
-fn check_owns_series(session: &Session, query: &ast::Query) -> Result<()> {
+/// In PostgreSQL mode, refuses row locks, and a view of another role's series, whose expiry would wait for it.
+fn check_query(session: &Session, query: &ast::Query) -> Result<()> {
     if !session.is_postgres_mode() {
         return Ok(());
+    }
+    if !query.locks.is_empty() {
+        return Err(Error::unsupported("FOR UPDATE or FOR SHARE in a continuous aggregate")
+            .hint("leave the clause out"));
     }
     let mut series = tables_read(session, query)?.into_iter().filter(|one| one.is_series());
     series.try_for_each(|one| session.check(Need::Define(Object::table(one.database, one.id))))

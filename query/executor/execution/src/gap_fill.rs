@@ -235,7 +235,7 @@ impl Group {
             Role::Key | Role::BeforeRange | Role::AfterRange => *found,
             Role::Previous => own.or(self.row.checked_sub(1)).filter(|row| rows.contains(row)),
             Role::PreviousWithin => {
-                own.or(self.row.checked_sub(1).filter(|row| *row >= self.first_within))
+                own.or(self.row.checked_sub(1)).filter(|row| *row >= self.first_within)
             }
             Role::Next => Some(self.row).filter(|row| rows.contains(row)),
             Role::PreviousValue => {
@@ -269,9 +269,8 @@ impl Walk {
         let side = |row: usize| sides.as_ref().map_or(0, |sides| sides.value(row));
         let found =
             || windows.iter().enumerate().filter_map(|(row, at)| at.filter(|_| side(row) == 0));
-        let bounds = filling.values.iter().map(|one| Ok(calendar.bound(&value_of(one)?)));
-        let mut bounds = bounds.collect::<Result<Vec<_>>>()?.into_iter();
-        let TimeLimits { first, last } = filling.bounds.limits(&mut bounds);
+        let values = filling.values.iter().map(value_of).collect::<Result<Vec<_>>>()?;
+        let TimeLimits { first, last } = calendar.limits(&filling.bounds, &values)?;
         // Where clocks go back, a window may begin after its times.
         let span = (
             first.and_then(|at| calendar.start(at)).or_else(|| found().min()).unwrap_or(i64::MAX),

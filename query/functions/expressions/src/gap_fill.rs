@@ -22,7 +22,7 @@ pub use bounds::{Bounds, TimeLimits};
 pub use line::{finite_times, line};
 pub(crate) use markers::misplaced;
 pub use markers::{INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL, marker};
-pub use windows::{Calendar, Windows};
+pub use windows::{Calendar, Windows, null_argument};
 
 /// What a column of the aggregation is to gap filling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd)]
@@ -35,7 +35,7 @@ pub enum Role {
     Null,
     /// In a new row, the value of the row before it.
     Previous,
-    /// The same, unless that row lies before the range.
+    /// The same, but NULL for a value from before the range.
     PreviousWithin,
     /// In a new row, the value of the row after it.
     Next,

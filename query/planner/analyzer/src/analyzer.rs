@@ -125,6 +125,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) readings: Vec<crate::Reading>,
     /// The forms of the calls of `time_bucket_gapfill` that fill nothing.
     pub(crate) unfilled_forms: HashSet<DataType>,
+    /// Whether the statement so far has a call of `drop_chunks`.
+    pub(crate) drops_chunks: bool,
     pub(crate) warning: Option<String>,
     names: UniqueNames,
     depths: [usize; 4],
@@ -216,6 +218,7 @@ impl<'a> Analyzer<'a> {
             declared_fields: Default::default(),
             readings: Vec::new(),
             unfilled_forms: HashSet::new(),
+            drops_chunks: false,
             warning: None,
             names: UniqueNames::default(),
             depths: [0; 4],

@@ -179,7 +179,12 @@ impl Deparser<'_> {
             (taking(&signature.arguments), signature)
         } else {
             let possible = functions.iter().filter(|one| parameter_types(one, &written).is_some());
-            let function = only(possible).or_else(|| taking(&actual))?;
+            let fits =
+                |(own, given): (&SqlType, &SqlType)| given.is(typing::UNKNOWN) || own == given;
+            let fitting = functions.iter().filter(|one| {
+                parameter_types(one, &written).is_some_and(|own| own.iter().zip(&actual).all(fits))
+            });
+            let function = only(possible).or_else(|| taking(&actual)).or_else(|| only(fitting))?;
             (
                 Some(function),
                 Signature {

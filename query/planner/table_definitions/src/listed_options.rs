@@ -77,7 +77,7 @@ impl OrderKey {
 }
 
 impl Dimension {
-    /// Returns those of a table, without those of dropped columns.
+    /// Returns those of a table.
     pub fn all_of(table: &Hypertable) -> Vec<Self> {
         let read = |text: &str| {
             let (column, division) = text.split_once(' ')?;
@@ -118,6 +118,22 @@ pub(crate) fn check_order(table: &Hypertable, set: &HypertableOptions) -> Result
             .hint("segmentby and orderby take different columns of the table"));
     }
     Ok(())
+}
+
+/// Refuses to drop the column of a dimension.
+pub(crate) fn check_dimensions_stay(
+    name: &str,
+    table: &Hypertable,
+    old: &Hypertable,
+) -> Result<()> {
+    let columns = Dimension::all_of(old).into_iter().map(|one| one.column);
+    let dropped: Vec<_> = columns.filter(|id| table.column(*id).is_none()).collect();
+    old.names(&dropped).first().map_or(Ok(()), |column| {
+        let message =
+            format!("cannot drop column \"{column}\", which is a dimension of \"{name}\"");
+        Err(Error::new(model::sqlstate::INVALID_TABLE_DEFINITION, message)
+            .hint("copy the other columns into a new hypertable"))
+    })
 }
 
 /// Makes `orderby` follow the columns that a statement has renamed or dropped.

@@ -99,6 +99,19 @@ impl<'a> Texts<'a> {
         self.deparsed_view(view).or_else(|| Some(format!(" {};", self.stored_view(view)?)))
     }
 
+    /// In PostgreSQL mode, returns the query of a continuous aggregate as TimescaleDB spells it.
+    pub(crate) fn continuous_view(&self, view: &meta::View) -> Option<String> {
+        let (dialect, query) = dialect_marks::unmarked(&view.definition);
+        if !(self.is_deparsed
+            && self.names.system.is_postgres_mode
+            && dialect == Dialect::Postgresql)
+        {
+            return None;
+        }
+        let columns: Vec<String> = view.columns.iter().map(|(name, _)| name.clone()).collect();
+        deparser::view(&Lookup::of_view(self, view), query, &columns, self.style)
+    }
+
     /// Returns a default or the expression of a generated column.
     pub(crate) fn column_value(&self, table: &Relation, stored: &str) -> String {
         self.shown(table, &Text::same(stored.to_owned()), Place::Row)

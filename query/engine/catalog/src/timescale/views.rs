@@ -3,6 +3,7 @@
 //! In PostgreSQL mode they have TimescaleDB's columns. Elsewhere those of released versions come
 //! first, with their types.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, new_empty_array};
@@ -16,14 +17,15 @@ use model::hypertable::{Hypertable, INTEGER_NOW};
 use model::schema::{TIME_ZONE, time_type};
 use model::{TableId, TableSchema, UserId};
 use runtime::access::{Need, Object, check};
-use table_definitions::listed_options::{COMPRESS, Dimension, Division, OrderKey};
+use table_definitions::listed_options::{Dimension, Division, OrderKey};
 use values::pg_type::{JSONB, pg_metadata};
 
 use super::jobs::{in_days, listed_jobs};
-use super::{CHUNK_SCHEMA, Chunk, chunks};
+use super::notices::{self, AS_WRITTEN, ColumnNotice, RowsWithNotices};
+use super::{CHUNK_SCHEMA, Chunk, asks_for_compression, chunks};
 use crate::SessionCatalogs;
 use crate::pg_catalog::names::quoted;
-use crate::settings::texts::switch;
+use crate::pg_catalog::texts::Texts;
 
 /// The signs by which the name of a column tells its type: bigint, integer, smallint, boolean, a
 /// time, an interval and jsonb. The others are strings.
@@ -146,20 +148,33 @@ impl TimescaleSchema {
                 }
             }
             let schema = crate::in_zone(&Arc::new(Schema::new(fields)), &self.0.zone);
-            let rows = self.rows(name, &self.0.system.catalog()).await?;
+            let mut notices = BTreeSet::new();
+            let rows = self.rows(name, &self.0.system.catalog(), &mut notices).await?;
+            notices.retain(|_| self.0.system.is_postgres_mode);
             let columns = schema.fields().iter().map(|field| column_of(field, &rows));
             let batch = RecordBatch::try_new(Arc::clone(&schema), columns.collect::<Result<_>>()?)?;
-            Ok(Some(
-                Arc::new(MemTable::try_new(schema, vec![vec![batch]])?) as Arc<dyn TableProvider>
-            ))
+            let rows = MemTable::try_new(schema, vec![vec![batch]])?;
+            Ok(Some(Arc::new(RowsWithNotices { rows, notices }) as Arc<dyn TableProvider>))
         })
     }
 
-    async fn rows(&self, view: &str, catalog: &Catalog) -> Result<Vec<Row>> {
+    async fn rows(
+        &self,
+        view: &str,
+        catalog: &Catalog,
+        notices: &mut BTreeSet<ColumnNotice>,
+    ) -> Result<Vec<Row>> {
         let (who, mut rows) = (self.0.identity, Vec::new());
         if view.starts_with("job") {
             let jobs = listed_jobs(catalog, who.tenant).filter(|job| job.is_visible(catalog, who));
             return Ok(jobs.flat_map(|job| job.rows(view, catalog, who)).collect());
+        }
+        let lists_materializations =
+            matches!(view, "chunks" | "dimensions") || view.ends_with("_settings");
+        if lists_materializations
+            && catalog.views_of_tenant(who.tenant).any(|one| one.materialized.is_some())
+        {
+            notices.insert((None, notices::NO_MATERIALIZATION));
         }
         for database in catalog.databases(who.tenant) {
             for table in catalog.tables(database.id) {
@@ -170,7 +185,10 @@ impl TimescaleSchema {
                         .is_ok();
                 if is_listed && is_visible {
                     let common = self.table_row(catalog, database, table);
-                    let own = self.rows_of_table(view, catalog, database, table).await?;
+                    let own = self.rows_of_table(view, catalog, database, table, notices).await?;
+                    if let Some(table) = table.hypertable().filter(|_| !own.is_empty()) {
+                        notices.extend(notices::of_view(view, table));
+                    }
                     rows.extend(own.into_iter().map(|row| [row, common.clone()].concat()));
                 }
             }
@@ -186,7 +204,9 @@ impl TimescaleSchema {
             whole = format!("{}.{whole}", quoted(&database.name));
         }
         let tags: Vec<_> = table.tags().map(|tag| tag.name.as_str()).collect();
+        let further_count = table.hypertable().map_or(0, |own| Dimension::all_of(own).len() as i64);
         vec![
+            ("num_dimensions", (1 + further_count).into()),
             ("hypertable_schema", database.name.as_str().into()),
             ("hypertable_name", table.name.as_str().into()),
             ("hypertable", whole.into()),
@@ -209,15 +229,11 @@ impl TimescaleSchema {
         let order =
             Some(OrderKey::written(&OrderKey::all_of(own), quoted)).filter(|list| !list.is_empty());
         let segments = own.segment_by.as_ref().map(|ids| own.names(ids).join(","));
-        let is_enabled = match COMPRESS.iter().find_map(|name| own.options.get(*name)) {
-            Some(value) => switch(value) == Some("on"),
-            None => order.is_some() || segments.is_some(),
-        };
-        vec![
-            ("compression_enabled", is_enabled.into()),
-            ("segmentby", ScalarValue::Utf8(segments)),
-            ("orderby", ScalarValue::Utf8(order)),
-        ]
+        if !asks_for_compression(own) {
+            let unset = ["segmentby", "orderby"].map(|name| (name, ScalarValue::Null));
+            return [&unset[..], &[("compression_enabled", false.into())]].concat();
+        }
+        vec![("segmentby", ScalarValue::Utf8(segments)), ("orderby", ScalarValue::Utf8(order))]
     }
 
     /// Outside of PostgreSQL mode, tables have no owners.
@@ -234,22 +250,23 @@ impl TimescaleSchema {
         catalog: &Catalog,
         database: &Arc<Database>,
         table: &Arc<TableSchema>,
+        notices: &mut BTreeSet<ColumnNotice>,
     ) -> Result<Vec<Row>> {
         let Some(own) = table.hypertable() else { return Ok(Vec::new()) };
         Ok(match view {
             "hypertables" => {
                 let count = chunks(&self.0.database, database, table).await?.len() as i64;
-                let dimensions_count = 1 + Dimension::all_of(own).len() as i64;
-                let row =
-                    vec![("num_dimensions", dimensions_count.into()), ("num_chunks", count.into())];
+                let row = vec![("num_chunks", count.into())];
                 vec![[row, self.settings_row(table)].concat()]
             }
             _ if view.starts_with("hypertable_") => vec![self.settings_row(table)],
             "dimensions" => {
                 [vec![dimension_row(table)], further_dimension_rows(table, own)].concat()
             }
-            "hypertable" | "dimension" => {
-                vec![[catalog_row(database, table), dimension_row(table)].concat()]
+            "hypertable" => vec![catalog_row(database, table)],
+            "dimension" => {
+                let all = [vec![dimension_row(table)], further_dimension_rows(table, own)].concat();
+                all.into_iter().map(|row| [row, catalog_row(database, table)].concat()).collect()
             }
             _ if view.starts_with("chunk") => {
                 let all = chunks(&self.0.database, database, table).await?;
@@ -258,7 +275,12 @@ impl TimescaleSchema {
             "continuous_aggregates" => {
                 let views = catalog.views_of_tenant(database.tenant);
                 let own = views.filter(|view| hypertable_of(catalog, view) == Some(table.id));
-                own.map(|view| self.view_row(catalog, view)).collect()
+                own.map(|view| self.view_row(catalog, view, notices)).collect()
+            }
+            "compression_settings"
+                if self.0.system.is_postgres_mode && !asks_for_compression(own) =>
+            {
+                Vec::new()
             }
             "compression_settings" if self.0.system.is_postgres_mode => {
                 let segments = own.names(own.segment_by.as_deref().unwrap_or_default());
@@ -277,7 +299,19 @@ impl TimescaleSchema {
     }
 
     /// A view stands for its own materialization: the functions of chunks and sizes take its name.
-    fn view_row(&self, catalog: &Catalog, view: &meta::View) -> Row {
+    fn view_row(
+        &self,
+        catalog: &Catalog,
+        view: &meta::View,
+        notices: &mut BTreeSet<ColumnNotice>,
+    ) -> Row {
+        let names = self.0.system.names();
+        let definition = Texts::new(&names, deparser::Style::default())
+            .continuous_view(view)
+            .unwrap_or_else(|| {
+                notices.insert((Some("view_definition"), AS_WRITTEN));
+                sql::view_sources::definition(catalog, view).into_owned()
+            });
         let schema =
             ScalarValue::Utf8(catalog.database_by_id(view.database).map(|one| one.name.clone()));
         vec![
@@ -287,13 +321,13 @@ impl TimescaleSchema {
             ("materialized_only", false.into()),
             ("materialization_hypertable_schema", schema),
             ("materialization_hypertable_name", view.name.as_str().into()),
-            ("view_definition", sql::view_sources::definition(catalog, view).as_ref().into()),
+            ("view_definition", definition.into()),
             ("finalized", true.into()),
         ]
     }
 }
 
-/// Only the time is a dimension here, with the id of its table.
+/// The dimension of the time has the id of its table. The others have none.
 fn catalog_row(database: &Database, table: &TableSchema) -> Row {
     let unit_ns = if table.has_integer_time() { 1 } else { model::time::MICROSECOND_NS };
     vec![
@@ -303,7 +337,6 @@ fn catalog_row(database: &Database, table: &TableSchema) -> Row {
         ("table_name", table.name.as_str().into()),
         ("associated_schema_name", CHUNK_SCHEMA.into()),
         ("associated_table_prefix", format!("_hyper_{}", table.id).into()),
-        ("num_dimensions", 1_i64.into()),
         ("interval_length", (table.chunk_ns() / unit_ns).into()),
     ]
 }
@@ -332,7 +365,15 @@ fn further_dimension_rows(table: &TableSchema, own: &Hypertable) -> Vec<Row> {
             }
             Division::Range(ns) => ("Time", ("time_interval", interval(in_days(ns)))),
         };
+        let (slices, length) = match dimension.division {
+            Division::Hash(count) => (Some(count), None),
+            Division::Range(length) if column.column_type.is_integer() => (None, Some(length)),
+            Division::Range(ns) => (None, Some(ns / model::time::MICROSECOND_NS)),
+        };
         Some(vec![
+            ("id", ScalarValue::Null),
+            ("num_slices", slices.into()),
+            ("interval_length", length.into()),
             ("dimension_number", number.into()),
             ("column_name", column.name.as_str().into()),
             ("column_type", table.column(&column.name)?.sql().into()),

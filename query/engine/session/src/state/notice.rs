@@ -72,10 +72,14 @@ impl Remarks {
 impl Session {
     /// Sends a warning unless it waits to be sent, because a statement may be analyzed several times.
     pub(crate) fn warn_once(&self, message: String) {
-        let warning = Notice::warning("01000", message);
-        let is_new = !self.notices.lock().contains(&warning);
+        self.notice_once(Notice::warning("01000", message));
+    }
+
+    /// Sends a notice unless it waits to be sent.
+    pub fn notice_once(&self, notice: Notice) {
+        let is_new = !self.notices.lock().contains(&notice);
         if is_new {
-            self.notice(warning);
+            self.notice(notice);
         }
     }
 

@@ -9,8 +9,8 @@ use datafusion::sql::sqlparser::ast::Expr;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use meta::{Privileges, Securable};
-use model::DatabaseId;
 use model::routine::{Routine, Volatility};
+use model::{DatabaseId, TableId};
 use parking_lot::Mutex;
 use runtime::access::Need;
 use values::error::{Error, Result};
@@ -45,6 +45,9 @@ pub struct Nesting {
     pub volatility: Option<Volatility>,
     /// Whether they are the scheduled run of a user's job.
     pub is_job: bool,
+    /// A time of each chunk that the innermost statement has dropped. Its `show_chunks` still lists
+    /// them, because the parts of a query run in any order.
+    pub dropped_chunks: Arc<Mutex<Vec<(TableId, i64)>>>,
 }
 
 /// The kind of the innermost statement.

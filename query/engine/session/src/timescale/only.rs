@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use catalog::pg_catalog::ShownSettings;
+use datafusion::sql::sqlparser::ast::CopySource;
 use model::sqlstate;
 use sql::partitions::named_after_only;
 use sql::statement::Statement;
@@ -18,6 +19,7 @@ use crate::write::first_row::has_rows;
 /// # Errors
 /// None that is known.
 pub fn narrowed(session: &Session, statement: &Statement) -> Result<Option<Box<Statement>>> {
+    tell_of_copy(session, statement);
     let is_checked = match statement {
         Statement::Update(_) | Statement::Delete(_) => true,
         Statement::Query(_) | Statement::Insert(_) => {
@@ -54,11 +56,25 @@ pub async fn check_truncate(session: &Arc<Session>, statement: &Statement) -> Re
 /// Leaves out the tables that became hypertables by themselves: their programs expect PostgreSQL's ONLY.
 fn hypertables_after_only(session: &Session, statement: &Statement) -> Vec<Vec<String>> {
     let mut names = named_after_only(statement);
-    names.retain(|name| {
-        let table = session.relation_named(name).filter(|table| table.partitioning().is_none());
-        table.is_some_and(|table| table.hypertable().is_some_and(|own| !own.is_implied))
-    });
+    names.retain(|name| is_declared_hypertable(session, name));
     names
+}
+
+fn is_declared_hypertable(session: &Session, name: &[String]) -> bool {
+    let table = session.relation_named(name).filter(|table| table.partitioning().is_none());
+    table.is_some_and(|table| table.hypertable().is_some_and(|own| !own.is_implied))
+}
+
+/// COPY of a table implies ONLY. A hypertable gives its rows all the same, because no chunk can be copied.
+fn tell_of_copy(session: &Session, statement: &Statement) {
+    if let Statement::Copy(copy) = statement
+        && let (true, CopySource::Table { table_name, .. }) = (copy.to, &copy.source)
+        && session.is_postgres_mode()
+        && !session.settings.is_dumping()
+        && sql::ast::parts(table_name).is_ok_and(|name| is_declared_hypertable(session, &name))
+    {
+        session.notice(Notice::plain("COPY gives all rows of a hypertable, unlike in TimescaleDB"));
+    }
 }
 
 fn warn(session: &Session, names: &[Vec<String>]) {

@@ -65,6 +65,7 @@ pub(crate) async fn answer(
                 true => Box::pin(change(session, declared, &arguments)).await?,
                 false => rows_of(session, declared, &arguments).await?,
             };
+            sizes::tell_of_storage(session, declared, &arguments);
         }
         let rows: Vec<_> = rows.iter().map(|row| shaped(callee, &columns, row)).collect();
         memory.try_grow(rows.iter().map(|row| row_bytes(row)).sum())?;

@@ -267,6 +267,15 @@ fn name_of(session: &Session, relation: TableId) -> Result<Vec<String>> {
 
 /// Does what REFRESH MATERIALIZED VIEW does.
 pub(super) async fn refresh(session: &Arc<Session>, name: Vec<String>) -> Result<()> {
+    let has_expired = |view: &Arc<meta::View>| {
+        session.is_postgres_mode() && session.catalog().sealed_of(view).is_some()
+    };
+    if let Some(view) = session.view_named(&name).filter(has_expired) {
+        session.notice(Notice::plain(format!(
+            "a refresh keeps the windows of dropped chunks: drop_chunks of \"{}\" removes them",
+            view.name
+        )));
+    }
     let refresh =
         MaterializedView::Refresh { name, tag: "CALL", is_concurrent: false, with_data: true };
     crate::ddl::define(session, &Definition::Materialized(refresh)).await.map(drop)

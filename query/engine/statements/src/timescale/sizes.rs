@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use catalog::sizes::of_relation;
-use catalog::timescale::CHUNK_SCHEMA;
+use catalog::timescale::{CHUNK_SCHEMA, asks_for_compression, notices};
 use cluster::census::TableSize;
 use datafusion::common::ScalarValue;
 use futures::TryStreamExt;
 use model::{TableSchema, sqlstate};
 use runtime::access::{Need, Object};
+use session::state::notice::Notice;
 use session::timescale::arguments::Arguments;
 use session::timescale::chunks::Selection;
 use session::{Session, planning};
@@ -16,12 +17,14 @@ use sql::fragment::Fragment;
 use sql::parser::timescale::table_name;
 use sql::timescale_functions::{Declared, Function};
 use table_definitions::define::not_hypertable;
+use table_definitions::listed_options::Dimension;
 use values::error::{Error, Result};
 
 use super::calls::{Row, single};
 
 /// Returns whether a call has no result in PostgreSQL mode. Queries over `pg_class` rely on that for
-/// NULL, for the OID of a dropped relation, and for a table that is no hypertable.
+/// NULL, for the OID of a dropped relation, and for a table that is no hypertable. Statistics of
+/// compression need its option.
 pub(super) fn is_without_result(
     session: &Session,
     declared: &Declared,
@@ -35,10 +38,34 @@ pub(super) fn is_without_result(
         _ => return false,
     };
     let name = arguments.text("relation").or(arguments.text("index_name"));
-    let is_ordinary = || arguments.table(session).is_ok_and(|table| !table.is_series());
+    let is_left_out = |table: Arc<TableSchema>| match table.hypertable() {
+        Some(own) => declared.name.ends_with("_stats") && !asks_for_compression(own),
+        None => !table.is_series(),
+    };
     session.is_postgres_mode()
         && (name.is_none_or(|name| name.parse::<u32>().is_ok())
-            || (!answers_for_tables && is_ordinary()))
+            || (!answers_for_tables && arguments.table(session).is_ok_and(is_left_out)))
+}
+
+/// In PostgreSQL mode, tells where a call's answer about chunks or bytes is not TimescaleDB's.
+pub(super) fn tell_of_storage(session: &Session, declared: &Declared, arguments: &Arguments) {
+    use Function::{ChunkSizes, DropChunks, ShowChunks, TableCompression, TableSize};
+    let has_chunks =
+        matches!(declared.function, ShowChunks | DropChunks | ChunkSizes | TableCompression);
+    if !(session.is_postgres_mode() && (has_chunks || declared.function == TableSize)) {
+        return;
+    }
+    let table = arguments.table(session).ok();
+    let table = table.as_deref().and_then(TableSchema::hypertable);
+    let is_divided = table.is_some_and(|table| !Dimension::all_of(table).is_empty());
+    let texts = [
+        arguments.view(session).map(|_| notices::NO_MATERIALIZATION),
+        (has_chunks && is_divided).then_some(notices::UNDIVIDED),
+        table.filter(|_| declared.name.ends_with("_stats")).map(|table| {
+            if asks_for_compression(table) { notices::COMPRESSED } else { notices::NOT_ENABLED }
+        }),
+    ];
+    texts.into_iter().flatten().for_each(|text| session.notice_once(Notice::incomplete(text)));
 }
 
 pub(super) async fn row_count(session: &Arc<Session>, arguments: &Arguments) -> Result<Vec<Row>> {

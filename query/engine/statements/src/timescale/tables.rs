@@ -178,10 +178,20 @@ pub(super) async fn chunks(
     let Some(chunks) = Box::pin(Selection::of_call(session, arguments)).await? else {
         return Ok(Vec::new());
     };
-    let times = match function {
+    let mut times = match function {
         Function::DropChunks => Box::pin(expiry::drop_chunks(session, &chunks)).await?,
         _ => Box::pin(chunks.occupied(session)).await?,
     };
+    if session.is_postgres_mode() {
+        let (dropped, id) = (session.routines.nesting().dropped_chunks, chunks.table().id);
+        let (mut dropped, chosen) = (dropped.lock(), chunks.times());
+        if function == Function::DropChunks {
+            dropped.extend(times.iter().map(|time| (id, *time)));
+        } else {
+            let own = dropped.iter().filter(|(table, _)| *table == id).map(|(_, time)| *time);
+            times.extend(own.filter(|time| (chosen.min..=chosen.max).contains(time)));
+        }
+    }
     Ok(chunks.names(&times).into_iter().flat_map(single).collect())
 }
 

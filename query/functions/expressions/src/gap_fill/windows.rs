@@ -10,6 +10,7 @@ use model::time::DAY_NS;
 use values::error::Error;
 use values::moment::{Moment, collect, read, wide_form};
 
+use super::{Bounds, TimeLimits};
 use crate::functions::time_bucket::{self, Buckets, check_period};
 use crate::functions::time_type;
 use crate::functions::time_window::Stride;
@@ -36,6 +37,12 @@ pub struct Calendar {
     counted: DataType,
     shown: DataType,
     is_timescale: bool,
+}
+
+/// Returns TimescaleDB's error for an argument of `time_bucket_gapfill` that is NULL.
+pub fn null_argument(name: &str) -> Error {
+    let message = format!("invalid time_bucket_gapfill argument: {name} cannot be NULL");
+    Error::new(INVALID_PARAMETER_VALUE, message)
 }
 
 impl Windows {
@@ -90,9 +97,22 @@ impl Windows {
 }
 
 impl Calendar {
+    /// Returns the range of some bounds whose expressions have these values.
+    ///
+    /// # Errors
+    /// 22023 if a NULL leaves an end open, and the windows follow TimescaleDB.
+    pub fn limits(&self, bounds: &Bounds, values: &[ScalarValue]) -> Result<TimeLimits> {
+        let given = bounds.limits(&mut values.iter().map(|one| (!one.is_null()).then_some(0)));
+        if self.is_timescale && bounds.is_closed() && given.first.and(given.last).is_none() {
+            let error = null_argument(if given.first.is_none() { "start" } else { "finish" });
+            return Err(error.hint("give it a value, as an argument or in WHERE").into());
+        }
+        Ok(bounds.limits(&mut values.iter().map(|one| self.bound(one))))
+    }
+
     /// Returns the position of a bound; `None` for NULL and the ends of its type. Only TimescaleDB's windows reach
     /// times that series cannot have.
-    pub fn bound(&self, value: &ScalarValue) -> Option<i64> {
+    fn bound(&self, value: &ScalarValue) -> Option<i64> {
         if self.buckets.is_none() {
             return value.cast_to(&DataType::Int64).ok()?.try_into().ok();
         }
@@ -109,9 +129,7 @@ impl Calendar {
     /// 22023 for NULL, if the windows follow TimescaleDB.
     pub fn positions(&self, starts: &ArrayRef) -> Result<Int64Array> {
         if self.is_timescale && starts.null_count() > 0 {
-            let message = "invalid time_bucket_gapfill argument: ts cannot be NULL";
-            let error = Error::new(INVALID_PARAMETER_VALUE, message);
-            return Err(error.hint("leave out the rows without a time").into());
+            return Err(null_argument("ts").hint("leave out the rows without a time").into());
         }
         Ok(match self.buckets {
             None => cast(starts, &DataType::Int64)?.as_primitive::<Int64Type>().clone(),

@@ -412,7 +412,11 @@ impl Analyzer<'_> {
             return self.end_of_frame(name, key, arguments.remove(0), clauses);
         }
         let mut clauses = without_nulls(clauses, &key);
-        clauses.order.insert(0, SortKey { value: key, is_ascending: true, has_nulls_first: false });
+        // Of rows with the same key, TimescaleDB's `last` also takes the one that it reads first.
+        let is_reversed = name == "last" && self.follows_timescale();
+        let key = SortKey { value: key, is_ascending: !is_reversed, has_nulls_first: is_reversed };
+        clauses.order.insert(0, key);
+        let name = if is_reversed { "first" } else { name };
         self.aggregate(&format!("{name}_value"), arguments, &clauses)
     }
 

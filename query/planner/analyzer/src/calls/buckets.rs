@@ -256,7 +256,8 @@ impl Analyzer<'_> {
             _ => false,
         };
         let (zone, range) = rest.split_at(usize::from(has_zone));
-        let (zone, range) = (given(zone, 0), [given(range, 0), given(range, 1)]);
+        let zone = if self.follows_timescale() { zone.first() } else { given(zone, 0) };
+        let range = [given(range, 0), given(range, 1)];
         let bounds = || range.into_iter().flatten();
         let fits = |one: &Typed| is_text(one) || is_time(one);
         let (width, operand, form) = match is_integer {

@@ -59,9 +59,15 @@ impl Analyzer<'_> {
         values: Vec<Typed>,
         named: Vec<(String, Typed)>,
     ) -> Result<Vec<Typed>> {
-        let known = declared(called).unwrap_or_else(|| {
+        let mut known = declared(called).unwrap_or_else(|| {
             self.argument_names(called).into_iter().map(|name| (name, None)).collect()
         });
+        let lacks_zone = called == TIME_BUCKET_GAPFILL
+            && self.follows_timescale()
+            && values.len() <= 2
+            && named.iter().all(|(name, _)| name != "timezone");
+        // Its default would be taken for a zone that is given as NULL.
+        known.retain(|(name, _)| !(lacks_zone && name == "timezone"));
         self.placed(called, &known, Arguments { values, named })
     }
 

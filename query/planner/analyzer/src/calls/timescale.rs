@@ -10,6 +10,8 @@ use super::name_and_value;
 use crate::analyzer::Analyzer;
 use crate::catalog::Callable;
 
+const LISTS_DROPPED: &str = "show_chunks also lists the chunks that its own statement drops: call it in the next statement to see what is left";
+
 /// Where a function is called.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
@@ -33,6 +35,10 @@ impl Analyzer<'_> {
                 .hint("call it in a statement or a procedure"));
         }
         self.is_specific = true;
+        self.drops_chunks |= declared.function == Function::DropChunks;
+        if is_postgres_mode && self.drops_chunks && declared.function == Function::ShowChunks {
+            self.warning = Some(LISTS_DROPPED.to_owned());
+        }
         let (mut written, mut values) = (Vec::new(), vec![lit(self.unique_name("?call"))]);
         for (at, argument) in list.iter().enumerate() {
             let (name, tree) = name_and_value(argument)?;

@@ -14,10 +14,10 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    Aggregate, Expr, Extension, LogicalPlan, LogicalPlanBuilder, Operator,
+    Aggregate, Expr, Extension, LogicalPlan, LogicalPlanBuilder, Operator, Volatility,
 };
 use expressions::functions::time_window::{DATE_BIN_GAPFILL, Stride, TIME_WINDOW_GAPFILL};
-use expressions::gap_fill::{Bounds, GapFill, Role, TIME_BUCKET_GAPFILL, Windows};
+use expressions::gap_fill::{Bounds, GapFill, Role, TIME_BUCKET_GAPFILL, Windows, null_argument};
 use expressions::walk::Walk;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use values::error::{Error, Result};
@@ -173,7 +173,12 @@ impl Analyzer<'_> {
         {
             return Err(Error::unsupported("gap filling of windows that overlap"));
         }
-        let zone = arguments.zone.map(constant).transpose()?.filter(|zone| !zone.is_null());
+        let zone = arguments.zone.map(constant).transpose()?;
+        // A zone that is not given has no type.
+        if is_timescale && zone.as_ref().is_some_and(|zone| zone.try_as_str() == Some(None)) {
+            return Err(null_argument("timezone").hint("name a zone, or leave the argument out"));
+        }
+        let zone = zone.filter(|zone| !zone.is_null());
         let origin = match arguments.origin.map(constant).transpose()? {
             Some(origin) if !origin.is_null() => origin,
             Some(_) if zone.is_none() => {
@@ -205,7 +210,15 @@ impl Analyzer<'_> {
                     "the start and the finish of gap filling name no column",
                 ));
             }
-            if !self.evaluated(given)?.is_some_and(|value| value.is_null()) {
+            // In TimescaleDB only a constant NULL stands for a missing argument.
+            let varies = |part: &Expr| {
+                Ok(
+                    matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable),
+                )
+            };
+            if (self.follows_timescale() && given.exists(varies)?)
+                || !self.evaluated(given)?.is_some_and(|value| value.is_null())
+            {
                 bounds = with_end(bounds, op, given.clone());
             }
         }

@@ -9,7 +9,9 @@ use sql::statement::timescale::chunk_length;
 use values::error::{Error, Result};
 
 use super::draft::{Draft, Table};
-use crate::listed_options::{COMPRESS, DIMENSIONS, ORDER_BY, check_order, follow_columns};
+use crate::listed_options::{
+    COMPRESS, DIMENSIONS, ORDER_BY, check_dimensions_stay, check_order, follow_columns,
+};
 
 impl Draft<'_> {
     pub(super) fn create_hypertable(
@@ -196,6 +198,7 @@ impl Draft<'_> {
         let segment_by = hypertable.segment_by.iter_mut();
         segment_by.for_each(|ids| ids.retain(|id| table.definition.position(*id).is_some()));
         if let Some(old) = old.filter(|_| self.is_postgres_mode(table.database)) {
+            check_dimensions_stay(&table.name, &hypertable, old)?;
             follow_columns(&mut hypertable, old);
         }
         // A layout that was kept for the sake of a materialized view stays until keys or segments change.

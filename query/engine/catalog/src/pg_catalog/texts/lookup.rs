@@ -13,7 +13,7 @@ use sql::statement::routines::read_type;
 use sql::view_sources::later_columns::is_hidden;
 use typing::SqlType;
 use values::named::ObjectNames;
-use values::pg_type::{REGCLASS, REGTYPE};
+use values::pg_type::{self as pg, REGCLASS, REGTYPE};
 use values::quoting;
 use values::time_zone::Zone;
 
@@ -86,6 +86,23 @@ fn built_in(row: &FunctionRow) -> Function {
         outputs: of_modes(["o", "b", "t"]),
         returns: SqlType::of(row.returns),
     }
+}
+
+/// Returns the forms of `time_bucket` in PostgreSQL mode that take only a width and a time.
+fn time_buckets() -> Vec<Function> {
+    let of_integers = [pg::INT2, pg::INT4, pg::INT8].map(|oid| [oid, oid]);
+    let of_times = [pg::DATE, pg::TIMESTAMP, pg::TIMESTAMPTZ].map(|oid| [pg::INTERVAL, oid]);
+    let function = |[width, time]: [i32; 2]| Function {
+        written: "time_bucket".to_owned(),
+        is_built_in: false,
+        returns: SqlType::of(time),
+        inputs: vec![
+            ("bucket_width".to_owned(), SqlType::of(width)),
+            ("ts".to_owned(), SqlType::of(time)),
+        ],
+        outputs: Vec::new(),
+    };
+    of_integers.into_iter().chain(of_times).map(function).collect()
 }
 
 impl<'a> Lookup<'a> {
@@ -172,6 +189,9 @@ impl Catalog for Lookup<'_> {
 
     fn functions(&self, path: &[String]) -> Vec<Function> {
         let (schemas, name): (Vec<&str>, _) = match path {
+            [name] if name == "time_bucket" && self.texts.names.system.is_postgres_mode => {
+                return time_buckets();
+            }
             [name] if self.texts.is_built_in(name) => (vec![PG_CATALOG], name),
             [name] => (
                 self.schema

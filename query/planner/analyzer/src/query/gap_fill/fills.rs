@@ -116,15 +116,28 @@ impl<'s> Fills<'s> {
         if !is_given(earlier) {
             return Ok(carried);
         }
-        let is_missing =
-            if fills_nulls { carried.clone().is_null() } else { self.lacks_start(&carried) };
+        let is_missing = match fills_nulls {
+            // A row before the range does not get the earlier value.
+            true if self.is_timescale => {
+                let [own, within] = self.own_and_previous_window();
+                carried.clone().is_null().and(own.is_null().or(within.is_not_null()))
+            }
+            true => carried.clone().is_null(),
+            false => self.lacks_start(&carried),
+        };
         Ok(when(is_missing, earlier.clone()).otherwise(carried)?)
     }
 
     /// Returns whether no row of the range has come yet, and no earlier one gives a value.
     fn lacks_start(&mut self, previous: &Expr) -> Expr {
+        let [own, within] = self.own_and_previous_window();
+        previous.clone().is_null().and(own.is_null()).and(within.is_null())
+    }
+
+    /// Returns the window if it has a row, and the last one with a row since the range has begun.
+    fn own_and_previous_window(&mut self) -> [Expr; 2] {
         let window = self.window.clone();
-        previous.clone().is_null().and(self.column(Role::PreviousWithin, &window).is_null())
+        [Role::Null, Role::PreviousWithin].map(|role| self.column(role, &window))
     }
 
     fn on_line_across_range(&mut self, value: &Expr) -> Result<Expr> {
