@@ -18,10 +18,10 @@ impl Analyzer<'_> {
             return Err(Error::syntax("a subscript is expected"));
         };
         let (whole, value) = (self.expr(root)?, self.expr(value)?);
-        self.assigned(whole, access_chain, value)
+        self.value_with(whole, access_chain, value)
     }
 
-    fn assigned(
+    fn value_with(
         &mut self,
         whole: Typed,
         access_chain: &[AccessExpr],
@@ -33,8 +33,8 @@ impl Analyzer<'_> {
         {
             let outer = self.copy(&whole)?;
             let part = self.accessed(outer, first)?;
-            let part = self.assigned(part, rest, value)?;
-            return self.assigned(whole, &access_chain[..1], part);
+            let part = self.value_with(part, rest, value)?;
+            return self.value_with(whole, &access_chain[..1], part);
         }
         let ty = whole.ty.clone();
         let changed = match ty.oid() {
