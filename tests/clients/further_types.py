@@ -1,4 +1,4 @@
-"""Ranges, exclusion constraints, domains, composite types and the small extensions, beside PostgreSQL.
+"""Ranges, exclusion constraints, domains, composite types, text search and the small extensions, beside PostgreSQL.
 
 Usage: further_types.py BINARY [NODES]
 """
@@ -17,10 +17,11 @@ import servers
 from addresses_and_spellings import answer, copied
 from clusters import Cluster
 from psycopg.types.range import DateRange, Int4Range, NumericRange, TimestamptzRange
+from text_search import random_searches_give_the_answers_of_postgresql
 
 LINES = [line for line in Path(__file__).with_suffix(".sql").read_text().splitlines() if line[:2] not in ("", "--")]
 OPTIONS = {"options": "-c timezone=Europe/Berlin", "prepare_threshold": None}
-TABLES = ["spans", "stays", "shifts", "people", "orders", "diary", "probes", "samples"]
+TABLES = ["spans", "stays", "shifts", "people", "orders", "diary", "probes", "samples", "notes"]
 #: Each fails, also in a restored database.
 VIOLATIONS = [
     "INSERT INTO stays VALUES (99, 2, '(,)')",
@@ -117,7 +118,7 @@ def move(source, target):
 
 
 def binary_copy_reads_the_rows_of_postgresql(db, judge):
-    for table in "spans", "stays", "people", "samples":
+    for table in "spans", "stays", "people", "samples", "notes":
         db.execute(f"DELETE FROM {table}")
         with db.cursor().copy(f"COPY {table} FROM STDIN (FORMAT binary)") as copy:
             copy.write(copied(judge, f"COPY {table} TO STDOUT (FORMAT binary)"))
@@ -195,6 +196,7 @@ def main(binary, node_count="1"):
         nodes[0].connect().execute("CREATE TENANT works WITH mode = 'postgresql'")
         db = nodes[-1].connect(dbname="works", **OPTIONS)
         assert_same(observed(db, is_cnosdb=True), observed(judge, is_cnosdb=False))
+        random_searches_give_the_answers_of_postgresql(db, judge)
         binary_copy_reads_the_rows_of_postgresql(db, judge)
         dumps_move_there_and_back(db, judge, nodes[0], url)
         a_backup_restores_types_and_constraints(db, judge)

@@ -213,3 +213,50 @@ SELECT a, m, during, p, c, h, (r).n, z, during @> time FROM samples WHERE time <
 -- pgcrypto and uuid-ossp
 SELECT crypt('sécret', '$2a$04$abcdefghijklmnopqrstuv'), length(gen_salt('bf')), crypt('a', h) = h, crypt('b', h) = h FROM crypt('a', gen_salt('bf', 4)) h
 SELECT count(DISTINCT gen_random_bytes(9)), count(DISTINCT gen_salt('bf')), count(DISTINCT uuid_generate_v1mc()), min(substr(uuid_generate_v1()::text, 15, 1)) FROM generate_series(1, 5)
+
+-- Full-text search: columns, a generated vector, indexes and a view.
+CREATE TABLE notes (k int PRIMARY KEY, body text, wish tsquery, words tsvector GENERATED ALWAYS AS (setweight(to_tsvector('english', coalesce(body, '')), 'B')) STORED)
+CREATE INDEX ON notes USING gin (words); CREATE INDEX ON notes USING gin (to_tsvector('simple'::regconfig, body))
+CREATE INDEX ON notes USING gin (to_tsvector(body))
+INSERT INTO notes VALUES (1, 'The pumps were leaking', 'pump <2> leak:*B'), (2, 'A valve''s seal leaks', '!(seal | x) & valv'), (3, NULL, '')
+INSERT INTO notes VALUES (4, '', 'a b')
+CREATE VIEW leaks AS SELECT k FROM notes WHERE words @@ to_tsquery('english', 'leaked')
+SELECT *, words @@ wish, wish @@ words, body @@ wish, length(words), numnode(wish), k IN (SELECT k FROM leaks) FROM notes ORDER BY k
+SELECT k, ts_rank(words, q), ts_headline(body, q) FROM notes, websearch_to_tsquery('leak -pump') AS q WHERE words @@ q
+SELECT !!wish, wish && 'x', wish || 'y', wish <-> 'z', tsquery_phrase(wish, wish, 3), wish @> 'seal', wish = 'x', wish::text::tsquery FROM notes ORDER BY k
+SELECT ts_delete(words, 'leak'), ts_delete(words, ARRAY['pump', NULL]), ts_filter(setweight(words, 'a', '{leak}'), '{a}'), array_to_tsvector(tsvector_to_array(words)) FROM notes ORDER BY k
+SELECT $$b:3,1c,3A 'it''s' a\\b b:99999$$::tsvector, tsvector 'x', ARRAY['a:1'::tsvector], to_tsvector(NULL::text), to_tsvector(lower('SIMPLE')::regconfig, 'Pumps')
+SELECT 'a:0'::tsvector
+SELECT 'a <20000> b'::tsquery
+SELECT ts_headline('a', 'a'::tsquery, 'MinWords=50')
+SELECT to_tsvector(j), to_tsvector(j::jsonb), json_to_tsvector(j, '["key", "numeric"]'), ts_headline(j, 'oil'), ts_headline(j::jsonb, 'oil') FROM (SELECT '{"tanks": ["hot oils", 7], "at": "the pier"}'::json) AS t (j)
+SET default_text_search_config = 'simple'
+SELECT k, ts_rank(words, q), ts_headline(body, q) FROM notes, websearch_to_tsquery('leak -pump') AS q WHERE words @@ q
+RESET default_text_search_config
+
+-- Elements and fields as the targets of INSERT and UPDATE.
+CREATE TYPE crew AS (size int, names text[]); CREATE TABLE boats (k int DEFAULT 7, loads int[], own crew, relief crew[], log jsonb)
+INSERT INTO boats (loads[1], k, loads[3], own.size, log['a']) VALUES (5, DEFAULT, 6, 2, '1'), (NULL, 1, '8', NULL, '[]') RETURNING k, loads, own::text, log
+INSERT INTO boats (own.names[1], relief[1].names[1:2], relief[1].size) SELECT 'Ann', '{Bo,Cy}', 2 RETURNING own::text, relief::text
+UPDATE boats SET own.names[2] = 'Di', relief[1].size = 3 WHERE loads IS NULL RETURNING own::text, relief::text
+INSERT INTO boats (loads[1], loads) VALUES (1, '{}')
+INSERT INTO boats (loads[1]) VALUES (1, 2)
+
+-- RANGE of numerics, and with infinite offsets.
+CREATE TABLE levels AS SELECT k, v::numeric AS n, v::float8 AS f FROM unnest('{-inf,-2,-0,0,0.50,0.5,1.6,inf,NaN,NULL,NULL}'::text[]) WITH ORDINALITY AS t (v, k)
+SELECT sum(k) OVER w, (avg(n) OVER w)::text, count(*) FILTER (WHERE k > 3) OVER w, rank() OVER w, max(n) OVER w = 1.6 FROM levels WINDOW w AS (ORDER BY n RANGE BETWEEN 0.5 PRECEDING AND 1.1 FOLLOWING) ORDER BY k
+SELECT sum(k) OVER (PARTITION BY k % 2 ORDER BY n DESC RANGE 2 PRECEDING), sum(k) OVER (ORDER BY n NULLS FIRST RANGE BETWEEN 0 FOLLOWING AND UNBOUNDED FOLLOWING EXCLUDE TIES), count(*) OVER (ORDER BY n RANGE BETWEEN 1 PRECEDING AND 2 PRECEDING) FROM levels ORDER BY k
+SELECT sum(k) OVER (ORDER BY f RANGE 'inf' PRECEDING), sum(k) OVER (ORDER BY f DESC RANGE BETWEEN 'inf' PRECEDING AND 'inf' PRECEDING), sum(k) OVER (ORDER BY n DESC RANGE BETWEEN 1 FOLLOWING AND 'inf' FOLLOWING) FROM levels ORDER BY k
+SELECT sum(k) OVER (ORDER BY n RANGE -1 PRECEDING) FROM levels
+
+-- The pairs of JSON objects, the catalog's vectors, slices, and rarer spellings.
+SELECT jsonb_path_query_array(j, '$.*.keyvalue()'), jsonb_path_query_array(j, '$.*.keyvalue() ? (@.value > 2).key'), jsonb_path_query_array(j, '$.keyvalue().value.keyvalue().value'), '$.keyvalue()'::jsonpath::text FROM (SELECT '{"p": {"x": 10000.25, "s": "abc"}, "q": {"y": [0, 3]}}'::jsonb) AS t (j)
+SELECT jsonb_path_query('1', '$.keyvalue()')
+SELECT v::text, v[0], v = '4 5', ARRAY[v, '6']::text, (ARRAY[v, '6'])[2]::text, cardinality(ARRAY[v]), (v::text || ' 9')::oidvector::text FROM (SELECT ' 4 5'::int2vector) AS t (v)
+SELECT a[2:][2:3], a[1][:1], a[1:2][7:8], a[1:2][NULL:1], array_fill(1, '{2}', '{1}') FROM (VALUES (ARRAY[[1, 2, 3], [4, 5, 6]]), (NULL)) AS t (a)
+SELECT int2send(-2::int2), int4send(-3), int8send(258), float4send(1.5), float8send(-0.1), uuid_send('00000000-0000-0000-0000-0000000000ff'), int8pl(1, 2), texteq('a', 'b'), booleq(true, NULL), numeric_inc(1.50), pg_lsn(4294967297)::text
+SELECT U&"gr\00FCn", U&"gr!+0000FCn" UESCAPE '!', t.*::text, 'a%' LIKE 'a!%' ESCAPE '!'::text, 'a' LIKE 'a' ESCAPE NULL, 3::information_schema.cardinal_number FROM (SELECT 1 AS grün) AS t
+SELECT * FROM json_to_record('{"a": 1}') AS (a int), json_populate_recordset(NULL::record, '[{"b": "x"}]') AS (b text)
+SELECT date '05MAR2026', timestamptz 'Y2026M03D05H07M08S09+02', '10:00:01.256+03'::timetz(2)
+SELECT k, ntile(NULL) OVER (ORDER BY k DESC) FROM levels LIMIT 1
+SELECT jsonb_object_agg(DISTINCT k % 2, -k) FROM levels

@@ -130,7 +130,7 @@ impl Analyzer<'_> {
             ("bool_and" | "bool_or", [value]) if is_window && value.ty.oid() == pg::BOOL => {
                 return self.truth_of_frame(name, arguments, clauses);
             }
-            ("ntile", [count]) if count.is_null() => return Typed::null_of(self.usual(pg::INT8)),
+            ("ntile", [count]) if count.is_null() => return self.null_tile(clauses),
             ("first" | "last", [_, _]) => return self.first_or_last(name, arguments, clauses),
             ("histogram", [_, _, _, _]) => return self.histogram(arguments, clauses),
             ("min" | "max", [value]) if value.ty.labels.is_some() && !value.ty.is_array() => {
@@ -185,6 +185,12 @@ impl Analyzer<'_> {
             _ => {}
         }
         self.checked_aggregate(name, arguments, clauses)
+    }
+
+    /// `ntile(NULL)`. Its window still sorts the rows.
+    fn null_tile(&mut self, clauses: &Clauses) -> Result<Typed> {
+        let one = self.aggregate("ntile", vec![Typed::literal(1_i64)], clauses)?;
+        self.expand("nullif($1, 1)", vec![one])
     }
 
     fn histogram(&mut self, arguments: Vec<Typed>, clauses: &Clauses) -> Result<Typed> {

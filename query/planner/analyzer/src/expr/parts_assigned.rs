@@ -1,13 +1,15 @@
 //! The new value of a column of which `SET a[i] = v` or `SET a.field = v` assigns a part.
 
-use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, Subscript};
+use datafusion::sql::sqlparser::ast::{AccessExpr, DataType, Expr, Subscript};
 use expressions::functions::parts_assigned::{ARRAY_WITH, DOCUMENT_WITH, TO_THE_END};
 use model::sqlstate::DATATYPE_MISMATCH;
+use values::column_types::composite_of;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
 use super::conversions::plain_cast;
 use crate::analyzer::Analyzer;
+use crate::catalog::Relation;
 use crate::typed::Typed;
 
 impl Analyzer<'_> {
@@ -17,8 +19,25 @@ impl Analyzer<'_> {
         let [Expr::CompoundFieldAccess { root, access_chain }, value] = pair else {
             return Err(Error::syntax("a subscript is expected"));
         };
-        let (whole, value) = (self.expr(root)?, self.expr(value)?);
+        let (whole, value) = (self.whole_value(root)?, self.expr(value)?);
         self.value_with(whole, access_chain, value)
+    }
+
+    /// Analyzes what gets the part. For INSERT it is `(NULL::t).a`, and a row type has a composite column as a text.
+    fn whole_value(&mut self, tree: &Expr) -> Result<Typed> {
+        let value = self.expr(tree)?;
+        if let Expr::CompoundFieldAccess { root, access_chain } = tree
+            && let Expr::Cast { data_type: DataType::Custom(table, _), .. } = super::bare(root)
+            && let [AccessExpr::Dot(Expr::Identifier(column))] = access_chain.as_slice()
+            && let Relation::Table { rows, .. } =
+                self.catalog.relation(&super::rows::idents(table)?, self.context.reader)?
+            && let Some(own) =
+                composite_of(rows.schema().field_with_name(&sql::parser::fold(column))?)
+        {
+            let ty = self.of_user_type(&own)?;
+            return Typed::null_of(if value.ty.is_array() { ty.array() } else { ty });
+        }
+        Ok(value)
     }
 
     fn value_with(

@@ -134,9 +134,6 @@ fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, 
                 Token::RParen,
             ],
         ),
-        ([K::UNBOUNDED, ..], [Token::Word(name), Token::LParen | Token::Period, ..]) => {
-            (1, vec![Token::Word(Word { keyword: K::NoKeyword, ..name.clone() })])
-        }
         ([K::USING, ..], [_, Token::Lt, ..]) => (2, word("ASC")),
         ([K::USING, ..], [_, Token::Gt, ..]) => (2, word("DESC")),
         ([_, K::LEADING | K::TRAILING | K::BOTH, K::FROM, _], [Token::LParen, side, ..]) => {

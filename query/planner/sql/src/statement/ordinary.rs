@@ -571,7 +571,7 @@ pub fn is_series_geometry(written: &ast::DataType) -> bool {
 /// Returns the error of a type that no column of an ordinary table can have.
 pub fn unknown_type(name: impl fmt::Display) -> values::error::Error {
     let hint = "ordinary tables have boolean, numbers, texts, bytea, date, time, timestamp, interval, uuid, json, \
-                inet, cidr, macaddr, oid, ranges, point, geometry, geography, cube, ltree, citext, hstore, arrays of these, \
+                inet, cidr, macaddr, oid, ranges, point, geometry, geography, cube, ltree, citext, hstore, tsvector, tsquery, arrays of these, \
                 and the enums, domains and composite types of their database";
     values::error::Error::unsupported(format!("type {name}")).hint(hint)
 }

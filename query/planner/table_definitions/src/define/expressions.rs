@@ -280,7 +280,8 @@ impl Draft<'_> {
                 let scalar = state.scalar_functions().get(&name);
                 let varies = scalar
                     .is_some_and(|one| one.signature().volatility != Volatility::Immutable)
-                    || SPELLINGS_OF_STATE.split_whitespace().any(|other| other == name);
+                    || SPELLINGS_OF_STATE.split_whitespace().any(|other| other == name)
+                    || reads_search_setting(function);
                 if matches!(function.args, ast::FunctionArguments::Subquery(_)) {
                     refused("0A000", "subquery")
                 } else if scalar.is_none()
@@ -321,6 +322,21 @@ fn type_name(database: &str, column_type: &ColumnType) -> Result<ast::DataType> 
         Expr::Cast { data_type, .. } => Ok(data_type),
         _ => Err(Error::internal("a cast was expected")),
     }
+}
+
+/// Returns whether a call of full-text search names no configuration.
+fn reads_search_setting(function: &ast::Function) -> bool {
+    matches!(
+        (function_name(function).as_str(), arguments(function).map(|all| all.len())),
+        (
+            "to_tsvector"
+                | "to_tsquery"
+                | "plainto_tsquery"
+                | "phraseto_tsquery"
+                | "websearch_to_tsquery",
+            Some(1)
+        ) | ("json_to_tsvector" | "jsonb_to_tsvector" | "ts_headline", Some(2))
+    )
 }
 
 fn not_immutable(place: &Place) -> Error {
