@@ -95,8 +95,9 @@ def a_script_keeps_its_table_and_is_told_of_the_better_one():
     said = load("kept.csv", text, "tidy=false")
     db.execute("CREATE TABLE numbered (ts timestamptz, kwh float8, id serial PRIMARY KEY)")
     assert "only a serial one" in load("numbered.csv", "ts,kwh\n2024-03-14 06:00,1.5\n")
-    assert "has no key" in said and "names a zone" in said, said
+    assert "has no key" in said, said
     expect('SELECT time::text, sum("energy_(kwh)") FROM kept GROUP BY 1', ("2024-03-14 06:00:00+00", 3))
+    assert "names a zone" in str(post(Path(folder, "kept.csv"), table="kept"))
     preview = post(Path(folder, "kept.csv"), preview="true")[0]["preview"]
     assert preview["columns"][1]["name"] == "energy_(kwh)" and "tidy=true" in preview["doubts"][0], preview
 

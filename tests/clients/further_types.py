@@ -159,7 +159,7 @@ def records_and_filled_gaps_compare_values_and_not_their_texts(db):
     for query, expected in [
         ("SELECT k FROM marks ORDER BY m", [(1,), (0,)]),
         ("SELECT k FROM (SELECT * FROM marks) s WHERE m > '(low,1)'", [(0,)]),
-        ("SELECT k FROM marks WHERE m > ROW('low'::level, 1)", [(0,)]),
+        ("SELECT k FROM marks WHERE m > ROW('low', 1)::mark", [(0,)]),
         (f"SELECT count(DISTINCT ROW(c, 1)) FROM {rows}", [(1,)]),
         (f"SELECT k FROM {rows} ORDER BY ROW(r, k)", [(1,), (0,)]),
         (f"SELECT k FROM {rows} WHERE c = ANY (ARRAY['A'])", [(1,)]),

@@ -128,10 +128,12 @@ class Statements(OneNode):
         self.assertEqual(dict(inserted), {"m": 2, "cpu": 3001})
 
     def test_lines_that_a_rate_refuses_are_not_counted(self):
-        self.db.execute("ALTER TENANT cnosdb SET coord_data_in remote_max = 1 remote_refill = 1 remote_interval = 3600000")
-        stored = sum(requests.post(f"{self.node.http}/write?db=public", "m v=1 1").ok for _ in range(3))
+        self.db.execute("CREATE TENANT small WITH coord_data_in remote_max = 1 remote_refill = 1 remote_interval = 3600000")
+        small = self.connect(dbname="small")
+        small.execute("CREATE DATABASE d")
+        stored = sum(requests.post(f"{self.node.http}/api/v1/write?tenant=small&db=d", "m v=1 1").ok for _ in range(3))
         self.assertLess(stored, 3)
-        self.assertEqual(one(self.db, "SELECT n_tup_ins FROM pg_stat_user_tables"), stored)
+        self.assertEqual(one(small, "SELECT n_tup_ins FROM pg_stat_user_tables"), stored)
 
     def test_the_name_of_the_tenant_as_a_database_gets_a_hint(self):
         self.assertRaisesRegex(psycopg.Error, 'is the tenant.*"public"', self.db.execute, "ALTER DATABASE cnosdb SET TTL '1d'")
