@@ -165,6 +165,8 @@ class Shuffles(ShuffleTest):
                 self.assertEqual(self.answer(shared, query), self.answer(plain, query))
                 if query in self.SHARED:
                     self.assertIn("NetworkShuffleExec", self.plan(shared, query))
+        sums = "SELECT sum(n + 1), sum(n + 2), sum(n * 3), sum(4 - n) FROM m"
+        self.assertRegex(self.plan(plain, sums), "(?s)linear_sum.*NetworkCoalesceExec")
         estimated = asked.connect(options="-c search_path=d")
         for query, is_large in self.ESTIMATED.items():
             self.assertEqual("NetworkShuffleExec" in self.plan(estimated, query), is_large, query)

@@ -244,10 +244,11 @@ class Reads(Beside):
         values = "g, nullif(g % 5, 3), CASE WHEN g % 7 > 0 THEN (ARRAY[g, NULL, 2])[1:g % 4] END, jsonb_build_object('k', jsonb_build_array(g, 'x'))"
         self.both("CREATE TABLE nested (id int PRIMARY KEY, n int, a int[], j jsonb)", f"INSERT INTO nested SELECT {values} FROM generate_series(1, 40) g")
         calls = "generate_series(1, n)", "unnest(a)", "unnest(a, ARRAY[n])", "jsonb_array_elements(j -> 'k')", "jsonb_each_text(j)", "generate_subscripts(a, 1)"
+        self.ours.execute("SET cnosdb.dialect = postgresql")
         for call in calls:
             for join in f", {call} f", f"LEFT JOIN {call} WITH ORDINALITY f ON ordinality < n":
-                query = f"SELECT id, a, to_jsonb(ROW(f.*))::text FROM nested {join} ORDER BY 1, md5(ROW(f.*)::text)"
-                self.both(query, with_types=False)
+                query = f"SELECT id, a, f.* FROM nested {join}"
+                self.assertCountEqual(self.ours.execute(query), self.judge.execute(query), query)
                 self.assertIn("inner_runs=0", self.explained(query))
         self.both("SELECT count(*) FROM nested, generate_series(1, 4 / n)", "SELECT sum(x) FROM nested, generate_series(1, 4 / n) x WHERE n <> 0", with_types=False)
 
@@ -257,6 +258,8 @@ class Reads(Beside):
             query = f"SELECT j ->> 1, max(x::int), count(j -> 2) FROM long, {call} x WHERE x::int > 3 GROUP BY 1"
             self.both(query)
             self.assertRegex(self.explained(query), "ApplyExec.*output_batches=2,")
+        self.ours.execute("CREATE TABLE loose (a int[], j text); INSERT INTO loose VALUES ('{1}', '[7]'), ('{}', 'no document')")
+        self.assertEqual(self.ours.execute("SELECT j ->> 0 FROM loose, unnest(a)").fetchall(), [("7",)])
 
     def test_constants_that_are_applied_after_an_aggregate_change_no_digit_and_no_error(self):
         rng, limits = random.Random(SEED), {"s": 2**15, "i": 2**31, "b": 2**63}

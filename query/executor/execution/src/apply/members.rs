@@ -6,11 +6,12 @@
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{Column, Result};
+use datafusion::common::{Column, ExprSchema, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
 use datafusion::optimizer::OptimizerConfig;
 use expressions::walk::Walk;
+use values::sql_type::SqlType;
 
 use crate::apply::Apply;
 
@@ -29,11 +30,20 @@ pub fn read_members_first(
     if unpacking(input).is_none() {
         return Ok(Transformed::no(plan));
     }
+    // A string may be no document.
+    let is_json = |column: &Column| {
+        input
+            .schema()
+            .field_from_column(column)
+            .is_ok_and(|field| SqlType::of_field(field).is_json())
+    };
     let (names, mut moved, mut exprs) = (NamePreserver::new(&plan), Vec::new(), Vec::new());
     for expr in plan.expressions() {
         let name = names.save(&expr);
         let rest = expr.transform_down(|part| {
-            if !document_of(&part).is_some_and(|column| is_repeated(input, column)) {
+            if !document_of(&part)
+                .is_some_and(|column| is_json(column) && is_repeated(input, column))
+            {
                 return Ok(Transformed::no(part));
             }
             let member = config.alias_generator().next("?member?");

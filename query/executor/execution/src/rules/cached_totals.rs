@@ -10,7 +10,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::aggregate_statistics::AggregateStatistics;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
-use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 
 use crate::plan_template::{leaves, with_leaves};
@@ -41,7 +41,8 @@ pub fn answer(plan: Plan) -> Result<Plan> {
 }
 
 fn totalled_scan(mut plan: &Plan) -> Option<&TskvScanExec> {
-    while plan.is::<ProjectionExec>() || plan.is::<GlobalLimitExec>() {
+    while plan.is::<ProjectionExec>() || plan.is::<GlobalLimitExec>() || plan.is::<LocalLimitExec>()
+    {
         plan = plan.children().pop()?;
     }
     let last = plan

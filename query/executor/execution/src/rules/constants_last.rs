@@ -15,7 +15,6 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
-use datafusion::functions_aggregate::expr_fn::{count, max, min};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{
     Aggregate, Expr, ExprSchemable, LogicalPlan, Projection, ScalarUDF, cast, ident,
@@ -36,7 +35,7 @@ const DIGITS_MAX: u8 = 15;
 /// Rewrites an aggregation.
 pub fn apply_constants_last(
     plan: LogicalPlan,
-    _: &dyn OptimizerConfig,
+    config: &dyn OptimizerConfig,
 ) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Aggregate(node) = &plan else { return Ok(Transformed::no(plan)) };
     let (schema, mut calls) = (node.input.schema(), Calls::default());
@@ -48,10 +47,12 @@ pub fn apply_constants_last(
         Some((sum, value)) if is_shared(*value).is_some() => {
             let total = cast(Expr::clone(value), DataType::Decimal128(20, 0));
             let mut parts = vec![calls.column(plain_call(expr)?.func.call(vec![total]))];
-            parts.extend([count, min, max].map(|part| calls.column(part(Expr::clone(value)))));
+            for name in ["count", "min", "max"] {
+                parts.push(calls.column(aggregate(name, value, config)?));
+            }
             Some(ScalarUDF::from(sum.clone()).call(parts))
         }
-        _ => extreme(plain_call(expr)?, schema, &mut calls),
+        _ => extreme(plain_call(expr)?, schema, &mut calls, config),
     });
     let results: Vec<Option<Expr>> = results.collect();
     // The plain aggregates would also read the times that have only window states.
@@ -102,7 +103,12 @@ fn plain_call(expr: &Expr) -> Option<&AggregateFunction> {
 }
 
 /// Returns `min` or `max` of a quotient of numerics, as the quotient of an extreme. No such division fails.
-fn extreme(call: &AggregateFunction, schema: &DFSchema, calls: &mut Calls) -> Option<Expr> {
+fn extreme(
+    call: &AggregateFunction,
+    schema: &DFSchema,
+    calls: &mut Calls,
+    config: &dyn OptimizerConfig,
+) -> Option<Expr> {
     let ("min" | "max", [argument]) = (call.func.name(), &call.params.args[..]) else {
         return None;
     };
@@ -119,9 +125,14 @@ fn extreme(call: &AggregateFunction, schema: &DFSchema, calls: &mut Calls) -> Op
     if !is_narrow || !(is_positive || divisor.is_below(Short::default())?) {
         return None;
     }
-    let end = if is_positive == (call.func.name() == "max") { max } else { min };
-    *value = calls.column(end(value.clone()));
+    let end = if is_positive == (call.func.name() == "max") { "max" } else { "min" };
+    *value = calls.column(aggregate(end, value, config)?);
     Some(result)
+}
+
+/// Calls the aggregate that other nodes find by this name.
+fn aggregate(name: &str, value: &Expr, config: &dyn OptimizerConfig) -> Option<Expr> {
+    Some(config.function_registry()?.udaf(name).ok()?.call(vec![value.clone()]))
 }
 
 fn arguments<'a>(expr: &'a mut Expr, function: &str) -> Option<&'a mut [Expr]> {

@@ -79,7 +79,7 @@ fn needless_input(node: &Plan) -> Option<&Plan> {
 }
 
 /// Returns the column of a scan that reaches a node unchanged, and in the same partition.
-pub(crate) fn origin(node: &Plan, at: usize) -> Option<(&TskvScanExec, usize)> {
+pub(super) fn origin(node: &Plan, at: usize) -> Option<(&TskvScanExec, usize)> {
     let (leaf, at) = leaf_column(node, at)?;
     Some((leaf.downcast_ref()?, at))
 }

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::projection::ProjectionExec;
 
-use crate::plan_nodes::index_of;
-use crate::rules::series_partitions::origin;
+use crate::plan_nodes::{index_of, passes_all_rows};
+use crate::rules::false_orders::AnyOrderExec;
 use crate::scan::TskvScanExec;
 use crate::window_states::grain::Grain;
 use crate::window_states::with_columns;
@@ -27,6 +27,8 @@ const SHARED_ROWS_MIN: usize = 250_000;
 const ROWS_OF_KEY: usize = 10;
 /// How many rows a filter is taken to read for each that it passes.
 const ROWS_OF_MATCH: usize = 5;
+/// A key is followed through so many projections, because each can multiply its size.
+const PROJECTIONS_MAX: usize = 2;
 
 /// Returns whether an operator has enough work for several nodes.
 pub(super) fn is_worth_sharing(plan: &Plan) -> bool {
@@ -79,16 +81,41 @@ fn key_values(key: &Arc<dyn PhysicalExpr>, input: &Plan) -> Option<KeyValues> {
     if key.data_type(&input.schema()).ok()? == DataType::Boolean {
         return Some(KeyValues::Own(2));
     }
-    let (scan, _) = origin(input, collect_columns(key).iter().next()?.index())?;
-    let key = with_columns(Arc::clone(key), |column| {
-        let (_, at) = origin(input, column.index())?;
-        Some(Arc::new(Column::new(scan.schema().field(at).name(), at)) as _)
-    })
-    .ok()?;
+    let (key, scan) = over_scan(Arc::clone(key), input)?;
     if index_of(&key).is_some_and(|at| scan.is_time(at)) {
         return Some(KeyValues::Own(scan.rows_estimated().div_ceil(scan.series().max(1))));
     }
     let times = scan.state_use().bucket_times.intersect(&scan.request().times);
     let windows = Grain::of_all([&key], scan)?.window_count(times);
     Some(windows.map_or(KeyValues::OfSeries(scan.series()), KeyValues::Own))
+}
+
+/// Returns an expression over the columns of a plan as one over those of its only scan.
+fn over_scan(
+    mut key: Arc<dyn PhysicalExpr>,
+    mut plan: &Plan,
+) -> Option<(Arc<dyn PhysicalExpr>, &TskvScanExec)> {
+    let mut projection_count = 0;
+    while let [input] = plan.children()[..] {
+        if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+            projection_count += 1;
+            if projection_count > PROJECTIONS_MAX {
+                return None;
+            }
+            key = with_columns(key, |column| {
+                Some(Arc::clone(&projection.expr().get(column.index())?.expr))
+            })
+            .ok()?;
+        } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+            let place = |at: usize| filter.projection().as_ref().map_or(at, |kept| kept[at]);
+            key = with_columns(key, |column| {
+                Some(Arc::new(Column::new(column.name(), place(column.index()))))
+            })
+            .ok()?;
+        } else if !passes_all_rows(plan) && !plan.is::<AnyOrderExec>() {
+            return None;
+        }
+        plan = input;
+    }
+    Some((key, plan.downcast_ref()?))
 }
