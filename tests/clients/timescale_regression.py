@@ -47,7 +47,7 @@ OUTCOMES = ["equal", "both refuse", "refused", "accepted", "notice", "current", 
 # Differences without a notice of their own statement, by their lines in version 2.28.3. None counts as the same.
 EXPLAINED = {
     # The judge's aggregate is stale, and its query cannot confirm the windows, because their chunks are dropped.
-    *(f"cagg_ddl.sql.in:{line}" for line in (213, 386, 393, 397, 416, 477, 515, 523)),
+    *(f"cagg_ddl.sql.in:{line}" for line in (386, 393, 397, 416, 477, 515, 523)),
     *(f"cagg_drop_chunks.sql:{line}" for line in (114, 117, 123, 126)),
     # The judge counts the rows of an aggregate before its first refresh.
     "size_utils_tsl.sql:26",

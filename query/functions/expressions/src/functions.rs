@@ -145,7 +145,7 @@ pub use domains::checked as checked_domain;
 pub use epoch::EPOCH_OF;
 pub use intervals::OVERLAPS;
 pub use postgres::{DATE_BY_PATTERN, NS_OF_MINUTE, WALL_BY_PATTERN};
-pub use replaced::without_shortcuts;
+pub use replaced::{first_read, without_shortcuts};
 pub use size_limits::check;
 
 /// Functions that return one of their arguments.

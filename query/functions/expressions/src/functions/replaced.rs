@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{Result, ScalarValue};
+use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
@@ -89,6 +90,21 @@ impl Parts for NoParts {}
 /// `array_agg`, and take those of `count` and `max` for sorted.
 pub fn without_shortcuts(inner: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
     replaced(inner, NoParts)
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct FirstRead;
+
+impl Parts for FirstRead {
+    fn return_field(&self, args: &[FieldRef]) -> Option<FieldRef> {
+        first_value_udaf().return_field(args).ok()
+    }
+}
+
+/// Returns a `first_value` that takes the first row read among those with the same key. Over rows
+/// in the opposite order, DataFusion's takes the last of them.
+pub fn first_read() -> Arc<AggregateUDF> {
+    replaced(first_value_udaf(), FirstRead)
 }
 
 impl<P: Parts> Replaced<P> {
@@ -192,6 +208,14 @@ impl<P: Parts> AggregateUDFImpl for Replaced<P> {
 
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {
         self.inner.order_sensitivity()
+    }
+
+    /// The optimizer also reports the opposite order as beneficial, so it is not relied on.
+    fn with_beneficial_ordering(
+        self: Arc<Self>,
+        _: bool,
+    ) -> Result<Option<Arc<dyn AggregateUDFImpl>>> {
+        Ok(Some(self))
     }
 
     fn is_descending(&self) -> Option<bool> {

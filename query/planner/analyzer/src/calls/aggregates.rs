@@ -423,7 +423,13 @@ impl Analyzer<'_> {
         let key = SortKey { value: key, is_ascending: !is_reversed, has_nulls_first: is_reversed };
         clauses.order.insert(0, key);
         let name = if is_reversed { "first" } else { name };
-        self.aggregate(&format!("{name}_value"), arguments, &clauses)
+        let mut value = self.aggregate(&format!("{name}_value"), arguments, &clauses)?;
+        if let (true, Expr::AggregateFunction(call)) = (is_reversed, &mut value.expr)
+            && call.func.name() == "first_value"
+        {
+            call.func = expressions::functions::first_read();
+        }
+        Ok(value)
     }
 
     /// `first` or `last` over a window: the least or the greatest of pairs which begin with the key.
