@@ -5,12 +5,8 @@ import random
 STEMS = "gener commun rel hop hopp agre fe ski dy cr sa rat t sens luxuri conflat siz geolog control proce inn na\u00efv yell a"
 SUFFIXES = """s es ies ied sses us ed eed ing ly y e l ational tion ency izer ator alism ality ful ness ous ive ibility
     less icate ical ative ance er able ant ement ion"""
-PIECES = [
-    *"ab Cats x e 1 20 org \u00c4h \u65e5 e\u0301 the . . . - - _ / / @ : + ~ & ; # < > ' , .. http:// <b> </b> &lt; <!-- --> <style> </style>".split(),
-    *[" "] * 4,
-    '<a href="x">',
-]
-WORDS = "pump pumps valve valves leak boiler the of a 42 pressure, high. low-pressure <i>oil</i> tank room filter".split()
+PIECES = "ab Cats x e 1 20 org \u00c4h \u65e5 e\u0301 the . . . - - _ / / @ : + ~ & ; # < > ' , .. http:// <b> </b> &lt; <!-- --> <style> </style>"
+WORDS = "pump pumps valve valves leak boiler the of a 42 pressure, high. low-pressure <i>oil</i> tank room filter"
 COMPUTED = [
     "to_tsvector('english', noise)",
     "to_tsvector('simple', noise)",
@@ -44,9 +40,9 @@ def row(seed):
     rng = random.Random(seed)
     return (
         seed,
-        "".join(rng.choices(PIECES, k=24)),
+        "".join(rng.choices([*PIECES.split(), *[" "] * 4, '<a href="x">'], k=24)),
         " ".join(stem + "".join(rng.choices(SUFFIXES.split(), k=rng.randrange(3))) for stem in rng.sample(STEMS.split(), 12)),
-        " ".join(rng.choices(WORDS, k=rng.randrange(60))),
+        " ".join(rng.choices(WORDS.split(), k=rng.randrange(60))),
         "".join(rng.choices(["pump", "leaks", "the", " or ", "OR", "-", '"', "(", ":", " ", " ", " "], k=10)),
         query(rng, 3),
         f"MinWords={rng.randrange(1, 4)}, MaxWords={rng.randrange(4, 12)}, MaxFragments={rng.choice([0, 0, 1, 3])}, StartSel=\"[ \"",
