@@ -250,7 +250,7 @@ SELECT sum(k) OVER (ORDER BY f RANGE 'inf' PRECEDING), sum(k) OVER (ORDER BY f D
 SELECT sum(k) OVER (ORDER BY n RANGE -1 PRECEDING) FROM levels
 
 -- The pairs of JSON objects, the catalog's vectors, slices, and rarer spellings.
-SELECT jsonb_path_query_array(j, '$.*.keyvalue()'), jsonb_path_query_array(j, '$.*.keyvalue() ? (@.value > 2).key'), jsonb_path_query_array(j, '$.keyvalue().value.keyvalue().value'), '$.keyvalue()'::jsonpath::text FROM (SELECT '{"p": {"x": 10000.25, "s": "abc"}, "q": {"y": [0, 3]}}'::jsonb) AS t (j)
+SELECT jsonb_path_query_array(j, '$.*.keyvalue()'), jsonb_path_query_array(j, '$.*.keyvalue() ? (@.value > 2).key'), jsonb_path_query_array(j, '$.keyvalue().value.keyvalue().value'), '$.keyvalue() ? (@.value > .5)'::jsonpath::text FROM (SELECT '{"p": {"x": 10000.25, "s": "abc"}, "q": {"y": [0, 3]}}'::jsonb) AS t (j)
 SELECT jsonb_path_query('1', '$.keyvalue()')
 SELECT v::text, v[0], v = '4 5', ARRAY[v, '6']::text, (ARRAY[v, '6'])[2]::text, cardinality(ARRAY[v]), (v::text || ' 9')::oidvector::text FROM (SELECT ' 4 5'::int2vector) AS t (v)
 SELECT a[2:][2:3], a[1][:1], a[1:2][7:8], a[1:2][NULL:1], array_fill(1, '{2}', '{1}') FROM (VALUES (ARRAY[[1, 2, 3], [4, 5, 6]]), (NULL)) AS t (a)

@@ -490,7 +490,9 @@ impl<'a> Reader<'a> {
             return Err(self.invalid());
         }
         self.at += end;
-        Ok(rest[..end].to_ascii_lowercase().replace(".e", "e").trim_end_matches('.').to_owned())
+        let zero = if rest.starts_with('.') { "0" } else { "" };
+        Ok(zero.to_owned()
+            + rest[..end].to_ascii_lowercase().replace(".e", "e").trim_end_matches('.'))
     }
 }
 
