@@ -9,6 +9,8 @@ use crate::error::{Error, Result};
 pub const ELEMENTS_MAX: usize = 100_000;
 /// The most dimensions, as in PostgreSQL.
 pub const DIMENSIONS_MAX: usize = 6;
+/// Unicode's further spaces belong to an element: PostgreSQL and its drivers do not quote them.
+const BLANKS: [char; 6] = [' ', '\t', '\n', '\r', '\x0b', '\x0c'];
 
 /// An array of any number of dimensions.
 #[derive(Debug)]
@@ -93,13 +95,18 @@ fn element(rest: &mut Peekable<Chars<'_>>) -> Option<Option<String>> {
             }
         }
     }
+    let mut escaped_end = 0;
     while let Some(c) = rest.next_if(|c| !matches!(c, ',' | '{' | '}' | '"')) {
         element.push(if c == '\\' { rest.next()? } else { c });
+        if c == '\\' {
+            escaped_end = element.len();
+        }
     }
-    element.truncate(element.trim_end().len());
-    (!element.is_empty()).then(|| (!element.eq_ignore_ascii_case("null")).then_some(element))
+    element.truncate(element.trim_end_matches(BLANKS).len().max(escaped_end));
+    let is_null = escaped_end == 0 && element.eq_ignore_ascii_case("null");
+    (!element.is_empty()).then(|| (!is_null).then_some(element))
 }
 
 fn skip_blanks(rest: &mut Peekable<Chars<'_>>) {
-    while rest.next_if(|c| c.is_whitespace()).is_some() {}
+    while rest.next_if(|c| BLANKS.contains(c)).is_some() {}
 }
