@@ -172,16 +172,16 @@ class Restores(Beside):
 
     def test_what_is_refused_is_named_and_costs_no_row(self):
         self.addCleanup(self.judge.execute, "DROP TABLE hosts CASCADE")
-        self.judge.execute("CREATE TABLE hosts (address tsvector NOT NULL CHECK (strip(address) = address), n int CHECK (n > 0)); INSERT INTO hosts VALUES ('192.0.2.1', 1)")
-        self.judge.execute("CREATE VIEW masks AS SELECT strip(address) FROM hosts")
+        self.judge.execute("CREATE TABLE hosts (address xml NOT NULL CHECK (xpath_exists('/a', address)), n int CHECK (n > 0)); INSERT INTO hosts VALUES ('<a/>', 1)")
+        self.judge.execute("CREATE VIEW masks AS SELECT xpath_exists('/b', address) FROM hosts")
         self.enter_new_tenant()
         # Only a part of the newest day has rows.
         dump = re.sub(rb"(?m)^(?!200)\d+\t\\N\t2024.*\n", b"", self.dump())
-        for expected in "(?s)tsvector.* becomes .*hosts_address_check.*2024-02-11.*daily.*differs.*masks", "42P07":
+        for expected in "(?s)xml.* becomes .*hosts_address_check.*2024-02-11.*daily.*differs.*masks", "42P07":
             status, said = self.restore(dump)
             self.assertEqual(status, 1)
             self.assertRegex(said, expected)
-            self.assertEqual(self.ours.execute("SELECT * FROM hosts").fetchall(), [("'192.0.2.1'", 1)])
+            self.assertEqual(self.ours.execute("SELECT * FROM hosts").fetchall(), [("<a/>", 1)])
         self.assertEqual(outcome(self.ours, "UPDATE hosts SET n = 0"), "23514")
 
     def test_a_dump_whose_rows_cannot_all_be_read_changes_nothing(self):

@@ -196,6 +196,8 @@ class Aggregates(MoveTest):
             CREATE TRIGGER loud BEFORE INSERT ON notes FOR EACH ROW EXECUTE FUNCTION shout(); CREATE VIEW sites AS SELECT DISTINCT "Site" FROM daily;
             CREATE FUNCTION inner_abs(int) RETURNS int LANGUAGE internal AS 'int4abs'; INSERT INTO notes (note, address, code) VALUES ('a', '192.0.2.1', 'x');
             CREATE TABLE sizes (n real, doubled float8 GENERATED ALWAYS AS (twice(n)) STORED); INSERT INTO sizes VALUES (1);
+            CREATE TABLE texts (body text, en tsvector GENERATED ALWAYS AS (setweight(to_tsvector('english', body), 'A')) STORED,
+                de tsvector GENERATED ALWAYS AS (to_tsvector('german', body)) STORED); INSERT INTO texts VALUES ('pumps');
             ALTER TABLE notes OWNER TO keeper; GRANT INSERT, SELECT ON notes, daily TO app; GRANT USAGE ON notes_id_seq TO app""")
         self.new.execute("CREATE TENANT moved WITH mode = 'postgresql'")
         self.new = self.nodes[0].connect(dbname="moved")
@@ -212,6 +214,7 @@ class Aggregates(MoveTest):
         self.assertEqual(status, 0, said)
         self.assertRegex(said, '(?s)"air": the checksums of 3 chunks are equal; .*: 1\n.*"notes": the checksums are equal\n.*public.inner_abs is left out')
         self.assert_equal("air", "daily", "sites", "sizes", "(SELECT id, note, size, address FROM notes) n")
+        self.assert_equal("(SELECT en, en @@ to_tsquery('pump:A') FROM texts) t")
         app = self.nodes[0].connect(dbname="moved", user="app", password=PASSWORD)
         self.assertEqual(app.execute("INSERT INTO notes (note) VALUES ('bc') RETURNING id, note, size").fetchone(), (2, "BC", 4))
         self.assertEqual(texts(app, "SELECT * FROM daily"), texts(self.old, "SELECT * FROM daily"))

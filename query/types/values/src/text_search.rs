@@ -5,7 +5,10 @@
 mod query;
 mod vector;
 
+use std::sync::LazyLock;
+
 use model::sqlstate::PROGRAM_LIMIT_EXCEEDED;
+use regex::Regex;
 
 use crate::error::{Error, Result};
 
@@ -22,6 +25,29 @@ pub fn weight_of(letter: char) -> Option<u8> {
     WEIGHTS.iter().position(|own| own.eq_ignore_ascii_case(&letter)).map(|at| at as u8)
 }
 
+/// Returns whether a character is a space, unless it is one that forbids a break.
+pub fn is_space(c: char) -> bool {
+    c.is_whitespace() && !matches!(c, '\u{85}' | '\u{a0}' | '\u{2007}' | '\u{202f}')
+}
+
+/// Returns whether a character is a letter or a digit of any script.
+pub fn begins_word(c: char) -> bool {
+    static DIGITS: Class = LazyLock::new(|| Regex::new(r"\p{Nd}"));
+    c.is_alphabetic() || c.is_ascii_digit() || is_beyond_ascii_in(&DIGITS, c)
+}
+
+/// Returns whether a character is one of those, or a combining mark.
+pub fn continues_word(c: char) -> bool {
+    static MARKS: Class = LazyLock::new(|| Regex::new(r"\p{M}"));
+    begins_word(c) || is_beyond_ascii_in(&MARKS, c)
+}
+
+type Class = LazyLock<std::result::Result<Regex, regex::Error>>;
+
+fn is_beyond_ascii_in(class: &Class, c: char) -> bool {
+    !c.is_ascii() && class.as_ref().is_ok_and(|own| own.is_match(c.encode_utf8(&mut [0; 4])))
+}
+
 fn check_lexeme(lexeme: &str) -> Result<()> {
     if lexeme.len() > LEXEME_BYTES_MAX {
         let message = format!("a lexeme is longer than {LEXEME_BYTES_MAX} bytes");
@@ -36,7 +62,7 @@ fn quoted(lexeme: &str) -> String {
 
 /// Takes a string of a binary form, which ends with a zero.
 fn take_lexeme(rest: &mut &[u8]) -> Option<String> {
-    let length = rest.iter().position(|byte| *byte == 0)?;
+    let length = rest.iter().position(|byte| *byte == 0).filter(|length| *length > 0)?;
     String::from_utf8(rest.split_off(..=length)?[..length].to_vec()).ok()
 }
 
@@ -58,7 +84,7 @@ impl Scanner<'_> {
 
     /// Passes over blanks, and returns whether anything is left.
     fn has_more(&mut self) -> bool {
-        self.rest = self.rest.trim_start();
+        self.rest = self.rest.trim_start_matches(is_space);
         !self.rest.is_empty()
     }
 
@@ -87,7 +113,7 @@ impl Scanner<'_> {
         crate::token::check()?;
         let (mut is_open, mut lexeme) = (self.take('\''), String::new());
         while let Some(next) = self.next_if(|c| {
-            is_open || !(c.is_whitespace() || ends.contains(&c) || (c == ':' && !lexeme.is_empty()))
+            is_open || !(is_space(c) || ends.contains(&c) || (c == ':' && !lexeme.is_empty()))
         }) {
             match next {
                 '\\' => lexeme.push(self.next_if(|_| true).ok_or_else(|| self.invalid())?),

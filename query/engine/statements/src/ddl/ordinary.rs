@@ -480,7 +480,7 @@ async fn run_probes(session: &Arc<Session>, planned: &Plan) -> Result<()> {
     for probe in &planned.probes {
         let _imposed = session.impose(probe.dialect);
         let columns = Box::pin(views::columns_of_statement(session, probe.query.clone())).await?;
-        probe.accept(columns.field(0))?;
+        probe.accept(&columns)?;
         if probe.is_run {
             planning::query(session, &probe.query, &[]).await?.try_next().await?;
         }

@@ -2,7 +2,7 @@
 
 use values::error::{Error, Result};
 use values::text_search::{
-    Join, Node, OPERATORS, Occurrence, Query, Term, Vector, check_node_count,
+    Join, Node, OPERATORS, Occurrence, Query, Term, Vector, check_node_count, is_space,
 };
 
 use super::english;
@@ -128,7 +128,7 @@ pub(super) fn term(text: &str) -> Node {
 
 /// Reads the input of a search box: `"a phrase" or word -unwanted`.
 pub(super) fn web_search(mut rest: &str) -> Result<Option<Node>> {
-    let is_between = |c: char| c.is_whitespace() || OPERATORS.contains(&c);
+    let is_between = |c: char| is_space(c) || OPERATORS.contains(&c);
     let (mut any, mut all, mut count) = (None, None, 0);
     loop {
         let lead = span(rest, |c| is_between(c) || c == '-');
@@ -150,7 +150,7 @@ pub(super) fn web_search(mut rest: &str) -> Result<Option<Node>> {
         all = Join::And.of(all, Some(operand));
         rest = after.trim_start_matches(is_between);
         let (word, after) = rest.split_at(span(rest, |c| c.is_alphanumeric() || "-_".contains(c)));
-        if word.eq_ignore_ascii_case("or") && after.chars().skip(1).any(|c| !c.is_whitespace()) {
+        if word.eq_ignore_ascii_case("or") && after.chars().skip(1).any(|c| !is_space(c)) {
             (any, rest) = (Join::Or.of(any, all.take()), after);
         }
     }

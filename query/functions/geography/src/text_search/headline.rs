@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::ops::Range;
 
 use expressions::functions::size_limits::check_batch;
-use model::sqlstate::INVALID_TEXT_REPRESENTATION;
+use model::sqlstate::{INVALID_TEXT_REPRESENTATION, PROGRAM_LIMIT_EXCEEDED};
 use values::error::{Error, Result};
 use values::spatial::invalid;
 use values::text_search::{Occurrence, Query, Term};
@@ -15,6 +15,9 @@ use values::token;
 use super::configuration::Configuration;
 use super::matching::matches;
 use super::tokens::{self, Kind, Token, span};
+
+/// The most entries of a document, which take about 100 MB.
+const ENTRIES_MAX: usize = 2_000_000;
 
 /// The arguments of a call, without its document.
 pub(super) struct Headline {
@@ -136,6 +139,9 @@ impl<'a> Document<'a> {
         let (mut entries, mut count) = (Vec::new(), 0);
         let terms: Vec<_> = options.query.terms().collect();
         tokens::split(text, |token| {
+            if entries.len() > ENTRIES_MAX {
+                return;
+            }
             let lexeme = options.configuration.lexeme(token, &mut count).unwrap_or_default();
             let position = Occurrence::new(count, 0).position;
             let mut own = terms.iter().copied().filter(|term| term.names(&lexeme));
@@ -147,6 +153,11 @@ impl<'a> Document<'a> {
                 is_repeat: true,
             }));
         })?;
+        if entries.len() > ENTRIES_MAX {
+            let message = format!("ts_headline reads at most {ENTRIES_MAX} tokens and matches");
+            return Err(Error::new(PROGRAM_LIMIT_EXCEEDED, message)
+                .hint("shorten the document or the query"));
+        }
         let mut words_before = vec![0];
         for (at, entry) in entries.iter().enumerate() {
             let is_word = matches!(

@@ -4,7 +4,7 @@
 //! returns the bytes of what a string begins with.
 
 use values::error::Result;
-use values::text_search::LEXEME_BYTES_MAX;
+use values::text_search::{LEXEME_BYTES_MAX, begins_word, continues_word, is_space};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -79,21 +79,6 @@ pub(super) fn span(text: &str, fits: impl Fn(char) -> bool) -> usize {
 
 fn digits(text: &str) -> usize {
     span(text, |c| c.is_ascii_digit())
-}
-
-fn begins_word(c: char) -> bool {
-    c.is_alphabetic() || c.is_ascii_digit()
-}
-
-/// Combining marks do not end a word.
-fn continues_word(c: char) -> bool {
-    match u32::from(c) {
-        0x300..=0x36f | 0x483..=0x489 | 0x591..=0x5bd | 0xe47..=0xe4e | 0x1ab0..=0x1ace => true,
-        0x1dc0..=0x1dff | 0x20d0..=0x20f0 | 0x3099..=0x309a | 0xfe00..=0xfe0f => true,
-        // The nukta and the virama of each Indic script.
-        code @ 0x900..=0xd7f if matches!(code & 0x7f, 0x3c | 0x4d) => true,
-        _ => begins_word(c),
-    }
 }
 
 /// Reads what begins with a letter or a digit.
@@ -198,9 +183,9 @@ fn path(text: &str, mut at: usize) -> Option<(Kind, usize)> {
     loop {
         let part = &text[at..];
         let lead = usize::from(part.starts_with(['.', '~']));
-        let is_parent = part.strip_prefix("..").is_some_and(|after| {
-            after.chars().next().is_none_or(|c| c == '/' || c.is_whitespace())
-        });
+        let is_parent = part
+            .strip_prefix("..")
+            .is_some_and(|after| after.chars().next().is_none_or(|c| c == '/' || is_space(c)));
         let name = if is_parent { 1 } else { file_name(&part[lead..]) };
         at += lead + name;
         if name > 0 {
@@ -247,7 +232,7 @@ fn tag(text: &str, is_in_script: &mut bool) -> Option<usize> {
         _ => 1,
     };
     let (name, rest) = text[start..].split_at(xml_name(&text[start..]));
-    let is_open = rest.starts_with(|c: char| c == '>' || c.is_whitespace());
+    let is_open = rest.starts_with(|c: char| c == '>' || is_space(c));
     if name.is_empty() || !(is_open || rest.starts_with("/>")) {
         return None;
     }
@@ -267,7 +252,7 @@ fn attributes(text: &str, start: usize) -> Option<usize> {
             ((at, '>'), None) => return Some(start + at + 1),
             ((_, c @ ('"' | '\'')), None) => quote = Some(c),
             ((_, c), None)
-                if c.is_ascii_alphanumeric() || c.is_whitespace() || "=-_#/:.&?%~".contains(c) => {}
+                if c.is_ascii_alphanumeric() || is_space(c) || "=-_#/:.&?%~".contains(c) => {}
             _ => return None,
         }
     }

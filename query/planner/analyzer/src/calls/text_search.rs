@@ -69,6 +69,9 @@ impl Analyzer<'_> {
         if symbol == "@@" && resolved.arguments == [TEXT, TSQUERY] {
             return self.expand("to_tsvector($1) @@ $2", both).map(Some);
         }
+        if symbol == "@@" && resolved.arguments == [TEXT, TEXT] {
+            return self.expand("to_tsvector($1) @@ plainto_tsquery($2)", both).map(Some);
+        }
         self.text_search_call(symbol, &both, &resolved)
     }
 

@@ -30,7 +30,7 @@ pub(super) fn check_order(values: &[Typed]) -> Result<()> {
         |ty: &SqlType| ty.is(LTREE) || ty.extension_type().is_some_and(ExtensionType::has_keys);
     match values.iter().find(|value| is_of_extension(&value.ty) && !has_order(&value.ty)) {
         Some(value) => Err(Error::unsupported(format!("the order of type {}", value.ty.name()))
-            .hint("compare coordinates or distances")),
+            .hint("compare its parts or its text")),
         None => Ok(()),
     }
 }
@@ -131,7 +131,14 @@ impl Analyzer<'_> {
         right: &Typed,
     ) -> Result<Option<Typed>> {
         if !is_of_extension(&left.ty) && !is_of_extension(&right.ty) {
-            return Ok(None);
+            // Released versions read two strings as a document and a JSON path.
+            let may_search =
+                symbol == "@@" && self.is_postgresql() && self.catalog.is_postgres_mode();
+            return if may_search {
+                self.text_search_operator(left, symbol, right)
+            } else {
+                Ok(None)
+            };
         }
         if let Some(value) = self.range_operator(left, symbol, right)? {
             return Ok(Some(value));

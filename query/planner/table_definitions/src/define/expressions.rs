@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::logical_expr::Volatility;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
@@ -18,6 +18,7 @@ use sql::statement::routines::read_type;
 use sql::visit::{change_expressions, visit_expressions};
 use sql::written::read_expression;
 use values::error::{Error, Result};
+use values::pg_type::{BPCHAR, TEXT, TSQUERY, TSVECTOR, VARCHAR, type_oid};
 
 use super::conversions::{is_assignable, type_of};
 use super::draft::{Draft, Table};
@@ -40,6 +41,8 @@ pub(super) enum Place {
     Generated(OrdinaryColumn),
     /// Within the place of this name, whose value is stored.
     PartOf(&'static str),
+    /// Two operands in such a place, which read the session's language if they are a document and a query.
+    Search(&'static str, Search),
     Using,
 }
 
@@ -54,12 +57,27 @@ pub struct Probe {
     place: Place,
 }
 
+/// What may stand for the query of a search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Search {
+    ByQuery,
+    AlsoByText,
+}
+
 impl Probe {
     /// Checks the type of the query's column.
     ///
     /// # Errors
     /// 42804; 42P17 for a part of a stored value that depends on the time zone.
-    pub fn accept(&self, column: &Field) -> Result<()> {
+    pub fn accept(&self, columns: &Schema) -> Result<()> {
+        let column = columns.field(0);
+        if let Place::Search(_, search) = self.place {
+            let both = [column, columns.field(1)].map(type_oid);
+            let are_texts = both.iter().all(|oid| matches!(*oid, TEXT | VARCHAR | BPCHAR));
+            let varies = (both[0] != TSVECTOR && both[1] == TSQUERY)
+                || (are_texts && search == Search::AlsoByText);
+            return if varies { Err(not_immutable(&self.place)) } else { Ok(()) };
+        }
         if *column.data_type() == DataType::Null {
             return Ok(());
         }
@@ -72,7 +90,7 @@ impl Probe {
             return if is_instant { Err(depends_on_session(&self.place)) } else { Ok(()) };
         }
         // A row is answered with its text, which is what a composite column holds.
-        let is_row = values::pg_type::type_oid(column) == values::sql_type::RECORD;
+        let is_row = type_oid(column) == values::sql_type::RECORD;
         let is_for_record =
             matches!(&self.place, Place::Default(of) if of.column_type.has_spellings());
         let found = if is_row && is_for_record { ColumnType::Text } else { type_of(column)? };
@@ -126,7 +144,7 @@ impl Place {
         match self {
             Self::Default(_) => "DEFAULT expression",
             Self::Check => "check constraint",
-            Self::PartOf(name) => name,
+            Self::PartOf(name) | Self::Search(name, _) => name,
             Self::Overlap | Self::IndexKey => "index expression",
             Self::Predicate => "index predicate",
             Self::Generated(_) => "column generation expression",
@@ -159,8 +177,9 @@ impl Draft<'_> {
                 *part = Expr::Identifier(column.clone());
             }
         });
-        let mut has_calls = false;
+        let (mut has_calls, mut searches) = (false, Vec::new());
         let checked = visit_expressions(&expression, |part| {
+            searches.extend(search_operands(part, self.is_postgres_mode(table.database)));
             has_calls |= matches!(part, Expr::Function(_));
             self.check_part(table, part, &place)
                 .map_or_else(ControlFlow::Break, ControlFlow::Continue)
@@ -168,6 +187,9 @@ impl Draft<'_> {
         checked.break_value().map_or(Ok(()), Err)?;
         if place.is_stored() {
             self.check_times(table, (&expression, dialect), &place)?;
+            for (both, search) in searches {
+                self.probe(table, (&both, dialect), (Place::Search(place.name(), search), false))?;
+            }
         }
         let is_run = match place {
             Place::Default(_) => !has_calls,
@@ -245,7 +267,15 @@ impl Draft<'_> {
                 (vec![sql::ast::table(name.into())], expression.clone())
             }
         };
-        let query = select_from_all(from, None, vec![ast::SelectItem::UnnamedExpr(value)]);
+        let items = match (value, &place) {
+            (Expr::Tuple(both), Place::Search(..)) => both,
+            (one, _) => vec![one],
+        };
+        let query = select_from_all(
+            from,
+            None,
+            items.into_iter().map(ast::SelectItem::UnnamedExpr).collect(),
+        );
         self.plan.probes.push(Probe { query, is_run, dialect, place });
         Ok(text)
     }
@@ -337,6 +367,25 @@ fn reads_search_setting(function: &ast::Function) -> bool {
             Some(1)
         ) | ("json_to_tsvector" | "jsonb_to_tsvector" | "ts_headline", Some(2))
     )
+}
+
+/// Returns the two operands whose types tell whether a search names no configuration.
+fn search_operands(part: &Expr, is_postgres_mode: bool) -> Option<(Expr, Search)> {
+    let ([first, second], search) = match part {
+        Expr::BinaryOp { left, op: ast::BinaryOperator::AtAt, right }
+            if literal_text(left).is_none() =>
+        {
+            (
+                [&**left, &**right],
+                if is_postgres_mode { Search::AlsoByText } else { Search::ByQuery },
+            )
+        }
+        Expr::Function(call) if function_name(call) == "ts_headline" => {
+            (*arguments(call)?.first_chunk()?, Search::ByQuery)
+        }
+        _ => return None,
+    };
+    Some((Expr::Tuple(vec![first.clone(), second.clone()]), search))
 }
 
 fn not_immutable(place: &Place) -> Error {

@@ -180,11 +180,20 @@ impl Definition {
 }
 
 impl Attribute {
+    /// Returns whether its expression names configurations of text search, and only ours.
+    fn has_known_languages(&self) -> bool {
+        let count = |part| self.default.as_deref().unwrap_or_default().matches(part).count();
+        let known = count("'english'::regconfig") + count("'simple'::regconfig");
+        known > 0 && known == count("::regconfig")
+    }
+
     /// Here its expression could neither call a user's function nor have a type that becomes text.
     fn stays_generated(&self, options: &Options, table: &str) -> bool {
-        let keeps_type = self.enumeration.is_some() || built_in_type(self) == self.base;
-        let is_possible =
-            keeps_type && !self.calls_function && !options.wants_text(table, &self.name);
+        let keeps_type = self.enumeration.is_some() || built_in_type(self, options) == self.base;
+        let is_possible = keeps_type
+            && (self.base != "tsvector" || self.has_known_languages())
+            && !self.calls_function
+            && !options.wants_text(table, &self.name);
         self.is_generated && (options.everything || self.is_sent) && is_possible
     }
 }
@@ -304,7 +313,7 @@ impl Translation<'_> {
                 }
                 name(&own.name)
             }
-            _ => built_in_type(column),
+            _ => built_in_type(column, self.options),
         };
         if ours != column.declared {
             table.note_type(&column.name, &column.declared, &ours);
@@ -364,11 +373,12 @@ impl Translation<'_> {
     }
 }
 
-fn built_in_type(column: &Attribute) -> String {
+fn built_in_type(column: &Attribute, options: &Options) -> String {
     let digits = column.base_modifier.saturating_sub(4);
     let (precision, scale) = (digits >> 16, digits & 0xffff);
     let element = match column.element.as_str() {
         same if SAME_TYPES.contains(&same) => return column.base.clone(),
+        "tsvector" | "tsquery" if options.is_postgres_mode => return column.base.clone(),
         "bpchar" if digits > 0 => return column.base.clone(),
         "numeric" if precision <= 38 && scale <= precision => return column.base.clone(),
         unbounded @ ("numeric" | "interval") => unbounded,

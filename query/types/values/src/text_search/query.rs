@@ -261,7 +261,7 @@ fn take_node(rest: &mut &[u8], count: &mut usize) -> Option<Node> {
         [2, 1] => return Some(Node::Not(take_node(rest, count)?.into())),
         [2, 2] => Join::And,
         [2, 3] => Join::Or,
-        [2, 4] => Join::Phrase(u16::from_be_bytes(take_bytes(rest)?)),
+        [2, 4] => Join::phrase(u16::from_be_bytes(take_bytes(rest)?).into()).ok()?,
         _ => return None,
     };
     let right = take_node(rest, count)?;

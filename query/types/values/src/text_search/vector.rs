@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use model::sqlstate::PROGRAM_LIMIT_EXCEEDED;
 
-use super::{Scanner, Term, WEIGHTS, check_lexeme, quoted, take_bytes, take_lexeme};
+use super::{Scanner, Term, WEIGHTS, check_lexeme, is_space, quoted, take_bytes, take_lexeme};
 use crate::error::{Error, Result};
 
 /// Later words all get this position.
@@ -48,7 +48,7 @@ impl Vector {
                 let weight =
                     if scanner.take('*') { super::weight_of('A') } else { scanner.weight() };
                 all.push(Occurrence::new(position, weight.unwrap_or(0)));
-                if position == 0 || scanner.next_if(|c| c != ',' && !c.is_whitespace()).is_some() {
+                if position == 0 || scanner.next_if(|c| c != ',' && !is_space(c)).is_some() {
                     return Err(scanner.invalid());
                 }
             }
