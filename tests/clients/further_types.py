@@ -160,6 +160,7 @@ def records_and_filled_gaps_compare_values_and_not_their_texts(db):
         ("SELECT k FROM marks ORDER BY m", [(1,), (0,)]),
         ("SELECT k FROM (SELECT * FROM marks) s WHERE m > '(low,1)'", [(0,)]),
         ("SELECT k FROM marks WHERE m > ROW('low', 1)::mark", [(0,)]),
+        ("SELECT k FROM marks WHERE m > ROW('low'::level, 1)", [(0,)]),
         (f"SELECT count(DISTINCT ROW(c, 1)) FROM {rows}", [(1,)]),
         (f"SELECT k FROM {rows} ORDER BY ROW(r, k)", [(1,), (0,)]),
         (f"SELECT k FROM {rows} WHERE c = ANY (ARRAY['A'])", [(1,)]),
@@ -167,6 +168,10 @@ def records_and_filled_gaps_compare_values_and_not_their_texts(db):
         ("SELECT to_jsonb(t)::text FROM (SELECT 'a=>1'::hstore AS h) AS t", [('{"h": {"a": "1"}}',)]),
     ]:
         assert db.execute(query).fetchall() == expected, query
+
+
+def a_headline_has_bounded_memory(db):
+    assert answer(db, "SELECT ts_headline(repeat('x ', 3000), (repeat('x|', 900) || 'x')::tsquery)") == ["54000"]
 
 
 def racing_writers_never_overlap(sessions):
@@ -197,6 +202,7 @@ def main(binary, node_count="1"):
         db = nodes[-1].connect(dbname="works", **OPTIONS)
         assert_same(observed(db, is_cnosdb=True), observed(judge, is_cnosdb=False))
         random_searches_give_the_answers_of_postgresql(db, judge)
+        a_headline_has_bounded_memory(db)
         binary_copy_reads_the_rows_of_postgresql(db, judge)
         dumps_move_there_and_back(db, judge, nodes[0], url)
         a_backup_restores_types_and_constraints(db, judge)

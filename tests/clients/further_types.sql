@@ -85,6 +85,10 @@ SELECT count(*) FROM (SELECT team FROM people UNION SELECT 'BLUE') s
 SELECT p.name FROM (VALUES ('Bob'::text), ('ALICE')) v (n) JOIN people p ON p.name = v.n
 PREPARE typed (text, citext) AS SELECT name = $1, name = $2, name LIKE $1 FROM people ORDER BY name
 EXECUTE typed('BOB', 'BOB')
+CREATE VIEW staff AS SELECT * FROM people
+PREPARE renewed (text) AS UPDATE staff SET team = team WHERE (name, 1) = ($1, 1) OR name = ANY (ARRAY[$1]) OR $1 IN (name, team) OR $1 BETWEEN name AND name OR CASE name WHEN $1 THEN true END OR nullif(name, $1) IS NULL OR strpos(name, $1) > 0 OR $1 IN (SELECT name FROM staff) RETURNING name
+EXECUTE renewed('BOB')
+EXECUTE renewed('Bo')
 DO 'DECLARE t text := ''BOB''; c citext := t; BEGIN ASSERT c <> ''bob''::text AND c = ''bob''; DELETE FROM people WHERE name = t; ASSERT NOT found; END'
 
 -- hstore
@@ -136,6 +140,15 @@ SELECT jsonb_populate_record(o, '{"b": -2}')::text FROM orders o
 DO $$DECLARE o orders; BEGIN o := jsonb_populate_record(o, '{"c": "A"}'); SELECT * INTO o FROM jsonb_populate_record(o, '{"k": 7}'); ASSERT o.c || o.k = 'A7'; END$$
 SELECT ROW(1, 1, 1, 'a', 1)::orders::text
 SELECT '(1,1,1,,1)'::orders::text
+SELECT count(*) FROM json_populate_recordset(NULL::orders, '[{"b": 10, "c": "A"}]')
+SELECT k, o.b FROM (VALUES (1, '{"c": "A"}'::json), (2, '{"b": 2, "c": "A"}')) AS t (k, j), json_populate_record(NULL::orders, j) AS o ORDER BY k
+CREATE FUNCTION lowered(o orders) RETURNS numeric LANGUAGE plpgsql AS 'BEGIN o.b := o.b - 2; RETURN o.b; END'
+SELECT lowered(ROW(1, 1, 3, 'A', 1)), lowered(NULL)
+SELECT lowered(ROW(1, 1, 1, 'A', 1))
+SELECT lowered(ROW(1, 1, 11, 'A', 1))
+CREATE FUNCTION drafted(n int) RETURNS SETOF orders LANGUAGE sql AS 'SELECT 1, 1, n, ''A'', 1'
+SELECT * FROM drafted(1)
+SELECT count(*) FROM drafted(-1)
 
 -- Types of another schema
 CREATE SCHEMA kinds
@@ -227,6 +240,12 @@ SELECT !!wish, wish && 'x', wish || 'y', wish <-> 'z', tsquery_phrase(wish, wish
 SELECT ts_delete(words, 'leak'), ts_delete(words, ARRAY['pump', NULL]), ts_filter(setweight(words, 'a', '{leak}'), '{a}'), array_to_tsvector(tsvector_to_array(words)) FROM notes ORDER BY k
 SELECT $$b:3,1c,3A 'it''s' a\\b b:99999$$::tsvector, tsvector 'x', ARRAY['a:1'::tsvector], to_tsvector(NULL::text), to_tsvector(lower('SIMPLE')::regconfig, 'Pumps')
 SELECT 'a:0'::tsvector
+SELECT to_tsvector(U&'\0661\0662 \FF11a \1780\17D2\1780 m\00B2'), to_tsquery(U&'hot\00A0oil'), websearch_to_tsquery(U&'hot\00A0oil')
+SELECT body @@ 'leaking pump', body @@ body, '{"a": 1}'::jsonb @@ '$.a == 1', '{"a": 1}' @@ '$.a == 1'::jsonpath FROM notes ORDER BY k
+ALTER TABLE notes ADD hit bool GENERATED ALWAYS AS (body @@ wish) STORED
+CREATE INDEX ON notes (ts_headline(body, wish, 'MaxWords=20'))
+CREATE INDEX ON notes (k) WHERE body @@ 'leak'
+CREATE INDEX ON notes (ts_headline('simple', body, wish)) WHERE words @@ wish AND words @@ 'leak'
 SELECT 'a <20000> b'::tsquery
 SELECT ts_headline('a', 'a'::tsquery, 'MinWords=50')
 SELECT to_tsvector(j), to_tsvector(j::jsonb), json_to_tsvector(j, '["key", "numeric"]'), ts_headline(j, 'oil'), ts_headline(j::jsonb, 'oil') FROM (SELECT '{"tanks": ["hot oils", 7], "at": "the pier"}'::json) AS t (j)
@@ -252,6 +271,7 @@ SELECT sum(k) OVER (ORDER BY n RANGE -1 PRECEDING) FROM levels
 -- The pairs of JSON objects, the catalog's vectors, slices, and rarer spellings.
 SELECT jsonb_path_query_array(j, '$.*.keyvalue()'), jsonb_path_query_array(j, '$.*.keyvalue() ? (@.value > 2).key'), jsonb_path_query_array(j, '$.keyvalue().value.keyvalue().value'), '$.keyvalue() ? (@.value > .5)'::jsonpath::text FROM (SELECT '{"p": {"x": 10000.25, "s": "abc"}, "q": {"y": [0, 3]}}'::jsonb) AS t (j)
 SELECT jsonb_path_query('1', '$.keyvalue()')
+SELECT U&'{\00A0a\3000 , \00A0}'::text[], '{a\  , \NULL, null}'::text[]
 SELECT v::text, v[0], v = '4 5', ARRAY[v, '6']::text, (ARRAY[v, '6'])[2]::text, cardinality(ARRAY[v]), (v::text || ' 9')::oidvector::text FROM (SELECT ' 4 5'::int2vector) AS t (v)
 SELECT a[2:][2:3], a[1][:1], a[1:2][7:8], a[1:2][NULL:1], array_fill(1, '{2}', '{1}') FROM (VALUES (ARRAY[[1, 2, 3], [4, 5, 6]]), (NULL)) AS t (a)
 SELECT int2send(-2::int2), int4send(-3), int8send(258), float4send(1.5), float8send(-0.1), uuid_send('00000000-0000-0000-0000-0000000000ff'), int8pl(1, 2), texteq('a', 'b'), booleq(true, NULL), numeric_inc(1.50), pg_lsn(4294967297)::text

@@ -118,7 +118,8 @@ fn qualified(catalog: &meta::Catalog, database: DatabaseId, routine: &Routine) -
     own
 }
 
-fn table_columns<'a>(
+/// Returns the columns of the table that a type in a signature names.
+pub fn table_columns<'a>(
     catalog: &'a meta::Catalog,
     database: DatabaseId,
     type_name: &str,

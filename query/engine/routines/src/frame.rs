@@ -60,6 +60,8 @@ pub(crate) struct Frame<'a> {
     pub outputs: Vec<usize>,
     /// The types of the columns of the result.
     pub columns: Vec<ast::DataType>,
+    /// A NULL of the domain of each, if they are the columns of a table.
+    pub result_domains: Vec<Option<Value>>,
     pub returns_set: bool,
     pub rows: Vec<TextRow>,
     /// The errors whose handlers are running.
@@ -87,6 +89,7 @@ impl<'a> Frame<'a> {
             variables,
             outputs,
             columns,
+            result_domains: Vec::new(),
             returns_set: false,
             rows,
             caught,
@@ -228,6 +231,23 @@ impl<'a> Frame<'a> {
             self.converted(value.clone(), Some(&ast::DataType::Custom(name, Vec::new()))).await?;
         }
         Ok(Value { domain: place.domain.clone(), ..value })
+    }
+
+    /// Checks the fields of a row against their domains. A NULL passes, since it may be that of an
+    /// outer join or of a variable's unset field, which PostgreSQL does not check.
+    pub(crate) async fn apply_domains(
+        &self,
+        row: &mut Fields,
+        domains: &[Option<Value>],
+    ) -> Result<()> {
+        for ((_, value), place) in row.iter_mut().zip(domains) {
+            match place {
+                Some(place) if value.is_null() => value.clone_from(place),
+                Some(place) => *value = self.assigned(value.clone(), place).await?,
+                None => {}
+            }
+        }
+        Ok(())
     }
 
     async fn computed(
@@ -488,12 +508,13 @@ impl<'a> Frame<'a> {
     }
 
     async fn emit_row(&mut self, row: Fields) -> Result<()> {
-        let row = self.spread(row, self.columns.len())?;
+        let mut row = self.spread(row, self.columns.len())?;
         if row.len() != self.columns.len() {
             let message =
                 format!("the function returns {} columns, not {}", self.columns.len(), row.len());
             return Err(Error::new(sqlstate::DATATYPE_MISMATCH, message));
         }
+        self.apply_domains(&mut row, &self.result_domains).await?;
         let mut texts = Vec::with_capacity(row.len());
         for ((_, value), ty) in row.into_iter().zip(&self.columns) {
             let ty = if self.table_of(ty).is_some() { &ast::DataType::Text } else { ty };

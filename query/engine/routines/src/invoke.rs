@@ -127,6 +127,7 @@ async fn calls(
         .filter(|_| routine.returns != VOID)
         .map(|(_, name)| read_type(name))
         .collect::<Result<Vec<_>>>()?;
+    let result_domains = domains(session, callee, &routine.returns)?;
     let memory =
         MemoryConsumer::new("results of a function").register(&session.runtime().memory_pool);
     for row in 0..arguments[0].len() {
@@ -138,6 +139,7 @@ async fn calls(
         let mut frame =
             Frame::new(session, execute, (!routine.is_procedure).then_some(routine.volatility));
         (frame.columns, frame.returns_set) = (columns.clone(), routine.returns_set);
+        frame.result_domains.clone_from(&result_domains);
         frame.variables.prefers_columns = routine.language == Language::Sql;
         let mut inputs = arguments[1..].iter();
         for (argument, ty) in routine.arguments.iter().zip(&types) {
@@ -161,7 +163,9 @@ async fn calls(
                     );
                 }
                 None if let Some(columns) = callee.row_types.get(&argument.type_name) => {
-                    frame.variables.add(&argument.name, row_argument(&value, columns)?);
+                    let domains = domains(session, callee, &argument.type_name)?;
+                    let row = row_argument(&frame, &value, columns, &domains).await?;
+                    frame.variables.add(&argument.name, row);
                 }
                 None => frame.variables.add_value(&argument.name, value),
             }
@@ -178,15 +182,33 @@ async fn calls(
     Ok(results)
 }
 
+/// Returns a NULL of each column's domain, if a type is the row of a table.
+fn domains(session: &Session, callee: &Callee, type_name: &str) -> Result<Vec<Option<Value>>> {
+    let catalog = session.catalog();
+    let home = catalog.database_by_id(callee.database);
+    let columns = catalog::routines::table_columns(&catalog, callee.database, type_name);
+    let nulls = columns
+        .into_iter()
+        .flatten()
+        .map(|one| one.domain.as_ref().and(home).map(|home| Value::of_column(one, home)));
+    nulls.map(Option::transpose).collect()
+}
+
 /// Returns an argument that is the row of a table, by the names and the types of its columns.
-fn row_argument(row: &Value, columns: &[(String, String)]) -> Result<Content> {
+async fn row_argument(
+    frame: &Frame<'_>,
+    row: &Value,
+    columns: &[(String, String)],
+    domains: &[Option<Value>],
+) -> Result<Content> {
     let given = row.array.as_struct_opt().filter(|_| !row.is_null());
     let field = |(name, ty): &(String, String)| {
         let (array, ty) = (given.and_then(|row| row.column_by_name(name)), Some(read_type(ty)?));
         let array = array.cloned().unwrap_or_else(|| Value::null(None).array);
         Ok((name.clone(), Value::new(array, ty)))
     };
-    let fields = columns.iter().map(field).collect::<Result<_>>()?;
+    let mut fields = columns.iter().map(field).collect::<Result<_>>()?;
+    frame.apply_domains(&mut fields, domains).await?;
     Ok(Content::Record { fields, is_null: given.is_none(), is_typed: true })
 }
 

@@ -16,6 +16,10 @@ use sql::visit::{SyntaxNode, visit, visit_mut};
 use values::parameter::placeholder;
 use values::pg_type as pg;
 
+/// The functions that compare their arguments.
+const COMPARING: &str = "nullif greatest least strpos replace split_part translate regexp_match \
+    regexp_matches regexp_replace regexp_split_to_array regexp_split_to_table";
+
 /// Casts the strings that a statement compares. `declared` has the type of each parameter.
 pub(crate) fn cast_compared(
     session: &Session,
@@ -25,7 +29,8 @@ pub(crate) fn cast_compared(
     if !declared.iter().any(is_text) {
         return;
     }
-    let mut casts = Casts { session, declared };
+    let counts_views = session.is_postgres_mode() && !matches!(statement, Statement::Query(_));
+    let mut casts = Casts { session, declared, counts_views };
     match statement {
         Statement::Query(query) => {
             if let DfStatement::Statement(query) = query.as_mut() {
@@ -55,6 +60,8 @@ pub(crate) fn text_type(oid: u32) -> ast::DataType {
 struct Casts<'a> {
     session: &'a Session,
     declared: &'a [ast::DataType],
+    /// Whether any view is taken to have a `citext`.
+    counts_views: bool,
 }
 
 impl Casts<'_> {
@@ -65,9 +72,23 @@ impl Casts<'_> {
         }
     }
 
+    fn cast_arguments(&self, call: &mut ast::Function, names: &str) {
+        let name = parts(&call.name).ok().and_then(|mut path| path.pop()).unwrap_or_default();
+        let ast::FunctionArguments::List(list) = &mut call.args else { return };
+        for argument in list.args.iter_mut().filter(|_| names.split(' ').any(|own| own == name)) {
+            if let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)) = argument {
+                self.cast(value);
+            }
+        }
+    }
+
     fn cast(&self, operand: &mut Expr) {
         if let Expr::Nested(inner) = operand {
             self.cast(inner);
+        } else if let Expr::Tuple(all) | Expr::Array(ast::Array { elem: all, .. }) = operand {
+            all.iter_mut().for_each(|one| self.cast(one));
+        } else if let Expr::Function(call) = operand {
+            self.cast_arguments(call, "row coalesce");
         } else if let Expr::Value(value) = operand
             && let ast::Value::Placeholder(name) = &value.value
             && let Some(ty) = placeholder(name).and_then(|at| self.declared.get(at - 1))
@@ -83,11 +104,15 @@ impl Visitor for Casts<'_> {
 
     /// Stops at a table with a `citext`.
     fn pre_visit_relation(&mut self, name: &ast::ObjectName) -> ControlFlow<()> {
-        let table = parts(name).ok().and_then(|name| self.session.relation_named(&name));
+        let Ok(name) = parts(name) else { return ControlFlow::Continue(()) };
+        let table = self.session.relation_named(&name);
         let is_citext =
             |one: &OrdinaryColumn| one.column_type.extension_type() == Some(ExtensionType::Citext);
         match table.as_ref().and_then(|table| table.definition()) {
             Some(table) if table.columns.iter().any(is_citext) => ControlFlow::Break(()),
+            None if self.counts_views && self.session.view_named(&name).is_some() => {
+                ControlFlow::Break(())
+            }
             _ => ControlFlow::Continue(()),
         }
     }
@@ -102,13 +127,23 @@ impl VisitorMut for Casts<'_> {
             Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right }
             | Expr::AnyOp { left, right, .. }
             | Expr::AllOp { left, right, .. }
-            | Expr::Between { low: left, high: right, .. }
             | Expr::IsDistinctFrom(left, right)
             | Expr::IsNotDistinctFrom(left, right) => {
                 self.cast(left);
                 self.cast(right);
             }
-            Expr::InList { list, .. } => list.iter_mut().for_each(|one| self.cast(one)),
+            Expr::Between { expr, low, high, .. } => {
+                [expr, low, high].into_iter().for_each(|one| self.cast(one))
+            }
+            Expr::InList { expr, list, .. } => {
+                list.iter_mut().chain([&mut **expr]).for_each(|one| self.cast(one))
+            }
+            Expr::InSubquery { expr, .. } => self.cast(expr),
+            Expr::Case { operand: Some(operand), conditions, .. } => {
+                self.cast(operand);
+                conditions.iter_mut().for_each(|one| self.cast(&mut one.condition));
+            }
+            Expr::Function(call) => self.cast_arguments(call, COMPARING),
             _ => {}
         }
         ControlFlow::Continue(())

@@ -289,7 +289,12 @@ impl Objects {
             made.owners.extend(one.parts.constraints.iter().map(|part| (part.oid, one.oid)));
         }
         if is_postgres_mode {
-            made.functions.iter_mut().for_each(|one| one.qualify_types(&made.enums));
+            for one in &mut made.functions {
+                let relations = made.oids.get(&one.schema_name);
+                one.qualify_types(&made.enums, |name| {
+                    relations.is_some_and(|all| all.contains_key(name))
+                });
+            }
         }
         made.descriptions = descriptions(catalog, &made);
         made.parents = super::partitions::parents(catalog, &made);

@@ -121,7 +121,11 @@ fn listed<'a>(
 
 impl Function {
     /// Finds the schemas of its types, which a restore needs because it has no search path.
-    pub(super) fn qualify_types(&mut self, types: &[super::enums::Enum]) {
+    pub(super) fn qualify_types(
+        &mut self,
+        types: &[super::enums::Enum],
+        has_relation: impl Fn(&str) -> bool,
+    ) {
         let mut own = self.defined.clone();
         for written in own
             .arguments
@@ -130,11 +134,12 @@ impl Function {
             .chain([&mut own.returns])
             .filter(|written| written.starts_with('"'))
         {
-            let named = types
-                .iter()
-                .filter(|one| quoting::name(&one.defined.name) == written.trim_end_matches("[]"));
-            if let Some(found) = named.min_by_key(|one| one.schema != self.schema) {
-                *written = format!("{}.{written}", quoted(&found.schema_name));
+            let name = written[1..].rsplit_once('"').unwrap_or_default().0.replace("\"\"", "\"");
+            let named = types.iter().filter(|one| one.defined.name == name);
+            let of_type =
+                named.min_by_key(|one| one.schema != self.schema).map(|one| &one.schema_name);
+            if let Some(schema) = has_relation(&name).then_some(&self.schema_name).or(of_type) {
+                *written = format!("{}.{written}", quoted(schema));
             }
         }
         self.qualified = (own != self.defined).then_some(own);

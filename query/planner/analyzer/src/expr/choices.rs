@@ -178,10 +178,10 @@ impl Analyzer<'_> {
             .ok()
             .and_then(|oid| types.iter().find(|ty| ty.oid() == oid).copied());
         let keeps_scales = self.is_postgresql() || forms.iter().any(has_free);
+        let by_position =
+            || forms.iter().try_fold(DataType::Null, |all, form| common_form(&all, form));
         let exact = of_postgresql.and_then(|ty| match ty.base {
-            pg::NUMERIC | typing::RECORD if keeps_scales => {
-                forms.iter().try_fold(DataType::Null, |all, form| common_form(&all, form))
-            }
+            pg::NUMERIC | typing::RECORD if keeps_scales => by_position(),
             pg::NUMERIC if forms.iter().any(|form| *form != ty.form) => {
                 let elements: Vec<DataType> = types.iter().map(|ty| ty.element().form).collect();
                 Some(with_elements(ty, &widest_decimal(elements.iter())?))
@@ -190,6 +190,9 @@ impl Analyzer<'_> {
                 if types.iter().any(|ty| ty.base == pg::DATE || is_wide(&ty.element().form)) =>
             {
                 Some(wide_form(&ty.form))
+            }
+            typing::RECORD if types.iter().any(|ty| ty.fields.is_some()) => {
+                choice.released_form(&forms).or_else(by_position)
             }
             typing::RECORD => choice.released_form(&forms),
             _ => Some(ty.form.clone()),

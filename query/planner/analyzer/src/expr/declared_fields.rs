@@ -34,7 +34,7 @@ impl DeclaredFields {
 
 impl Analyzer<'_> {
     /// Returns the columns of a record type; none if they ask for no more than their types.
-    pub(super) fn declared_fields(&self, ty: &SqlType) -> Arc<[OrdinaryColumn]> {
+    pub(crate) fn declared_fields(&self, ty: &SqlType) -> Arc<[OrdinaryColumn]> {
         let known = self.declared_fields.borrow();
         let found = ty.fields.as_ref().and_then(|all| known.0.get(&all.as_ptr().addr()));
         found.map(|(_, columns)| Arc::clone(columns)).unwrap_or_default()

@@ -265,7 +265,7 @@ impl Analyzer<'_> {
                 columns
             }
             _ if populates(called) || RECORDS.iter().any(|(known, _)| *known == called) => {
-                self.document_columns(called, arguments, alias)?
+                return self.document_rows(called, arguments, alias);
             }
             _ => vec![(
                 if called.contains("_array_elements") { "value".to_owned() } else { own_name },
@@ -355,6 +355,26 @@ impl Analyzer<'_> {
         let plan =
             project(plan, list.iter().map(|(name, value)| (name.as_str(), value.expr.clone())))?;
         Ok(Rows { plan, columns })
+    }
+
+    fn document_rows(
+        &mut self,
+        called: &str,
+        arguments: Vec<Typed>,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<Rows> {
+        let declared =
+            arguments.first().map(|base| self.declared_fields(&base.ty)).unwrap_or_default();
+        let columns = self.document_columns(called, arguments, alias)?;
+        let mut rows = self.without_table(columns)?;
+        // A filter that keeps all rows makes a domain check a column that nothing else reads.
+        for (value, column) in rows.values().into_iter().zip(&*declared) {
+            if column.domain.is_some() {
+                let holds = self.expand("num_nulls($1) < 2", vec![value])?.expr;
+                rows.plan = LogicalPlanBuilder::from(rows.plan).filter(holds)?.build()?;
+            }
+        }
+        Ok(rows.into_relation())
     }
 
     /// Reads the columns of a document: those of a record, or else those that the alias defines.
