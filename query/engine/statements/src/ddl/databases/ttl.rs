@@ -101,7 +101,7 @@ pub(crate) fn left_out_of_restore(
     let expired = between(oldest(from.recoverable_ttl(taken_ns), taken_ns), oldest(ttl, now));
     has_times(&backup.buckets, from.id, expired).then(|| {
         format!(
-            "{} are past the TTL of database \"{}\", and were not restored. To get them, restore the table into a database without a TTL",
+            "{} are past the TTL of database \"{}\", and were not restored if the table had any. To get them, restore the table into a database without a TTL",
             rows_past(ttl, now),
             into.name
         )
