@@ -146,13 +146,13 @@ class Shuffles(ShuffleTest):
         "SELECT * FROM (SELECT n, count(*) FROM m GROUP BY n) a JOIN (SELECT n, max(v) FROM m GROUP BY n) b USING (n)",
     )
     #: Whether the estimates favour a shuffle.
-    ESTIMATED = {
-        "SELECT count(*) FROM large a JOIN large b USING (time)": True,
-        "SELECT count(*) FROM large a JOIN m b USING (time)": False,
-        "SELECT count(*) FROM large a JOIN large b USING (host, time) WHERE a.host = 'h1'": False,
-        "SELECT sum(v) FROM large GROUP BY GROUPING SETS ((host, time), (host, date_trunc('second', time)))": True,
-        "SELECT sum(v) FROM large GROUP BY GROUPING SETS (host, (host, date_trunc('day', time)))": False,
-    }
+    ESTIMATED = (
+        ("SELECT count(*) FROM large a JOIN large b USING (time)", True),
+        ("SELECT count(*) FROM large a JOIN m b USING (time)", False),
+        ("SELECT count(*) FROM large a JOIN large b USING (host, time) WHERE a.host = 'h1'", False),
+        ("SELECT sum(v) FROM large GROUP BY GROUPING SETS ((host, time), (host, date_trunc('second', time)))", True),
+        ("SELECT sum(v) FROM large GROUP BY GROUPING SETS (host, (host, date_trunc('day', time)))", False),
+    )
 
     def test_query_nodes_share_aggregates_and_joins_and_give_the_same_answers(self):
         stores = [self.add(zone="west/a"), self.add("data,query", zone="west/b")]
@@ -168,10 +168,10 @@ class Shuffles(ShuffleTest):
         sums = "SELECT sum(n + 1), sum(n + 2), sum(n * 3), sum(4 - n) FROM m"
         self.assertRegex(self.plan(plain, sums), "(?s)linear_sum.*NetworkCoalesceExec")
         estimated = asked.connect(options="-c search_path=d")
-        for query, is_large in self.ESTIMATED.items():
+        for query, is_large in self.ESTIMATED:
             self.assertEqual("NetworkShuffleExec" in self.plan(estimated, query), is_large, query)
             self.assertNotIn("NetworkShuffleExec", self.plan(plain, query))
-        self.assertEqual(estimated.execute(next(iter(self.ESTIMATED))).fetchall(), [(JOINED_ROWS,)])
+        self.assertEqual(estimated.execute(self.ESTIMATED[0][0]).fetchall(), [(JOINED_ROWS,)])
         self.assertNotIn(FALLBACK, asked.log())
         # Only the last pairs overflow, long after the first row.
         with self.assertRaises(psycopg.errors.NumericValueOutOfRange):
