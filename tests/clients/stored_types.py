@@ -23,6 +23,8 @@ VALUES = {
     "timetz": "10:00:00+05:30",
     "ltree": "plant.hall",
     "geography": "0101000020E6100000000000000000F03F0000000000000040",
+    "tsvector": "'leak':2A 'pump'",
+    "tsquery": "'pump' <-> !'leak':*B",
     "amount": "7",
     "pair": "(1,a)",
 }
