@@ -150,6 +150,8 @@ class Shuffles(ShuffleTest):
         ("SELECT count(*) FROM large a JOIN large b USING (time)", True),
         ("SELECT count(*) FROM large a JOIN m b USING (time)", False),
         ("SELECT count(*) FROM large a JOIN large b USING (host, time) WHERE a.host = 'h1'", False),
+        ("SELECT count(*) FROM large a JOIN large b USING (host, time) WHERE a.time < '1970-01-01 00:10'", False),
+        ("SELECT sum(v) FROM large GROUP BY GROUPING SETS ((host, n % 3), (host, n % 5))", False),
         ("SELECT sum(v) FROM large GROUP BY GROUPING SETS ((host, time), (host, date_trunc('second', time)))", True),
         ("SELECT sum(v) FROM large GROUP BY GROUPING SETS (host, (host, date_trunc('day', time)))", False),
     )

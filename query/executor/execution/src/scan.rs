@@ -17,7 +17,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use cluster::{PinnedScan, Scan, ScanColumn, ScanRequest, SeriesFilter, ValueTest, VnodeScan};
+use cluster::{
+    PinnedScan, Scan, ScanColumn, ScanRequest, SeriesFilter, StateRequest, ValueTest, VnodeScan,
+};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::{DataType, Fields, Schema, SchemaRef};
 use datafusion::common::stats::Precision;
@@ -55,8 +57,6 @@ const SMALL_ROWS: usize = 8_192;
 const WANTED_SHARE: usize = 8;
 /// From this many rows of each series on, folding a series costs less than hashing its rows.
 const SERIES_ROWS_LONG: usize = 8;
-/// Another node counts the rows of all series. Each chosen one is taken to have at most so many in a bucket.
-const SERIES_ROWS_ASSUMED: usize = 4_096;
 /// From this many series on, the work for each of them is worth avoiding.
 const SERIES_MANY: usize = 1_024;
 /// The longest order that a scan declares: 256 tags and the time. Each projection of DataFusion compares all prefixes
@@ -317,10 +317,11 @@ impl TskvScanExec {
 
     /// Returns about how many rows will come, also from other nodes.
     pub(crate) fn rows_estimated(&self) -> usize {
-        let of_scan = |scan: &Scan| match scan.rows_expected() {
-            Some(rows) => rows,
-            None if self.request.filter.is_empty() => scan.rows_about(),
-            None => scan.rows_about().min(scan.counts().series * SERIES_ROWS_ASSUMED),
+        let no_states = StateRequest { step_ns: None, parts: Vec::new() };
+        let of_scan = |scan: &Scan| {
+            // Another node sends its estimate with the share of its states.
+            let reported = || Some(scan.state_share(&no_states)?.rows);
+            scan.rows_expected().or_else(reported).unwrap_or_else(|| scan.rows_about())
         };
         if self.last_rows {
             self.series()

@@ -57,15 +57,15 @@ fn rows(plan: &Plan) -> usize {
 fn groups(aggregate: &AggregateExec, row_count: usize) -> usize {
     let all = aggregate.group_expr();
     let of_set = |left_out: &Vec<bool>| {
-        let (mut series, mut others) = (1, 1_usize);
+        let (mut series, mut others, mut least) = (1, 1_usize, 0);
         for ((key, _), _) in all.expr().iter().zip(left_out).filter(|(_, is_out)| !**is_out) {
             match key_values(key, aggregate.input()) {
                 Some(KeyValues::OfSeries(count)) => series = count,
                 Some(KeyValues::Own(count)) => others = others.saturating_mul(count),
-                None => others = others.max(row_count / ROWS_OF_KEY),
+                None => least = row_count / ROWS_OF_KEY,
             }
         }
-        others.saturating_mul(series).min(row_count)
+        others.saturating_mul(series).clamp(least, row_count)
     };
     all.groups().iter().map(of_set).fold(0, usize::saturating_add)
 }
