@@ -7,6 +7,7 @@ CNOSDB_SHORTCUT_ROUNDS and CNOSDB_RANDOM_SEED set the length and the seed of the
 
 import concurrent.futures
 import os
+import pathlib
 import random
 import re
 import sys
@@ -251,6 +252,18 @@ class Reads(Beside):
                 self.assertCountEqual(self.ours.execute(query), self.judge.execute(query), query)
                 self.assertIn("inner_runs=0", self.explained(query))
         self.both("SELECT count(*) FROM nested, generate_series(1, 4 / n)", "SELECT sum(x) FROM nested, generate_series(1, 4 / n) x WHERE n <> 0", with_types=False)
+
+    def test_long_series_after_short_ones_are_not_made_all_at_once(self):
+        def peak_kib():
+            return int(re.search(r"VmHWM:\s*(\d+)", (process / "status").read_text())[1])
+
+        process = pathlib.Path(f"/proc/{self.node.process.pid}")
+        for first, step in ("1", "1"), *((f"{kind} '2020-01-01'", "interval '1 s'") for kind in ("timestamp", "timestamptz")):
+            series = f"generate_series({first}, {first} + i / 256 * 150000 * {step}, {step})"
+            (process / "clear_refs").write_text("5")
+            before = peak_kib()
+            self.both(f"SELECT count(*) FROM (SELECT u FROM generate_series(1, 511) i, {series} u LIMIT 300) q")
+            self.assertLess(peak_kib() - before, 150_000, series)
 
     def test_an_array_is_not_copied_for_each_of_its_elements(self):
         self.both("CREATE TABLE long AS SELECT array_agg(g) AS a, jsonb_agg(g) AS j FROM generate_series(1, 16000) g")

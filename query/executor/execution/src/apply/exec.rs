@@ -31,6 +31,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements, Partitioning,
     PlanProperties, ReplaceChildrenOptions,
 };
+use expressions::functions::size_limits::with_batch_limit;
 use futures::{StreamExt, TryStreamExt, stream};
 use model::points::{array_bytes, batch_bytes};
 use tokio::task::coop::consume_budget;
@@ -57,6 +58,8 @@ const COPIES_FEW: usize = 16;
 /// Sets are computed for at most so many outer rows at once, and for fewer if the last ones took more than these bytes.
 const SETS_MAX: usize = 256;
 const SETS_BYTES_WANTED: usize = 1 << 20;
+/// Long series may follow short ones. Those of several outer rows are refused beyond these bytes, before they are made.
+const SETS_BYTES_MAX: usize = 16 << 20;
 
 /// Makes the physical node.
 ///
@@ -516,12 +519,17 @@ impl Runs {
         };
         let count = wanted.min(rows.batch.num_rows() - rows.next);
         let owners = (rows.next as u32..).take(count).collect();
-        match sets.rows(&rows.outer, owners, &self.memory) {
+        let limit_bytes = if count > 1 { SETS_BYTES_MAX } else { usize::MAX };
+        match with_batch_limit(limit_bytes, || sets.rows(&rows.outer, owners, &self.memory)) {
             Ok(found) => {
                 let fitting = count * SETS_BYTES_WANTED / self.memory.size().max(1);
                 self.set_count = Some(fitting.clamp(1, SETS_MAX.min(2 * wanted)));
                 rows.next += count;
                 Ok(Some(found))
+            }
+            Err(_) if count > 1 => {
+                self.set_count = Some(1);
+                self.rows_of_sets(rows)
             }
             Err(error) => {
                 tracing::debug!(%error, "a function in FROM runs for each row");

@@ -1,11 +1,14 @@
 //! DataFusion's scalar functions: those that make long texts are bounded, those that read their
 //! arguments otherwise than PostgreSQL are left out.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringBuilder};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Int64Type};
+use datafusion::arrow::datatypes::{
+    DataType, Int64Type, IntervalMonthDayNanoType, TimestampNanosecondType,
+};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::execution::SessionStateDefaults;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF};
@@ -14,6 +17,7 @@ use crate::functions::guarded::{Guard, guarded};
 use crate::functions::of_texts::lenient;
 use crate::functions::quadratic;
 use model::sqlstate::{INVALID_PARAMETER_VALUE, PROGRAM_LIMIT_EXCEEDED};
+use model::time::DAY_NS;
 use values::error::Error;
 
 /// The longest text a function makes.
@@ -50,6 +54,22 @@ const LEFT_OUT: [&str; 12] = [
     "regexp_replace",
     "to_char",
 ];
+
+thread_local! {
+    static BATCH_LIMIT_BYTES: Cell<usize> = const { Cell::new(BATCH_BYTES_MAX) };
+}
+
+/// Lowers the limit of [`check_batch`] during some work, for a caller that can try again with fewer rows.
+pub fn with_batch_limit<T>(limit_bytes: usize, work: impl FnOnce() -> T) -> T {
+    struct Restore(usize);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            BATCH_LIMIT_BYTES.set(self.0);
+        }
+    }
+    let _restore = Restore(BATCH_LIMIT_BYTES.replace(limit_bytes.min(BATCH_BYTES_MAX)));
+    work()
+}
 
 /// Returns DataFusion's scalar functions.
 pub(super) fn scalar() -> Vec<Arc<ScalarUDF>> {
@@ -99,6 +119,11 @@ impl Guard for Bounded {
         match name {
             // `string_agg` with an order is among their callers, and may make a longer text.
             "array_resize" | "array_to_string" => check_rows(args.number_rows, bytes)?,
+            "range" | "generate_series"
+                if args.args.first().is_some_and(|first| first.data_type().is_temporal()) =>
+            {
+                check_series_of_times(&ColumnarValue::values_to_arrays(&args.args)?)?;
+            }
             _ => check(args.number_rows, bytes)?,
         }
         if matches!(name, "repeat" | "lpad" | "rpad")
@@ -108,6 +133,25 @@ impl Guard for Bounded {
         }
         Ok(())
     }
+}
+
+/// Measures series of timestamps, with 31 days for a month.
+fn check_series_of_times(arguments: &[ArrayRef]) -> Result<()> {
+    let [first, last, step] = arguments else { return Ok(()) };
+    let bytes = |row| {
+        let time = |all: &ArrayRef| {
+            Some(i128::from(all.as_primitive_opt::<TimestampNanosecondType>()?.value(row)))
+        };
+        let step = step.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(row);
+        let days = i128::from(step.months) * 31 + i128::from(step.days);
+        let step_ns = days * i128::from(DAY_NS) + i128::from(step.nanoseconds);
+        let count = (time(last)? - time(first)?).checked_div(step_ns)?.max(0);
+        arguments
+            .iter()
+            .all(|one| one.is_valid(row))
+            .then(|| i64::try_from(count * 8).unwrap_or(i64::MAX))
+    };
+    check_rows(first.len(), |row| bytes(row).unwrap_or(0))
 }
 
 /// Refuses what would make too much, before it is made.
@@ -132,7 +176,7 @@ pub(super) fn check_rows(rows: usize, bytes: impl Fn(usize) -> i64) -> Result<()
 /// # Errors
 /// 54000 if no array holds so much, 53200 if the server has no room, 57014 if the statement was stopped.
 pub fn check_batch(total_bytes: usize, added_bytes: usize) -> values::error::Result<()> {
-    if total_bytes > BATCH_BYTES_MAX {
+    if total_bytes > BATCH_LIMIT_BYTES.get() {
         return Err(too_large());
     }
     values::token::check_room(added_bytes)

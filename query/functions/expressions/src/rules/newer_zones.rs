@@ -21,6 +21,7 @@ use datafusion::logical_expr::{
 };
 
 use crate::functions::scalar_if;
+use crate::functions::size_limits::check_batch;
 use crate::rules::timestamps::between_clocks;
 use values::error::Error;
 use values::time_zone::Zone;
@@ -249,6 +250,8 @@ impl ScalarUDFImpl for Steps {
             };
             valid.push(first.is_some() && last.is_some() && step.is_some());
             lengths.push(series.len());
+            let added_bytes = size_of_val(&series[..]);
+            check_batch(size_of_val(&found[..]) + added_bytes, added_bytes)?;
             found.extend(series);
         }
         let DataType::List(item) = args.return_field.data_type() else {
