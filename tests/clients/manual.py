@@ -19,6 +19,9 @@ FOR_CONTRIBUTORS = {"decisions", "formats", "internals"}
 # source_formats.py runs this page, and matrix.py these languages.
 RUN_ELSEWHERE = {"devices.md", "java", "js", "go", "csharp", "rust"}
 NOT_RUN = {"text", "json", "no-run"}
+# Settings are only parsed, so they may name any host.
+ONLY_PARSED = {"toml", "yaml"}
+OUTSIDE = re.compile(r"\w+://(?!\w+@…)\w\S*|(?:localhost|127\.0\.0\.1):\d+| -h (?!127\.0\.0\.1 )\w\S*|(?<![\w…])/(?:backup|etc|home|mnt|opt|srv|tmp|var)/\S*")
 PROMPT = "cnosdb=> "
 END = "-- end of the example"
 
@@ -61,6 +64,11 @@ def is_shown(example, succeeded, output):
     return succeeded != ("fails" in example.marks) and bool(re.search(pattern + r"\Z", without_layout(output)))
 
 
+def places_outside(code, replacements):
+    """Returns the hosts, ports and folders of an example that are not led to its sandbox."""
+    return OUTSIDE.findall(re.sub("|".join(map(re.escape, replacements)), "…", code))
+
+
 class Reader:
     """Tries the examples of one page. A method for each language returns whether it succeeded, and its output."""
 
@@ -68,6 +76,10 @@ class Reader:
         self.box, self.psql, self.psql_server = box, None, None
 
     def check(self, example):
+        if example.language not in ONLY_PARSED:
+            outside = places_outside(example.code, self.box.replacements)
+            assert not outside, f"an example names {outside}: mark it no-run, or add a replacement"
+        self.outcome = False, ""
         if "new-server" in example.marks:
             self.box.empty()
         for first_words, prepare in self.box.before.items():
@@ -172,8 +184,15 @@ def test_a_wrong_output_is_noticed():
     assert sum(bool(example.printed) for page in pages() for example in examples(page)) > 80
 
 
+def test_a_place_outside_the_sandbox_is_noticed():
+    known = "127.0.0.1:5432", "/etc/cnosdb"
+    assert not places_outside("psql -h 127.0.0.1 postgresql://root@127.0.0.1:5432/a -f /etc/cnosdb/b", known)
+    assert all(places_outside(code, known) for code in ("TO 's3://a'", "curl localhost:8902", "psql -h old", "ls /etc/a"))
+
+
 if __name__ == "__main__":
     test_a_wrong_output_is_noticed()
+    test_a_place_outside_the_sandbox_is_noticed()
     if sys.argv[2:] == ["--together"]:
         test_all_sql_runs_on_one_server_and_leaves_the_sample_whole(sys.argv[1])
     else:

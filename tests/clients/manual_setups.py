@@ -194,12 +194,16 @@ def wrong_delete(box):
         ((time,),) = box.sql("SELECT now()")
         box.replacements["2026-12-18 14:02:59+01"] = time.isoformat()
         box.sql("DELETE FROM metrics.cpu")
-        until(lambda: datetime.datetime.fromisoformat(box.restore_points()[-1][1]) > time)
+        until(lambda: any(datetime.datetime.fromisoformat(last[1]) > time for last in box.restore_points()[-1:]))
+
+    def check_restored():
+        assert box.sql("SELECT host, load FROM metrics.cpu") == [("db1", 1)]
 
     box.sql("CREATE DATABASE metrics", "CREATE TABLE metrics.cpu (load DOUBLE, TAGS(host))")
     box.sql("INSERT INTO metrics.cpu (time, host, load) VALUES (now(), 'db1', 1)")
     box.replacements["LOG '10s'"] = "LOG '1s'"
     box.before["RESTORE TABLE"] = delete
+    box.before["SHOW RESTORE POINTS"] = check_restored
 
 
 def backups(box):
