@@ -35,8 +35,7 @@ struct Block {
     /// The definition that it was taken under.
     version: u32,
     name: String,
-    /// The table that owned the sequence then.
-    owner: Option<TableId>,
+    defined: Option<Sequence>,
     next: i64,
     left: usize,
     /// The number that was handed out last.
@@ -69,11 +68,17 @@ impl Sequences {
             (block.version, block.name) = (sequence.version, sequence.name.clone());
         }
         // A rewrite hands it to the copy of its table, and leaves them too.
-        let owner = definition(sequence)?.owner.map(|(table, _)| table);
+        let new = definition(sequence)?;
+        let is_handed_over = |old: &Sequence| {
+            old.owner.zip(new.owner).is_some_and(|(from, to)| from.0 != to.0)
+                && *new == Sequence { owner: new.owner, ..old.clone() }
+        };
         if block.version + 1 == sequence.version
-            && block.owner.zip(owner).is_some_and(|(old, new)| old != new)
+            && block.defined.as_ref().is_some_and(is_handed_over)
+            // The same statement may have restarted it on another node.
+            && load(cluster, sequence).await?.0 == (block.end, true)
         {
-            (block.version, block.owner) = (sequence.version, owner);
+            (block.version, block.defined) = (sequence.version, Some(new.clone()));
         }
         let mut numbers = Vec::with_capacity(count);
         while numbers.len() < count {
@@ -192,7 +197,7 @@ async fn take_block(
                 return Ok(Block {
                     version: sequence.version,
                     name: sequence.name.clone(),
-                    owner: defined.owner.map(|(table, _)| table),
+                    defined: Some(defined.clone()),
                     next,
                     left,
                     given: next,
