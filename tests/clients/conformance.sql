@@ -101,6 +101,8 @@ SELECT percentile_cont(ARRAY[0.5, 0.9]) WITHIN GROUP (ORDER BY v) FROM m
 SELECT host::bytea, s::text[] FROM m ORDER BY n
 SELECT n, '1/8/1999 12:05 AM'::timestamp FROM m WHERE time = 'Jan 2, 2024 1:00 PM'
 SELECT hashtext(''), hashtext('a'), hashtext('migrations'), hashtext('twelve bytes'), hashtext('a name of more than 24 bytes: é'), hashtext(NULL)
+SELECT hashint2(-3::int2), hashint4(1), hashint4(NULL::int), hashint8(-5000000000), hashint8(5000000000)
+SELECT timestamp_hash(timestamp '2020-01-01 01:02:03.000007'), timestamp_hash(timestamp '1990-01-01'), timestamp_hash(NULL::timestamp)
 SELECT hashtextextended(host, 0), hashtextextended('eleven byte', -7), pg_try_advisory_xact_lock(hashtext(host)) FROM m WHERE n = 1
 SELECT coalesce(nullif(time, '2024-01-01Z'), 'Jan 5, 2020'), coalesce(NULL::date, '2020-01-01'), coalesce(time - time, '1 day') FROM m ORDER BY n
 SELECT age(time, '2020-02-29'), host LIKE ANY (ARRAY['x%', 'a']), s NOT ILIKE ANY (ARRAY['{X%', NULL]) FROM m ORDER BY n

@@ -1,4 +1,4 @@
-//! `hashtext` and `hashtextextended`, with which programs make the keys of advisory locks.
+//! `hashtext` and its like, with which programs make the keys of advisory locks and spread rows.
 //!
 //! The values are those of PostgreSQL on little-endian machines: a variant of Bob Jenkins' hash `lookup3`.
 
@@ -9,7 +9,12 @@ use datafusion::logical_expr::ScalarUDF;
 
 use crate::functions::by_row::{Definition, Make, Takes, function};
 
-static ALL: [Definition; 2] = [
+static ALL: [Definition; 3] = [
+    Definition {
+        name: "hashint8",
+        takes: Takes::Types(&[DataType::Int64], 1),
+        make: Make::Integer(|row| Ok(row.whole(0).map(hash_of_integer))),
+    },
     Definition {
         name: "hashtext",
         takes: Takes::Texts(1, 1),
@@ -27,6 +32,12 @@ static ALL: [Definition; 2] = [
 
 pub(super) fn scalar() -> impl Iterator<Item = Arc<ScalarUDF>> {
     ALL.iter().map(function)
+}
+
+/// A number has the same hash in each type of integer that holds it.
+fn hash_of_integer(number: i64) -> i32 {
+    let folded = (number ^ (number >> 32) ^ (number >> 63)) as u32;
+    hash(&folded.to_le_bytes(), 0) as i32
 }
 
 type State = [u32; 3];

@@ -91,6 +91,12 @@ impl Analyzer<'_> {
             ("timeofday", []) => {
                 "to_char(__clock_timestamp()::timestamptz, 'Dy Mon DD HH24:MI:SS.US YYYY TZ')"
             }
+            ("hashint2", [pg::INT2]) | ("hashint4", [pg::INT2 | pg::INT4]) => "hashint8($1::int8)",
+            // PostgreSQL hashes the microseconds since 2000, and the extremes of a bigint for infinities.
+            ("timestamp_hash", [pg::TIMESTAMP]) => {
+                "hashint8(CASE WHEN isfinite($1) THEN ((extract(epoch FROM $1)::numeric - 946684800) * 1000000)::int8 \
+                 WHEN $1 > '2000-01-01' THEN 9223372036854775807 WHEN $1 < '2000-01-01' THEN -9223372036854775807 - 1 END)"
+            }
             ("pg_sleep_for", [pg::INTERVAL]) => "pg_sleep(extract(epoch FROM $1))",
             ("pg_sleep_until", [pg::TIMESTAMPTZ]) => {
                 "pg_sleep(extract(epoch FROM $1 - __clock_timestamp()))"
