@@ -93,8 +93,12 @@ impl<'a> Asked<'a> {
             return None;
         }
         let keys = groups.expr().iter().map(|(key, _)| over_scan(input, key));
-        let keys =
-            keys.map(|key| key.filter(|key| is_of_groups(key, scan))).collect::<Option<_>>()?;
+        let keys = keys
+            .map(|key| key.filter(|key| is_of_groups(key, scan)))
+            .collect::<Option<Vec<_>>>()?;
+        if scan.must_break_ties(aggregate, &keys) {
+            return None;
+        }
         let functions = aggregate.aggr_expr().iter();
         let functions = functions
             .map(|function| StatisticsFunction::of(function, (input, scan)))

@@ -464,8 +464,18 @@ impl TableRead {
         };
         let scan = TskvScanExec::new(&table.name, request, scans, options)?;
         let (is_on, unused) = (!database.options.windows_off, StateUse::default());
-        let states =
-            StateUse { is_on, asked, bucket_times, bucket_starts, tags, history, ..unused };
+        let key_tags = table.columns.iter().filter(|one| one.kind == ColumnKind::Tag);
+        let key_tags = (!table.keyless).then(|| key_tags.map(|one| one.id).collect());
+        let states = StateUse {
+            is_on,
+            asked,
+            bucket_times,
+            bucket_starts,
+            tags,
+            key_tags,
+            history,
+            ..unused
+        };
         let scan = if self.table.key_filters.is_empty() { scan } else { scan.estimated() };
         Ok(Some(self.seek_ends(scan.with_state_use(states), bound_values)))
     }

@@ -109,6 +109,10 @@ impl Rollup {
         if !scan.can_yield_states() || (!grain.is_of_time() && is_cheap) {
             return None;
         }
+        // Of expired rows, only states are left.
+        if !scan.reads_history() && scan.must_break_ties(aggregate, &keys) {
+            return None;
+        }
         // Joins are widened only to read history, and that needs windows.
         if !input.path.is_empty() && !has_windows {
             return None;

@@ -6,6 +6,10 @@ use cluster::{Scan, ScanColumn, StatePart, StateRequest, StateShare};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::common::stats::Precision;
 use datafusion::common::{Result, Statistics};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_plan::aggregates::AggregateExec;
+use expressions::functions::first_read;
 use meta::States;
 use model::schema::time_type;
 use model::time::{DAY_NS, SECOND_NS};
@@ -59,6 +63,8 @@ pub(crate) struct StateUse {
     pub(crate) bucket_starts: Vec<i64>,
     /// The table's tags, in order.
     pub(crate) tags: Vec<String>,
+    /// The tags that make a key together with the time; `None` for a table without a key.
+    pub(crate) key_tags: Option<Vec<ColumnId>>,
     pub(crate) history: Option<History>,
     pub(crate) query: Option<Arc<StateQuery>>,
     /// Present if states are read.
@@ -83,6 +89,7 @@ impl Default for StateUse {
             bucket_times: TimeRange::EMPTY,
             bucket_starts: Vec::new(),
             tags: Vec::new(),
+            key_tags: None,
             history: None,
             query: None,
             reading: None,
@@ -135,6 +142,31 @@ impl TskvScanExec {
             && !self.last_rows
             && !self.request.tests_fields()
             && !self.is_of_states()
+    }
+
+    /// Returns whether an aggregation by some keys may have to take the first of its rows with one time.
+    /// States and statistics do not keep that row.
+    pub(crate) fn must_break_ties(
+        &self,
+        aggregate: &AggregateExec,
+        keys: &[Arc<dyn PhysicalExpr>],
+    ) -> bool {
+        let grouped = keys.iter().filter_map(|key| {
+            let column = key.downcast_ref::<Column>()?;
+            self.request.columns.get(column.index())
+        });
+        let is_fixed = |tag: &ColumnId| {
+            grouped.clone().any(|column| *column == ScanColumn::Tag(*tag))
+                || self
+                    .request
+                    .filter
+                    .terms
+                    .iter()
+                    .any(|(id, values)| id == tag && values.len() == 1)
+        };
+        let first_read = first_read();
+        aggregate.aggr_expr().iter().any(|function| *function.fun() == *first_read)
+            && !self.states.key_tags.as_ref().is_some_and(|tags| tags.iter().all(is_fixed))
     }
 
     /// Returns whether it has opened downsampled times, which only states can read.

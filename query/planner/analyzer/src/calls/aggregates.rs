@@ -424,7 +424,7 @@ impl Analyzer<'_> {
         clauses.order.insert(0, key);
         let name = if is_reversed { "first" } else { name };
         let mut value = self.aggregate(&format!("{name}_value"), arguments, &clauses)?;
-        if let (true, Expr::AggregateFunction(call)) = (is_reversed, &mut value.expr)
+        if let (true, Expr::AggregateFunction(call)) = (self.follows_timescale(), &mut value.expr)
             && call.func.name() == "first_value"
         {
             call.func = expressions::functions::first_read();
