@@ -171,6 +171,39 @@ class Interface(WithApplication):
             ("INSERT INTO m VALUES ('2020-01-02Z') RETURNING n", [(3,)]),
         ])
 
+    def test_first_and_last_take_the_same_tied_row_after_compaction_and_expiry(self):
+        ends, day = "first(v, at), last(v, at)", "time_bucket('1 day', at)"
+        for name, key in ("loose", ""), ("keyed", ", PRIMARY KEY (id, at)"):
+            self.app.execute(f"""CREATE TABLE {name} (at timestamptz NOT NULL, id int, v int{key}) WITH (tsdb.hypertable);
+                CREATE MATERIALIZED VIEW {name}_ends WITH (tsdb.continuous) AS SELECT {day}, {ends}, count(*) FROM {name} GROUP BY 1;
+                CREATE MATERIALIZED VIEW {name}_each WITH (tsdb.continuous) AS SELECT {day}, id, {ends} FROM {name} GROUP BY 1, 2;
+                CREATE MATERIALIZED VIEW {name}_sums WITH (tsdb.continuous) AS SELECT {day}, sum(v) FROM {name} GROUP BY 1;
+                INSERT INTO {name} SELECT timestamptz '2020-01-01Z' + n / 3 * interval '1 min', n % 3, nullif(n, 0) FROM generate_series(0, 2999) n""")
+            of_view = [(f"SELECT first, last, count FROM {name}_ends", [(None, 2997, 3000)])]
+            of_rows = [(f"SELECT {ends} FROM {name} {groups}", [(None, 2997)]) for groups in ("", f"GROUP BY {day}")]
+            self.check(of_view + of_rows)
+            self.app.execute("COMPACT DATABASE public")
+            self.check(of_view + of_rows)
+            self.assertEqual("window_states" in str(outcome(self.app, f"EXPLAIN SELECT * FROM {name}_each")), bool(key))
+            self.check([(f"SELECT count(*) FROM drop_chunks('{name}', now())", [(1,)]), *of_view])
+
+    def test_a_sequence_follows_the_options_that_come_with_a_new_owner(self):
+        self.app.execute(f"{READINGS}; CREATE SEQUENCE s OWNED BY m.id; SELECT nextval('s')")
+        self.check([("ALTER SEQUENCE s INCREMENT 5 OWNED BY plain.n", None), ("SELECT abs(nextval('s') - nextval('s'))", [(5,)])])
+
+    def test_an_aggregate_needs_buckets_that_can_hold_a_row(self):
+        self.app.execute(READINGS)
+        view = "CREATE MATERIALIZED VIEW v WITH (tsdb.continuous) AS SELECT time_bucket({}), count(*) FROM m GROUP BY 1 WITH NO DATA".format
+        invalid = "'-5 min', at", "interval '1 day' * 0, at", "'-2 years', at", "NULL, at", "2 - 2, id", "'1 day', at, 'Europe/Nowhere'"
+        self.check([(view(arguments), "22023") for arguments in invalid])
+        self.check([(view("'1 month 1 day', at"), "0A000"), (view("id * interval '1 day', at"), None)])
+
+    def test_a_partitioning_function_must_exist_and_give_a_hash(self):
+        self.app.execute(f"""{READINGS}; CREATE FUNCTION spelled(int) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT $1::text';
+            CREATE FUNCTION halved(int) RETURNS INT4 IMMUTABLE LANGUAGE sql AS 'SELECT $1 / 2'""")
+        add = "SELECT created FROM add_dimension('m', by_hash('id', 2, '{}'), if_not_exists => true)".format
+        self.check([(add("missing"), "42883"), (add("spelled"), "22023"), (add("halved"), [(True,)]), (add("hashint4"), [(False,)])])
+
     def test_an_aggregate_tells_of_ignored_options_and_of_the_chunks_that_it_keeps(self):
         notices = []
         self.app.add_notice_handler(lambda notice: notices.append(notice.message_primary))

@@ -3,12 +3,14 @@
 //! | module      | holds                                              |
 //! |-------------|----------------------------------------------------|
 //! | `arguments` | the values of a call's arguments                   |
+//! | `buckets`   | the check of a new aggregate's windows             |
 //! | `chunks`    | chunks that are listed; retention policies         |
 //! | `drops`     | what dropping them does to rows and to the catalog |
 //! | `indexes`   | a new value index for stored rows                  |
 //! | `only`      | what ONLY means before a hypertable                |
 
 pub mod arguments;
+pub mod buckets;
 pub mod chunks;
 pub mod drops;
 pub mod indexes;

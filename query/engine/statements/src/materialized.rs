@@ -149,8 +149,11 @@ async fn set_of(session: &Session, database: DatabaseId, query: &ast::Query) -> 
     if tables.iter().any(|one| session.catalog().is_unpopulated(one.id)) {
         return Ok(None);
     }
-    let plan =
-        planning::physical_plan(session, &of_query(Box::new(query.clone())), Vec::new()).await?;
+    let query = of_query(Box::new(query.clone()));
+    if session.is_postgres_mode() {
+        Box::pin(session::timescale::buckets::check(session, &query)).await?;
+    }
+    let plan = planning::physical_plan(session, &query, Vec::new()).await?;
     let catalog = session.catalog();
     let is_here =
         |table| catalog.table_by_id(table).is_some_and(|table| table.database == database);

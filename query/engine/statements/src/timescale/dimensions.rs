@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use model::ordinary::{OrdinaryColumn, OrdinaryTable};
+use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable};
+use model::routine::{Routine, Volatility};
 use model::sqlstate;
 use session::Session;
 use session::state::notice::Notice;
@@ -21,6 +22,8 @@ use crate::ddl::ordinary::{apply_ddl, in_transaction};
 const SEPARATOR: &str = "//";
 /// Stands for a part that is not given.
 const ABSENT: &str = "-";
+/// TimescaleDB's functions for partitioning.
+const OWN_FUNCTIONS: [&str; 2] = ["get_partition_for_key", "get_partition_hash"];
 
 /// A dimension as a call gives it.
 pub(super) struct Description<'a> {
@@ -44,7 +47,42 @@ impl<'a> Description<'a> {
     fn of_call(column: &'a str, arguments: &'a Arguments) -> Self {
         let count = arguments.text("number_partitions");
         let size = count.xor(arguments.text("chunk_time_interval"));
-        Self { is_hash: count.is_some(), column, size, function: None }
+        Self {
+            is_hash: count.is_some(),
+            column,
+            size,
+            function: arguments.text("partitioning_func"),
+        }
+    }
+
+    /// Checks the function, although nothing calls it. Built-in ones are taken on trust.
+    fn check_function(&self, session: &Session) -> Result<()> {
+        // A `regproc` arrives as the OID that its cast has found.
+        let Some(text) = self.function.filter(|text| text.parse::<u32>().is_err()) else {
+            return Ok(());
+        };
+        let name = sql::parser::timescale::table_name(text)?;
+        let found = session.routines_named(&name);
+        let fits = |one: &Routine| {
+            one.volatility == Volatility::Immutable
+                && one.inputs().count() == 1
+                && !one.returns_set
+                && (!self.is_hash || one.returns == ColumnType::I32.sql())
+        };
+        let is_own = |name: &String| {
+            OWN_FUNCTIONS.contains(&name.as_str())
+                || analyzer::is_built_in(session.database().template(), name)
+        };
+        if found.is_empty() && !name.last().is_some_and(is_own) {
+            let message = format!("function \"{text}\" does not exist");
+            return Err(Error::new(sqlstate::UNDEFINED_FUNCTION, message)
+                .hint("create it, or leave it out"));
+        }
+        if found.is_empty() || found.iter().any(|(_, one)| fits(one)) {
+            return Ok(());
+        }
+        Err(invalid(format!("invalid partitioning function \"{text}\""))
+            .hint("it must be IMMUTABLE, take one argument, and for a hash return an integer"))
     }
 
     fn column_in<'t>(&self, table: &'t OrdinaryTable) -> Result<&'t OrdinaryColumn> {
@@ -77,10 +115,16 @@ pub(super) fn describe(kind: &str, arguments: &Arguments) -> Result<Vec<Row>> {
 }
 
 /// Returns the second dimension of a call of `create_hypertable`.
-pub(super) fn second(table: &OrdinaryTable, arguments: &Arguments) -> Result<Option<Dimension>> {
+pub(super) fn second(
+    session: &Session,
+    table: &OrdinaryTable,
+    arguments: &Arguments,
+) -> Result<Option<Dimension>> {
     let Some(column) = arguments.text("partitioning_column") else { return Ok(None) };
     let size = arguments.text("number_partitions");
-    Description { is_hash: true, column, size, function: None }.dimension_of(table).map(Some)
+    let new = Description { is_hash: true, size, ..Description::of_call(column, arguments) };
+    new.check_function(session)?;
+    new.dimension_of(table).map(Some)
 }
 
 /// Runs `add_dimension`.
@@ -89,6 +133,7 @@ pub(super) async fn add(session: &Arc<Session>, arguments: &Arguments) -> Result
         Some(text) => Description::parse(text),
         None => Description::of_call(arguments.required("column_name")?, arguments),
     };
+    new.check_function(session)?;
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {
             let table = series_table(session, arguments)?;

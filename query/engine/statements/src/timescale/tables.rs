@@ -76,7 +76,7 @@ pub(super) async fn create_hypertable(
             }
             let mut options = options.clone();
             if let Some(definition) = table.definition().filter(|_| session.is_postgres_mode()) {
-                let second = dimensions::second(definition, arguments)?;
+                let second = dimensions::second(session, definition, arguments)?;
                 options.others.extend(second.map(|one| Dimension::option(&[one])));
             }
             let ddl = Ddl::MakeHypertable { name: name.clone(), options };

@@ -66,6 +66,29 @@ pub fn constant_buckets<'a>(
     Buckets::of(&shape.map(|(_, value)| value.cloned()).collect::<Option<Vec<_>>>()?).ok()?
 }
 
+/// Checks a call of `time_bucket` before there are rows, as far as `constant` knows its arguments.
+///
+/// # Errors
+/// The call would fail for each row, or its width is NULL.
+pub fn check_call(call: &Expr, constant: impl Fn(&Expr) -> Option<ScalarValue>) -> Result<()> {
+    let Expr::ScalarFunction(call) = call else { return Ok(()) };
+    let (TIME_BUCKET | BUCKET_OF_TIME, [width, _, rest @ ..]) = (call.name(), &*call.args) else {
+        return Ok(());
+    };
+    match constant(width) {
+        Some(width) if width.is_null() => {
+            let error = Error::new(INVALID_PARAMETER_VALUE, "time_bucket is NULL for each row");
+            Err(error.hint("give it a width, and no origin or offset that is NULL").into())
+        }
+        Some(ScalarValue::Int64(Some(width))) => Ok(check_period(width)?),
+        width => {
+            let shape: Option<Vec<_>> =
+                [width].into_iter().chain(rest.iter().map(constant)).collect();
+            shape.map_or(Ok(()), |shape| Buckets::of(&shape).map(drop))
+        }
+    }
+}
+
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct OfTimes {
     signature: Signature,
