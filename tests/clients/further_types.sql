@@ -141,7 +141,7 @@ DO $$DECLARE o orders; BEGIN o := jsonb_populate_record(o, '{"c": "A"}'); SELECT
 SELECT ROW(1, 1, 1, 'a', 1)::orders::text
 SELECT '(1,1,1,,1)'::orders::text
 SELECT count(*) FROM json_populate_recordset(NULL::orders, '[{"b": 10, "c": "A"}]')
-SELECT k, o.b FROM (VALUES (1, '{"c": "A"}'::json), (2, '{"b": 2, "c": "A"}')) AS t (k, j), json_populate_record(NULL::orders, j) AS o ORDER BY k
+SELECT t.k, o.b FROM (VALUES (1, '{"c": "A"}'::json), (2, '{"b": 2, "c": "A"}')) AS t (k, j), json_populate_record(NULL::orders, j) AS o ORDER BY 1
 CREATE FUNCTION lowered(o orders) RETURNS numeric LANGUAGE plpgsql AS 'BEGIN o.b := o.b - 2; RETURN o.b; END'
 SELECT lowered(ROW(1, 1, 3, 'A', 1)), lowered(NULL)
 SELECT lowered(ROW(1, 1, 1, 'A', 1))
