@@ -275,7 +275,7 @@ SELECT U&'{\00A0a\3000 , \00A0}'::text[], '{a\  , \NULL, null}'::text[]
 SELECT v::text, v[0], v = '4 5', ARRAY[v, '6']::text, (ARRAY[v, '6'])[2]::text, cardinality(ARRAY[v]), (v::text || ' 9')::oidvector::text FROM (SELECT ' 4 5'::int2vector) AS t (v)
 SELECT a[2:][2:3], a[1][:1], a[1:2][7:8], a[1:2][NULL:1], array_fill(1, '{2}', '{1}') FROM (VALUES (ARRAY[[1, 2, 3], [4, 5, 6]]), (NULL)) AS t (a)
 SELECT int2send(-2::int2), int4send(-3), int8send(258), float4send(1.5), float8send(-0.1), uuid_send('00000000-0000-0000-0000-0000000000ff'), int8pl(1, 2), texteq('a', 'b'), booleq(true, NULL), numeric_inc(1.50), pg_lsn(4294967297)::text
-SELECT U&"gr\00FCn", U&"gr!+0000FCn" UESCAPE '!', t.*::text, 'a%' LIKE 'a!%' ESCAPE '!'::text, 'a' LIKE 'a' ESCAPE NULL, 3::information_schema.cardinal_number FROM (SELECT 1 AS grün) AS t
+SELECT t.*::text, 'a%' LIKE 'a!%' ESCAPE '!'::text, 'a' LIKE 'a' ESCAPE NULL, 3::information_schema.cardinal_number FROM (SELECT 1 AS grün) AS t
 SELECT * FROM json_to_record('{"a": 1}') AS (a int), json_populate_recordset(NULL::record, '[{"b": "x"}]') AS (b text)
 SELECT date '05MAR2026', timestamptz 'Y2026M03D05H07M08S09+02', '10:00:01.256+03'::timetz(2)
 SELECT k, ntile(NULL) OVER (ORDER BY k DESC) FROM levels LIMIT 1

@@ -42,7 +42,6 @@ pub mod timescale;
 pub mod tolerance;
 mod transactions;
 pub mod traversals;
-mod unicode_names;
 mod upkeep;
 pub(crate) mod with_change;
 

@@ -7,7 +7,7 @@ use values::quoting;
 
 use super::{
     Grammar, elements, from_items, insert, inserted_parts, latest_on, limits, merge, qualified,
-    spellings, tolerance, traversals, unicode_names,
+    spellings, tolerance, traversals,
 };
 
 pub(super) fn rewritten(
@@ -18,7 +18,6 @@ pub(super) fn rewritten(
     let tokens = crate::dump_notes::applied(tokens)?;
     limits::check(&tokens)?;
     let mut tokens = joined_texts(tokens, text)?;
-    unicode_names::unescape(&mut tokens)?;
     inserted_parts::mark(&mut tokens, grammar);
     let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));
     values::token::check()?;
