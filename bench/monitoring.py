@@ -37,10 +37,10 @@ def labels(**values: str) -> bytes:
 
 def scrape(pods: range, ms: int) -> list[bytes]:
     """Returns its requests. All names of metrics are equally long, so the series of a pod differ in nothing else."""
-    names = [labels(__name__=f"container_metric_{number:03}_total") for number in range(METRICS)]
+    names: list[bytes] = [labels(__name__=f"container_metric_{number:03}_total") for number in range(METRICS)]
 
     def of_pod(pod: int) -> bytes:
-        rest = labels(instance=f"10.1.{pod // 250}.{pod % 250}:9100", job="pods", namespace=f"team-{pod % 30}", pod=f"service-{pod:08x}")
+        rest: bytes = labels(instance=f"10.1.{pod // 250}.{pod % 250}:9100", job="pods", namespace=f"team-{pod % 30}", pod=f"service-{pod:08x}")
         rest += bytes(remote.samples([(ms, float(ms // 1000 * pod % 100_003))]))
         head: bytes = b"\x0a" + remote.varint(len(names[0] + rest))
         return head + (rest + head).join(names) + rest
