@@ -67,6 +67,25 @@ mod tests {
     use super::*;
     use crate::prometheus::{Label, TimeSeries};
 
+    /// With bytes, because a `String` would also check a value that a later field replaces.
+    #[derive(Message)]
+    struct DerivedLabel {
+        #[prost(bytes, tag = "1")]
+        name: Vec<u8>,
+        #[prost(bytes, tag = "2")]
+        value: Vec<u8>,
+    }
+
+    #[derive(Message)]
+    struct Derived {
+        #[prost(message, repeated, tag = "1")]
+        labels: Vec<DerivedLabel>,
+        #[prost(message, repeated, tag = "2")]
+        samples: Vec<Sample>,
+        #[prost(bytes, repeated, tag = "4")]
+        histograms: Vec<Vec<u8>>,
+    }
+
     #[test]
     fn a_message_with_any_one_byte_changed_is_read_as_the_derived_decoder_reads_it() {
         let labels = [("__name__", "up"), ("city", "Zürich"), ("empty", "")];
@@ -78,14 +97,19 @@ mod tests {
             let mut message = whole.clone();
             message[at] = byte;
             let mut ours = SentSeries::default();
-            let is_read = ours.decode(&message).is_ok();
-            let Ok(theirs) = TimeSeries::decode(&*message) else {
-                // Ours leaves histograms for later.
-                assert!(!is_read || !ours.histograms.is_empty(), "{message:?}");
-                continue;
-            };
-            let labels = Vec::from_iter(theirs.labels.iter().map(|it| (&*it.name, &*it.value)));
-            assert_eq!((is_read, ours.labels, ours.samples), (true, labels, theirs.samples));
+            let ours = ours.decode(&message).ok().map(|()| ours);
+            let derived = Derived::decode(&*message).ok();
+            let theirs = derived.as_ref().and_then(|series| {
+                let text = |bytes| str::from_utf8(bytes).ok();
+                let labels = series.labels.iter().map(|it| text(&it.name).zip(text(&it.value)));
+                let histograms = series.histograms.iter().map(Vec::as_slice).collect();
+                Some((labels.collect::<Option<_>>()?, series.samples.clone(), histograms))
+            });
+            assert_eq!(
+                ours.map(|it| (it.labels, it.samples, it.histograms)),
+                theirs,
+                "{message:?}"
+            );
         }
     }
 }
