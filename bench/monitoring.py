@@ -41,7 +41,7 @@ def scrape(pods: range, ms: int) -> list[bytes]:
 
     def of_pod(pod: int) -> bytes:
         rest: bytes = labels(instance=f"10.1.{pod // 250}.{pod % 250}:9100", job="pods", namespace=f"team-{pod % 30}", pod=f"service-{pod:08x}")
-        rest += bytes(remote.samples([(ms, float(ms // 1000 * pod % 100_003))]))
+        rest += remote.samples([(ms, float(ms // 1000 * pod % 100_003))])
         head: bytes = b"\x0a" + remote.varint(len(names[0] + rest))
         return head + (rest + head).join(names) + rest
 
