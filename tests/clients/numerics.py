@@ -67,6 +67,33 @@ class BesidePostgres(unittest.TestCase):
         ):
             self.compare(f"SELECT a, b, {items} FROM pairs")
 
+    def test_random_stored_texts_of_a_hypertable_give_the_same_aggregates(self):
+        chance = random.Random(76)
+
+        def number(digits_max):
+            digits = chance.randint(1, digits_max)
+            return "NULL" if chance.random() < 0.1 else f"{chance.choice('+-')}{chance.randrange(10**digits)}e-{chance.randint(0, digits)}"
+
+        rows = [(k, number(digits_max)) for k, digits_max in enumerate([2, 7, 9, 15]) for _ in range(150)]
+        rows += [(4, "'NaN'"), (4, 1), (5, "'-inf'"), (5, 2), (6, "NULL"), (7, "1e-16"), (7, "9" * 18), (8, "1e-40"), (8, "1e37")]
+        self.compare("CREATE TABLE texts (at timestamptz NOT NULL, k int, n int, v numeric)")
+        self.db.execute("SELECT create_hypertable('texts', 'at'); ALTER TABLE texts SET (tsdb.segmentby = 'k')")
+        self.compare("INSERT INTO texts VALUES " + ", ".join(f"(to_timestamp({n * 600}), {k}, {n}, {v})" for n, (k, v) in enumerate(rows)))
+        # The sum of this series exceeds 128 bits.
+        self.compare(f"INSERT INTO texts SELECT to_timestamp(400000), 7, 0, {'9' * 18} FROM generate_series(1, 11000)")
+        for query, takes_texts in (
+            ("SELECT k, sum(v), avg(v), count(v), stddev(v) FROM texts WHERE k {} GROUP BY k", True),
+            ("SELECT n % 7, avg(v) FILTER (WHERE n > 9), max(n) FROM texts WHERE n % 3 > 0 AND k {} GROUP BY 1", True),
+            ("SELECT sum(v), var_pop(v) FROM texts WHERE k {}", True),
+            ("SELECT k, sum(v), min(v), max(v) FROM texts WHERE k {} GROUP BY k", False),
+            ("SELECT sum(v) FROM texts WHERE v > 1 AND k {}", False),
+            ("SELECT sum(v) FILTER (WHERE v < 1) FROM texts WHERE k {}", False),
+            ("SELECT sum(v * 2), count(DISTINCT v) FROM texts WHERE k {}", False),
+        ):
+            for series in "IN (0, 1, 2, 3)", "IN (4, 5, 6, 7)", "IN (1, 2, 7, 8)":
+                self.compare(query.format(series))
+            self.assertEqual("numeric_texts" in str(answer(self.db, "EXPLAIN " + query.format("> 0"))), takes_texts, query)
+
     def test_parameters_and_binary_results_keep_every_digit(self):
         self.compare("CREATE TABLE sent (id serial PRIMARY KEY, x numeric)")
         for text in "1.50", "-0.000", "NaN", "-Infinity", "1" * 70 + ".25", "1e-60":

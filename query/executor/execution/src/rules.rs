@@ -18,5 +18,6 @@ pub mod series_ends;
 pub mod series_partitions;
 pub mod slot_estimates;
 pub mod sorts_and_exchanges;
+pub mod summed_numerics;
 pub mod top_groups;
 pub mod unordered_scans;

@@ -102,6 +102,8 @@ pub struct TskvScanExec {
     is_folded: bool,
     /// Whether its consumer gives the same result for any order of rows.
     any_order: bool,
+    /// Whether its consumer takes free numerics as their stored texts.
+    numeric_texts: bool,
     /// Whether the order that it declares is by the first tag, then time.
     by_first_tag: bool,
     /// Whether its partitions are parts of one vnode, so that they share no series.
@@ -255,6 +257,7 @@ impl TskvScanExec {
     /// Returns another scan with the changes that physical rules have made to this one.
     pub fn like(&self, other: Self) -> Option<Self> {
         let other = Self { any_order: self.any_order, cache_use: self.cache_use, ..other };
+        let other = Self { numeric_texts: self.numeric_texts, ..other };
         let other = if self.is_held { other.held() } else { other };
         let other = if self.by_first_tag { other.by_first_tag()? } else { other };
         match &self.states.query {
@@ -421,6 +424,7 @@ impl TskvScanExec {
             is_held: false,
             is_folded: false,
             any_order: false,
+            numeric_texts: false,
             by_first_tag: false,
             is_of_one_vnode: false,
             states: StateUse::default(),
@@ -466,6 +470,7 @@ impl TskvScanExec {
             is_held: false,
             is_folded: false,
             any_order: false,
+            numeric_texts: false,
             by_first_tag: false,
             is_of_one_vnode,
             states: StateUse::default(),
@@ -633,6 +638,9 @@ impl DisplayAs for TskvScanExec {
         if self.reads_in_any_order() {
             write!(f, ", any_order")?;
         }
+        if self.numeric_texts {
+            write!(f, ", numeric_texts")?;
+        }
         if self.has_left_out {
             write!(f, ", without_known_row_groups")?;
         }
@@ -718,6 +726,7 @@ impl ExecutionPlan for TskvScanExec {
         let found = (&self.schema, scans);
         let how = (self.limit, self.is_held);
         let mut reading = Reading::new(found, how, (&self.metrics, partition));
+        reading.numeric_texts = self.numeric_texts;
         if self.is_of_states() {
             reading.count_states((&self.metrics, partition));
         }

@@ -9,6 +9,7 @@
 //! | `scalars`    | those as functions of a plan, with casts and keys       |
 //! | `lists`      | series, and arrays whose equal elements differ in scale |
 //! | `moments`    | `sum`, `avg`, variances and standard deviations         |
+//! | `texts`      | stored texts as machine words                           |
 //! | `words`      | a rule: nested calls pass machine words                 |
 //!
 //! `values::numeric` has the values, and the analyzer decides where they are used.
@@ -20,9 +21,10 @@ mod moments;
 mod powers;
 mod scalars;
 mod scaled;
+pub mod texts;
 mod words;
 
 pub use floats::FloatOperation;
-pub use moments::{aggregate_name, aggregates};
+pub use moments::{aggregate_name, aggregates, is_moment};
 pub use scalars::{Kernel, WORDS_SUFFIX, function, scalars};
 pub use words::pass_words;

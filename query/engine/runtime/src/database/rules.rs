@@ -183,6 +183,8 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         faster(Physical("series_partitions", own::series_partitions::keep_partitions)),
         // After that, because a repartition hides the order of a scan.
         faster(Physical("first_tag_order", own::first_tag_order::use_tag_order)),
+        // Before the next one, which replaces the aggregate that it looks for.
+        faster(Physical("summed_numerics", own::summed_numerics::pass_texts)),
         faster(Physical("stretches", execution::run_aggregate::aggregate_runs)),
         faster(Physical("unordered_scans", own::unordered_scans::allow_any_order)),
         // After the rules that look for DataFusion's windows. Only it has frames by a zone's calendar.

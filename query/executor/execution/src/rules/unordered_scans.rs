@@ -17,7 +17,8 @@ use crate::scan::TskvScanExec;
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Others, such as `array_agg`, show the order in which rows came.
-const COMMUTATIVE: [&str; 5] = ["count", "sum", "avg", "min", "max"];
+const COMMUTATIVE: [&str; 7] =
+    ["count", "sum", "avg", "min", "max", "__numeric_sum", "__numeric_avg"];
 
 /// Tells the scans below such aggregations.
 pub fn allow_any_order(plan: Plan, _: &ConfigOptions) -> Result<Plan> {

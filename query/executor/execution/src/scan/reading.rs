@@ -36,6 +36,8 @@ pub(super) struct Reading {
     left: usize,
     /// Whether each batch has values of its own.
     is_held: bool,
+    /// Whether free numerics may stay their stored texts.
+    pub(super) numeric_texts: bool,
     metrics: BaselineMetrics,
     counts: Counts,
 }
@@ -63,6 +65,7 @@ impl Reading {
             present: None,
             left: limit.unwrap_or(usize::MAX),
             is_held,
+            numeric_texts: false,
             metrics: BaselineMetrics::new(metrics, partition),
             counts: Counts {
                 files: count("files_read"),
@@ -108,7 +111,7 @@ impl Reading {
             };
             if let Some(batch) = scan.next_batch().map_err(storage_error)? {
                 self.left = self.left.saturating_sub(batch.num_rows());
-                let batch = typed(batch, &self.schema)?;
+                let batch = typed(batch, &self.schema, self.numeric_texts)?;
                 let batch = if self.is_held { copied(batch)? } else { batch };
                 return Ok(Some(batch.record_output(&self.metrics)));
             }

@@ -17,10 +17,17 @@ use datafusion::arrow::datatypes::{
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::Result;
 use expressions::functions::stored::from_stored;
+use expressions::numeric::texts::unconverted;
+use values::numeric::arrays::is_free;
 
 use super::{TskvScanExec, dictionaries};
 
 impl TskvScanExec {
+    /// Returns the scan for a consumer that only sums or counts its free numerics.
+    pub(crate) fn with_numeric_texts(self) -> Self {
+        Self { numeric_texts: true, ..self }
+    }
+
     /// Returns the type of a column of its rows, if storage has another. A zone makes no other type.
     pub(crate) fn declared_type(&self, at: usize) -> Option<&DataType> {
         let stored = self.request.schema.fields().get(at).filter(|_| !self.is_of_states())?;
@@ -49,12 +56,19 @@ impl TskvScanExec {
 }
 
 /// Converts a batch of storage to a schema with the same columns.
-pub(crate) fn typed(batch: RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
+pub(crate) fn typed(
+    batch: RecordBatch,
+    schema: &SchemaRef,
+    numeric_texts: bool,
+) -> Result<RecordBatch> {
     if batch.schema_ref() == schema {
         return Ok(batch);
     }
     let columns = batch.columns().iter().zip(schema.fields());
-    let columns = columns.map(|(column, field)| typed_column(column, field.data_type()));
+    let columns = columns.map(|(column, field)| {
+        let texts = column.as_string_opt().filter(|_| numeric_texts && is_free(field.data_type()));
+        texts.and_then(unconverted).map_or_else(|| typed_column(column, field.data_type()), Ok)
+    });
     let columns = columns.collect::<Result<_>>()?;
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)?)

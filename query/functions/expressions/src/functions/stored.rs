@@ -23,11 +23,12 @@ use model::sqlstate;
 use model::time::DAY_NS;
 use values::array::parse_nested;
 use values::error::Error;
-use values::numeric::arrays::{self as numerics, is_free};
+use values::numeric::arrays::is_free;
 use values::text::typed_column;
 use values::time_zone::Zone;
 
 use super::text_input;
+use crate::numeric::texts::converted;
 
 /// The name of the function that reads stored values. Its second argument only tells the type.
 pub const FROM_STORED: &str = "__from_stored";
@@ -163,7 +164,7 @@ fn parsed(texts: &StringArray, wanted: &DataType) -> Result<ArrayRef> {
         | DataType::Timestamp(..)
         | DataType::Binary
         | DataType::Interval(_) => text_input::read(texts, wanted, &Zone::default()),
-        _ if is_free(wanted) => Ok(numerics::cast(&(Arc::new(texts.clone()) as _), wanted)?),
+        _ if is_free(wanted) => Ok(converted(texts)?),
         // Arrow reads no text as a decimal with a negative scale.
         DataType::Decimal128(_, ..0) => {
             checked_cast(&checked_cast(texts, &DataType::Decimal128(38, 0))?, wanted)

@@ -59,7 +59,7 @@ pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
 }
 
 /// Returns whether a function is one of [`aggregates`].
-pub(super) fn is_moment(function: &AggregateUDF) -> bool {
+pub fn is_moment(function: &AggregateUDF) -> bool {
     function.inner().is::<Aggregate>()
 }
 

@@ -1,5 +1,6 @@
 //! The sums of one group or of many, in 128 bits. What does not fit goes to a group's long sums.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use bigdecimal::BigDecimal;
@@ -7,10 +8,12 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Arra
 use datafusion::arrow::datatypes::Int64Type;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
-use values::numeric::Short;
+use values::numeric::arrays::to_bytes;
 use values::numeric::columns::{Layout, NumericReader, build};
+use values::numeric::{Numeric, Short};
 
 use super::{Statistic, Sums};
+use crate::numeric::texts::{self, Word};
 
 /// As an [`Accumulator`], it has one group.
 #[derive(Debug)]
@@ -23,11 +26,30 @@ pub(super) struct GroupSums {
 
 #[derive(Debug, Default)]
 struct Group {
-    /// The number of values that are not in `long`.
+    /// The number of values that `long` does not count.
     count: i64,
     sum: Short,
     squares: Short,
     long: Option<Box<Sums>>,
+}
+
+/// Consecutive stored texts of one group. Each scale has its own sum, so no value is multiplied.
+#[derive(Default)]
+struct Run {
+    group: usize,
+    count: i64,
+    sums: [i128; texts::DIGITS_MAX],
+    /// A bit for each scale that has occurred.
+    scales: u32,
+}
+
+impl Run {
+    #[inline]
+    fn add(&mut self, word: Word) {
+        self.sums[word.scale as usize] += i128::from(word.digits);
+        self.scales |= 1 << word.scale;
+        self.count += 1;
+    }
 }
 
 impl Group {
@@ -83,17 +105,51 @@ impl GroupSums {
         filter: Option<&BooleanArray>,
         group_of: impl Fn(usize) -> usize,
     ) -> Result<()> {
-        let reader = NumericReader::new(values)?;
-        for row in 0..values.len() {
-            let group = &mut self.groups[group_of(row)];
-            if filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row))
-                && reader.short(row).and_then(|value| group.add(value, self.statistic)).is_none()
-                && let Some(value) = reader.value(row)?
+        let (reader, bytes) = (NumericReader::new(values)?, to_bytes(values)?);
+        let (mut run, has_squares) =
+            (Run::default(), matches!(self.statistic, Statistic::Spread { .. }));
+        let passes = |row: &usize| filter.is_none_or(|all| all.is_valid(*row) && all.value(*row));
+        for row in (0..values.len()).filter(passes) {
+            let (group, word) = (group_of(row), texts::word(&bytes, row));
+            if let Some(word) = word.filter(|_| !has_squares) {
+                if group != run.group {
+                    self.end_run(&mut run);
+                    run.group = group;
+                }
+                run.add(word);
+                continue;
+            }
+            let short = match word {
+                Some(word) => word.short(),
+                None => reader.short(row),
+            };
+            if short.and_then(|value| self.groups[group].add(value, self.statistic)).is_none()
+                && let Some(value) =
+                    texts::value(&bytes, row).or_else(|| reader.value(row).transpose())
             {
-                self.change_long(group_of(row), |long| long.change(&value, 1));
+                let value = value?;
+                self.change_long(group, |long| long.change(&value, 1));
             }
         }
+        self.end_run(&mut run);
         Ok(())
+    }
+
+    /// Moves the sums of a run to its group.
+    fn end_run(&mut self, run: &mut Run) {
+        while run.scales != 0 {
+            let (group, scale) = (&mut self.groups[run.group], run.scales.trailing_zeros());
+            let digits = take(&mut run.sums[scale as usize]);
+            run.scales &= run.scales - 1;
+            group.count += take(&mut run.count);
+            match Short::new(digits, scale as i32).and_then(|sum| group.sum.plus(sum)) {
+                Some(sum) => group.sum = sum,
+                None => {
+                    let sum = Numeric::Finite(BigDecimal::new(digits.into(), scale.into()));
+                    self.change_long(run.group, |long| long.change_sum(&sum, 1));
+                }
+            }
+        }
     }
 
     fn merge(&mut self, states: &[ArrayRef], group_of: impl Fn(usize) -> usize) -> Result<()> {
