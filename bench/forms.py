@@ -4,7 +4,8 @@
     bench/forms.py CNOSDB_BINARY [ROWS] [DEVICES]
 
 It prints the best of five runs in milliseconds, of the slower dialect. A `!` marks a form that takes more than twice the
-time of the fastest, and more than 6 ms. All forms of a question must have the same answer.
+time of the fastest, and more than 6 ms. All forms of a question must have the same answer. The forms `pg` are
+in PostgreSQL mode.
 """
 
 import dataclasses
@@ -34,6 +35,7 @@ class Form:
     key: str
     value: str = "float8"
     time: str = "timestamptz"
+    is_postgres_mode: bool = False
 
 
 FORMS = {
@@ -48,6 +50,8 @@ FORMS = {
     "num(8,2)": Form(SEGMENTED, "int", "numeric(8, 2)"),
     "numeric": Form(SEGMENTED, "text", "numeric"),
     "index": Form(INDEXED, "int"),
+    "pg index": Form(INDEXED, "int", is_postgres_mode=True),
+    "pg text": Form(INDEXED, "text", is_postgres_mode=True),
 }
 NEWEST = "SELECT v FROM t WHERE t.k = d.k ORDER BY time DESC LIMIT 1"
 # Each spelling has its answer in its last column.
@@ -83,6 +87,15 @@ QUESTIONS = {
 }
 
 
+def connect(url: str, form: Form) -> Connection:
+    db = psycopg.connect(url, autocommit=True)
+    if not form.is_postgres_mode:
+        return db
+    with db:
+        run(db, "CREATE TENANT forms WITH mode = 'postgresql'")
+    return psycopg.connect(url, dbname="forms", autocommit=True)
+
+
 def load(db: Connection, form: Form, rows: int, devices: int) -> None:
     run(db, "SET cnosdb.dialect = postgresql")
     labels = ", ".join(f"'d{n}'" for n in range(devices))
@@ -113,7 +126,7 @@ def main() -> None:
     times: dict[str, dict[str, list[float]]] = {name: {one: [] for one in spellings} for name, spellings in QUESTIONS.items()}
     answers: dict[str, list[list[float | decimal.Decimal]]] = {name: [] for name in QUESTIONS}
     for form in FORMS.values():
-        with servers.cnosdb(binary) as url, psycopg.connect(url, autocommit=True) as db:
+        with servers.cnosdb(binary) as url, connect(url, form) as db:
             load(db, form, rows, devices)
             for name, spellings in QUESTIONS.items():
                 for spelling, query in spellings.items():

@@ -41,6 +41,48 @@ class Interface(WithApplication):
         self.app.execute("ALTER TABLE ticks ADD v int DEFAULT 7")
         self.check([*counts, ("SELECT count(*), sum(v) FROM ticks", [(3, 21)]), ("SELECT n FROM once ORDER BY 1", [(1,), (2,)])])
 
+    def tags(self, table):
+        return [row[-1] for row in self.app.execute(f"SHOW TAG KEYS FROM {table}")]
+
+    def test_an_index_names_the_series_only_by_a_column_that_may_repeat(self):
+        convert, index = "SELECT create_hypertable('t', 'at', migrate_data => true)", "CREATE INDEX ON t (k, at DESC)"
+        fill = "INSERT INTO t SELECT '2020-01-01Z', {} FROM generate_series(1, 40) n".format
+        for column, steps, tags in (
+            ("text", [convert, index], ["k"]),
+            ("int", ["BEGIN", convert, index, fill("n"), "COMMIT"], ["k"]),
+            ("text", [index, fill("n % 2"), convert], ["k"]),
+            ("int", [index, fill("n"), convert], []),
+            ("int", [convert, fill("1"), index], []),
+            ("serial", [convert, index], []),
+            ("uuid", [convert, index], []),
+            ("int", [convert, "CREATE INDEX ON t (k)", f"{index} WHERE v > 0"], []),
+            ("int", [convert, index, "ALTER TABLE t SET (tsdb.segmentby = '')", index], []),
+        ):
+            for statement in f"DROP TABLE IF EXISTS t; CREATE TABLE t (at timestamptz NOT NULL, k {column}, v int)", *steps:
+                self.app.execute(statement)
+            self.assertEqual(self.tags("t"), tags, (column, steps))
+        self.admin.execute("ALTER TENANT postgres SET object_config max_series = 5")
+        self.app.execute(f"DROP TABLE t; CREATE TABLE t (at timestamptz NOT NULL, k int, v int); {convert}; {index}")
+        self.check([(fill("n"), None)])
+
+    def test_a_table_whose_series_an_index_names_changes_like_an_ordinary_one(self):
+        rows = "INSERT INTO {0} SELECT to_timestamp(n / 6), (ARRAY['1', '2', '', NULL])[n % 4 + 1], n FROM generate_series(1, 20) n"
+        for changes in (
+            ["UPDATE {0} SET k = CASE WHEN k IS NULL THEN '1' END WHERE v < 9", "DELETE FROM {0} WHERE k = ''", "DROP INDEX {0}_k",
+             "ALTER TABLE {0} ALTER k TYPE int USING k::int", "ALTER TABLE {0} ALTER k TYPE float8"],
+            ["ALTER TABLE {0} DROP k"],
+            ["ALTER TABLE {0} DROP v"],
+            ["ALTER TABLE {0} ADD UNIQUE (k, at)", "ALTER TABLE {0} ADD PRIMARY KEY (v, at)"],
+        ):
+            self.app.execute("""DROP TABLE IF EXISTS t, plain; CREATE TABLE plain (at timestamptz NOT NULL, k text, v int);
+                CREATE TABLE t (LIKE plain); SELECT create_hypertable('t', 'at'); CREATE INDEX plain_k ON plain (k, at)""")
+            self.check_notices([("CREATE INDEX t_k ON t (k, at)", "^$")])
+            self.assertEqual(self.tags("t"), ["k"])
+            self.assertNotIn("segmentby", str(outcome(self.app, "SHOW CREATE TABLE t")))
+            for change in rows, *changes:
+                for query in change, "SELECT r::text FROM {0} r ORDER BY 1":
+                    self.check([(query.format("t"), outcome(self.app, query.format("plain")))])
+
     def test_a_setting_gives_new_hypertables_their_chunks(self):
         self.app.execute(f"""SET timescaledb.default_chunk_time_interval = '2 days'; {READINGS}; SELECT create_hypertable('plain', 'n');
             CREATE TABLE own (at date, v int) WITH (tsdb.hypertable, tsdb.chunk_interval = '3 days')""")

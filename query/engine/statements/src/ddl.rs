@@ -7,6 +7,7 @@ mod conversions;
 pub(crate) mod databases;
 pub(crate) mod dependents;
 pub(crate) mod enums;
+mod indexed_series;
 mod names;
 pub(crate) mod ordinary;
 pub(crate) mod partitions;

@@ -296,7 +296,8 @@ pub(crate) fn apply_ddl_needing<'a>(
         let changed: Vec<_> = planned.steps.iter().flat_map(|it| &it.new).map(|it| it.id).collect();
         let triggered = truncated_with_triggers(ddl, &planned);
         fire_for_truncate(session, &triggered, true).await?;
-        for step in planned.steps {
+        for mut step in planned.steps {
+            Box::pin(super::indexed_series::choose(session, ddl, &mut step)).await?;
             let for_views = step
                 .old
                 .as_deref()

@@ -301,7 +301,10 @@ async fn check_integer_time(
 /// Tells which columns name the series of a hypertable.
 fn tell_layout(session: &Session, table: &TableSchema) {
     let tags: Vec<&str> = table.tags().map(|tag| tag.name.as_str()).collect();
-    if !tags.is_empty() {
+    let is_declared =
+        |own: &Hypertable| own.segment_by.is_some() || own.unique_indexes().count() > 0;
+    let is_of_index = session.is_postgres_mode() && !table.hypertable().is_none_or(is_declared);
+    if !tags.is_empty() && !is_of_index {
         let message = format!(
             "hypertable \"{}\" has a series for each value of ({})",
             table.name,

@@ -200,6 +200,10 @@ impl Draft<'_> {
         if let Some(old) = old.filter(|_| self.is_postgres_mode(table.database)) {
             check_dimensions_stay(&table.name, &hypertable, old)?;
             follow_columns(&mut hypertable, old);
+            // Also an empty `segmentby` replaces the tag that an index gave.
+            if old.segment_by.is_none() && hypertable.segment_by.is_some() {
+                hypertable.layout = chosen_layout(&hypertable);
+            }
         }
         // A layout that was kept for the sake of a materialized view stays until keys or segments change.
         check_integer_time(&table.name, &hypertable, old)?;
