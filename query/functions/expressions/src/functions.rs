@@ -54,6 +54,7 @@
 //! | `asof_match`      | the marker around what MATCH_CONDITION of an ASOF JOIN says              |
 //! | `array_of`        | the marker around the subquery of `ARRAY(SELECT …)`                      |
 //! | `maybe_null`      | the value of a scalar subquery that may have no row                      |
+//! | `frame_ends`      | `first` and `last` over a window                                         |
 //! | `first_last`      | the names `first` and `last`                                             |
 //! | `json`            | operators and functions of JSON                                          |
 //! | `time_bucket`     | `time_bucket`                                                            |
@@ -87,6 +88,7 @@ pub mod extremes;
 mod first_last;
 pub mod float_checks;
 mod format;
+pub mod frame_ends;
 pub mod geometry;
 mod guarded;
 mod hashes;
@@ -221,6 +223,7 @@ pub fn aggregate() -> Vec<Arc<AggregateUDF>> {
     all.extend(own);
     all.push(Arc::new(distinct::aggregate()));
     all.extend(first_last::aggregates());
+    all.extend(frame_ends::aggregates());
     all
 }
 

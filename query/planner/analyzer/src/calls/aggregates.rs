@@ -7,6 +7,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Case, Expr, Operator, lit};
 use expressions::functions::array_search::order_key;
+use expressions::functions::frame_ends::{FIRST_OF_FRAME, LAST_OF_FRAME};
 use expressions::functions::keys::ByKey;
 use expressions::functions::percentiles::{CONTINUOUS, DISCRETE};
 use expressions::rules::checked_arithmetic::length_of;
@@ -432,7 +433,7 @@ impl Analyzer<'_> {
         Ok(value)
     }
 
-    /// `first` or `last` over a window: the least or the greatest of pairs which begin with the key.
+    /// `first` or `last` over a window.
     fn end_of_frame(
         &mut self,
         name: &str,
@@ -445,14 +446,9 @@ impl Analyzer<'_> {
             return Err(error.hint(format!("write {name}_value(value) OVER (… ORDER BY key)")));
         }
         let (ty, key) = (value.ty.clone(), self.typed_sort_key(key)?);
-        let pair =
-            self.expand("CASE WHEN $1 IS NOT NULL THEN struct($1, $2) END", vec![key, value])?;
-        let best = self.library_aggregate(
-            if name == "first" { "min" } else { "max" },
-            vec![pair],
-            clauses,
-        )?;
-        Ok(Self::inherit(self.field(best, "c1")?, &ty))
+        let function = if name == "first" { FIRST_OF_FRAME } else { LAST_OF_FRAME };
+        let key = self.guarded(key, clauses.filter.as_ref())?;
+        Ok(Self::inherit(self.library_aggregate(function, vec![value, key], clauses)?, &ty))
     }
 
     /// `array_agg(DISTINCT x)` and `string_agg(DISTINCT x, d)`, whose values PostgreSQL gives in order.
