@@ -35,6 +35,7 @@ pub(super) fn is_next(p: &Parser<'_>) -> bool {
         ("DO", _) | (_, "FUNCTION" | "PROCEDURE" | "ROUTINE") | ("CREATE" | "DROP", "TRIGGER") => {
             true
         }
+        ("CREATE", "CONSTRAINT") => word(p, 2) == "TRIGGER",
         (_, "EXTENSION") => (2..)
             .find(|at| !["IF", "NOT", "EXISTS"].contains(&word(p, *at).as_str()))
             .is_some_and(is_extension),
@@ -52,7 +53,10 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
     }
     let (verb, may_replace, object) = (name(p)?, take_all(p, &["OR", "REPLACE"]), name(p)?);
     Ok(Statement::Routine(Box::new(match (verb.as_str(), object.as_str()) {
-        ("create", "trigger") => return create_trigger(p, may_replace),
+        ("create", "trigger") => return create_trigger(p, TriggerKind::Plain { may_replace }),
+        ("create", "constraint") if take(p, "TRIGGER") => {
+            return create_trigger(p, TriggerKind::Constraint);
+        }
         (_, "trigger") => {
             let (if_exists, name) = (if_exists(p), name(p)?);
             expect(p, "ON")?;
@@ -349,7 +353,28 @@ fn function(p: &mut Parser<'_>, name: String, is_procedure: bool) -> Parsed<Rout
     Ok(routine)
 }
 
-fn create_trigger(p: &mut Parser<'_>, may_replace: bool) -> Parsed<Statement> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TriggerKind {
+    Plain {
+        may_replace: bool,
+    },
+    /// Unless it can be deferred, it fires as any trigger after each row does.
+    Constraint,
+}
+
+/// Reads the clauses that only a constraint trigger has.
+fn constraint_clauses(p: &mut Parser<'_>) -> Parsed<()> {
+    while take_all(p, &["NOT", "DEFERRABLE"]) || take_all(p, &["INITIALLY", "IMMEDIATE"]) {}
+    if matches!(word(p, 0).as_str(), "DEFERRABLE" | "INITIALLY" | "FROM") {
+        return Err(refused(
+            "a constraint trigger that is deferrable or has FROM",
+            "leave the clause out: it then fires at the end of its statement",
+        ));
+    }
+    Ok(())
+}
+
+fn create_trigger(p: &mut Parser<'_>, kind: TriggerKind) -> Parsed<Statement> {
     let other_kind = || {
         refused(
             "this kind of trigger",
@@ -374,11 +399,17 @@ fn create_trigger(p: &mut Parser<'_>, may_replace: bool) -> Parsed<Statement> {
     events.dedup();
     expect(p, "ON")?;
     let table = object_name(p)?;
+    if kind == TriggerKind::Constraint {
+        constraint_clauses(p)?;
+    }
     let mut is_for =
         |level: &str| take_all(p, &["FOR", "EACH", level]) || take_all(p, &["FOR", level]);
     let is_for_statement = is_for("STATEMENT") || !is_for("ROW");
     if word(p, 0) == "REFERENCING" || (!is_for_statement && events.contains(&Event::Truncate)) {
         return Err(other_kind());
+    }
+    if kind == TriggerKind::Constraint && (is_before || is_for_statement) {
+        return Err(Error::syntax("a constraint trigger needs AFTER and FOR EACH ROW").into());
     }
     let mut condition = None;
     if take(p, "WHEN") {
@@ -402,6 +433,7 @@ fn create_trigger(p: &mut Parser<'_>, may_replace: bool) -> Parsed<Statement> {
         arguments,
         is_enabled: true,
     });
+    let may_replace = kind == TriggerKind::Plain { may_replace: true };
     Ok(of_table(table, TriggerAction::Create { trigger, columns, function, may_replace }))
 }
 
@@ -414,7 +446,9 @@ fn of_table(name: Vec<String>, action: TriggerAction) -> Statement {
 
 /// Reads ENABLE TRIGGER or DISABLE TRIGGER, if it comes next.
 pub(super) fn enable_trigger(p: &mut Parser<'_>) -> Parsed<Option<TriggerAction>> {
-    let is_enabled = take_all(p, &["ENABLE", "TRIGGER"]);
+    // Each enabled trigger also fires for replicated rows.
+    let is_enabled =
+        take_all(p, &["ENABLE", "TRIGGER"]) || take_all(p, &["ENABLE", "ALWAYS", "TRIGGER"]);
     if !is_enabled && !take_all(p, &["DISABLE", "TRIGGER"]) {
         return Ok(None);
     }
