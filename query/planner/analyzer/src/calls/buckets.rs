@@ -328,7 +328,10 @@ impl Analyzer<'_> {
             return Err(misuse(LOCF));
         }
         let fills_nulls = match given(rest, 1) {
-            Some(flag) => self.convert(flag.clone(), &self.usual(pg::BOOL))?.expr,
+            Some(flag) => {
+                let flag = self.convert(flag.clone(), &self.usual(pg::BOOL))?.expr;
+                self.evaluated(&flag)?.map_or(flag, lit)
+            }
             None => lit(!self.follows_timescale()),
         };
         let form = value.ty.form.clone();
@@ -359,6 +362,15 @@ impl Analyzer<'_> {
                 let error = Error::new(INVALID_PARAMETER_VALUE, message);
                 return Err(error.hint("write (SELECT (time, value) FROM … LIMIT 1)"));
             };
+            if form.is_integer() && value.ty.form.is_floating() {
+                let message = format!(
+                    "interpolate of {} would round a point of type {}",
+                    ty.name(),
+                    value.ty.name()
+                );
+                return Err(Error::new(model::sqlstate::DATATYPE_MISMATCH, message)
+                    .hint("cast both to one type"));
+            }
             all.extend([time.expr.clone(), self.argument_as(INTERPOLATE, value, &form)?]);
         }
         all.push(self.lookback(INTERPOLATE, points, 2)?);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
     Aggregate, Expr, Extension, LogicalPlan, LogicalPlanBuilder, Operator, Volatility,
@@ -78,6 +79,18 @@ pub(super) fn gap_fill_call(key: &Expr) -> Option<&ScalarFunction> {
     }
 }
 
+/// Returns the value of a subquery that has only a select list, or else the expression itself.
+fn without_select(expr: &Expr) -> &Expr {
+    if let Expr::ScalarSubquery(inner) = expr
+        && let LogicalPlan::Projection(list) = inner.subquery.as_ref()
+        && matches!(list.input.as_ref(), LogicalPlan::EmptyRelation(from) if from.produce_one_row)
+        && let [value] = list.expr.as_slice()
+    {
+        return value;
+    }
+    expr
+}
+
 /// Puts a start or a finish that the call gives in the place of that end of some bounds.
 fn with_end(bounds: Bounds, given: Operator, value: Expr) -> Bounds {
     let is_start = given == Operator::GtEq;
@@ -114,11 +127,10 @@ impl Analyzer<'_> {
         let field = node.schema.field(at);
         let windows = self.filled_windows(call.name(), &arguments, field.data_type().clone())?;
         let (bounds, warning) = self.filled_range(&node.input, &arguments)?;
-        let lacks_end = warning.is_none() && !bounds.is_closed();
-        if lacks_end && call.name() == TIME_BUCKET_GAPFILL && self.follows_timescale() {
+        if !bounds.is_closed() && call.name() == TIME_BUCKET_GAPFILL && self.follows_timescale() {
             let message = "time_bucket_gapfill cannot infer its start or its finish from WHERE";
             return Err(Error::new(INVALID_PARAMETER_VALUE, message)
-                .hint("bound the time on both sides, or give it a start and a finish"));
+                .hint("bound the time itself on both sides, or give it a start and a finish"));
         }
         let mut keys = node.group_expr.clone();
         keys[at] = windows.start_of(arguments.time.clone()).alias(field.name());
@@ -153,7 +165,10 @@ impl Analyzer<'_> {
         shown: DataType,
     ) -> Result<Windows> {
         let constant = |expr: &Expr| {
-            self.evaluated(expr)?.ok_or_else(|| {
+            let bare = expr
+                .clone()
+                .transform_up(|part| Ok(Transformed::yes(without_select(&part).clone().unalias())));
+            self.evaluated(&bare?.data)?.ok_or_else(|| {
                 Error::syntax("gap filling takes constants for its width, origin and zone")
                     .hint("compute them first, and pass them as parameters")
             })

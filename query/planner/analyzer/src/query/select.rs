@@ -168,7 +168,9 @@ impl Analyzer<'_> {
             false => released_names::numbered(written.list, written.has_groups(), order),
         };
         let mut block = self.list(written.list, numbered, !order.is_empty() || has_limit)?;
-        let plan = filtered(plan, self.clause(Clause::Where, written.selection)?)?;
+        let condition = self.clause(Clause::Where, written.selection)?;
+        let condition = condition.map(|own| self.with_plain_buckets(plan.schema(), own));
+        let plan = filtered(plan, condition.transpose()?)?;
 
         let aliases = block.items.iter().filter(|item| {
             item.value.expr.try_as_col().is_none_or(|column| column.name != item.name)

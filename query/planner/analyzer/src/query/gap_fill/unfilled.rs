@@ -19,6 +19,23 @@ use crate::query::select::Block;
 use crate::typed::Typed;
 
 impl Analyzer<'_> {
+    /// Replaces the calls in WHERE, which sees no filled rows.
+    pub(in crate::query) fn with_plain_buckets(
+        &mut self,
+        schema: &DFSchema,
+        condition: Expr,
+    ) -> Result<Expr> {
+        let is_call = |part: &Expr| Ok(super::gap_fill_call(part).is_some());
+        if !(self.follows_timescale() && condition.exists(is_call)?) {
+            return Ok(condition);
+        }
+        // No bucket of a condition becomes a key.
+        let forms = self.unfilled_forms.clone();
+        let condition = self.without_calls(schema, condition);
+        self.unfilled_forms = forms;
+        condition
+    }
+
     /// Replaces the calls that the aggregation of a query has left.
     pub(in crate::query) fn replace_unfilled_calls(
         &mut self,
@@ -29,12 +46,16 @@ impl Analyzer<'_> {
             return Ok(());
         }
         for expr in block.exprs() {
-            let replaced = std::mem::take(expr).transform_up(|part| {
-                Ok(self.unfilled(&part, schema)?.map_or(Transformed::no(part), Transformed::yes))
-            });
-            *expr = replaced?.data;
+            *expr = self.without_calls(schema, std::mem::take(expr))?;
         }
         Ok(())
+    }
+
+    fn without_calls(&mut self, schema: &DFSchema, expr: Expr) -> Result<Expr> {
+        let replaced = expr.transform_up(|part| {
+            Ok(self.unfilled(&part, schema)?.map_or(Transformed::no(part), Transformed::yes))
+        });
+        Ok(replaced?.data)
     }
 
     /// Refuses a key that may be such a bucket of a subquery, whose gaps TimescaleDB might fill.
