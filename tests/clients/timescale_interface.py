@@ -94,6 +94,7 @@ class Interface(WithApplication):
             ("SELECT set_config('timescaledb.enable_chunk_skipping', 'true', false)", [("on",)]),
             ("SET timescaledb.restoring = on", None),
             ("RESET timescaledb.restoring", None),
+            ("SHOW timescaledb.enable_skipscan", [("on",)]),
             ("SHOW timescaledb.restoring", [("off",)]),
         ])
 
@@ -103,9 +104,12 @@ class Interface(WithApplication):
         self.check([
             (add("10, 1"), "22023"),
             (add("'47 hours', '0 hours'"), "22023"),
+            (add("'9000 years', '8000 years'"), "22023"),
             (add("'3 days', '1 day'"), [(True,)]),
             (add("'9 days', '2 days'"), "42710"),
             (add("NULL, '3 days'"), [(True,)]),
+            ("""SELECT alter_job(job_id, config => '{"mat_hypertable_id": 0}') FROM timescaledb_information.jobs""", "22023"),
+            ("SELECT count(*) FROM (SELECT alter_job(job_id, config => config) FROM timescaledb_information.jobs) AS own", [(2,)]),
             ("SELECT add_compression_policy('m', 10)", "22023"),
             ("""SELECT alter_job(job_id, config => '{"end_offset": "soon"}') FROM timescaledb_information.jobs""", "22023"),
         ])
@@ -115,6 +119,12 @@ class Interface(WithApplication):
         self.assertEqual(outcome(self.guest, "SELECT drop_chunks('m', now())"), "42501")
         self.check([
             ("CREATE TABLE t (at timestamptz, v int) WITH (tsdb.partition_column = 'at')", "22023"),
+            ("ALTER TABLE ONLY m ADD doc json", "0A000"),
+            ("ALTER TABLE ONLY m ALTER id SET DEFAULT 1; ALTER TABLE ONLY plain ADD v int; ALTER TABLE m ADD doc json", None),
+            ("ALTER TABLE m SET (tsdb.orderby = 'doc')", "42883"),
+            ("ALTER TABLE m RESET (tsdb.compress)", "0A000"),
+            ("SELECT by_range('at', 'soon')", "22007"),
+            ("SELECT time_bucket_gapfill('1 day', at) FROM m WHERE extract(dow FROM at) = 3 GROUP BY 1", "22023"),
             ("SELECT add_dimension('m', 'missing', 2)", "42703"),
             ("SELECT add_dimension('m', 'id')", "22023"),
             ("SELECT set_number_partitions('m', 0)", "22023"),
@@ -173,7 +183,7 @@ class Interface(WithApplication):
         self.app.execute(f"{READINGS}; ALTER TABLE m ADD v int; ALTER TABLE m SET (tsdb.segmentby = 'id', tsdb.orderby = 'at')")
         order = "ALTER TABLE m SET (timescaledb.compress_orderby = '{}')".format
         self.check([
-            *((order(keys), "42601") for keys in ("missing", "v, v", "v + 1", "v nulls")),
+            *((order(keys), "42601") for keys in ("", "missing", "v, v", "v + 1", "v nulls")),
             ("ALTER TABLE m SET (tsdb.segmentby = 'id', tsdb.orderby = 'id')", "42601"),
             (order("V desc nulls last"), None),
             ("ALTER TABLE m RENAME v TO w", None),
@@ -238,13 +248,67 @@ class Interface(WithApplication):
         view = "CREATE MATERIALIZED VIEW v WITH (tsdb.continuous) AS SELECT time_bucket({}), count(*) FROM m GROUP BY 1 WITH NO DATA".format
         invalid = "'-5 min', at", "interval '1 day' * 0, at", "'-2 years', at", "NULL, at", "2 - 2, id", "'1 day', at, 'Europe/Nowhere'"
         self.check([(view(arguments), "22023") for arguments in invalid])
-        self.check([(view("'1 month 1 day', at"), "0A000"), (view("id * interval '1 day', at"), None)])
+        self.check([(view("'1 month 1 day', at"), "0A000"), (view("id * interval '1 day', at"), "0A000")])
+
+    def test_an_aggregate_that_would_store_nothing_is_refused_unless_timescaledb_takes_it(self):
+        self.app.execute(READINGS)
+        view, days = "CREATE MATERIALIZED VIEW {} WITH (tsdb.continuous{}) AS SELECT {}".format, "time_bucket('1 day', at) AS day, count(*)"
+        unstored = "count(*) FROM m", "n FROM plain", f"{days} FROM m GROUP BY ROLLUP (1)", f"{days} FROM m FULL JOIN plain ON n = id GROUP BY 1"
+        self.check([
+            *((view("v", "", query), "0A000") for query in (*unstored, f"{days} FROM ONLY m GROUP BY 1")),
+            (view("v", ", tsdb.compress", f"{days} FROM m GROUP BY 1"), "0A000"),
+            (view("v", "", f"{days} FROM (SELECT * FROM m WHERE id > 0) AS own GROUP BY 1"), None),
+            (view("recent", "", f"{days} FROM m WHERE at < now() GROUP BY 1"), None),
+            (view("joined", "", f"{days} FROM plain LEFT JOIN m ON n = id GROUP BY 1"), None),
+            (view("total", ", ttl = 'INF'", "count(*) FROM m"), None),
+            ("ALTER MATERIALIZED VIEW v SET (tsdb.create_group_indexes = false)", "0A000"),
+            *((f"ALTER MATERIALIZED VIEW v SET (tsdb.segmentby = '{name}')", end) for name, end in (("gone", "42601"), ("day", "42601"), ("count", None))),
+        ])
+
+    def test_each_session_hears_once_that_an_aggregate_is_current(self):
+        self.app.execute(f"""{READINGS}; CREATE MATERIALIZED VIEW daily WITH (tsdb.continuous) AS SELECT time_bucket('1 day', at), count(*) FROM m GROUP BY 1;
+            CREATE VIEW above AS SELECT * FROM daily; CREATE VIEW beside AS SELECT * FROM m""")
+        for _ in range(3):
+            self.app = self.connect("app")
+            heard = ("daily", "no refresh"), ("daily", "^$"), ("above", "no refresh"), ("beside", "^$")
+            self.check_notices([(f"SELECT * FROM {name}", pattern) for name, pattern in heard])
+
+    def test_a_shorter_ttl_warns_only_of_the_aggregates_that_lose_times(self):
+        view = "CREATE MATERIALIZED VIEW {} WITH (tsdb.continuous) AS SELECT time_bucket('1 day', at) AS at, last(id, at) AS id FROM {} GROUP BY 1;".format
+        self.app.execute(f"{READINGS}; {view('kept', 'm')} {view('kept_too', 'kept')} {view('lost', 'm WHERE id > 0')}")
+        self.app.execute("ALTER SCHEMA public SET DOWNSAMPLE '1h:INF'")
+        self.check_notices([("ALTER SCHEMA public SET TTL '30d'", '^(?!.*"kept).*"lost" loses')])
+        self.check([("SELECT id FROM kept", [(1,)]), ("SELECT id FROM kept_too", [(1,)]), ("SELECT id FROM lost", [])])
+
+    def test_first_and_last_take_the_earliest_tied_row_of_a_frame(self):
+        rows = "(VALUES (1, 1, 'm'), (2, 1, 'a'), (3, 2, 'c'), (4, 2, 'z'), (5, NULL, 'q')) AS t (n, k, v)"
+        for call, frame, values in (
+            ("first(v, k)", "", "mmmmm"), ("last(v, k)", "", "mmccc"), ("last(v, k)", "ROWS 1 PRECEDING", "mmccz"),
+            ("last(v, k)", "ROWS BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING", "cccz-"),
+            ("last(v, k)", "ROWS 2 PRECEDING EXCLUDE CURRENT ROW", "-mmcc"),
+            ("first(v, k) FILTER (WHERE n <> 2)", "ROWS 1 PRECEDING", "mmccz"),
+        ):
+            self.check([(f"SELECT coalesce({call} OVER (ORDER BY n {frame}), '-') FROM {rows} ORDER BY n", list(zip(values)))])
+
+    def test_a_constraint_trigger_fires_unless_it_is_disabled(self):
+        self.app.execute(f"{READINGS}; CREATE FUNCTION veto() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no'; END $$")
+        create, insert = "CREATE CONSTRAINT TRIGGER t {} INSERT ON m {} FOR EACH ROW EXECUTE FUNCTION veto()".format, "INSERT INTO m VALUES (now())"
+        self.check([
+            (create("BEFORE", ""), "42601"), (create("AFTER", "INITIALLY DEFERRED"), "0A000"),
+            (create("AFTER", "NOT DEFERRABLE INITIALLY IMMEDIATE"), None), (insert, "P0001"),
+            ("ALTER TABLE m DISABLE TRIGGER t", None), (insert, None), ("ALTER TABLE m ENABLE ALWAYS TRIGGER t", None), (insert, "P0001"),
+        ])
 
     def test_a_partitioning_function_must_exist_and_give_a_hash(self):
         self.app.execute(f"""{READINGS}; CREATE FUNCTION spelled(int) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT $1::text';
             CREATE FUNCTION halved(int) RETURNS INT4 IMMUTABLE LANGUAGE sql AS 'SELECT $1 / 2'""")
         add = "SELECT created FROM add_dimension('m', by_hash('id', 2, '{}'), if_not_exists => true)".format
         self.check([(add("missing"), "42883"), (add("spelled"), "22023"), (add("halved"), [(True,)]), (add("hashint4"), [(False,)])])
+        self.check([(add("halved").replace("'id'", "'at'"), "22023")])
+
+    def test_a_hypertable_creates_its_associated_schema(self):
+        self.app.execute("CREATE TABLE t (at date, v int); SELECT create_hypertable('t', 'at', associated_schema_name => 'parts')")
+        self.check([("GRANT USAGE ON SCHEMA parts TO guest", None)])
 
     def test_an_aggregate_tells_of_ignored_options_and_of_the_chunks_that_it_keeps(self):
         notices = []
@@ -280,6 +344,9 @@ class Interface(WithApplication):
             (f"SELECT time_bucket_gapfill(5, n) {rows} WHERE n > 1 AND n < 2 GROUP BY 1", [(0,)]),
             (f"SELECT time_bucket_gapfill(5, n) {rows} WHERE n > 4 AND n < 5 GROUP BY 1", []),
             (f"SELECT time_bucket_gapfill(2, n, 2, 5), interpolate(min(n), (0, 0)::record) {rows} GROUP BY 1 ORDER BY 1", [(2, 2), (4, 4)]),
+            (f"SELECT time_bucket_gapfill(2, n, 2, 5), interpolate(min(n), (0, 0.5::float8)) {rows} GROUP BY 1", "42804"),
+            (f"""SELECT time_bucket_gapfill((SELECT 3), n, 3, 7), locf(min(n), treat_null_as_missing => 1 > 0) {rows}
+                WHERE time_bucket_gapfill(3, n) = 3 GROUP BY 1 ORDER BY 1""", [(3, 4), (6, 4)]),
             (f"SELECT time_bucket_gapfill(2, n, 6, 8), locf(nullif(min(n), 4), 9, true) {rows} GROUP BY 1 ORDER BY 1", [(4, None), (6, 9)]),
         ])
 

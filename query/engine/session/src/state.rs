@@ -16,7 +16,7 @@ pub mod prepared;
 pub mod routines;
 pub mod transaction;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -77,7 +77,7 @@ pub struct Session {
     pub running_now: Mutex<Weak<Running>>,
     notices: Mutex<Vec<Notice>>,
     pub transaction: Mutex<Transaction>,
-    was_told_of_1970: AtomicBool,
+    pub(crate) told: notice::ToldTopics,
     pub kept: PreparedStatements,
     /// What it agrees on with other sessions.
     pub actor: Actor,
@@ -134,7 +134,7 @@ impl Session {
             running_now: Mutex::default(),
             notices: Mutex::default(),
             transaction: Mutex::default(),
-            was_told_of_1970: AtomicBool::new(false),
+            told: notice::ToldTopics::default(),
             kept: PreparedStatements::default(),
             routines: routines::Routines::default(),
             compiled: Compiled::default(),
@@ -265,7 +265,7 @@ impl Session {
 
     /// Returns true once: programs that count time from 0 would get a notice for every row.
     pub(crate) fn is_first_number_in_1970(&self) -> bool {
-        !self.was_told_of_1970.swap(true, Ordering::Relaxed)
+        self.told.add(notice::Topic::NumberIn1970)
     }
 
     /// Fills in the options of reading that a statement leaves to the settings.

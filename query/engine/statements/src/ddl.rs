@@ -108,7 +108,10 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
         Def::CreateTableLike { name, if_not_exists, like } => {
             Box::pin(tables::create_table_like(session, (name, *if_not_exists), like)).await
         }
-        Def::AlterTable { name, if_exists, actions } => {
+        Def::AlterTable { name, if_exists, has_only, actions } => {
+            if *has_only {
+                session::timescale::only::check_alter(session, name, actions)?;
+            }
             let actions: Vec<_> =
                 actions.iter().map(|one| crate::extensions::in_action(session, one)).collect();
             Box::pin(tables::alter_table(session, name, *if_exists, &actions)).await

@@ -260,7 +260,9 @@ async fn run_by_kind(
             if let Some(asked) = explain::in_postgres_mode(session, statement) {
                 return Box::pin(explain::lines(session, asked, params)).await;
             }
-            Ok(Output::Rows(planning::answer(session, statement, params).await?))
+            let rows = planning::answer(session, statement, params).await?;
+            session::timescale::freshness::tell(session, statement);
+            Ok(Output::Rows(rows))
         }
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
             write_rows(session, statement, params).await

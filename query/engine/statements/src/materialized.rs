@@ -35,6 +35,7 @@ use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::sealing::constraints::check_hidden_rows;
 use crate::sealing::followers::Followers;
+use crate::timescale::aggregates;
 use crate::views::{submit_view, view_commands};
 
 const KIND: &str = "materialized view";
@@ -71,14 +72,13 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             let old = catalog
                 .view(database, own)
                 .filter(|view| *or_replace && view.materialized.is_some());
-            check_query(session, query)?;
+            check_query(session, query, options)?;
             check_nodes(session, "CREATE MATERIALIZED VIEW").await?;
             let set = set_of(session, database, query).await?;
             if let Some(old) = old {
                 Box::pin(replace(session, old, commands, set, options)).await?;
             } else {
-                let materialized = first_options(session, set, options).await?;
-                Box::pin(submit(session, (database, own), commands, materialized)).await?;
+                Box::pin(create(session, (database, own), commands, set, options, query)).await?;
             }
             if let Some(view) = session.catalog().view(database, own) {
                 Box::pin(tell_of_new_view(session, view, options)).await;
@@ -120,7 +120,8 @@ pub(super) fn refresh(session: &Session, name: &[String]) -> Result<()> {
 }
 
 /// In PostgreSQL mode, refuses row locks, and a view of another role's series, whose expiry would wait for it.
-fn check_query(session: &Session, query: &ast::Query) -> Result<()> {
+fn check_query(session: &Session, query: &ast::Query, options: &ViewOptions) -> Result<()> {
+    aggregates::check_new(session, options)?;
     if !session.is_postgres_mode() {
         return Ok(());
     }
@@ -169,10 +170,16 @@ pub(crate) async fn move_sets(session: &Arc<Session>, old: &TableSchema) -> Resu
     Ok(())
 }
 
+/// Returns the window set that would answer a view now.
+pub(crate) async fn present_set(session: &Session, view: &View) -> Result<TableSet> {
+    let _imposed = (session.impose(unmarked(&view.definition).0), in_zone_of(session, view));
+    set_of(session, view.database, &*query_of(&session.catalog(), view)?).await
+}
+
 /// Gives a view its set on the table that it reads now.
 pub(crate) async fn move_set(session: &Arc<Session>, view: &View) -> Result<()> {
     let _imposed = (session.impose(unmarked(&view.definition).0), in_zone_of(session, view));
-    let set = set_of(session, view.database, &*query_of(&session.catalog(), view)?).await?;
+    let set = present_set(session, view).await?;
     let materialized = Materialized { set, ..view.materialized.clone().unwrap_or_default() };
     check_age_stays(session, view, &materialized)?;
     submit(session, (view.database, &view.name), Vec::new(), materialized).await
@@ -216,6 +223,29 @@ async fn first_options(
     let has_zones = session.database().cluster().enable_formats(Formats::EXPIRY).await;
     let zone = has_zones.then(|| session.zone().name().to_owned());
     with_options(session, Materialized { set, zone, ..Default::default() }, options).await
+}
+
+/// Submits the commands of a new view.
+async fn create(
+    session: &Arc<Session>,
+    (database, name): (DatabaseId, &str),
+    commands: Vec<Command>,
+    set: TableSet,
+    options: &ViewOptions,
+    query: &ast::Query,
+) -> Result<()> {
+    let must_store = set.is_none() && aggregates::must_store(session, options, query).await?;
+    let (commands, materialized) = (&commands, &first_options(session, set, options).await?);
+    let work = || -> BoxFuture<'_, _> {
+        Box::pin(async move {
+            submit(session, (database, name), commands.clone(), materialized.clone()).await?;
+            match session.catalog().view(database, name).filter(|_| must_store) {
+                Some(view) => aggregates::check_stored(session, view).await,
+                None => Ok(()),
+            }
+        })
+    };
+    if must_store { atomically(session, database, work).await } else { work().await }
 }
 
 /// Submits some commands with the options of their view. Refuses a `ttl` that the view cannot keep.
@@ -375,6 +405,7 @@ fn check_downsampled_stay(session: &Session, old: &View, new: &Materialized) -> 
 }
 
 async fn alter(session: &Arc<Session>, view: &View, options: &ViewOptions) -> Result<()> {
+    aggregates::check_change(session, view, options)?;
     if options.names_refresh {
         note_up_to_date(session, &view.name);
     }

@@ -69,7 +69,8 @@ pub(crate) fn divides_message(session: &Session, statement: &PostgresStatement) 
         || (exists(&session.database().catalog()) && !exists(&session.catalog()))
 }
 
-async fn apply(session: &Arc<Session>, statement: &PostgresStatement) -> Result<()> {
+/// Runs a statement in the open transaction.
+pub(crate) async fn apply(session: &Arc<Session>, statement: &PostgresStatement) -> Result<()> {
     use PostgresStatement as Sql;
     if let (Sql::CreateDatabase(new), false) = (statement, session.is_postgres_mode()) {
         return Box::pin(databases::create_instance(session, new)).await;

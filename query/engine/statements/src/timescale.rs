@@ -5,6 +5,7 @@
 //! | `calls`    | where a function may run, which module answers, and its rows   |
 //! | `tables`   | the functions that make and change hypertables                 |
 //! | `dimensions` | `by_range`, `by_hash`, and the dimensions beside the time    |
+//! | `aggregates` | which options and queries a continuous aggregate takes       |
 //! | `sizes`    | the functions that tell sizes and counts                       |
 //! | `policies` | adding, removing and running policies                          |
 //! | `ages`     | which ages the policies of compression and refresh take        |
@@ -13,6 +14,7 @@
 //! | `dump`     | jobs in dumps                                                  |
 
 mod ages;
+pub(crate) mod aggregates;
 pub(crate) mod calls;
 mod dimensions;
 pub(crate) mod dump;

@@ -143,6 +143,11 @@ pub(crate) fn mark_only(name: &mut TokenWithSpan) {
     name.span.end = AFTER_ONLY;
 }
 
+/// Returns whether ONLY stood before a token.
+pub(crate) fn is_marked(name: &TokenWithSpan) -> bool {
+    name.span.end == AFTER_ONLY
+}
+
 /// Returns whether ONLY stood before the first part of a name.
 pub fn follows_only(name: &ast::Ident) -> bool {
     name.span.end == AFTER_ONLY

@@ -8,7 +8,7 @@ use values::error::{Error, Result};
 
 use crate::ast::parts;
 use crate::parser::fold;
-use crate::visit::{SyntaxNode, visit_mut};
+use crate::visit::{SyntaxNode, visit, visit_mut};
 
 /// The most relations a query reads, its views and WITH names written out.
 pub const RELATIONS_MAX: usize = 1_024;
@@ -142,6 +142,22 @@ pub fn tables_of(definition: &str) -> Vec<Vec<String>> {
         Ok(())
     });
     walked.map_or_else(|_| Vec::new(), |()| read)
+}
+
+/// Calls a function with each name that a query reads, also with those of its WITH queries.
+pub fn each_name(query: &ast::Query, found: &mut dyn FnMut(&[String])) {
+    let ControlFlow::Continue(()) = visit(query, &mut Names(found));
+}
+
+struct Names<'a>(&'a mut dyn FnMut(&[String]));
+
+impl ast::Visitor for Names<'_> {
+    type Break = std::convert::Infallible;
+
+    fn pre_visit_relation(&mut self, name: &ast::ObjectName) -> ControlFlow<Self::Break> {
+        parts(name).iter().for_each(|name| self.0(name));
+        ControlFlow::Continue(())
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,9 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
 use model::ColumnId;
+use model::extension_type::ExtensionType;
 use model::hypertable::Hypertable;
+use model::ordinary::ColumnType;
 use sql::parser::fold;
 use sql::statement::ordinary::HypertableOptions;
 use values::error::{Error, Result};
@@ -105,14 +107,66 @@ impl Dimension {
 pub(crate) fn check_order(table: &Hypertable, set: &HypertableOptions) -> Result<()> {
     let has_order = set.others.iter().any(|(name, _)| ORDER_BY.contains(&name.as_str()));
     let keys = if has_order { written_keys(table)? } else { Vec::new() };
+    let is_set = |(name, list): &(String, Option<String>)| {
+        ORDER_BY.contains(&name.as_str()) && list.is_some()
+    };
+    // A dump has an empty list once its columns were dropped.
+    if keys.is_empty() && set.time.is_none() && set.others.iter().any(is_set) {
+        return Err(Error::syntax("orderby names no column").hint("name one, or RESET the option"));
+    }
+    let mut columns = keys.iter().filter_map(|key| table.definition.column(&key.column));
+    if let Some((_, column)) = columns.find(|(_, one)| {
+        matches!(one.column_type, ColumnType::Json | ColumnType::Extension(ExtensionType::Point))
+    }) {
+        let message =
+            format!("column \"{}\" of type {} has no order", column.name, column.column_type.sql());
+        return Err(Error::new(model::sqlstate::UNDEFINED_FUNCTION, message)
+            .hint("leave it out of orderby"));
+    }
     // A dump, which names the time, has the options of several statements in one.
     let segments = set.segment_by.iter().flatten().flatten().filter(|_| set.time.is_none());
     let names: Vec<_> = segments.chain(keys.iter().map(|key| &key.column)).collect();
+    check_names(&names, &|name| table.definition.column(name).is_some())
+}
+
+/// Refuses RESET of the option that enables compression, which `segmentby` would keep enabled.
+pub(crate) fn check_resets(set: &HypertableOptions) -> Result<()> {
+    let reset = set
+        .others
+        .iter()
+        .find(|(name, value)| COMPRESS.contains(&name.as_str()) && value.is_none());
+    reset.map_or(Ok(()), |(name, _)| {
+        Err(Error::unsupported(format!("RESET of the option {name}")).hint("set it to false"))
+    })
+}
+
+/// Checks `orderby` and `segmentby` of a continuous aggregate. By default it is ordered by its `window`.
+///
+/// # Errors
+/// 42601 unless they name its columns, and each only once.
+pub fn check_view_order(
+    view: &meta::View,
+    window: Option<&str>,
+    options: &[(String, String)],
+) -> Result<()> {
+    let columns_of = |kind: &str| -> Result<Vec<String>> {
+        let found = options.iter().find(|(name, _)| name.contains(kind));
+        Ok(keys_of(found.map_or("", |(_, list)| list))?.into_iter().map(|key| key.column).collect())
+    };
+    let (segments, mut order) = (columns_of("segment")?, columns_of("order")?);
+    if order.is_empty() {
+        order.extend(window.map(str::to_owned));
+    }
+    let exists = |name: &str| view.columns.iter().any(|(own, _)| own == name);
+    check_names(&Vec::from_iter(segments.iter().chain(&order)), &exists)
+}
+
+fn check_names(names: &[&String], exists: &dyn Fn(&str) -> bool) -> Result<()> {
     for (at, name) in names.iter().enumerate() {
-        let fault = match table.definition.column(name) {
-            None => "does not exist",
-            Some(_) if names[..at].contains(name) => "is named twice",
-            Some(_) => continue,
+        let fault = match exists(name) {
+            false => "does not exist",
+            true if names[..at].contains(name) => "would segment or order twice",
+            true => continue,
         };
         return Err(Error::syntax(format!("column \"{name}\" {fault}"))
             .hint("segmentby and orderby take different columns of the table"));
@@ -157,6 +211,10 @@ pub(crate) fn follow_columns(table: &mut Hypertable, old: &Hypertable) {
 
 fn written_keys(table: &Hypertable) -> Result<Vec<OrderKey>> {
     let list = ORDER_BY.iter().find_map(|name| table.options.get(*name)).map_or("", String::as_str);
+    keys_of(list)
+}
+
+fn keys_of(list: &str) -> Result<Vec<OrderKey>> {
     parse_keys(list).map_err(|_| {
         Error::syntax(format!("unable to parse ordering option \"{list}\""))
             .hint("write each key as: column [ASC | DESC] [NULLS FIRST | NULLS LAST]")

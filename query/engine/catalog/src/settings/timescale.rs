@@ -10,6 +10,20 @@ use super::texts::switch;
 const PREFIX: &str = "timescaledb.";
 /// The length of the chunks of new hypertables whose time is no integer.
 const CHUNK_INTERVAL: &str = "default_chunk_time_interval";
+/// The defaults of the usual settings that begin with `enable_`.
+const SWITCHES: [(&str, &str); 2] = [
+    (
+        "on",
+        "bulk_decompression chunk_append chunkwise_aggregation columnarscan constraint_aware_append \
+        constraint_exclusion deprecation_warnings dml_decompression now_constify optimizations \
+        ordered_append parallel_chunk_append runtime_exclusion skipscan tiered_reads vectorized_aggregation",
+    ),
+    (
+        "off",
+        "cagg_window_functions chunk_skipping direct_compress_copy direct_compress_insert \
+        job_execution_logging merge_on_cagg_refresh",
+    ),
+];
 
 impl Settings {
     /// Returns the length of chunks that the session has set for new hypertables.
@@ -54,7 +68,11 @@ impl Settings {
             "license" => Some("timescale"),
             CHUNK_INTERVAL if self.is_postgres_mode() => Some(""),
             "restoring" if self.is_postgres_mode() => Some("off"),
-            "enable_optimizations" if self.is_postgres_mode() => Some("on"),
+            name if self.is_postgres_mode() => {
+                let name = name.strip_prefix("enable_")?;
+                let found = SWITCHES.iter().find(|(_, all)| all.split(' ').any(|one| one == name));
+                found.map(|(default, _)| *default)
+            }
             _ => None,
         }
     }

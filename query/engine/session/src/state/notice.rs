@@ -2,6 +2,7 @@
 
 mod downsampled;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use intake::report::Report;
@@ -11,6 +12,8 @@ use crate::state::Session;
 
 /// The most notices of one statement about how its input was read.
 const REMARKS_MAX: usize = 32;
+/// The most topics that a session remembers. Beyond that it forgets all, and may repeat them.
+const TOPICS_MAX: usize = 4_096;
 
 /// Something a user should know that is no error.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +43,28 @@ impl Notice {
     /// Returns whether its severity or the class of its SQLSTATE is that of a warning.
     pub fn is_warning(&self) -> bool {
         self.severity == "WARNING" || self.sqlstate.starts_with("01")
+    }
+}
+
+/// The subject of a notice that a session gets once.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Topic {
+    NumberIn1970,
+    CurrentAggregate(model::TableId),
+}
+
+/// The topics that a session has been told of.
+#[derive(Default)]
+pub(crate) struct ToldTopics(Mutex<BTreeSet<Topic>>);
+
+impl ToldTopics {
+    /// Returns whether the topic is new.
+    pub(crate) fn add(&self, topic: Topic) -> bool {
+        let mut all = self.0.lock();
+        if all.len() > TOPICS_MAX {
+            all.clear();
+        }
+        all.insert(topic)
     }
 }
 

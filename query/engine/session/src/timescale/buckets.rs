@@ -1,9 +1,10 @@
-//! Refuses a continuous aggregate whose `time_bucket` could place no row.
+//! Checks the query of a continuous aggregate: its `time_bucket`, and whether TimescaleDB may take it.
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::logical_expr::{ColumnarValue, Expr, LogicalPlan};
+use datafusion::logical_expr::{ColumnarValue, Expr, LogicalPlan, Volatility};
+use datafusion::sql::sqlparser::ast::{self, JoinOperator, TableFactor};
 use expressions::functions::time_bucket::check_call;
 use expressions::walk::Walk;
 use sql::statement::Statement;
@@ -16,6 +17,7 @@ use crate::state::Session;
 /// # Errors
 /// The query is invalid, or a constant width, zone or origin is.
 pub async fn check(session: &Session, query: &Statement) -> Result<()> {
+    super::only::check_aggregate(session, query)?;
     let Statement::Query(query) = query else { return Ok(()) };
     let (state, parameters) = (session.state()?, analyzer::Parameters::Values(&[]));
     let plan = session.analyze(&state, query, session.dialect(), parameters).await?.plan;
@@ -37,4 +39,61 @@ pub async fn check(session: &Session, query: &Statement) -> Result<()> {
         Ok(TreeNodeRecursion::Continue)
     })?;
     Ok(())
+}
+
+/// Returns whether a query groups one hypertable or aggregate by its time, as each of TimescaleDB's does.
+///
+/// # Errors
+/// The query is invalid.
+pub async fn groups_by_time(session: &Session, query: &ast::Query) -> Result<bool> {
+    let times = times_of_source(session, query).unwrap_or_default();
+    let Statement::Query(query) = sql::ast::of_query(Box::new(query.clone())) else {
+        return Ok(false);
+    };
+    let (state, parameters) = (session.state()?, analyzer::Parameters::Values(&[]));
+    let plan = session.analyze(&state, &query, session.dialect(), parameters).await?.plan;
+    let is_foreign = |part: &Expr| {
+        Ok(match part {
+            Expr::Column(column) => !times.contains(&column.name),
+            Expr::ScalarFunction(call) => {
+                call.func.signature().volatility == Volatility::Stable
+                    && call.func.as_async().is_none()
+            }
+            other => matches!(other, Expr::GroupingSet(_)),
+        })
+    };
+    let is_window = |key: &Expr| key.any_column_refs() && !key.exists(is_foreign).unwrap_or(true);
+    Ok(plan.exists(|node| {
+        Ok(matches!(node, LogicalPlan::Aggregate(own) if own.group_expr.iter().any(is_window)))
+    })?)
+}
+
+/// Returns the columns that may be the time of the only series in FROM. `None` beside a sample, or a right or full join.
+fn times_of_source(session: &Session, query: &ast::Query) -> Option<Vec<String>> {
+    let (mut open, mut sources) = (Vec::from_iter(&query.body.as_select()?.from), Vec::new());
+    while let Some(from) = open.pop() {
+        let mut kinds = from.joins.iter().map(|join| &join.join_operator);
+        if kinds.any(|kind| {
+            matches!(
+                kind,
+                JoinOperator::Right(_) | JoinOperator::RightOuter(_) | JoinOperator::FullOuter(_)
+            )
+        }) {
+            return None;
+        }
+        for relation in from.joins.iter().map(|join| &join.relation).chain([&from.relation]) {
+            if let TableFactor::NestedJoin { table_with_joins, .. } = relation {
+                open.push(table_with_joins);
+            } else if let TableFactor::Table { name, sample: None, .. } = relation {
+                let name = sql::ast::parts(name).ok()?;
+                let table = session.relation_named(&name).filter(|table| table.is_series());
+                sources.extend(table.map(|table| vec![table.time_name().to_owned()]));
+                let view = session.view_named(&name).filter(|view| view.materialized.is_some());
+                sources.extend(
+                    view.map(|view| view.columns.iter().map(|(name, _)| name.clone()).collect()),
+                );
+            }
+        }
+    }
+    sources.pop().filter(|_| sources.is_empty())
 }

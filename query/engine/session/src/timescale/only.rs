@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::ast::CopySource;
 use model::sqlstate;
 use sql::partitions::named_after_only;
 use sql::statement::Statement;
+use sql::statement::ordinary::{ColumnAction, TableAction};
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -51,6 +52,41 @@ pub async fn check_truncate(session: &Arc<Session>, statement: &Statement) -> Re
         }
     }
     Ok(())
+}
+
+/// Refuses ALTER TABLE ONLY for the columns of a hypertable, which would reach all its rows.
+/// Constraints and defaults pass, because `pg_dump` writes them so.
+///
+/// # Errors
+/// 0A000 in PostgreSQL mode.
+pub fn check_alter(session: &Session, name: &[String], actions: &[TableAction]) -> Result<()> {
+    let changes_rows = |action: &TableAction| {
+        matches!(
+            action,
+            TableAction::AddColumn { .. }
+                | TableAction::DropColumn { .. }
+                | TableAction::RenameColumn(..)
+                | TableAction::AlterColumn(_, ColumnAction::Type(_) | ColumnAction::NotNull(_))
+        )
+    };
+    if session.is_postgres_mode()
+        && actions.iter().any(changes_rows)
+        && is_declared_hypertable(session, name)
+    {
+        return Err(refusal(name, "in a change of its columns"));
+    }
+    Ok(())
+}
+
+/// Refuses ONLY in the query of a continuous aggregate, which would read all rows.
+pub(super) fn check_aggregate(session: &Session, query: &Statement) -> Result<()> {
+    let names = hypertables_after_only(session, query);
+    names.first().map_or(Ok(()), |name| Err(refusal(name, "in a continuous aggregate")))
+}
+
+fn refusal(name: &[String], place: &str) -> Error {
+    Error::unsupported(format!("ONLY before the hypertable \"{}\" {place}", name.join(".")))
+        .hint("leave ONLY out")
 }
 
 /// Leaves out the tables that became hypertables by themselves: their programs expect PostgreSQL's ONLY.

@@ -16,6 +16,8 @@ const SAMPLE_NS: i64 = 11_370 * DAY_NS;
 const SAMPLE_INTEGER: i64 = 1_000;
 /// Windows from this width on may be months, whose length varies.
 const MONTH_NS_MIN: i64 = 28 * DAY_NS;
+/// More than the age of the first timestamp, in 4714 BC.
+const AGE_NS_MAX: i128 = 7_000 * 366 * DAY_NS as i128;
 
 /// The ages between which a policy refreshes: from the greater `start` down to `end`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,9 +53,13 @@ fn invalid(message: impl Into<String>) -> Error {
     Error::new(INVALID_PARAMETER_VALUE, message)
 }
 
-/// Refuses a new config of a policy whose ages are neither integers nor intervals.
-pub(super) fn check_config(text: &str) -> Result<()> {
+/// Refuses a new config of a policy whose ages are neither integers nor intervals, or that names another view.
+pub(super) fn check_config(text: &str, relation: model::TableId) -> Result<()> {
     let config: Value = serde_json::from_str(text).unwrap_or_default();
+    if let Some(id) = config.get("mat_hypertable_id").filter(|id| **id != relation.0) {
+        return Err(invalid(format!("mat_hypertable_id of this policy is {relation}, not {id}"))
+            .hint("add a policy to the other continuous aggregate"));
+    }
     let is_invalid = |name: &&str| match &config[*name] {
         Value::String(age) => length_of(age).is_none(),
         other => !(other.is_null() || other.is_i64()),
@@ -107,6 +113,8 @@ pub(super) async fn check(
     });
     let width = width.filter(|width| *width < MONTH_NS_MIN).unwrap_or(0);
     let RefreshWindow { start, end } = RefreshWindow::of(settings);
+    // No time is older, so a window beyond that age is empty.
+    let start = if is_integer == Some(false) { start.min(AGE_NS_MAX) } else { start };
     if start.saturating_sub(end) < (2 * i128::from(width)).max(1) {
         return Err(invalid("policy refresh window too small")
             .hint("start_offset must exceed end_offset by at least two windows of the view"));

@@ -160,7 +160,9 @@ fn rows_of<'a>(
             Box::pin(async { Ok(Vec::new()) })
         }
         Function::CreateHypertable => Box::pin(tables::create_hypertable(session, arguments)),
-        Function::Dimension(kind) => Box::pin(async move { dimensions::describe(kind, arguments) }),
+        Function::Dimension(kind) => {
+            Box::pin(async move { dimensions::describe(session, kind, arguments) })
+        }
         Function::SetChunkInterval => {
             Box::pin(tables::set_chunk_interval(session, declared, arguments))
         }

@@ -10,6 +10,7 @@ use session::Session;
 use session::state::notice::Notice;
 use session::timescale::arguments::Arguments;
 use sql::statement::ordinary::{Ddl, HypertableOptions, TableAction};
+use sql::statement::routines::is_polymorphic;
 use table_definitions::define::{interval_of, not_hypertable};
 use table_definitions::listed_options::{Dimension, Division};
 use values::error::{Error, Result};
@@ -56,16 +57,24 @@ impl<'a> Description<'a> {
     }
 
     /// Checks the function, although nothing calls it. Built-in ones are taken on trust.
-    fn check_function(&self, session: &Session) -> Result<()> {
+    fn check_function(&self, session: &Session, table: &OrdinaryTable) -> Result<()> {
         // A `regproc` arrives as the OID that its cast has found.
         let Some(text) = self.function.filter(|text| text.parse::<u32>().is_err()) else {
             return Ok(());
         };
         let name = sql::parser::timescale::table_name(text)?;
         let found = session.routines_named(&name);
+        let column = self.column_in(table)?.column_type.narrow();
+        // A length or a precision is no part of the type of an argument. A user's type has several spellings.
+        let takes_column = |input: &str| {
+            is_polymorphic(input)
+                || matches!(column, ColumnType::Enum(_))
+                || input.split('(').next() == column.sql().split('(').next()
+        };
         let fits = |one: &Routine| {
             one.volatility == Volatility::Immutable
                 && one.inputs().count() == 1
+                && one.inputs().all(|input| takes_column(&input.type_name))
                 && !one.returns_set
                 && (!self.is_hash || one.returns == ColumnType::I32.sql())
         };
@@ -82,7 +91,7 @@ impl<'a> Description<'a> {
             return Ok(());
         }
         Err(invalid(format!("invalid partitioning function \"{text}\""))
-            .hint("it must be IMMUTABLE, take one argument, and for a hash return an integer"))
+            .hint("it must be IMMUTABLE, take the column's type or anyelement, and for a hash return an integer"))
     }
 
     fn column_in<'t>(&self, table: &'t OrdinaryTable) -> Result<&'t OrdinaryColumn> {
@@ -107,8 +116,11 @@ impl<'a> Description<'a> {
 }
 
 /// Runs `by_range` or `by_hash`.
-pub(super) fn describe(kind: &str, arguments: &Arguments) -> Result<Vec<Row>> {
+pub(super) fn describe(session: &Session, kind: &str, arguments: &Arguments) -> Result<Vec<Row>> {
     let size = arguments.text("chunk_time_interval").or(arguments.text("number_partitions"));
+    if session.is_postgres_mode() && size.is_some_and(|size| size.trim().parse::<i64>().is_err()) {
+        arguments.interval("chunk_time_interval")?;
+    }
     let function = arguments.text("partition_func").unwrap_or(ABSENT);
     let parts = [kind, arguments.required("column_name")?, size.unwrap_or(ABSENT), function];
     Ok(single(parts.join(SEPARATOR)))
@@ -123,7 +135,7 @@ pub(super) fn second(
     let Some(column) = arguments.text("partitioning_column") else { return Ok(None) };
     let size = arguments.text("number_partitions");
     let new = Description { is_hash: true, size, ..Description::of_call(column, arguments) };
-    new.check_function(session)?;
+    new.check_function(session, table)?;
     new.dimension_of(table).map(Some)
 }
 
@@ -133,11 +145,11 @@ pub(super) async fn add(session: &Arc<Session>, arguments: &Arguments) -> Result
         Some(text) => Description::parse(text),
         None => Description::of_call(arguments.required("column_name")?, arguments),
     };
-    new.check_function(session)?;
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {
             let table = series_table(session, arguments)?;
             let own = table.hypertable().ok_or_else(|| not_hypertable(&table.name))?;
+            new.check_function(session, &own.definition)?;
             let (mut all, id) = (Dimension::all_of(own), new.column_in(&own.definition)?.id);
             let mut columns = [own.time].into_iter().chain(all.iter().map(|one| one.column));
             let known = columns.position(|one| one == id);

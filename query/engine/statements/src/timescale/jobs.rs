@@ -249,8 +249,8 @@ async fn alter_once(session: &Arc<Session>, arguments: &Arguments) -> Result<Vec
     if arguments.text("config").or(arguments.text("check_config")).is_some() {
         check_config(session, &new).await?;
     }
-    if let Some(config) = arguments.text("config").filter(|_| old.relation().is_some()) {
-        super::ages::check_config(config)?;
+    if let Some((config, relation)) = arguments.text("config").zip(old.relation()) {
+        super::ages::check_config(config, relation)?;
     }
     if let Some(table) = &table {
         let age = match arguments.text("config") {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catalog::timescale::table_of_chunk;
+use catalog::timescale::{CHUNK_SCHEMA, table_of_chunk};
 use futures::future::BoxFuture;
 use model::hypertable::INTEGER_NOW;
 use model::{TableSchema, sqlstate};
@@ -13,6 +13,7 @@ use session::timescale::arguments::Arguments;
 use session::timescale::chunks::{Selection, integer_now};
 use session::write::first_row::has_rows;
 use sql::statement::ordinary::{Ddl, HypertableOptions, TableAction};
+use sql::statement::postgres::PostgresStatement;
 use sql::timescale_functions::{Declared, Function};
 use table_definitions::define::not_hypertable;
 use table_definitions::listed_options::Dimension;
@@ -79,6 +80,7 @@ pub(super) async fn create_hypertable(
                 let second = dimensions::second(session, definition, arguments)?;
                 options.others.extend(second.map(|one| Dimension::option(&[one])));
             }
+            add_associated_schema(session, arguments).await?;
             let ddl = Ddl::MakeHypertable { name: name.clone(), options };
             apply_ddl(session, &ddl).await.map(|()| true)
         })
@@ -92,6 +94,21 @@ pub(super) async fn create_hypertable(
     let mut row = names_of(session, &*arguments.table(session)?);
     row.push(("created", truth(is_created)));
     Ok(vec![row])
+}
+
+/// In PostgreSQL mode, creates the schema for chunks, because later statements may name it. It stays empty.
+async fn add_associated_schema(session: &Arc<Session>, arguments: &Arguments) -> Result<()> {
+    let is_new = |name: &&str| {
+        session.is_postgres_mode() && *name != CHUNK_SCHEMA && session.schema(name).is_err()
+    };
+    let Some(name) = arguments.text("associated_schema_name").filter(is_new) else { return Ok(()) };
+    let create = PostgresStatement::CreateSchema {
+        name: Some(name.to_owned()),
+        if_not_exists: true,
+        owner: None,
+        options: Vec::new(),
+    };
+    Box::pin(crate::postgres::apply(session, &create)).await
 }
 
 pub(super) fn names_of(session: &Session, table: &TableSchema) -> Row {

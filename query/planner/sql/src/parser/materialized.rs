@@ -1,5 +1,6 @@
 //! Reads the statements about materialized views, also as TimescaleDB spells them.
 
+use datafusion::sql::sqlparser::ast::Expr;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use model::time::Span;
@@ -162,9 +163,13 @@ fn options(p: &mut Parser<'_>, verb: &str) -> Parsed<ViewOptions> {
             ["timescaledb" | "tsdb", option]
                 if TIMESCALE_OPTIONS.split(' ').any(|one| one == *option) =>
             {
-                if p.consume_token(&Token::Eq) {
-                    p.parse_expr()?;
-                }
+                let value = match p.consume_token(&Token::Eq).then(|| p.parse_expr()).transpose()? {
+                    Some(Expr::Value(value)) => {
+                        value.clone().into_string().unwrap_or_else(|| value.to_string())
+                    }
+                    other => other.map_or("true".to_owned(), |value| value.to_string()),
+                };
+                options.ignored.extend((verb != "RESET").then(|| ((*option).to_owned(), value)));
                 (options.names_refresh, options.is_continuous) = (true, true);
             }
             _ => {

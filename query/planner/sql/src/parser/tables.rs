@@ -230,11 +230,12 @@ pub(super) fn like(p: &mut Parser<'_>) -> Parsed<TableLike> {
 /// Reads what stands behind ALTER TABLE and ALTER VIEW.
 pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     let if_exists = if_exists(p);
+    let has_only = crate::partitions::is_marked(p.peek_token_ref());
     let name = object_name(p)?;
     if !if_exists && take_all(p, &["OWNER", "TO"]) {
         return owner(p, GrantedOn::Table(name));
     }
-    definition(Definition::AlterTable { name, if_exists, actions: ordinary::actions(p)? })
+    definition(Definition::AlterTable { name, if_exists, has_only, actions: ordinary::actions(p)? })
 }
 
 /// Reads `LOCK [TABLE] name, … [IN mode MODE] [NOWAIT]`.

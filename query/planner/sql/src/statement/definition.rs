@@ -129,6 +129,7 @@ pub enum Definition {
     AlterTable {
         name: Vec<String>,
         if_exists: bool,
+        has_only: bool,
         actions: Vec<TableAction>,
     },
     RenameDatabase {
@@ -423,6 +424,8 @@ pub struct ViewOptions {
     pub names_refresh: bool,
     /// Whether it has an option of TimescaleDB's continuous aggregates.
     pub is_continuous: bool,
+    /// Those options without their prefix, each with its value. They are only checked.
+    pub ignored: Vec<(String, String)>,
     /// What becomes of rows for sealed times; `Some(None)` resets it.
     pub late_rows: Option<Option<String>>,
     /// The option `timezone`.

@@ -10,7 +10,8 @@ use values::error::{Error, Result};
 
 use super::draft::{Draft, Table};
 use crate::listed_options::{
-    COMPRESS, DIMENSIONS, ORDER_BY, check_dimensions_stay, check_order, follow_columns,
+    COMPRESS, DIMENSIONS, ORDER_BY, check_dimensions_stay, check_order, check_resets,
+    follow_columns,
 };
 
 impl Draft<'_> {
@@ -140,6 +141,7 @@ impl Draft<'_> {
             .filter(|name| ![UPSERT, INTEGER_NOW, DIMENSIONS].contains(name));
         let (orders, names): (Vec<_>, Vec<_>) = names.partition(|name| name.ends_with("orderby"));
         if is_strict {
+            check_resets(options)?;
             check_order(&hypertable, options)?;
         }
         if let Some(name) = orders.first() {

@@ -8,12 +8,14 @@ use meta::{Bucket, Catalog, Command, Database, DatabaseChange, Excerpt, Formats,
 use model::time::DAY_NS;
 use model::time::SECOND_NS;
 use model::time::{Span, exact_span};
-use model::{DatabaseId, TimeRange};
+use model::windows::WindowSet;
+use model::{DatabaseId, TableId, TimeRange};
 use session::Session;
 use session::state::notice::Notice;
 use values::error::Result;
 use values::quoting;
 
+use crate::materialized::present_set;
 use crate::sealing::constraints::check_hidden_rows;
 
 /// The most views that one warning names.
@@ -51,7 +53,7 @@ pub(crate) async fn submit_with_ttl(
     };
     let (name, rows) = (&database.name, rows_past(ttl, now));
     warn(session, format!("in database \"{name}\", {rows} {rest}. {}", way_back(has_grace, undo)));
-    warn_of_views(session, &catalog, database, ttl);
+    Box::pin(warn_of_views(session, &catalog, database, ttl)).await;
     Ok(())
 }
 
@@ -168,13 +170,14 @@ fn in_words(span: Span) -> String {
 }
 
 /// Names the materialized views that show fewer times with the new TTL of a database.
-fn warn_of_views(session: &Session, catalog: &Catalog, database: &Database, ttl: Span) {
-    let retained = catalog.retained(database.id);
+async fn warn_of_views(session: &Session, catalog: &Catalog, database: &Database, ttl: Span) {
+    let mut retained = catalog.retained(database.id);
+    retained.retain(|one| one.keep > ttl);
+    let is_kept = |(table, set): &(TableId, WindowSet)| {
+        retained.iter().any(|one| one.states.cover(&States::Set(*table, set.clone())))
+    };
     let loses = |view: &&Arc<View>| match view.window_set() {
-        Some((table, set)) => {
-            let needed = States::Set(*table, set.clone());
-            !retained.iter().any(|one| one.keep > ttl && one.states.cover(&needed))
-        }
+        Some(set) => !is_kept(set),
         None => {
             let mut levels = read_through(catalog, view.id)
                 .into_iter()
@@ -184,7 +187,17 @@ fn warn_of_views(session: &Session, catalog: &Catalog, database: &Database, ttl:
                 && reads_series(catalog, database, view)
         }
     };
-    let losing: Vec<_> = catalog.views(database.id).filter(loses).collect();
+    let mut losing: Vec<_> = catalog.views(database.id).filter(loses).collect();
+    // A view that breaks ties by its rows has no set, but reads the states of expired ones.
+    for view in losing.clone() {
+        if !retained.is_empty()
+            && view.window_set().is_none()
+            && let Ok(Some(set)) = present_set(session, view).await
+            && is_kept(&set)
+        {
+            losing.retain(|upper| !read_through(catalog, upper.id).contains(&view.id));
+        }
+    }
     for view in losing.iter().take(VIEWS_NAMED_MAX) {
         let whole = format!("{}.{}", quoting::name(&database.name), quoting::name(&view.name));
         let remedy = format!(

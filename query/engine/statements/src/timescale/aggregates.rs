@@ -1,0 +1,81 @@
+//! Refuses the options of a continuous aggregate that TimescaleDB refuses and CnosDB would ignore.
+//!
+//! All this holds only in PostgreSQL mode.
+
+use datafusion::sql::sqlparser::ast;
+use meta::View;
+use model::sqlstate::FEATURE_NOT_SUPPORTED;
+use session::Session;
+use session::planning::views::query_of;
+use session::timescale::buckets::groups_by_time;
+use sql::statement::definition::ViewOptions;
+use table_definitions::listed_options::{COMPRESS, check_view_order};
+use values::error::{Error, Result};
+
+/// Returns whether a new view is refused unless it stores results. One that TimescaleDB may take
+/// never is, so that moves keep it. Neither is one that asks to outlive its rows.
+pub(crate) async fn must_store(
+    session: &Session,
+    options: &ViewOptions,
+    query: &ast::Query,
+) -> Result<bool> {
+    Ok(session.is_postgres_mode()
+        && options.is_continuous
+        && options.ttl.is_none()
+        && options.late_rows.is_none()
+        && !Box::pin(groups_by_time(session, query)).await?)
+}
+
+/// Refuses a view that would run its whole query each time.
+pub(crate) async fn check_stored(session: &Session, view: &View) -> Result<()> {
+    let Some(reason) = session.why_unstored(view).await? else { return Ok(()) };
+    let message = format!("continuous aggregate \"{}\" would store nothing: {reason}", view.name);
+    Err(Error::new(FEATURE_NOT_SUPPORTED, message).hint(
+        "use CREATE VIEW, or leave timescaledb.continuous out for a snapshot; with ttl = 'INF', totals outlive their rows",
+    ))
+}
+
+/// Checks the options of CREATE.
+pub(crate) fn check_new(session: &Session, options: &ViewOptions) -> Result<()> {
+    let compresses = |(name, value): &(String, String)| {
+        COMPRESS.contains(&name.as_str()) && catalog::timescale::is_on(value)
+    };
+    if session.is_postgres_mode() && options.ignored.iter().any(compresses) {
+        return Err(Error::unsupported(
+            "enabling compression while creating a continuous aggregate",
+        )
+        .hint("leave the option out: CnosDB compresses all rows"));
+    }
+    Ok(())
+}
+
+/// Checks the options of ALTER.
+pub(crate) fn check_change(session: &Session, view: &View, options: &ViewOptions) -> Result<()> {
+    if !session.is_postgres_mode() {
+        return Ok(());
+    }
+    for (name, _) in &options.ignored {
+        if ["continuous", "create_group_indexes"].contains(&name.as_str()) {
+            return Err(Error::unsupported(format!(
+                "changing the option {name} of \"{}\"",
+                view.name
+            ))
+            .hint("create another view"));
+        }
+    }
+    let query = query_of(&session.catalog(), view)?;
+    let place =
+        query.body.as_select().and_then(|select| select.projection.iter().position(is_bucket));
+    let window = place.and_then(|at| view.columns.get(at)).map(|(name, _)| name.as_str());
+    check_view_order(view, window, &options.ignored)
+}
+
+fn is_bucket(item: &ast::SelectItem) -> bool {
+    let (ast::SelectItem::UnnamedExpr(ast::Expr::Function(call))
+    | ast::SelectItem::ExprWithAlias { expr: ast::Expr::Function(call), .. }) = item
+    else {
+        return false;
+    };
+    sql::ast::parts(&call.name)
+        .is_ok_and(|name| name.last().is_some_and(|own| own == "time_bucket"))
+}
