@@ -35,10 +35,14 @@ pub(super) fn split<'a>(mut rest: &'a str, mut visit: impl FnMut(Token<'a>)) -> 
         }
     };
     let (mut is_in_script, mut last) = (false, Kind::Blank);
+    // Where more bytes than these are left, no address begins; where fewer, no comment ends.
+    let mut address_bytes_max = rest.len();
+    let comment_bytes_min = rest.rfind("-->").map_or(usize::MAX, |at| rest.len() - at);
     while let Some(first) = rest.chars().next() {
         values::token::check()?;
         let after = &rest[first.len_utf8()..];
         let found = match first {
+            '<' if after.starts_with("!--") && rest.len() < comment_bytes_min => None,
             '<' => tag(rest, &mut is_in_script).map(|length| (Kind::Tag, length)),
             _ if is_in_script => None,
             '-' if last == Kind::Hyphenated => None,
@@ -49,7 +53,7 @@ pub(super) fn split<'a>(mut rest: &'a str, mut visit: impl FnMut(Token<'a>)) -> 
             '/' => path(rest, 1),
             '~' => path(rest, 0),
             '.' if after.starts_with(['.', '/']) => path(rest, 0),
-            _ => begins_word(first).then(|| word(rest)),
+            _ => begins_word(first).then(|| word(rest, &mut address_bytes_max)),
         };
         let is_blank = |c| c != '<' && (is_in_script || !(begins_word(c) || "-+&/".contains(c)));
         let (kind, length) =
@@ -82,15 +86,20 @@ fn digits(text: &str) -> usize {
 }
 
 /// Reads what begins with a letter or a digit.
-fn word(text: &str) -> (Kind, usize) {
+fn word(text: &str, address_bytes_max: &mut usize) -> (Kind, usize) {
     let whole = digits(text);
     if whole > 0
         && let length @ 1.. = exponent(&text[whole..])
     {
         return (Kind::Number, whole + length);
     }
-    if let Some(address) = address(text) {
-        return address;
+    if text.len() <= *address_bytes_max {
+        let (end, host) = labels(text);
+        if let Some(address) = address(text, end, host) {
+            return address;
+        }
+        // No later one of these labels begins an address either.
+        *address_bytes_max = text.len() - end;
     }
     let (word, rest) = text.split_at(span(text, continues_word));
     let (mut end, has_digit) = (word.len(), word.contains(|c: char| c.is_ascii_digit()));
@@ -137,9 +146,8 @@ fn exponent(text: &str) -> usize {
     }
 }
 
-/// Reads a mail address, a URL or a host.
-fn address(text: &str) -> Option<(Kind, usize)> {
-    let (end, host) = labels(text);
+/// Reads a mail address, a URL or a host, given the result of [`labels`].
+fn address(text: &str, end: usize, host: Option<usize>) -> Option<(Kind, usize)> {
     if let Some(length) = mail_host(&text[end..]) {
         return Some((Kind::Address, end + length));
     }
