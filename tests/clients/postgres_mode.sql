@@ -79,6 +79,37 @@ DELETE FROM open RETURNING *
 RESET ROLE
 SELECT * FROM secret
 
+-- Temporary relations have owners and grants.
+CREATE TEMP TABLE draft (k serial, v int); CREATE TEMP VIEW drafts AS SELECT v FROM draft
+SET ROLE app
+SELECT * FROM draft
+SELECT * FROM drafts
+INSERT INTO draft VALUES (1, 1)
+DELETE FROM draft
+TRUNCATE draft
+SELECT nextval('draft_k_seq')
+ALTER TABLE draft ADD w int
+DROP VIEW drafts
+DROP TABLE draft CASCADE
+CREATE TEMP TABLE jotted (k serial PRIMARY KEY, v int); CREATE INDEX ON jotted (v); INSERT INTO jotted (v) VALUES (1)
+ALTER TABLE jotted ALTER v TYPE text; ALTER TABLE jotted RENAME TO noted; COMMENT ON TABLE noted IS 'own'
+CREATE TEMP VIEW noted_view AS SELECT * FROM noted; UPDATE noted_view SET v = 'a'
+CREATE TEMP TABLE brief ON COMMIT DROP AS SELECT * FROM noted_view; INSERT INTO noted (v) SELECT v FROM brief
+SELECT *, has_table_privilege('draft', 'SELECT') FROM noted ORDER BY k FOR UPDATE
+CREATE FUNCTION pg_temp.one() RETURNS int LANGUAGE sql AS 'SELECT 1'; DROP FUNCTION pg_temp.one()
+DROP TABLE noted CASCADE
+RESET ROLE; GRANT SELECT ON drafts TO app; GRANT INSERT ON draft TO app
+BEGIN; GRANT SELECT ON draft TO app; ROLLBACK
+SET ROLE app
+INSERT INTO draft VALUES (1, 1)
+INSERT INTO draft (v) VALUES (2)
+SELECT * FROM drafts
+SELECT * FROM draft
+RESET ROLE; DROP VIEW drafts; ALTER TABLE draft OWNER TO app; SET ROLE app
+INSERT INTO draft (v) VALUES (2) RETURNING *
+SELECT tableowner FROM pg_tables WHERE tablename = 'draft'
+DISCARD TEMP; RESET ROLE
+
 -- SECURITY DEFINER and SET end with their function, also after an error.
 CREATE FUNCTION pins(n int) RETURNS text SECURITY DEFINER SET search_path = public, other SET TimeZone TO 'Asia/Tokyo' LANGUAGE plpgsql AS $$ BEGIN INSERT INTO secret VALUES (3, 3); RETURN concat_ws(' ', current_user, current_setting('timezone'), 1 / n); END $$
 CREATE FUNCTION climb() RETURNS text SECURITY DEFINER LANGUAGE sql AS $$ SELECT set_config('role', 'none', false) $$

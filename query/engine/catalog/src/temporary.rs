@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use execution::storage_error::storage_error;
-use meta::{Catalog, Command, TemporaryObjects};
+use meta::{Acl, AclCommand, Catalog, Command, Securable, SecurableName, TemporaryObjects};
 use model::ordinary::IndexKind;
-use model::{DatabaseId, TableId, TableSchema, TenantId};
+use model::{DatabaseId, TableId, TableSchema, TenantId, UserId};
 use ordinary_tables::sequences::Sequences;
 use ordinary_tables::temporary::TemporaryRows;
 use parking_lot::Mutex;
@@ -43,6 +43,8 @@ struct State {
 struct Definitions {
     objects: Option<Arc<TemporaryObjects>>,
     on_commit: BTreeMap<TableId, OnCommit>,
+    /// The owners and grants of the relations, in PostgreSQL mode.
+    acls: Arc<BTreeMap<TableId, Arc<Acl>>>,
 }
 
 /// The objects and their rows at one moment.
@@ -84,7 +86,8 @@ impl Temporary {
         cached.take_if(|[base, _]| !Arc::ptr_eq(base, &catalog));
         Arc::clone(
             &cached.get_or_insert_with(|| {
-                [Arc::clone(&catalog), Arc::new(objects.added_to(&catalog, self.tenant))]
+                let all = with_acls(objects.added_to(&catalog, self.tenant), &definitions.acls);
+                [Arc::clone(&catalog), Arc::new(all)]
             })[1],
         )
     }
@@ -103,15 +106,28 @@ impl Temporary {
         Ok(TableId(TableId::FIRST_TEMPORARY.0 + *used - count))
     }
 
-    /// Applies all commands or none. `catalog` is the session's.
+    /// Returns whether a command is one for [`Self::apply`].
+    pub fn takes(command: &Command) -> bool {
+        command.is_temporary()
+            || matches!(command, Command::Acl(SecurableName::Relation(DatabaseId::TEMPORARY, _), _))
+    }
+
+    /// Applies all commands or none. `catalog` is the session's, and `owner` gets the new relations.
     ///
     /// # Errors
     /// What the catalog says to them; 54000 for too many objects.
-    pub fn apply(&self, catalog: &Catalog, commands: Vec<Command>) -> Result<()> {
+    pub fn apply(
+        &self,
+        catalog: &Catalog,
+        mut commands: Vec<Command>,
+        owner: Option<UserId>,
+    ) -> Result<()> {
         let Some(old) = self.objects().filter(|_| !commands.is_empty()) else { return Ok(()) };
         let views = commands.iter().filter(|one| matches!(one, Command::CreateView { .. })).count();
         let last_id = TableId(self.reserve_ids(views as u32)?.0 - 1);
+        let grants = commands.extract_if(.., |one| matches!(one, Command::Acl(..))).collect();
         let new = old.changed(catalog, commands, last_id).map_err(storage_error)?;
+        let acls = Arc::new(self.acls_of(&new, catalog, grants, owner)?);
         let mut state = self.state.lock();
         let mut on_commit = state.definitions.on_commit.clone();
         let tables: BTreeMap<_, _> =
@@ -121,8 +137,34 @@ impl Temporary {
         self.rows.retain(|id, space| tables.get(&id).is_some_and(|table| table.keeps(space)));
         drop(tables);
         (state.definitions, state.cached) =
-            (Definitions { objects: Some(Arc::new(new)), on_commit }, None);
+            (Definitions { objects: Some(Arc::new(new)), on_commit, acls }, None);
         Ok(())
+    }
+
+    /// Returns the owners and grants of changed objects, after some commands that change those.
+    fn acls_of(
+        &self,
+        objects: &TemporaryObjects,
+        catalog: &Catalog,
+        grants: Vec<Command>,
+        owner: Option<UserId>,
+    ) -> Result<BTreeMap<TableId, Arc<Acl>>> {
+        if catalog.instance(self.tenant).is_none() {
+            return Ok(BTreeMap::new());
+        }
+        let old = Arc::clone(&self.state.lock().definitions.acls);
+        let views = objects.views().iter().map(|view| (view.id, &view.name));
+        let all = objects.relations().iter().map(|one| (one.id, &one.name)).chain(views);
+        let adoptions =
+            all.clone().filter(|(id, _)| !old.contains_key(id)).filter_map(|(_, name)| {
+                let name = SecurableName::Relation(DatabaseId::TEMPORARY, name.clone());
+                Some(Command::Acl(name, AclCommand::Adopt(owner?)))
+            });
+        let mut after = objects.added_to(catalog, self.tenant);
+        for command in adoptions.chain(grants) {
+            after = after.with(&command).map_err(storage_error)?;
+        }
+        Ok(all.map(|(id, _)| (id, after.acl(Securable::Relation(id)))).collect())
     }
 
     /// Says what COMMIT does to a table.
@@ -137,7 +179,7 @@ impl Temporary {
     /// # Errors
     /// 0A000 if a table that lasts longer refers to one of them.
     pub fn commit(&self, catalog: impl FnOnce() -> Arc<Catalog>) -> Result<()> {
-        let Definitions { objects, on_commit } = self.state.lock().definitions.clone();
+        let Definitions { objects, on_commit, .. } = self.state.lock().definitions.clone();
         let Some(objects) = objects.filter(|_| !on_commit.is_empty()) else { return Ok(()) };
         let (mut commands, mut dropped) = (Vec::new(), Vec::new());
         for one in objects.relations() {
@@ -170,7 +212,7 @@ impl Temporary {
             }
         }
         self.rows.retain(|id, _| !on_commit.contains_key(&id));
-        self.apply(&catalog, commands)
+        self.apply(&catalog, commands, None)
     }
 
     /// Forgets what only a savepoint could have brought back.
@@ -214,6 +256,22 @@ impl Temporary {
     pub fn clear(&self) {
         self.restore(&SavedTemporary(None));
     }
+}
+
+/// Adds owners and grants to a catalog. Another session may have dropped their roles: then such a
+/// grant is void, and such an owner's relation is left to superusers.
+fn with_acls(mut catalog: Catalog, acls: &BTreeMap<TableId, Arc<Acl>>) -> Catalog {
+    for (id, acl) in acls {
+        let exists = |role| role == meta::PUBLIC_ROLE || catalog.role_name(role).is_some();
+        let mut acl = Acl::clone(acl);
+        acl.items.retain(|item| exists(item.grantee) && exists(item.grantor));
+        if let Some(name) = catalog.name_of(Securable::Relation(*id))
+            && let Ok(after) = catalog.with(&Command::Acl(name, AclCommand::Restore(acl)))
+        {
+            catalog = after;
+        }
+    }
+    catalog
 }
 
 /// The keys of a lenient table do not count, so that they hide no shared table.

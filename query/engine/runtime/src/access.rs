@@ -167,14 +167,14 @@ pub fn check(catalog: &Catalog, who: Identity, need: Need) -> Result<()> {
         }
         return Ok(());
     }
-    let is_temporary =
-        need.level().is_some_and(|(object, _)| object.database == DatabaseId::TEMPORARY);
-    let need = if is_temporary { Need::See } else { need };
     if let Some(instance) = catalog.instance(who.tenant).filter(|one| one.has(user))
         && need != Need::Administer
     {
         return postgres::Actor::of(instance, who.user).check(who, need);
     }
+    let is_temporary =
+        need.level().is_some_and(|(object, _)| object.database == DatabaseId::TEMPORARY);
+    let need = if is_temporary { Need::See } else { need };
     let role = catalog
         .tenant_by_id(who.tenant)
         .filter(|tenant| tenant.drop_at.is_none())
@@ -304,7 +304,7 @@ pub fn check_sequence(
     sequence: &TableSchema,
     any_of: Privileges,
 ) -> Result<()> {
-    if catalog.instance(who.tenant).is_some() && !sequence.id.is_temporary() {
+    if catalog.instance(who.tenant).is_some() {
         if !who.is_view {
             check(
                 catalog,

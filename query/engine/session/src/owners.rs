@@ -47,8 +47,7 @@ impl Session {
 
     /// Returns the owner of a relation, if the tenant is in PostgreSQL mode.
     pub fn owner_of(&self, relation: TableId) -> Option<UserId> {
-        (self.is_postgres_mode() && !relation.is_temporary())
-            .then(|| self.catalog().acl(Securable::Relation(relation)).owner)
+        self.is_postgres_mode().then(|| self.catalog().acl(Securable::Relation(relation)).owner)
     }
 
     /// Returns the owner of an object that the session creates now.

@@ -212,9 +212,11 @@ impl<'a> Draft<'a> {
                 })?
             }
         };
-        let schema = self.catalog.schema_of(found).filter(|id| *id != DatabaseId::TEMPORARY);
+        let is_relation = matches!(found, Securable::Relation(_));
+        let schema =
+            self.catalog.schema_of(found).filter(|id| is_relation || *id != DatabaseId::TEMPORARY);
         let schema = schema
-            .ok_or_else(|| Error::unsupported("an owner or a privilege of a temporary object"))?;
+            .ok_or_else(|| Error::unsupported("an owner or a privilege of a temporary function"))?;
         self.actor.check_holds(Securable::Schema(schema), meta::Privileges::USAGE)?;
         if kind == SecurableKind::Sequence && self.catalog.kind_of(found) != kind {
             return Err(Error::new(WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence")));

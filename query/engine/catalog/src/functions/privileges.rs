@@ -55,14 +55,13 @@ fn who(call: &Call<'_>, rest: usize) -> Result<(Identity, usize)> {
 fn by_acl(call: &Call<'_>, who: Identity, object: Securable) -> Option<Answer> {
     let catalog = call.session.names.system.catalog();
     let actor = Actor::of(catalog.instance(who.tenant)?, who.user);
-    let is_temporary = catalog.schema_of(object) == Some(model::DatabaseId::TEMPORARY);
     let of_tables = matches!(object, Securable::Relation(_)).then_some(SecurableKind::Table);
     let valid: Privileges =
         of_tables.into_iter().chain([catalog.kind_of(object)]).map(SecurableKind::all).collect();
     Some(any_named(call, |name, with_option| {
         let wanted = Privileges::named(name).filter(|one| valid.contains(*one))?;
         let own = if with_option { actor.grantable(object) } else { actor.held(object) };
-        Some(is_temporary || actor.is_superuser || own.contains(wanted))
+        Some(actor.is_superuser || own.contains(wanted))
     }))
 }
 

@@ -61,7 +61,8 @@ impl<'a> Actor<'a> {
         };
         match need {
             Need::Administer => Err(denied("to administer the server")),
-            Need::See => Ok(()),
+            // Temporary functions have no owners.
+            Need::See | Need::Own(_, Securable::Function(DatabaseId::TEMPORARY, _)) => Ok(()),
             Need::Govern => self.check_owns(database),
             Need::Extend => self.check_holds(database, Privileges::CREATE),
             Need::Create(schema) => self.check_holds(Securable::Schema(schema), Privileges::CREATE),
@@ -99,7 +100,7 @@ impl<'a> Actor<'a> {
                 _ => Privileges::NONE,
             },
         );
-        if self.is_superuser {
+        if self.is_superuser || object == Securable::Schema(DatabaseId::TEMPORARY) {
             catalog.kind_of(object).all()
         } else {
             catalog.acl(object).held_by(&self.roles) | implied.collect()

@@ -115,7 +115,7 @@ pub fn permit<'a>(
 
 /// Refuses the numbers of a `serial` column's sequence to who may not use it. Those of an identity column are free.
 pub(super) fn check_numbers(session: &Session, sequence: &TableSchema) -> Result<()> {
-    if !session.is_postgres_mode() || sequence.id.is_temporary() {
+    if !session.is_postgres_mode() {
         return Ok(());
     }
     let catalog = session.catalog();
@@ -140,7 +140,7 @@ fn check_owners(
     for upper in
         read_through(catalog, view).into_iter().filter(|id| catalog.table_by_id(*id).is_none())
     {
-        let owner = if upper.is_temporary() { who } else { owner_of(catalog, upper, who.tenant) };
+        let owner = owner_of(catalog, upper, who.tenant);
         let lower = read_by(catalog, upper)
             .into_iter()
             .filter(|id| read_through(catalog, *id).contains(&table));
@@ -209,7 +209,7 @@ fn mentions_count(session: &Session, statement: &Statement, table: TableId) -> R
     let mut count = 0;
     let visit = |name: &[String], item: &mut ast::TableFactor| {
         let is_other = session.relation_named(name).is_some_and(|one| one.id != table)
-            || session.view_named(name).is_some_and(|view| !view.id.is_temporary());
+            || session.view_named(name).is_some();
         let is_plain = matches!(item, ast::TableFactor::Table { args: None, .. })
             && name.iter().all(|part| part.is_ascii());
         count += usize::from(!(is_other && is_plain));

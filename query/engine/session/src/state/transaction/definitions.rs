@@ -16,7 +16,7 @@ use values::error::{Error, Result};
 use crate::state::Session;
 use crate::state::notice::Notice;
 use catalog::deferred::{Deferred, catalog_conflict};
-use catalog::temporary::SavedTemporary;
+use catalog::temporary::{SavedTemporary, Temporary};
 
 /// An object that a transaction has created at once.
 #[derive(Clone, Copy, Debug)]
@@ -44,15 +44,14 @@ impl Drop for Preview<'_> {
 
 impl Session {
     pub fn preview(&self, commands: Vec<Command>) -> Result<Preview<'_>> {
-        let (own, commands): (Vec<_>, Vec<_>) =
-            commands.into_iter().partition(Command::is_temporary);
+        let (own, commands): (Vec<_>, Vec<_>) = commands.into_iter().partition(Temporary::takes);
         let commands = self.with_owners(commands)?;
         let temporary = (!own.is_empty()).then(|| self.temporary.save());
         let preview = Preview { session: self, before: self.deferred(), temporary };
         let shown =
             Deferred::extended(preview.before.as_deref(), &self.database.catalog(), commands)?;
         self.system.set_deferred(Some(Arc::new(shown)));
-        self.temporary.apply(&self.catalog(), own).map(|()| preview)
+        self.temporary.apply(&self.catalog(), own, Some(self.identity().user)).map(|()| preview)
     }
 
     pub fn deferred(&self) -> Option<Arc<Deferred>> {
@@ -64,7 +63,7 @@ impl Session {
         use Command::{CreateDatabase, CreateTenant, CreateUser};
         Box::pin(async move {
             let (own, commands): (Vec<_>, Vec<_>) =
-                commands.into_iter().partition(Command::is_temporary);
+                commands.into_iter().partition(Temporary::takes);
             if commands.iter().any(gives_name_with_slash) {
                 self.check_all_read(|reads| reads.catalog >= meta::Formats::SLASHES).await?;
             }
@@ -94,7 +93,7 @@ impl Session {
                 _ => self.defer(commands).await,
             }?;
             warnings.into_iter().for_each(|warning| self.notice(warning));
-            self.temporary.apply(&self.catalog(), own)
+            self.temporary.apply(&self.catalog(), own, Some(self.identity().user))
         })
     }
 
