@@ -16,6 +16,7 @@ import psycopg
 import servers
 from addresses_and_spellings import answer, copied
 from clusters import Cluster
+from node import refusal
 from psycopg.types.range import DateRange, Int4Range, NumericRange, TimestamptzRange
 from text_search import random_searches_give_the_answers_of_postgresql
 
@@ -170,6 +171,18 @@ def records_and_filled_gaps_compare_values_and_not_their_texts(db):
         assert db.execute(query).fetchall() == expected, query
 
 
+def a_long_chain_of_words_is_read_once(db):
+    with db.transaction():
+        db.execute("SET LOCAL statement_timeout = '30s'")
+        assert db.execute("SELECT strip(to_tsvector('simple', repeat('a_', 100000)))::text").fetchone() == ("'a'",)
+
+
+def only_citext_itself_takes_the_type_of_its_place(db):
+    db.execute('PREPARE folded (public."citext") AS SELECT $1 = \'a\'::citext')
+    assert db.execute("EXECUTE folded ('A')").fetchone() == (True,)
+    assert refusal(db, "PREPARE other (no_citext) AS SELECT $1") == "0A000"
+
+
 def a_headline_has_bounded_memory(db):
     assert answer(db, "SELECT ts_headline(repeat('x ', 3000), (repeat('x|', 900) || 'x')::tsquery)") == ["54000"]
 
@@ -203,6 +216,8 @@ def main(binary, node_count="1"):
         assert_same(observed(db, is_cnosdb=True), observed(judge, is_cnosdb=False))
         random_searches_give_the_answers_of_postgresql(db, judge)
         a_headline_has_bounded_memory(db)
+        a_long_chain_of_words_is_read_once(db)
+        only_citext_itself_takes_the_type_of_its_place(db)
         binary_copy_reads_the_rows_of_postgresql(db, judge)
         dumps_move_there_and_back(db, judge, nodes[0], url)
         a_backup_restores_types_and_constraints(db, judge)

@@ -62,6 +62,8 @@ INSERT INTO alike VALUES (1, 1, '(,)'), (2, 1, '(,)')
 -- point and timetz
 SELECT point(1, 2.5), ' ( 1e20 , -0 ) '::point, point '3,4' <-> '(0,0)', (point(1, 2))[1], (point(1, 2))[2], point(1, 2) + point(1, 1), point(1, 2) ~= point(1, 2.0000001), point(1, 2) <> point(1, 3)
 SELECT '(1,2,3)'::point
+SELECT point(1, 2) = point(1, 2)
+SELECT point(1, 2) IN (point(1, 2), point(1, 3))
 SELECT DISTINCT point(1, 2)
 SELECT point(k, 2) FROM spans GROUP BY 1
 SELECT point(k, 2) FROM spans ORDER BY 1
@@ -149,6 +151,30 @@ SELECT lowered(ROW(1, 1, 11, 'A', 1))
 CREATE FUNCTION drafted(n int) RETURNS SETOF orders LANGUAGE sql AS 'SELECT 1, 1, n, ''A'', 1'
 SELECT * FROM drafted(1)
 SELECT count(*) FROM drafted(-1)
+SELECT lowered(ROW(1, 1, 3, NULL, 1))
+SELECT lowered(ROW(1, 1, 3, c, 1)) FROM (VALUES ('A'), (NULL)) AS t (c)
+SELECT lowered(o) FROM (VALUES (1), (2)) AS t (k) LEFT JOIN orders o USING (k)
+CREATE FUNCTION begun() RETURNS orders LANGUAGE plpgsql AS 'DECLARE o orders; BEGIN o.b := 3; o.k := lowered(o); RETURN o; END'
+SELECT * FROM begun()
+CREATE FUNCTION unmarked() RETURNS orders LANGUAGE sql AS 'SELECT 1, 1, 1, NULL, 1'
+SELECT * FROM unmarked()
+CREATE FUNCTION missed() RETURNS SETOF orders LANGUAGE sql AS 'SELECT o.* FROM (SELECT 1) t LEFT JOIN orders o ON false'
+SELECT * FROM missed()
+SELECT (ROW(1, 1, 10, 'A', 1)::orders).k
+SELECT (ROW(k, 1, 9, 'A', 1)::orders).k FROM orders
+SELECT ('(1,1,10,A,1)'::orders).k
+SELECT (json_populate_record(NULL::orders, '{"k": 1, "b": 10, "c": "A"}')).k
+SELECT (json_populate_recordset(NULL::orders, '[{"k": 1, "c": "A"}]')).*
+CREATE TYPE label AS (k int, s varchar(2))
+SELECT k FROM json_populate_record(NULL::label, '{"k": 1, "s": "abc"}')
+CREATE VIEW listed AS SELECT o.b AS few, o.b + 1 AS more, o.k::amount AS made, p.c FROM orders o LEFT JOIN orders p ON false
+DO 'DECLARE b listed.few%TYPE := 10; BEGIN END'
+DO 'DECLARE b listed.made%TYPE := -1; BEGIN END'
+DO 'DECLARE r listed%ROWTYPE; BEGIN SELECT * INTO r FROM listed; r.few := 9; r.more := 10; END'
+DO 'DECLARE r listed%ROWTYPE; BEGIN r.few := 10; END'
+CREATE VIEW grouped AS SELECT few, count(*) FROM listed GROUP BY 1 UNION ALL SELECT b, 1 FROM orders
+DO 'DECLARE b grouped.few%TYPE := 10; BEGIN END'
+DROP VIEW grouped, listed
 
 -- Types of another schema
 CREATE SCHEMA kinds

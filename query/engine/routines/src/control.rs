@@ -192,7 +192,10 @@ impl Frame<'_> {
         }
         let query = Fragment::dotted(table).clause("SELECT * FROM {0} LIMIT 0").statement()?;
         let outcome = self.run_statement(&query, &Variables::default(), 0).await?;
-        Ok(outcome.rows.map(|rows| fields_of(&rows, 0)).unwrap_or_default())
+        let mut fields = outcome.rows.map(|rows| fields_of(&rows, 0)).unwrap_or_default();
+        let domains = self.session.domains_of(&query).await?;
+        fields.iter_mut().zip(domains).for_each(|((_, value), domain)| value.domain = domain);
+        Ok(fields)
     }
 
     fn steps<'f>(&'f mut self, steps: &'f [Step]) -> BoxFuture<'f, Result<Flow>> {

@@ -514,6 +514,17 @@ impl<'a> Frame<'a> {
                 format!("the function returns {} columns, not {}", self.columns.len(), row.len());
             return Err(Error::new(sqlstate::DATATYPE_MISMATCH, message));
         }
+        // An outer join gives a row of NULLs, and the unset field of a variable has its domain.
+        if row.iter().any(|(_, value)| !value.is_null()) {
+            for ((_, value), place) in row.iter().zip(&self.result_domains) {
+                if let Some(place) = place
+                    && value.is_null()
+                    && value.domain.is_none()
+                {
+                    self.assigned(value.clone(), place).await?;
+                }
+            }
+        }
         self.apply_domains(&mut row, &self.result_domains).await?;
         let mut texts = Vec::with_capacity(row.len());
         for ((_, value), ty) in row.into_iter().zip(&self.columns) {

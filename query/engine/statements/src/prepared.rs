@@ -46,7 +46,10 @@ async fn describe(
 ) -> Result<Prepared> {
     crate::text_parameters::cast_compared(session, &mut statement, types);
     // A `citext` gets the type of its place, because as a text it would make the case count.
-    let is_citext = |ty: &ast::DataType| ty.to_string().to_lowercase().ends_with("citext");
+    let is_citext = |ty: &ast::DataType| {
+        let ast::DataType::Custom(name, _) = ty else { return false };
+        sql::ast::parts(name).is_ok_and(|path| path.last().is_some_and(|own| own == "citext"))
+    };
     let declared = types.iter().map(|ty| (!is_citext(ty)).then(|| arrow_type(ty)).transpose());
     let declared = declared.collect::<Result<Vec<_>>>()?;
     let prepared = prepare::prepare_statement(session, statement, &declared).await?;

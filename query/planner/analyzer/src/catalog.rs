@@ -125,6 +125,8 @@ pub struct Callable {
     pub columns: Vec<(String, String)>,
     /// The same for each type of its inputs that is the row of a table.
     pub row_types: HashMap<String, Vec<(String, String)>>,
+    /// The definitions of the columns of those tables.
+    pub row_columns: HashMap<String, Vec<model::ordinary::OrdinaryColumn>>,
     /// Takes a value that is NULL for rows which do not reach it, then the inputs. In FROM it returns an
     /// array of rows of strings, elsewhere a string.
     pub function: Arc<datafusion::logical_expr::ScalarUDF>,

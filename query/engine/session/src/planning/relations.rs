@@ -175,13 +175,21 @@ impl<'a> Relations<'a> {
     }
 
     fn callable(&self, database: DatabaseId, routine: Routine, is_in_from: bool) -> Callable {
-        let callee = Callee::of(&self.session.catalog(), database, &routine);
+        let catalog = self.session.catalog();
+        let callee = Callee::of(&catalog, database, &routine);
+        let row_columns = callee.row_types.keys().filter_map(|name| {
+            Some((
+                name.clone(),
+                catalog::routines::table_columns(&catalog, database, name)?.to_vec(),
+            ))
+        });
         let columns = callee.columns.clone();
         Callable {
             routine,
             qualified: callee.routine.clone(),
             database,
             columns,
+            row_columns: row_columns.collect(),
             row_types: callee.row_types.clone(),
             function: self.session.routines.calls.function(callee, is_in_from),
         }

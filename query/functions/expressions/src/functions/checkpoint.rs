@@ -2,6 +2,7 @@
 //!
 //! DataFusion derives the type and the name of each level from all levels below it, and one step of planning does so for
 //! every level. That takes a minute for some thousand operators. A checkpoint has a short name, and fails once it is late.
+//! No rule looks into it, so it also keeps the checks of a record's unread fields.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -23,6 +24,14 @@ pub fn around(value: Expr) -> Expr {
     let name = format!("checkpoint_{:x}", hasher.finish());
     let signature = Signature::any(1, Volatility::Immutable);
     ScalarUDF::from(Checkpoint { name, signature }).call(vec![value])
+}
+
+/// Undoes [`around`].
+pub fn within(value: &Expr) -> &Expr {
+    match value {
+        Expr::ScalarFunction(call) if call.func.inner().is::<Checkpoint>() => &call.args[0],
+        other => other,
+    }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]

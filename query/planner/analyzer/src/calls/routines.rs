@@ -270,9 +270,12 @@ impl Analyzer<'_> {
             arguments.push(match chosen.row_types.get(&input.type_name) {
                 Some(columns) if value.ty.is_unknown() && !value.is_null() => {
                     let record = self.cast(value, &read_type(&input.type_name)?)?;
-                    self.as_row_of(record, columns)?.expr
+                    self.as_row_of(record, columns, &[])?.expr
                 }
-                Some(columns) => self.as_row_of(value, columns)?.expr,
+                Some(columns) => {
+                    let declared = chosen.row_columns.get(&input.type_name);
+                    self.as_row_of(value, columns, declared.map_or(&[], Vec::as_slice))?.expr
+                }
                 None if self.user_type_named(&read_type(&input.type_name)?).is_some() => {
                     self.assigned(value, &read_type(&input.type_name)?)?.expr
                 }
@@ -297,13 +300,23 @@ impl Analyzer<'_> {
     }
 
     /// Gives the fields of a record the types of a table's columns.
-    fn as_row_of(&mut self, record: Typed, columns: &[(String, String)]) -> Result<Typed> {
+    fn as_row_of(
+        &mut self,
+        record: Typed,
+        columns: &[(String, String)],
+        declared: &[model::ordinary::OrdinaryColumn],
+    ) -> Result<Typed> {
         if record.is_null() {
             return Typed::null_of(self.usual(pg::TEXT));
         }
         let mut fields = Vec::new();
-        for ((_, field), (name, ty)) in self.named_fields(&record)?.into_iter().zip(columns) {
-            fields.push((name.clone(), self.assigned(field, &read_type(ty)?)?));
+        for ((given, field), (name, ty)) in self.named_fields(&record)?.into_iter().zip(columns) {
+            // The callee checks all but NULLs. Those of a table's own row may stay, and so may the
+            // unset fields of a variable, which are typed constants here.
+            let is_new = given != *name && (field.ty.is_unknown() || field.expr.any_column_refs());
+            let column = declared.get(fields.len()).filter(|_| is_new);
+            let value = self.assigned(field, &read_type(ty)?)?;
+            fields.push((name.clone(), self.within_column(value, column)?));
         }
         Ok(only_if(record.expr.is_not_null(), self.record(fields)?))
     }

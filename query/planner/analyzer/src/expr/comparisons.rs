@@ -208,7 +208,9 @@ impl Analyzer<'_> {
     fn compared_values(&mut self, values: Vec<Typed>, is_equality: bool) -> Result<Vec<Typed>> {
         let values = self.with_addresses(values)?;
         let values = self.with_extension_type(values)?;
-        if !is_equality {
+        if is_equality {
+            check_equality(values.iter().map(|value| &value.ty))?;
+        } else {
             check_order(&values)?;
         }
         if !is_equality && values.iter().all(|value| value.ty.is_ip()) {

@@ -80,7 +80,7 @@ impl Analyzer<'_> {
     }
 
     /// Checks a value against the domain of its column, if there is one.
-    pub(super) fn within_column(
+    pub(crate) fn within_column(
         &mut self,
         value: Typed,
         column: Option<&OrdinaryColumn>,
@@ -126,6 +126,6 @@ fn has_modifier(column: &OrdinaryColumn) -> bool {
             && !column.is_lenient)
 }
 
-fn is_restricted(column: &OrdinaryColumn) -> bool {
+pub(crate) fn is_restricted(column: &OrdinaryColumn) -> bool {
     has_modifier(column) || column.user_types().any(|own| own.body.is_some())
 }

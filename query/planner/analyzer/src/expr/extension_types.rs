@@ -17,7 +17,7 @@ fn is_of_extension(ty: &SqlType) -> bool {
     ty.extension_type().is_some() && !ty.is_array() && ty.base != pg::CITEXT
 }
 
-/// Refuses to group, sort or tell apart the values of a type that has no equality.
+/// Refuses to compare, group, sort or tell apart the values of a type that has no equality.
 pub(crate) fn check_equality<'t>(types: impl IntoIterator<Item = &'t SqlType>) -> Result<()> {
     let Some(ty) = types.into_iter().find(|ty| ty.base == pg::POINT) else { return Ok(()) };
     let message = format!("could not identify an equality operator for type {}", ty.name());

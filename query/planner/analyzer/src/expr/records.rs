@@ -2,8 +2,8 @@
 
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::logical_expr::{Case, Expr};
-use expressions::functions::json;
 use expressions::functions::record_input::RECORD_FIELDS;
+use expressions::functions::{checkpoint, json};
 use model::ordinary::OrdinaryColumn;
 use typing::{Reach, SqlType};
 use values::error::{Error, Result};
@@ -115,9 +115,8 @@ impl Analyzer<'_> {
             let value = self.as_field(field, &ty, column)?;
             fields.push((name, self.within_column(value, column)?));
         }
-        let converted = self.record(fields)?.with_type(to.clone());
-        let is_written =
-            matches!(&record.expr, Expr::ScalarFunction(call) if call.name() == "named_struct");
+        let converted = self.checked_record(fields, to, columns)?;
+        let is_written = matches!(checkpoint::within(&record.expr), Expr::ScalarFunction(call) if call.name() == "named_struct");
         Ok(if is_written { converted } else { only_if(record.expr.is_not_null(), converted) })
     }
 
@@ -138,7 +137,21 @@ impl Analyzer<'_> {
                 self.field_input(self.implementation("array_element", place)?, &ty, column)?;
             fields.push((name, self.within_column(value, column)?));
         }
-        Ok(only_if(texts.expr.is_not_null(), self.record(fields)?.with_type(to.clone())))
+        Ok(only_if(texts.expr.is_not_null(), self.checked_record(fields, to, columns)?))
+    }
+
+    /// Makes a record whose fields are all computed, and so checked, even if only one is read.
+    fn checked_record(
+        &mut self,
+        fields: Vec<(String, Typed)>,
+        ty: &SqlType,
+        columns: &[OrdinaryColumn],
+    ) -> Result<Typed> {
+        let mut record = self.record(fields)?.with_type(ty.clone());
+        if !columns.is_empty() {
+            record.expr = checkpoint::around(record.expr);
+        }
+        Ok(record)
     }
 
     /// Returns records as a column of an answer. Those of `ROW(…)` have the type `record`, which drivers take apart, so
@@ -239,7 +252,7 @@ impl Analyzer<'_> {
         [base, document]: [&Typed; 2],
     ) -> Result<Typed> {
         let fields = self.populated_fields(name, &[base.clone(), document.clone()])?;
-        let record = self.record(fields)?.with_type(base.ty.clone());
+        let record = self.checked_record(fields, &base.ty, &self.declared_fields(&base.ty))?;
         let is_given = base.expr.clone().is_not_null().or(document.expr.clone().is_not_null());
         Ok(if name.ends_with("set") || document.text().is_some() {
             record

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, Operator};
 use datafusion::sql::sqlparser::ast;
+use expressions::functions::checkpoint;
 use expressions::rules::text_casts::record_texts;
 use model::sqlstate::{PROGRAM_LIMIT_EXCEEDED, UNDEFINED_COLUMN, WRONG_OBJECT_TYPE};
 use sql::ast::{ROW_NUMBER, call};
@@ -209,7 +210,7 @@ impl Analyzer<'_> {
             ));
         };
         // The columns of a whole row may have the same name.
-        if let Expr::ScalarFunction(call) = &record.expr
+        if let Expr::ScalarFunction(call) = checkpoint::within(&record.expr)
             && call.name() == "named_struct"
         {
             let pairs = fields.into_iter().zip(call.args.iter().skip(1).step_by(2));

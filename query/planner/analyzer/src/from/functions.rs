@@ -367,9 +367,9 @@ impl Analyzer<'_> {
             arguments.first().map(|base| self.declared_fields(&base.ty)).unwrap_or_default();
         let columns = self.document_columns(called, arguments, alias)?;
         let mut rows = self.without_table(columns)?;
-        // A filter that keeps all rows makes a domain check a column that nothing else reads.
+        // A filter that keeps all rows checks a column that nothing else reads.
         for (value, column) in rows.values().into_iter().zip(&*declared) {
-            if column.domain.is_some() {
+            if crate::expr::declared_fields::is_restricted(column) {
                 let holds = self.expand("num_nulls($1) < 2", vec![value])?.expr;
                 rows.plan = LogicalPlanBuilder::from(rows.plan).filter(holds)?.build()?;
             }
