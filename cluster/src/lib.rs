@@ -106,7 +106,7 @@ pub use tskv::wal::WalTotals;
 pub use tskv::{
     Comparison, Ends, ExactCounts, FieldStatistics, Fill, Lookup, Number, Probes, RecordedChange,
     RowGroupStatistics, ScanColumn, ScanRequest, Seek, SeriesFilter, StatePart, StateRequest,
-    TagTest, TopTimes, ValueHash, ValueTest, VnodeScan, join_ranges,
+    TagTest, TopTimes, Turn, ValueHash, ValueTest, VnodeScan, join_ranges,
 };
 pub use write::Consistency;
 use write::hand_off::HandOff;

@@ -113,6 +113,7 @@ pub use reader::ScanCounts;
 pub use reader::exact::ExactCounts;
 pub use reader::known::{FieldStatistics, NumberStatistics, RowGroupStatistics};
 pub use reader::top_times::TopTimes;
+pub use reader::turns::Turn;
 pub use reclaim::series::UnusedSeries;
 pub use records;
 pub use rows::RowSnapshot;

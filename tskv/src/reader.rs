@@ -14,6 +14,7 @@ mod short_series;
 pub(crate) mod states;
 mod tag_blocks;
 pub(crate) mod top_times;
+pub(crate) mod turns;
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use self::expected::Estimate;
 use self::recent_groups::RecentGroups;
+use self::turns::Turn;
 use crate::decoded::{DecodedCache, GroupPart};
 use crate::error::Result;
 use crate::fill::{filled, fills, masks_of};
@@ -133,6 +135,7 @@ pub(crate) struct RowReader {
     next_series: usize,
     end_series: usize,
     unit_rows: usize,
+    turn: Turn,
     /// Whether several rows of a series may have one time.
     keyless: bool,
     /// Whether the rows of short series may come in any order.
@@ -232,6 +235,7 @@ impl RowReader {
             next_series: 0,
             end_series: series.len(),
             unit_rows: UNIT_ROWS,
+            turn: Turn::ALONE,
             keyless,
             series: Arc::new(series),
             rank,
@@ -321,7 +325,9 @@ impl RowReader {
     pub(crate) fn next_run(&mut self) -> Result<Option<Run>> {
         while self.ready.is_empty() {
             let Some(unit) = self.next_unit() else { return Ok(None) };
-            self.ready = self.read(unit)?.into();
+            if self.turn.takes_next() {
+                self.ready = self.read(unit)?.into();
+            }
         }
         Ok(self.ready.pop_front())
     }
@@ -462,6 +468,14 @@ impl RowReader {
         for (file, number) in groups {
             let group = &self.files[file].file.groups()[number];
             if are_tested && self.tests.iter().any(|test| group.fails(test)) {
+                continue;
+            }
+            if is_chained
+                && !has_tests
+                && let Some(run) = self.alike_rows((file, number), &unit)
+            {
+                self.recent_groups.groups += usize::from(run.rows() > 0);
+                found.extend(Found::for_chain(run));
                 continue;
             }
             if let Some(packed) = self.packed_rows((file, number), (&ids, unit.times), are_tested) {

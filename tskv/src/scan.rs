@@ -23,6 +23,7 @@ use crate::reader::known::RowGroupStatistics;
 use crate::reader::seek::OpenSeek;
 use crate::reader::states::{StateQuery, StateReader, rows_in_states};
 use crate::reader::top_times::{TopTimes, TopTimesFilter};
+use crate::reader::turns::Turn;
 use crate::reader::{RowReader, RowRequest, ScanCounts};
 use crate::seek::{Ends, Seek};
 use crate::snapshot::Snapshot;
@@ -269,6 +270,15 @@ impl VnodeScan {
             scan
         };
         (0..parts).map(part).collect()
+    }
+
+    /// Returns a copy of a scan that has not begun, which yields a subsequence of its rows. All turns
+    /// together yield each row once, unless they are restricted further. `None` for seeks and states.
+    pub fn in_turn(&self, turn: Turn) -> Option<Self> {
+        let has_all_rows = self.states.is_none() && self.seek.is_none() && self.top_times.is_none();
+        let mut scan = has_all_rows.then(|| self.clone())?;
+        scan.reader.take_turn(turn);
+        Some(scan)
     }
 
     /// Returns whether rows come by tag values, then time.

@@ -77,6 +77,9 @@ mod portable {
         rows: &[Range<usize>],
         value: impl Fn(i64) -> V + Copy,
     ) -> Vec<V> {
+        if rows.iter().all(|rows| rows.len() == 1) {
+            return rows.iter().map(move |rows| value(all[rows.start].into())).collect();
+        }
         let mut values = Vec::with_capacity(rows.iter().map(Range::len).sum());
         for rows in rows {
             values.extend(all[rows.clone()].iter().map(move |number| value((*number).into())));

@@ -177,11 +177,14 @@ fn find_together(parts: &[Part], together: &mut Vec<Piece>) {
 fn shared(runs: &[&Run], pieces: &[Piece], wanted: &[(ColumnId, ValueType)]) -> Run {
     let (first, last) = (pieces[0], pieces[pieces.len() - 1]);
     let rows = runs[first.run].slice(first.start, last.end);
+    let columns = wanted.iter().map(|column| rows.column_or_nulls(*column)).collect();
+    if pieces.iter().all(|piece| runs[piece.run].series[piece.start] == piece.series) {
+        return Run { columns, ..rows };
+    }
     let mut series = Vec::with_capacity(rows.rows());
     for piece in pieces {
         series.resize(series.len() + piece.rows(), piece.series);
     }
-    let columns = wanted.iter().map(|column| rows.column_or_nulls(*column)).collect();
     Run { series: series.into(), times: rows.times, columns, keyless: rows.keyless }
 }
 

@@ -103,6 +103,9 @@ impl FreshSeries {
     /// Returns the series of a table that a filter keeps, in order of id.
     pub(super) fn matching(&self, table: TableId, filter: &SeriesFilter) -> Vec<u32> {
         let Some(series) = self.tables.get(&table) else { return Vec::new() };
+        if filter.is_empty() {
+            return series.ids.clone();
+        }
         let (candidates, sieve) = (series.candidates(filter), filter.sieve());
         let key = |id: &u32| &self.keys[(*id - self.first) as usize];
         candidates.iter().copied().filter(|id| sieve.keeps(key(id))).collect()

@@ -11,7 +11,7 @@ use model::{ColumnId, TimeRange, ValueType};
 use runs::{PackedColumn, PackedKeys, Run, SeriesRows, ValueTest};
 
 use super::lookups::Sought;
-use super::{FileSource, Found, RowReader};
+use super::{FileSource, Found, RowReader, Unit};
 use crate::decoded::GroupPart;
 use crate::tsm::{TsmFile, VECTOR_ROWS};
 
@@ -43,20 +43,36 @@ impl RowReader {
         (ids, times): (&[u32], TimeRange),
         are_tested: bool,
     ) -> Option<Vec<Found>> {
+        let packed = self.packed((file, group))?;
+        let mut places = packed.keys.places(ids, times);
+        places.iter_mut().for_each(|(series, ..)| *series = self.rank(*series));
+        if are_tested {
+            places = packed.passing(places)?;
+        }
+        let parts = packed.parts(&places, &self.fields)?;
+        let keyless = packed.file.groups()[group].keyless;
+        Some(parts.iter().map(|part| part.unpack(&packed.keys, keyless)).collect())
+    }
+
+    /// Returns the rows that a row group has of a unit whose series ascend, without finding the place of
+    /// each series; `None` unless most series have the same times, and all fields are in the cache.
+    pub(super) fn alike_rows(&self, (file, group): (usize, usize), unit: &Unit) -> Option<Run> {
+        let packed = self.packed((file, group))?;
+        let ids = &self.series[unit.ranks.0..unit.ranks.1];
+        let whole = packed.part((None, false), &[], &self.fields)?;
+        let (keys, rows) = packed.keys.unpack_alike(ids, unit.ranks.0 as u32, unit.times)?;
+        let columns = whole.columns.iter().map(|(column, _)| column.unpack(&rows)).collect();
+        Some(Run { columns, keyless: packed.file.groups()[group].keyless, ..keys })
+    }
+
+    fn packed(&self, (file, group): (usize, usize)) -> Option<Packed<'_>> {
         let FileSource { file, masks, .. } = &self.files[file];
         let bounds = &file.groups()[group];
         if masks.iter().any(|one| one.touches(bounds.series, &bounds.times)) {
             return None;
         }
         let keys = self.recent_groups.packed_keys(file, group)?;
-        let mut places = keys.places(ids, times);
-        places.iter_mut().for_each(|(series, ..)| *series = self.rank(*series));
-        let packed = Packed { reader: self, file, group, keys };
-        if are_tested {
-            places = packed.passing(places)?;
-        }
-        let parts = packed.parts(&places, &self.fields)?;
-        Some(parts.iter().map(|part| part.unpack(&packed.keys, bounds.keyless)).collect())
+        Some(Packed { reader: self, file, group, keys })
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Invariant: sources are chained only if no row of one can replace a row of another.
 
+use std::sync::Arc;
+
 use model::TimeRange;
 use runs::{Place, Run, chain};
 
@@ -10,6 +12,13 @@ use super::{Found, RowReader};
 
 /// A unit with this many series has short ones.
 const SERIES_MIN: usize = 256;
+
+impl Found {
+    /// Takes a run of ranks as one place, which suffices for a chain; `None` if it has no rows.
+    pub(super) fn for_chain(run: Run) -> Option<Self> {
+        Some(Self { places: vec![(*run.series.first()?, 0, run.rows())], run: Arc::new(run) })
+    }
+}
 
 impl RowReader {
     /// Lets the rows of short series come in any order. Runs are then no longer sorted.

@@ -1,6 +1,9 @@
 //! The series and times of a row group in packed form: evenly spaced times are a start and a step.
 //! Irregular times stay as they are, beside the number of rows of each series.
 
+use std::iter::repeat_n;
+use std::ops::Range;
+
 use arrow::buffer::ScalarBuffer;
 use model::TimeRange;
 
@@ -9,6 +12,8 @@ use crate::run::{Run, position_of};
 
 /// Spans save memory if they have more rows than this on average.
 const SPAN_ROWS_MIN: usize = 4;
+/// Spans are unpacked together if on average this many neighbours have the same times.
+const ALIKE_SPANS_MIN: usize = 8;
 
 /// Rows of one series that lie together: (series, start, end).
 pub type SeriesRows = (u32, usize, usize);
@@ -36,6 +41,12 @@ struct Span {
 impl Span {
     fn time(&self, row: usize) -> i64 {
         self.first.wrapping_add(self.step.wrapping_mul(row as i64))
+    }
+
+    /// Returns whether another span has the same times, and the series after this one's.
+    fn is_repeated_by(&self, next: &Self) -> bool {
+        (self.series.wrapping_add(1), self.rows, self.first, self.step)
+            == (next.series, next.rows, next.first, next.step)
     }
 
     /// Returns how many rows there are before the first whose time fails a test.
@@ -124,6 +135,51 @@ impl PackedKeys {
         places
     }
 
+    /// Returns the keys of the rows that [`Self::places`] finds, and where these lie. The series are
+    /// numbered by their places among `ids`, from `first_number` on. Neighbours with the same times
+    /// are handled at once; `None` if too few are alike for that to pay.
+    pub fn unpack_alike(
+        &self,
+        ids: &[u32],
+        first_number: u32,
+        within: TimeRange,
+    ) -> Option<(Run, Vec<Range<usize>>)> {
+        if self.times.is_some() {
+            return None;
+        }
+        let (mut series, mut times, mut rows) = (Vec::new(), Vec::new(), Vec::new());
+        let mut blocks = self.spans.chunk_by(Span::is_repeated_by);
+        let mut end = 0;
+        for block in blocks.by_ref().take(self.spans.len() / ALIKE_SPANS_MIN) {
+            let (span, stride, start) = (&block[0], block[0].rows as usize, end);
+            end += block.len() * stride;
+            let from = span.rows_while(None, |time| time < within.min);
+            let width = span.rows_while(None, |time| time <= within.max).saturating_sub(from);
+            let skipped = ids.partition_point(|id| *id < span.series);
+            let asked = &ids[skipped..ids.len().min(skipped + block.len())];
+            let asked = &asked[..asked.partition_point(|id| id - span.series < block.len() as u32)];
+            if width == 0 || asked.is_empty() {
+                continue;
+            }
+            let first = first_number + skipped as u32;
+            repeat_each(first..first + asked.len() as u32, width, &mut series);
+            let of_one = (from..from + width).map(|row| span.time(row));
+            repeat_all(of_one, asked.len(), &mut times);
+            let first_row = |id: &u32| start + (id - span.series) as usize * stride + from;
+            let all = first_row(&asked[0])..first_row(&asked[asked.len() - 1]) + width;
+            if all.len() == asked.len() * width {
+                match rows.last_mut() {
+                    Some(Range { end, .. }) if *end == all.start => *end = all.end,
+                    _ => rows.push(all),
+                }
+            } else {
+                rows.extend(asked.iter().map(first_row).map(|row| row..row + width));
+            }
+        }
+        let keys = Run { series: series.into(), times: times.into(), ..Run::default() };
+        blocks.next().is_none().then_some((keys, rows))
+    }
+
     /// Returns a run without columns.
     pub fn unpack(&self, keyless: bool) -> Run {
         let mut start = 0;
@@ -137,6 +193,16 @@ impl PackedKeys {
     /// Returns the keys of some rows, which ascend, under the numbers of series that their places have.
     pub fn unpack_places(&self, places: &[SeriesRows], keyless: bool) -> Run {
         let rows = places.iter().map(|(_, start, end)| end - start).sum();
+        if let (Some(all), [(number, ..)]) = (&self.times, places)
+            && rows == all.len()
+        {
+            return Run {
+                series: vec![*number; rows].into(),
+                times: all.clone(),
+                columns: Vec::new(),
+                keyless,
+            };
+        }
         let (mut series, mut times) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
         let (mut at, mut span_start) = (0, 0);
         for &(number, mut start, end) in places {
@@ -169,5 +235,59 @@ impl PackedKeys {
         size_of_val(self.spans.as_slice())
             + self.times.as_deref().map_or(0, size_of_val)
             + ENTRY_BYTES
+    }
+}
+
+/// Appends each number `count` times.
+fn repeat_each(numbers: Range<u32>, count: usize, all: &mut Vec<u32>) {
+    if count == 1 {
+        return all.extend(numbers);
+    }
+    all.reserve(numbers.len() * count);
+    numbers.for_each(|number| all.extend(repeat_n(number, count)));
+}
+
+/// Appends all times `count` times, at least once.
+fn repeat_all(times: impl ExactSizeIterator<Item = i64>, count: usize, all: &mut Vec<i64>) {
+    let (start, end) = (all.len(), all.len() + times.len() * count);
+    all.reserve(end - start);
+    all.extend(times);
+    while all.len() < end {
+        all.extend_from_within(start..all.len().min(start + end - all.len()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
+
+    use super::*;
+
+    #[test]
+    fn series_with_the_same_times_unpack_together_as_they_do_one_by_one() {
+        let (mut random, mut alike_count) = (StdRng::seed_from_u64(1), 0);
+        for round in 0..300 {
+            let gap_share = [0.0, 0.003, 0.05][round % 3];
+            let all = (5..90).filter(|id| *id != round as u32);
+            let all = all.flat_map(|id| (0..12).map(move |hour| (id, hour * 10)));
+            let (series, times): (Vec<u32>, Vec<i64>) =
+                all.filter(|_| !random.random_bool(gap_share)).unzip();
+            let run = Run { series: series.into(), times: times.into(), ..Run::default() };
+            let keys = PackedKeys::new(&run).unwrap();
+            let ids = random.random_range(0..20_u32)..random.random_range(70..99);
+            let ids: Vec<u32> = ids.filter(|_| round % 2 == 0 || random.random_bool(0.7)).collect();
+            let min = random.random_range(-60..120);
+            let within = TimeRange { min, max: min + [-20, 0, 9, 35, 200][round % 5] };
+            let Some((found, rows)) = keys.unpack_alike(&ids, 7, within) else { continue };
+            alike_count += 1;
+            let mut places = keys.places(&ids, within);
+            places.iter_mut().for_each(|(id, ..)| *id = 7 + position_of(&ids, *id).unwrap() as u32);
+            let expected = keys.unpack_places(&places, false);
+            assert_eq!((found.series, found.times), (expected.series, expected.times), "{round}");
+            let expected = places.iter().flat_map(|(_, start, end)| *start..*end);
+            assert!(rows.into_iter().flatten().eq(expected), "{round}");
+        }
+        assert!((101..300).contains(&alike_count), "{alike_count}");
     }
 }
