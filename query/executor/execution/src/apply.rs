@@ -53,9 +53,6 @@ use crate::plan_nodes::{each_once, only, places_of};
 pub use exec::plan;
 pub use inner::TakesParameters;
 
-/// Begins the names of the last columns of an input, if they only feed parameters. The node does not pass them on.
-const ARGUMENT_PREFIX: &str = "?argument?";
-
 /// Adds to each row of `input` what `inner` returns for the values of that row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Apply {
@@ -80,7 +77,8 @@ pub enum Output {
     /// All its values as an array, in a column of this name.
     Array(String),
     /// Rows beside the outer row. `keeps_all` outer rows: one with NULLs where there is none.
-    Rows { keeps_all: bool },
+    /// The input's last `argument_count` columns only feed parameters, and are not passed on.
+    Rows { keeps_all: bool, argument_count: usize },
 }
 
 impl PartialOrd for Apply {
@@ -112,11 +110,11 @@ impl Apply {
         let schema = match &output {
             Output::Value(name) => column(name, false)?,
             Output::Array(name) => column(name, true)?,
-            Output::Rows { keeps_all } => {
+            Output::Rows { keeps_all, argument_count } => {
                 let join_type = if *keeps_all { JoinType::Left } else { JoinType::Inner };
-                let passed = input.schema().iter().take(passed_count(&input, &outer));
+                let passed = input.schema().iter().take(passed_count(&input, &output));
                 let passed = passed.map(|(table, field)| (table.cloned(), Arc::clone(field)));
-                let left = match passed_count(&input, &outer) < input.schema().fields().len() {
+                let left = match *argument_count > 0 {
                     true => &DFSchema::new_with_metadata(
                         passed.collect(),
                         input.schema().metadata().clone(),
@@ -138,16 +136,14 @@ impl Apply {
     }
 
     fn width(&self) -> usize {
-        passed_count(&self.input, &self.outer)
+        passed_count(&self.input, &self.output)
     }
 }
 
 /// Returns how many columns of its input a node passes on.
-fn passed_count(input: &LogicalPlan, outer: &[Expr]) -> usize {
-    let columns = outer.iter().filter_map(Expr::try_as_col);
-    let arguments =
-        columns.filter(|one| one.relation.is_none() && one.name.starts_with(ARGUMENT_PREFIX));
-    input.schema().fields().len() - arguments.count()
+fn passed_count(input: &LogicalPlan, output: &Output) -> usize {
+    let all = input.schema().fields().len();
+    if let Output::Rows { argument_count, .. } = output { all - argument_count } else { all }
 }
 
 impl UserDefinedLogicalNodeCore for Apply {
@@ -204,8 +200,8 @@ impl fmt::Display for Output {
         f.write_str(match self {
             Self::Value(_) => "value",
             Self::Array(_) => "array",
-            Self::Rows { keeps_all: false } => "rows",
-            Self::Rows { keeps_all: true } => "rows or NULLs",
+            Self::Rows { keeps_all: false, .. } => "rows",
+            Self::Rows { keeps_all: true, .. } => "rows or NULLs",
         })
     }
 }

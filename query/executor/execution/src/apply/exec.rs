@@ -294,7 +294,7 @@ impl Runs {
             }
             let made = match self.node.output {
                 Output::Value(_) | Output::Array(_) => self.column(rows).await?,
-                Output::Rows { keeps_all } => self.rows_of(rows, keeps_all).await?,
+                Output::Rows { keeps_all, .. } => self.rows_of(rows, keeps_all).await?,
             };
             if made.num_rows() > 0 {
                 return Ok(Some(made));

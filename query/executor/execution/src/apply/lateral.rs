@@ -18,7 +18,7 @@ use crate::apply::lower::lower_expressions;
 use crate::apply::newest::{NewestRows, newest_rows};
 use crate::apply::parameters::Parameters;
 use crate::apply::sets::has_sets;
-use crate::apply::{ARGUMENT_PREFIX, Apply, Output, is_volatile, newest, on};
+use crate::apply::{Apply, Output, is_volatile, newest, on};
 
 /// Lowers a join whose right side reads columns of the left one, and subqueries in the condition of a join.
 pub(super) fn lower(join: Join) -> Result<Transformed<LogicalPlan>> {
@@ -62,10 +62,12 @@ pub(super) fn lower(join: Join) -> Result<Transformed<LogicalPlan>> {
     let inner = parameters.bind(inner)?;
     let mut outer = parameters.outer;
     let mut input = Arc::unwrap_or_clone(join.left);
+    let width = input.schema().fields().len();
     if has_sets(&inner) {
         input = with_arguments(input, &mut outer)?;
     }
-    let apply = Apply::try_new(input, Arc::new(inner), outer, Output::Rows { keeps_all })?;
+    let output = Output::Rows { keeps_all, argument_count: input.schema().fields().len() - width };
+    let apply = Apply::try_new(input, Arc::new(inner), outer, output)?;
     let applied = LogicalPlan::Extension(Extension { node: Arc::new(apply) });
     let Some(condition) = condition else { return Ok(Transformed::yes(applied)) };
     let filter = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(applied))?);
@@ -78,7 +80,7 @@ fn with_arguments(input: LogicalPlan, outer: &mut [Expr]) -> Result<LogicalPlan>
     let mut columns: Vec<Expr> = input.schema().columns().into_iter().map(Expr::Column).collect();
     for (at, value) in outer.iter_mut().enumerate() {
         if value.try_as_col().is_some() && !value.get_type(input.schema())?.is_primitive() {
-            let name = format!("{ARGUMENT_PREFIX}{at}");
+            let name = format!("?argument?{at}");
             columns.push(std::mem::replace(value, ident(&name)).alias(name));
         }
     }

@@ -155,7 +155,7 @@ fn by_rows(join: &Join, terms: Vec<Expr>) -> Result<LogicalPlan> {
     let condition = conjunction(terms).unwrap_or_else(|| lit(true));
     let mut parameters = Parameters::of(stays);
     let inner = parameters.bind(matching(optional.as_ref().clone(), condition, stays)?)?;
-    let output = Output::Rows { keeps_all: true };
+    let output = Output::Rows { keeps_all: true, argument_count: 0 };
     let apply = Apply::try_new(stays.as_ref().clone(), Arc::new(inner), parameters.outer, output)?;
     Ok(LogicalPlan::Extension(Extension { node: Arc::new(apply) }))
 }

@@ -102,7 +102,7 @@ impl SharedQueries {
             return Err(Error::unsupported(what).hint(hint).into());
         }
         let one_row = LogicalPlanBuilder::empty(true).build()?;
-        let output = Output::Rows { keeps_all: false };
+        let output = Output::Rows { keeps_all: false, argument_count: 0 };
         let apply = Apply::try_new(one_row, Arc::new(plan), Vec::new(), output)?;
         let node = Arc::new(Apply { shared: Some(readers.rows.clone()), ..apply });
         Ok(Transformed::yes(LogicalPlan::Extension(Extension { node })))
