@@ -7,18 +7,19 @@ mod records;
 pub(super) mod series;
 
 use std::borrow::Cow;
+use std::str::FromStr;
 use std::sync::Arc;
 
 use bytes::BytesMut;
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Float32Array, Int32Array, Int64Array,
-    ListArray, StringArray, StringBuilder, new_null_array,
+    ListArray, PrimitiveArray, StringArray, StringBuilder, new_null_array,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
 use datafusion::arrow::datatypes::{
-    DataType, Field, Float64Type, Int64Type, IntervalMonthDayNanoType, Time64NanosecondType,
-    TimeUnit, TimestampNanosecondType,
+    ArrowPrimitiveType, DataType, Field, Float64Type, Int16Type, Int32Type, Int64Type,
+    IntervalMonthDayNanoType, Time64NanosecondType, TimeUnit, TimestampNanosecondType,
 };
 use expressions::functions::text_input;
 use model::extension_type::ExtensionType;
@@ -283,10 +284,9 @@ fn read(texts: &StringArray, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
         ColumnType::Json => mapped(texts, |text| json::parse(text).map(|_| text.into())),
         ColumnType::Jsonb => mapped(texts, |text| json::canonical(text).map(Cow::from)),
         ColumnType::Bool => Ok(Arc::new(each::<_, BooleanArray>(texts, boolean)?)),
-        ColumnType::I16 | ColumnType::I32 | ColumnType::I64 => {
-            let numbers: Int64Array = each(texts, |text| integer(text, to))?;
-            Ok(cast(&numbers, &arrow_type(to))?)
-        }
+        ColumnType::I16 => read_integers::<Int16Type>(texts, to),
+        ColumnType::I32 => read_integers::<Int32Type>(texts, to),
+        ColumnType::I64 => read_integers::<Int64Type>(texts, to),
         ColumnType::FreeNumeric(digits) => free_numerics(&(Arc::new(texts.clone()) as _), *digits),
         ColumnType::Numeric(Some(_)) => decimals(texts, to, |_| Ok(())),
         // PostgreSQL would keep every digit.
@@ -356,6 +356,22 @@ fn within(number: i128, to: &ColumnType) -> Option<i64> {
         }
         _ => i64::try_from(number).ok(),
     }
+}
+
+fn read_integers<T>(texts: &StringArray, to: &ColumnType) -> Result<ArrayRef>
+where
+    T: ArrowPrimitiveType<Native: FromStr + TryFrom<i64>>,
+{
+    let mut numbers = Vec::with_capacity(texts.len());
+    for row in 0..texts.len() {
+        let text = texts.value(row);
+        numbers.push(match text.parse() {
+            Ok(number) => number,
+            Err(_) if texts.is_null(row) => T::default_value(),
+            Err(_) => integer(text, to)?.try_into().map_err(|_| out_of_range(to))?,
+        });
+    }
+    Ok(Arc::new(PrimitiveArray::<T>::new(numbers.into(), texts.nulls().cloned())))
 }
 
 fn integer(text: &str, to: &ColumnType) -> Result<i64> {

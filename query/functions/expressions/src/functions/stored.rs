@@ -11,8 +11,8 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, StringArray,
 use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{
-    DataType, Date32Type, Decimal128Type, Int64Type, TimeUnit, TimestampMicrosecondType,
-    TimestampNanosecondType,
+    DataType, Date32Type, Decimal128Type, Int16Type, Int32Type, Int64Type, TimeUnit,
+    TimestampMicrosecondType, TimestampNanosecondType,
 };
 use datafusion::common::Result;
 use datafusion::logical_expr::{
@@ -127,6 +127,15 @@ pub fn from_stored(stored: &ArrayRef, wanted: &DataType) -> Result<ArrayRef> {
             let scaled = numbers.unary::<_, Decimal128Type>(i128::from);
             Arc::new(scaled.with_precision_and_scale(*precision, *scale)?)
         }
+        (DataType::Int16, _, Some(numbers), _) if fit_in_bits(numbers.values(), i16::BITS) => {
+            Arc::new(numbers.unary::<_, Int16Type>(|number| number as i16))
+        }
+        (DataType::Int32, _, Some(numbers), _) if fit_in_bits(numbers.values(), i32::BITS) => {
+            Arc::new(numbers.unary::<_, Int32Type>(|number| number as i32))
+        }
+        (DataType::Date32, _, Some(numbers), _) if fit_in_bits(numbers.values(), i32::BITS) => {
+            Arc::new(numbers.unary::<_, Date32Type>(|number| number as i32))
+        }
         // The sum of stored numerics.
         (DataType::Decimal128(precision, scale), ..) if stored.data_type().is_decimal() => {
             let scaled = checked_cast(stored, &DataType::Decimal128(38, 0))?;
@@ -183,6 +192,12 @@ fn texts(values: &ArrayRef) -> Result<StringArray> {
         texts.append_option(is_valid.then(|| String::from_utf8_lossy(&text)));
     }
     Ok(texts.finish())
+}
+
+/// Checks the range of all numbers with vector instructions. Arrow's cast branches for each.
+fn fit_in_bits(numbers: &[i64], bits: u32) -> bool {
+    let half = 1_i64 << (bits - 1);
+    numbers.iter().fold(0, |all, number| all | number.wrapping_add(half)) >> bits == 0
 }
 
 fn without_last_zeros(digits: &str) -> &str {

@@ -1,8 +1,10 @@
 //! Texts that are cast to other types, read as PostgreSQL reads them: Arrow takes fewer forms of dates and intervals,
 //! makes infinity of numbers that are too large, and takes the letters of a `bytea` for its bytes.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use chrono::NaiveDate;
 use datafusion::arrow::array::{
     ArrayRef, ArrowPrimitiveType, AsArray, BinaryArray, PrimitiveArray, StringArray,
 };
@@ -15,6 +17,7 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use model::time::DAY_NS;
 use values::moment::{self, Moment};
 
 use crate::functions::scalar_if;
@@ -123,14 +126,22 @@ pub fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<Array
             let number = without_sign_of_nan(text).parse::<f64>().map(|number| (number, number));
             checked(text, number.ok(), "double precision")
         })?),
-        DataType::Date32 => Arc::new(each::<Date32Type>(texts, |text| {
-            parse_any_date(text, zone, now_ns).map_err(|fault| fault.error(text, "date"))
-        })?),
+        DataType::Date32 => {
+            Arc::new(each::<Date32Type>(texts, |text| match usual_wall_ns(text) {
+                Some(ns) => Ok(ns.div_euclid(DAY_NS) as i32),
+                None => {
+                    parse_any_date(text, zone, now_ns).map_err(|fault| fault.error(text, "date"))
+                }
+            })?)
+        }
         DataType::Time64(_) => Arc::new(each::<Time64NanosecondType>(texts, |text| {
             parse_time_of_day(text, zone, now_ns).map_err(|fault| fault.error(text, "time"))
         })?),
-        DataType::Timestamp(TimeUnit::Microsecond, _) => {
-            let parse = |text| Moment::parse(text, wanted, zone, now_ns);
+        DataType::Timestamp(TimeUnit::Microsecond, of) => {
+            let parse = |text| match of.is_none().then(|| usual_wall_ns(text)).flatten() {
+                Some(ns) => Ok(Moment::at(ns.div_euclid(DAY_NS), ns.rem_euclid(DAY_NS))),
+                None => Moment::parse(text, wanted, zone, now_ns),
+            };
             moment::collect(texts.iter().map(|text| text.map(parse).transpose()), wanted)?
         }
         DataType::Timestamp(_, Some(of)) => {
@@ -141,7 +152,8 @@ pub fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<Array
             Arc::new(times.with_timezone(Arc::clone(of)))
         }
         DataType::Timestamp(_, None) => Arc::new(each::<TimestampNanosecondType>(texts, |text| {
-            parse_wall(text, zone, now_ns).ok_or_else(|| no_time(text, zone, "timestamp"))
+            let found = usual_wall_ns(text).or_else(|| parse_wall(text, zone, now_ns));
+            found.ok_or_else(|| no_time(text, zone, "timestamp"))
         })?),
         DataType::Binary => {
             let bytes = texts.iter().map(|text| text.map(parse_bytes).transpose());
@@ -154,6 +166,25 @@ pub fn read(texts: &StringArray, wanted: &DataType, zone: &Zone) -> Result<Array
             Ok(IntervalMonthDayNano::new(months, days, ns))
         })?),
     })
+}
+
+/// Reads `2024-01-31` or `2024-01-31 12:30:45.123456` as PostgreSQL writes them, without allocating.
+/// `None` for any other spelling, which is left to the general parsers.
+fn usual_wall_ns(text: &str) -> Option<i64> {
+    const LONGEST: &[u8; 26] = b"0000-00-00 00:00:00.000000";
+    let fits =
+        |(byte, wanted): (u8, &u8)| byte == *wanted || (*wanted == b'0' && byte.is_ascii_digit());
+    if !matches!(text.len(), 10 | 19 | 21..=26) || !text.bytes().zip(LONGEST).all(fits) {
+        return None;
+    }
+    let mut all = *LONGEST;
+    all[..text.len()].copy_from_slice(text.as_bytes());
+    let number =
+        |at: Range<usize>| all[at].iter().fold(0, |sum, digit| sum * 10 + u32::from(digit - b'0'));
+    let date = NaiveDate::from_ymd_opt(number(0..4).cast_signed(), number(5..7), number(8..10))?;
+    let wall =
+        date.and_hms_micro_opt(number(11..13), number(14..16), number(17..19), number(20..26))?;
+    wall.and_utc().timestamp_nanos_opt()
 }
 
 fn each<T: ArrowPrimitiveType>(
