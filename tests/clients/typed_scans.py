@@ -67,7 +67,17 @@ SHORT = [
     "SELECT * FROM usage WHERE ts < {hour} ORDER BY ts {direction}, meter DESC, kwh LIMIT {few} OFFSET {few}",
     "SELECT * FROM usage WHERE kwh = {few} ORDER BY ts DESC, meter LIMIT 3",
     "SELECT count(*), sum(kwh), sum(meter * kwh) FROM usage WHERE ts = {hour}",
+    "SELECT count(*), sum(kwh), max(ts) FROM usage WHERE ts = {hour}",
     "SELECT count(*), min(kwh), sum(kwh) FROM usage WHERE ts >= {hour} AND meter <> {few}",
+]
+
+# Rows that are enough for two threads to take turns at one series.
+LONG_ROWS = 140_000
+IN_TURNS = [
+    "SELECT count(*), sum(id), min(s), sum(v) FROM long WHERE s <> ''",
+    "SELECT id % 1000, avg(v), sum(id) FROM long WHERE v > -{n} GROUP BY 1 ORDER BY 3 {direction}, 1 LIMIT {few}",
+    "SELECT date_trunc('hour', ts), count(*), sum(id) FROM long WHERE (s <> '') IS NOT FALSE GROUP BY 1 ORDER BY 1",
+    "SELECT ts FROM long WHERE id % 9001 = {few} ORDER BY ts LIMIT 12",
 ]
 
 
@@ -151,6 +161,32 @@ class OneNode(Comparison):
             insert(7, 9, 997, "ON CONFLICT (meter, ts) DO UPDATE SET kwh = excluded.kwh" * has_key)
             self.both("DELETE FROM usage WHERE meter IN (5, 7919, 16000)", "BEGIN", "INSERT INTO usage VALUES (-1, to_timestamp(99999), 50)")
             compare(SHORT)
+
+    def test_threads_take_turns_at_one_series_and_read_each_row_once(self):
+        cores = os.sched_getaffinity(0)
+        os.sched_setaffinity(0, sorted(cores)[:2])
+        self.addCleanup(os.sched_setaffinity, 0, cores)
+        self.start(f"[storage]\ndecoded_cache_bytes = {12 << 20}")
+        self.ours.execute("SET cnosdb.dialect = postgresql")
+        for _ in range(ROUNDS):
+            self.create("long", "ts timestamptz NOT NULL, id int, v smallint, s text", "")
+            values = f"to_timestamp(g / {self.rng.choice([3, 5, 700])}), g, nullif(g % 65536 - 32768, 7), (ARRAY['', 'a', ' '])[g % 4]"
+            insert = f"INSERT INTO long SELECT {values} FROM generate_series(1, {LONG_ROWS}, {{}}) g"
+            self.both(insert.format(1))
+            self.ours.execute("COMPACT DATABASE public")
+            self.both(*map(self.filled, IN_TURNS))
+            self.assertRegex(self.plan("ANALYZE " + IN_TURNS[0]), rf"octet_length.*\n *TskvScanExec.* vnodes={min(len(cores), 2)}, series=1,")
+            self.assertRegex(self.plan(self.filled(IN_TURNS[1])), r"numeric_/.*\n *SortExec")
+            self.both(insert.format(997), "DELETE FROM long WHERE ts = to_timestamp(47)", *map(self.filled, IN_TURNS))
+
+    def test_integers_and_times_are_read_alike_in_usual_and_other_spellings(self):
+        self.start()
+        self.ours.execute("SET cnosdb.dialect = postgresql")
+        self.both("CREATE TABLE spelt (n smallint, d date, t timestamp)")
+        times = ["2024-02-29", "2023-02-29", "1500-01-01", "1969-12-31 23:59:59.25", "2024-01-01 24:00:00", "2024-01-01 10:61:00", "2024-01-01 01:02:03.000456"]
+        for column, texts in ("n", ["-32768", "32768", "+7", " 8 ", "", "-"]), ("d", times), ("t", times):
+            for insert in (f"INSERT INTO spelt ({column}) VALUES ('{text}'), (NULL) RETURNING {column}::text" for text in texts):
+                self.assertEqual(outcome(self.ours, insert, with_types=False), outcome(self.judge, insert, with_types=False), insert)
 
 
 class ThreeNodes(PodTest, Comparison):

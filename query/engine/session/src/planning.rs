@@ -46,6 +46,8 @@ use datafusion::physical_plan::stream::{
 use datafusion::physical_plan::{EmptyRecordBatchStream, ExecutionPlan, execute_stream};
 use datafusion::sql::parser::Statement as DfStatement;
 use execution::cancellation::{interruptible, unless_stopped};
+use execution::rules::empty_strings::test_lengths;
+use execution::scan::turns::with_shared_reading;
 use execution::stages;
 use execution::storage_error::storage_error;
 use execution::table::BoundValues;
@@ -328,10 +330,7 @@ impl Session {
             if !::stored_views::reads_little(&plan) {
                 leave_connection_thread().await;
             }
-            return Ok((
-                execute_stream(interruptible(with_build_keys(plan)?)?, self.context_to_run())?,
-                columns,
-            ));
+            return Ok((execute_stream(for_local_run(plan)?, self.context_to_run())?, columns));
         }
         let (mut state, mut may_shuffle) = (self.state_to_run(&BoundValues::default())?, true);
         // At most three attempts: with shuffles, with other stages, and with none.
@@ -342,8 +341,7 @@ impl Session {
                 explained.end();
             }
             if !stages::has_stages(&plan)? {
-                let rows =
-                    execute_stream(interruptible(with_build_keys(plan)?)?, state.task_ctx())?;
+                let rows = execute_stream(for_local_run(plan)?, state.task_ctx())?;
                 return Ok((self.telling(notices, rows), columns));
             }
             let plan = interruptible(stages::finished(plan, &mut state).await?)?;
@@ -519,4 +517,9 @@ impl Session {
         }
         Ok(analyzed)
     }
+}
+
+/// Makes the changes to a plan without stages that hold for one run.
+fn for_local_run(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    Ok(interruptible(with_build_keys(with_shared_reading(test_lengths(plan)?)?)?)?)
 }

@@ -3,6 +3,7 @@
 pub mod cached_totals;
 pub mod constants_last;
 pub mod early_rows;
+pub mod empty_strings;
 pub mod false_orders;
 pub mod far_pages;
 pub mod filters_first;
@@ -20,4 +21,5 @@ pub mod slot_estimates;
 pub mod sorts_and_exchanges;
 pub mod summed_numerics;
 pub mod top_groups;
+pub mod top_rows_first;
 pub mod unordered_scans;

@@ -169,6 +169,8 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         faster(physical::topk_repartition::TopKRepartition::new()),
         faster(Only::new(projections(), guarded::has_distinct_names)),
         faster(physical::pushdown_sort::PushdownSort::new()),
+        // After the last pushdown of projections, which could undo it.
+        faster(Physical("top_rows_first", own::top_rows_first::sort_before_computing)),
         needed(physical::ensure_coop::EnsureCooperative::new()),
         faster(Only::new(FilterPushdown::new_post_optimization(), guarded::can_filter_files)),
         needed(own::requirements::RestoreRequirements::default()),
