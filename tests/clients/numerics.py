@@ -76,19 +76,19 @@ class BesidePostgres(unittest.TestCase):
 
         rows = [(k, number(digits_max)) for k, digits_max in enumerate([2, 7, 9, 15]) for _ in range(150)]
         rows += [(4, "'NaN'"), (4, 1), (5, "'-inf'"), (5, 2), (6, "NULL"), (7, "1e-16"), (7, "9" * 18), (8, "1e-40"), (8, "1e37")]
-        self.compare("CREATE TABLE texts (at timestamptz NOT NULL, k int, n int, v numeric)")
-        self.db.execute("SELECT create_hypertable('texts', 'at'); ALTER TABLE texts SET (tsdb.segmentby = 'k')")
-        self.compare("INSERT INTO texts VALUES " + ", ".join(f"(to_timestamp({n * 600}), {k}, {n}, {v})" for n, (k, v) in enumerate(rows)))
+        self.compare("CREATE TABLE metered (at timestamptz NOT NULL, k int, n int, v numeric)")
+        self.db.execute("SELECT create_hypertable('metered', 'at'); ALTER TABLE metered SET (tsdb.segmentby = 'k')")
+        self.compare("INSERT INTO metered VALUES " + ", ".join(f"(to_timestamp({n * 600}), {k}, {n}, {v})" for n, (k, v) in enumerate(rows)))
         # The sum of this series exceeds 128 bits.
-        self.compare(f"INSERT INTO texts SELECT to_timestamp(400000), 7, 0, {'9' * 18} FROM generate_series(1, 11000)")
+        self.compare(f"INSERT INTO metered SELECT to_timestamp(400000), 7, 0, {'9' * 18} FROM generate_series(1, 11000)")
         for query, takes_texts in (
-            ("SELECT k, sum(v), avg(v), count(v), stddev(v) FROM texts WHERE k {} GROUP BY k", True),
-            ("SELECT n % 7, avg(v) FILTER (WHERE n > 9), max(n) FROM texts WHERE n % 3 > 0 AND k {} GROUP BY 1", True),
-            ("SELECT sum(v), var_pop(v) FROM texts WHERE k {}", True),
-            ("SELECT k, sum(v), min(v), max(v) FROM texts WHERE k {} GROUP BY k", False),
-            ("SELECT sum(v) FROM texts WHERE v > 1 AND k {}", False),
-            ("SELECT sum(v) FILTER (WHERE v < 1) FROM texts WHERE k {}", False),
-            ("SELECT sum(v * 2), count(DISTINCT v) FROM texts WHERE k {}", False),
+            ("SELECT k, sum(v), avg(v), count(v), stddev(v) FROM metered WHERE k {} GROUP BY k", True),
+            ("SELECT n % 7, avg(v) FILTER (WHERE n > 9), max(n) FROM metered WHERE n % 3 > 0 AND k {} GROUP BY 1", True),
+            ("SELECT sum(v), var_pop(v) FROM metered WHERE k {}", True),
+            ("SELECT k, sum(v), min(v), max(v) FROM metered WHERE k {} GROUP BY k", False),
+            ("SELECT sum(v) FROM metered WHERE v > 1 AND k {}", False),
+            ("SELECT sum(v) FILTER (WHERE v < 1) FROM metered WHERE k {}", False),
+            ("SELECT sum(v * 2), count(DISTINCT v) FROM metered WHERE k {}", False),
         ):
             for series in "IN (0, 1, 2, 3)", "IN (4, 5, 6, 7)", "IN (1, 2, 7, 8)":
                 self.compare(query.format(series))

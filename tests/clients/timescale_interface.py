@@ -63,7 +63,7 @@ class Interface(WithApplication):
             self.assertEqual(self.tags("t"), tags, (column, steps))
         self.admin.execute("ALTER TENANT postgres SET object_config max_series = 5")
         self.app.execute(f"DROP TABLE t; CREATE TABLE t (at timestamptz NOT NULL, k int, v int); {convert}; {index}")
-        self.check([(fill("n"), None)])
+        self.assertEqual(self.tags("t"), [])
 
     def test_a_table_whose_series_an_index_names_changes_like_an_ordinary_one(self):
         rows = "INSERT INTO {0} SELECT to_timestamp(n / 6), (ARRAY['1', '2', '', NULL])[n % 4 + 1], n FROM generate_series(1, 20) n"
