@@ -112,7 +112,7 @@ impl Temporary {
             || matches!(command, Command::Acl(SecurableName::Relation(DatabaseId::TEMPORARY, _), _))
     }
 
-    /// Applies all commands or none. `catalog` is the session's, and `owner` gets the new relations.
+    /// Applies all commands or none. `catalog` is the session's; `owner` gets the new relations.
     ///
     /// # Errors
     /// What the catalog says to them; 54000 for too many objects.

@@ -68,9 +68,15 @@ fn of_column(session: &Session, plan: &LogicalPlan, at: usize) -> Result<Option<
             let column = plan.schema().qualified_field(at).into();
             for (side, input) in plan.inputs().into_iter().enumerate() {
                 let Some(at) = input.schema().maybe_index_of_column(&column) else { continue };
-                // A variable must take the NULLs of an outer join, which such a domain would refuse.
-                let is_padded = matches!(plan, LogicalPlan::Join(join)
-                    if matches!((join.join_type, side), (JoinType::Full, _) | (JoinType::Left, 1) | (JoinType::Right, 0)));
+                // A variable must take the NULLs of an outer join, which such a domain refuses.
+                let is_padded = match plan {
+                    LogicalPlan::Join(join) => matches!(
+                        (join.join_type, side),
+                        (JoinType::Full, _) | (JoinType::Left, 1) | (JoinType::Right, 0)
+                    ),
+                    // A lateral or an as-of join may be an outer one.
+                    _ => side > 0,
+                };
                 let takes_null =
                     |own: &UserType| own.domain().is_some_and(|(base, _)| !base.not_null);
                 return Ok(

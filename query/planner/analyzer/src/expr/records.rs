@@ -115,8 +115,10 @@ impl Analyzer<'_> {
             let value = self.as_field(field, &ty, column)?;
             fields.push((name, self.within_column(value, column)?));
         }
-        let converted = self.checked_record(fields, to, columns)?;
-        let is_written = matches!(checkpoint::within(&record.expr), Expr::ScalarFunction(call) if call.name() == "named_struct");
+        // PostgreSQL, too, checks only those fields of `ROW(…)` that are read.
+        let converted = self.record(fields)?.with_type(to.clone());
+        let is_written = matches!(checkpoint::within(&record.expr),
+            Expr::ScalarFunction(call) if call.name() == "named_struct");
         Ok(if is_written { converted } else { only_if(record.expr.is_not_null(), converted) })
     }
 
