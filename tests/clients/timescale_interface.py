@@ -123,6 +123,7 @@ class Interface(WithApplication):
             ("ALTER TABLE ONLY m ALTER id SET DEFAULT 1; ALTER TABLE ONLY plain ADD v int; ALTER TABLE m ADD doc json", None),
             ("ALTER TABLE m SET (tsdb.orderby = 'doc')", "42883"),
             ("ALTER TABLE m RESET (tsdb.compress)", "0A000"),
+            ("ALTER TABLE m RESET (tsdb.compress, tsdb.segmentby)", None),
             ("SELECT by_range('at', 'soon')", "22007"),
             ("SELECT time_bucket_gapfill('1 day', at) FROM m WHERE extract(dow FROM at) = 3 GROUP BY 1", "22023"),
             ("SELECT add_dimension('m', 'missing', 2)", "42703"),
@@ -259,6 +260,7 @@ class Interface(WithApplication):
             (view("v", ", tsdb.compress", f"{days} FROM m GROUP BY 1"), "0A000"),
             (view("v", "", f"{days} FROM (SELECT * FROM m WHERE id > 0) AS own GROUP BY 1"), None),
             (view("recent", "", f"{days} FROM m WHERE at < now() GROUP BY 1"), None),
+            (f"CREATE MATERIALIZED VIEW aliased WITH (tsdb.continuous) AS (SELECT {days.replace('at', 'x')} FROM m AS q (x) WHERE x < now() GROUP BY 1)", None),
             (view("joined", "", f"{days} FROM plain LEFT JOIN m ON n = id GROUP BY 1"), None),
             (view("total", ", ttl = 'INF'", "count(*) FROM m"), None),
             ("ALTER MATERIALIZED VIEW v SET (tsdb.create_group_indexes = false)", "0A000"),
@@ -289,6 +291,8 @@ class Interface(WithApplication):
             ("first(v, k) FILTER (WHERE n <> 2)", "ROWS 1 PRECEDING", "mmccz"),
         ):
             self.check([(f"SELECT coalesce({call} OVER (ORDER BY n {frame}), '-') FROM {rows} ORDER BY n", list(zip(values)))])
+        for low, high, last in ("interval '1 month'", "'40 days'", 2), ("'-0'::float8", "0", 1):
+            self.check([(f"SELECT DISTINCT last(v, k) OVER () FROM (VALUES (1, {low}), (2, {high})) AS t (v, k)", [(last,)])])
 
     def test_a_constraint_trigger_fires_unless_it_is_disabled(self):
         self.app.execute(f"{READINGS}; CREATE FUNCTION veto() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no'; END $$")
@@ -347,6 +351,8 @@ class Interface(WithApplication):
             (f"SELECT time_bucket_gapfill(2, n, 2, 5), interpolate(min(n), (0, 0.5::float8)) {rows} GROUP BY 1", "42804"),
             (f"""SELECT time_bucket_gapfill((SELECT 3), n, 3, 7), locf(min(n), treat_null_as_missing => 1 > 0) {rows}
                 WHERE time_bucket_gapfill(3, n) = 3 GROUP BY 1 ORDER BY 1""", [(3, 4), (6, 4)]),
+            ("CREATE FUNCTION low() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN 4; END'", None),
+            (f"SELECT time_bucket_gapfill(2, n) {rows} WHERE n >= low() AND n < 8 GROUP BY 1 ORDER BY 1", [(4,), (6,)]),
             (f"SELECT time_bucket_gapfill(2, n, 6, 8), locf(nullif(min(n), 4), 9, true) {rows} GROUP BY 1 ORDER BY 1", [(4, None), (6, 9)]),
         ])
 

@@ -129,13 +129,14 @@ pub(crate) fn check_order(table: &Hypertable, set: &HypertableOptions) -> Result
     check_names(&names, &|name| table.definition.column(name).is_some())
 }
 
-/// Refuses RESET of the option that enables compression, which `segmentby` would keep enabled.
+/// Refuses RESET of only the option that enables compression, which `segmentby` would keep enabled.
 pub(crate) fn check_resets(set: &HypertableOptions) -> Result<()> {
     let reset = set
         .others
         .iter()
         .find(|(name, value)| COMPRESS.contains(&name.as_str()) && value.is_none());
-    reset.map_or(Ok(()), |(name, _)| {
+    let is_alone = set.segment_by.is_none() && set.others.len() == 1;
+    reset.filter(|_| is_alone).map_or(Ok(()), |(name, _)| {
         Err(Error::unsupported(format!("RESET of the option {name}")).hint("set it to false"))
     })
 }

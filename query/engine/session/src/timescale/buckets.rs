@@ -70,6 +70,9 @@ pub async fn groups_by_time(session: &Session, query: &ast::Query) -> Result<boo
 
 /// Returns the columns that may be the time of the only series in FROM. `None` beside a sample, or a right or full join.
 fn times_of_source(session: &Session, query: &ast::Query) -> Option<Vec<String>> {
+    if let ast::SetExpr::Query(inner) = query.body.as_ref() {
+        return times_of_source(session, inner);
+    }
     let (mut open, mut sources) = (Vec::from_iter(&query.body.as_select()?.from), Vec::new());
     while let Some(from) = open.pop() {
         let mut kinds = from.joins.iter().map(|join| &join.join_operator);
@@ -84,10 +87,16 @@ fn times_of_source(session: &Session, query: &ast::Query) -> Option<Vec<String>>
         for relation in from.joins.iter().map(|join| &join.relation).chain([&from.relation]) {
             if let TableFactor::NestedJoin { table_with_joins, .. } = relation {
                 open.push(table_with_joins);
-            } else if let TableFactor::Table { name, sample: None, .. } = relation {
+            } else if let TableFactor::Table { name, alias, sample: None, .. } = relation {
                 let name = sql::ast::parts(name).ok()?;
                 let table = session.relation_named(&name).filter(|table| table.is_series());
-                sources.extend(table.map(|table| vec![table.time_name().to_owned()]));
+                let renamed = alias
+                    .iter()
+                    .flat_map(|own| &own.columns)
+                    .map(|one| sql::parser::fold(&one.name));
+                sources.extend(
+                    table.map(|table| renamed.chain([table.time_name().to_owned()]).collect()),
+                );
                 let view = session.view_named(&name).filter(|view| view.materialized.is_some());
                 sources.extend(
                     view.map(|view| view.columns.iter().map(|(name, _)| name.clone()).collect()),

@@ -446,6 +446,14 @@ impl Analyzer<'_> {
             return Err(error.hint(format!("write {name}_value(value) OVER (… ORDER BY key)")));
         }
         let (ty, key) = (value.ty.clone(), self.typed_sort_key(key)?);
+        let key = match key.ty.form {
+            DataType::Interval(_) => Typed::of_form(length_of(key.expr), LENGTH),
+            // -0 ties with 0.
+            DataType::Float32 | DataType::Float64 => {
+                self.expand("CASE WHEN $1 = 0 THEN abs($1) ELSE $1 END", vec![key])?
+            }
+            _ => key,
+        };
         let function = if name == "first" { FIRST_OF_FRAME } else { LAST_OF_FRAME };
         let key = self.guarded(key, clauses.filter.as_ref())?;
         Ok(Self::inherit(self.library_aggregate(function, vec![value, key], clauses)?, &ty))

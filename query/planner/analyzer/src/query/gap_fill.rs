@@ -91,6 +91,18 @@ fn without_select(expr: &Expr) -> &Expr {
     expr
 }
 
+/// Returns whether a plan has a user's function or a NOT, from which only TimescaleDB derives bounds.
+fn may_hide_bound(plan: &LogicalPlan) -> bool {
+    let hides = |part: &Expr| {
+        Ok(match part {
+            Expr::ScalarFunction(call) => call.func.as_async().is_some(),
+            other => matches!(other, Expr::Not(_)),
+        })
+    };
+    plan.exists(|node| Ok(node.expressions().iter().any(|expr| expr.exists(hides).unwrap_or(true))))
+        .unwrap_or(true)
+}
+
 /// Puts a start or a finish that the call gives in the place of that end of some bounds.
 fn with_end(bounds: Bounds, given: Operator, value: Expr) -> Bounds {
     let is_start = given == Operator::GtEq;
@@ -127,7 +139,8 @@ impl Analyzer<'_> {
         let field = node.schema.field(at);
         let windows = self.filled_windows(call.name(), &arguments, field.data_type().clone())?;
         let (bounds, warning) = self.filled_range(&node.input, &arguments)?;
-        if !bounds.is_closed() && call.name() == TIME_BUCKET_GAPFILL && self.follows_timescale() {
+        let lacks_end = !(bounds.is_closed() || (warning.is_some() && may_hide_bound(&node.input)));
+        if lacks_end && call.name() == TIME_BUCKET_GAPFILL && self.follows_timescale() {
             let message = "time_bucket_gapfill cannot infer its start or its finish from WHERE";
             return Err(Error::new(INVALID_PARAMETER_VALUE, message)
                 .hint("bound the time itself on both sides, or give it a start and a finish"));
