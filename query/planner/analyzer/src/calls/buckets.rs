@@ -328,6 +328,7 @@ impl Analyzer<'_> {
             return Err(misuse(LOCF));
         }
         let fills_nulls = match given(rest, 1) {
+            Some(flag) if flag.ty.form.is_numeric() => return Err(misuse(LOCF)),
             Some(flag) => {
                 let flag = self.convert(flag.clone(), &self.usual(pg::BOOL))?.expr;
                 self.evaluated(&flag)?.map_or(flag, lit)
