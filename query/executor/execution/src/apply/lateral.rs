@@ -80,7 +80,10 @@ fn with_arguments(input: LogicalPlan, outer: &mut [Expr]) -> Result<LogicalPlan>
     let mut columns: Vec<Expr> = input.schema().columns().into_iter().map(Expr::Column).collect();
     for (at, value) in outer.iter_mut().enumerate() {
         if value.try_as_col().is_some() && !value.get_type(input.schema())?.is_primitive() {
-            let name = format!("?argument?{at}");
+            let mut name = format!("?argument?{at}");
+            while input.schema().has_column_with_unqualified_name(&name) {
+                name.push('?');
+            }
             columns.push(std::mem::replace(value, ident(&name)).alias(name));
         }
     }
