@@ -5,7 +5,7 @@
 
 from lent_privileges import outcome
 from pods import main
-from postgres_mode import WithApplication
+from postgres_mode import WithApplication, tool
 
 READINGS = """CREATE TABLE m (at timestamptz NOT NULL, id int); SELECT create_hypertable('m', 'at');
 CREATE TABLE plain (n int); INSERT INTO m VALUES ('2020-01-01Z', 1)"""
@@ -61,6 +61,10 @@ class Interface(WithApplication):
             for statement in f"DROP TABLE IF EXISTS t; CREATE TABLE t (at timestamptz NOT NULL, k {column}, v int)", *steps:
                 self.app.execute(statement)
             self.assertEqual(self.tags("t"), tags, (column, steps))
+        self.app.execute(f"DROP TABLE t; CREATE TABLE t (at timestamptz NOT NULL, k text, v int); {convert}; {index}; {fill('n % 2')}")
+        url = self.node.url.replace("/cnosdb", "/shop")
+        tool("psql", "-v", "ON_ERROR_STOP=1", url, script="DROP TABLE t;\n" + tool("pg_dump", "-t", "t", url))
+        self.assertEqual(self.tags("t"), ["k"], "a dump keeps the tag")
         self.admin.execute("ALTER TENANT postgres SET object_config max_series = 5")
         self.app.execute(f"DROP TABLE t; CREATE TABLE t (at timestamptz NOT NULL, k int, v int); {convert}; {index}")
         self.assertEqual(self.tags("t"), [])

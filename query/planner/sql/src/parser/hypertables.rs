@@ -81,6 +81,7 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<(HypertableOptio
             ("segmentby" | "segment_by" | "compress_segmentby", columns) => {
                 options.segment_by = Some(columns.as_deref().map(column_list).transpose()?);
             }
+            ("indexed_series", column) if verb == Verb::With => options.indexed_series = column,
             ("drop_after", age) => options.drop_after = Some(age),
             ("order_by", columns) => options.others.push(("orderby".to_owned(), columns)),
             (option, value) if KEPT.contains(&option) => {

@@ -85,6 +85,10 @@ impl Draft<'_> {
         if !hypertable.has_integer_time() {
             hypertable.chunk_ns = self.scope.default_chunk_ns.unwrap_or(hypertable.chunk_ns);
         }
+        if let Some(name) = &options.indexed_series {
+            let segment_by = Some(vec![self.table(id)?.column(name)?.1.id]);
+            hypertable.layout = chosen_layout(&Hypertable { segment_by, ..hypertable.clone() });
+        }
         self.define(id, Relation::Hypertable(hypertable))?;
         self.set_options(id, options)
     }
@@ -210,7 +214,7 @@ impl Draft<'_> {
         // A layout that was kept for the sake of a materialized view stays until keys or segments change.
         check_integer_time(&table.name, &hypertable, old)?;
         let best = chosen_layout(&hypertable);
-        if old.is_none_or(|old| chosen_layout(old) != best)
+        if old.map(chosen_layout).unwrap_or_default() != best
             || !hypertable.allows(&hypertable.layout)
         {
             hypertable.layout = best;
