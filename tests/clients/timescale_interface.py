@@ -267,6 +267,8 @@ class Interface(WithApplication):
             (f"CREATE MATERIALIZED VIEW aliased WITH (tsdb.continuous) AS (SELECT {days.replace('at', 'x')} FROM m AS q (x) WHERE x < now() GROUP BY 1)", None),
             (view("joined", "", f"{days} FROM plain LEFT JOIN m ON n = id GROUP BY 1"), None),
             (view("total", ", ttl = 'INF'", "count(*) FROM m"), None),
+            (view("off", " = false", f"{days} FROM m GROUP BY 1"), "22023"),
+            ("ALTER MATERIALIZED VIEW v SET (tsdb.materialized_only = maybe)", "22023"),
             ("ALTER MATERIALIZED VIEW v SET (tsdb.create_group_indexes = false)", "0A000"),
             *((f"ALTER MATERIALIZED VIEW v SET (tsdb.segmentby = '{name}')", end) for name, end in (("gone", "42601"), ("day", "42601"), ("count", None))),
         ])
@@ -295,7 +297,7 @@ class Interface(WithApplication):
             ("first(v, k) FILTER (WHERE n <> 2)", "ROWS 1 PRECEDING", "mmccz"),
         ):
             self.check([(f"SELECT coalesce({call} OVER (ORDER BY n {frame}), '-') FROM {rows} ORDER BY n", list(zip(values)))])
-        for low, high, last in ("interval '1 month'", "'40 days'", 2), ("'-0'::float8", "0", 1):
+        for low, high, last in ("interval '1 month'", "'40 days'", 2), ("'-0'::float8", "0", 1), ("'inf'::float8 - 'inf'", "0", 1):
             self.check([(f"SELECT DISTINCT last(v, k) OVER () FROM (VALUES (1, {low}), (2, {high})) AS t (v, k)", [(last,)])])
 
     def test_a_constraint_trigger_fires_unless_it_is_disabled(self):
@@ -356,7 +358,8 @@ class Interface(WithApplication):
             (f"""SELECT time_bucket_gapfill((SELECT 3), n, 3, 7), locf(min(n), treat_null_as_missing => 1 > 0) {rows}
                 WHERE time_bucket_gapfill(3, n) = 3 GROUP BY 1 ORDER BY 1""", [(3, 4), (6, 4)]),
             ("CREATE FUNCTION low() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN 4; END'", None),
-            (f"SELECT time_bucket_gapfill(2, n) {rows} WHERE n >= low() AND n < 8 GROUP BY 1 ORDER BY 1", [(4,), (6,)]),
+            *((f"SELECT time_bucket_gapfill(2, n) {rows} WHERE {start} AND n < 8 GROUP BY 1 ORDER BY 1", [(4,), (6,)])
+              for start in ("n >= low()", "n >= (SELECT low())", "CASE WHEN 1 > 0 THEN n >= 4 END")),
             (f"SELECT time_bucket_gapfill(2, n, 6, 8), locf(nullif(min(n), 4), 9, true) {rows} GROUP BY 1 ORDER BY 1", [(4, None), (6, 9)]),
         ])
 

@@ -150,14 +150,9 @@ pub async fn chunks_of(
 /// Returns whether the options of a hypertable would make TimescaleDB compress it.
 pub fn asks_for_compression(table: &Hypertable) -> bool {
     match COMPRESS.iter().find_map(|name| table.options.get(*name)) {
-        Some(value) => is_on(value),
+        Some(value) => switch(value) == Some("on"),
         None => table.segment_by.is_some() || !OrderKey::all_of(table).is_empty(),
     }
-}
-
-/// Returns whether the value of an option means true.
-pub fn is_on(value: &str) -> bool {
-    switch(value) == Some("on")
 }
 
 /// Returns the chunk of a number, among those of some length.

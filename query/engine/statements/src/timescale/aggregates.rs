@@ -2,15 +2,20 @@
 //!
 //! All this holds only in PostgreSQL mode.
 
+use catalog::settings::texts::switch;
 use datafusion::sql::sqlparser::ast;
 use meta::View;
-use model::sqlstate::FEATURE_NOT_SUPPORTED;
+use model::sqlstate::{FEATURE_NOT_SUPPORTED, INVALID_PARAMETER_VALUE};
 use session::Session;
 use session::planning::views::query_of;
 use session::timescale::buckets::groups_by_time;
 use sql::statement::definition::ViewOptions;
 use table_definitions::listed_options::{COMPRESS, check_view_order};
 use values::error::{Error, Result};
+
+/// The Boolean options beside those of [`COMPRESS`].
+const SWITCHES: [&str; 4] =
+    ["continuous", "create_group_indexes", "finalized", "materialized_only"];
 
 /// Returns whether a new view is refused unless it stores results. One that TimescaleDB may take
 /// never is, so that moves keep it. Neither is one that asks to outlive its rows.
@@ -37,10 +42,14 @@ pub(crate) async fn check_stored(session: &Session, view: &View) -> Result<()> {
 
 /// Checks the options of CREATE.
 pub(crate) fn check_new(session: &Session, options: &ViewOptions) -> Result<()> {
+    if !session.is_postgres_mode() {
+        return Ok(());
+    }
+    check_switches(options)?;
     let compresses = |(name, value): &(String, String)| {
-        COMPRESS.contains(&name.as_str()) && catalog::timescale::is_on(value)
+        COMPRESS.contains(&name.as_str()) && switch(value) == Some("on")
     };
-    if session.is_postgres_mode() && options.ignored.iter().any(compresses) {
+    if options.ignored.iter().any(compresses) {
         return Err(Error::unsupported(
             "enabling compression while creating a continuous aggregate",
         )
@@ -63,11 +72,27 @@ pub(crate) fn check_change(session: &Session, view: &View, options: &ViewOptions
             .hint("create another view"));
         }
     }
+    check_switches(options)?;
     let query = query_of(&session.catalog(), view)?;
     let place =
         query.body.as_select().and_then(|select| select.projection.iter().position(is_bucket));
     let window = place.and_then(|at| view.columns.get(at)).map(|(name, _)| name.as_str());
     check_view_order(view, window, &options.ignored)
+}
+
+fn check_switches(options: &ViewOptions) -> Result<()> {
+    for (name, value) in &options.ignored {
+        let hint = match switch(value) {
+            None if SWITCHES.iter().chain(&COMPRESS).any(|one| one == name) => {
+                "write true or false"
+            }
+            Some("off") if name == "continuous" => "leave the option out for a snapshot",
+            _ => continue,
+        };
+        let message = format!("invalid value \"{value}\" for timescaledb.{name}");
+        return Err(Error::new(INVALID_PARAMETER_VALUE, message).hint(hint));
+    }
+    Ok(())
 }
 
 fn is_bucket(item: &ast::SelectItem) -> bool {

@@ -448,9 +448,9 @@ impl Analyzer<'_> {
         let (ty, key) = (value.ty.clone(), self.typed_sort_key(key)?);
         let key = match key.ty.form {
             DataType::Interval(_) => Typed::of_form(length_of(key.expr), LENGTH),
-            // -0 ties with 0.
+            // -0 ties with 0, and each NaN is the greatest number.
             DataType::Float32 | DataType::Float64 => {
-                self.expand("CASE WHEN $1 = 0 THEN abs($1) ELSE $1 END", vec![key])?
+                self.implementation("unsigned_zero", vec![key])?
             }
             _ => key,
         };

@@ -91,11 +91,13 @@ fn without_select(expr: &Expr) -> &Expr {
     expr
 }
 
-/// Returns whether a plan has a user's function or a NOT, from which only TimescaleDB derives bounds.
+/// Returns whether a plan has a user's function, a NOT or a constant CASE, from which only TimescaleDB derives bounds.
 fn may_hide_bound(plan: &LogicalPlan) -> bool {
     let hides = |part: &Expr| {
         Ok(match part {
             Expr::ScalarFunction(call) => call.func.as_async().is_some(),
+            Expr::ScalarSubquery(inner) => may_hide_bound(&inner.subquery),
+            Expr::Case(case) => case.when_then_expr.iter().all(|(when, _)| !when.any_column_refs()),
             other => matches!(other, Expr::Not(_)),
         })
     };
