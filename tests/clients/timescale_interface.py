@@ -357,9 +357,9 @@ class Interface(WithApplication):
             (f"SELECT time_bucket_gapfill(2, n, 2, 5), interpolate(min(n), (0, 0.5::float8)) {rows} GROUP BY 1", "42804"),
             (f"""SELECT time_bucket_gapfill((SELECT 3), n, 3, 7), locf(min(n), treat_null_as_missing => 1 > 0) {rows}
                 WHERE time_bucket_gapfill(3, n) = 3 GROUP BY 1 ORDER BY 1""", [(3, 4), (6, 4)]),
-            ("CREATE FUNCTION low() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN 4; END'", None),
+            ("CREATE FUNCTION my_start() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN 4; END'", None),
             *((f"SELECT time_bucket_gapfill(2, n) {rows} WHERE {start} AND n < 8 GROUP BY 1 ORDER BY 1", [(4,), (6,)])
-              for start in ("n >= low()", "n >= (SELECT low())", "CASE WHEN 1 > 0 THEN n >= 4 END")),
+              for start in ("n >= my_start()", "n >= (SELECT my_start())", "CASE WHEN 1 > 0 THEN n >= 4 END")),
             (f"SELECT time_bucket_gapfill(2, n, 6, 8), locf(nullif(min(n), 4), 9, true) {rows} GROUP BY 1 ORDER BY 1", [(4, None), (6, 9)]),
         ])
 
