@@ -72,15 +72,14 @@ impl Grain {
     /// Returns the grain of a function that rounds the time itself, or takes a part of it.
     fn of_window(expr: &Expression, scan: &TskvScanExec) -> Option<Self> {
         let by_the_clock = |step_ns, time: &Expression| {
-            let mut zones = zones_of_time(time, scan)?;
+            let mut grain = Self::of_steps(step_ns, time, scan)?;
             if let DataType::Timestamp(_, Some(zone)) = time.data_type(&scan.schema()).ok()? {
-                zones.push(Zone::named(&zone)?);
+                grain.zones.push(Zone::named(&zone)?);
             }
-            Some(Self { step_ns, zones, reach_ns: 0 })
+            Some(grain)
         };
-        if let Some(cast) = expr.downcast_ref::<CastExpr>() {
-            return by_the_clock(DAY_NS, cast.expr())
-                .filter(|_| *cast.cast_type() == DataType::Date32);
+        if let Some((time, to)) = cast(expr) {
+            return by_the_clock(DAY_NS, time).filter(|_| *to == DataType::Date32);
         }
         let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
         match (call.name(), call.args()) {
@@ -91,17 +90,16 @@ impl Grain {
                 let (seconds, width) = operands(quotient, Operator::Divide)?;
                 let (time, shift_ns) = shifted_epoch(seconds)?;
                 let step_ns = gcd(whole_seconds_ns(width).filter(|ns| *ns > 0)?, shift_ns);
-                Some(Self { step_ns, zones: zones_of_time(time, scan)?, reach_ns: 0 })
+                Self::of_steps(step_ns, time, scan)
             }
             (BUCKET_OF_TIME, [_, time, ..]) => {
                 let buckets = constant_buckets(call.args().iter().map(literal))?;
-                let mut zones = zones_of_time(time, scan)?;
-                zones.push(buckets.zone().clone());
+                let mut grain = Self::of_steps(buckets.step_ns(), time, scan)?;
+                grain.zones.push(buckets.zone().clone());
                 let offset = buckets.instant_offset();
-                zones.extend(offset.map(|(_, zone)| zone.clone()));
+                grain.zones.extend(offset.map(|(_, zone)| zone.clone()));
                 let offset_ns = offset.map_or(Some(0), |(span, _)| longest(span)?.checked_abs())?;
-                let reach_ns = offset_ns.checked_add(ZONE_SAMPLE_NS)?;
-                Some(Self { step_ns: buckets.step_ns(), zones, reach_ns })
+                grain.reaching(offset_ns.checked_add(ZONE_SAMPLE_NS)?)
             }
             ("date_bin", [width, time, origin @ ..]) => {
                 let origin = match origin.first().map(literal) {
@@ -110,10 +108,41 @@ impl Grain {
                     Some(_) => return None,
                 };
                 let step_ns = gcd(width_step(literal(width)?)?, origin);
-                Some(Self { step_ns, zones: zones_of_time(time, scan)?, reach_ns: 0 })
+                Self::of_steps(step_ns, time, scan)
             }
             _ => None,
         }
+    }
+
+    /// Returns the grain of steps of the time of rows, which constants and the offsets of zones may
+    /// have moved; `None` for any other expression.
+    fn of_steps(step_ns: i64, time: &Expression, scan: &TskvScanExec) -> Option<Self> {
+        if let Some(column) = time.downcast_ref::<Column>() {
+            let is_time = scan.is_time(column.index()) && !scan.converts_time();
+            return is_time.then(|| Self { step_ns, ..Self::default() });
+        }
+        if let Some((time, shift_ns)) = shifted_time(time) {
+            return Self::of_steps(gcd(step_ns, shift_ns), time, scan)?.reaching(shift_ns);
+        }
+        let of_instant = |time: &Expression| match time.data_type(&scan.schema()) {
+            Ok(DataType::Timestamp(TimeUnit::Nanosecond, Some(_))) => {
+                Self::of_steps(step_ns, time, scan)
+            }
+            _ => None,
+        };
+        // Between zones, and from one to none, a cast keeps the number.
+        if let Some((time, DataType::Timestamp(TimeUnit::Nanosecond, _))) = cast(time) {
+            return of_instant(time);
+        }
+        let call = time.downcast_ref::<ScalarFunctionExpr>()?;
+        let (TIMEZONE, [zone, time]) = (call.name(), call.args()) else { return None };
+        let mut grain = of_instant(time)?;
+        grain.zones.push(zone_named(text(zone)?)?);
+        Some(grain)
+    }
+
+    fn reaching(self, further_ns: i64) -> Option<Self> {
+        Some(Self { reach_ns: self.reach_ns.checked_add(further_ns)?, ..self })
     }
 
     /// Makes it the grain of both.
@@ -136,25 +165,26 @@ impl Grain {
     }
 }
 
-/// Returns the zones whose offsets an expression adds to the time of rows; `None` if it is anything else.
-fn zones_of_time(expr: &Expression, scan: &TskvScanExec) -> Option<Vec<Zone>> {
-    if let Some(column) = expr.downcast_ref::<Column>() {
-        return (scan.is_time(column.index()) && !scan.converts_time()).then(Vec::new);
-    }
-    // Between zones, and from one to none, a cast keeps the number.
-    let is_instant = |expr: &Expression| {
-        let found = expr.data_type(&scan.schema());
-        matches!(found, Ok(DataType::Timestamp(TimeUnit::Nanosecond, Some(_))))
-    };
+/// Returns the operand and the type of a cast, also of one that is hidden from the optimizer.
+fn cast(expr: &Expression) -> Option<(&Expression, &DataType)> {
     if let Some(cast) = expr.downcast_ref::<CastExpr>() {
-        let is_time = matches!(cast.cast_type(), DataType::Timestamp(TimeUnit::Nanosecond, _));
-        return zones_of_time(cast.expr(), scan).filter(|_| is_time && is_instant(cast.expr()));
+        return Some((cast.expr(), cast.cast_type()));
     }
-    let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == TIMEZONE)?;
-    let [zone, time] = call.args() else { return None };
-    let mut zones = zones_of_time(time, scan).filter(|_| is_instant(time))?;
-    zones.push(zone_named(text(zone)?)?);
-    Some(zones)
+    let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
+    let ("hidden_cast", [operand]) = (call.name(), call.args()) else { return None };
+    Some((operand, call.return_type()))
+}
+
+/// Returns the time in `time - interval '6 hours'`, and how far it is moved in either direction.
+fn shifted_time(expr: &Expression) -> Option<(&Expression, i64)> {
+    let call = expr.downcast_ref::<ScalarFunctionExpr>().map(|call| (call.name(), call.args()));
+    let (time, span) = match call {
+        Some(("earlier_in_zone" | "later_in_zone", [_, time, span])) => (time, span),
+        _ => operands(expr, Operator::Plus).or_else(|| operands(expr, Operator::Minus))?,
+    };
+    let ScalarValue::IntervalMonthDayNano(Some(span)) = literal(span)? else { return None };
+    // Days and months differ in length.
+    (span.months == 0 && span.days == 0).then_some((time, span.nanoseconds.checked_abs()?))
 }
 
 /// Returns the longest step that divides every offset of a zone within some times, and every instant at which it changes.
