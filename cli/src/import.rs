@@ -235,7 +235,7 @@ impl Import<'_> {
         Ok(true)
     }
 
-    async fn count(&self) -> Option<u64> {
+    async fn count(&mut self) -> Option<u64> {
         let query = format!("SELECT count(*) FROM {}", self.arguments.table);
         // Without the privilege, the query would end a transaction.
         let check = format!(
@@ -243,7 +243,10 @@ impl Import<'_> {
             quoting::text(&self.arguments.table)
         );
         self.client.rows(&check).await.ok()?.first()?;
+        self.tell_notices();
         let rows = until_interrupted(self.client.canceller(), self.client.rows(&query)).await;
+        // They are about a query that the user has not asked.
+        self.client.notices();
         rows.ok()?.first()?.first()?.as_ref()?.parse().ok()
     }
 
