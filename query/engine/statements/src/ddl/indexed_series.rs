@@ -13,12 +13,13 @@ use model::series_key::TAG_VALUE_BYTES_MAX;
 use session::Session;
 use session::planning::generated_query;
 use session::write::aggregates::views_over;
+use session::write::first_row::has_rows;
 use sql::fragment::Fragment;
 use sql::statement::ordinary::Ddl;
 use table_definitions::define::Step;
 use values::error::Result;
 
-use super::replacement::{name_of, outlives_rows};
+use super::replacement::{database_name, name_of, outlives_rows};
 use super::restore::is_restoring;
 
 /// So many rows tell whether the values of a column repeat.
@@ -87,7 +88,6 @@ async fn rows_fit(
     table: &TableSchema,
     column: &OrdinaryColumn,
 ) -> Result<bool> {
-    const ANY: &str = "SELECT 1 FROM {0} LIMIT 1";
     const RARE: &str = "SELECT 1 FROM (SELECT {1} AS tag FROM {0} LIMIT {2}) AS sample HAVING count(DISTINCT tag) * {3} > count(*)";
     const LONG: &str = "SELECT 1 FROM {0} WHERE octet_length({1}::text) > {2} LIMIT 1";
     let may_be_long = !column.column_type.is_integer() && column.column_type != ColumnType::Uuid;
@@ -97,7 +97,7 @@ async fn rows_fit(
         return Ok(false);
     }
     if table.is_series() {
-        return is_empty(session, name.clause(ANY)).await;
+        return Ok(!has_rows(session, &[database_name(session, table)?, table.name.clone()]).await?);
     }
     let [rows, repeats, bytes] =
         [SAMPLE_ROWS_MAX, SERIES_ROWS_MIN, TAG_VALUE_BYTES_MAX as u32].map(Fragment::integer);

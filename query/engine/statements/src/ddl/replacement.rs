@@ -61,7 +61,7 @@ pub(crate) fn name_of(session: &Session, table: &TableSchema) -> Result<Fragment
     Ok(Fragment::dotted([database_name(session, table)?.as_str(), &table.name]))
 }
 
-fn database_name(session: &Session, table: &TableSchema) -> Result<String> {
+pub(super) fn database_name(session: &Session, table: &TableSchema) -> Result<String> {
     let name = session.catalog().database_by_id(table.database).map(|one| one.name.clone());
     name.ok_or_else(|| Error::internal("a table has its database"))
 }
