@@ -156,6 +156,11 @@ class Interface(WithApplication):
             ("ALTER TABLE m SET (timescaledb.compress, timescaledb.compress_segmentby = 'id')", None),
             (settings, [(True, "id")]),
             ("SELECT total_chunks FROM hypertable_compression_stats('m')", [(1,)]),
+            ("CREATE TABLE packed (at timestamptz, v int) WITH (tsdb.hypertable); INSERT INTO packed VALUES (now())", None),
+            ("CREATE TABLE loose (at timestamptz, v int) WITH (tsdb.hypertable, tsdb.columnstore = false)", None),
+            ("SELECT total_chunks FROM hypertable_compression_stats('packed')", [(1,)]),
+            ("SELECT hypertable_name FROM timescaledb_information.hypertables WHERE NOT compression_enabled", [("loose",)]),
+            ("DROP TABLE packed, loose", None),
         ])
         self.check_notices([
             ("SELECT * FROM chunk_compression_stats('m')", "each chunk counts as compressed"),

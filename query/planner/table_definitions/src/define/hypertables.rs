@@ -20,10 +20,21 @@ impl Draft<'_> {
         table: &NewTable,
         options: &HypertableOptions,
     ) -> Result<()> {
-        match self.create_table(table)? {
-            Some(id) => self.convert(id, options),
-            None => Ok(()),
+        let Some(id) = self.create_table(table)? else { return Ok(()) };
+        self.convert(id, options)?;
+        // In TimescaleDB this statement enables compression. A dump writes it for every hypertable.
+        let made = self.get(id)?;
+        if self.is_postgres_mode(made.database)
+            && !self.scope.is_restoring
+            && let Some(mut own) = made.hypertable().cloned()
+            && !own.is_implied
+            && own.segment_by.is_none()
+            && COMPRESS.iter().all(|name| !own.options.contains_key(*name))
+        {
+            own.options.insert("columnstore".to_owned(), "true".to_owned());
+            self.define(id, Relation::Hypertable(own))?;
         }
+        Ok(())
     }
 
     /// Converts a table of either kind.
