@@ -8,7 +8,6 @@
 
 mod sizes;
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::path::{Path, PathBuf};
@@ -248,7 +247,9 @@ impl Segment {
 
     /// Returns the series of a table.
     pub(super) fn table_ids(&self, table: TableId) -> Result<Postings> {
-        Ok(self.find_entry(&entry_key(table, ALL, ""))?.unwrap_or_default())
+        let mut all = Postings::default();
+        self.find_entries(&[entry_key(table, ALL, "")], |series| all = series)?;
+        Ok(all)
     }
 
     /// Appends the series of a table that a filter keeps. Keys are looked at only where values of tags do
@@ -272,12 +273,10 @@ impl Segment {
         };
         let mut few = false;
         for (column, values) in filter.lists() {
+            let mut keys = Vec::from_iter(values.iter().map(|one| entry_key(table, column, one)));
+            keys.sort_unstable();
             let mut of_term = Vec::new();
-            for value in values {
-                if let Some(series) = self.find_entry(&entry_key(table, column, value))? {
-                    series.extend_into(&mut of_term);
-                }
-            }
+            self.find_entries(&keys, |series| series.extend_into(&mut of_term))?;
             few = narrow(of_term);
         }
         for (column, bounds) in filter.walks() {
@@ -347,15 +346,24 @@ impl Segment {
         Ok(found)
     }
 
-    fn find_entry(&self, key: &[u8]) -> Result<Option<Postings>> {
-        let number = self.entries.partition_point(|(first, _)| **first <= *key);
-        let Some(number) = number.checked_sub(1) else { return Ok(None) };
-        let found = self.entries_in_order(number, |other, series| match other.cmp(key) {
-            Ordering::Less => Ok(None),
-            Ordering::Equal => Ok(Some(Some(Postings::decode(series, &self.ids)?))),
-            Ordering::Greater => Ok(Some(None)),
-        })?;
-        Ok(found.flatten())
+    /// Passes on the series of those of some ascending keys that exist. Each block is read once.
+    fn find_entries(&self, keys: &[Vec<u8>], mut found: impl FnMut(Postings)) -> Result<()> {
+        let block_of = |key: &Vec<u8>| {
+            self.entries.partition_point(|(first, _)| **first <= **key).checked_sub(1)
+        };
+        for keys in keys.chunk_by(|one, next| block_of(one) == block_of(next)) {
+            let Some(number) = keys.first().and_then(block_of) else { continue };
+            let mut keys = keys.iter().map(Vec::as_slice).peekable();
+            self.entries_in_order(number, |entry, series| {
+                while let Some(key) = keys.next_if(|key| *key <= entry) {
+                    if key == entry {
+                        found(Postings::decode(series, &self.ids)?);
+                    }
+                }
+                Ok(keys.peek().is_none().then_some(()))
+            })?;
+        }
+        Ok(())
     }
 
     /// Shows the key of each entry of a block with what is written of its series, in order, until something is
