@@ -21,7 +21,7 @@ const PARTS_MIN: usize = 4;
 /// The part of the cache that series have.
 const SERIES_SHARE: usize = 8;
 
-/// Tells an open file from all others.
+/// Tells an open file, or a run in memory, from all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FileMark(u64);
 
@@ -39,8 +39,8 @@ impl FileMark {
 /// What is kept of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Part {
-    /// The ends of each series of a table, with the fields that a hash stands for.
-    Ends { table: TableId, ends: Ends, fields: u64 },
+    /// The ends of each series of a table, by a hash of the fields and of any earlier runs that they cover.
+    Ends { table: TableId, ends: Ends, hash: u64 },
     /// Rows of a row group, with the columns that were asked for, maybe none.
     Group(GroupPart),
     /// One of its columns, packed.

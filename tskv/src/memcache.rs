@@ -10,10 +10,11 @@ use model::{TableId, TimeRange};
 use rowstore::Memtable;
 use runs::{Columns, Place, Run, merge};
 
+use crate::decoded::FileMark;
 use crate::tombstone::{Masks, Tombstone};
 
 /// Runs below this many rows are merged with their neighbours.
-const SMALL_RUN_ROWS: usize = 4_096;
+pub(crate) const SMALL_RUN_ROWS: usize = 4_096;
 /// As many small runs of one size are merged at once: each row is copied once per power of it.
 const MERGE_FACTOR: usize = 8;
 
@@ -24,6 +25,7 @@ pub(crate) struct MemoryRun {
     pub(crate) order: u64,
     pub(crate) run: Arc<Run>,
     pub(crate) extent: Extent,
+    pub(crate) mark: FileMark,
 }
 
 /// What a reader knows of a run without a look at its rows.
@@ -45,7 +47,7 @@ impl Extent {
 
 impl MemoryRun {
     fn new(order: u64, run: Run) -> Self {
-        Self { order, extent: Extent::of(&run), run: Arc::new(run) }
+        Self { order, extent: Extent::of(&run), run: Arc::new(run), mark: FileMark::fresh() }
     }
 }
 

@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use self::expected::Estimate;
 use self::recent_groups::RecentGroups;
 use self::turns::Turn;
-use crate::decoded::{DecodedCache, GroupPart};
+use crate::decoded::{DecodedCache, FileMark, GroupPart};
 use crate::error::Result;
 use crate::fill::{filled, fills, masks_of};
 use crate::memcache::{Extent, MemoryRun};
@@ -70,6 +70,7 @@ struct FileSource {
 struct RunSource {
     run: Arc<Run>,
     extent: Extent,
+    mark: FileMark,
     masks: Masks,
 }
 
@@ -210,7 +211,8 @@ impl RowReader {
             }
         }
         let runs = pinned.runs.iter().filter(|one| one.extent.times.overlaps(&times));
-        let runs = runs.map(|MemoryRun { order, run, extent }| RunSource {
+        let runs = runs.map(|MemoryRun { order, run, extent, mark }| RunSource {
+            mark: *mark,
             run: Arc::clone(run),
             extent: *extent,
             masks: masks_of(pinned.run_masks(*order), &fields),

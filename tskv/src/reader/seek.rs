@@ -3,8 +3,8 @@
 //! Invariant: one of the first rows of a range is also among the first of each source that has a
 //! part of it. Other rows may lack parts after the merge, so the merged rows are cut again.
 
+mod cached_ends;
 mod cursor;
-mod file_ends;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -93,7 +93,7 @@ impl RowReader {
     fn begin_seek(&mut self, seek: &Seek, index: &SeriesView) -> Result<Stage> {
         if seek.ends.by.is_some() {
             if seek.probes.is_none() {
-                self.replace_files_by_ends(seek.ends)?;
+                self.replace_sources_by_ends(seek.ends)?;
             }
             return Ok(Stage::ReadingAll);
         }
