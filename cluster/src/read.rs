@@ -40,7 +40,7 @@ use model::wire::Write;
 use model::{ColumnId, DatabaseId, ErrorKind, NodeId, ReplicaSetId, TableId, TimeRange};
 use tskv::{
     Ends, ExactCounts, RowGroupStatistics, ScanCounts, ScanRequest, Seek, SeenCommits,
-    SeriesFilter, VnodeScan,
+    SeriesFilter, TopTimes, VnodeScan,
 };
 
 use crate::Cluster;
@@ -130,6 +130,11 @@ impl Scan {
         }
     }
 
+    /// Returns whether [`Self::elsewhere`] names a node.
+    pub fn is_elsewhere(&self) -> bool {
+        matches!(self, Self::There(_))
+    }
+
     /// Returns whether rows come by tag values, then time.
     pub fn is_ordered(&self) -> bool {
         match self {
@@ -168,11 +173,12 @@ impl Scan {
         }
     }
 
-    /// Returns whether little has to be decoded for it, and nothing comes from another node.
+    /// Returns whether little has to be decoded for it, and nothing has to be fetched from another node.
     pub fn reads_little(&self) -> bool {
         match self {
             Self::Here(scan) => scan.reads_little(),
-            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => false,
+            Self::There(scan) => scan.has_arrived(),
+            Self::Widened(_) | Self::Sifted(_) => false,
         }
     }
 
@@ -224,6 +230,34 @@ impl Scan {
         }
     }
 
+    /// Returns times that include all its rows, maybe none; `None` for a scan that cannot be narrowed.
+    pub fn times_held(&self) -> Option<TimeRange> {
+        match self {
+            Self::Here(scan) => Some(scan.times_held().unwrap_or(TimeRange::EMPTY)),
+            Self::There(scan) => scan.times_held(),
+            Self::Widened(_) | Self::Sifted(_) => None,
+        }
+    }
+
+    /// Returns a scan that has not begun without its rows of other times, if it can leave them out.
+    pub fn within(mut self, times: TimeRange) -> Option<Self> {
+        match &mut self {
+            Self::Here(scan) => scan.narrow(times),
+            Self::There(scan) if scan.times_held().is_some() => scan.narrow(times),
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => return None,
+        }
+        Some(self)
+    }
+
+    /// Lets the scan leave out the rows that are not among the first by time.
+    pub fn only_top_times(&mut self, wanted: TopTimes) {
+        match self {
+            Self::Here(scan) => scan.only_top_times(wanted),
+            Self::There(scan) => scan.only_top_times(wanted),
+            Self::Widened(_) | Self::Sifted(_) => {}
+        }
+    }
+
     /// Tells the scan that no more rows than these are wanted; it may yield more.
     pub fn limit(&mut self, rows: usize) {
         match self {
@@ -242,11 +276,12 @@ impl Scan {
         }
     }
 
-    /// Returns about how many rows will come; `None` where another node would have to tell.
+    /// Returns about how many rows will come; `None` if there is no estimate.
     pub fn rows_expected(&self) -> Option<usize> {
         match self {
             Self::Here(scan) => Some(scan.rows_expected()),
-            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => None,
+            Self::There(scan) => scan.rows_expected(),
+            Self::Widened(_) | Self::Sifted(_) => None,
         }
     }
 
@@ -512,13 +547,13 @@ impl Cluster {
                 Leader::There(place) => {
                     let (scan, schema) = wire(request)?;
                     let open = Request::OpenScan { vnode: place.id, scan, stale_ms: None };
-                    let Some((response, _)) = search.ask(place, &open, &schema).await? else {
+                    let Some((response, rows)) = search.ask(place, &open, &schema).await? else {
                         continue;
                     };
                     let Response::Scan(info) = response else { return Err(response.into_error()) };
                     let peers = self.peers.clone();
                     let peers = peers.ok_or_else(|| Error::internal("there are no other nodes"))?;
-                    let scan = RemoteScan::new(peers, place.node, info);
+                    let scan = RemoteScan::new(peers, place.node, *info, &rows);
                     return Ok(Scan::There(Box::new(scan)));
                 }
             }

@@ -94,14 +94,16 @@ class Distance(PodTest):
             pod.put_behind_link(round_trip)
         start(*pods)
         leader, follower, _ = lead_of_new_table(pods)
-        writer, reader, times = leader.connect(), follower.connect(options="-c read_from=any"), []
-        for value in range(1, 10):
-            writer.execute("INSERT INTO t VALUES (clock_timestamp(), %s)", [value])
-            begun = time.monotonic()
-            self.assertEqual(reader.execute("SELECT max(v) FROM t").fetchone(), (value,))
-            times.append(time.monotonic() - begun)
-        print(f"{ROUND_TRIP_MS} ms: a read of a follower {statistics.median(times):.3f} s")
-        self.assertLess(statistics.median(times), 2.5 * round_trip + 0.03)
+        writer, total = leader.connect(), 0
+        for source in "any", "leader":
+            reader, times = follower.connect(options=f"-c read_from={source}"), []
+            for value in range(1, 8):
+                writer.execute("INSERT INTO t VALUES (clock_timestamp(), %s)", [value])
+                begun, total = time.monotonic(), total + value
+                self.assertEqual(reader.execute("SELECT sum(v) FROM t").fetchone(), (total,))
+                times.append(time.monotonic() - begun)
+            print(f"{ROUND_TRIP_MS} ms: a follower reads from {source} in {statistics.median(times):.3f} s")
+            self.assertLess(statistics.median(times), 2.5 * round_trip + 0.03)
 
     def test_one_distant_replica_keeps_up_and_slows_no_write(self):
         zones, round_trip = ["paris/a", "lyon/a", "sydney/a"], ROUND_TRIP_MS / 1_000

@@ -77,7 +77,7 @@ class Readings:
     def __init__(self, test, ours, judge, rng):
         self.test, self.ours, self.judge, self.rng = test, ours, judge, rng
 
-    def create(self, kind, key, time):
+    def create(self, kind, key, time, flushed="g % 31 > 1"):
         self.kind, self.key, self.time = kind, KEYS[key].format, TIMES[time].format
         self.both("DROP TABLE IF EXISTS r, d", f"CREATE TABLE d (id bigint, k {key}, t {time}, u {time})")
         table = f"CREATE TABLE r (ts {time} NOT NULL, k {key}, site int, id int, v float8, n numeric(8, 1), q smallint"
@@ -86,7 +86,7 @@ class Readings:
         self.judge.execute(f"{table}); CREATE INDEX ON r (k, ts)")
         times = f"{self.time('nullif(g * 23 - 30, 62)')}, {self.time('(g * 23 - 30 + g % 7)')}"
         self.both(f"INSERT INTO d SELECT g, {self.key('nullif(g % 14, 5)')}, {times} FROM generate_series(0, 44) g")
-        self.insert("g % 31 > 1")
+        self.insert(flushed)
         self.ours.execute("COMPACT DATABASE public")
 
     def insert(self, which):
@@ -162,6 +162,21 @@ class OneNode(Beside):
         corrected = "SELECT (SELECT last(id, ts) FROM tied WHERE k = 1 AND ts <= to_timestamp(g)) FROM generate_series(2, 3) g ORDER BY g"
         self.assertEqual(self.ours.execute(corrected).fetchall(), [(2,), (-1,)])
 
+    def test_a_condition_on_a_field_reads_few_of_the_rows_that_are_not_flushed(self):
+        rng = random.Random(SEED)
+        for kind in "keyless", "keyed":
+            readings = Readings(self, self.ours, self.judge, rng)
+            readings.create(kind, "text", "timestamptz", flushed="false")
+            good = ENDS[0].replace("{w}", "q = 1")
+            for third in range(3):
+                readings.insert(f"g / {ROWS // 3} = {third}")
+                readings.check_reads_little(good)
+                readings.compare(readings.filled(good, ""))
+            for change in reversed(CHANGES):
+                readings.both(readings.filled(change, ""))
+                for template in ENDS[0], ENDS[3]:
+                    readings.compare(readings.filled(template, rng.choice(["q = 1", "q = 0 AND ts {op} {t}"])))
+
     def test_only_rows_that_a_subquery_reaches_can_fail_it(self):
         self.create("parts", "ts timestamptz, k int, n int")
         self.both("INSERT INTO parts SELECT to_timestamp(g), g % 3, g % 3 FROM generate_series(1, 9) g")
@@ -184,6 +199,24 @@ class ThreeNodes(PodTest):
                 for template in ENDS[0], PROBES[kind != "indexed"]:
                     readings.check_reads_little(template)
                 readings.ask_amid_changes(4)
+            self.check_pages_and_steps(readings)
+
+    def check_pages_and_steps(self, readings):
+        ours = readings.ours
+        ours.execute("CREATE TABLE p (v BIGINT, TAGS(k))")
+        readings.judge.execute("CREATE TABLE p (time timestamptz, k text, v bigint)")
+        readings.both("INSERT INTO p (time, k, v) SELECT to_timestamp(g), 'k' || g % 1100, g FROM generate_series(1, 44000) g")
+        page = "SELECT v FROM p WHERE {} ORDER BY time {}, k LIMIT 9"
+        steps = "SELECT sum(step) FROM (SELECT v - lag(v) OVER (PARTITION BY k ORDER BY time) step FROM p) s"
+        for rows in 0, 10**6:
+            ours.execute(f"SET min_remote_stage_rows = {rows}")
+            # No range at an end has the rows of the last condition.
+            for condition in "true", "v % 3 = 1", "v / 100 = 220":
+                for direction in "ASC", "DESC":
+                    readings.compare(page.format(condition, direction))
+            readings.compare(steps)
+            self.assertIn("WideningExec", str(ours.execute("EXPLAIN ANALYZE " + page.format("v % 3 = 1", "")).fetchall()))
+            self.assertNotIn("Hash(", str(ours.execute(f"EXPLAIN {steps}").fetchall()))
 
 
 if __name__ == "__main__":

@@ -407,12 +407,11 @@ impl VnodeScan {
     pub fn rows_expected(&self) -> usize {
         match &self.states {
             Some(states) => states.reader.states_expected(self.reader.rows_expected()),
-            None => match self.seek.as_ref().map(|open| open.seek.as_ref()) {
-                Some(Seek { ends: Ends { count, by: None, .. }, probes: None }) => {
-                    self.counts().series * *count as usize
-                }
-                _ => self.reader.rows_expected(),
-            },
+            None => {
+                let seek = self.seek.as_ref().map(|open| &open.seek);
+                let sought = seek.and_then(|seek| seek.rows_expected(self.counts().series));
+                sought.unwrap_or_else(|| self.reader.rows_expected())
+            }
         }
     }
 

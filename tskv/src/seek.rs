@@ -45,6 +45,13 @@ pub struct Seek {
     pub probes: Option<Probes>,
 }
 
+impl Seek {
+    /// Returns about how many rows it yields of so many series; `None` if that may be all rows.
+    pub fn rows_expected(&self, series: usize) -> Option<usize> {
+        (self.ends.by.is_none() && self.probes.is_none()).then(|| series * self.ends.count as usize)
+    }
+}
+
 impl From<Ends> for Seek {
     fn from(ends: Ends) -> Self {
         Self { ends, probes: None }

@@ -139,8 +139,9 @@ async fn ask_for_same_moment(
     let (peers, node) = (earlier.peers(), earlier.node());
     let open = Request::OpenScanAt { earlier: earlier.pinned().scan, scan };
     let answer = peers.ask(node, &open, &schema, OPEN_TIMEOUT).await;
-    match answer.map_err(|error| not_answered(&error))?.0 {
-        Response::Scan(info) => Ok(Some(RemoteScan::new(peers.clone(), node, info))),
+    let (response, rows) = answer.map_err(|error| not_answered(&error))?;
+    match response {
+        Response::Scan(info) => Ok(Some(RemoteScan::new(peers.clone(), node, *info, &rows))),
         Response::Busy => Ok(None),
         other => Err(other.into_error()),
     }

@@ -150,9 +150,9 @@ impl Cluster {
         Ok(tokio::spawn(async move {
             let (peers, begun) = (peers?, Instant::now());
             let answer = peers.ask(node, &open, &schema, TIMEOUT).await;
-            let Ok((Response::Scan(info), _)) = answer else { return None };
+            let Ok((Response::Scan(info), rows)) = answer else { return None };
             times.note(node, begun.elapsed());
-            Some(Scan::There(Box::new(RemoteScan::new(peers, node, info))))
+            Some(Scan::There(Box::new(RemoteScan::new(peers, node, *info, &rows))))
         }))
     }
 }

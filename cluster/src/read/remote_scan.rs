@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arrow::record_batch::RecordBatch;
+use bytes::Bytes;
 use futures::StreamExt;
-use model::NodeId;
+use model::{NodeId, TimeRange};
 use parking_lot::Mutex;
 use replication::transport::Answers;
 use tokio::runtime::Handle;
-use tskv::{Ends, ExactCounts, ScanCounts, Seek, SeenCommits, StateRequest};
+use tskv::{Ends, ExactCounts, ScanCounts, Seek, SeenCommits, StateRequest, TopTimes};
 
 use crate::error::{Error, Result};
 use crate::read::states::StateReport;
-use crate::read::wire_batch::{Decoder, Message};
+use crate::read::wire_batch::{Decoder, Message, decode_few};
 use crate::rpc::client::{Peers, PinnedScan, Request, ScanInfo, not_answered};
 
 /// The name of these messages in `log.filter`.
@@ -30,6 +31,10 @@ pub struct RemoteScan {
     parts: usize,
     seek: Option<Arc<Seek>>,
     states: Option<StateRequest>,
+    times: Option<TimeRange>,
+    top_times: Option<TopTimes>,
+    /// How many batches of [`Pinned::sent`] it has yielded.
+    yielded: usize,
     /// Locked by nobody: it is there so that scans can be shared before they run.
     rows: Option<Mutex<Rows>>,
     read: ScanCounts,
@@ -40,6 +45,8 @@ struct Pinned {
     peers: Peers,
     node: NodeId,
     info: ScanInfo,
+    /// All rows, if they came with the answer to the opening.
+    sent: Option<(Vec<RecordBatch>, ScanCounts)>,
     runtime: Handle,
 }
 
@@ -74,16 +81,27 @@ impl Clone for RemoteScan {
 }
 
 impl RemoteScan {
-    pub(crate) fn new(peers: Peers, node: NodeId, info: ScanInfo) -> Self {
-        let read = info.counts;
-        let pinned = Arc::new(Pinned { peers, node, info, runtime: Handle::current() });
-        Self { pinned, part: 0, parts: 1, seek: None, states: None, rows: None, read }
+    pub(crate) fn new(peers: Peers, node: NodeId, info: ScanInfo, rows: &Bytes) -> Self {
+        let (read, sent) = (info.counts, decode_few(rows));
+        let pinned = Arc::new(Pinned { peers, node, info, sent, runtime: Handle::current() });
+        Self {
+            pinned,
+            part: 0,
+            parts: 1,
+            seek: None,
+            states: None,
+            times: None,
+            top_times: None,
+            yielded: 0,
+            rows: None,
+            read,
+        }
     }
 
     fn part_of(&self, part: usize, parts: usize) -> Self {
         let (pinned, seek) = (Arc::clone(&self.pinned), self.seek.clone());
-        let read = self.pinned.info.counts;
-        Self { pinned, part, parts, seek, states: self.states.clone(), rows: None, read }
+        let (states, read) = (self.states.clone(), self.pinned.info.counts);
+        Self { pinned, part, parts, seek, states, yielded: 0, rows: None, read, ..*self }
     }
 
     /// Returns the node that reads.
@@ -106,10 +124,46 @@ impl RemoteScan {
             scan: self.pinned.info.scan,
             part: self.part,
             parts: self.parts,
-            last_rows: self.seek.as_deref() == Some(&Ends::LAST_ROW.into()),
+            last_rows: self.is_of_last_rows(),
             seek: self.seek.as_deref().cloned(),
             states: self.states.clone(),
+            times: self.times,
+            top_times: self.top_times,
         }
+    }
+
+    fn is_of_last_rows(&self) -> bool {
+        self.seek.as_deref() == Some(&Ends::LAST_ROW.into())
+    }
+
+    /// Returns whether its rows are here already. Other seeks than that of the last rows may yield more.
+    pub(crate) fn has_arrived(&self) -> bool {
+        let is_whole = self.parts == 1 && self.times.is_none() && self.states.is_none();
+        self.pinned.sent.is_some() && is_whole && !self.is_of_last_rows()
+    }
+
+    pub(crate) fn times_held(&self) -> Option<TimeRange> {
+        self.times.or(self.pinned.info.times)
+    }
+
+    pub(crate) fn narrow(&mut self, times: TimeRange) {
+        self.times = self.times_held().map(|held| held.intersect(&times));
+    }
+
+    pub(crate) fn only_top_times(&mut self, wanted: TopTimes) {
+        self.top_times = Some(wanted);
+    }
+
+    /// Starts from the estimate of its node, and takes the rows to lie evenly over their times.
+    pub(crate) fn rows_expected(&self) -> Option<usize> {
+        let info = &self.pinned.info;
+        let all = self.state_report().filter(|_| self.states.is_none())?.rows;
+        let seek = self.seek.as_ref().filter(|_| info.has_typed_scans);
+        let sought = seek.and_then(|seek| seek.rows_expected(info.counts.series));
+        let length = |times: TimeRange| (times.max as f64 - times.min as f64 + 1.0).max(0.0);
+        let narrowed = self.times.zip(info.times);
+        let share = narrowed.map_or(1.0, |(part, held)| length(part) / length(held).max(1.0));
+        Some(sought.unwrap_or((all as f64 * share) as usize).div_ceil(self.parts))
     }
 
     pub(crate) fn split(&self, parts: usize) -> Vec<Self> {
@@ -158,8 +212,13 @@ impl RemoteScan {
         self.read
     }
 
-    /// Returns the next rows; `None` at the end. Blocks on the network: not for async threads.
+    /// Returns the next rows; `None` at the end. Blocks on the network, unless it [has arrived](Self::has_arrived).
     pub(crate) fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
+        if let Some((batches, counts)) = self.pinned.sent.as_ref().filter(|_| self.has_arrived()) {
+            let batch = batches.get(self.yielded).cloned();
+            (self.yielded, self.read) = (self.yielded + 1, *counts);
+            return Ok(batch);
+        }
         let runtime = self.pinned.runtime.clone();
         runtime.block_on(self.next())
     }

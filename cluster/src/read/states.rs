@@ -22,7 +22,7 @@ pub struct StateShare {
 // FORMAT: docs/formats/rpc.md, v1
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StateReport {
-    rows: usize,
+    pub(crate) rows: usize,
     /// Steps, each with the rows that stored states stand for.
     steps: Vec<(i64, usize)>,
 }

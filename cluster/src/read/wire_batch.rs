@@ -13,7 +13,9 @@ use arrow::ipc::reader::StreamDecoder;
 use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use bytes::Bytes;
-use tskv::ScanCounts;
+use model::points::array_bytes;
+use model::wire::{Reader, Write};
+use tskv::{ScanCounts, VnodeScan};
 
 use crate::error::{Error, Result, SentFailure};
 
@@ -21,6 +23,38 @@ const BATCH: u8 = 0;
 const END: u8 = 1;
 const FAILURE: u8 = 2;
 const ROWS: u8 = 3;
+
+/// The most that is sent with the answer to the opening of a scan. The query may never read it.
+const FEW_ROWS: usize = 2_048;
+const FEW_BYTES: usize = 48 << 10;
+
+/// Returns all messages of a scan, if it is soon read. An error is left for the stream to report.
+pub(crate) fn encode_few(scan: &VnodeScan) -> Option<Bytes> {
+    if scan.counts().series == 0 || !scan.reads_little() || scan.rows_expected() > FEW_ROWS {
+        return None;
+    }
+    let (mut scan, mut encoder, mut messages) = (scan.clone(), Encoder::default(), Vec::new());
+    while let Some(batch) = scan.next_batch().ok()? {
+        if messages.len() + batch.columns().iter().map(array_bytes).sum::<usize>() > FEW_BYTES {
+            return None;
+        }
+        messages.put_bytes(&encoder.batch(&batch).ok()?);
+    }
+    messages.put_bytes(&encoder.end(&scan.counts()));
+    Some(messages.into())
+}
+
+/// Reads the result of [`encode_few`]; `None` unless it is complete.
+pub(crate) fn decode_few(messages: &Bytes) -> Option<(Vec<RecordBatch>, ScanCounts)> {
+    let (mut reader, mut decoder, mut all) =
+        (Reader::new(messages), Decoder::default(), Vec::new());
+    loop {
+        match decoder.message(&messages.slice_ref(reader.bytes().ok()?)).ok()? {
+            Message::Batches(batches) => all.extend(batches),
+            Message::End(counts) => return Some((all, counts)),
+        }
+    }
+}
 
 /// Makes messages of batches.
 #[derive(Default)]

@@ -183,6 +183,11 @@ pub struct PinnedScan {
     pub(crate) seek: Option<tskv::Seek>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) states: Option<tskv::StateRequest>,
+    /// Rows of other times must be left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) times: Option<TimeRange>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) top_times: Option<tskv::TopTimes>,
 }
 
 /// What a node answers.
@@ -199,7 +204,8 @@ pub(crate) enum Response {
     Done,
     /// Not yet: ask again.
     Busy,
-    Scan(ScanInfo),
+    /// The payload has the rows, if they are few.
+    Scan(Box<ScanInfo>),
     Times(Vec<TimeRange>),
     /// A pinned snapshot of a table set.
     Tables {
@@ -286,6 +292,9 @@ pub(crate) struct ScanInfo {
     /// Missing from nodes that do not understand `ChangedTimes`.
     #[serde(default)]
     pub(crate) position: Option<Box<tskv::Position>>,
+    /// Times that include all its rows. Missing from nodes that ignore [`PinnedScan::times`].
+    #[serde(default)]
+    pub(crate) times: Option<TimeRange>,
 }
 
 /// A vnode's group, as the vnode sees it.

@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
 use meta::{Bucket, ReplicaSet};
 use model::wire::Reader;
-use model::{BucketId, ErrorKind, TransactionId, VnodeId};
+use model::{BucketId, ErrorKind, TimeRange, TransactionId, VnodeId};
 use parking_lot::Mutex;
 use replication::transport::{Answer, Answers, CallError, Service, transfer_time};
 use replication::{Bounds, HoldsGroup, Members, told};
@@ -387,19 +387,16 @@ impl Cluster {
         stale_ms: Option<u64>,
         scan: WireScan,
         payload: &Bytes,
-    ) -> Result<Response> {
+    ) -> Result<(Response, Bytes)> {
         let (asked, held) = request_of(scan, payload)?;
         let request = SetScan { request: &asked, held: &held };
         let scan = if let Some(ms) = stale_ms {
             let (bucket, set) = self.set_here(vnode)?;
             self.open_scan_follower((&bucket, &set), Duration::from_millis(ms), request).await?
         } else {
-            let hosted = self.vnode_by_id(vnode).await?;
-            hosted.group.read_barrier().await?;
-            wait_for_commits(&hosted, request).await?;
-            Self::pin(&hosted, request).await?
+            self.open_scan_here(&*self.vnode_by_id(vnode).await?, request).await?
         };
-        self.hold_scan(scan, &asked.columns).map(Response::Scan)
+        self.hold_scan(scan, &asked.columns)
     }
 
     async fn open_scan_at(
@@ -407,13 +404,13 @@ impl Cluster {
         earlier: u64,
         scan: WireScan,
         payload: &Bytes,
-    ) -> Result<Response> {
+    ) -> Result<(Response, Bytes)> {
         let (request, held) = request_of(scan, payload)?;
         let (earlier, scan) =
             (self.held.renewed_scan(earlier)?, SetScan { request: &request, held: &held });
         match scan_snapshot(earlier.snapshot(), scan).await? {
-            Some(scan) => Ok(Response::Scan(self.hold_scan(scan, &request.columns)?)),
-            None => Ok(Response::Busy),
+            Some(scan) => self.hold_scan(scan, &request.columns),
+            None => Ok((Response::Busy, Bytes::new())),
         }
     }
 
@@ -436,7 +433,7 @@ impl Cluster {
         Ok(scan.await.map_err(Error::internal)??)
     }
 
-    fn hold_scan(&self, scan: VnodeScan, columns: &[ScanColumn]) -> Result<ScanInfo> {
+    fn hold_scan(&self, scan: VnodeScan, columns: &[ScanColumn]) -> Result<(Response, Bytes)> {
         let number = self.held.number();
         let info = ScanInfo {
             scan: number,
@@ -449,7 +446,9 @@ impl Cluster {
             keeps_snapshot: true,
             has_typed_scans: true,
             position: Some(Box::new(scan.position())),
+            times: Some(scan.times_held().unwrap_or(TimeRange::EMPTY)),
         };
+        let rows = wire_batch::encode_few(&scan).unwrap_or_default();
         let mut scans = self.held.scans.lock();
         if scans.len() >= SCANS_MAX {
             return Err(Error::of_kind(
@@ -458,7 +457,7 @@ impl Cluster {
             ));
         }
         scans.insert(number, HeldScan { scan, until: Instant::now() + SCAN_LEASE });
-        Ok(info)
+        Ok((Response::Scan(Box::new(info)), rows))
     }
 
     /// Returns this node's vnode by its id.
@@ -543,10 +542,10 @@ impl Cluster {
                 Response::Done
             }
             Request::OpenScan { vnode, scan, stale_ms } => {
-                self.open_scan_for_others(vnode, stale_ms, scan, &payload).await?
+                return self.open_scan_for_others(vnode, stale_ms, scan, &payload).await;
             }
             Request::OpenScanAt { earlier, scan } => {
-                self.open_scan_at(earlier, scan, &payload).await?
+                return self.open_scan_at(earlier, scan, &payload).await;
             }
             Request::ChangedTimes { scan, since } => {
                 Response::Times(self.held.renewed_scan(scan)?.changed_since(since))
@@ -586,6 +585,12 @@ impl Cluster {
         let scan = self.held.renewed_scan(pinned.scan)?;
         let scan = scan.split(pinned.parts).into_iter().nth(pinned.part);
         let mut scan = scan.ok_or_else(|| Error::internal("a part of a scan that has fewer"))?;
+        if let Some(times) = pinned.times {
+            scan.narrow(times);
+        }
+        if let Some(wanted) = pinned.top_times {
+            scan.only_top_times(wanted);
+        }
         if let Some(seek) = &pinned.seek {
             scan.seek(Arc::new(seek.clone()));
         }

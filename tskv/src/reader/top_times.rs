@@ -6,12 +6,14 @@
 use std::collections::BinaryHeap;
 
 use runs::Run;
+use serde::{Deserialize, Serialize};
 
 use super::RowReader;
 use crate::error::Result;
 
 /// The first rows of an order by time.
-#[derive(Clone, Copy, Debug)]
+// FORMAT: docs/formats/rpc.md, v3
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct TopTimes {
     /// How many rows are wanted.
     pub count: usize,

@@ -65,7 +65,7 @@ pub fn aggregate_runs(
     // What may be sent to other nodes is made of DataFusion's nodes alone.
     let elsewhere = plan.exists(|node| {
         let scan = node.downcast_ref::<TskvScanExec>();
-        Ok(scan.is_some_and(|scan| scan.rows_elsewhere() > 0))
+        Ok(scan.is_some_and(TskvScanExec::is_worth_a_stage))
     })?;
     if elsewhere {
         return Ok(plan);

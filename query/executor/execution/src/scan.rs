@@ -107,8 +107,9 @@ pub struct TskvScanExec {
     numeric_texts: bool,
     /// Whether the order that it declares is by the first tag, then time.
     by_first_tag: bool,
-    /// Whether its partitions are parts of one vnode, so that they share no series.
-    is_of_one_vnode: bool,
+    origin: Origin,
+    /// See [`ScanOptions::stage_rows_min`].
+    stage_rows_min: usize,
     states: StateUse,
     buckets: (usize, usize),
     /// The node that reads, where the scan is a part of one that several nodes read.
@@ -119,6 +120,14 @@ pub struct TskvScanExec {
     cache_use: CacheUse,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
+}
+
+/// What the partitions of a scan are parts of. Within a bucket, each series is in only one of them.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Origin {
+    Vnode,
+    Bucket,
+    Other,
 }
 
 /// What a cached plan takes from a scan.
@@ -215,6 +224,7 @@ impl TskvScanExec {
         let (all, most) = (expected.iter().sum::<usize>(), expected.iter().max());
         let decoded = self.rows_decoded();
         !self.is_cold
+            && !self.partitions.iter().flatten().any(Scan::is_elsewhere)
             && expected.len() >= threads
             && most.is_some_and(|most| 2 * most * threads <= 3 * all)
             && all * WANTED_SHARE >= decoded
@@ -307,11 +317,18 @@ impl TskvScanExec {
         self.node
     }
 
-    /// Returns about how many rows other nodes read.
+    /// Returns about how many rows other nodes yield; 0 only if they have none.
     pub fn rows_elsewhere(&self) -> usize {
         // States are made where the rows are, so a stage would gain nothing.
         let scans = self.partitions.iter().flatten().filter(|_| !self.is_of_states());
-        scans.filter(|scan| scan.elsewhere().is_some()).map(Scan::rows_about).sum()
+        let rows =
+            |scan: &Scan| scan.rows_expected().unwrap_or(usize::MAX).max(1).min(scan.rows_about());
+        scans.filter(|scan| scan.is_elsewhere()).map(rows).sum()
+    }
+
+    /// Returns whether other nodes had better work on their rows than send them.
+    pub(crate) fn is_worth_a_stage(&self) -> bool {
+        self.rows_elsewhere() >= self.stage_rows_min.max(1)
     }
 
     /// Returns about how many rows it decodes.
@@ -427,7 +444,8 @@ impl TskvScanExec {
             any_order: false,
             numeric_texts: false,
             by_first_tag: false,
-            is_of_one_vnode: false,
+            origin: Origin::Other,
+            stage_rows_min: usize::MAX,
             states: StateUse::default(),
             buckets: sent.buckets,
             node: sent.node,
@@ -457,7 +475,13 @@ impl TskvScanExec {
             parts.iter_mut().for_each(|scan| scan.limit(limit));
         }
         let statistics = statistics::statistics(&request, &schema, &parts, limit);
-        let is_of_one_vnode = parts.len() == 1;
+        // A sifted scan has other times of the same series.
+        let is_shard = |scan: &Scan| matches!(scan, Scan::Here(_) | Scan::There(_));
+        let origin = match parts.len() {
+            1 => Origin::Vnode,
+            2.. if scans.buckets == 1 && parts.iter().all(is_shard) => Origin::Bucket,
+            _ => Origin::Other,
+        };
         let partitions = partition(split(parts, partitions_wanted, limit));
         let orderings = ordering(&schema, &partitions, tags, time)?;
         let mut scan = Self {
@@ -473,7 +497,8 @@ impl TskvScanExec {
             any_order: false,
             numeric_texts: false,
             by_first_tag: false,
-            is_of_one_vnode,
+            origin,
+            stage_rows_min,
             states: StateUse::default(),
             buckets,
             node: None,
@@ -486,10 +511,7 @@ impl TskvScanExec {
             metrics: ExecutionPlanMetricsSet::new(),
         };
         // Of a scan with one partition the planner makes one step; the first of two can be done elsewhere.
-        if scan.partitions.len() == 1
-            && partitions_wanted > 1
-            && scan.rows_elsewhere() >= stage_rows_min.max(1)
-        {
+        if scan.partitions.len() == 1 && partitions_wanted > 1 && scan.is_worth_a_stage() {
             scan.partitions.push(Vec::new());
         }
         scan.properties = properties(&scan.schema, scan.partitions.len(), orderings);

@@ -36,6 +36,7 @@ use crate::plan_nodes::{index_of, only, passes_all_rows, recomputed, time_of_win
 use crate::plan_template::filled;
 use crate::run_aggregate::StretchAggregateExec;
 use crate::scan::TskvScanExec;
+use crate::stages::has_stages;
 
 /// The first range is meant to hold this many rows of each series, if they are aggregated, and of all of them.
 const FIRST_ROWS_OF_SERIES: usize = 64;
@@ -45,6 +46,8 @@ const FIRST_ROWS_MIN: usize = 4_096;
 const GROWTH: u64 = 8;
 /// The highest limit: the rows of an attempt are held until it is known to be complete.
 const FETCH_MAX: usize = 10_000;
+/// The most rows that an attempt fetches from other nodes. More are left to the stages of the input.
+const ROWS_ELSEWHERE_MAX: usize = 1 << 17;
 
 /// Puts `WideningExec` above the first rows of an order by time.
 pub fn widen_scans(
@@ -52,11 +55,10 @@ pub fn widen_scans(
     _: &ConfigOptions,
 ) -> Result<Arc<dyn ExecutionPlan>> {
     let rewrite = |node: Arc<dyn ExecutionPlan>| {
-        let is_worth =
-            |first: FirstByTime<'_>| !first.scan.is_small() && first.scan.rows_elsewhere() == 0;
+        let is_worth = |first: FirstByTime<'_>| !first.scan.is_small();
         Ok(match FirstByTime::of(&node).is_some_and(is_worth) {
             true => Transformed::new(
-                Arc::new(WideningExec { input: node }) as _,
+                Arc::new(WideningExec { input: node, uncut: None }) as _,
                 true,
                 TreeNodeRecursion::Jump,
             ),
@@ -183,6 +185,14 @@ fn is_volatile(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
 #[derive(Debug)]
 pub(crate) struct WideningExec {
     input: Arc<dyn ExecutionPlan>,
+    /// The input before it was cut into stages, which can run only once. The attempts run this.
+    uncut: Option<Arc<dyn ExecutionPlan>>,
+}
+
+impl WideningExec {
+    fn plan_of_attempts(&self) -> &Arc<dyn ExecutionPlan> {
+        self.uncut.as_ref().unwrap_or(&self.input)
+    }
 }
 
 /// Returns the rows of a plan, if a part of the times is enough for them.
@@ -197,11 +207,12 @@ async fn within_a_range(
     }
     let all = first.top_times.map(|_| TimeRange::ALL);
     for range in first.ranges().into_iter().chain(all) {
-        let scan = first.scan.within(range).map(|scan| match first.top_times {
-            Some(wanted) => scan.with_top_times(wanted),
-            None => scan,
-        });
-        let attempt = filled(plan, &mut scan.into_iter(), None)?;
+        let scan = match (first.scan.within(range), first.top_times) {
+            (Some(scan), Some(wanted)) => scan.with_top_times(wanted),
+            (Some(scan), None) if scan.rows_elsewhere() <= ROWS_ELSEWHERE_MAX => scan,
+            _ => break,
+        };
+        let attempt = filled(plan, &mut std::iter::once(scan), None)?;
         let batches = collect(attempt, Arc::clone(context)).await?;
         if Some(range) == all || count_from(&batches, first.key, range.min)? == first.fetch {
             return Ok(Some(batches));
@@ -227,7 +238,7 @@ fn count_from(batches: &[RecordBatch], key: usize, min: i64) -> Result<usize> {
 impl DisplayAs for WideningExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.name())?;
-        match FirstByTime::of(&self.input).and_then(|first| first.top_times) {
+        match FirstByTime::of(self.plan_of_attempts()).and_then(|first| first.top_times) {
             Some(wanted) => write!(f, ": top_times={}", wanted.count),
             None => Ok(()),
         }
@@ -263,7 +274,9 @@ impl ExecutionPlan for WideningExec {
         children: Vec<Arc<dyn ExecutionPlan>>,
         _: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(Self { input: only(children)? }))
+        let input = only(children)?;
+        let uncut = has_stages(&input)?.then(|| Arc::clone(self.plan_of_attempts()));
+        Ok(Arc::new(Self { input, uncut }))
     }
 
     fn with_new_children(
@@ -278,9 +291,9 @@ impl ExecutionPlan for WideningExec {
         partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        let plan = Arc::clone(&self.input);
+        let (plan, attempts) = (Arc::clone(&self.input), Arc::clone(self.plan_of_attempts()));
         let rows = async move {
-            match within_a_range(&plan, &context).await {
+            match within_a_range(&attempts, &context).await {
                 Ok(Some(batches)) => Ok(stream::iter(batches).map(Ok).boxed()),
                 // An incomplete group may have caused the error. Any other comes again.
                 Ok(None) | Err(_) => plan.execute(partition, context).map(StreamExt::boxed),

@@ -1,6 +1,6 @@
 //! A rule: rows are not repartitioned by keys that already keep the partitions of a scan apart.
 //!
-//! The scan of one vnode is split by series. Groups and windows by its tags need no exchange.
+//! The scan of one bucket is split by series. Groups and windows by its tags need no exchange.
 //!
 //! Invariant: rows with equal keys stay in one partition, but not in the one that their hash names.
 //! So no join may read them before another exchange.
@@ -73,6 +73,10 @@ fn needless_input(node: &Plan) -> Option<&Plan> {
     let origins = keys.iter().filter_map(|key| origin(repartition.input(), index_of(key)?));
     let origins: Vec<(&TskvScanExec, usize)> = origins.collect();
     let scan = origins.first()?.0;
+    // The operators in between may become a stage, and the exchange a shuffle.
+    if scan.is_worth_a_stage() && !repartition.input().is::<TskvScanExec>() {
+        return None;
+    }
     let schema = scan.schema();
     let is_key = |tag: &String| origins.iter().any(|(_, at)| schema.field(*at).name() == tag);
     scan.separating_tags()?.iter().all(is_key).then(|| repartition.input())

@@ -39,7 +39,7 @@ pub(super) fn of_sorted(node: &Plan) -> Option<StretchAggregateExec> {
         .then(|| StretchAggregateExec::new(node, aggregate, Vec::new()))
 }
 
-/// Returns the node in the place of a final aggregation whose groups are the series of one vnode.
+/// Returns the node in the place of a final aggregation whose groups are the series of one bucket.
 pub(super) fn of_series(node: &Plan) -> Option<StretchAggregateExec> {
     let aggregate = plain_final(node)?;
     let partial = aggregate.input().downcast_ref::<StretchAggregateExec>()?.aggregate().ok()?;

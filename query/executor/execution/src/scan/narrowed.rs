@@ -38,26 +38,21 @@ impl TskvScanExec {
         }
     }
 
-    /// Returns times that include all its rows; `None` where other nodes read, or there are none.
+    /// Returns times that include all its rows; `None` where it cannot be narrowed, or there are none.
     pub(crate) fn times_held(&self) -> Option<TimeRange> {
-        let mut all: Option<TimeRange> = None;
-        for scan in self.partitions.iter().flatten() {
-            let Scan::Here(scan) = scan else { return None };
-            let Some(one) = scan.times_held() else { continue };
-            all = Some(all.unwrap_or(one).hull(&one));
-        }
-        all
+        let held: Option<Vec<_>> = self.partitions.iter().flatten().map(Scan::times_held).collect();
+        held?.into_iter().filter(|times| !times.is_empty()).reduce(|all, one| all.hull(&one))
     }
 
-    /// Returns the scan of the rows within some times; `None` where it is not of all rows, or not of this node.
+    /// Returns the scan of the rows within some times; `None` where it is not of all rows, or cannot be narrowed.
     pub(crate) fn within(&self, times: TimeRange) -> Option<Self> {
         if self.last_rows || self.limit.is_some() || self.is_of_states() {
             return None;
         }
         let mut narrowed = self.clone();
-        for scan in narrowed.partitions.iter_mut().flatten() {
-            let Scan::Here(scan) = scan else { return None };
-            scan.narrow(times);
+        for scans in &mut narrowed.partitions {
+            *scans = scans.drain(..).map(|scan| scan.within(times)).collect::<Option<_>>()?;
+            scans.retain(|scan| scan.times_held().is_some_and(|held| !held.is_empty()));
         }
         let mut statistics = Statistics::new_unknown(&self.schema);
         statistics.num_rows = Precision::Inexact(narrowed.rows_expected());
@@ -66,8 +61,7 @@ impl TskvScanExec {
 
     /// Returns the scan that may leave out the rows which are not among the first by time.
     pub(crate) fn with_top_times(mut self, wanted: TopTimes) -> Self {
-        let scans = self.partitions.iter_mut().flat_map(|scans| local(scans));
-        scans.for_each(|scan| scan.only_top_times(wanted));
+        self.partitions.iter_mut().flatten().for_each(|scan| scan.only_top_times(wanted));
         self
     }
 

@@ -24,10 +24,8 @@ impl TskvScanExec {
     pub(crate) fn of_each_vnode(mut self) -> impl DoubleEndedIterator<Item = (Self, TimeRange)> {
         self.properties = properties(&self.schema, 1, Vec::new());
         std::mem::take(&mut self.partitions).into_iter().flatten().filter_map(move |scan| {
-            let times = match &scan {
-                Scan::Here(scan) => scan.times_held()?,
-                Scan::There(_) | Scan::Widened(_) | Scan::Sifted(_) => TimeRange::ALL,
-            };
+            let times =
+                Some(scan.times_held().unwrap_or(TimeRange::ALL)).filter(|it| !it.is_empty())?;
             Some((Self { partitions: vec![vec![scan]], ..self.clone() }, times))
         })
     }

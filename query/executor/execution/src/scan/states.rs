@@ -16,7 +16,7 @@ use model::time::{DAY_NS, SECOND_NS};
 use model::windows::WindowSet;
 use model::{ColumnId, TableId, TimeRange, ValueType};
 
-use crate::scan::{TskvScanExec, ordering, partition, properties};
+use crate::scan::{Origin, TskvScanExec, ordering, partition, properties};
 use crate::window_states::grain::{Grain, gcd};
 use crate::window_states::history::History;
 
@@ -114,27 +114,28 @@ impl TskvScanExec {
     /// Returns the first tags of the table, if states come in their order, then by time, and all states with the same
     /// values of them are of one series in one partition.
     pub(crate) fn tags_that_tell_states_apart(&self) -> Option<&[String]> {
-        self.states.reading.filter(|reading| reading.history == 0)?;
+        self.states
+            .reading
+            .filter(|reading| reading.history == 0 && self.origin == Origin::Vnode)?;
         self.identifying_tags().filter(|_| self.partitions.iter().flatten().all(Scan::is_ordered))
     }
 
-    /// Returns the first tags of the table, if rows come in several partitions of this node, and
+    /// Returns the first tags of the table, if rows come in several partitions, and
     /// those with the same values of these tags in one.
     pub(crate) fn separating_tags(&self) -> Option<&[String]> {
-        let is_here = self.partitions.iter().flatten().all(|scan| scan.elsewhere().is_none());
-        (self.partitions.len() > 1 && is_here && !self.is_of_states())
-            .then(|| self.identifying_tags())?
+        (self.partitions.len() > 1 && !self.is_of_states()).then(|| self.identifying_tags())?
     }
 
     fn identifying_tags(&self) -> Option<&[String]> {
         let scans = || self.partitions.iter().flatten();
-        if !self.is_of_one_vnode {
-            return None;
-        }
         let is_unique =
             |scan: &Scan| matches!(scan, Scan::Here(scan) if scan.first_tag_is_unique());
         let tags = self.states.tags.as_slice();
-        Some(if scans().all(is_unique) { tags.get(..1)? } else { tags })
+        match self.origin {
+            Origin::Vnode if scans().all(is_unique) => tags.get(..1),
+            Origin::Vnode | Origin::Bucket => Some(tags),
+            Origin::Other => None,
+        }
     }
 
     pub(crate) fn can_yield_states(&self) -> bool {

@@ -89,5 +89,5 @@ fn in_turns(node: &Plan) -> Option<TskvScanExec> {
         }
     }
     let properties = Arc::clone(node.properties());
-    Some(TskvScanExec { partitions, properties, is_of_one_vnode: false, ..scan.clone() })
+    Some(TskvScanExec { partitions, properties, origin: super::Origin::Other, ..scan.clone() })
 }
