@@ -162,6 +162,14 @@ class Databases(WithApplication):
         self.assertEqual(outcome(self.app, "ALTER SCHEMA public SET TTL 'INF'"), "23503")
         self.assertEqual(outcome(self.app, "SELECT ttl FROM information_schema.databases"), [("10d",)])
 
+    def test_the_statement_that_a_warning_names_brings_expired_rows_back(self):
+        self.app.execute("CREATE TABLE old (at timestamptz) WITH (tsdb.hypertable); INSERT INTO old VALUES ('2020-01-01')")
+        warnings = []
+        self.app.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+        self.app.execute("ALTER SCHEMA public SET TTL '10d'")
+        self.app.execute(warnings[0].split("For one day, ")[1].split(" brings")[0])
+        self.assertEqual(outcome(self.app, "SELECT count(*) FROM old"), [(1,)])
+
     def test_no_backup_is_taken_of_partitions_without_their_rows(self):
         self.app.execute("CREATE TABLE t (k int) PARTITION BY LIST (k); CREATE SCHEMA s")
         self.app.execute("CREATE TABLE s.p PARTITION OF t DEFAULT")

@@ -141,7 +141,15 @@ impl Source<'_> {
     async fn database(&self, old: &str, new: &str) -> Result<(Backup, Restore)> {
         [old, new].into_iter().try_for_each(check_is_no_policy)?;
         let holds = |backup: &Backup| self.saved_database(backup, old).is_some();
-        let backup = self.find(&format!("database \"{old}\""), Some(old), &holds).await?;
+        let is_schema = self.session.is_postgres_mode();
+        let what = format!("{} \"{old}\"", if is_schema { "schema" } else { "database" });
+        let backup = self.find(&what, Some(old), &holds).await.map_err(|error| {
+            match is_schema && old == self.session.tenant_name() {
+                true => error
+                    .hint("in PostgreSQL mode, RESTORE DATABASE takes a schema, such as public"),
+                false => error,
+            }
+        })?;
         let database = self.saved_database(&backup, old).ok_or_else(lost)?;
         owners::check_definers(self.session, backup.catalog(), database)?;
         let mut excerpt = backup.database_as(database, new);

@@ -146,7 +146,7 @@ async fn alter_database(
         AlterDatabaseOption::Ttl(span) => {
             let commands =
                 vec![Command::AlterDatabase { database, change: DatabaseChange::Ttl(span) }];
-            let undo = ttl::set_ttl_statement(&found, found.options.ttl);
+            let undo = ttl::set_ttl_statement(session, &found, found.options.ttl);
             Box::pin(ttl::submit_with_ttl(session, commands, (&found, span), &undo)).await?;
             return Ok(Output::Done("ALTER DATABASE"));
         }

@@ -22,8 +22,9 @@ use crate::sealing::constraints::check_hidden_rows;
 const VIEWS_NAMED_MAX: usize = 10;
 
 /// Returns the statement of SQL that gives a database a TTL.
-pub(crate) fn set_ttl_statement(database: &Database, ttl: Span) -> String {
-    format!("ALTER DATABASE {} SET TTL '{}'", quoting::name(&database.name), exact_span(ttl))
+pub(crate) fn set_ttl_statement(session: &Session, database: &Database, ttl: Span) -> String {
+    let kind = if session.is_postgres_mode() { "SCHEMA" } else { "DATABASE" };
+    format!("ALTER {kind} {} SET TTL '{}'", quoting::name(&database.name), exact_span(ttl))
 }
 
 /// Submits commands that give a database another TTL. A shorter one starts a grace period, and the session is told
@@ -75,7 +76,7 @@ pub(crate) async fn protect_restored(
         }
         let has_grace = session.database().cluster().enable_formats(Formats::TTL_GRACE).await;
         database.ttl_grace = has_grace.then(|| database.grace_for(Span::Infinite, now));
-        let way_back = way_back(has_grace, &set_ttl_statement(database, Span::Infinite));
+        let way_back = way_back(has_grace, &set_ttl_statement(session, database, Span::Infinite));
         let (name, rows) = (&database.name, rows_past(ttl, now));
         let (seen, lost) = match database.options.downsample.longest() > Some(ttl) {
             true => (
